@@ -21,8 +21,8 @@ use tonic::Status;
 pub struct Guard {
     /// The origins of the pages that may call it, such as `https://example.com`; `*` stands for all.
     pub origins: Vec<String>,
-    /// The host names by which any client may call the APIs; empty or `*` allows all. Browsers may use those that are
-    /// named here.
+    /// Further host names for browsers. Unless it is empty or has `*`, all other clients of the APIs are restricted to
+    /// the same names as browsers.
     pub hosts: Vec<String>,
     /// The further names by which browsers may call: those that the node advertises.
     pub own_names: Vec<String>,
@@ -59,6 +59,7 @@ impl Guard {
         if target == Target::Api
             && !self.hosts.is_empty()
             && !is_listed(&self.hosts, host_of(parts).as_bytes())
+            && !self.knows(&host_of(parts))
         {
             return refuse(
                 StatusCode::MISDIRECTED_REQUEST,
@@ -69,16 +70,17 @@ impl Guard {
             && (target == Target::Dashboard || is_from_browser(&parts.headers))
             && !self.knows(&host_of(parts))
         {
-            let why = "a browser cannot use this host name; use an IP address, or add the name to --host-whitelist";
+            let why = "a browser cannot use this host name; use an IP address, or list in the server's --host-whitelist all names that clients use";
             return refuse(StatusCode::MISDIRECTED_REQUEST, why);
         }
         let Some(origin) = parts.headers.get(ORIGIN).filter(|_| target != Target::Dashboard) else {
             return Ok(HeaderMap::new());
         };
-        if !is_listed(&self.origins, origin.as_bytes()) {
+        // Other paths include those of gRPC, which must pass no preflight.
+        if target != Target::Api || !is_listed(&self.origins, origin.as_bytes()) {
             return refuse(
                 StatusCode::FORBIDDEN,
-                "calls from web pages need their origin in --cors",
+                "web pages may call only the HTTP APIs of a server that has their origin in --cors",
             );
         }
         let shared = HeaderMap::from_iter([
@@ -198,6 +200,7 @@ mod tests {
             for is_secure in [false, true] {
                 let headers = [("host", "127.0.0.1"), ("origin", origin)];
                 assert_eq!(status(&guard, Target::Api, &headers, is_secure), expected, "{origin}");
+                assert_eq!(status(&guard, Target::Page, &headers, is_secure), 403, "{origin}");
             }
         }
     }

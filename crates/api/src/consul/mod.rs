@@ -169,7 +169,7 @@ pub fn token_in(query: &str) -> Option<alloc::string::String> {
 /// The reply to a request with this method and path if its token may write nothing, unless such a token can be enough.
 /// It needs neither the body nor the log.
 #[must_use]
-pub fn refusal_of_reader(method: &str, path: &str) -> Option<fn() -> Reply> {
+pub fn refusal_without_write_right(method: &str, path: &str) -> Option<fn() -> Reply> {
     match (method, path.strip_prefix(PREFIX)?) {
         // A transaction may consist of reads.
         ("PUT", "txn") => None,

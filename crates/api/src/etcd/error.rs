@@ -265,8 +265,9 @@ impl Status {
     /// See [`Forbidden::NotOwner`].
     pub const NOT_OWNER: Self = Self::new(
         Code::PermissionDenied,
-        "trimaran: this could bypass the ACLs of ZooKeeper's or Consul's keyspace. Run it on this member's machine, as the \
-         user that runs the member or as root. For other callers, enable authentication there",
+        "trimaran: this could bypass the ACLs of ZooKeeper's or Consul's keyspace, which are in use or cannot be checked \
+         now. Run it on this member's machine, as the user that runs the member or as root. To allow other callers, \
+         enable authentication there",
     );
     /// A session token is of another keyspace.
     pub const SESSION_OF_OTHER_KEYSPACE: Self = Self::new(

@@ -53,6 +53,10 @@ async fn request_join(endpoints: &str, config: &ServerConfig) -> Result<Joining,
 }
 
 fn refused(why: &client::Error) -> Failure {
+    // The member's own error names the remedy for a cluster without users.
+    if why.to_string().starts_with("trimaran: ") {
+        return Failure::error(format!("cannot join the cluster: {why}"));
+    }
     Failure::error(format!(
         "cannot join the cluster: {why}\n  \
          try: --root-password-file, with the current password of the cluster's root user"

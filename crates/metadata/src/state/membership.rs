@@ -32,7 +32,7 @@ impl Metadata {
 
     /// How many members vote at most. It is below the limit if that many votes would give half of them or more to one
     /// zone, and fewer would not: zones of 4, 2 and 1 members have 5 votes. Members that are dead or drained
-    /// give up their votes, so the rule must also hold without them.
+    /// give up their votes if that lets one zone have half of the rest, so the rule must also hold without them.
     pub fn voters_max(&self) -> usize {
         let stays =
             |it: &Member| it.presence != Presence::Dead && !self.keyspaces.is_drained(it.id);

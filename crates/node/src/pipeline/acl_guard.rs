@@ -9,7 +9,7 @@ use crate::request::{Body, Request, StateQuery};
 use alloc::vec::Vec;
 use base::{GroupId, KeyspaceId, Time};
 use metadata::keyspace::{Keyspace, KeyspaceChange};
-use model::{Forbidden, Unavailable};
+use model::Forbidden;
 
 /// The keyspaces whose ACLs a request could bypass.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -90,10 +90,15 @@ pub(super) fn needs_current_metadata(host: &ReplicaHost, now: Time, request: &Re
         Reach::Nothing => false,
         reach if matches!(request.body, Body::Read(_)) => {
             reach.keyspaces(host).next().is_none()
-                || reach.groups(host).any(|it| host.shard_status(now, it).is_none())
+                || reach.groups(host).any(|it| is_pending(host, now, it))
         }
         _ => true,
     }
+}
+
+/// Whether this node will soon know more about the ACLs of a shard: a report is on its way, or a replica catches up.
+fn is_pending(host: &ReplicaHost, now: Time, group: GroupId) -> bool {
+    host.shard_status(now, group).is_none_or(|it| it.has_acls.is_none() && it.leader.is_some())
 }
 
 /// Whether [`check`] has all the reports of other nodes that it will get. Asks for those that are missing.
@@ -101,7 +106,7 @@ pub(super) fn is_decidable(host: &mut ReplicaHost, now: Time, request: &Request)
     let groups: Vec<GroupId> = reach(host, request).groups(host).collect();
     let mut is_decidable = true;
     for group in groups {
-        if host.shard_status(now, group).is_none() {
+        if is_pending(host, now, group) {
             host.track_leader(now, group);
             is_decidable = false;
         }
@@ -111,13 +116,10 @@ pub(super) fn is_decidable(host: &mut ReplicaHost, now: Time, request: &Request)
 
 /// Refuses a request unless every keyspace that it reaches is known to use no ACLs.
 pub(super) fn check(host: &ReplicaHost, now: Time, request: &Request) -> Result<(), RequestError> {
-    let mut verdict = Ok(());
-    for group in reach(host, request).groups(host) {
-        match host.shard_status(now, group).and_then(|it| it.has_acls) {
-            Some(true) => return Err(Forbidden::NotOwner.into()),
-            Some(false) => {}
-            None => verdict = Err(Unavailable::NoLeader.into()),
-        }
+    let is_open = |group| host.shard_status(now, group).and_then(|it| it.has_acls) == Some(false);
+    if reach(host, request).groups(host).all(is_open) {
+        Ok(())
+    } else {
+        Err(Forbidden::NotOwner.into())
     }
-    verdict
 }

@@ -1,7 +1,7 @@
 //! Says who calls, about which keyspace and until when. Every [`Request`] for the lane is built here.
 
 use crate::os::clock;
-use crate::os::peer_user::PeerUser;
+use crate::os::peer_socket::PeerSocket;
 use crate::transport::identity::Origin;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
@@ -90,7 +90,7 @@ impl Call {
     }
 
     /// Finds out whether a caller without a user owns the node. That is slow, and matters only for administration.
-    pub(crate) async fn with_user_of(self, socket: &PeerUser) -> Self {
+    pub(crate) async fn check_ownership(self, socket: &PeerSocket) -> Self {
         Self { is_owner: self.caller == Caller::Anonymous && socket.is_owner().await, ..self }
     }
 

@@ -11,7 +11,7 @@ use super::zookeeper;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::users;
 use crate::config::{ConsulConfig, Keepalive, ZooKeeperSettings};
-use crate::os::peer_user::PeerUser;
+use crate::os::peer_socket::PeerSocket;
 use crate::os::process::files_max;
 use crate::os::socket::tune_client;
 use crate::transport::budget::share::Budgets;
@@ -172,7 +172,7 @@ async fn serve_connection(
     if tune_client(&socket).is_err() {
         return;
     }
-    let peer_user = socket.local_addr().map(|local| Arc::new(PeerUser::new(local, from)));
+    let peer_socket = socket.local_addr().ok().and_then(|local| PeerSocket::new(local, from));
     let closing = shared.dispatcher.closing();
     let sniffed = timeout(HANDSHAKE_TIMEOUT, accept_and_sniff(&endpoint, socket));
     let sniffed = slots.silent.run(from.ip(), sniffed);
@@ -200,7 +200,7 @@ async fn serve_connection(
     let gateway = endpoint.has_gateway.then(|| gateway(from, &client, &shared));
     // Not for the gateway, which a health check of this very process can call.
     let mut client = client;
-    client.peer_user = peer_user.ok();
+    client.socket = peer_socket.map(Arc::new);
     if protocol == WireProtocol::Http1 {
         let limits = (Http1Slot::new(slots, from.ip()), shared.budgets);
         return http1::serve(stream, client, limits, (shared.http, gateway)).await;

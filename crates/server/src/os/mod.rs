@@ -4,7 +4,7 @@ pub(crate) mod clock;
 pub(crate) mod directory;
 pub mod disk;
 pub mod memory;
-pub(crate) mod peer_user;
+pub(crate) mod peer_socket;
 pub(crate) mod process;
 pub(crate) mod socket;
 pub(crate) mod threads;

@@ -1,6 +1,6 @@
 //! What a connection knows about its client before the first call.
 
-use crate::os::peer_user::PeerUser;
+use crate::os::peer_socket::PeerSocket;
 use base::KeyspaceId;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use http::HeaderMap;
@@ -16,8 +16,8 @@ use tracing::{debug, info};
 pub(crate) struct Origin {
     pub(crate) from: IpAddr,
     pub(crate) keyspace: KeyspaceId,
-    /// The user of its socket, for a client that may own the node.
-    pub(crate) peer_user: Option<Arc<PeerUser>>,
+    /// Its socket, if it may own the node.
+    pub(crate) socket: Option<Arc<PeerSocket>>,
     peer: Option<Peer>,
     /// Private, so that only a verified certificate can name a user.
     common_name: Option<Arc<str>>,
@@ -36,14 +36,7 @@ enum Trust {
 impl Origin {
     /// A client without a certificate.
     pub(crate) const fn plain(from: IpAddr, keyspace: KeyspaceId) -> Self {
-        Self {
-            from,
-            keyspace,
-            peer_user: None,
-            peer: None,
-            common_name: None,
-            trust: Trust::Nothing,
-        }
+        Self { from, keyspace, socket: None, peer: None, common_name: None, trust: Trust::Nothing }
     }
 
     /// Adds the certificate that the client of `stream` presented, if any.
@@ -88,9 +81,11 @@ impl Origin {
         (!headers.contains_key(VIA)).then_some(Cow::Borrowed(own))
     }
 
-    /// The user of the caller's socket. That of a proxy says nothing about its callers.
-    pub(crate) fn caller_user(&self, headers: &HeaderMap) -> Option<Arc<PeerUser>> {
-        self.peer_user.clone().filter(|_| !headers.contains_key(VIA))
+    /// The caller's own socket. That of a proxy or a browser says nothing about who has caused the call.
+    pub(crate) fn caller_socket(&self, headers: &HeaderMap) -> Option<Arc<PeerSocket>> {
+        self.socket
+            .clone()
+            .filter(|_| !headers.contains_key(VIA) && !headers.contains_key(http::header::ORIGIN))
     }
 
     /// Waits until its certificate is revoked.

@@ -271,10 +271,13 @@ impl<'a> Saving<'a> {
                     None => self.context.of(&holder)?,
                 };
                 self.members.insert(holder.clone(), client.clone());
-                let Err(error) = self.try_receive(&client, shard.group.0, partial, &what).await?
-                else {
-                    return Ok(());
-                };
+                let mut received = self.try_receive(&client, shard.group.0, partial, &what).await?;
+                // The member that was named may know this caller as its owner. It relays the shard.
+                if received.as_ref().is_err_and(client::Error::is_denied) {
+                    let named = self.context.client.clone();
+                    received = self.try_receive(&named, shard.group.0, partial, &what).await?;
+                }
+                let Err(error) = received else { return Ok(()) };
                 note!("{what}: no copy from {holder}: {error}");
                 if matches!(error, client::Error::Unreachable { .. }) {
                     *self.unreachable.entry(holder.clone()).or_default() += 1;

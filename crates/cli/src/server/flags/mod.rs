@@ -52,7 +52,7 @@ pub(crate) struct ServerArgs {
     /// Serve the JSON gateway under /v3/ [default: true]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) enable_grpc_gateway: Option<String>,
-    /// Origins of the web pages that may call the JSON gateway, or `*` [default: none]
+    /// Origins of the web pages that may call the JSON gateway and Consul's API, or `*` [default: none]
     #[arg(long, value_name = "ORIGIN,…")]
     pub(crate) cors: Option<String>,
     /// Host names by which the JSON gateway and Consul's API may be called [default: any; for browsers without TLS, IP

@@ -11,7 +11,8 @@ use zookeeper::{Acl, permission};
 
 rows!(
     acls_of_zookeeper_leave_administration_to_the_owner,
-    acls_of_consul_leave_administration_to_the_owner
+    acls_of_consul_leave_administration_to_the_owner,
+    acls_that_cannot_be_checked_count_as_in_use
 );
 
 fn acls_of_zookeeper_leave_administration_to_the_owner(site: &mut Site) {
@@ -27,6 +28,26 @@ fn acls_of_consul_leave_administration_to_the_owner(site: &mut Site) {
         let token = consul::Token { accessor: consul::Uuid(7), ..Default::default() };
         consul::Command::from(consul::Action::Bootstrap(token.into())).into()
     });
+}
+
+/// After a restart without a quorum, a replica has not applied the end of its log.
+fn acls_that_cannot_be_checked_count_as_in_use(site: &mut Site) {
+    let client = site.client(Keyspace::Consul, WayIn::Leader).unwrap();
+    client.write(site, "key", "value").unwrap();
+    let backup = Request::new(
+        Caller::Anonymous,
+        KeyspaceId(site.group(Keyspace::Consul).0),
+        Body::Read(StateQuery::Snapshot { partial: true }),
+    );
+    let token = consul::Token { accessor: consul::Uuid(7), ..Default::default() };
+    client
+        .run(site, consul::Command::from(consul::Action::Bootstrap(token.into())).into())
+        .unwrap();
+    site.running().into_iter().for_each(|node| site.cluster.kill(node));
+    site.cluster.start(client.at);
+    site.wait(Duration::from_secs(2));
+    let response = site.cluster.answer(client.at, Request { is_guest: true, ..backup });
+    assert!(matches!(response, Response::Error(_)), "{response:?}");
 }
 
 fn is_refused(site: &mut Site, at: usize, request: &Request, is_guest: bool) -> bool {

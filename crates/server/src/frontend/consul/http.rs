@@ -64,8 +64,7 @@ fn unpredictable() -> u128 {
 }
 
 impl ConsulService {
-    /// Routes a request. Returns the share that its connection counts towards, unless its caller has no rights, and its
-    /// response.
+    /// Routes a request. Returns the share that its connection counts towards, and its response.
     pub(in crate::frontend) fn route(
         self: &Arc<Self>,
         origin: &Origin,
@@ -88,8 +87,8 @@ impl ConsulService {
             }
         };
         let mut share = self.share_of(&caller, origin, shares);
-        let is_known = !caller.has_no_rights() && !self.dispatcher().is_stranger(caller.call());
-        let counted = is_known.then(|| Arc::clone(&share));
+        // Also for a caller without rights: its long polls must not count as probes.
+        let counted = Some(Arc::clone(&share));
         let request = Incoming { host: self.host_of(origin, &parts.headers), parts, body };
         let service = Arc::clone(self);
         let origin = origin.clone();
@@ -124,7 +123,8 @@ impl ConsulService {
 
     /// Checks the caller's token as far as the head of its request allows.
     async fn confirm(&self, caller: &mut ConsulCaller, parts: &Parts) -> Result<(), Reply> {
-        let refusal = consul_api::refusal_of_reader(parts.method.as_str(), parts.uri.path());
+        let refusal =
+            consul_api::refusal_without_write_right(parts.method.as_str(), parts.uri.path());
         let verdict = self.keyspace.confirm(caller, consul_api::PREFIX, refusal.is_some()).await;
         verdict.map_err(|why| match refusal {
             Some(refusal) if why == Forbidden::Denied.into() => refusal(),

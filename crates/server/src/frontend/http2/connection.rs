@@ -371,10 +371,10 @@ impl Connection {
         let relay = self.relay_for(share, respond);
         let is_decisive =
             administers(request.uri().path()) && !self.shared.dispatcher.requires_users();
-        let socket = is_decisive.then(|| self.client.caller_user(request.headers())).flatten();
+        let socket = is_decisive.then(|| self.client.caller_socket(request.headers())).flatten();
         self.slow.push(Box::pin(unconstrained(async move {
             let call = match socket {
-                Some(socket) => Box::pin(call.with_user_of(&socket)).await,
+                Some(socket) => Box::pin(call.check_ownership(&socket)).await,
                 None => call,
             };
             counted.code = relay.call(call, request).await;

@@ -140,7 +140,7 @@ routes! {
     }
 }
 
-/// Whether it may matter to a call with this path that its caller owns the node. A call that is missing here is refused.
+/// Whether it may matter to a call with this path that its caller owns the node. A call that is missing here never counts as the owner's.
 pub(super) fn administers(path: &str) -> bool {
     let only_reads = ["/List", "/MemberList", "/Status", "/AuthStatus", "/Authenticate", "/Recent"];
     let services = [

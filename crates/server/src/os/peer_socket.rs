@@ -13,17 +13,20 @@ const ESTABLISHED: &str = "01";
 /// One search at a time: each reads the list of all sockets.
 static SEARCHES: Semaphore = Semaphore::const_new(1);
 
-/// The user at the other end of a connection. It is looked up when it is first needed.
+/// The socket at the other end of a connection. Its Unix user is looked up when it is first needed.
 #[derive(Debug)]
-pub(crate) struct PeerUser {
+pub(crate) struct PeerSocket {
     local: SocketAddr,
     remote: SocketAddr,
     is_owner: OnceCell<bool>,
 }
 
-impl PeerUser {
-    pub(crate) fn new(local: SocketAddr, remote: SocketAddr) -> Self {
-        Self { local, remote, is_owner: OnceCell::new() }
+impl PeerSocket {
+    /// `None` if the addresses show that it is on another machine. Such a caller can cause no search.
+    pub(crate) fn new(local: SocketAddr, remote: SocketAddr) -> Option<Self> {
+        let from = remote.ip().to_canonical();
+        let may_be_local = from.is_loopback() || from == local.ip().to_canonical();
+        may_be_local.then(|| Self { local, remote, is_owner: OnceCell::new() })
     }
 
     /// Whether it is on this machine, in this network namespace, and can read the node's files.

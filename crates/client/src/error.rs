@@ -1,5 +1,7 @@
 //! Classifies client errors by their effect on the store.
 
+use crate::balance::retry::failure::{NOT_MET, UNHEALTHY};
+use crate::balance::{CallFailure, SEQUENCE_GAP};
 use tonic::{Code as Grpc, Status};
 
 /// Why a server rejected a call: the status codes of gRPC that mean that nothing was changed.
@@ -108,7 +110,7 @@ pub enum Error {
 impl Error {
     /// Whether the cluster has evicted this writer. The write was not applied.
     pub(crate) fn is_writer_evicted(&self) -> bool {
-        matches!(self, Self::Rejected { text, .. } if text.ends_with("sequence number has a gap"))
+        matches!(self, Self::Rejected { text, .. } if text.ends_with(SEQUENCE_GAP))
     }
 
     /// Whether a member removal is waiting for the member's shards to move.
@@ -181,11 +183,6 @@ pub(crate) fn is_from_server(status: &Status) -> bool {
     ["etcdserver:", "trimaran"].iter().any(|prefix| status.message().starts_with(prefix))
 }
 
-/// Whether the member rejected the request because it has no leader. Other members may have one.
-pub(crate) fn is_leaderless(status: &Status) -> bool {
-    status.code() == Grpc::Unavailable && status.message() == "etcdserver: no leader"
-}
-
 /// Whether the server rejected the request without applying it.
 pub(crate) fn is_rejection(status: &Status) -> bool {
     rejection(status).is_some()
@@ -202,10 +199,21 @@ fn rejection(status: &Status) -> Option<Code> {
         Grpc::OutOfRange => Code::OutOfRange,
         Grpc::Unimplemented => Code::Unimplemented,
         Grpc::Unauthenticated => Code::Unauthenticated,
-        // A membership change that would lose the quorum is also a final rejection.
-        _ if status.message() == "etcdserver: unhealthy cluster" => Code::FailedPrecondition,
+        _ if status.message() == UNHEALTHY => Code::FailedPrecondition,
         _ => return None,
     })
+}
+
+impl From<CallFailure> for Error {
+    fn from(failure: CallFailure) -> Self {
+        match failure {
+            CallFailure::Unreachable(tried) => Self::Unreachable { tried },
+            CallFailure::Refused(status) => Self::of(status),
+            CallFailure::Unknown { member, status } => {
+                Self::UnknownOutcome { endpoint: member, text: status.message().to_owned() }
+            }
+        }
+    }
 }
 
 impl Error {
@@ -224,7 +232,7 @@ impl Error {
         if let Some(code) = rejection(&status) {
             return Self::Rejected { code, text };
         }
-        if text.starts_with("trimaran: consistency not met") {
+        if text.starts_with(NOT_MET) {
             return Self::ConsistencyNotMet { text };
         }
         Self::Unavailable { text: if text.is_empty() { status.code().to_string() } else { text } }

@@ -1,11 +1,9 @@
 //! Pools idle writers for reuse.
 
+use crate::balance::IDLE_WRITERS_MAX;
 use proto::metadata::Number;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, OnceLock, PoisonError};
-
-/// The maximum number of idle writers per shard.
-const IDLE_MAX: usize = 256;
 
 /// A writer id and its last sequence number in one shard.
 #[derive(Clone, Copy, Debug)]
@@ -41,7 +39,7 @@ impl Writers {
     pub(crate) fn release(&self, shard: usize, writer: Writer) {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let idle = idle.entry(shard).or_default();
-        if idle.len() < IDLE_MAX {
+        if idle.len() < IDLE_WRITERS_MAX {
             idle.push(writer);
         }
     }

@@ -39,15 +39,11 @@ pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 /// For a connection to a member, until its first response.
 pub(crate) const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// After this time a call begins no further round of the members.
-pub(crate) const RETRY_TIME: Duration = Duration::from_secs(10);
-
 /// For a member to respond to a blocking query whose time is up.
 pub(crate) const BLOCKING_GRACE: Duration = Duration::from_secs(5);
 
-/// Pairs of caller and shard that have idle writers, and the writers of each.
+/// Pairs of caller and shard that have idle writers.
 pub(crate) const WRITER_POOLS_MAX: usize = 4_096;
-pub(crate) const IDLE_WRITERS_MAX: usize = 256;
 
 /// Keyspaces whose shard maps are cached.
 pub(crate) const SHARD_MAPS_MAX: usize = 1_024;

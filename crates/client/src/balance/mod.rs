@@ -1,4 +1,5 @@
-//! Chooses the member for a call, and keeps a session when calls change members. The client and `trimaran proxy` both use it (decision 0049).
+//! Chooses the member for a call, decides on its retries, and keeps a session when calls change members. The client and
+//! `trimaran proxy` both use it (decision 0049).
 //!
 //! Nothing here opens a socket or reads a clock: the time is an argument, and the randomness comes from a seed. Uses no
 //! other folder.
@@ -6,16 +7,22 @@
 mod balancer;
 mod load;
 mod policy;
+pub(crate) mod retry;
 mod session;
 mod shards;
 #[cfg(test)]
 mod tests;
+mod writer;
 
-pub use balancer::{Balancer, LEADER_PATIENCE};
+pub use balancer::Balancer;
+pub(crate) use balancer::LEADER_PATIENCE;
 pub use load::{Load, LoadReport, Outstanding};
 pub use policy::{Policy, UnknownPolicy};
+pub use retry::failure::{CallFailure, Failure, NO_LEADER, UNREACHABLE};
+pub use retry::{Extra, RETRY_TIME, Repeat, Retry, Route};
 pub use session::{SessionRepair, SessionState, is_from_before_restore};
 pub use shards::{Shard, ShardMap};
+pub use writer::{IDLE_WRITERS_MAX, SEQUENCE_GAP, first_number, no_op_write};
 
 /// The metadata key by which a proxy marks a list of members. The client then calls none of them directly.
 pub const PROXIED: &str = "trimaran-proxied";

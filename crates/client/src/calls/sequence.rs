@@ -3,17 +3,14 @@
 //! The cluster remembers each *writer's* last write and response per shard, so a write can be retried on any member.
 //! A writer has one write in flight. A client uses one writer per concurrent write and pools them.
 
+use crate::balance::{Repeat, first_number, no_op_write};
 use crate::calls::kv::{require_leader, stub};
 use crate::client::Client;
 use crate::error::{Code, Error};
 use crate::members::shard_map::KeyRoute;
+use crate::retry::call::Plan;
 use crate::writers::Writer;
-use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcdserverpb::request_op::Request as Op;
-use proto::etcdserverpb::{Compare, DeleteRangeRequest, RequestOp, TxnRequest};
-use proto::metadata::{NUMBER, Number};
-use std::collections::hash_map::RandomState;
-use std::hash::BuildHasher;
+use proto::metadata::NUMBER;
 use tokio::time::Instant;
 use tonic::Response;
 
@@ -35,16 +32,15 @@ impl Client {
         }
     }
 
-    /// Registers a writer with a no-op write. The cluster evicts the longest-idle writers, and after an eviction only
-    /// the first sequence number could be applied twice.
+    /// Registers a writer with a write that changes nothing.
     async fn new_writer(
         &self,
         route: KeyRoute,
         key: &[u8],
         deadline: Instant,
     ) -> Result<Option<Writer>, Error> {
-        let mut writer = Writer(Number { client: random(), sequence: 0 });
-        let metadata = self.shard_metadata().numbered(writer.next());
+        let writer = Writer(first_number());
+        let metadata = self.shard_metadata().numbered(writer.0);
         let request = no_op_write(key);
         let begin = |connection| {
             let request = require_leader(request.clone());
@@ -53,9 +49,10 @@ impl Client {
                 Ok(Response::new(response.metadata().contains_key(NUMBER)))
             }
         };
+        let plan = Plan { repeat: Repeat::Numbered, metadata: &metadata, deadline };
         // The caller's write has not been sent yet, so its outcome cannot be unknown.
-        let deduplicates = match self.repeat(route, deadline, &metadata, &begin).await {
-            Ok(deduplicates) => deduplicates,
+        let deduplicates = match self.run(plan, self.key_targets(route, true), &begin).await {
+            Ok((response, _)) => response.into_inner(),
             // A user with write-only permission cannot register a writer, so its writes are sent once.
             Err(Error::Rejected { code: Code::PermissionDenied, .. }) => return Ok(None),
             Err(Error::UnknownOutcome { text, .. }) => return Err(Error::Unavailable { text }),
@@ -64,23 +61,4 @@ impl Client {
         let _ = self.context.writers.deduplicates.set(deduplicates);
         Ok(deduplicates.then_some(writer))
     }
-}
-
-/// A write that changes nothing: no key has a version below 0.
-fn no_op_write(key: &[u8]) -> TxnRequest {
-    let compare = Compare {
-        result: CompareResult::Less.into(),
-        target: CompareTarget::Version.into(),
-        key: key.to_vec().into(),
-        target_union: Some(TargetUnion::Version(0)),
-        ..Compare::default()
-    };
-    let delete = DeleteRangeRequest { key: key.to_vec().into(), ..DeleteRangeRequest::default() };
-    let delete = RequestOp { request: Some(Op::RequestDeleteRange(delete)) };
-    TxnRequest { compare: vec![compare], success: vec![delete], failure: Vec::new() }
-}
-
-/// Each `RandomState` has different keys.
-fn random() -> u64 {
-    RandomState::new().hash_one(std::process::id())
 }

@@ -1,5 +1,6 @@
-//! Routes a call to a member, and retries it where that is safe. Uses `balance` and `members`.
+//! Routes a call to a member, and runs its retries. Uses `balance` and `members`.
 
 pub(crate) mod call;
+pub(crate) mod driver;
 pub(crate) mod read;
 pub(crate) mod routing;

@@ -1,17 +1,14 @@
-//! Reads keys at a consistency level: spreads weak reads over the members, and hedges those that are late.
+//! Reads keys at a consistency level: weak reads are spread over the members, and hedged if they are late.
 
-use crate::balance::{Balancer, is_from_before_restore};
+use crate::balance::{Repeat, is_from_before_restore};
 use crate::client::Client;
-use crate::error::{Error, try_elsewhere};
-use crate::members::metadata::{CallMetadata, MemberConnection};
-use crate::retry::call::AttemptResult;
-use crate::retry::routing::CallTarget;
+use crate::error::Error;
+use crate::members::metadata::MemberConnection;
+use crate::retry::call::Plan;
 use base::consistency::{Consistency, Level};
 use proto::metadata::{AGE, CONSISTENCY, SESSION};
-use std::future::Future;
-use std::pin::pin;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tonic::{Response, Status};
 
 /// How a read was served.
@@ -39,7 +36,6 @@ impl Client {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        self.endpoints.balancer.begin_call();
         let deadline = Instant::now() + self.timeouts.command;
         match self.read_at_level(key, consistency, deadline, &call).await {
             Err(Error::Rejected { text, .. }) if is_from_before_restore(&text) => {
@@ -68,71 +64,16 @@ impl Client {
     {
         let metadata = self.key_metadata().reading(consistency, &self.session);
         let preferred = consistency.first().level;
-        let mut targets = self.key_targets(self.route(key), preferred == Level::Linearizable);
-        let hedged = match consistency.is_weak() && (!self.plain || self.policy.is_some()) {
-            true => self.hedge(&mut targets, &metadata, deadline, call).await?,
-            false => None,
-        };
-        let (response, target) = match hedged {
-            Some(done) => done,
-            None => self.read_from(targets, &metadata, deadline, call).await?,
-        };
+        let first = self.key_targets(self.route(key), preferred == Level::Linearizable);
+        let is_spread = consistency.is_weak() && (!self.plain || self.policy.is_some());
+        let repeat = if is_spread { Repeat::WeakRead } else { Repeat::Read };
+        let plan = Plan { repeat, metadata: &metadata, deadline };
+        let (response, target) = self.run(plan, first, call).await?;
         let text = |key| response.metadata().get(key).and_then(|it| it.to_str().ok());
         let assumed = if preferred == Level::Eventual { preferred } else { Level::Linearizable };
         let level = text(CONSISTENCY).and_then(|it| it.parse().ok()).unwrap_or(assumed);
         let age = text(AGE).and_then(|it| it.parse().ok()).map(Duration::from_millis);
         let age = if level == Level::Linearizable { Some(Duration::ZERO) } else { age };
         Ok((response, Served { endpoint: target.slot.name.clone(), level, age }))
-    }
-
-    /// Sends a read to the first target, and also to the second one if the first is late. Without a response, the
-    /// targets that were tried move to the end.
-    async fn hedge<T, F>(
-        &self,
-        targets: &mut [CallTarget],
-        metadata: &CallMetadata,
-        deadline: Instant,
-        call: &impl Fn(MemberConnection) -> F,
-    ) -> Result<Option<(Response<T>, CallTarget)>, Error>
-    where
-        F: Future<Output = Result<Response<T>, Status>>,
-    {
-        let [first, second, ..] = &*targets else { return Ok(None) };
-        let (first, second) = (first.clone(), second.clone());
-        let send = async |target: &CallTarget| {
-            let until = self.attempt_deadline(target, deadline);
-            match self.attempt(target, metadata, until, call).await {
-                AttemptResult::Done(response) => Ok(Some((response, target.clone()))),
-                AttemptResult::Failed(status) if !try_elsewhere(&status) => Err(Error::of(status)),
-                _ => Ok(None),
-            }
-        };
-        let mut primary = pin!(send(&first));
-        let late = async {
-            sleep(Balancer::hedge_delay(&first.slot.load, &second.slot.load)).await;
-            self.endpoints.balancer.try_spend()
-        };
-        targets.rotate_left(1);
-        tokio::select! {
-            biased;
-            result = &mut primary => return result,
-            true = late => {}
-        }
-        targets.rotate_left(1);
-        let mut backup = Box::pin(send(&second));
-        tokio::select! {
-            biased;
-            result = &mut primary => match result {
-                Ok(None) => backup.await,
-                result => result,
-            },
-            result = &mut backup => match result {
-                Ok(None) => primary.await,
-                result => {
-                    first.slot.load.fail(Instant::now().into_std());
-                    result
-                }
-            },
-        }
     }
 }

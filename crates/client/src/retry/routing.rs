@@ -1,6 +1,6 @@
 //! Orders the members for a call, and discovers members and shards in the background.
 
-use crate::balance::{PROXIED, Policy, ShardMap};
+use crate::balance::{Balancer, Load, PROXIED, Policy, Route, ShardMap};
 use crate::client::Client;
 use crate::error::Error;
 use crate::members::metadata::CallMetadata;
@@ -10,7 +10,6 @@ use proto::client::ClusterClient;
 use proto::client::KeyspacesClient;
 use proto::client::MaintenanceClient;
 use proto::etcdserverpb::{MemberListRequest, StatusRequest};
-
 use proto::trimaranpb::ListKeyspacesRequest;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,31 +37,61 @@ pub(crate) enum Role {
     Other,
 }
 
-impl Client {
-    /// The members to try, each once: `leader`, the preferred endpoint, and the others at random.
-    pub(crate) fn targets(&self, leader: Option<Arc<MemberSlot>>) -> Vec<CallTarget> {
-        let leader = leader.map(|slot| CallTarget { slot, role: Role::Leader });
-        self.with_fallbacks(leader.into_iter().collect())
+/// The members that the calls of a client can go to.
+pub(crate) struct Members<'a>(pub(crate) &'a Client);
+
+impl Route for Members<'_> {
+    type Target = CallTarget;
+
+    fn load(target: &CallTarget) -> &Load {
+        &target.slot.load
     }
 
-    /// The members to try for a call on a key.
+    fn name(target: &CallTarget) -> &str {
+        &target.slot.name
+    }
+
+    fn balancer(&self) -> &Balancer {
+        &self.0.endpoints.balancer
+    }
+
+    fn all(&self) -> Vec<CallTarget> {
+        self.0.targets(None)
+    }
+
+    fn is_balanced(&self, target: &CallTarget) -> bool {
+        target.role == Role::Balanced
+    }
+
+    fn suspect(&self, target: &CallTarget) {
+        self.0.avoid(target);
+    }
+}
+
+impl Client {
+    /// The members to try first for a call on a key.
     pub(crate) fn key_targets(&self, route: KeyRoute, needs_leader: bool) -> Vec<CallTarget> {
         let now = Instant::now();
         let policy = match self.policy {
             Some(policy) => policy,
             None if !needs_leader && !self.plain => Policy::default(),
-            None => return self.targets(route.leader.filter(|it| it.load.is_available(now))),
+            None => {
+                let leader = route.leader.filter(|it| it.load.is_available(now));
+                return Vec::from_iter(leader.map(|slot| CallTarget { slot, role: Role::Leader }));
+            }
         };
         let holders = match route.holders.iter().any(|it| it.load.is_available(now)) {
             true => &route.holders,
             false => self.endpoints.configured(),
         };
         let order = self.endpoints.balancer.order(policy, holders, now).into_iter();
-        self.with_fallbacks(order.map(|slot| CallTarget { slot, role: Role::Balanced }).collect())
+        order.map(|slot| CallTarget { slot, role: Role::Balanced }).collect()
     }
 
-    /// Appends the members that `targets` lacks.
-    fn with_fallbacks(&self, mut targets: Vec<CallTarget>) -> Vec<CallTarget> {
+    /// All members, each once: `leader`, the preferred endpoint, and the others at random.
+    pub(crate) fn targets(&self, leader: Option<Arc<MemberSlot>>) -> Vec<CallTarget> {
+        let mut targets =
+            Vec::from_iter(leader.map(|slot| CallTarget { slot, role: Role::Leader }));
         let endpoints = &self.endpoints;
         let mut rest = if self.plain { endpoints.configured().to_vec() } else { endpoints.all() };
         rest.retain(|slot| !targets.iter().any(|target| Arc::ptr_eq(&target.slot, slot)));
@@ -166,8 +195,8 @@ impl Client {
         // An address may be unreachable from outside the cluster, or its member may be down, so no call uses it until a
         // probe succeeds.
         for (id, slot) in members.iter().filter(|(_, slot)| slot.is_silent()) {
-            let (slot, metadata) = (Arc::clone(slot), self.context.metadata.clone());
-            tokio::spawn(probe(*id, slot, metadata, self.timeouts.command));
+            let metadata = self.context.metadata.clone();
+            tokio::spawn(probe(*id, Arc::clone(slot), metadata, self.timeouts.command));
         }
         self.endpoints.set_members(members.values().cloned().collect());
         Ok(members)

@@ -3,23 +3,20 @@
 //! A writer belongs to one caller and one shard, and has one write in flight. If it is used in another shard, because
 //! the shard map was not known, its number leaves a gap there and is rejected like that of an evicted writer.
 
-use crate::bounds::{IDLE_WRITERS_MAX, WRITER_POOLS_MAX};
+use crate::bounds::WRITER_POOLS_MAX;
 use crate::grpc::message::encode;
 use crate::upstream::cluster::{Cluster, Placement};
-use crate::upstream::exchange::{Reply, SEQUENCE_GAP};
+use crate::upstream::exchange::Reply;
 use crate::upstream::head::{Caller, Head, NUMBER};
 use crate::upstream::http::HttpRequest;
 use crate::upstream::member::Traffic;
-use crate::upstream::retry::{Plan, Repeat};
+use crate::upstream::retry::Plan;
 use bytes::Bytes;
+use client::balance::{IDLE_WRITERS_MAX, Repeat, SEQUENCE_GAP, first_number, no_op_write};
 use http::uri::PathAndQuery;
 use http::{HeaderValue, Method};
-use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcdserverpb::request_op::Request as Op;
-use proto::etcdserverpb::{Compare, DeleteRangeRequest, RequestOp, TxnRequest};
 use proto::metadata::Number;
 use std::collections::HashMap;
-use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -116,7 +113,7 @@ async fn register(
     plan: Plan<'_>,
     write: &Write,
 ) -> Result<Option<Number>, Status> {
-    let number = Number { client: RandomState::new().hash_one(0), sequence: 1 };
+    let number = first_number();
     let (mut head, no_op) = write.no_op(head, plan.key);
     set_number(&mut head, number);
     cluster.metrics.writers.inc();
@@ -154,19 +151,7 @@ impl Write {
             let (method, path) = (Method::PUT, PathAndQuery::from_static(DESTROY_NO_SESSION));
             return (head.clone(), Self::Consul(HttpRequest { method, path, body: Bytes::new() }));
         }
-        let key = Bytes::copy_from_slice(key);
-        // No key has a version below 0.
-        let never = Compare {
-            result: CompareResult::Less.into(),
-            target: CompareTarget::Version.into(),
-            key: key.clone(),
-            target_union: Some(TargetUnion::Version(0)),
-            ..Compare::default()
-        };
-        let delete = Op::RequestDeleteRange(DeleteRangeRequest { key, ..Default::default() });
-        let success = vec![RequestOp { request: Some(delete) }];
-        let no_op = TxnRequest { compare: vec![never], success, failure: Vec::new() };
-        (head.sibling("/etcdserverpb.KV/Txn"), Self::Etcd(encode(&no_op)))
+        (head.sibling("/etcdserverpb.KV/Txn"), Self::Etcd(encode(&no_op_write(key))))
     }
 }
 

@@ -5,10 +5,10 @@
 use super::cluster::{Cluster, Placement};
 use super::head::{CONSUL_KEYSPACE, HAS_LEADER, Head};
 use super::member::Member;
-use super::retry::{Plan, Repeat};
-use crate::bounds::{DIAL_TIMEOUT, RETRY_TIME};
+use super::retry::Plan;
+use crate::bounds::DIAL_TIMEOUT;
 use crate::grpc::message::encode;
-use client::balance::ShardMap;
+use client::balance::{RETRY_TIME, Repeat, ShardMap};
 use ingress::task;
 use prost::Message;
 use proto::etcdserverpb::{MemberListRequest, MemberListResponse, StatusRequest, StatusResponse};

@@ -5,6 +5,7 @@ use super::member::{Connection, Member, Traffic};
 use crate::grpc::message::{Frame, Messages, broken};
 use crate::grpc::output::GRPC_STATUS;
 use bytes::Bytes;
+use client::balance::Failure;
 use h2::client::ResponseFuture;
 use h2::{Reason, SendStream};
 use http::uri::PathAndQuery;
@@ -12,31 +13,6 @@ use http::{HeaderMap, Method, Request, StatusCode};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tonic::{Code, Status};
-
-/// The start of the error for a call that reached no member. Another proxy may try it elsewhere.
-pub(crate) const UNREACHABLE: &str = "trimaran proxy: no member is reachable";
-
-pub(crate) const NO_LEADER: &str = "etcdserver: no leader";
-
-/// The end of the error for a write whose writer the shard does not know.
-pub(crate) const SEQUENCE_GAP: &str = "sequence number has a gap";
-
-/// The starts of the errors with which a member declines a call that another member may serve.
-const DECLINED: [&str; 3] =
-    [NO_LEADER, "etcdserver: member cannot confirm permissions", "trimaran: consistency not met"];
-
-/// Why an attempt failed.
-#[derive(Debug)]
-pub(crate) enum Failure {
-    /// The member did not get the call.
-    Unsent(String),
-    /// The call had no effect, and another member may serve it.
-    Declined(Status),
-    /// The call may have had its effect.
-    Unknown(Status),
-    /// Every member would respond like this.
-    Final(Status),
-}
 
 /// A call whose response has begun. Dropping it cancels the call.
 #[derive(Debug)]
@@ -55,35 +31,18 @@ pub(crate) struct Reply {
     pub(crate) frame: Frame,
 }
 
-impl From<Status> for Failure {
-    fn from(status: Status) -> Self {
-        let text = status.message();
-        if status.code() != Code::Unavailable || text == "etcdserver: unhealthy cluster" {
-            Self::Final(status)
-        } else if text.starts_with(UNREACHABLE) {
-            Self::Unsent(text.trim_start_matches(UNREACHABLE).trim_start_matches(": ").to_owned())
-        } else if DECLINED.iter().any(|start| text.starts_with(start)) {
-            Self::Declined(status)
-        } else {
-            Self::Unknown(status)
-        }
+/// RFC 9113 section 8.7: a stream that was refused, or lies beyond a graceful GOAWAY, was not processed.
+pub(super) fn failure(why: h2::Error) -> Failure {
+    // The member found the call malformed. Retries would let one caller eject every member.
+    if why.is_reset() && why.is_remote() && why.reason() == Some(Reason::PROTOCOL_ERROR) {
+        return Failure::Final(Status::internal(
+            "trimaran proxy: the member rejected the call as malformed",
+        ));
     }
-}
-
-impl From<h2::Error> for Failure {
-    /// RFC 9113 section 8.7: a stream that was refused, or lies beyond a graceful GOAWAY, was not processed.
-    fn from(why: h2::Error) -> Self {
-        // The member found the call malformed. Retries would let one caller eject every member.
-        if why.is_reset() && why.is_remote() && why.reason() == Some(Reason::PROTOCOL_ERROR) {
-            return Self::Final(Status::internal(
-                "trimaran proxy: the member rejected the call as malformed",
-            ));
-        }
-        let unprocessed = if why.is_go_away() { Reason::NO_ERROR } else { Reason::REFUSED_STREAM };
-        match why.is_remote() && why.reason() == Some(unprocessed) {
-            true => Self::Unsent(why.to_string()),
-            false => Self::Unknown(broken(&why)),
-        }
+    let unprocessed = if why.is_go_away() { Reason::NO_ERROR } else { Reason::REFUSED_STREAM };
+    match why.is_remote() && why.reason() == Some(unprocessed) {
+        true => Failure::Unsent(why.to_string()),
+        false => Failure::Unknown(broken(&why)),
     }
 }
 
@@ -92,7 +51,8 @@ impl Member {
     pub(super) async fn begin(
         &self,
         traffic: Traffic,
-        (method, path): (Method, PathAndQuery),
+        method: Method,
+        path: PathAndQuery,
         headers: &HeaderMap,
         is_last: bool,
     ) -> Result<(Arc<Connection>, ResponseFuture, SendStream<Bytes>), Failure> {
@@ -128,10 +88,10 @@ impl Member {
         is_last: bool,
     ) -> Result<Exchange, Failure> {
         let (connection, response, mut requests) =
-            self.begin(traffic, (Method::POST, head.path.clone()), &head.headers, false).await?;
+            self.begin(traffic, Method::POST, head.path.clone(), &head.headers, false).await?;
         // If this fails, the response says why.
         let _ = requests.send_data(message, is_last);
-        let (parts, body) = response.await?.into_parts();
+        let (parts, body) = response.await.map_err(failure)?.into_parts();
         match Status::from_header_map(&parts.headers) {
             Some(status) if status.code() != Code::Ok => return Err(status.into()),
             _ if parts.status != StatusCode::OK => {

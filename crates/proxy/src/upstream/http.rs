@@ -1,11 +1,12 @@
 //! Makes one attempt of a request of Consul's HTTP API at one member, and classifies its failure.
 
-use super::exchange::{Failure, NO_LEADER, Reply, SEQUENCE_GAP};
+use super::exchange::{Reply, failure};
 use super::head::{Head, NUMBER};
 use super::member::{Member, Traffic};
 use crate::budget::Charge;
 use crate::grpc::message::{Frame, broken};
 use bytes::Bytes;
+use client::balance::{Failure, NO_LEADER, SEQUENCE_GAP};
 use futures_util::stream::{Stream, StreamExt, poll_fn};
 use h2::RecvStream;
 use http::uri::PathAndQuery;
@@ -58,12 +59,12 @@ impl Member {
         HttpRequest { method, path, body }: HttpRequest,
     ) -> Result<Reply, Failure> {
         let (_connection, response, mut stream) =
-            self.begin(traffic, (method, path), &head.headers, body.is_empty()).await?;
+            self.begin(traffic, method, path, &head.headers, body.is_empty()).await?;
         if !body.is_empty() {
             // If this fails, the response says why.
             let _ = stream.send_data(body, true);
         }
-        let (parts, body) = response.await?.into_parts();
+        let (parts, body) = response.await.map_err(failure)?.into_parts();
         // The stream was processed, whatever an error says from here on.
         let lost = |why| Failure::Unknown(broken(&why));
         let pieces = pieces(body).map(|piece| piece.map_err(lost));

@@ -11,12 +11,13 @@ use crate::bounds::{
 };
 use crate::grpc::message::Frame;
 use crate::upstream::cluster::{Cluster, Placement};
-use crate::upstream::exchange::{Failure, Reply};
+use crate::upstream::exchange::Reply;
 use crate::upstream::head::{CONSUL_KEYSPACE, CONSUL_TOKEN, Head, KEYSPACE};
-use crate::upstream::http::{HttpRequest, collect};
+use crate::upstream::http::{HttpRequest, Refusal, collect};
 use crate::upstream::member::Traffic;
-use crate::upstream::retry::{Plan, Repeat};
+use crate::upstream::retry::Plan;
 use bytes::Bytes;
+use client::balance::{Failure, Repeat};
 use futures_util::stream::{Stream, StreamExt};
 use http::request::Parts;
 use http::uri::PathAndQuery;
@@ -24,7 +25,7 @@ use http::{HeaderValue, Method, Response};
 use ingress::forwarded::CALLER_ADDRESS;
 use ingress::gateway::ResponseBody;
 use query::{Blocking, parameter};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::time::timeout;
 use tonic::Status;
 
@@ -44,6 +45,9 @@ const HOP_BY_HOP: [&str; 10] = [
 
 /// What HTTP/2 adds to the size of each header (RFC 9113, 6.5.2).
 const HEADER_OVERHEAD_BYTES: usize = 32;
+
+/// A blocking query that has waited for this long was being served.
+const HELD_TIME: Duration = Duration::from_secs(1);
 
 /// Whether a request with this path is one of Consul's API.
 pub(crate) fn has_path(path: &str) -> bool {
@@ -167,7 +171,15 @@ async fn block(
         let (path, held_max) = blocking.after(begun.elapsed(), &request.path);
         let attempt =
             member.request(Traffic::Streams, head, HttpRequest { path, ..request.clone() });
-        timeout(held_max + BLOCKING_GRACE, attempt).await.map_err(silent)?
+        let sent = Instant::now();
+        match timeout(held_max + BLOCKING_GRACE, attempt).await.map_err(silent)? {
+            Err(Failure::Unknown(why))
+                if Refusal::of(&why).is_none() && sent.elapsed() >= HELD_TIME =>
+            {
+                Err(Failure::Interrupted(why))
+            }
+            result => result,
+        }
     });
     attempts.await
 }

@@ -3,9 +3,10 @@
 use crate::budget::Account;
 use crate::grpc::message::Frame;
 use crate::grpc::output::Unsent;
-use crate::upstream::exchange::{Reply, UNREACHABLE};
+use crate::upstream::exchange::Reply;
 use crate::upstream::http::{REASON, Refusal, UNAVAILABLE, UNKNOWN_OUTCOME};
 use bytes::Buf;
+use client::balance::UNREACHABLE;
 use futures_util::stream;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};

@@ -1,8 +1,12 @@
 //! What the client ports of the server and of the proxy have in common: they detect a connection's protocol, accept any
-//! `:authority`, translate JSON calls to gRPC, and agree on how a proxy names its callers.
+//! `:authority`, frame gRPC messages, translate JSON calls to gRPC, divide budgets among clients, and agree
+//! on how a proxy names its callers.
 
 pub mod authority;
+pub mod budget;
 pub mod forwarded;
+pub mod frame;
 pub mod gateway;
+pub mod network;
 pub mod sniff;
 pub mod task;

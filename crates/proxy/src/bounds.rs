@@ -12,8 +12,8 @@ pub(crate) const CONNECTIONS_MAX: usize = 16_384;
 pub(crate) const CALL_BYTES: usize = 8 << 10;
 pub(crate) const WATCH_BYTES: usize = 8 << 10;
 
-/// What a connection may hold even when its address has used up its share.
-pub(crate) const ALLOWANCE_BYTES: usize = 64 << 10;
+/// What a connection may hold beside the budget, so that it can always make a few small calls.
+pub(crate) const ALLOWANCE_BYTES: usize = 32 << 10;
 
 /// The largest request message that a server can be configured for. The members apply their own limits.
 pub(crate) const REQUEST_BYTES_MAX: usize = (10 << 20) + (512 << 10);

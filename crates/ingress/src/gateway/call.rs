@@ -4,6 +4,7 @@ use super::allowance::Allowance;
 use super::input::{JsonRequests, MESSAGE_TIMEOUT, RequestBody, late};
 use super::methods::JsonMethod;
 use super::output::{self, JsonResponses, ResponseBody, broken};
+use crate::frame::HEAD_BYTES;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::unfold;
@@ -22,7 +23,7 @@ const METADATA_PREFIX: &str = "grpc-metadata-";
 const OWN_PREFIX: &str = "trimaran-";
 
 /// The frame of a message without fields, for which an empty body stands.
-const EMPTY_FRAME: Bytes = Bytes::from_static(&[0; 5]);
+const EMPTY_FRAME: Bytes = Bytes::from_static(&[0; HEAD_BYTES]);
 
 /// Sends the further requests of a stream. It completes only with an error.
 type Sending = BoxFuture<'static, Status>;

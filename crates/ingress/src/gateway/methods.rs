@@ -1,5 +1,6 @@
 //! Lists the calls by their paths, and converts their messages between JSON and protobuf.
 
+use crate::frame;
 use bytes::Bytes;
 use prost::Message;
 use proto::etcdserverpb::*;
@@ -134,12 +135,7 @@ fn decode<M: Message + DeserializeOwned>(json: &[u8]) -> Result<Vec<u8>, Status>
         };
         lenient.ok_or_else(|| Status::invalid_argument(format!("invalid JSON request: {}", text())))
     })?;
-    let length = message.encoded_len();
-    let mut frame = Vec::with_capacity(5 + length);
-    frame.push(0);
-    frame.extend((length as u32).to_be_bytes());
-    message.encode_raw(&mut frame);
-    Ok(frame)
+    Ok(frame::encode(&message).into())
 }
 
 fn encode<M: Message + Default + Serialize>(message: Bytes, out: &mut Vec<u8>) -> Option<()> {

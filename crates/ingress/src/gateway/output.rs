@@ -2,6 +2,7 @@
 
 use super::allowance::{Allowance, guarded};
 use super::methods::JsonMethod;
+use crate::frame::HEAD_BYTES;
 use bytes::{Buf, Bytes};
 use h2::RecvStream;
 use http::header::CONTENT_TYPE;
@@ -43,7 +44,7 @@ impl JsonResponses {
 
     /// The JSON of the next response; `None` after the last one of a call that has succeeded.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
-        let Some(head) = self.take(5).await? else {
+        let Some(head) = self.take(HEAD_BYTES).await? else {
             let trailers = self.body.trailers().await.map_err(broken)?;
             return trailers.as_ref().and_then(failure).map_or(Ok(None), Err);
         };

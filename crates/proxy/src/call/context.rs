@@ -2,7 +2,7 @@
 
 use super::writers::Writers;
 use crate::bounds::ALLOWANCE_BYTES;
-use crate::budget::{Account, Budget};
+use crate::budget::{self, Account};
 use crate::config::{Config, ConfigError};
 use crate::upstream::cluster::Cluster;
 use crate::upstream::head::{GATEWAY, Head, KEYSPACE};
@@ -13,6 +13,7 @@ use client::balance::{SessionState, UNREACHABLE};
 use http::header::CONTENT_LENGTH;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use ingress::budget::Budget;
 use ingress::forwarded;
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, Ipv4Addr};
@@ -62,10 +63,14 @@ impl Shared {
         let keyspace = config.keyspace.as_ref().map(|name| {
             HeaderValue::from_str(name).map_err(|_| ConfigError::BadKeyspace(name.clone()))
         });
-        let memory = Budget::new(config.buffer_bytes, ALLOWANCE_BYTES);
+        let memory = budget::budget(config.buffer_bytes);
         Ok(Arc::new(Self {
             cluster: Arc::new(Cluster::new(config)?),
-            feeds: Feeds::new(memory.account(Ipv4Addr::UNSPECIFIED.into())),
+            feeds: Feeds::new(budget::account(
+                &memory,
+                Ipv4Addr::UNSPECIFIED.into(),
+                ALLOWANCE_BYTES,
+            )),
             memory,
             writers: Writers::default(),
             keyspace: keyspace.transpose()?,
@@ -87,7 +92,7 @@ impl Client {
     pub(crate) fn new(shared: &Arc<Shared>, address: IpAddr, name: Option<&str>) -> Self {
         Self {
             shared: Arc::clone(shared),
-            account: shared.memory.account(address),
+            account: budget::account(&shared.memory, address, ALLOWANCE_BYTES),
             session: SessionState::default(),
             has_left_session: AtomicBool::new(false),
             order: Arc::default(),

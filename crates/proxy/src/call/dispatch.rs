@@ -84,7 +84,7 @@ async fn forward(
         .iter()
         .map(|(name, value)| HEADER_BYTES + name.as_str().len() + value.len())
         .sum();
-    let _charge = client.account.charge(CALL_BYTES + header_bytes)?;
+    let _charge = client.account.try_charge(CALL_BYTES + header_bytes)?;
     if !is_grpc(&parts.headers) {
         return Err(Status::invalid_argument("invalid gRPC request content-type"));
     }

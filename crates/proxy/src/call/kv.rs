@@ -32,7 +32,7 @@ pub(super) async fn call(
 ) -> Result<Reply, Status> {
     let mut request = requests.only().await?;
     let message = request.message()?;
-    request.charge.grow(message.len().saturating_sub(request.bytes.len()))?;
+    request.charge.try_grow(message.len().saturating_sub(request.bytes.len()))?;
     let (shared, bytes) = (&client.shared, request.bytes.clone());
     let default = default_levels(client, &head);
     let keeps_session = default.is_some_and(has_session);

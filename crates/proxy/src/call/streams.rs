@@ -26,7 +26,7 @@ pub(super) async fn keep_alive(
 ) -> Result<(), Status> {
     output.begin(HeaderMap::new());
     let renew = |mut request: Frame| async move {
-        request.charge.grow(CALL_BYTES)?;
+        request.charge.try_grow(CALL_BYTES)?;
         cluster
             .unary(head, Plan::new(Placement::Leader, Repeat::Read), request.bytes.clone())
             .await

@@ -4,7 +4,6 @@
 //! the shard map was not known, its number leaves a gap there and is rejected like that of an evicted writer.
 
 use crate::bounds::WRITER_POOLS_MAX;
-use crate::grpc::message::encode;
 use crate::upstream::cluster::{Cluster, Placement};
 use crate::upstream::exchange::Reply;
 use crate::upstream::head::{Caller, Head, NUMBER};
@@ -15,6 +14,7 @@ use bytes::Bytes;
 use client::balance::{IDLE_WRITERS_MAX, Repeat, SEQUENCE_GAP, first_number, no_op_write};
 use http::uri::PathAndQuery;
 use http::{HeaderValue, Method};
+use ingress::frame::encode;
 use proto::metadata::Number;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

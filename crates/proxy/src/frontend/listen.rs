@@ -6,7 +6,7 @@ use crate::bounds::{
     HEADER_LIST_BYTES_MAX, REQUEST_BYTES_MAX, STALLED_BYTES_MAX, STREAM_WINDOW_BYTES,
     TRANSFER_TIMEOUT,
 };
-use crate::budget::{Account, Budget};
+use crate::budget::{self, Account};
 use crate::call::context::{Client, Shared};
 use crate::call::{consul, dispatch};
 use crate::config::{Config, ConfigError};
@@ -23,6 +23,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use ingress::authority::FRAME_BYTES_MAX;
+use ingress::budget::Budget;
 use ingress::gateway::{self, Allowance, Gateway, RequestBody, Reserved, ResponseBody};
 use ingress::sniff::WireProtocol;
 use ingress::task;
@@ -76,7 +77,8 @@ impl Proxy {
             return Err(ConfigError::Loop(url.clone()));
         }
         let _ = SockRef::from(&listener).listen(BACKLOG);
-        let (shared, connections) = (Shared::new(config)?, Budget::new(config.connections_max, 0));
+        let shared = Shared::new(config)?;
+        let connections = budget::budget(config.connections_max);
         let pages = Pages::new(Arc::clone(&shared), Arc::clone(&connections));
         let security = config.client_tls.clone();
         Ok(Self { listener, frontend: Arc::new(Frontend { shared, connections, pages, security }) })
@@ -123,7 +125,7 @@ impl Frontend {
         from: IpAddr,
         mut closing: watch::Receiver<()>,
     ) {
-        let Ok(_slot) = self.connections.account(from).charge(1) else {
+        let Ok(_slot) = budget::account(&self.connections, from, 0).try_charge(1) else {
             return warn!(%from, "too many connections: refused a client; raise the limit of open files");
         };
         let _ = socket.set_nodelay(true);
@@ -264,7 +266,7 @@ impl Frontend {
         };
         let account = Arc::clone(&client.account);
         let reserve =
-            Arc::new(move |bytes| Some(Box::new(account.charge(bytes).ok()?) as Reserved));
+            Arc::new(move |bytes| Some(Box::new(account.try_charge(bytes).ok()?) as Reserved));
         gateway
             .serve(
                 parts,
@@ -281,7 +283,7 @@ impl Frontend {
         request: Request<RecvStream>,
         mut respond: SendResponse<Unsent>,
     ) -> Option<()> {
-        let _charge = client.account.charge(CALL_BYTES).ok()?;
+        let _charge = client.account.try_charge(CALL_BYTES).ok()?;
         let (parts, body) = request.into_parts();
         let page = async {
             match consul::has_path(parts.uri.path()) {
@@ -305,7 +307,7 @@ impl Frontend {
             };
             let is_end = frame.is_none();
             let bytes = frame.and_then(|Ok(frame)| frame.into_data().ok()).unwrap_or_default();
-            let charge = client.account.charge(bytes.len()).ok()?;
+            let charge = client.account.try_charge(bytes.len()).ok()?;
             stream
                 .send_data(Unsent::new(Frame { bytes, charge }), is_end)
                 .ok()
@@ -319,8 +321,9 @@ async fn stalled(account: &Account) {
     let mut before = None;
     loop {
         sleep(TRANSFER_TIMEOUT).await;
-        let is_waiting = account.unsent.load(Relaxed) > 0 && account.held() > STALLED_BYTES_MAX;
-        let now = is_waiting.then(|| account.written.load(Relaxed));
+        let is_waiting =
+            account.owner.unsent.load(Relaxed) > 0 && account.charged() > STALLED_BYTES_MAX;
+        let now = is_waiting.then(|| account.owner.written.load(Relaxed));
         if now.is_some() && now == before {
             return;
         }

@@ -1,12 +1,12 @@
 //! Serves `/health`, `/version` and `/metrics`.
 
 use crate::bounds::DIAL_TIMEOUT;
-use crate::budget::Budget;
 use crate::call::context::Shared;
 use crate::upstream::member::Member;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response, StatusCode};
+use ingress::budget::Budget;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -84,16 +84,16 @@ impl Pages {
         for (name, budget) in
             [("buffer_bytes", &self.shared.memory), ("connections", &self.connections)]
         {
-            registry.register(name, "In use", ConstGauge::new(budget.used() as u64));
+            registry.register(name, "In use", budget.meter().used.clone());
             registry.register(
                 format!("{name}_max"),
                 "The limit",
-                ConstGauge::new(budget.total as u64),
+                ConstGauge::new(budget.total() as u64),
             );
             registry.register(
                 format!("{name}_refused"),
                 "Refusals at a limit",
-                budget.refused.clone(),
+                budget.meter().refused.clone(),
             );
         }
         register_members(&mut registry, &self.shared.cluster.members());

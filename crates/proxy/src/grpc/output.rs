@@ -54,7 +54,7 @@ impl Output {
         stream.reserve_capacity(1);
         while stream.capacity() == 0 {
             // The call reads nothing meanwhile, so the client can fill the stream's window.
-            let _unread = frame.charge.account.charge(STREAM_WINDOW_BYTES as usize)?;
+            let _unread = frame.charge.pool().try_charge(STREAM_WINDOW_BYTES as usize)?;
             let capacity = poll_fn(|context| stream.poll_capacity(context)).await;
             capacity.and_then(Result::ok).ok_or_else(cancelled)?;
         }
@@ -110,7 +110,7 @@ fn cancelled() -> Status {
 
 impl Unsent {
     pub(crate) fn new(frame: Frame) -> Self {
-        frame.charge.account.unsent.fetch_add(1, Relaxed);
+        frame.charge.pool().owner.unsent.fetch_add(1, Relaxed);
         Self(frame)
     }
 }
@@ -125,13 +125,13 @@ impl Buf for Unsent {
     }
 
     fn advance(&mut self, count: usize) {
-        self.0.charge.account.written.fetch_add(count, Relaxed);
+        self.0.charge.pool().owner.written.fetch_add(count, Relaxed);
         self.0.bytes.advance(count);
     }
 }
 
 impl Drop for Unsent {
     fn drop(&mut self) {
-        self.0.charge.account.unsent.fetch_sub(1, Relaxed);
+        self.0.charge.pool().owner.unsent.fetch_sub(1, Relaxed);
     }
 }

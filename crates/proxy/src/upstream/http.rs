@@ -132,7 +132,7 @@ pub(crate) async fn collect<E: From<Status>>(
     let mut bytes = Vec::new();
     while let Some(piece) = pieces.next().await {
         let piece = piece?;
-        charge.grow(piece.len())?;
+        charge.try_grow(piece.len())?;
         bytes.extend_from_slice(&piece);
     }
     bytes.shrink_to_fit();

@@ -1,7 +1,6 @@
 //! Holds one watch at a member, on a stream of its own.
 
 use crate::budget::{Account, Charge};
-use crate::grpc::message::encode;
 use crate::metrics::Counted;
 use crate::upstream::cluster::{Cluster, Placement};
 use crate::upstream::exchange::Exchange;
@@ -9,6 +8,7 @@ use crate::upstream::head::Head;
 use crate::upstream::member::{Member, Traffic};
 use crate::upstream::retry::Plan;
 use client::balance::{Failure, NO_LEADER, Repeat};
+use ingress::frame::encode;
 use prost::Message;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
@@ -52,7 +52,7 @@ impl Update {
 
     /// A copy that `account` pays for. It shares the keys and values.
     pub(super) fn charged_to(&self, account: &Arc<Account>) -> Result<Self, Status> {
-        let charge = account.charge(self.parts.iter().map(Message::encoded_len).sum())?;
+        let charge = account.try_charge(self.parts.iter().map(Message::encoded_len).sum())?;
         Ok(Self { parts: self.parts.clone(), charges: vec![charge] })
     }
 

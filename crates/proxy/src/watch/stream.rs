@@ -3,10 +3,11 @@
 use super::watcher::{Context, Notice, Watcher};
 use crate::bounds::WATCH_BYTES;
 use crate::budget::{Charge, OVER_BUDGET};
-use crate::grpc::message::{Frame, Messages, encode};
+use crate::grpc::message::{Frame, Messages};
 use crate::grpc::output::Output;
 use crate::metrics::Counted;
 use http::HeaderMap;
+use ingress::frame::encode;
 use ingress::task;
 use prost::Message;
 use proto::etcdserverpb::watch_request::RequestUnion;
@@ -132,11 +133,11 @@ impl Stream<'_> {
         if id != 0 && self.serials.contains_key(&id) {
             return self.refuse("mvcc: duplicate watch ID provided on the WatchStream").await;
         }
-        let charge = match self.context.head.account.charge(WATCH_BYTES + 3 * request.encoded_len())
-        {
-            Ok(charge) => charge,
-            Err(status) => return self.refuse(status.message()).await,
-        };
+        let charge =
+            match self.context.head.account.try_charge(WATCH_BYTES + 3 * request.encoded_len()) {
+                Ok(charge) => charge,
+                Err(status) => return self.refuse(status.message()).await,
+            };
         let progress_wanted = Arc::new(Notify::new());
         let watcher = Watcher {
             context: Arc::clone(&self.context),
@@ -272,7 +273,7 @@ impl Stream<'_> {
 
     async fn send(&mut self, response: &WatchResponse) -> Result<(), Status> {
         let bytes = encode(response);
-        let charge = self.context.head.account.charge(bytes.len()).map_err(resumable)?;
+        let charge = self.context.head.account.try_charge(bytes.len()).map_err(resumable)?;
         self.output.send(Frame { bytes, charge }).await.map_err(resumable)
     }
 }

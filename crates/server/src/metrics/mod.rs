@@ -23,7 +23,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
-pub(crate) use queues::{BudgetMeter, InboxDepth, LiveMetrics, PeerMeter, class_name};
+pub(crate) use queues::{InboxDepth, LiveMetrics, PeerMeter, class_name};
 use recent::RecentLoad;
 use scrape::Scrape;
 use std::sync::atomic::AtomicU64;

@@ -2,6 +2,7 @@
 
 use base::NodeId;
 use base::consistency::Level;
+use ingress::budget::Meter;
 use node::event::{Class, RequestError};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -24,13 +25,6 @@ const CLASSES: [&str; Class::COUNT] = ["urgent", "bulk", "freight"];
 /// The name of a class in metrics and logs.
 pub(crate) fn class_name(class: Class) -> &'static str {
     CLASSES.get(class as usize).copied().unwrap_or_default()
-}
-
-/// The metrics of one budget.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct BudgetMeter {
-    pub(crate) used: Number,
-    pub(crate) refused: Counter,
 }
 
 /// The depth of the lane's inbox.
@@ -196,10 +190,10 @@ impl LiveMetrics {
     }
 
     /// The metrics of a budget of size `total`, for one kind of callers.
-    pub(crate) fn budget(&self, name: &str, callers: &str, total: usize) -> BudgetMeter {
+    pub(crate) fn budget(&self, name: &str, callers: &str, total: usize) -> Meter {
         let labels = [("budget", name.to_owned()), ("callers", callers.to_owned())];
         self.budget_max.get_or_create(&labels).set(total as u64);
-        BudgetMeter {
+        Meter {
             used: self.budget_used.get_or_create(&labels).clone(),
             refused: self.budget_refused.get_or_create(&labels).clone(),
         }

@@ -1,7 +1,7 @@
 //! Limits concurrent tasks by cancelling the oldest, so that idle unauthenticated connections cannot lock out new
 //! ones. One address gets three quarters of the places, and then evicts only its own tasks.
 
-use crate::transport::network::Network;
+use ingress::network::Network;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};

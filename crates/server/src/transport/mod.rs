@@ -8,6 +8,5 @@ pub(crate) mod evict;
 pub(crate) mod http2;
 pub(crate) mod identity;
 pub(crate) mod listen;
-pub(crate) mod network;
 pub(crate) mod slots;
 pub(crate) mod traffic;

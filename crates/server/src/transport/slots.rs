@@ -3,7 +3,7 @@
 
 use crate::metrics::LiveMetrics;
 use crate::transport::evict::EvictOldest;
-use crate::transport::network::Network;
+use ingress::network::Network;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -102,7 +102,8 @@ async fn receive<E>(
     if text_bytes + headers.len() * HEADER_OVERHEAD_BYTES > HEADER_LIST_BYTES_MAX as usize {
         return Err(too_large("path and headers", HEADER_LIST_BYTES_MAX as usize));
     }
-    let charge = client.account.charge(CALL_BYTES + text_bytes + headers.len() * HEADER_BYTES)?;
+    let charge =
+        client.account.try_charge(CALL_BYTES + text_bytes + headers.len() * HEADER_BYTES)?;
     let mut received = 0;
     let body = body.map(|piece| {
         let piece = piece.map_err(|_| Status::invalid_argument("the request's body is broken"))?;

@@ -4,8 +4,8 @@
 //! sources of a kind have one together. Users and addresses are separate kinds, so that strangers cannot hide what a
 //! user tries.
 
-use crate::transport::network::Network;
 use base::Time;
+use ingress::network::Network;
 use std::collections::HashMap;
 use std::net::IpAddr;
 

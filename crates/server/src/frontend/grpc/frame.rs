@@ -1,31 +1,25 @@
-//! Encodes and decodes gRPC frames: a flag and a length before each message, which may be compressed.
+//! Reads and writes the frames of `ingress::frame` for a call, and words their errors.
 
 use super::content::ENCODING;
 use crate::config::bounds::STRANGER_MESSAGE_BYTES_MAX;
 use api::etcd::error::{Code, Status};
-use bytes::{Buf, BufMut, Bytes, BytesMut};
-use flate2::bufread::GzDecoder;
+use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, HeaderValue};
+use ingress::frame::{self, FrameError, Reassembler, Rules};
 use prost::Message;
-use std::io::Read;
 
-/// A flag and a length.
-pub(crate) const HEAD_BYTES: usize = 5;
+pub(crate) use ingress::frame::HEAD_BYTES;
 
 /// What the request messages of one call may be.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct MessageRules {
-    /// Applies before and after decompression.
-    pub(crate) bytes_max: usize,
-    gzip: bool,
-}
+pub(crate) struct MessageRules(pub(crate) Rules);
 
 impl MessageRules {
     /// Reads the compression from the call's headers.
     pub(crate) fn of(headers: &HeaderMap, bytes_max: usize) -> Result<Self, Status> {
         match headers.get(ENCODING).map(HeaderValue::as_bytes) {
-            None | Some(b"identity") => Ok(Self { bytes_max, gzip: false }),
-            Some(b"gzip") => Ok(Self { bytes_max, gzip: true }),
+            None | Some(b"identity") => Ok(Self(Rules { bytes_max, gzip: false })),
+            Some(b"gzip") => Ok(Self(Rules { bytes_max, gzip: true })),
             Some(other) => {
                 let other = String::from_utf8_lossy(other);
                 let why = format!("Content is compressed with `{other}` which isn't supported");
@@ -34,94 +28,59 @@ impl MessageRules {
         }
     }
 
-    /// Where the frame at the start of `bytes` ends, as soon as that is known.
+    /// See [`Rules::end`].
     pub(crate) fn end(self, bytes: &[u8]) -> Result<Option<usize>, Status> {
-        let &[flag, a, b, c, d, ..] = bytes else { return Ok(None) };
-        let length = u32::from_be_bytes([a, b, c, d]) as usize;
-        match flag {
-            1 if !self.gzip => {
-                Err(internal("grpc: compressed flag set with identity or empty encoding".into()))
-            }
-            2.. => Err(internal(format!("grpc: received unexpected payload format {flag}"))),
-            _ if length > self.bytes_max => Err(self.too_large("message", length)),
-            _ => Ok(Some(HEAD_BYTES + length)),
-        }
+        self.0.end(bytes).map_err(|why| self.status(why))
     }
 
-    /// The message in a whole frame that [`Self::end`] has accepted.
-    pub(crate) fn message(self, mut frame: Bytes) -> Result<Bytes, Status> {
-        let is_compressed = frame.first() == Some(&1);
-        frame.advance(HEAD_BYTES);
-        if !is_compressed {
-            return Ok(frame);
-        }
-        let mut message = Vec::new();
-        let read =
-            GzDecoder::new(&*frame).take(self.bytes_max as u64 + 1).read_to_end(&mut message);
-        match read {
-            Err(why) => Err(internal(format!("grpc: failed to decompress the message: {why}"))),
-            Ok(length) if length > self.bytes_max => {
-                Err(self.too_large("message after decompression", length))
-            }
-            Ok(_) => {
-                message.shrink_to_fit();
-                Ok(message.into())
-            }
-        }
+    /// See [`Rules::message`].
+    pub(crate) fn message(self, frame: Bytes) -> Result<Bytes, Status> {
+        self.0.message(frame).map_err(|why| self.status(why))
     }
 
-    fn too_large(self, what: &str, length: usize) -> Status {
-        // A stranger gets the error that a smaller request would get, at which clients log in.
-        if self.bytes_max == STRANGER_MESSAGE_BYTES_MAX {
-            return Status::USER_EMPTY;
+    fn status(self, why: FrameError) -> Status {
+        match why {
+            // A stranger gets the error that a smaller request would get, at which clients log in.
+            FrameError::TooLarge(_) if self.0.bytes_max == STRANGER_MESSAGE_BYTES_MAX => {
+                Status::USER_EMPTY
+            }
+            FrameError::TooLarge(why) => Status { code: Code::ResourceExhausted, text: why.into() },
+            FrameError::Malformed(why) => internal(why),
         }
-        let why =
-            format!("grpc: received {what} larger than max ({length} vs. {})", self.bytes_max);
-        Status { code: Code::ResourceExhausted, text: why.into() }
     }
 }
 
-/// Reassembles the single message of a unary call.
+/// Holds the single message of a unary call.
 #[derive(Debug, Default)]
 pub(crate) struct MessageBuffer {
-    /// The first piece, which is nearly always the whole message.
-    first: Bytes,
-    /// All pieces, if there are more.
-    all: BytesMut,
+    reassembler: Reassembler,
+    whole: Option<Bytes>,
 }
 
 impl MessageBuffer {
     /// Appends a piece. Errors are detected at once, so that the buffer stays within the message limit.
-    pub(crate) fn push(&mut self, piece: Bytes, rules: MessageRules) -> Result<(), Status> {
-        if self.first.is_empty() {
-            self.first = piece;
-        } else if !piece.is_empty() {
-            if self.all.is_empty() {
-                self.all.extend_from_slice(&self.first);
-            }
-            self.all.extend_from_slice(&piece);
+    pub(crate) fn push(&mut self, mut piece: Bytes, rules: MessageRules) -> Result<(), Status> {
+        if self.whole.is_none() {
+            self.whole =
+                self.reassembler.take(&mut piece, rules.0).map_err(|why| rules.status(why))?;
         }
-        match rules.end(self.so_far())? {
-            Some(end) if self.so_far().len() > end => {
-                Err(internal("more than one message in a unary call".into()))
-            }
-            _ => Ok(()),
+        match piece.is_empty() {
+            true => Ok(()),
+            false => Err(internal("more than one message in a unary call".into())),
         }
     }
 
     /// The bytes that have arrived.
-    pub(crate) fn so_far(&self) -> &[u8] {
-        if self.all.is_empty() { &self.first } else { &self.all }
+    pub(crate) fn bytes(&self) -> usize {
+        self.whole.as_ref().map_or(self.reassembler.partial_bytes(), Bytes::len)
     }
 
     /// Returns the message after the client has ended the stream.
     pub(crate) fn finish(self, rules: MessageRules) -> Result<Bytes, Status> {
-        let end = rules.end(self.so_far())?.unwrap_or(usize::MAX);
-        let whole = if self.all.is_empty() { self.first } else { self.all.freeze() };
-        match whole.len() {
-            0 => Err(internal("a unary call without a message".into())),
-            length if length == end => rules.message(whole),
-            _ => Err(internal("unexpected EOF".into())),
+        match self.whole {
+            Some(whole) => rules.message(whole),
+            None if self.bytes() == 0 => Err(internal("a unary call without a message".into())),
+            None => Err(internal("unexpected EOF".into())),
         }
     }
 }
@@ -138,11 +97,7 @@ pub(crate) fn internal(why: String) -> Status {
 
 /// The prefix of a message of this length.
 pub(crate) fn head(bytes: usize) -> Result<[u8; HEAD_BYTES], Status> {
-    let length = u32::try_from(bytes).map_err(|_| {
-        internal("the response exceeds gRPC's limit of 4 GiB; request fewer keys".into())
-    })?;
-    let [a, b, c, d] = length.to_be_bytes();
-    Ok([0, a, b, c, d])
+    frame::head(bytes).ok_or_else(beyond_limit)
 }
 
 /// The frame of an encoded message.
@@ -152,20 +107,20 @@ pub(crate) fn framed(message: &[u8]) -> Result<Bytes, Status> {
 
 /// Encodes a message and splits it off `buffer`, so that small messages share an allocation.
 pub(crate) fn outgoing(message: &impl Message, buffer: &mut BytesMut) -> Result<Bytes, Status> {
-    let bytes = message.encoded_len();
-    let head = head(bytes)?;
-    buffer.reserve(HEAD_BYTES + bytes);
-    buffer.put_slice(&head);
-    message.encode_raw(buffer);
-    Ok(buffer.split().freeze())
+    frame::encode_in(message, buffer).ok_or_else(beyond_limit)
+}
+
+fn beyond_limit() -> Status {
+    internal("the response exceeds gRPC's limit of 4 GiB; request fewer keys".into())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::Read;
 
     const MESSAGE_BYTES_MAX: usize = 2 << 20;
-    const PLAIN: MessageRules = MessageRules { bytes_max: MESSAGE_BYTES_MAX, gzip: false };
+    const PLAIN: MessageRules = MessageRules(Rules { bytes_max: MESSAGE_BYTES_MAX, gzip: false });
 
     fn read(pieces: &[&'static [u8]]) -> Result<Bytes, Status> {
         let mut incoming = MessageBuffer::default();
@@ -211,7 +166,7 @@ mod tests {
             let message = vec![7; bytes];
             let mut gzip = flate2::bufread::GzEncoder::new(&*message, flate2::Compression::fast());
             gzip.read_to_end(&mut frame).unwrap();
-            MessageRules { bytes_max, gzip: true }.message(frame.into())
+            MessageRules(Rules { bytes_max, gzip: true }).message(frame.into())
         };
         assert_eq!(read(9000, 9000), Ok(vec![7; 9000].into()));
         assert_eq!(read(9001, 9000).unwrap_err().code, Code::ResourceExhausted);

@@ -141,7 +141,7 @@ impl Relay {
         let kind = self.dispatcher.metrics().calls.of(path).kind().ok_or_else(|| unknown(path))?;
         let mut rules = MessageRules::of(&parts.headers, self.share.message_bytes_max)?;
         if path == keep_alive::PATH {
-            rules.bytes_max = keep_alive::MESSAGE_BYTES_MAX;
+            rules.0.bytes_max = keep_alive::MESSAGE_BYTES_MAX;
         }
         let shape = shape(path, kind);
         let is_stream = kind != "unary" || WAITING.contains(&path);

@@ -194,7 +194,7 @@ impl MessageReader {
     pub(super) fn poll(&mut self, context: &mut Context<'_>, charge: &mut Charge) -> Poll<Read> {
         while !self.body.is_end_stream() {
             let Poll::Ready(piece) = self.body.poll_data(context) else {
-                return match charge.try_resize(self.overhead + self.incoming.so_far().len()) {
+                return match charge.try_resize(self.overhead + self.incoming.bytes()) {
                     Ok(()) => Poll::Pending,
                     Err(why) => Poll::Ready(Some(Err(why))),
                 };

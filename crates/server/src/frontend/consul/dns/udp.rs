@@ -2,8 +2,8 @@
 
 use super::message::{DATAGRAM_BYTES_MAX, Transport, strip};
 use super::resolver::Resolver;
-use crate::transport::network::Network;
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use ingress::network::Network;
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

@@ -48,7 +48,7 @@ pub(crate) fn measure(endpoints: &[String], pid: u32, signal: Signal) -> Result<
 async fn put(client: Client, number: u64) -> Result {
     let key = format!("gap/{number:010}").into();
     let request = PutRequest { key, value: vec![b'v'; 256].into(), ..Default::default() };
-    Ok(client.send_put(request).await.map(drop)?)
+    Ok(client.send(request).await.map(drop)?)
 }
 
 /// Measures with any kind of client. `put` gets a client and a new number; `victim` names the process to signal.

@@ -5,6 +5,7 @@
 //! cargo run -p trimaran-client --example fencing
 //! ```
 
+use trimaran_client::wire::LeaseRevokeRequest;
 use trimaran_client::{Client, Error, Lock};
 
 /// A resource outside the store, such as a file server.
@@ -31,7 +32,7 @@ async fn main() -> Result<(), Error> {
     write(&client, &mut storage, "alice", &alice).await?;
 
     // The cluster does this when a holder is silent for the TTL.
-    client.lease_revoke(alice.lease().id()).await?;
+    client.send(LeaseRevokeRequest { id: alice.lease().id() }).await?;
 
     let bob = client.lock("locks/report").await?;
     write(&client, &mut storage, "bob", &bob).await?;

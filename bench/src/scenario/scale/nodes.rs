@@ -5,6 +5,7 @@ use super::observe::{self, CpuClock, KEYSPACE, POLL_INTERVAL};
 use crate::harness::cluster::{Cluster, Node, memory};
 use crate::harness::setup::{LoadFlags, Setup};
 use crate::load::run::block_on;
+use client::own::RecentEventsRequest;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
@@ -53,7 +54,9 @@ pub(super) fn run(
 /// The position of the metadata leader in `cluster.nodes`, if the first node's recent events name one.
 fn metadata_leader(cluster: &Cluster) -> Result<Option<usize>> {
     let node = observe::first_node(cluster)?;
-    let events = block_on(async { Ok(observe::client_of(node)?.events().await?) })?;
+    let events = block_on(async {
+        Ok(observe::client_of(node)?.send(RecentEventsRequest {}).await?.events)
+    })?;
     let newest = events.iter().rev().find_map(|event| event.text.split_once(" leads g0 "));
     let id = newest.and_then(|(id, _)| u64::from_str_radix(id, 16).ok());
     Ok(observe::member_ids(cluster)?.into_iter().position(|it| Some(it) == id))

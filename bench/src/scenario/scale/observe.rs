@@ -4,7 +4,8 @@ use crate::harness::cluster::{Cluster, Node, System};
 use crate::harness::setup::Setup;
 use crate::load::run::block_on;
 use client::Client;
-use client::own::Shard;
+use client::own::{ListKeyspacesRequest, Shard};
+use client::wire::MemberListRequest;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -63,7 +64,10 @@ pub(super) fn settle(cluster: &Cluster) -> Result {
 /// The shards of all keyspaces but `default`, as the metadata assigns them.
 pub(super) fn shards(cluster: &Cluster) -> Result<Vec<Shard>> {
     let node = first_node(cluster)?;
-    let all = block_on(async { Ok(client_of(node)?.keyspaces().await?) })?.keyspaces;
+    let all = block_on(async {
+        Ok(client_of(node)?.send(ListKeyspacesRequest { serializable: false }).await?)
+    })?
+    .keyspaces;
     Ok(all.into_iter().filter(|it| it.name != "default").flat_map(|it| it.shards).collect())
 }
 
@@ -72,7 +76,8 @@ fn leaders(cluster: &Cluster) -> Result<BTreeMap<u64, u64>> {
     block_on(async {
         let mut leaders = BTreeMap::new();
         for node in &cluster.nodes {
-            let held = client_of(node)?.local_keyspaces().await?.held;
+            let held =
+                client_of(node)?.send(ListKeyspacesRequest { serializable: true }).await?.held;
             leaders.extend(held.iter().filter(|it| it.leader != 0).map(|it| (it.group, it.leader)));
         }
         Ok(leaders)
@@ -84,7 +89,11 @@ pub(super) fn member_ids(cluster: &Cluster) -> Result<Vec<u64>> {
     let node = first_node(cluster)?;
     // A member publishes its name some time after it has joined.
     cluster.wait("name its members", || {
-        let members = block_on(async { Ok(client_of(node)?.members().await?) }).ok()?.members;
+        let members = block_on(async {
+            Ok(client_of(node)?.send(MemberListRequest { linearizable: true }).await?)
+        })
+        .ok()?
+        .members;
         let id = |number| Some(members.iter().find(|it| it.name == format!("n{number}"))?.id);
         (1..=cluster.nodes.len()).map(id).collect()
     })

@@ -7,7 +7,7 @@ use crate::load::gap::send_signal;
 use crate::load::run::block_on;
 use client::Client;
 use client::own::Shard;
-use client::wire::PutRequest;
+use client::wire::{MemberListRequest, PutRequest};
 use rustix::process::Signal;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -34,7 +34,7 @@ pub(super) fn freeze(setup: &Setup) -> Result {
         let mut clients = Vec::new();
         for node in others {
             let client = observe::client_of(node)?.in_keyspace(KEYSPACE)?;
-            client.members().await?;
+            client.send(MemberListRequest { linearizable: true }).await?;
             clients.push(client);
         }
         send_signal(victim.pid(), Signal::STOP)?;
@@ -66,7 +66,7 @@ async fn put_until_done(client: Client, number: u32, due: Instant) -> Result<(Du
     let (key, value) = (format!("freeze/{number}").into(), vec![b'v'; 256].into());
     let request = PutRequest { key, value, ..Default::default() };
     let mut failures = 0;
-    while let Err(why) = client.send_put(request.clone()).await {
+    while let Err(why) = client.send(request.clone()).await {
         failures += 1;
         if failures == ATTEMPTS_MAX {
             return Err(why.into());

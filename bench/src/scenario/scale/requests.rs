@@ -61,7 +61,7 @@ pub(super) fn range(setup: &Setup, nodes: usize) -> Result {
 async fn first_key(client: &Client, serializable: bool) -> Result {
     let (key, range_end) = (vec![0].into(), vec![0].into());
     let request = RangeRequest { key, range_end, limit: 1, serializable, ..Default::default() };
-    let found = client.send_range(request).await?.kvs.len();
+    let found = client.send(request).await?.kvs.len();
     if found == 1 { Ok(()) } else { Err(format!("a range with limit 1 has {found} keys").into()) }
 }
 

@@ -33,7 +33,7 @@ pub(super) async fn auth(
     match command {
         AuthCommand::Enable => {
             let header = loop {
-                match client.auth_enable(AuthEnableRequest {}).await {
+                match client.send(AuthEnableRequest {}).await {
                     Ok(response) => break response.header,
                     // Like etcdctl, grant the missing role and retry.
                     Err(error) if is_rejected_with(&error, "root user does not have root role") => {
@@ -45,11 +45,11 @@ pub(super) async fn auth(
             done(context, out, header, "Authentication Enabled".to_owned())
         }
         AuthCommand::Disable => {
-            let header = client.auth_disable(AuthDisableRequest {}).await?.header;
+            let header = client.send(AuthDisableRequest {}).await?.header;
             done(context, out, header, "Authentication Disabled".to_owned())
         }
         AuthCommand::Status => {
-            let response = client.auth_status(AuthStatusRequest {}).await?;
+            let response = client.send(AuthStatusRequest {}).await?;
             write(out, print::status(context.format.lines()?, &response))
         }
     }
@@ -61,14 +61,14 @@ fn is_rejected_with(error: &Error, text: &str) -> bool {
 }
 
 async fn make_root(context: &ClientContext) -> Result<(), Failure> {
-    let made = context.client.role_add(AuthRoleAddRequest { name: ROOT.into() }).await;
+    let made = context.client.send(AuthRoleAddRequest { name: ROOT.into() }).await;
     if let Err(error) = made
         && !is_rejected_with(&error, "role name already exists")
     {
         return Err(error.into());
     }
     let request = AuthUserGrantRoleRequest { user: ROOT.into(), role: ROOT.into() };
-    context.client.user_grant_role(request).await?;
+    context.client.send(request).await?;
     Ok(())
 }
 
@@ -82,7 +82,7 @@ pub(super) async fn user(
         UserCommand::Add(args) => add(args, context, out).await,
         UserCommand::Get(args) => get(args, context, out).await,
         UserCommand::List => {
-            let response = client.user_list(AuthUserListRequest {}).await?;
+            let response = client.send(AuthUserListRequest {}).await?;
             let names = NameList {
                 name: "users",
                 field: "User",
@@ -93,8 +93,7 @@ pub(super) async fn user(
         }
         UserCommand::Delete(args) => {
             let name = one(&args.words, "user delete command requires user name as its argument")?;
-            let header =
-                client.user_delete(AuthUserDeleteRequest { name: name.clone() }).await?.header;
+            let header = client.send(AuthUserDeleteRequest { name: name.clone() }).await?.header;
             done(context, out, header, format!("User {name} deleted"))
         }
         UserCommand::Passwd(args) => {
@@ -102,23 +101,21 @@ pub(super) async fn user(
             let password = new_password(&name, args.interactive == "true")?;
             let hashed_password = String::new();
             let request = AuthUserChangePasswordRequest { name, password, hashed_password };
-            let header = client.user_change_password(request).await?.header;
+            let header = client.send(request).await?.header;
             done(context, out, header, "Password updated".to_owned())
         }
         UserCommand::GrantRole(args) => {
             let why = "user grant command requires user name and role name as its argument";
             let [user, role] = two(&args.words, why)?;
             let message = format!("Role {role} is granted to user {user}");
-            let header =
-                client.user_grant_role(AuthUserGrantRoleRequest { user, role }).await?.header;
+            let header = client.send(AuthUserGrantRoleRequest { user, role }).await?.header;
             done(context, out, header, message)
         }
         UserCommand::RevokeRole(args) => {
             let why = "user revoke-role requires user name and role name as its argument";
             let [name, role] = two(&args.words, why)?;
             let message = format!("Role {role} is revoked from user {name}");
-            let header =
-                client.user_revoke_role(AuthUserRevokeRoleRequest { name, role }).await?.header;
+            let header = client.send(AuthUserRevokeRoleRequest { name, role }).await?.header;
             done(context, out, header, message)
         }
     }
@@ -141,19 +138,19 @@ async fn add(args: &UserAddArgs, context: &ClientContext, out: Out<'_>) -> Resul
     let options = Some(UserAddOptions { no_password: args.no_password });
     let message = format!("User {name} created");
     let request = AuthUserAddRequest { name, password, options, hashed_password: String::new() };
-    let header = context.client.user_add(request).await?.header;
+    let header = context.client.send(request).await?.header;
     done(context, out, header, message)
 }
 
 async fn get(args: &UserGetArgs, context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     let name = one(&args.words, "user get command requires user name as its argument")?;
-    let response = context.client.user_get(AuthUserGetRequest { name: name.clone() }).await?;
+    let response = context.client.send(AuthUserGetRequest { name: name.clone() }).await?;
     if !args.detail {
         return write(out, print::user(context.format.lines()?, &name, &response));
     }
     write(out, format!("User: {name}\n"))?;
     for name in response.roles {
-        let response = context.client.role_get(AuthRoleGetRequest { role: name.clone() }).await?;
+        let response = context.client.send(AuthRoleGetRequest { role: name.clone() }).await?;
         write(out, b"\n")?;
         write(out, print::role(context.format.lines()?, &name, &response))?;
     }
@@ -182,16 +179,16 @@ pub(super) async fn role(
     match command {
         RoleCommand::Add(args) => {
             let name = one(&args.words, "role add command requires role name as its argument")?;
-            let header = client.role_add(AuthRoleAddRequest { name: name.clone() }).await?.header;
+            let header = client.send(AuthRoleAddRequest { name: name.clone() }).await?.header;
             done(context, out, header, format!("Role {name} created"))
         }
         RoleCommand::Get(args) => {
             let name = one(&args.words, "role get command requires role name as its argument")?;
-            let response = client.role_get(AuthRoleGetRequest { role: name.clone() }).await?;
+            let response = client.send(AuthRoleGetRequest { role: name.clone() }).await?;
             write(out, print::role(context.format.lines()?, &name, &response))
         }
         RoleCommand::List => {
-            let response = client.role_list(AuthRoleListRequest {}).await?;
+            let response = client.send(AuthRoleListRequest {}).await?;
             let names = NameList {
                 name: "roles",
                 field: "Role",
@@ -202,8 +199,7 @@ pub(super) async fn role(
         }
         RoleCommand::Delete(args) => {
             let role = one(&args.words, "role delete command requires role name as its argument")?;
-            let header =
-                client.role_delete(AuthRoleDeleteRequest { role: role.clone() }).await?.header;
+            let header = client.send(AuthRoleDeleteRequest { role: role.clone() }).await?.header;
             done(context, out, header, format!("Role {role} deleted"))
         }
         RoleCommand::GrantPermission(args) => grant(args, context, out).await,
@@ -231,7 +227,7 @@ async fn grant(
     let perm = Some(Permission { perm_type: perm_type.into(), key, range_end });
     let message = format!("Role {name} updated");
     let request = AuthRoleGrantPermissionRequest { name, perm };
-    let header = context.client.role_grant_permission(request).await?.header;
+    let header = context.client.send(request).await?.header;
     done(context, out, header, message)
 }
 
@@ -257,7 +253,7 @@ async fn revoke(
     let message = format!("Permission of {what} is revoked from role {role}");
     let (key, range_end) = (key.into(), end.into());
     let request = AuthRoleRevokePermissionRequest { role, key, range_end };
-    let header = context.client.role_revoke_permission(request).await?.header;
+    let header = context.client.send(request).await?.header;
     done(context, out, header, message)
 }
 

@@ -2,7 +2,8 @@
 
 use crate::args::transport;
 use crate::failure::Failure;
-use client::wire::{Member, MemberAddRequest};
+use client::own::UpgradeStatusRequest;
+use client::wire::{Member, MemberAddRequest, MemberListRequest, StatusRequest};
 use client::{Client, Transport};
 use diagnosis::address::is_loopback;
 use server::config::{self, Joining, ProtocolKind, ServerConfig, Supported, Version};
@@ -80,8 +81,8 @@ async fn attempt(
     (client, endpoints): (&Client, &str),
     config: &ServerConfig,
 ) -> Result<Result<Joining, Failure>, client::Error> {
-    let response = client.members().await?;
-    let spoken = client.status_and_protocol().await?.1;
+    let response = client.send(MemberListRequest { linearizable: true }).await?;
+    let spoken = client.send(StatusRequest {}).await?.protocol;
     let Some(protocol) = spoken.as_deref().and_then(ProtocolKind::named) else {
         return Ok(Err(Failure::error("cannot join: the endpoint is not a trimaran cluster")));
     };
@@ -110,7 +111,7 @@ async fn attempt(
             }
             let peer_urls = config.initial_advertise_peer_urls.clone();
             let request = MemberAddRequest { peer_urls, is_learner: false };
-            let added = client.add_member(request).await?;
+            let added = client.send(request).await?;
             (added.member.map_or(0, |member| member.id), added.members)
         }
     };
@@ -124,7 +125,7 @@ async fn attempt(
 
 /// Rejects a cluster whose version this build does not support.
 async fn unsupported(client: &Client) -> Result<Option<Failure>, client::Error> {
-    let version = client.upgrade_status().await?.cluster_version;
+    let version = client.send(UpgradeStatusRequest {}).await?.cluster_version;
     let checked = Supported::BUILD.check(Version(u16::try_from(version).unwrap_or(u16::MAX)));
     Ok(checked.err().map(|why| Failure::error(format!("cannot join the cluster: {why}"))))
 }

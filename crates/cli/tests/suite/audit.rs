@@ -94,7 +94,7 @@ fn the_target_of_a_refused_change_is_logged() {
     Runtime::new().expect("a runtime").block_on(async {
         let client = client::Client::builder([&node.at]).user("ann", "pw").build();
         let client = client.expect("an address");
-        client.send_txn(puts(keys)).await.expect_err("it is refused");
+        client.send(puts(keys)).await.expect_err("it is refused");
     });
     let log = node.flushed("marker");
     for target in ["AddUser mallory", "Compact 17", "ReadUsers root", "Defragment", "\"secret\""] {

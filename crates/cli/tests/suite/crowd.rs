@@ -99,7 +99,7 @@ fn put(runtime: &Runtime, client: &Client, value: &str) -> i64 {
         value: value.to_owned().into(),
         ..Default::default()
     };
-    let done = runtime.block_on(client.send_put(request)).expect("it is served");
+    let done = runtime.block_on(client.send(request)).expect("it is served");
     done.header.expect("a header").revision
 }
 
@@ -175,7 +175,7 @@ fn second_server_reports_a_port_or_data_directory_in_use() {
     let _again = Running::start(again);
     wait_until("it starts on what it had", || {
         let range = client::wire::RangeRequest { key: "k".into(), ..Default::default() };
-        let found = runtime.block_on(server.client().send_range(range));
+        let found = runtime.block_on(server.client().send(range));
         found.is_ok_and(|found| found.count == 1)
     });
 }

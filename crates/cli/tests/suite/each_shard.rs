@@ -178,7 +178,7 @@ fn watch_and_delete_over_a_thousand_shards_enforce_permissions() {
         let root = root.build().expect("a client");
         let (name, password) = ("ann".to_owned(), "pw".to_owned());
         let change = AuthUserChangePasswordRequest { name, password, ..Default::default() };
-        root.user_change_password(change).await.expect("it is changed");
+        root.send(change).await.expect("it is changed");
         write(&root, "again").await;
     });
     (0..40).for_each(|_| drop(resumed.until("again")));

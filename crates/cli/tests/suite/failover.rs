@@ -85,7 +85,7 @@ async fn everything(node: &Node, serializable: bool) -> Result<Acknowledged, cli
     let range_end = b"x".to_vec().into();
     let request = RangeRequest { key, range_end, serializable, ..RangeRequest::default() };
     let pair = |kv: KeyValue| (kv.key.to_vec(), kv.value.to_vec());
-    Ok(client.send_range(request).await?.kvs.into_iter().map(pair).collect())
+    Ok(client.send(request).await?.kvs.into_iter().map(pair).collect())
 }
 
 fn missing(acknowledged: &Acknowledged, found: &Acknowledged) -> Vec<String> {
@@ -162,7 +162,7 @@ async fn write(name: String, endpoints: Vec<String>, shared: Arc<Shared>) -> Ack
             },
         );
         // Whatever has no answer may be there or not: each key is written once.
-        if client.send_put(request).await.is_ok() {
+        if client.send(request).await.is_ok() {
             shared.note(begun);
             acknowledged.insert(key, value);
         }

@@ -44,7 +44,7 @@ fn the_builder_sets_tls_user_keyspace_and_consistency() {
     block_on(async {
         let root = builder.clone().build()?;
         let (name, password) = ("ann".to_owned(), "secret".to_owned());
-        root.user_add(AuthUserAddRequest { name, password, ..Default::default() }).await?;
+        root.send(AuthUserAddRequest { name, password, ..Default::default() }).await?;
         let ann = builder.clone().user("ann", "secret");
         assert!(!format!("{ann:?}").contains("secret"));
         assert!(ann.build()?.get("k").await.expect_err("she has no role").is_denied());
@@ -52,7 +52,7 @@ fn the_builder_sets_tls_user_keyspace_and_consistency() {
         assert!(matches!(wrong, Err(Error::Login { .. })), "{wrong:?}");
 
         let shop = CreateKeyspaceRequest { name: "shop".into(), shards: 1, ..Default::default() };
-        root.create_keyspace(shop).await?;
+        root.send(shop).await?;
         let shop = builder.keyspace("shop").consistency(Level::Session).policy(Policy::Random);
         let shop = shop.build()?;
         shop.put("k", "v").await?;

@@ -63,7 +63,7 @@ async fn write(
         }
         let key = format!("{name}/{number}");
         let request = PutRequest { key: key.clone().into(), ..PutRequest::default() };
-        match client.send_put(request).await {
+        match client.send(request).await {
             Ok(_) => drop(written.lock().expect("no writer panics").insert(key)),
             // Perhaps all nodes that it knows are gone.
             Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
@@ -79,6 +79,6 @@ async fn keys(endpoints: &[String]) -> BTreeSet<String> {
         keys_only: true,
         ..RangeRequest::default()
     };
-    let found = client.send_range(all).await.expect("the cluster answers").kvs;
+    let found = client.send(all).await.expect("the cluster answers").kvs;
     found.iter().map(|kv| String::from_utf8_lossy(&kv.key).into_owned()).collect()
 }

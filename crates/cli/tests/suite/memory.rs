@@ -57,29 +57,28 @@ fn nested_range_transaction_uses_bounded_memory() {
         let clients = [0, 1, 2].map(|at| connect(at).expect("the endpoint is valid"));
         for hundred in 0..10 {
             let puts = (0..100).map(|at| put(format!("k{hundred}{at:02}")));
-            clients[0].send_txn(txn(puts)).await.expect("it is written");
+            clients[0].send(txn(puts)).await.expect("it is written");
         }
         let before = [0, 1, 2].map(peak);
         let ranges = Op::RequestRange(range.clone());
         let cubed = many(many(many(ranges.clone(), 20), 20), 20);
-        let refused = clients[0].send_txn(txn([put("k-mark".into()), cubed])).await;
+        let refused = clients[0].send(txn([put("k-mark".into()), cubed])).await;
         let refused = refused.expect_err("it reads too much").to_string();
         assert!(refused.contains("reads too much data"), "{refused}");
 
         // One that fits is answered in full, and only the node that was asked builds the response.
         let fits = txn([many(many(ranges, 20), 10), put("other".into())]);
         assert!(
-            prost::Message::encoded_len(&clients[0].send_txn(fits).await.expect("it fits"))
-                > 2 << 20
+            prost::Message::encoded_len(&clients[0].send(fits).await.expect("it fits")) > 2 << 20
         );
         for (at, client) in clients.iter().enumerate().skip(1) {
-            assert_eq!(client.send_range(range.clone()).await.expect("it serves").count, 1000);
+            assert_eq!(client.send(range.clone()).await.expect("it serves").count, 1000);
             assert!(peak(at) < before[at] + 16, "{} MiB, and {} before", peak(at), before[at]);
         }
 
         let RangeRequest { key, range_end, .. } = range;
         let delete = DeleteRangeRequest { key, range_end, prev_kv: true };
-        assert_eq!(clients[1].send_delete(delete).await.expect("it deletes").prev_kvs.len(), 1000);
+        assert_eq!(clients[1].send(delete).await.expect("it deletes").prev_kvs.len(), 1000);
     });
 }
 
@@ -164,12 +163,9 @@ fn restart_at_full_quota_stays_within_the_documented_memory() {
                 let (key, value) = (key.to_string().into(), value.clone());
                 Op::RequestPut(PutRequest { key, value, ..Default::default() })
             };
-            let header = client.send_txn(txn(batch.iter().map(put))).await.expect("it fits").header;
+            let header = client.send(txn(batch.iter().map(put))).await.expect("it fits").header;
             let revision = header.expect("a header").revision;
-            client
-                .compact(CompactionRequest { revision, physical: true })
-                .await
-                .expect("it is done");
+            client.send(CompactionRequest { revision, physical: true }).await.expect("it is done");
         }
     });
     wait_until("it has a checkpoint", || cluster.dir.join("n1/state-1-a.manifest").exists());

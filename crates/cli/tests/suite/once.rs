@@ -72,10 +72,9 @@ fn write_with_a_lost_response_is_applied_once() {
             let endpoints: Vec<&String> = way.iter().map(|thief| &thief.address).collect();
             let client =
                 Client::builder(&endpoints).timeout(PATIENCE).build().expect("endpoints are fine");
-            client.send_put(put("before")).await.expect("nothing is wrong yet");
+            client.send(put("before")).await.expect("nothing is wrong yet");
             way[0].steals.store(true, Ordering::SeqCst);
-            let answer =
-                client.send_put(put(&format!("once/{number}"))).await.expect("it is answered");
+            let answer = client.send(put(&format!("once/{number}"))).await.expect("it is answered");
             assert!(!way[0].steals.load(Ordering::SeqCst), "an answer was stolen");
             last = answer.header.expect("it has one").revision;
         }
@@ -88,7 +87,7 @@ fn write_with_a_lost_response_is_applied_once() {
             .timeout(PATIENCE)
             .build()
             .expect("endpoints are fine");
-        let found = client.send_range(all).await.expect("it is answered");
+        let found = client.send(all).await.expect("it is answered");
         let versions: Vec<i64> = found.kvs.iter().map(|kv| kv.version).collect();
         assert_eq!(versions, [1; WRITES], "each was written once");
         // Each round writes twice, and nothing else does.

@@ -58,7 +58,7 @@ async fn written(endpoints: Vec<String>, key: String, since: Instant) -> Duratio
         Client::builder(&endpoints).timeout(timeout).build().expect("endpoints are fine").plain();
     let client = client.in_keyspace(NAME).expect("a name");
     let put = PutRequest { key: key.into(), value: b"v".to_vec().into(), ..PutRequest::default() };
-    while client.send_put(put.clone()).await.is_err() {
+    while client.send(put.clone()).await.is_err() {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     since.elapsed()

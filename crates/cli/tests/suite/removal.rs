@@ -2,6 +2,7 @@
 
 use crate::harness::{Cluster, Output, Running, command, send, wait_until};
 use client::Client;
+use client::own::ListKeyspacesRequest;
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -32,7 +33,10 @@ fn copies(runtime: &Runtime, endpoints: &[String]) -> BTreeMap<u64, usize> {
     for endpoint in endpoints {
         let client = Client::new([endpoint]).expect("an endpoint");
         // One that was removed has ended.
-        let held = runtime.block_on(client.keyspaces()).map(|it| it.held).unwrap_or_default();
+        let held = runtime
+            .block_on(client.send(ListKeyspacesRequest { serializable: false }))
+            .map(|it| it.held)
+            .unwrap_or_default();
         let shards = held.iter().filter(|held| held.group > 1);
         shards.for_each(|held| *copies.entry(held.group).or_default() += 1);
     }

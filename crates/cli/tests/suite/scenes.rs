@@ -2,7 +2,7 @@
 //! against our server, and `compare` against etcd.
 
 use crate::harness::{PATIENCE, Running, output, send, without_our_words};
-use client::wire::CompactionRequest;
+use client::wire::{CompactionRequest, LeaseRevokeRequest};
 use client::{Client, Condition, Entry, Error, Event};
 use rustix::process::Signal;
 use std::path::Path;
@@ -128,7 +128,7 @@ async fn history(client: &Client) -> Result<(), Error> {
     let second = watch.next().await?;
     assert!(matches!(&second, Event::Delete(it) if it.mod_revision == both.revision), "{second:?}");
     let revision = client.put("h/b", "").await?.revision;
-    client.compact(CompactionRequest { revision, physical: true }).await?;
+    client.send(CompactionRequest { revision, physical: true }).await?;
     let late = async { client.watch("h/").prefix().after(before).await?.next().await };
     assert!(matches!(late.await, Err(Error::Compacted { oldest }) if oldest == revision));
     Ok(())
@@ -146,7 +146,7 @@ async fn leases(client: &Client) -> Result<(), Error> {
     assert_eq!(client.get("l/detached").await?.entries[0].lease, Some(detached));
     let rounded = client.lease(Duration::from_millis(30_001)).await?;
     assert_eq!(rounded.ttl(), Duration::from_secs(31));
-    client.lease_revoke(rounded.id()).await?;
+    client.send(LeaseRevokeRequest { id: rounded.id() }).await?;
     assert!(matches!(rounded.revoke().await, Err(Error::LeaseLost)));
     Ok(())
 }

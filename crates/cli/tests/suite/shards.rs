@@ -88,7 +88,7 @@ async fn write(
         }
         let key = format!("k{number}");
         let request = PutRequest { key: key.clone().into(), ..PutRequest::default() };
-        match client.send_put(request).await {
+        match client.send(request).await {
             Ok(_) => drop(written.lock().expect("no writer panics").insert(key)),
             Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
         }
@@ -102,7 +102,7 @@ async fn keys(endpoint: &str) -> BTreeSet<String> {
         keys_only: true,
         ..RangeRequest::default()
     };
-    let found = client(&[endpoint.to_owned()], PATIENCE).send_range(all).await;
+    let found = client(&[endpoint.to_owned()], PATIENCE).send(all).await;
     let found = found.expect("the cluster answers").kvs;
     found.iter().map(|kv| String::from_utf8_lossy(&kv.key).into_owned()).collect()
 }

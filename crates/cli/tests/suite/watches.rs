@@ -12,7 +12,7 @@ fn connect(endpoint: &str) -> Client {
 
 async fn put(client: &Client, key: &str) -> i64 {
     let put = PutRequest { key: key.to_owned().into(), value: "v".into(), ..Default::default() };
-    client.send_put(put).await.expect("it is written").header.expect("a header").revision
+    client.send(put).await.expect("it is written").header.expect("a header").revision
 }
 
 /// The revisions of the next `count` events.
@@ -49,7 +49,7 @@ fn a_watch_at_a_paused_follower_survives_a_compaction() {
             send(pid, Signal::STOP);
             let written = [put(&writer, "k").await, put(&writer, "k").await];
             let compact = CompactionRequest { revision: written[1], physical: true };
-            writer.compact(compact).await.expect("it is compacted");
+            writer.send(compact).await.expect("it is compacted");
             send(pid, Signal::CONT);
             assert_eq!(events(&mut watch, 2).await, written);
         }
@@ -81,15 +81,15 @@ fn member_without_the_shard_relays_watches_and_ranges_across_a_failover() {
         let mut written = vec![put(&client, "k").await];
         for at in 0..9 {
             let (key, value) = (format!("large/{at}").into(), vec![at; 1 << 20].into());
-            client.send_put(PutRequest { key, value, ..Default::default() }).await.expect("a put");
+            client.send(PutRequest { key, value, ..Default::default() }).await.expect("a put");
         }
         let (key, range_end) = ("large/".into(), "large0".into());
-        let range = client.send_range(RangeRequest { key, range_end, ..Default::default() }).await;
+        let range = client.send(RangeRequest { key, range_end, ..Default::default() }).await;
         assert_eq!(range.expect("it is read").kvs.len(), 9);
         send(leader, Signal::STOP);
         // A read is sent to another holder, and returns when there is a new leader.
         let read = RangeRequest { key: "k".into(), ..Default::default() };
-        client.send_range(read).await.expect("it is read");
+        client.send(read).await.expect("it is read");
         written.push(put(&client, "k").await);
         let received = events(&mut watch, 2).await;
         send(leader, Signal::CONT);

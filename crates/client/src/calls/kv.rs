@@ -1,5 +1,6 @@
 //! Calls of the KV service.
 
+use crate::calls::send::Call;
 use crate::client::Client;
 use crate::error::Error;
 use crate::members::metadata::MemberConnection;
@@ -17,72 +18,92 @@ use tonic::metadata::MetadataValue;
 /// The maximum response size. A range has no limit of its own.
 const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
 
-impl Client {
-    /// Like [`Client::put`], with the protocol's messages.
-    pub async fn send_put(&self, request: PutRequest) -> Result<PutResponse, Error> {
-        self.write_key(&request.key, |channel| {
-            let request = require_leader(request.clone());
+/// A `RangeRequest` or a `TxnRequest` with the levels that it accepts. Its response also says how it was served.
+#[derive(Clone, Debug)]
+pub struct AtLevel<R> {
+    /// The request.
+    pub request: R,
+    /// Its levels. A transaction that may write is always linearizable.
+    pub consistency: Consistency,
+}
+
+impl Call for PutRequest {
+    type Response = PutResponse;
+
+    async fn send(self, client: &Client) -> Result<PutResponse, Error> {
+        let call = |channel| {
+            let request = require_leader(self.clone());
             async move { stub(channel).put(request).await }
-        })
-        .await
+        };
+        client.write_key(&self.key, call).await
     }
+}
 
-    /// Like [`Client::get`], with the protocol's messages. `serializable` asks for the level `eventual`.
-    pub async fn send_range(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
-        let levels = if request.serializable { Consistency::EVENTUAL } else { self.consistency };
-        Ok(self.send_range_at(request, levels).await?.0)
+impl Call for DeleteRangeRequest {
+    type Response = DeleteRangeResponse;
+
+    async fn send(self, client: &Client) -> Result<DeleteRangeResponse, Error> {
+        let call = |channel| {
+            let request = require_leader(self.clone());
+            async move { stub(channel).delete_range(request).await }
+        };
+        client.write_key(&self.key, call).await
     }
+}
 
-    /// Like [`Client::send_range`], at one of these levels. Also returns how it was served.
-    pub async fn send_range_at(
-        &self,
-        mut request: RangeRequest,
-        consistency: Consistency,
-    ) -> Result<(RangeResponse, Served), Error> {
+/// It gets the client's levels, or `eventual` if it is `serializable`.
+impl Call for RangeRequest {
+    type Response = RangeResponse;
+
+    async fn send(self, client: &Client) -> Result<RangeResponse, Error> {
+        let consistency =
+            if self.serializable { Consistency::EVENTUAL } else { client.consistency };
+        Ok(client.send(AtLevel { request: self, consistency }).await?.0)
+    }
+}
+
+impl Call for AtLevel<RangeRequest> {
+    type Response = (RangeResponse, Served);
+
+    async fn send(self, client: &Client) -> Result<Self::Response, Error> {
+        let Self { mut request, consistency } = self;
         request.serializable = consistency.first().level == Level::Eventual;
-        self.read_key(&request.key, consistency, |channel| {
+        let call = |channel| {
             let request = read_request(request.clone(), consistency);
             async move { stub(channel).range(request).await }
-        })
-        .await
+        };
+        client.read_key(&request.key, consistency, call).await
     }
+}
 
-    /// Like [`Client::delete`], with the protocol's messages.
-    pub async fn send_delete(
-        &self,
-        request: DeleteRangeRequest,
-    ) -> Result<DeleteRangeResponse, Error> {
-        self.write_key(&request.key, |channel| {
-            let request = require_leader(request.clone());
-            async move { stub(channel).delete_range(request).await }
-        })
-        .await
+impl Call for TxnRequest {
+    type Response = TxnResponse;
+
+    async fn send(self, client: &Client) -> Result<TxnResponse, Error> {
+        Ok(client.send(AtLevel { request: self, consistency: Consistency::LINEARIZABLE }).await?.0)
     }
+}
 
-    /// Like [`Client::txn`], with the protocol's messages.
-    pub async fn send_txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
-        Ok(self.send_txn_at(request, Consistency::LINEARIZABLE).await?.0)
-    }
+/// Only a transaction that cannot write says how it was served.
+impl Call for AtLevel<TxnRequest> {
+    type Response = (TxnResponse, Option<Served>);
 
-    /// Like [`Client::send_txn`]. If it only reads, it gets one of these levels and returns how it was served.
-    pub async fn send_txn_at(
-        &self,
-        mut request: TxnRequest,
-        mut consistency: Consistency,
-    ) -> Result<(TxnResponse, Option<Served>), Error> {
+    async fn send(self, client: &Client) -> Result<Self::Response, Error> {
+        let Self { mut request, mut consistency } = self;
         if let Some(key) = written(&request) {
             let call = |channel| {
                 let request = require_leader(request.clone());
                 async move { stub(channel).txn(request).await }
             };
-            return Ok((self.write_key(key, call).await?, None));
+            return Ok((client.write_key(key, call).await?, None));
         }
         // etcd knows no levels, and reads from its own state if all ranges say so.
         if !consistency.is_weak() && is_serializable(&request) {
             consistency = Consistency::EVENTUAL;
         }
         for op in request.success.iter_mut().chain(&mut request.failure) {
-            if let (Some(Op::RequestRange(range)), true) = (&mut op.request, consistency.is_weak())
+            if consistency.is_weak()
+                && let Some(Op::RequestRange(range)) = &mut op.request
             {
                 range.serializable = consistency.first().level == Level::Eventual;
             }
@@ -92,7 +113,7 @@ impl Client {
             async move { stub(channel).txn(request).await }
         };
         let key = first_read(&request).unwrap_or_default();
-        let (response, served) = self.read_key(key, consistency, call).await?;
+        let (response, served) = client.read_key(key, consistency, call).await?;
         Ok((response, Some(served)))
     }
 }

@@ -1,4 +1,4 @@
-//! The methods of [`Client`](crate::Client), one file for each service. Uses `retry` and `members`.
+//! Sends the protocol's messages: [`Client::send`](crate::Client::send) for each unary call, and the streams. Uses `retry` and `members`.
 
 /// A closure that sends `$request` with this method of a stub, each time that it is given a connection.
 macro_rules! rpc {
@@ -10,12 +10,10 @@ macro_rules! rpc {
     };
 }
 
-pub(crate) mod cluster;
-pub(crate) mod extensions;
+pub(crate) mod admin;
 pub(crate) mod kv;
 pub(crate) mod lease;
-pub(crate) mod maintenance;
+pub(crate) mod send;
 pub(crate) mod sequence;
 pub(crate) mod snapshot;
-pub(crate) mod users;
 pub(crate) mod watch;

@@ -1,5 +1,6 @@
 //! Reads one key or a range of keys.
 
+use crate::calls::kv::AtLevel;
 use crate::client::Client;
 use crate::error::Error;
 use crate::keys::entry::{Entry, copy, revision};
@@ -82,8 +83,10 @@ impl Get {
     }
 
     async fn send(self) -> Result<GetResponse, Error> {
-        let (response, served) =
-            self.client.send_range_at(self.request, self.client.consistency).await?;
+        let (response, served) = self
+            .client
+            .send(AtLevel { request: self.request, consistency: self.client.consistency })
+            .await?;
         Ok(GetResponse {
             entries: response.kvs.into_iter().map(Entry::from).collect(),
             count: u64::try_from(response.count).unwrap_or_default(),

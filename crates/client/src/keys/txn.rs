@@ -1,5 +1,6 @@
 //! Runs transactions and conditional writes.
 
+use crate::calls::kv::AtLevel;
 use crate::client::Client;
 use crate::error::Error;
 use crate::keys::condition::Condition;
@@ -85,7 +86,10 @@ impl Txn {
             let read = self.client.get(&condition.key).count_only();
             self = self.then(read);
         }
-        let (response, served) = self.client.send_txn_at(self.request, self.consistency).await?;
+        let (response, served) = self
+            .client
+            .send(AtLevel { request: self.request, consistency: self.consistency })
+            .await?;
         let revision = revision(response.header);
         let responses = if is_empty { Vec::new() } else { response.responses };
         let gets = responses.into_iter().filter_map(|op| match op.response? {

@@ -75,7 +75,7 @@ impl Put {
     }
 
     async fn send(self) -> Result<PutResponse, Error> {
-        let response = self.client.send_put(self.request).await?;
+        let response = self.client.send(self.request).await?;
         let previous = response.prev_kv.map(Entry::from);
         Ok(PutResponse { revision: revision(response.header), previous })
     }
@@ -92,7 +92,7 @@ impl Delete {
     }
 
     pub(crate) async fn send(self) -> Result<DeleteResponse, Error> {
-        let response = self.client.send_delete(self.request).await?;
+        let response = self.client.send(self.request).await?;
         Ok(DeleteResponse {
             revision: revision(response.header),
             deleted: u64::try_from(response.deleted).unwrap_or_default(),

@@ -2,6 +2,7 @@
 
 use crate::client::Client;
 use crate::error::Error;
+use proto::etcdserverpb::LeaseKeepAliveRequest;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -120,7 +121,7 @@ async fn keep_alive(client: Client, lease: i64, renewed: watch::Sender<LeaseVali
     loop {
         sleep_until(validity.until.min(Instant::now() + pause)).await;
         let requested_at = Instant::now();
-        match timeout_at(validity.until, client.lease_keep_alive(lease)).await {
+        match timeout_at(validity.until, client.send(LeaseKeepAliveRequest { id: lease })).await {
             Ok(Ok(response)) if response.ttl > 0 => {
                 validity = LeaseValidity::since(requested_at, response.ttl);
                 renewed.send_replace(validity);

@@ -10,7 +10,7 @@ use trimaran_client::wire::{
     self, MemberListResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, StatusResponse,
     TxnResponse, WatchCreateRequest,
 };
-use trimaran_client::{Client, Consistency, Error, Policy};
+use trimaran_client::{AtLevel, Client, Consistency, Error, Policy};
 
 /// Silence is waited for to its end; a slow machine must have connected before.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -31,9 +31,9 @@ fn put() -> PutRequest {
 async fn calls_to_closed_ports_fail_as_unreachable() {
     let client =
         Client::builder([dead().await, dead().await]).timeout(TIMEOUT).build().expect("a client");
-    let error = client.send_put(put()).await.expect_err("nobody is there");
+    let error = client.send(put()).await.expect_err("nobody is there");
     assert!(matches!(error, Error::Unreachable { .. }), "{error:?}");
-    let error = client.send_range(RangeRequest::default()).await.expect_err("nobody is there");
+    let error = client.send(RangeRequest::default()).await.expect_err("nobody is there");
     assert!(matches!(error, Error::Unreachable { .. }), "{error:?}");
     let error = client.send_watch(WatchCreateRequest::default()).next().await.expect_err("nobody");
     assert!(matches!(error, Error::Unreachable { .. }), "{error:?}");
@@ -48,11 +48,11 @@ async fn a_write_that_is_not_answered_has_an_unknown_outcome() {
     };
     let member = Member::new(deaf).await;
     let client = Client::builder([&member.address]).timeout(TIMEOUT).build().expect("a client");
-    let error = client.send_put(put()).await.expect_err("it is silent");
+    let error = client.send(put()).await.expect_err("it is silent");
     assert!(
         matches!(&error, Error::UnknownOutcome { endpoint, .. } if *endpoint == member.address)
     );
-    let error = client.send_range(RangeRequest::default()).await.expect_err("it is silent");
+    let error = client.send(RangeRequest::default()).await.expect_err("it is silent");
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
 }
 
@@ -67,10 +67,10 @@ async fn a_connection_that_is_dead_is_not_used_again() {
     };
     let member = Member::new(deaf_at_first).await;
     let client = Client::builder([&member.address]).timeout(TIMEOUT).build().expect("a client");
-    let error = client.send_range(RangeRequest::default()).await.expect_err("it is silent");
+    let error = client.send(RangeRequest::default()).await.expect_err("it is silent");
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
     heals.store(true, Ordering::SeqCst);
-    client.send_range(RangeRequest::default()).await.expect("the next connection is heard");
+    client.send(RangeRequest::default()).await.expect("the next connection is heard");
 }
 
 /// Nobody has heard of the write itself before somebody counts it.
@@ -78,7 +78,7 @@ async fn a_connection_that_is_dead_is_not_used_again() {
 async fn write_is_not_sent_if_writer_registration_times_out() {
     let member = Member::new(|_, _| Then::Silence).await;
     let client = Client::builder([&member.address]).timeout(TIMEOUT).build().expect("a client");
-    let error = client.send_put(put()).await.expect_err("it is silent");
+    let error = client.send(put()).await.expect_err("it is silent");
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
     assert!(member.heard("Put").is_empty());
 }
@@ -95,8 +95,8 @@ async fn interrupted_write_is_retried_with_the_same_sequence_number() {
     let second = Member::new(|_, _| told(&PutResponse::default())).await;
     let endpoints = [first.address.clone(), dead().await, second.address.clone()];
     let client = Client::builder(&endpoints).timeout(PATIENT).build().expect("a client");
-    client.send_put(put()).await.expect("the second one answers");
-    client.send_put(put()).await.expect("and again");
+    client.send(put()).await.expect("the second one answers");
+    client.send(put()).await.expect("and again");
     let (cut, numbers) = (first.heard("Put"), second.heard("Put"));
     let parts = |number: &Option<String>| {
         let number = number.as_ref().expect("it has a number");
@@ -119,7 +119,7 @@ async fn write_is_not_retried_if_the_server_does_not_deduplicate() {
     let second = Member::new(plain).await;
     let endpoints = [first.address.clone(), dead().await, second.address.clone()];
     let client = Client::builder(&endpoints).timeout(PATIENT).build().expect("a client");
-    let error = client.send_put(put()).await.expect_err("it hung up");
+    let error = client.send(put()).await.expect_err("it hung up");
     assert!(matches!(&error, Error::UnknownOutcome { endpoint, .. } if *endpoint == first.address));
     assert_eq!((first.heard("Put"), second.heard("Put").len()), (vec![None], 0));
 }
@@ -135,9 +135,9 @@ async fn rejected_retry_after_a_lost_response_has_an_unknown_outcome() {
     };
     let member = Member::new(script).await;
     let client = Client::builder([&member.address]).timeout(PATIENT).build().expect("a client");
-    let error = client.send_put(put()).await.expect_err("it is refused");
+    let error = client.send(put()).await.expect_err("it is refused");
     assert!(matches!(&error, Error::UnknownOutcome { text, .. } if text == full), "{error:?}");
-    let error = client.send_put(put()).await.expect_err("it is refused");
+    let error = client.send(put()).await.expect_err("it is refused");
     assert!(matches!(&error, Error::Rejected { text, .. } if text == full), "{error:?}");
 }
 
@@ -151,8 +151,8 @@ async fn client_registers_a_new_writer_after_a_sequence_gap_error() {
     };
     let member = Member::new(script).await;
     let client = Client::builder([&member.address]).timeout(PATIENT).build().expect("a client");
-    client.send_put(put()).await.expect("it is answered");
-    client.send_put(put()).await.expect("it is answered");
+    client.send(put()).await.expect("it is answered");
+    client.send(put()).await.expect("it is answered");
     let numbers = member.heard("Put");
     assert_eq!((member.heard("Txn").len(), numbers.len()), (2, 3));
     assert_ne!(numbers[0], numbers[2], "another writer");
@@ -181,7 +181,7 @@ async fn calls_go_straight_to_the_leader_once_it_is_known() {
     });
     let client = Client::builder([given.await.address]).timeout(PATIENT).build().expect("a client");
     while leader.heard("Range").is_empty() {
-        client.send_range(RangeRequest::default()).await.expect("it is answered");
+        client.send(RangeRequest::default()).await.expect("it is answered");
     }
 }
 
@@ -196,7 +196,9 @@ async fn a_weak_read_is_hedged_and_a_silent_member_is_ejected() {
         .build()
         .expect("a client");
     for _ in 0..12 {
-        let read = client.send_range_at(RangeRequest::default(), Consistency::EVENTUAL).await;
+        let read = client
+            .send(AtLevel { request: RangeRequest::default(), consistency: Consistency::EVENTUAL })
+            .await;
         assert_eq!(read.expect("the live one answers").1.endpoint, live.address);
     }
     assert!((3..6).contains(&paused.heard("Range").len()), "{:?}", paused.heard("Range"));

@@ -6,7 +6,8 @@ use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::{Out, note, write};
 use crate::print::{self, EndpointHash, EndpointHealth, EndpointStatus, Format, Lines};
-use client::{Client, Error};
+use client::wire::{AlarmRequest, HashKvRequest, MemberListRequest, StatusRequest};
+use client::{Client, Error, MemberStatus};
 use ingress::task;
 use std::time::Instant;
 
@@ -32,7 +33,7 @@ pub(crate) async fn endpoints(
     if !cluster {
         return Ok(context.endpoints.clone());
     }
-    let members = context.client.members().await?.members;
+    let members = context.client.send(MemberListRequest { linearizable: true }).await?.members;
     let responses = join_all(members.iter().map(|member| reach(context, member))).await;
     for (member, response) in members.iter().zip(responses) {
         if let Some(Err(Some(url))) = response {
@@ -74,13 +75,13 @@ async fn status(
     endpoints: &[String],
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    let query = |client: Client| async move { client.status_and_protocol().await };
+    let query = |client: Client| async move { client.send(StatusRequest {}).await };
     let responses = query_endpoints(context, endpoints, query).await?;
     let mut failed = false;
     let mut statuses = Vec::new();
     for (endpoint, response) in responses {
         match response {
-            Ok((response, reported)) => {
+            Ok(MemberStatus { response, protocol: reported }) => {
                 let reported = protocol.then(|| reported.unwrap_or_else(|| "unknown".into()));
                 statuses.push(EndpointStatus { endpoint, response, protocol: reported });
             }
@@ -100,7 +101,7 @@ async fn hash_kv(
     endpoints: &[String],
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    let query = move |client: Client| async move { client.hash_kv(revision).await };
+    let query = move |client: Client| async move { client.send(HashKvRequest { revision }).await };
     let mut last = None;
     let mut hashes = Vec::new();
     for (endpoint, response) in query_endpoints(context, endpoints, query).await? {
@@ -152,7 +153,7 @@ async fn trouble(client: &Client) -> Option<String> {
 }
 
 async fn alarms(client: &Client) -> Option<String> {
-    match client.alarms().await {
+    match client.send(AlarmRequest::default()).await {
         Ok(response) if response.alarms.is_empty() => None,
         Ok(response) => {
             let names = response.alarms.iter().map(|alarm| alarm.alarm().as_str_name());

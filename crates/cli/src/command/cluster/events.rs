@@ -6,6 +6,8 @@ use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::{Out, write};
 use crate::print::{self, MemberEvent};
+use client::own::RecentEventsRequest;
+use client::wire::MemberListRequest;
 use diagnosis::summary::with_names;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -40,8 +42,10 @@ pub(crate) async fn run(
 
 /// The events of all reachable members, sorted by their timestamps.
 async fn events(context: &ClientContext) -> Result<Vec<MemberEvent>, Failure> {
-    let members = context.client.members().await?.members;
-    let query = |it: Reached| async move { it.client.events().await.ok() };
+    let members = context.client.send(MemberListRequest { linearizable: true }).await?.members;
+    let query = |it: Reached| async move {
+        it.client.send(RecentEventsRequest {}).await.ok().map(|it| it.events)
+    };
     let responses = query_members(context, &members, query).await;
     let mut all = Vec::new();
     for (member, events) in members.iter().zip(responses) {

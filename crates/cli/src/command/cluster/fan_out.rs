@@ -1,8 +1,8 @@
 //! Queries all members concurrently, so that an unresponsive one does not delay the others.
 
 use crate::command::context::ClientContext;
-use client::Client;
-use client::wire::{Member, StatusResponse};
+use client::wire::{Member, StatusRequest, StatusResponse};
+use client::{Client, MemberStatus};
 use ingress::task;
 use tokio::time::timeout;
 
@@ -46,8 +46,8 @@ pub(in crate::command) fn reach(
     async move {
         let mut misrouted_url = None;
         for (url, client) in clients {
-            let response = timeout(time_limit, client.status_and_protocol()).await;
-            let Ok(Ok((status, protocol))) = response else { continue };
+            let response = timeout(time_limit, client.send(StatusRequest {})).await;
+            let Ok(Ok(MemberStatus { response: status, protocol })) = response else { continue };
             if status.header.as_ref().is_some_and(|header| header.member_id == id) {
                 return Ok(Reached { client, url, status, protocol });
             }

@@ -8,7 +8,12 @@ use crate::command::context::ClientContext;
 use crate::command::number;
 use crate::failure::Failure;
 use crate::output::{Out, note, write};
-use client::wire::{AlarmResponse, StatusResponse};
+use client::own::ListKeyspacesRequest;
+use client::wire::alarm_request::AlarmAction;
+use client::wire::{
+    AlarmMember, AlarmRequest, AlarmResponse, DefragmentRequest, MemberListRequest,
+    MoveLeaderRequest, StatusRequest, StatusResponse,
+};
 
 pub(crate) async fn alarm(
     command: &AlarmCommand,
@@ -16,7 +21,7 @@ pub(crate) async fn alarm(
     out: Out<'_>,
 ) -> Result<(), Failure> {
     let printer = context.printer()?;
-    let mut response = context.client.alarms().await?;
+    let mut response = context.client.send(AlarmRequest::default()).await?;
     if matches!(command, AlarmCommand::Disarm) {
         let raised = response.alarms.len();
         response = disarm(response, context).await?;
@@ -36,7 +41,9 @@ pub(crate) async fn alarm(
 /// Names the other keyspaces that refuse writes. They go to standard error, because scripts expect etcdctl's output.
 async fn name_other_alarms(context: &ClientContext) {
     // etcd has no keyspaces.
-    let Ok(listed) = context.client.local_keyspaces().await else { return };
+    let Ok(listed) = context.client.send(ListKeyspacesRequest { serializable: true }).await else {
+        return;
+    };
     if listed.keyspaces.is_empty() {
         return;
     }
@@ -53,8 +60,9 @@ async fn name_other_alarms(context: &ClientContext) {
 /// Disarms every raised alarm and returns those alarms.
 async fn disarm(raised: AlarmResponse, context: &ClientContext) -> Result<AlarmResponse, Failure> {
     let mut disarmed = AlarmResponse { header: raised.header, alarms: Vec::new() };
-    for alarm in raised.alarms {
-        let response = context.client.disarm(alarm).await?;
+    for AlarmMember { member_id, alarm } in raised.alarms {
+        let request = AlarmRequest { action: AlarmAction::Deactivate.into(), member_id, alarm };
+        let response = context.client.send(request).await?;
         disarmed.header = response.header;
         disarmed.alarms.extend(response.alarms);
     }
@@ -70,23 +78,24 @@ pub(crate) async fn move_leader(
     let [target] = args.words.as_slice() else {
         return Err(Failure::arguments("move-leader command needs 1 argument"));
     };
-    let known = context.client.known_members().await?.members;
+    let known = context.client.send(MemberListRequest { linearizable: false }).await?.members;
     // An argument that is neither a name nor an id gets etcdctl's error.
     let target = match find(target, &known) {
         Ok(id) => id,
         Err(_) => number::member(target).map_err(Failure::arguments)?,
     };
-    let statuses =
-        query_endpoints(context, &context.endpoints, |client| async move { client.status().await });
+    let statuses = query_endpoints(context, &context.endpoints, |client| async move {
+        client.send(StatusRequest {}).await
+    });
     let leader = statuses.await?.into_iter().find_map(|(endpoint, response)| {
-        let response = response.ok()?;
+        let response = response.ok()?.response;
         (member_of(&response) == response.leader).then_some((endpoint, response.leader))
     });
     let Some((endpoint, leader)) = leader else {
         let given = context.endpoints.join(" ");
         return Err(Failure::arguments(format!("no leader endpoint given at [{given}]")));
     };
-    context.of(&endpoint)?.move_leader(target).await?;
+    context.of(&endpoint)?.send(MoveLeaderRequest { target_id: target }).await?;
     write(out, format!("Leadership transferred from {leader:x} to {target:x}\n"))
 }
 
@@ -102,7 +111,7 @@ pub(crate) async fn defrag(
 ) -> Result<(), Failure> {
     let mut failed = false;
     for endpoint in endpoints(context, args.cluster).await? {
-        match context.of(&endpoint)?.defragment().await {
+        match context.of(&endpoint)?.send(DefragmentRequest {}).await {
             Ok(_) => {
                 let text = format!("Finished defragmenting etcd member[{endpoint}]\n");
                 write(out, text)?;

@@ -7,7 +7,9 @@ use crate::command::number;
 use crate::failure::Failure;
 use crate::output::{Out, write};
 use crate::print::{self, MemberChange};
-use client::wire::{Member, MemberAddRequest, MemberUpdateRequest};
+use client::wire::{
+    Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberUpdateRequest,
+};
 
 pub(crate) async fn run(
     command: &MemberCommand,
@@ -16,7 +18,7 @@ pub(crate) async fn run(
 ) -> Result<(), Failure> {
     match command {
         MemberCommand::List(_) => {
-            let response = context.client.members().await?;
+            let response = context.client.send(MemberListRequest { linearizable: true }).await?;
             write(out, print::members(context.format, &response))
         }
         MemberCommand::Add(args) => add(args, context, out).await,
@@ -30,7 +32,7 @@ pub(crate) async fn run(
         MemberCommand::Update(args) => update(args, context, out).await,
         MemberCommand::Promote(args) => {
             let id = member(&args.words, context).await?;
-            let response = context.client.promote_member(id).await?;
+            let response = context.client.send(MemberPromoteRequest { id }).await?;
             let change = MemberChange { verb: "promoted in", id };
             write(out, print::changed(context.format, change, response.header, response.members))
         }
@@ -45,7 +47,7 @@ async fn add(args: &MemberAddArgs, context: &ClientContext, out: Out<'_>) -> Res
         return Err(Failure::arguments("member peer urls not provided"));
     }
     let request = MemberAddRequest { peer_urls: args.peer_urls.clone(), is_learner: args.learner };
-    let response = context.client.add_member(request).await?;
+    let response = context.client.send(request).await?;
     write(out, print::added(context.format, name, &response))
 }
 
@@ -59,7 +61,7 @@ async fn update(
     }
     let id = member(&args.words, context).await?;
     let request = MemberUpdateRequest { id, peer_urls: args.peer_urls.clone() };
-    let response = context.client.update_member(request).await?;
+    let response = context.client.send(request).await?;
     let change = MemberChange { verb: "updated in", id };
     write(out, print::changed(context.format, change, response.header, response.members))
 }
@@ -67,7 +69,7 @@ async fn update(
 /// Resolves a member argument: a hexadecimal id, as in etcdctl, or a name.
 pub(crate) async fn member(words: &[String], context: &ClientContext) -> Result<u64, Failure> {
     let [word] = words else { return Err(Failure::arguments("member ID is not provided")) };
-    find(word, &context.client.members().await?.members)
+    find(word, &context.client.send(MemberListRequest { linearizable: true }).await?.members)
 }
 
 pub(crate) fn find(word: &str, known: &[Member]) -> Result<u64, Failure> {

@@ -6,8 +6,8 @@ use crate::failure::Failure;
 use crate::output::{Out, write};
 use crate::print::{Format, Lines};
 use client::Error;
-use client::own::{Keyspace, Shard};
-use client::wire::{Member, ResponseHeader};
+use client::own::{Keyspace, ListKeyspacesRequest, Shard};
+use client::wire::{Member, MemberListRequest, MemberRemoveRequest, ResponseHeader};
 use std::collections::BTreeMap;
 use tokio::time::sleep;
 
@@ -24,7 +24,8 @@ pub(crate) async fn remove(
     context: &ClientContext,
     out: Out<'_>,
 ) -> Result<Removed, Failure> {
-    let before = holders(context.client.keyspaces().await?.keyspaces);
+    let before =
+        holders(context.client.send(ListKeyspacesRequest { serializable: false }).await?.keyspaces);
     let for_people = context.format == Format::Lines(Lines::Simple);
     if !for_people || !before.values().any(|nodes| nodes.contains(&id)) {
         return ask_until_gone(id, context).await;
@@ -35,7 +36,9 @@ pub(crate) async fn remove(
         Err(why) = report_progress(id, name, context, out) => return Err(why),
     };
     let mut lacking = 0;
-    for keyspace in context.client.keyspaces().await?.keyspaces {
+    for keyspace in
+        context.client.send(ListKeyspacesRequest { serializable: false }).await?.keyspaces
+    {
         let has_fewer =
             |it: &&Shard| before.get(&it.group).is_some_and(|nodes| it.nodes.len() < nodes.len());
         let fewer: Vec<&Shard> = keyspace.shards.iter().filter(has_fewer).collect();
@@ -63,7 +66,13 @@ async fn report_progress(
     context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    while !context.client.keyspaces().await?.drained.contains(&id) {
+    while !context
+        .client
+        .send(ListKeyspacesRequest { serializable: false })
+        .await?
+        .drained
+        .contains(&id)
+    {
         sleep(POLL_INTERVAL).await;
     }
     let hint = format!("to cancel: trimaran node undrain {name}");
@@ -82,14 +91,14 @@ fn holders(keyspaces: Vec<Keyspace>) -> BTreeMap<u64, Vec<u64>> {
 
 async fn ask_until_gone(id: u64, context: &ClientContext) -> Result<Removed, Failure> {
     loop {
-        match context.client.remove_member(id).await {
+        match context.client.send(MemberRemoveRequest { id }).await {
             Ok(response) => {
                 return Ok(Removed { header: response.header, members: response.members });
             }
             Err(why) if why.holds_shards() => {}
             // The removal may have succeeded: check the member list.
             Err(Error::UnknownOutcome { .. }) => {
-                let now = context.client.members().await?;
+                let now = context.client.send(MemberListRequest { linearizable: true }).await?;
                 if now.members.iter().all(|member| member.id != id) {
                     return Ok(Removed { header: now.header, members: now.members });
                 }

@@ -3,14 +3,14 @@
 use super::fan_out::{Reached, query_members};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use client::own::KeyspacesResponse;
-use client::wire::Member;
+use client::own::{KeyspacesResponse, ListKeyspacesRequest};
+use client::wire::{Member, MemberListRequest};
 use diagnosis::cluster_status::ClusterStatus;
 use tokio::time::timeout;
 
 /// Collects the shard status from all reachable members.
 pub(crate) async fn cluster_status(context: &ClientContext) -> Result<ClusterStatus, Failure> {
-    of(context, context.client.members().await?.members).await
+    of(context, context.client.send(MemberListRequest { linearizable: true }).await?.members).await
 }
 
 /// Collects it from these members. One that gets no current list of keyspaces in time still reports its own replicas.
@@ -21,15 +21,23 @@ pub(crate) async fn of(
     // A member without a leader would wait for one and delay the whole command.
     let time_limit = context.timeouts.dial;
     let query = move |it: Reached| async move {
-        match timeout(time_limit, it.client.keyspaces()).await {
+        match timeout(time_limit, it.client.send(ListKeyspacesRequest { serializable: false }))
+            .await
+        {
             Ok(Ok(report)) => Some((true, report)),
-            _ => Some((false, timeout(time_limit, it.client.local_keyspaces()).await.ok()?.ok()?)),
+            _ => Some((
+                false,
+                timeout(time_limit, it.client.send(ListKeyspacesRequest { serializable: true }))
+                    .await
+                    .ok()?
+                    .ok()?,
+            )),
         }
     };
     let responses = query_members(context, &members, query).await;
     let listed = match responses.iter().flatten().find(|(is_current, _)| *is_current) {
         Some((_, report)) => report.clone(),
-        None => context.client.keyspaces().await?,
+        None => context.client.send(ListKeyspacesRequest { serializable: false }).await?,
     };
     let KeyspacesResponse { keyspaces, held, drained, .. } = listed;
     let ids: Vec<u64> = members.iter().map(|member| member.id).collect();

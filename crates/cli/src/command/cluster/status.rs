@@ -9,8 +9,8 @@ use crate::failure::Failure;
 use crate::output::{Out, note, write};
 use crate::print;
 use client::Client;
-use client::own::Held;
-use client::wire::{AuthStatusRequest, Member};
+use client::own::{Held, ListKeyspacesRequest, UpgradeStatusRequest};
+use client::wire::{AuthStatusRequest, Member, MemberListRequest, StatusRequest};
 use diagnosis::address::{address_of, is_loopback};
 use diagnosis::health::{
     ClusterHealth, FLEXIBLE_PROTOCOL, HealthState, NodeHealth, may_have_quorum,
@@ -104,7 +104,11 @@ pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHeal
 /// A member's report of its replica of `default`, if its protocol allows quorums other than majorities.
 async fn default_replica(member: &Reached, time_limit: Duration) -> Option<Held> {
     member.protocol.as_deref().filter(|protocol| *protocol == FLEXIBLE_PROTOCOL)?;
-    let report = timeout(time_limit, member.client.local_keyspaces()).await.ok()?.ok()?;
+    let report =
+        timeout(time_limit, member.client.send(ListKeyspacesRequest { serializable: true }))
+            .await
+            .ok()?
+            .ok()?;
     report.held.into_iter().min_by_key(|held| held.group)
 }
 
@@ -118,7 +122,9 @@ async fn clusters(context: &ClientContext, members: &[Member]) -> BTreeMap<u64, 
     let urls: BTreeMap<&str, &String> = urls.map(|url| (address_of(url), url)).collect();
     let ids = urls.values().map(|url| {
         let (client, time_limit) = (context.of(url).ok(), context.timeouts.dial);
-        async move { timeout(time_limit, client?.status_and_protocol()).await.ok()?.ok()?.0.header }
+        async move {
+            timeout(time_limit, client?.send(StatusRequest {})).await.ok()?.ok()?.response.header
+        }
     });
     let mut clusters: BTreeMap<u64, Vec<String>> = BTreeMap::new();
     for (address, header) in urls.keys().zip(join_all(ids).await) {
@@ -134,7 +140,7 @@ async fn clusters(context: &ClientContext, members: &[Member]) -> BTreeMap<u64, 
 /// A node knows no client URLs before the first election, or after it has lost its log. Missing ones are taken from the
 /// other endpoints: from their lists, and from which member answers at each.
 async fn members(context: &ClientContext) -> Result<(Vec<Member>, u64), Failure> {
-    let list = context.client.known_members().await?;
+    let list = context.client.send(MemberListRequest { linearizable: false }).await?;
     let (mut members, source) = (list.members, list.header.map_or(0, |header| header.member_id));
     let lacks_url = |member: &Member| !member.name.is_empty() && member.client_urls.is_empty();
     if !members.iter().any(lacks_url) {
@@ -142,7 +148,12 @@ async fn members(context: &ClientContext) -> Result<(Vec<Member>, u64), Failure>
     }
     let lists = context.endpoints.iter().map(|endpoint| {
         let (client, time_limit) = (context.of(endpoint).ok(), context.timeouts.dial);
-        async move { timeout(time_limit, client?.known_members()).await.ok()?.ok() }
+        async move {
+            timeout(time_limit, client?.send(MemberListRequest { linearizable: false }))
+                .await
+                .ok()?
+                .ok()
+        }
     });
     for (endpoint, list) in context.endpoints.iter().zip(join_all(lists).await) {
         let Some(list) = list.flatten() else { continue };
@@ -159,11 +170,11 @@ async fn members(context: &ClientContext) -> Result<(Vec<Member>, u64), Failure>
 }
 
 async fn upgrade(client: &Client, time_limit: Duration) -> Option<Upgrade> {
-    Some(Upgrade::new(&timeout(time_limit, client.upgrade_status()).await.ok()?.ok()?))
+    Some(Upgrade::new(&timeout(time_limit, client.send(UpgradeStatusRequest {})).await.ok()?.ok()?))
 }
 
 async fn has_users(client: &Client) -> Option<bool> {
-    match client.auth_status(AuthStatusRequest {}).await {
+    match client.send(AuthStatusRequest {}).await {
         Ok(status) => Some(status.enabled),
         // The request is denied only if authentication is enabled and the user is not root.
         Err(why) => why.is_denied().then_some(true),

@@ -6,6 +6,8 @@ use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::{Out, write};
 use crate::print;
+use client::own::{FinishUpgradeRequest, UpgradeStatusRequest};
+use client::wire::MemberListRequest;
 use diagnosis::upgrade::Upgrade;
 
 pub(crate) async fn run(
@@ -13,17 +15,17 @@ pub(crate) async fn run(
     context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    let mut status = context.client.upgrade_status().await?;
+    let mut status = context.client.send(UpgradeStatusRequest {}).await?;
     let upgrade = Upgrade::new(&status);
     if matches!(command, UpgradeCommand::Finish) && upgrade.is_under_way() {
         if !upgrade.awaited.is_empty() {
             let names = upgrade.awaited.join(", ");
             return Err(Failure::error(format!("{upgrade}\n  try: upgrade or remove {names}")));
         }
-        context.client.finish_upgrade(upgrade.target).await?;
-        status = context.client.upgrade_status().await?;
+        context.client.send(FinishUpgradeRequest { cluster_version: upgrade.target }).await?;
+        status = context.client.send(UpgradeStatusRequest {}).await?;
     }
-    let members = context.client.known_members().await?.members;
+    let members = context.client.send(MemberListRequest { linearizable: false }).await?.members;
     let id = |it: Reached| async move { Some(it.status.header?.member_id) };
     let reached: Vec<u64> =
         query_members(context, &members, id).await.into_iter().flatten().collect();

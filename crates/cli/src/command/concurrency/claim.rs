@@ -21,7 +21,7 @@ pub(crate) async fn stay(
 ) -> Result<(), Failure> {
     let printer = context.printer()?;
     let own = RangeRequest { key: lock.key().to_vec().into(), ..RangeRequest::default() };
-    write(out, printer.range(&context.client.send_range(own).await?, None, false))?;
+    write(out, printer.range(&context.client.send(own).await?, None, false))?;
     tokio::select! {
         () = lock.lost() => Err(Failure::error("session expired, or its key was deleted")),
         () = stop.asked() => Ok(()),

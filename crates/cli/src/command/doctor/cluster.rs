@@ -8,7 +8,9 @@ use crate::command::consul;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use client::Client;
-use client::wire::{AuthUserGetRequest, AuthUserListRequest, HashKvResponse, Member};
+use client::wire::{
+    AuthUserGetRequest, AuthUserListRequest, HashKvRequest, HashKvResponse, Member,
+};
 use diagnosis::cluster_status::ClusterStatus;
 use diagnosis::doctor::facts::{ClusterFacts, Obstacle, Unmonitored};
 use diagnosis::doctor::metrics::MemberMetrics;
@@ -66,10 +68,10 @@ async fn unmonitored(
 }
 
 async fn without_roles(client: &Client) -> Option<Vec<String>> {
-    let all = client.user_list(AuthUserListRequest {}).await.ok()?.users;
+    let all = client.send(AuthUserListRequest {}).await.ok()?.users;
     let mut idle = Vec::new();
     for name in all.into_iter().take(USERS_MAX) {
-        let user = client.user_get(AuthUserGetRequest { name: name.clone() }).await.ok()?;
+        let user = client.send(AuthUserGetRequest { name: name.clone() }).await.ok()?;
         idle.extend(user.roles.is_empty().then_some(name));
     }
     Some(idle)
@@ -111,7 +113,7 @@ async fn hashes(
     let revision = status.map(|header| header.revision).min().unwrap_or_default();
     let time_limit = context.timeouts.dial;
     let query = move |it: Reached| async move {
-        timeout(time_limit, it.client.hash_kv(revision)).await.ok()?.ok()
+        timeout(time_limit, it.client.send(HashKvRequest { revision })).await.ok()?.ok()
     };
     by_member(members, query_members(context, members, query).await)
 }

@@ -10,7 +10,10 @@ use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::{Out, write};
 use crate::print;
-use client::own::{CreateKeyspaceRequest, Partition, Shard};
+use client::own::{
+    CreateKeyspaceRequest, DrainRequest, OfflineRequest, Partition, PlaceRequest,
+    RemoveKeyspaceRequest, ReplicateRequest, SetQuotaRequest, Shard,
+};
 use diagnosis::cluster_status::ClusterStatus;
 use diagnosis::size::size;
 use std::time::{Duration, Instant};
@@ -41,7 +44,10 @@ pub(super) async fn run(
                 set_quota(name, *bytes, context, out).await?;
             }
             let Some(replicas) = replicas else { return Ok(()) };
-            context.client.replicate(name, *replicas).await?;
+            context
+                .client
+                .send(ReplicateRequest { name: name.into(), replicas: *replicas })
+                .await?;
             let there = |cluster_status: &ClusterStatus| {
                 let keyspace = cluster_status.keyspace(name)?;
                 let held =
@@ -74,7 +80,7 @@ async fn set_quota(
             "the quota of default is the --quota-backend-bytes of the members",
         ));
     }
-    context.client.set_quota(name, bytes).await?;
+    context.client.send(SetQuotaRequest { name: name.into(), bytes }).await?;
     let quota = if bytes == 0 { "--quota-backend-bytes".into() } else { size(bytes) };
     write(out, format!("{name}: the quota is {quota}\n"))
 }
@@ -110,9 +116,9 @@ async fn create(
     if *replicas == Some(0) {
         return Err(Failure::arguments("--replicas 0: a keyspace needs at least one replica"));
     }
-    context.client.create_keyspace(request).await?;
+    context.client.send(request).await?;
     if let Some(bytes) = args.quota {
-        context.client.set_quota(name, bytes).await.map_err(|why| {
+        context.client.send(SetQuotaRequest { name: name.into(), bytes }).await.map_err(|why| {
             Failure::error(format!(
                 "{name} was created, but its quota may not be set: {why}\n  try: trimaran keyspace set {name} --quota {bytes}"
             ))
@@ -170,7 +176,7 @@ async fn remove(
             args.name
         )));
     }
-    context.client.remove_keyspace(&args.name).await?;
+    context.client.send(RemoveKeyspaceRequest { name: args.name.clone() }).await?;
     write(out, format!("deleted {}\n", args.name))
 }
 
@@ -219,7 +225,7 @@ pub(super) async fn shard(
                      try: members with fewer shards (`trimaran node ls`), or another --weight or --zone for them"
                 )));
             }
-            context.client.place(shard.group, &to).await?;
+            context.client.send(PlaceRequest { group: shard.group, members: to.clone() }).await?;
             let there = |cluster_status: &ClusterStatus| {
                 let shard = cluster_status.keyspace(name)?.shards.get(*number)?;
                 let holds = |id: &&u64| !shard.moving && cluster_status.holds(**id, shard.group);
@@ -254,7 +260,7 @@ pub(super) async fn node(
         }
         NodeCommand::Offline { node } => {
             let id = member(std::slice::from_ref(node), context).await?;
-            context.client.set_offline(id, true).await?;
+            context.client.send(OfflineRequest { member: id, on: true }).await?;
             write(
                 out,
                 format!(
@@ -264,17 +270,17 @@ pub(super) async fn node(
         }
         NodeCommand::Online { node } => {
             let id = member(std::slice::from_ref(node), context).await?;
-            context.client.set_offline(id, false).await?;
+            context.client.send(OfflineRequest { member: id, on: false }).await?;
             write(out, format!("{node} is replaced again if it stays silent\n"))
         }
         NodeCommand::Undrain { node } => {
             let id = member(std::slice::from_ref(node), context).await?;
-            context.client.drain(id, false).await?;
+            context.client.send(DrainRequest { member: id, on: false }).await?;
             write(out, format!("{node} may hold shards again\n"))
         }
         NodeCommand::Drain { node } => {
             let id = member(std::slice::from_ref(node), context).await?;
-            context.client.drain(id, true).await?;
+            context.client.send(DrainRequest { member: id, on: true }).await?;
             settle(context, out, |cluster_status| drained(node, id, cluster_status)).await
         }
     }

@@ -16,6 +16,6 @@ pub(crate) async fn run(
         return Err(Failure::arguments("compaction command needs 1 argument"));
     };
     let revision = number::decimal(revision).map_err(Failure::error)?;
-    context.client.compact(CompactionRequest { revision, physical: args.physical }).await?;
+    context.client.send(CompactionRequest { revision, physical: args.physical }).await?;
     write(out, format!("compacted revision {revision}\n"))
 }

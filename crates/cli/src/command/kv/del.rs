@@ -17,7 +17,7 @@ pub(crate) async fn run(
         return each_shard(request(args)?, context, out).await;
     }
     let printer = context.printer()?;
-    let response = context.client.send_delete(request(args)?).await?;
+    let response = context.client.send(request(args)?).await?;
     write(out, printer.delete(&response))
 }
 

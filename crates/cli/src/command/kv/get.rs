@@ -6,9 +6,9 @@ use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::{Out, note, write};
 use crate::print::{Lines, Printer, served};
-use client::Served;
 use client::wire::RangeRequest;
 use client::wire::range_request::{SortOrder, SortTarget};
+use client::{AtLevel, Served};
 
 pub(crate) async fn run(
     args: &GetArgs,
@@ -28,7 +28,8 @@ pub(crate) async fn run(
     if args.print_value_only && printer.format != Lines::Simple {
         return Err(Failure::arguments("print-value-only is only for `--write-out=simple`"));
     }
-    let (response, served) = context.client.send_range_at(request, levels.consistency).await?;
+    let (response, served) =
+        context.client.send(AtLevel { request, consistency: levels.consistency }).await?;
     let served = levels.is_reported.then_some(&served);
     note_served(printer, served);
     write(out, printer.range(&response, served, args.print_value_only))

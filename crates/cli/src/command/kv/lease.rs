@@ -5,7 +5,10 @@ use crate::command::context::ClientContext;
 use crate::command::number;
 use crate::failure::Failure;
 use crate::output::{Out, write};
-use client::wire::{LeaseGrantRequest, LeaseKeepAliveResponse, LeaseTimeToLiveRequest};
+use client::wire::{
+    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
+    LeaseRevokeRequest, LeaseTimeToLiveRequest,
+};
 use std::time::Duration;
 
 /// etcd's client renews a lease three times per TTL, so that two renewals may be lost, and at most twice a second.
@@ -23,7 +26,7 @@ pub(crate) async fn run(
         LeaseCommand::Timetolive(args) => time_to_live(args, context, out).await,
         LeaseCommand::List => {
             let printer = context.printer()?;
-            write(out, printer.leases(&context.client.leases().await?))
+            write(out, printer.leases(&context.client.send(LeaseLeasesRequest {}).await?))
         }
         LeaseCommand::KeepAlive(args) if args.once => keep_alive_once(args, context, out).await,
         LeaseCommand::KeepAlive(args) => keep_alive(args, context, out).await,
@@ -37,7 +40,7 @@ async fn grant(words: &[String], context: &ClientContext, out: Out<'_>) -> Resul
     let bad = |why| Failure::arguments(format!("bad TTL ({why})"));
     let ttl = number::decimal(ttl).map_err(bad)?;
     let printer = context.printer()?;
-    let response = context.client.lease_grant(LeaseGrantRequest { ttl, id: 0 }).await;
+    let response = context.client.send(LeaseGrantRequest { ttl, id: 0 }).await;
     let response = response.map_err(|error| Failure::from(error).while_doing("grant lease"))?;
     write(out, printer.lease_grant(&response))
 }
@@ -45,7 +48,7 @@ async fn grant(words: &[String], context: &ClientContext, out: Out<'_>) -> Resul
 async fn revoke(words: &[String], context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     let id = id_of(words, "lease revoke command needs 1 argument")?;
     let printer = context.printer()?;
-    let response = context.client.lease_revoke(id).await;
+    let response = context.client.send(LeaseRevokeRequest { id }).await;
     let response = response.map_err(|error| Failure::from(error).while_doing("revoke lease"))?;
     write(out, printer.lease_revoke(id, &response))
 }
@@ -58,7 +61,7 @@ async fn time_to_live(
     let id = id_of(&args.words, "lease timetolive command needs lease ID as argument")?;
     let printer = context.printer()?;
     let request = LeaseTimeToLiveRequest { id, keys: args.keys };
-    let response = context.client.lease_time_to_live(request).await?;
+    let response = context.client.send(request).await?;
     write(out, printer.time_to_live(&response, args.keys))
 }
 
@@ -70,7 +73,7 @@ async fn keep_alive_once(
 ) -> Result<(), Failure> {
     let id = keep_alive_id(args)?;
     let printer = context.printer()?;
-    let response = context.client.lease_keep_alive(id).await?;
+    let response = context.client.send(LeaseKeepAliveRequest { id }).await?;
     if response.ttl <= 0 {
         return Err(Failure::connection("etcdserver: requested lease not found"));
     }
@@ -85,7 +88,7 @@ async fn keep_alive(
     let id = keep_alive_id(args)?;
     let printer = context.printer()?;
     loop {
-        let response = context.client.lease_keep_alive(id).await?;
+        let response = context.client.send(LeaseKeepAliveRequest { id }).await?;
         if response.ttl <= 0 {
             return write(out, format!("lease {id:016x} expired or revoked.\n"));
         }

@@ -17,7 +17,7 @@ pub(crate) async fn run(
     stdin: Stdin,
 ) -> Result<(), Failure> {
     let (request, printer) = (request(args, stdin)?, context.printer()?);
-    let response = context.client.send_put(request).await?;
+    let response = context.client.send(request).await?;
     write(out, printer.put(&response))
 }
 

@@ -7,8 +7,8 @@ use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::{Out, note, write};
 use crate::print::{Format, Lines};
-use client::wire::{PutRequest, RangeRequest};
-use client::{Client, Consistency};
+use client::wire::{MemberListRequest, PutRequest, RangeRequest, StatusRequest};
+use client::{AtLevel, Client, Consistency};
 use ingress::task;
 use serde_json::json;
 use std::sync::Arc;
@@ -30,8 +30,13 @@ pub(crate) async fn run(
         BenchCommand::Get { load, .. } => ("get", load),
     };
     // Report an unreachable cluster before measuring.
-    context.client.status().await?;
-    let members = context.client.members().await.map(|known| known.members).unwrap_or_default();
+    context.client.send(StatusRequest {}).await?;
+    let members = context
+        .client
+        .send(MemberListRequest { linearizable: true })
+        .await
+        .map(|known| known.members)
+        .unwrap_or_default();
     let (clients, shares) = (clients(args, context)?, Arc::new(Shares::default()));
     let BenchArgs { keys, val_size, .. } = *args;
     let put = |shares: Arc<Shares>| {
@@ -40,9 +45,7 @@ pub(crate) async fn run(
             let (client, value, shares) =
                 (pick(&clients, number), value.clone(), Arc::clone(&shares));
             let request = PutRequest { key: key(number % keys), value, ..PutRequest::default() };
-            async move {
-                client.send_put(request).await.map(|put| shares.add(put.header.as_ref(), None))
-            }
+            async move { client.send(request).await.map(|put| shares.add(put.header.as_ref(), None)) }
         }
     };
     let time = Duration::from_secs(args.seconds);
@@ -58,7 +61,8 @@ pub(crate) async fn run(
                 let (client, shares) = (pick(&clients, number), Arc::clone(&shares));
                 let request = RangeRequest { key: key(number % keys), ..RangeRequest::default() };
                 async move {
-                    let (response, served) = client.send_range_at(request, levels).await?;
+                    let (response, served) =
+                        client.send(AtLevel { request, consistency: levels }).await?;
                     shares.add(response.header.as_ref(), Some(served.level));
                     Ok(())
                 }

@@ -6,7 +6,7 @@ use crate::command::cluster::endpoint::endpoints;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::{Out, write};
-use client::wire::CompactionRequest;
+use client::wire::{CompactionRequest, DefragmentRequest};
 use std::time::Duration;
 
 const VALUE_BYTES: usize = 1024;
@@ -99,12 +99,12 @@ async fn tidy_up(
 ) -> Result<(), Failure> {
     let revision = context.client.delete(&args.prefix).prefix().await?.revision;
     if args.auto_compact {
-        context.client.compact(CompactionRequest { revision, physical: true }).await?;
+        context.client.send(CompactionRequest { revision, physical: true }).await?;
         write(out, format!("Compacted with revision {revision}\n"))?;
     }
     if args.auto_defrag {
         for endpoint in endpoints(context, false).await? {
-            context.of(&endpoint)?.defragment().await?;
+            context.of(&endpoint)?.send(DefragmentRequest {}).await?;
             write(out, format!("Defragmented {endpoint:?}\n"))?;
         }
     }

@@ -1,7 +1,8 @@
 //! Probes the nodes of a dev cluster for status, reads and writes.
 
 use super::node::DevNode;
-use client::wire::StatusResponse;
+use client::own::ListKeyspacesRequest;
+use client::wire::{MemberListRequest, StatusRequest, StatusResponse};
 use client::{Client, Error, Level};
 use ingress::task;
 use std::time::Duration;
@@ -28,7 +29,7 @@ impl Probe {
 
     /// The node's status; `None` if it does not respond.
     pub(crate) async fn status(&self) -> Option<StatusResponse> {
-        self.client.as_ref()?.status().await.ok()
+        self.client.as_ref()?.send(StatusRequest {}).await.ok().map(|it| it.response)
     }
 
     /// Whether it refuses the probe, because somebody has enabled authentication in a cluster without `--secure`.
@@ -49,14 +50,17 @@ impl Probe {
     /// Whether it knows the client URLs of all members.
     pub(crate) async fn knows_all(&self) -> bool {
         let Some(client) = &self.client else { return false };
-        let known = client.members().await;
+        let known = client.send(MemberListRequest { linearizable: true }).await;
         known.is_ok_and(|known| known.members.iter().all(|it| !it.client_urls.is_empty()))
     }
 
     /// Whether it votes where it should, so that another node may stop.
     pub(crate) async fn has_joined(&self) -> bool {
         let Some(client) = &self.client else { return false };
-        client.local_keyspaces().await.is_ok_and(|report| !report.joining)
+        client
+            .send(ListKeyspacesRequest { serializable: true })
+            .await
+            .is_ok_and(|report| !report.joining)
     }
 
     /// Whether it accepts a write. The probe deletes a key that does not exist, so it goes through the log but creates

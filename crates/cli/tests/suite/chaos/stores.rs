@@ -55,13 +55,13 @@ impl Store for Etcd {
 
     fn write(&mut self, name: &str, value: &str) -> Option<()> {
         let (key, value) = (name.to_owned().into(), value.to_owned().into());
-        let put = self.client.as_ref()?.send_put(PutRequest { key, value, ..Default::default() });
+        let put = self.client.as_ref()?.send(PutRequest { key, value, ..Default::default() });
         self.runtime.block_on(put).ok().map(drop)
     }
 
     fn read(&mut self, name: &str) -> Option<String> {
         let request = RangeRequest { key: name.to_owned().into(), ..RangeRequest::default() };
-        let found = self.runtime.block_on(self.client.as_ref()?.send_range(request)).ok()?.kvs;
+        let found = self.runtime.block_on(self.client.as_ref()?.send(request)).ok()?.kvs;
         Some(found.iter().map(|kv| String::from_utf8_lossy(&kv.value)).collect())
     }
 }

@@ -3,7 +3,7 @@
 use super::known::Pair;
 use crate::harness::{self, Cluster, directory, port, text, wait_until};
 use client::Client;
-use client::wire::Member;
+use client::wire::{Member, MemberListRequest, StatusRequest};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use tokio::runtime::Runtime;
@@ -126,10 +126,10 @@ async fn ask(endpoints: &[String]) -> Option<(Vec<Node>, u64)> {
     let (mut nodes, mut cluster_id) = (Vec::new(), 0);
     for endpoint in endpoints {
         let client = Client::new([endpoint]).ok()?;
-        let status = client.status().await.ok()?;
+        let status = client.send(StatusRequest {}).await.ok()?.response;
         let header = status.header?;
         cluster_id = header.cluster_id;
-        let all = client.members().await.ok()?.members;
+        let all = client.send(MemberListRequest { linearizable: true }).await.ok()?.members;
         // A member that has just started may not have heard from all others yet.
         let told = |member: &Member| !member.name.is_empty() && !member.client_urls.is_empty();
         if status.leader == 0 || all.len() != endpoints.len() || !all.iter().all(told) {

@@ -110,10 +110,10 @@ pub(crate) async fn request(client: &Client, ask: Operation, number: usize) -> R
         Operation::Put(size) => {
             let request =
                 PutRequest { key, value: vec![b'v'; size].into(), ..PutRequest::default() };
-            client.send_put(request).await.map(drop)
+            client.send(request).await.map(drop)
         }
         Operation::Get => {
-            client.send_range(RangeRequest { key, ..RangeRequest::default() }).await.map(drop)
+            client.send(RangeRequest { key, ..RangeRequest::default() }).await.map(drop)
         }
     };
     ended.map_err(|error| error.to_string())

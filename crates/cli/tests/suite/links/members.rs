@@ -5,7 +5,7 @@ use crate::harness::disk::SlowDisk;
 use crate::harness::network::{Network, Shape};
 use crate::harness::{wait_until, without_our_words};
 use client::Client;
-use client::wire::ResponseHeader;
+use client::wire::{ResponseHeader, StatusRequest};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::PathBuf;
@@ -155,7 +155,7 @@ impl Members {
     /// What a member says of itself, if it does.
     pub(crate) fn status(&self, member: usize) -> Option<(ResponseHeader, u64)> {
         let client = Self::client(member, Duration::from_secs(2));
-        let status = self.runtime.block_on(client.status()).ok()?;
+        let status = self.runtime.block_on(client.send(StatusRequest {})).ok()?.response;
         Some((status.header?, status.leader))
     }
 

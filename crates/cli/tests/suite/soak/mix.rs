@@ -4,11 +4,11 @@
 
 use super::other_apis;
 use crate::harness::Cluster;
-use client::own::CreateKeyspaceRequest;
+use client::own::{CreateKeyspaceRequest, ListKeyspacesRequest, RemoveKeyspaceRequest};
 use client::wire::request_op::Request;
 use client::wire::{
-    CompactionRequest, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
-    WatchCreateRequest,
+    CompactionRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, PutRequest,
+    RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
 };
 use client::{Client, Error};
 use std::collections::BTreeMap;
@@ -111,7 +111,7 @@ async fn work(mix: Arc<Mix>, name: &'static str, pause: Duration) {
 
 async fn operate(client: &Client, name: &str, number: u64) -> Result<(), Error> {
     match name {
-        "put" => client.send_put(put(number, 0)).await.map(drop),
+        "put" => client.send(put(number, 0)).await.map(drop),
         "read" => read(client, number).await,
         "watch" => watch(client).await,
         "lease" => lease(client, number).await,
@@ -134,7 +134,7 @@ async fn read(client: &Client, number: u64) -> Result<(), Error> {
     let serializable = number.is_multiple_of(2);
     let request =
         RangeRequest { key, range_end, limit: 20, serializable, ..RangeRequest::default() };
-    client.send_range(request).await.map(drop)
+    client.send(request).await.map(drop)
 }
 
 async fn watch(client: &Client) -> Result<(), Error> {
@@ -151,11 +151,11 @@ async fn watch(client: &Client) -> Result<(), Error> {
 
 /// Half of the leases are given back, and half of them end.
 async fn lease(client: &Client, number: u64) -> Result<(), Error> {
-    let id = client.lease_grant(LeaseGrantRequest { ttl: 2, id: 0 }).await?.id;
-    client.send_put(PutRequest { key: format!("lease/{id}").into(), ..put(number, id) }).await?;
-    client.lease_keep_alive(id).await?;
+    let id = client.send(LeaseGrantRequest { ttl: 2, id: 0 }).await?.id;
+    client.send(PutRequest { key: format!("lease/{id}").into(), ..put(number, id) }).await?;
+    client.send(LeaseKeepAliveRequest { id }).await?;
     if number.is_multiple_of(2) {
-        client.lease_revoke(id).await?;
+        client.send(LeaseRevokeRequest { id }).await?;
     }
     Ok(())
 }
@@ -167,16 +167,15 @@ async fn lock(client: &Client) -> Result<(), Error> {
 async fn transaction(client: &Client, number: u64) -> Result<(), Error> {
     let put = |number| RequestOp { request: Some(Request::RequestPut(put(number, 0))) };
     let success = vec![put(number), put(number + 1)];
-    client.send_txn(TxnRequest { success, ..TxnRequest::default() }).await.map(drop)
+    client.send(TxnRequest { success, ..TxnRequest::default() }).await.map(drop)
 }
 
 /// Keeps the history of the last second or so.
 async fn compact(client: &Client) -> Result<(), Error> {
-    let found =
-        client.send_range(RangeRequest { key: "key/0".into(), ..Default::default() }).await?;
+    let found = client.send(RangeRequest { key: "key/0".into(), ..Default::default() }).await?;
     sleep(Duration::from_secs(1)).await;
     let revision = found.header.map_or(0, |header| header.revision);
-    client.compact(CompactionRequest { revision, physical: false }).await.map(drop)
+    client.send(CompactionRequest { revision, physical: false }).await.map(drop)
 }
 
 async fn snapshot(client: &Client) -> Result<(), Error> {
@@ -190,14 +189,14 @@ async fn snapshot(client: &Client) -> Result<(), Error> {
 async fn keyspace(client: &Client, number: u64) -> Result<(), Error> {
     let name = format!("{PASSING}{number}");
     let request = CreateKeyspaceRequest { name: name.clone(), shards: 8, ..Default::default() };
-    let made = client.create_keyspace(request).await;
+    let made = client.send(request).await;
     let used = match &made {
-        Ok(_) => client.in_keyspace(&name)?.send_put(put(number, 0)).await.map(drop),
+        Ok(_) => client.in_keyspace(&name)?.send(put(number, 0)).await.map(drop),
         Err(_) => Ok(()),
     };
-    for keyspace in client.keyspaces().await?.keyspaces {
+    for keyspace in client.send(ListKeyspacesRequest { serializable: false }).await?.keyspaces {
         if keyspace.name.starts_with(PASSING) {
-            client.remove_keyspace(&keyspace.name).await?;
+            client.send(RemoveKeyspaceRequest { name: keyspace.name.clone() }).await?;
         }
     }
     made.map(drop).and(used)

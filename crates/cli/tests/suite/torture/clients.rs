@@ -6,8 +6,8 @@ use base::prng::Prng;
 use client::mvccpb::event::EventType;
 use client::wire::request_op::Request;
 use client::wire::{
-    CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest,
-    RequestOp, TxnRequest, WatchCreateRequest, WatchResponse,
+    CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest,
+    PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchResponse,
 };
 use client::{Client, Error};
 use std::sync::Arc;
@@ -118,7 +118,7 @@ pub(crate) async fn write(world: Shared, number: usize, mut prng: Prng) {
         let begun = world.notes.now();
         if prng.chance(1, 10) {
             let request = DeleteRangeRequest { key: key.clone().into(), ..Default::default() };
-            match client.send_delete(request).await {
+            match client.send(request).await {
                 Ok(answer) if answer.deleted == 0 => {
                     let (ended, revision) = (world.notes.now(), revision(answer.header.as_ref()));
                     let read = Read { key, begun, ended, linearizable: true, revision, held: None };
@@ -132,7 +132,7 @@ pub(crate) async fn write(world: Shared, number: usize, mut prng: Prng) {
             }
         } else {
             let value = format!("{number}.{count}");
-            let outcome = match client.send_put(put(&key, &value)).await {
+            let outcome = match client.send(put(&key, &value)).await {
                 Ok(answer) => Outcome::Done(revision(answer.header.as_ref())),
                 Err(error) => without_answer(&error),
             };
@@ -153,7 +153,7 @@ pub(crate) async fn load(world: Shared) {
             value: vec![b'x'; BALLAST_BYTES].into(),
             ..PutRequest::default()
         };
-        let done = client.send_put(request).await.is_ok();
+        let done = client.send(request).await.is_ok();
         world.ballast.fetch_add(u64::from(done), Ordering::Relaxed);
         if !(done && world.flood.load(Ordering::Relaxed)) {
             sleep(5 * PAUSE).await;
@@ -172,7 +172,7 @@ pub(crate) async fn count(world: Shared, number: usize) {
         }
         let value = format!("{}.{attempt}", counted + 1);
         let begun = world.notes.now();
-        let outcome = match client.send_txn(step(&key, at, &value)).await {
+        let outcome = match client.send(step(&key, at, &value)).await {
             Ok(answer) if answer.succeeded => Outcome::Done(revision(answer.header.as_ref())),
             // Somebody wrote: an earlier step of ours whose fate was unknown.
             Ok(_) => Outcome::Nothing,
@@ -210,7 +210,7 @@ async fn look(world: &World, client: &Client, key: &str, linearizable: bool) -> 
         serializable: !linearizable,
         ..RangeRequest::default()
     };
-    let answer = client.send_range(request).await.ok()?;
+    let answer = client.send(request).await.ok()?;
     let kv = answer.kvs.first();
     let held = kv.map(|kv| (String::from_utf8_lossy(&kv.value).into_owned(), kv.mod_revision));
     let (ended, revision) = (world.notes.now(), revision(answer.header.as_ref()));
@@ -257,7 +257,7 @@ pub(crate) async fn compact(world: Shared, mut prng: Prng) {
         if revision > 1 {
             let physical = prng.chance(1, 2);
             let request = CompactionRequest { revision, physical };
-            let done = client.compact(request).await.is_ok();
+            let done = client.send(request).await.is_ok();
             world.compactions.fetch_add(u64::from(done), Ordering::Relaxed);
         }
     }
@@ -347,7 +347,7 @@ pub(crate) async fn hold(world: Shared, number: usize, kept: bool) {
         }
         let begun = world.notes.now();
         let request = LeaseGrantRequest { ttl: i64::try_from(ttl).expect("small"), id: 0 };
-        let Ok(granted) = client.lease_grant(request).await else {
+        let Ok(granted) = client.send(request).await else {
             sleep(Duration::from_millis(100)).await;
             continue;
         };
@@ -356,7 +356,7 @@ pub(crate) async fn hold(world: Shared, number: usize, kept: bool) {
         let begun = world.notes.now();
         let value = format!("{number}.{count}");
         let request = PutRequest { lease: granted.id, ..put(&key, &value) };
-        let put = client.send_put(request).await;
+        let put = client.send(request).await;
         let outcome = match &put {
             Ok(answer) => Outcome::Done(revision(answer.header.as_ref())),
             Err(error) => without_answer(error),
@@ -378,7 +378,7 @@ async fn renew(world: &World, client: &Client, id: i64, lease: &mut Leased) {
     while !world.stopped() {
         sleep(Duration::from_millis(200)).await;
         let begun = world.notes.now();
-        match client.lease_keep_alive(id).await {
+        match client.send(LeaseKeepAliveRequest { id }).await {
             Ok(answer) if answer.ttl > 0 => lease.renewals.push((begun, world.notes.now())),
             Ok(_) => {
                 world.lapsed.fetch_add(1, Ordering::Relaxed);

@@ -16,6 +16,7 @@ mod proof;
 
 use crate::harness::wait_until;
 use base::prng::Prng;
+use client::wire::HashKvRequest;
 use clients::{PREFIX, Shared, World};
 use nodes::{NODES, Nodes};
 use proof::Proof;
@@ -226,7 +227,7 @@ async fn no_leased_key(world: &Shared) -> bool {
         count_only: true,
         ..Default::default()
     };
-    let answer = client.expect("endpoints are fine").send_range(request).await;
+    let answer = client.expect("endpoints are fine").send(request).await;
     answer.is_ok_and(|answer| answer.count == 0)
 }
 
@@ -235,15 +236,15 @@ async fn hashes(nodes: &Nodes) -> Vec<(u32, i64, i64)> {
     let client = client::Client::builder(nodes.endpoints()).timeout(clients::PATIENT).build();
     let request = client::wire::RangeRequest { key: "x".into(), ..Default::default() };
     let client = client.expect("endpoints are fine");
-    let newest = client.send_range(request.clone()).await.expect("all is well again");
+    let newest = client.send(request.clone()).await.expect("all is well again");
     let revision = newest.header.map_or(0, |header| header.revision);
     let mut hashes = Vec::new();
     for endpoint in nodes.endpoints() {
         let one = client::Client::builder([endpoint]).timeout(clients::PATIENT).build();
         let one = one.expect("the endpoint is fine").plain();
         // A read that all agree on: then this node has applied what they have.
-        one.send_range(request.clone()).await.expect("each node serves again");
-        let hash = one.hash_kv(revision).await.expect("each node has a hash");
+        one.send(request.clone()).await.expect("each node serves again");
+        let hash = one.send(HashKvRequest { revision }).await.expect("each node has a hash");
         hashes.push((hash.hash, hash.compact_revision, revision));
     }
     hashes

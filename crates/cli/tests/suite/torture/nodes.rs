@@ -3,6 +3,7 @@
 
 use crate::harness::{self, directory, send, text, wait_until};
 use client::Client;
+use client::wire::StatusRequest;
 use rustix::process::Signal;
 use std::path::PathBuf;
 use std::process::{Child, Stdio};
@@ -113,7 +114,9 @@ impl Nodes {
             let brief = Duration::from_millis(500);
             let client =
                 Client::builder([self.endpoint(at)]).timeout(brief).build().expect("an endpoint");
-            let Ok(status) = client.status().await else { continue };
+            let Ok(status) = client.send(StatusRequest {}).await.map(|it| it.response) else {
+                continue;
+            };
             if status.leader != 0 && status.leader == status.header.map_or(0, |it| it.member_id) {
                 return Some(at);
             }

@@ -2,6 +2,7 @@
 
 use crate::client::{Client, NamedShard};
 use crate::error::Error;
+use proto::trimaranpb::ListKeyspacesRequest;
 use std::panic::resume_unwind;
 use tokio::task::JoinSet;
 
@@ -11,7 +12,7 @@ const CALLS_MAX: usize = 64;
 impl Client {
     /// A client for each shard, in the order of their numbers. `default`, and etcd's only keyspace, have one.
     pub(super) async fn shard_clients(&self) -> Result<Vec<Self>, Error> {
-        let listed = match self.keyspaces().await {
+        let listed = match self.send(ListKeyspacesRequest { serializable: false }).await {
             Err(error) if error.unimplemented() => return Ok(vec![self.clone()]),
             listed => listed?,
         };

@@ -2,13 +2,14 @@
 
 use super::fan_out::call_each;
 use super::token::WatchToken;
+use crate::calls::kv::AtLevel;
 use crate::calls::watch::WatchStream;
 use crate::client::Client;
 use crate::error::Error;
 use crate::keys::entry::revision;
 use crate::keys::watch::{Event, WatchRequest};
 use base::checksum::hash64;
-use proto::etcdserverpb::{RangeRequest, WatchCreateRequest, WatchResponse};
+use proto::etcdserverpb::{RangeRequest, StatusRequest, WatchCreateRequest, WatchResponse};
 use std::pin::Pin;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -92,7 +93,12 @@ impl Client {
             return Err(Error::BadWatchToken { why: "shards share no revision; use a token" });
         }
         let clients = self.shard_clients().await?;
-        let cluster = self.status().await?.header.map_or(0, |header| header.cluster_id);
+        let cluster = self
+            .send(StatusRequest {})
+            .await?
+            .response
+            .header
+            .map_or(0, |header| header.cluster_id);
         let groups = clients.iter().filter_map(|it| Some(it.shard?.group));
         let ids: Vec<u8> = [cluster].into_iter().chain(groups).flat_map(u64::to_le_bytes).collect();
         let keyspace = hash64(&ids);
@@ -125,7 +131,8 @@ async fn next_revisions(clients: &[Client], watch: &WatchCreateRequest) -> Resul
     let read = |client: Client| {
         let range = range.clone();
         async move {
-            let (response, _) = client.send_range_at(range, Default::default()).await?;
+            let (response, _) =
+                client.send(AtLevel { request: range, consistency: Default::default() }).await?;
             Ok(revision(response.header).saturating_add(1))
         }
     };

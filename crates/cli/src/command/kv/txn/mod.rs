@@ -12,6 +12,7 @@ use crate::command::context::ClientContext;
 use crate::command::kv::get::note_served;
 use crate::failure::Failure;
 use crate::output::{Out, write};
+use client::AtLevel;
 use client::wire::TxnRequest;
 use std::io::BufRead;
 
@@ -29,7 +30,8 @@ pub(crate) async fn run(
     }
     let (printer, levels) = (context.printer()?, consistency::parse(&args.consistency)?);
     let request = read(&mut std::io::stdin().lock(), out, args.interactive)?;
-    let (response, served) = context.client.send_txn_at(request, levels.consistency).await?;
+    let (response, served) =
+        context.client.send(AtLevel { request, consistency: levels.consistency }).await?;
     let served = served.as_ref().filter(|_| levels.is_reported);
     note_served(printer, served);
     write(out, printer.txn(&response, served))

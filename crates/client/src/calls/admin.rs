@@ -1,0 +1,163 @@
+//! Lists the unary calls other than those on keys, and says which of them are safe to repeat.
+
+use crate::calls::send::Call;
+use crate::client::Client;
+use crate::error::Error;
+use proto::client::{
+    AuthClient, ClusterClient, EventsClient, KeyspacesClient, KvClient, LeaseClient,
+    MaintenanceClient, UpgradesClient,
+};
+use proto::etcdserverpb::alarm_request::AlarmAction;
+use proto::metadata::PROTOCOL;
+use proto::{etcdserverpb as wire, trimaranpb as own};
+use tonic::Response;
+
+/// Implements [`Call`]. Each row begins with the method of [`Client`] that makes its attempts: `read` or `write`.
+macro_rules! calls {
+    ($($(#[$doc:meta])* $how:ident $stub:ident::$method:ident($request:ty) -> $response:ty;)+) => {$(
+        $(#[$doc])*
+        impl Call for $request {
+            type Response = $response;
+
+            async fn send(self, client: &Client) -> Result<$response, Error> {
+                client.$how(rpc!($stub::$method(Clone::clone(&self)))).await
+            }
+        }
+    )+};
+}
+
+calls! {
+    /// Lists the members. Unless it is `linearizable`, it works without a leader.
+    read ClusterClient::member_list(wire::MemberListRequest) -> wire::MemberListResponse;
+    /// Adds a member. Its node must be started afterwards.
+    write ClusterClient::member_add(wire::MemberAddRequest) -> wire::MemberAddResponse;
+    /// Removes a member permanently.
+    write ClusterClient::member_remove(wire::MemberRemoveRequest) -> wire::MemberRemoveResponse;
+    /// Updates a member's peer URLs.
+    write ClusterClient::member_update(wire::MemberUpdateRequest) -> wire::MemberUpdateResponse;
+    /// Promotes a learner to a voter.
+    write ClusterClient::member_promote(wire::MemberPromoteRequest) -> wire::MemberPromoteResponse;
+
+    /// Grants a lease. The server picks the id if none is given. Unlike [`Client::lease`], it is not renewed.
+    write LeaseClient::lease_grant(wire::LeaseGrantRequest) -> wire::LeaseGrantResponse;
+    /// Revokes a lease and deletes its keys.
+    write LeaseClient::lease_revoke(wire::LeaseRevokeRequest) -> wire::LeaseRevokeResponse;
+    /// Returns the remaining TTL of a lease and its attached keys.
+    read LeaseClient::lease_time_to_live(wire::LeaseTimeToLiveRequest) -> wire::LeaseTimeToLiveResponse;
+    /// Lists all leases.
+    read LeaseClient::lease_leases(wire::LeaseLeasesRequest) -> wire::LeaseLeasesResponse;
+
+    /// Drops the history before a revision.
+    write KvClient::compact(wire::CompactionRequest) -> wire::CompactionResponse;
+    /// Releases unused space on the responding member.
+    write MaintenanceClient::defragment(wire::DefragmentRequest) -> wire::DefragmentResponse;
+    /// Hashes the responding member's history up to `revision` (0 is the newest).
+    read MaintenanceClient::hash_kv(wire::HashKvRequest) -> wire::HashKvResponse;
+    /// Transfers leadership. The request must go to the leader.
+    write MaintenanceClient::move_leader(wire::MoveLeaderRequest) -> wire::MoveLeaderResponse;
+
+    /// Enables authentication.
+    write AuthClient::auth_enable(wire::AuthEnableRequest) -> wire::AuthEnableResponse;
+    /// Disables authentication.
+    write AuthClient::auth_disable(wire::AuthDisableRequest) -> wire::AuthDisableResponse;
+    /// Whether authentication is enabled.
+    read AuthClient::auth_status(wire::AuthStatusRequest) -> wire::AuthStatusResponse;
+    /// Adds a user.
+    write AuthClient::user_add(wire::AuthUserAddRequest) -> wire::AuthUserAddResponse;
+    /// The roles of a user.
+    read AuthClient::user_get(wire::AuthUserGetRequest) -> wire::AuthUserGetResponse;
+    /// All users.
+    read AuthClient::user_list(wire::AuthUserListRequest) -> wire::AuthUserListResponse;
+    /// Deletes a user.
+    write AuthClient::user_delete(wire::AuthUserDeleteRequest) -> wire::AuthUserDeleteResponse;
+    /// Changes a user's password.
+    write AuthClient::user_change_password(wire::AuthUserChangePasswordRequest) -> wire::AuthUserChangePasswordResponse;
+    /// Grants a role to a user.
+    write AuthClient::user_grant_role(wire::AuthUserGrantRoleRequest) -> wire::AuthUserGrantRoleResponse;
+    /// Revokes a role from a user. The revocation is in effect everywhere when this returns.
+    write AuthClient::user_revoke_role(wire::AuthUserRevokeRoleRequest) -> wire::AuthUserRevokeRoleResponse;
+    /// Adds a role.
+    write AuthClient::role_add(wire::AuthRoleAddRequest) -> wire::AuthRoleAddResponse;
+    /// What a role permits in this keyspace.
+    read AuthClient::role_get(wire::AuthRoleGetRequest) -> wire::AuthRoleGetResponse;
+    /// All roles.
+    read AuthClient::role_list(wire::AuthRoleListRequest) -> wire::AuthRoleListResponse;
+    /// Deletes a role.
+    write AuthClient::role_delete(wire::AuthRoleDeleteRequest) -> wire::AuthRoleDeleteResponse;
+    /// Grants a role a permission in this keyspace.
+    write AuthClient::role_grant_permission(wire::AuthRoleGrantPermissionRequest) -> wire::AuthRoleGrantPermissionResponse;
+    /// Revokes a permission from a role.
+    write AuthClient::role_revoke_permission(wire::AuthRoleRevokePermissionRequest) -> wire::AuthRoleRevokePermissionResponse;
+
+    /// Lists the keyspaces other than `default`, and what the responding member holds of them. If it is
+    /// `serializable`, it may be stale, but needs no leader.
+    read KeyspacesClient::list(own::ListKeyspacesRequest) -> own::KeyspacesResponse;
+    /// Creates a keyspace. The response lists all keyspaces.
+    write KeyspacesClient::create(own::CreateKeyspaceRequest) -> own::KeyspacesResponse;
+    /// Deletes a keyspace, with everything in it.
+    write KeyspacesClient::remove(own::RemoveKeyspaceRequest) -> own::KeyspacesResponse;
+    /// Marks a member as draining, so that its shards move away, or clears the mark.
+    write KeyspacesClient::drain(own::DrainRequest) -> own::KeyspacesResponse;
+    /// Begins or ends the maintenance of a member. Meanwhile it keeps its vote and its shards, however long it is down.
+    write KeyspacesClient::offline(own::OfflineRequest) -> own::KeyspacesResponse;
+    /// Sets the number of replicas of each shard of a keyspace.
+    write KeyspacesClient::replicate(own::ReplicateRequest) -> own::KeyspacesResponse;
+    /// Sets the bytes that the shards of a keyspace may hold together. 0 selects the members' `--quota-backend-bytes`.
+    write KeyspacesClient::set_quota(own::SetQuotaRequest) -> own::KeyspacesResponse;
+    /// Assigns the shard of `group` to `members`.
+    write KeyspacesClient::place(own::PlaceRequest) -> own::KeyspacesResponse;
+    /// Returns the cluster version, and the versions that each member supports.
+    read UpgradesClient::status(own::UpgradeStatusRequest) -> own::UpgradeStatusResponse;
+    /// Raises the cluster version, if every member supports the new one. This cannot be undone.
+    write UpgradesClient::finish(own::FinishUpgradeRequest) -> own::FinishUpgradeResponse;
+    /// Returns the recent events of the responding member.
+    read EventsClient::recent(own::RecentEventsRequest) -> own::RecentEventsResponse;
+}
+
+/// Lists, raises or clears alarms.
+impl Call for wire::AlarmRequest {
+    type Response = wire::AlarmResponse;
+
+    async fn send(self, client: &Client) -> Result<Self::Response, Error> {
+        let call = rpc!(MaintenanceClient::alarm(self));
+        match self.action() {
+            AlarmAction::Get => client.read(call).await,
+            AlarmAction::Activate | AlarmAction::Deactivate => client.write(call).await,
+        }
+    }
+}
+
+/// The response to a [`wire::StatusRequest`].
+#[derive(Clone, Debug)]
+pub struct MemberStatus {
+    /// What etcd's protocol has.
+    pub response: wire::StatusResponse,
+    /// The consensus protocol, which etcd servers do not report.
+    pub protocol: Option<String>,
+}
+
+/// Returns the status of the responding member. Works without a leader. To query a specific member, create a client
+/// with only that endpoint.
+impl Call for wire::StatusRequest {
+    type Response = MemberStatus;
+
+    async fn send(self, client: &Client) -> Result<MemberStatus, Error> {
+        let call = |connection| async move {
+            let response = MaintenanceClient::new(connection).status(self).await?;
+            let protocol = response.metadata().get(PROTOCOL).and_then(|it| it.to_str().ok());
+            let protocol = protocol.map(String::from);
+            Ok(Response::new(MemberStatus { response: response.into_inner(), protocol }))
+        };
+        client.read(call).await
+    }
+}
+
+impl Client {
+    /// Logs in, and returns the token for calls over HTTP; `None` without a user or without authentication.
+    #[doc(hidden)]
+    pub async fn auth_token(&self) -> Result<Option<String>, Error> {
+        // Every attempt begins with the login.
+        self.read(|_| async { Ok(Response::new(())) }).await?;
+        Ok(self.context.metadata.token().and_then(|it| Some(it.to_str().ok()?.to_owned())))
+    }
+}

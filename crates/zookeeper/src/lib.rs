@@ -1,7 +1,7 @@
 //! ZooKeeper's data model: a tree of znodes with ACLs and quotas, sessions, and watches.
 //!
 //! A zxid is the revision of the state. It counts the transactions in the log, has 63 bits and no epoch, so it never
-//! forces an election (docs/decisions/0061-zookeeper.md). The crate knows nothing of ZooKeeper's wire format.
+//! forces an election (docs/decisions/0061-zookeeper.md). Of ZooKeeper's wire format it has only the reader `jute`.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;
@@ -9,6 +9,7 @@ extern crate alloc;
 mod acl;
 mod contract;
 mod encode;
+pub mod jute;
 mod path;
 mod policy;
 mod request;

@@ -1,8 +1,9 @@
 //! Jute, ZooKeeper's encoding: big-endian numbers, and strings and lists after their length, where -1 is null.
 
 use alloc::vec::Vec;
-use bytes::{Buf, Bytes};
-use zookeeper::{Code, Path, Stat};
+use zookeeper::Stat;
+
+pub(super) use zookeeper::jute::Input;
 
 /// The largest frame that a client may send: the default of `jute.maxbuffer`.
 pub const FRAME_BYTES_MAX: usize = (1 << 20) - 1;
@@ -11,50 +12,6 @@ pub const FRAME_BYTES_MAX: usize = (1 << 20) - 1;
 #[must_use]
 pub fn frame_length(prefix: [u8; 4]) -> Option<usize> {
     usize::try_from(i32::from_be_bytes(prefix)).ok().filter(|length| *length <= FRAME_BYTES_MAX)
-}
-
-/// Reads the fields of a frame. A frame that is too short gives [`Code::MarshallingError`].
-#[derive(Debug)]
-pub(super) struct Input(pub(super) Bytes);
-
-impl Input {
-    pub(super) fn int(&mut self) -> Result<i32, Code> {
-        self.0.try_get_i32().map_err(|_| Code::MarshallingError)
-    }
-
-    pub(super) fn long(&mut self) -> Result<i64, Code> {
-        self.0.try_get_i64().map_err(|_| Code::MarshallingError)
-    }
-
-    pub(super) fn boolean(&mut self) -> Result<bool, Code> {
-        self.0.try_get_u8().map(|byte| byte != 0).map_err(|_| Code::MarshallingError)
-    }
-
-    pub(super) fn buffer(&mut self) -> Result<Option<Bytes>, Code> {
-        match self.int()? {
-            -1 => Ok(None),
-            length => {
-                let length = usize::try_from(length).ok().filter(|it| *it <= self.0.len());
-                Ok(Some(self.0.split_to(length.ok_or(Code::MarshallingError)?)))
-            }
-        }
-    }
-
-    pub(super) fn string(&mut self) -> Result<Bytes, Code> {
-        self.buffer().map(Option::unwrap_or_default)
-    }
-
-    pub(super) fn path(&mut self) -> Result<Path, Code> {
-        self.string().map(Path::from)
-    }
-
-    /// Allocates only for items that are there, whatever the count says.
-    pub(super) fn list<T>(
-        &mut self,
-        mut item: impl FnMut(&mut Self) -> Result<T, Code>,
-    ) -> Result<Vec<T>, Code> {
-        (0..self.int()?).map(|_| item(self)).collect()
-    }
 }
 
 /// Appends fields to a frame.

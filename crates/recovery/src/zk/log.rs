@@ -11,7 +11,8 @@
 
 use super::database::{CONTAINER, COUNTER_BITS, TTL, Znode, ZooKeeperDatabase};
 use super::error::{ZkError, check};
-use super::jute::Input;
+use super::jute::{self, File};
+use zookeeper::jute::Input;
 use zookeeper::{Path, Stat};
 
 const CREATE: i32 = 1;
@@ -51,7 +52,7 @@ impl ZooKeeperDatabase {
     pub fn replay(&mut self, file: &[u8]) -> Result<(), ZkError> {
         let mut input = Input(file);
         if !is_blank(file) {
-            input.header(*b"ZKLG")?;
+            jute::header(&mut input, *b"ZKLG")?;
         }
         while !is_blank(input.0) {
             match record(&mut input) {
@@ -69,7 +70,7 @@ impl ZooKeeperDatabase {
         Ok(())
     }
 
-    fn on_transaction(&mut self, mut input: Input<'_>) -> Result<(), ZkError> {
+    fn on_transaction(&mut self, mut input: File<'_>) -> Result<(), ZkError> {
         let (session, _xid, zxid, time) =
             (input.long()?, input.int()?, input.long()?, input.long()?);
         if zxid <= self.zxid {
@@ -85,19 +86,19 @@ impl ZooKeeperDatabase {
         Ok(())
     }
 
-    fn apply(&mut self, header: Header, kind: i32, input: &mut Input<'_>) -> Result<(), ZkError> {
+    fn apply(&mut self, header: Header, kind: i32, input: &mut File<'_>) -> Result<(), ZkError> {
         match kind {
             CREATE | CREATE2 | CREATE_CONTAINER | CREATE_TTL => self.create(header, kind, input)?,
-            DELETE | DELETE_CONTAINER => self.delete(&input.path()?, header.zxid),
+            DELETE | DELETE_CONTAINER => self.delete(&jute::path(input)?, header.zxid),
             SET_DATA | RECONFIG => {
-                let (path, data, version) = (input.path()?, input.buffer()?, input.int()?);
+                let (path, data, version) = (jute::path(input)?, input.buffer()?, input.int()?);
                 if let Some(Znode { data: old, stat, .. }) = self.znodes.get_mut(&path) {
                     (*old, stat.version) = (data, version);
                     (stat.mzxid, stat.mtime) = (header.zxid, header.time);
                 }
             }
             SET_ACL => {
-                let (path, acl, version) = (input.path()?, input.acl()?, input.int()?);
+                let (path, acl, version) = (jute::path(input)?, jute::acl(input)?, input.int()?);
                 if let Some(znode) = self.znodes.get_mut(&path) {
                     (znode.acl, znode.stat.aversion) = (Some(acl), version);
                 }
@@ -108,7 +109,7 @@ impl ZooKeeperDatabase {
                 self.sessions.insert(header.session);
             }
             CLOSE_SESSION => self.close_session(header, input),
-            CHECK => _ = (input.path()?, input.int()?),
+            CHECK => _ = (jute::path(input)?, input.int()?),
             ERROR => _ = input.int()?,
             other => return Err(ZkError::Transaction(other)),
         }
@@ -116,21 +117,21 @@ impl ZooKeeperDatabase {
     }
 
     /// A `multi` that failed is logged with the operations before the failure, and has no effect.
-    fn multi(&mut self, header: Header, input: &mut Input<'_>) -> Result<(), ZkError> {
-        let operations = input.list(|it| Ok((it.int()?, it.slice()?.unwrap_or_default())))?;
+    fn multi(&mut self, header: Header, input: &mut File<'_>) -> Result<(), ZkError> {
+        let operations = input.list(|it| Ok((it.int()?, it.string()?)))?;
         if operations.iter().any(|(kind, _)| *kind == ERROR) {
             return Ok(());
         }
         operations.into_iter().try_for_each(|(kind, fields)| {
             check(kind != MULTI, "a multi")?;
-            self.apply(header, kind, &mut Input(fields))
+            self.apply(header, kind, &mut Input(&fields[..]))
         })
     }
 
-    fn create(&mut self, header: Header, kind: i32, input: &mut Input<'_>) -> Result<(), ZkError> {
+    fn create(&mut self, header: Header, kind: i32, input: &mut File<'_>) -> Result<(), ZkError> {
         let Header { session, zxid, time } = header;
-        let (path, data, acl) = (input.path()?, input.buffer()?, Some(input.acl()?));
-        let is_ephemeral = matches!(kind, CREATE | CREATE2) && input.take(1)? != [0];
+        let (path, data, acl) = (jute::path(input)?, input.buffer()?, Some(jute::acl(input)?));
+        let is_ephemeral = matches!(kind, CREATE | CREATE2) && input.boolean()?;
         let created = input.int()?;
         let ephemeral_owner = match kind {
             CREATE_CONTAINER => CONTAINER,
@@ -156,9 +157,9 @@ impl ZooKeeperDatabase {
     }
 
     /// Since 3.6 the transaction can list the ephemeral znodes, and nothing but its length says whether it does.
-    fn close_session(&mut self, Header { session, zxid, .. }: Header, input: &mut Input<'_>) {
+    fn close_session(&mut self, Header { session, zxid, .. }: Header, input: &mut File<'_>) {
         let mut ahead = *input;
-        let listed = ahead.list(Input::path).ok();
+        let listed = ahead.list(jute::path).ok();
         if let Some(paths) = listed.filter(|_| matches!(ahead.0.len(), 0 | DIGEST_BYTES)) {
             paths.iter().for_each(|path| self.delete(path, zxid));
             *input = ahead;
@@ -173,7 +174,7 @@ impl ZooKeeperDatabase {
 }
 
 /// The transaction of the next record. [`ZkError::Short`] means that it is incomplete, and that nothing follows.
-fn record<'a>(input: &mut Input<'a>) -> Result<Input<'a>, ZkError> {
+fn record<'a>(input: &mut File<'a>) -> Result<File<'a>, ZkError> {
     let (checksum, length) = (input.long()?, input.int()?);
     let length = usize::try_from(length).map_err(|_| ZkError::Damaged("a length"))?;
     if is_blank(input.0.get(length..).unwrap_or_default()) {
@@ -186,9 +187,9 @@ fn record<'a>(input: &mut Input<'a>) -> Result<Input<'a>, ZkError> {
         });
         return Err(if is_complete { ZkError::Damaged("a length") } else { ZkError::Short });
     }
-    let transaction = input.take(length)?;
+    let transaction = input.0.split_off(..length).ok_or(ZkError::Short)?;
     let is_intact = checksum == adler2::adler32_slice(transaction).into();
-    check(is_intact && input.take(1)? == [END], "the checksum of a transaction")?;
+    check(is_intact && input.0.split_off_first() == Some(&END), "the checksum of a transaction")?;
     Ok(Input(transaction))
 }
 

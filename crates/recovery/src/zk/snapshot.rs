@@ -7,9 +7,10 @@
 
 use super::database::{Znode, ZooKeeperDatabase};
 use super::error::{ZkError, check};
-use super::jute::{Input, RawAcl};
+use super::jute::{self, File, RawAcl};
 use alloc::collections::BTreeMap;
 use zookeeper::Stat;
+use zookeeper::jute::Input;
 
 /// The number of the ACL that allows everything, which is not listed.
 const OPEN_ACL: i64 = -1;
@@ -22,26 +23,26 @@ impl ZooKeeperDatabase {
     /// The file is truncated or damaged.
     pub fn read_snapshot(zxid: i64, file: &[u8]) -> Result<Self, ZkError> {
         let (mut input, mut database) = (Input(file), Self { zxid, ..Self::default() });
-        input.header(*b"ZKSN")?;
+        jute::header(&mut input, *b"ZKSN")?;
         let sessions = input.list(|it| Ok((it.long()?, it.int()?)))?;
         database.sessions.extend(sessions.into_iter().map(|(id, _timeout)| id));
         let mut acls = BTreeMap::from([(OPEN_ACL, RawAcl::default())]);
-        acls.extend(input.list(|it| Ok((it.long()?, it.acl()?)))?);
+        acls.extend(input.list(|it| Ok((it.long()?, jute::acl(it)?)))?);
         loop {
             let mut ahead = input;
-            if ahead.slice()? == Some(b"/") {
-                let covered = Input(file).take(file.len() - ahead.0.len())?;
+            if ahead.string()? == "/" {
+                let covered = file.get(..file.len() - ahead.0.len()).unwrap_or_default();
                 check(ahead.long()? == adler2::adler32_slice(covered).into(), "its checksum")?;
                 return Ok(database);
             }
-            let (path, data, acl) = (input.path()?, input.buffer()?, input.long()?);
+            let (path, data, acl) = (jute::path(&mut input)?, input.buffer()?, input.long()?);
             let (acl, stat) = (acls.get(&acl).cloned(), stat(&mut input)?);
             database.insert(path, Znode { data, acl, stat });
         }
     }
 }
 
-fn stat(input: &mut Input<'_>) -> Result<Stat, ZkError> {
+fn stat(input: &mut File<'_>) -> Result<Stat, ZkError> {
     Ok(Stat {
         czxid: input.long()?,
         mzxid: input.long()?,

@@ -79,10 +79,11 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("sim-view", &["base", "consensus", "sim"]),
     ("explore", &["base", "consensus"]),
     ("client", &["base", "proto", "cluster", "tls"]),
-    ("proxy", &["client", "ingress", "proto", "tls"]),
+    ("proxy", &["base", "client", "ingress", "proto", "tls"]),
     (
         "cli",
         &[
+            "base",
             "cluster",
             "dashboard",
             "diagnosis",
@@ -105,7 +106,6 @@ const TEST_DEPENDENCIES: &[(&str, &str, &str)] = &[
     ("node", "consul", "its fixtures hold data of every API"),
     ("node", "recovery", "its tests restore clusters"),
     ("server", "proxy", "its tests of rights and failures run through a proxy too"),
-    ("cli", "base", "its torture test draws faults from a seed"),
     ("cli", "proto", "it tests the proxy with a client that is not ours"),
 ];
 

@@ -9,6 +9,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::consistency::Level;
+use base::time::parse_duration;
 use bytes::Bytes;
 use consul::{Action, Command, Meta, Op, Query, Read, Response, Secret};
 use core::time::Duration;
@@ -61,33 +62,6 @@ pub(super) fn checked_name(name: &str) -> Checked<String> {
     Ok(name.into())
 }
 
-/// Reads a duration as Go writes it, such as `1m30s` or `0.001s`. It cannot be negative.
-pub(super) fn duration(text: &str) -> Option<Duration> {
-    const UNITS: [(&str, u128); 7] = [
-        ("ns", 1),
-        ("us", 1_000),
-        ("µs", 1_000),
-        ("ms", 1_000_000),
-        ("s", 1_000_000_000),
-        ("m", 60_000_000_000),
-        ("h", 3_600_000_000_000),
-    ];
-    let (mut rest, mut sum) = (if text == "0" { "0s" } else { text }, 0u128);
-    loop {
-        let (number, after) =
-            rest.split_at(rest.find(|it: char| !it.is_ascii_digit() && it != '.')?);
-        let (name, unit) = UNITS.iter().find(|(name, _)| after.starts_with(name))?;
-        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        let fraction = fraction.get(..18).unwrap_or(fraction);
-        let digits: u128 = [whole, fraction].concat().parse().ok()?;
-        sum = sum.checked_add(digits.checked_mul(*unit)? / 10u128.pow(fraction.len() as u32))?;
-        rest = after.get(name.len()..)?;
-        if rest.is_empty() {
-            return i64::try_from(sum).ok().map(|ns| Duration::from_nanos(ns.cast_unsigned()));
-        }
-    }
-}
-
 /// Whole milliseconds, rounded up.
 pub(super) fn millis(time: Duration) -> u64 {
     time.as_nanos().div_ceil(1_000_000) as u64
@@ -130,7 +104,7 @@ impl<'a> Params<'a> {
 
     fn duration(&self, name: &'static str) -> Checked<Option<Duration>> {
         self.get(name)
-            .map(|it| duration(it).ok_or_else(|| bad(format!("Invalid {name} time"))))
+            .map(|it| parse_duration(it).ok_or_else(|| bad(format!("Invalid {name} time"))))
             .transpose()
     }
 }
@@ -377,7 +351,7 @@ impl Fields {
         match self.get(name).as_str() {
             Some("") => Ok(Duration::ZERO),
             Some(text) => {
-                duration(text).ok_or_else(|| wrong_type(name, "a duration such as \"10s\""))
+                parse_duration(text).ok_or_else(|| wrong_type(name, "a duration such as \"10s\""))
             }
             None => self.number(name).map(Duration::from_nanos),
         }

@@ -2,12 +2,13 @@
 
 use super::call::Call;
 use super::format as shape;
-use super::input::{Fields, Request, checked_name, duration, millis};
+use super::input::{Fields, Request, checked_name, millis};
 use super::reply::{Checked, Reply, bad, left_out};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use base::time::parse_duration;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use consul::{Action, Event, NODE_CHECK, Read, Refusal, Response, Row, Session, Uuid};
 use core::time::Duration;
@@ -108,7 +109,7 @@ fn lock_delay(fields: &Fields) -> Checked<Duration> {
 
 /// Patroni looks for the beginning of the error's text.
 fn ttl(text: &str, least: Duration) -> Checked<Duration> {
-    let ttl = if text.is_empty() { Some(Duration::ZERO) } else { duration(text) };
+    let ttl = if text.is_empty() { Some(Duration::ZERO) } else { parse_duration(text) };
     ttl.filter(|it| it.is_zero() || (least..=TTL_MAX).contains(it)).ok_or_else(|| {
         Reply::error(
             500,

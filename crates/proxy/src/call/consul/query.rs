@@ -1,5 +1,6 @@
 //! Reads the parameters of a request, and shortens the `wait` of a blocking query for a retry.
 
+use base::time::parse_duration;
 use http::uri::PathAndQuery;
 use std::time::Duration;
 
@@ -28,7 +29,8 @@ impl Blocking {
     pub(super) fn of(path: &PathAndQuery) -> Option<Self> {
         let has = |name| parameter(path, name).is_some_and(|it| !matches!(it, "" | "0"));
         (has("index") || has("hash")).then(|| {
-            let wait = parameter(path, "wait").map_or(Some(Duration::ZERO), duration);
+            let wait =
+                parse_duration(parameter(path, "wait").filter(|it| !it.is_empty()).unwrap_or("0"));
             Self { wait: wait.map(|it| if it.is_zero() { WAIT_DEFAULT } else { it.min(WAIT_MAX) }) }
         })
     }
@@ -44,25 +46,6 @@ impl Blocking {
         let text = format!("{}?{}&wait={}ms", path.path(), others.join("&"), left.as_millis() + 1);
         (text.parse().unwrap_or_else(|_| path.clone()), with_jitter(left))
     }
-}
-
-/// Parses a duration as Go writes it, such as `1m30s` or `0.5s`. Nothing at all is zero.
-fn duration(mut text: &str) -> Option<Duration> {
-    let is_number = |sign: char| sign.is_ascii_digit() || sign == '.';
-    let mut seconds = 0.0;
-    if text == "0" {
-        return Some(Duration::ZERO);
-    }
-    while !text.is_empty() {
-        let (number, rest) = text.split_at(text.find(|sign| !is_number(sign))?);
-        let (unit, rest) = rest.split_at(rest.find(is_number).unwrap_or(rest.len()));
-        let units =
-            [("ns", 1e-9), ("us", 1e-6), ("ms", 1e-3), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
-        let (_, scale) = units.into_iter().find(|(name, _)| *name == unit)?;
-        seconds += number.parse::<f64>().ok()? * scale;
-        text = rest;
-    }
-    Duration::try_from_secs_f64(seconds).ok()
 }
 
 #[cfg(test)]

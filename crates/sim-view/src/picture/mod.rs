@@ -16,7 +16,7 @@ use core::slice;
 pub use reads::reads;
 use sim::record::timeline::{EventKind, TimelineEvent, term_word};
 use sim::run::report::{Report, VERSION};
-pub use svg::svg;
+pub use svg::{svg, svg_header};
 pub use window::Window;
 use window::escaped;
 

@@ -1,6 +1,6 @@
 //! Draws the reads of one consistency level: a row for each node, and for each read how far behind it was.
 
-use super::svg::{STYLE, put};
+use super::svg::{STYLE, put, svg_header};
 use super::window::escaped;
 use base::Time;
 use base::consistency::{Consistency, Level};
@@ -54,11 +54,10 @@ pub fn reads(report: &Report, kind: &str) -> String {
     let mut lists: Vec<String> = drawn.iter().map(|(_, (asked, _))| asked.to_string()).collect();
     lists.dedup();
     let title = escaped(if let [only] = &lists[..] { only } else { kind });
-    let mut out = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" role=\"img\">\n\
-         <title>How far behind the reads at {title} were</title>\n<style>{STYLE}</style>\n\
-         <rect class=\"paper\" width=\"{WIDTH}\" height=\"{height}\"/>\n\
-         <text class=\"b h\" x=\"12\" y=\"22\">{title}</text>\n\
+    let mut out =
+        svg_header(WIDTH, height, &format!("How far behind the reads at {title} were"), STYLE);
+    out += &format!(
+        "<text class=\"b h\" x=\"12\" y=\"22\">{title}</text>\n\
          <text class=\"s\" x=\"12\" y=\"42\">Each mark is a read. Its height shows how far behind its data was.</text>\n"
     );
     cuts(&mut out, report, x, base);

@@ -29,6 +29,16 @@ pub(super) const STYLE: &str = "text{font:12px system-ui,sans-serif;fill:#1b1b1b
 .w{font-size:10.5px}.h{font-size:15px}.t{paint-order:stroke;stroke:#fff;stroke-width:3px}path,line{fill:none;stroke-width:1.4}.paper{fill:#fff}\
 @media(prefers-color-scheme:dark){text{fill:#ececec}.s{fill:#b3b3b3}.paper{fill:#16181b}.t{stroke:#16181b}}";
 
+/// The start of an SVG file, up to its background. `title` is escaped already, and `style` has the class `paper`.
+#[must_use]
+pub fn svg_header(width: f64, height: f64, title: &str, style: &str) -> String {
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" role=\"img\">\n\
+         <title>{title}</title>\n<style>{style}</style>\n\
+         <rect class=\"paper\" width=\"{width}\" height=\"{height}\"/>\n"
+    )
+}
+
 /// Where things are.
 struct Scale {
     window: Window,
@@ -75,12 +85,11 @@ pub fn svg(reports: &[Report], window: Window) -> String {
     let Some(first) = reports.first() else { return String::new() };
     let mut scale = Scale { window, nodes: first.params.nodes, band: 0, bands: reports.len() };
     let height = scale.height();
-    let mut out = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" role=\"img\">\n\
-         <title>Seed {} of trimaran {VERSION}, {} to {}</title>\n<style>{STYLE}</style>\n\
-         <clipPath id=\"run\"><rect x=\"{LEFT}\" width=\"{WIDTH}\" height=\"{height}\"/></clipPath>\n\
-         <rect class=\"paper\" width=\"{WIDTH}\" height=\"{height}\"/>\n",
-        first.seed, window.from, window.to
+    let title =
+        format!("Seed {} of trimaran {VERSION}, {} to {}", first.seed, window.from, window.to);
+    let mut out = svg_header(WIDTH, height, &title, STYLE);
+    out += &format!(
+        "<clipPath id=\"run\"><rect x=\"{LEFT}\" width=\"{WIDTH}\" height=\"{height}\"/></clipPath>\n"
     );
     rule(&mut out, &scale);
     for (band, report) in reports.iter().enumerate() {

@@ -4,6 +4,7 @@
 use super::change::{RingChange, RingMember, load};
 use cluster::place::{NodeId, Placed};
 use cluster::plan::Plan;
+use sim_view::picture::svg_header;
 use std::fmt::Write;
 
 const WIDTH: f64 = 1100.0;
@@ -28,13 +29,8 @@ pub(super) fn svg(change: &RingChange) -> String {
     let panels = 1.0 + f64::from(u8::from(change.after.is_some()));
     let panel = GAP + ROW * change.nodes.len() as f64;
     let height = panel * panels + 34.0;
-    let mut out = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" role=\"img\">\n\
-         <title>{} shards on {} nodes</title>\n<style>{STYLE}</style>\n\
-         <rect class=\"paper\" width=\"{WIDTH}\" height=\"{height}\"/>\n",
-        change.before.shards.len(),
-        change.old
-    );
+    let title = format!("{} shards on {} nodes", change.before.shards.len(), change.old);
+    let mut out = svg_header(WIDTH, height, &title, STYLE);
     match &change.after {
         None => draw(&mut out, change, &change.before, None, (0.0, "")),
         Some(after) => {

@@ -1,6 +1,7 @@
 //! Connections of which there are more than a server may have open: none of them lock out
 //! the others, nor health, metrics and peers.
 
+use crate::harness::http::page;
 use crate::harness::{Running, command, wait_until, without_our_words};
 use crate::logs::{server_of, serves};
 use std::io::{Read, Write};
@@ -24,15 +25,6 @@ fn connect(address: &str) -> TcpStream {
     TcpStream::connect(address).expect("it listens")
 }
 
-pub(crate) fn page(address: &str, path: &str) -> String {
-    let mut socket = connect(address);
-    let asked = format!("GET {path} HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n");
-    socket.write_all(asked.as_bytes()).expect("it listens");
-    let mut page = String::new();
-    socket.read_to_string(&mut page).expect("it answers");
-    page
-}
-
 /// Whether the server has closed it, as soon as it says something or does.
 pub(crate) fn is_closed(mut socket: &TcpStream) -> bool {
     !matches!(socket.read(&mut [0]), Ok(1))
@@ -46,7 +38,7 @@ fn silent_connections_do_not_block_clients_and_time_out() {
     (0..1000).for_each(|_| drop(connect(&client)));
     let silent: Vec<_> = (0..600).map(|_| connect(&client)).collect();
     assert!(serves(&client));
-    assert!(page(&client, "/health").starts_with("HTTP/1.1 200 OK"));
+    assert!(page(&client, "/health").starts_with("HTTP/1.0 200 OK"));
     assert!(silent.iter().all(is_closed), "the last ones when their time is over");
 }
 
@@ -61,7 +53,7 @@ fn health_metrics_and_peer_port_respond_at_the_client_connection_limit() {
     let all: Vec<_> = (0..600).map(greet).collect();
     let refused = all.iter().filter(|socket| is_closed(socket)).count();
     assert!((1..600).contains(&refused), "{refused} of 600 refused");
-    assert!(page(&client, "/health").starts_with("HTTP/1.1 200 OK"));
+    assert!(page(&client, "/health").starts_with("HTTP/1.0 200 OK"));
     let metrics = page(&client, "/metrics");
     let counted = format!("trimaran_client_connections_refused_total {refused}\n");
     assert!(metrics.contains(&counted), "{counted} in {metrics}");

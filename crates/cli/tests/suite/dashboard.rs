@@ -1,23 +1,15 @@
 //! The dashboard's API, at nodes and at `dev`. `cargo xtask interop dashboard` drives the page in a browser.
 
-use crate::harness::{Cluster, PATIENCE, lives, run, text, wait_until};
+use crate::harness::http::Request;
+use crate::harness::{Cluster, lives, run, text, wait_until};
 use serde_json::{Value, json};
 use std::fs;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 
 /// The status, the headers and the body. A request with a body is a POST.
 fn fetch(at: &str, path: &str, headers: &str, body: &str) -> (u16, String, String) {
-    let mut socket = TcpStream::connect(at).expect("it listens");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    let (method, length) = (if body.is_empty() { "GET" } else { "POST" }, body.len());
-    let host = if headers.contains("host:") { String::new() } else { format!("host: {at}\r\n") };
-    let request = format!(
-        "{method} {path} HTTP/1.0\r\n{host}{headers}content-length: {length}\r\n\r\n{body}"
-    );
-    socket.write_all(request.as_bytes()).expect("it reads");
-    let mut response = String::new();
-    socket.read_to_string(&mut response).expect("it responds");
+    let line = format!("{} {path}", if body.is_empty() { "GET" } else { "POST" });
+    let socket = Request { headers, body, ..Request::new(&line) }.send(at).expect("it listens");
+    let response = std::io::read_to_string(socket).expect("it responds");
     let (head, body) = response.split_once("\r\n\r\n").expect(&response);
     (
         head.split(' ').nth(1).and_then(|it| it.parse().ok()).expect("a status"),

@@ -1,6 +1,6 @@
 //! Deletions and watches over all shards of a keyspace, and the load of shards.
 
-use crate::connections::page;
+use crate::harness::http::page;
 use crate::harness::{Cluster, Output, PATIENCE, Running, command, run, text, wait_until};
 use crate::proxy::proxy;
 use client::wire::{AuthUserChangePasswordRequest, WatchCreateRequest};

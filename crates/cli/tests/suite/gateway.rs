@@ -1,24 +1,22 @@
 //! etcd's JSON API, at a member and through the proxy.
 
-use crate::harness::{Cluster, PATIENCE, Running, command, run};
+use crate::harness::http::Request;
+use crate::harness::{Cluster, Running, command, run};
 use serde_json::{Value, json};
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, Read};
 use std::net::TcpStream;
 
-/// Sends a request of HTTP/1.0, whose response is not chunked. Returns the status, and the socket at the body.
+/// Sends a request. Returns the status, and the socket at the body.
 pub(crate) fn open(
     endpoint: &str,
     path: &str,
     headers: &str,
     body: &str,
 ) -> (u16, BufReader<TcpStream>) {
-    let mut socket = TcpStream::connect(endpoint).expect("it listens");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    let (method, length) = (if path.starts_with("/v3") { "POST" } else { "GET" }, body.len());
-    let request = format!(
-        "{method} {path} HTTP/1.0\r\nhost: here\r\n{headers}content-length: {length}\r\n\r\n{body}"
-    );
-    socket.write_all(request.as_bytes()).expect("it reads");
+    let line = format!("{} {path}", if path.starts_with("/v3") { "POST" } else { "GET" });
+    let headers = &format!("host: here\r\n{headers}");
+    let socket =
+        Request { headers, body, ..Request::new(&line) }.send(endpoint).expect("it listens");
     let mut socket = BufReader::new(socket);
     let head: Vec<String> =
         socket.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();

@@ -110,10 +110,7 @@ fn start_job(at: &str, ttl: &str, stubborn: bool) -> (Running, i32) {
 
 /// The only child of a process.
 fn child_of(parent: i32) -> i32 {
-    let is_child = |pid: &i32| {
-        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-        status.contains(&format!("\nPPid:\t{parent}\n"))
-    };
+    let is_child = |pid: &i32| crate::harness::process_status(*pid, "PPid") == Some(parent as u64);
     let all = std::fs::read_dir("/proc").expect("processes").flatten();
     all.filter_map(|it| it.file_name().to_str()?.parse().ok()).find(is_child).expect("a child")
 }

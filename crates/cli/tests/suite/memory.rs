@@ -1,6 +1,6 @@
 //! What a server takes in memory.
 
-use crate::harness::{Cluster, Running, command, run, send, wait_until};
+use crate::harness::{Cluster, Running, command, process_status, run, send, wait_until};
 use client::Client;
 use client::wire::request_op::Request as Op;
 use client::wire::{
@@ -13,9 +13,7 @@ use tokio::runtime::Runtime;
 
 /// A field of `/proc/PID/status`, in KiB.
 fn kibibytes(pid: i32, field: &str) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
-    let line = status.lines().find_map(|line| line.strip_prefix(field)).expect("a field");
-    line.trim_matches([':', ' ', '\t', 'k', 'B']).parse().expect("a number")
+    process_status(pid, field).expect("it runs")
 }
 
 /// A start once read each file of the log as a whole, 64 MiB and more for a store with nothing

@@ -1,7 +1,7 @@
 //! What clients may cost a server, whatever they call and however little they read.
 
-use crate::connections::page;
-use crate::harness::{command, wait_until};
+use crate::harness::http::page;
+use crate::harness::{command, process_status, wait_until};
 use crate::logs::{server_of, serves};
 use bytes::Bytes;
 use client::wire::request_op::Request as Op;
@@ -69,10 +69,7 @@ fn range(from: &str) -> RangeRequest {
 
 /// Memory of a process, in MiB.
 fn memory(pid: i32) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("its memory");
-    let kib = line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number");
-    kib >> 10
+    process_status(pid, "VmRSS").expect("it runs") >> 10
 }
 
 /// Writes so many times 128 KiB.

@@ -1,9 +1,8 @@
 //! Disks that hang: which, and for how long, is told wherever people look.
 
 use crate::harness::disk::SlowDisk;
+use crate::harness::http::page;
 use crate::harness::{Cluster, Output, run, text, wait_until, without_our_words};
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -29,15 +28,6 @@ fn ask(cluster: &Cluster, words: &[&str]) -> Output {
     let endpoints = cluster.endpoints().join(",");
     let patient = ["--endpoints", &endpoints, "--dial-timeout", "60s", "--command-timeout", "60s"];
     run(&[&patient, words].concat())
-}
-
-fn page(address: &str, path: &str) -> String {
-    let mut page = TcpStream::connect(address).expect("it serves");
-    let request = format!("GET {path} HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n");
-    page.write_all(request.as_bytes()).expect("it reads");
-    let mut output = String::new();
-    page.read_to_string(&mut output).expect("it answers");
-    output
 }
 
 fn lines(log: &Path, part: &str) -> usize {

@@ -1,11 +1,10 @@
 //! `status`: what it says of a cluster that loses one node after another, and gets them back.
 
+use crate::harness::http::page;
 use crate::harness::{
     Cluster, Output, Running, command, directory, ports, run, send, text, wait_until,
 };
 use rustix::process::Signal;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::process::Stdio;
 
 /// Nobody is called silent because the machine is slow.
@@ -97,11 +96,7 @@ fn member_id_has_the_same_format_in_member_list_logs_and_metrics() {
     let listed = run(&["--endpoints", &endpoints[0], "member", "list"]).ok();
     let ids: Vec<&str> = listed.lines().filter_map(|line| line.split(',').next()).collect();
     let names = listed.lines().filter_map(|line| line.split(", ").nth(2));
-    let mut page = TcpStream::connect(&endpoints[0]).expect("it serves");
-    let request = b"GET /metrics HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n";
-    page.write_all(request).expect("it reads");
-    let mut numbers = String::new();
-    page.read_to_string(&mut numbers).expect("it answers");
+    let numbers = page(&endpoints[0], "/metrics");
     for (id, name) in ids.iter().zip(names) {
         let log = std::fs::read_to_string(cluster.dir.join(format!("{name}.log")));
         assert!(log.expect("it has a log").contains(id), "{id} of {name}");

@@ -208,12 +208,12 @@ fn auto_tls_serves_clients_and_the_metrics_port_stays_plaintext() {
         assert_eq!(run(&put).ok(), "OK\n");
         assert_eq!(output(etcdctl(), &put).ok(), "OK\n");
     }
-    let page = crate::connections::page(&metrics, "/metrics");
+    let page = crate::harness::http::page(&metrics, "/metrics");
     assert!(page.contains("trimaran_"), "{page}");
     let curl = without_our_words(Command::new("curl"));
     let health = output(curl, &["--silent", "--insecure", &format!("{at}/health")]).ok();
     assert!(health.contains("\"health\":\"true\""), "{health}");
-    let plain = crate::connections::page(&address, "/health");
+    let plain = crate::harness::http::page(&address, "/health");
     assert!(plain.contains("Client sent an HTTP request to an HTTPS server"), "{plain}");
     logged(&log, "without TLS where TLS is needed");
     assert!(begun.iter().all(crate::connections::is_closed), "when their time is over");

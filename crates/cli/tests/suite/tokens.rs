@@ -1,7 +1,7 @@
 //! Tokens: the keys that may sign them, and nodes whose clocks differ.
 
 use crate::certificates::openssl;
-use crate::connections::page;
+use crate::harness::http::page;
 use crate::harness::{Running, command, directory, ports, run, text, wait_until};
 use crate::readers::{answer, call, connect};
 use crate::secure::alone;

@@ -1,6 +1,6 @@
 //! Users in a cluster of real processes, of which one forgets them.
 
-use crate::connections::page;
+use crate::harness::http::page;
 use crate::harness::{Cluster, Output, run, send, wait_until};
 use rustix::process::Signal;
 use std::{fs, thread};

@@ -1,5 +1,6 @@
 //! A small client of Consul's HTTP API, with one connection for each request.
 
+use super::http::Request;
 use serde_json::Value;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -44,11 +45,7 @@ pub(crate) fn send(
     body: &str,
     timeout: Duration,
 ) -> io::Result<TcpStream> {
-    let mut socket = TcpStream::connect(at.trim_start_matches("http://"))?;
-    socket.set_read_timeout(Some(timeout))?;
-    let head = format!("Host: localhost\r\nConnection: close\r\nContent-Length: {}", body.len());
-    socket.write_all(format!("{request} HTTP/1.0\r\n{head}\r\n\r\n{body}").as_bytes())?;
-    Ok(socket)
+    Request { headers: "host: localhost\r\n", body, timeout, ..Request::new(request) }.send(at)
 }
 
 /// The response of the node at this port of the loopback address, if there is one.

@@ -2,6 +2,7 @@
 
 pub(crate) mod consul;
 pub(crate) mod disk;
+pub(crate) mod http;
 pub(crate) mod network;
 pub(crate) mod zookeeper;
 
@@ -181,6 +182,13 @@ pub(crate) fn ports<const N: usize>() -> [u16; N] {
 
 pub(crate) fn text(path: &Path) -> &str {
     path.to_str().expect("test directories have plain names")
+}
+
+/// A field of `/proc/PID/status`, such as `Threads`; memory is in KiB. `None` if the process has ended.
+pub(crate) fn process_status(pid: i32, field: &str) -> Option<u64> {
+    let text = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let value = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))?;
+    value.split_whitespace().next()?.parse().ok()
 }
 
 /// Whether a process runs; one that only waits to be looked at does not.

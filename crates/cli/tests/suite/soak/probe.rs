@@ -1,8 +1,8 @@
 //! What a node takes: memory, threads, open files, series of metrics, space on the disk.
 
+use crate::harness::http::page;
+use crate::harness::process_status;
 use std::fs;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -12,10 +12,7 @@ const BLOCK_BYTES: f64 = 512.0;
 
 /// A field of `/proc/PID/status`, such as `Threads`.
 pub(crate) fn status(pid: i32, field: &str) -> f64 {
-    let text = fs::read_to_string(format!("/proc/{pid}/status")).expect("the node runs");
-    let value = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
-    let number = value.and_then(|value| value.split_whitespace().next()?.parse().ok());
-    number.expect("the system says so")
+    process_status(pid, field).expect("the node runs") as f64
 }
 
 /// Memory of the process, in MiB.
@@ -49,12 +46,8 @@ pub(crate) fn disk(directory: &Path) -> f64 {
 
 /// Series that a scrape of `/metrics` finds.
 pub(crate) fn series(endpoint: &str) -> f64 {
-    let mut socket = TcpStream::connect(endpoint).expect("the node listens");
-    let request = format!("GET /metrics HTTP/1.1\r\nhost: {endpoint}\r\nconnection: close\r\n\r\n");
-    socket.write_all(request.as_bytes()).expect("the node reads");
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer).expect("the node answers");
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer:.200}");
+    let answer = page(endpoint, "/metrics");
+    assert!(answer.starts_with("HTTP/1.0 200"), "{answer:.200}");
     let (_, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
     body.lines().filter(|line| !line.starts_with('#')).count() as f64
 }

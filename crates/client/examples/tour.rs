@@ -8,7 +8,8 @@ use trimaran_client::{Client, Condition, Consistency, Error, Event, Level, Polic
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let endpoints = std::env::var("TRIMARAN_ENDPOINTS").unwrap_or("127.0.0.1:2379".into());
-    let (client, other) = (Client::new([&endpoints])?, Client::new([&endpoints])?);
+    let client = Client::new([&endpoints])?;
+    let other = Client::new([&endpoints])?;
     keys(&client).await?;
     transactions(&client).await?;
     watches(&client).await?;

@@ -118,7 +118,8 @@ impl Builder {
         let command = self.timeout.unwrap_or(Timeouts::default().command);
         let timeouts = Timeouts { command, dial: self.connect_timeout.unwrap_or(command * 2 / 5) };
         let mut client = Client::of(&self.endpoints, timeouts, transport)?;
-        (client.consistency, client.policy) = (self.consistency, self.policy);
+        client.consistency = self.consistency;
+        client.policy = self.policy;
         if let Some((name, password)) = &self.user {
             client = client.as_user(name, password);
         }

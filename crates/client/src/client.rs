@@ -62,8 +62,16 @@ impl Client {
         transport: Transport,
     ) -> Result<Self, Error> {
         let endpoints = Arc::new(Endpoints::new(endpoints, &timeouts, transport)?);
-        let (context, session, plain, policy, consistency, shard) = Default::default();
-        Ok(Self { endpoints, timeouts, context, session, plain, policy, consistency, shard })
+        Ok(Self {
+            endpoints,
+            timeouts,
+            context: Arc::default(),
+            session: Arc::default(),
+            plain: false,
+            policy: None,
+            consistency: Consistency::default(),
+            shard: None,
+        })
     }
 
     /// The metadata that names the keyspace and the shard.

@@ -81,13 +81,25 @@ pub struct Seen {
     pub pings: usize,
 }
 
-/// An empty value: the offsets of its frame and of the byte to replace, and the replacement.
-type Empty = (usize, usize, &'static [u8]);
+/// An empty value.
+struct Empty {
+    /// The offset of its frame.
+    frame: usize,
+    /// The offset of the byte to replace.
+    at: usize,
+    /// The replacement.
+    filled: &'static [u8],
+}
 
 impl Default for AuthorityRewriter {
     fn default() -> Self {
-        let (held, ready, seen) = Default::default();
-        Self { unread: PREFACE_BYTES, held, ready, next: HpackState::Field, seen }
+        Self {
+            unread: PREFACE_BYTES,
+            held: Vec::new(),
+            ready: Bytes::new(),
+            next: HpackState::Field,
+            seen: Seen::default(),
+        }
     }
 }
 
@@ -130,7 +142,7 @@ impl AuthorityRewriter {
             }
         };
         self.held = kept.split_off(scanned);
-        for (frame, at, filled) in empty.into_iter().rev() {
+        for Empty { frame, at, filled } in empty.into_iter().rev() {
             kept.splice(at..=at, filled.iter().copied());
             if let Some([_, high, low, ..]) = kept.get_mut(frame..) {
                 let length = u16::from_be_bytes([*high, *low]) + filled.len() as u16 - 1;
@@ -157,7 +169,7 @@ impl AuthorityRewriter {
                 let start = frame + HEAD_BYTES;
                 let Some(payload) = bytes.get_mut(start..start + length) else { return frame };
                 let found = self.scan_block(kind, flags, payload);
-                empty.extend(found.map(|(at, filled)| (frame, start + at, filled)));
+                empty.extend(found.map(|(at, filled)| Empty { frame, at: start + at, filled }));
             }
             self.seen.calls += usize::from(kind == HEADERS);
             self.seen.pings += usize::from(kind == PING && flags & ACK == 0);
@@ -179,7 +191,8 @@ impl AuthorityRewriter {
             let padded = usize::from(flags & PADDED != 0);
             skipped = padded + if flags & PRIORITY == 0 { 0 } else { PRIORITY_BYTES };
         }
-        let (mut found, mut is_first) = (None, true);
+        let mut found = None;
+        let mut is_first = true;
         for at in skipped..payload.len() {
             // Only one value of a frame is decoded, and only one that began in it.
             if let HpackState::Text { text: Text::Value(true), coded, left } = self.next
@@ -252,7 +265,8 @@ impl HpackState {
             Self::Number { name: true } => Self::Length(Text::Value(false)),
             Self::Number { name: false } => Self::Field,
             Self::Length(text) => {
-                let (coded, length) = (*byte & 0x80 != 0, usize::from(*byte & 0x7f));
+                let coded = *byte & 0x80 != 0;
+                let length = usize::from(*byte & 0x7f);
                 match length {
                     0x7f => Self::More { text, coded, length, shift: 0 },
                     _ => Self::text(text, coded, length),
@@ -291,7 +305,8 @@ impl HpackState {
             0x40..=0x7f => 0x3f,
             _ => 0x0f,
         };
-        let (number, name) = (byte & number_max, !matches!(byte, 0x80.. | 0x20..=0x3f));
+        let number = byte & number_max;
+        let name = !matches!(byte, 0x80.. | 0x20..=0x3f);
         match number {
             _ if number == number_max => Self::Number { name },
             _ if !name => Self::Field,
@@ -373,7 +388,8 @@ mod tests {
                 connection(&[&others[..], it, b"\x42\x00\x86"].concat())
             };
             for piece in [1, 7, 1000] {
-                let (mut authority, mut bytes) = (AuthorityRewriter::default(), all(before));
+                let mut authority = AuthorityRewriter::default();
+                let mut bytes = all(before);
                 let mut space = [0; 2000];
                 let mut rewritten = ReadBuf::new(&mut space);
                 for read in bytes.chunks_mut(piece) {

@@ -26,8 +26,8 @@ impl Socket {
         security: Option<&Security>,
         socket: TcpStream,
     ) -> io::Result<(Self, WireProtocol)> {
-        let (mut stream, mut start) =
-            (tls::accept(security, socket).await?, SniffedPrefix::default());
+        let mut stream = tls::accept(security, socket).await?;
+        let mut start = SniffedPrefix::default();
         let protocol = start.read(&mut stream).await?;
         let authority = (protocol == WireProtocol::Http2).then(AuthorityRewriter::default);
         Ok((Self { stream: Either::Left(stream), start, authority }, protocol))

@@ -20,7 +20,8 @@ const RETRY_CREDITS: u32 = 10;
 const CREDITS_MAX: u32 = 256 * RETRY_CREDITS;
 
 /// A retry beyond the budget waits for a random time in this range.
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(300));
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_millis(300);
 
 /// Latencies count as equal unless one exceeds twice the other by this much. Otherwise noise would decide.
 const LATENCY_TOLERANCE: Duration = Duration::from_millis(1);
@@ -106,7 +107,7 @@ impl Balancer {
     /// member fails all calls in flight at once. Beyond the budget a call is slowed down, and ends at its deadline.
     #[must_use]
     pub fn backoff(&self, failed: u32) -> Option<Duration> {
-        (failed > 1 && !self.try_spend()).then(|| self.state().prng.span(BACKOFF.0, BACKOFF.1))
+        (failed > 1 && !self.try_spend()).then(|| self.state().prng.span(BACKOFF_MIN, BACKOFF_MAX))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -144,7 +145,8 @@ impl State {
 
 /// Compares the expected wait: latency times the calls in flight, including the new one.
 fn is_better(one: Standing, other: Standing) -> bool {
-    let (low, high) = (one.latency.min(other.latency), one.latency.max(other.latency));
+    let low = one.latency.min(other.latency);
+    let high = one.latency.max(other.latency);
     if high <= low * 2 + LATENCY_TOLERANCE {
         return one.outstanding < other.outstanding;
     }

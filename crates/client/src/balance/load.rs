@@ -97,7 +97,8 @@ impl Load {
             Some(average) if sample < average => (average + sample) / 2,
             Some(average) => (average * 7 + sample.min(average * 8)) / 8,
         });
-        (state.measured_at, state.choices) = (Some(now), 0);
+        state.measured_at = Some(now);
+        state.choices = 0;
     }
 
     /// Records that the member was unreachable, could not serve a call, or was overtaken by a hedged attempt.

@@ -36,7 +36,8 @@ impl Cluster {
     /// Starts a call each millisecond, and counts those of each member. One without a latency is paused, and loses to
     /// the hedged attempt.
     fn run(&mut self, policy: Policy, latencies: [Option<Duration>; 3], calls: u32) -> [u32; 3] {
-        let (members, mut counts) = (self.members.clone(), [0; 3]);
+        let members = self.members.clone();
+        let mut counts = [0; 3];
         let mut in_flight: Vec<(Instant, usize, _)> = Vec::new();
         for _ in 0..calls {
             self.now += MS;
@@ -47,7 +48,8 @@ impl Cluster {
                 }
             }
             let order = self.order(policy);
-            let (at, next) = (order[0], &members[order[1]].1);
+            let at = order[0];
+            let next = &members[order[1]].1;
             let time = latencies[at].unwrap_or_else(|| Balancer::hedge_delay(&members[at].1, next));
             in_flight.push((self.now + time, at, members[at].1.begin()));
             counts[at] += 1;

@@ -82,7 +82,7 @@ impl Txn {
     async fn send(mut self) -> Result<TxnResponse, Error> {
         // etcd checks the conditions of a transaction without operations on state that may be stale.
         let is_empty = self.request.success.is_empty() && self.request.failure.is_empty();
-        if let (true, Some(condition)) = (is_empty, self.request.compare.first()) {
+        if is_empty && let Some(condition) = self.request.compare.first() {
             let read = self.client.get(&condition.key).count_only();
             self = self.then(read);
         }

@@ -84,7 +84,8 @@ impl Watch {
 
 impl From<mvccpb::Event> for Event {
     fn from(event: mvccpb::Event) -> Self {
-        let (kind, entry) = (event.r#type(), event.kv.unwrap_or_default().into());
+        let kind = event.r#type();
+        let entry = event.kv.unwrap_or_default().into();
         match kind {
             EventType::Put => Self::Put(entry),
             EventType::Delete => Self::Delete(entry),

@@ -58,9 +58,15 @@ impl Endpoints {
             let why = "no endpoint was given".to_owned();
             return Err(Error::BadEndpoint { endpoint: String::new(), why });
         }
-        let (others, timeouts) = (Mutex::default(), *timeouts);
-        let (balancer, members, preferred) = Default::default();
-        Ok(Self { slots, balancer, members, others, timeouts, transport, preferred })
+        Ok(Self {
+            slots,
+            balancer: Balancer::default(),
+            members: Mutex::default(),
+            others: Mutex::default(),
+            timeouts: *timeouts,
+            transport,
+            preferred: AtomicUsize::new(0),
+        })
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -227,15 +233,16 @@ mod tests {
     #[test]
     fn a_client_with_tls_reaches_discovered_members_only_with_tls() {
         let secure = Endpoints::new(&["https://a:1"], &Timeouts::default(), Transport::default());
-        let (secure, urls) =
-            (secure.expect("an address"), ["http://b:1", "https://b:2"].map(String::from));
+        let secure = secure.expect("an address");
+        let urls = ["http://b:1", "https://b:2"].map(String::from);
         assert_eq!(secure.choose_url(&urls), urls.last());
         assert_eq!(secure.choose_url(&urls[..1]), None);
     }
 
     #[tokio::test]
     async fn silent_connection_is_closed_once_and_a_responsive_one_is_kept() {
-        let (timeouts, transport) = (Timeouts::default(), Transport::default());
+        let timeouts = Timeouts::default();
+        let transport = Transport::default();
         let slot = MemberSlot::new("127.0.0.1:1", &timeouts, &transport).expect("an address");
         let lazy = tonic::transport::Endpoint::from_static("http://127.0.0.1:1");
         let open = async || *slot.channel.lock().await = Some(lazy.connect_lazy());

@@ -66,7 +66,8 @@ impl ShardMapCache {
     pub(crate) fn store(&self, map: MemberMap) -> Arc<MemberMap> {
         let map = Arc::new(map);
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        (known.map, known.requested_at) = (Some(Arc::clone(&map)), Some(Instant::now()));
+        known.map = Some(Arc::clone(&map));
+        known.requested_at = Some(Instant::now());
         map
     }
 

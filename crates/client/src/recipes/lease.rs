@@ -92,8 +92,11 @@ impl Lease {
 impl Drop for Lease {
     fn drop(&mut self) {
         self.keeper.abort();
-        if let (true, Ok(runtime)) = (self.revoke_on_drop, Handle::try_current()) {
-            let (client, id) = (self.client.clone(), self.id);
+        if self.revoke_on_drop
+            && let Ok(runtime) = Handle::try_current()
+        {
+            let client = self.client.clone();
+            let id = self.id;
             runtime.spawn(async move { drop(client.lease_revoke_retried(id).await) });
         }
     }
@@ -140,7 +143,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_holder_is_warned_before_its_lease_may_expire_and_renewals_postpone_that() {
         let client = Client::new(["127.0.0.1:1"]).unwrap();
-        let (begun, seconds) = (Instant::now(), Duration::from_secs);
+        let begun = Instant::now();
+        let seconds = Duration::from_secs;
         let (renewed, validity) = watch::channel(LeaseValidity::since(begun, 10));
         let keeper = tokio::spawn(async move {
             sleep(seconds(3)).await;

@@ -97,14 +97,16 @@ async fn interrupted_write_is_retried_with_the_same_sequence_number() {
     let client = Client::builder(&endpoints).timeout(PATIENT).build().expect("a client");
     client.send(put()).await.expect("the second one answers");
     client.send(put()).await.expect("and again");
-    let (cut, numbers) = (first.heard("Put"), second.heard("Put"));
+    let cut = first.heard("Put");
+    let numbers = second.heard("Put");
     let parts = |number: &Option<String>| {
         let number = number.as_ref().expect("it has a number");
         let (client, sequence) = number.split_once('.').expect("two parts");
         (client.to_owned(), sequence.to_owned())
     };
     assert_eq!(cut[..], numbers[..1]);
-    let (one, two) = (parts(&numbers[0]), parts(&numbers[1]));
+    let one = parts(&numbers[0]);
+    let two = parts(&numbers[1]);
     assert_eq!((one.0, &*one.1, &*two.1), (two.0, "2", "3"));
 }
 

@@ -91,7 +91,8 @@ impl JsonRequests {
 
     /// Reads to the end of the object that has begun. Returns its text, its number of values, and its memory.
     async fn object(&mut self) -> Result<(Vec<u8>, usize, Reserved), Status> {
-        let (mut json, mut scanner) = (Vec::new(), Scanner::default());
+        let mut json = Vec::new();
+        let mut scanner = Scanner::default();
         let bytes_max = self.allowance.message_bytes_max / 2 * 3;
         loop {
             let end =

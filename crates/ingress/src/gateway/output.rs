@@ -137,7 +137,9 @@ pub(super) fn refusal(http: StatusCode, why: &Status) -> Response<ResponseBody> 
 
 /// It has the fields of etcd 3.5 and those of later versions, because clients read either.
 pub(super) fn error_json(why: &Status, is_stream: bool) -> Bytes {
-    let (code, message, http) = (why.code() as i32, why.message(), http_status(why.code()));
+    let code = why.code() as i32;
+    let message = why.message();
+    let http = http_status(why.code());
     let json = match is_stream {
         false => json!({ "error": message, "code": code, "message": message }),
         true => json!({ "error": {

@@ -145,7 +145,8 @@ mod tests {
         let all = |head: &Head, key| head.headers.get_all(key).iter().cloned().collect::<Vec<_>>();
         let root = (CALLER_NAME, "cm9vdA==");
         let claims = [root.clone(), root, (CALLER_ADDRESS, "10.0.0.2")];
-        let (ann, nobody) = (head(Some("ann"), &claims), head(None, &claims));
+        let ann = head(Some("ann"), &claims);
+        let nobody = head(None, &claims);
         assert_eq!(all(&ann, CALLER_NAME), ["YW5u"]);
         assert_eq!(all(&ann, CALLER_ADDRESS), ["10.0.0.1"]);
         assert!(all(&nobody, CALLER_NAME).is_empty());

@@ -117,8 +117,8 @@ async fn forward(
         Method::Kv(peek) => output.unless_gone(kv::call(client, head, requests, peek)).await?,
         Method::Unary(repeat) => {
             let call = Box::pin(async {
-                let (request, plan) =
-                    (requests.only().await?, Plan::new(Placement::Leader, repeat));
+                let request = requests.only().await?;
+                let plan = Plan::new(Placement::Leader, repeat);
                 cluster.unary(&head, plan, request.bytes.clone()).await
             });
             let mut reply = output.unless_gone(call).await?;

@@ -33,7 +33,8 @@ pub(super) async fn call(
     let mut request = requests.only().await?;
     let message = request.message()?;
     request.charge.try_grow(message.len().saturating_sub(request.bytes.len()))?;
-    let (shared, bytes) = (&client.shared, request.bytes.clone());
+    let shared = &client.shared;
+    let bytes = request.bytes.clone();
     let default = default_levels(client, &head);
     let keeps_session = default.is_some_and(has_session);
     if keeps_session {
@@ -98,7 +99,8 @@ async fn repair_session(
 /// The proxy's levels, unless the client knows about levels itself. A connection has a session only in the proxy's
 /// keyspace, so reads of other keyspaces stay linearizable if they would need one.
 fn default_levels(client: &Client, head: &Head) -> Option<Consistency> {
-    let (shared, headers) = (&client.shared, &head.headers);
+    let shared = &client.shared;
+    let headers = &head.headers;
     let has_token = || {
         headers.get(KEYSPACE) == shared.keyspace.as_ref() && !client.has_left_session.load(Relaxed)
     };

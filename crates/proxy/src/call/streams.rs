@@ -32,7 +32,8 @@ pub(super) async fn keep_alive(
             .await
             .map(|reply| reply.frame)
     };
-    let (mut renewals, mut is_open) = (FuturesOrdered::new(), true);
+    let mut renewals = FuturesOrdered::new();
+    let mut is_open = true;
     while is_open || !renewals.is_empty() {
         tokio::select! {
             status = output.gone() => return Err(status),

@@ -38,7 +38,13 @@ pub(super) enum Write {
 
 /// The idle writers, by caller and shard.
 #[derive(Debug, Default)]
-pub(super) struct Writers(Mutex<HashMap<(Caller, usize), Pool>>);
+pub(super) struct Writers(Mutex<HashMap<PoolKey, Pool>>);
+
+#[derive(PartialEq, Eq, Hash, Debug)]
+struct PoolKey {
+    caller: Caller,
+    shard: usize,
+}
 
 #[derive(Debug, Default)]
 struct Pool {
@@ -60,7 +66,7 @@ pub(super) async fn write(
     if head.headers.contains_key(NUMBER) {
         return Ok(Box::pin(write.send(cluster, head, numbered)).await?.0);
     }
-    let owner = (head.caller(), cluster.shard_number(head, key));
+    let owner = PoolKey { caller: head.caller(), shard: cluster.shard_number(head, key) };
     let (mut idle, is_unnumbered) = writers.lock().get_mut(&owner).map_or((None, false), |pool| {
         (pool.idle.pop(), pool.unnumbered_at.is_some_and(|at| at.elapsed() < UNNUMBERED_TIME))
     });
@@ -148,7 +154,8 @@ impl Write {
     /// A write of the same caller to the same shard that changes nothing.
     fn no_op(&self, head: &Head, key: &[u8]) -> (Head, Self) {
         if let Self::Consul(_) = self {
-            let (method, path) = (Method::PUT, PathAndQuery::from_static(DESTROY_NO_SESSION));
+            let method = Method::PUT;
+            let path = PathAndQuery::from_static(DESTROY_NO_SESSION);
             return (head.clone(), Self::Consul(HttpRequest { method, path, body: Bytes::new() }));
         }
         (head.sibling("/etcdserverpb.KV/Txn"), Self::Etcd(encode(&no_op_write(key))))
@@ -162,7 +169,7 @@ fn set_number(head: &mut Head, number: Number) {
 }
 
 impl Writers {
-    fn update(&self, owner: (Caller, usize), change: impl FnOnce(&mut Pool)) {
+    fn update(&self, owner: PoolKey, change: impl FnOnce(&mut Pool)) {
         let mut pools = self.lock();
         if pools.len() >= WRITER_POOLS_MAX && !pools.contains_key(&owner) {
             pools.clear();
@@ -170,7 +177,7 @@ impl Writers {
         change(pools.entry(owner).or_default());
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<(Caller, usize), Pool>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<PoolKey, Pool>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -88,13 +88,15 @@ impl Proxy {
     pub async fn serve(self, stop: impl Future<Output = ()>) {
         let Self { listener, frontend } = self;
         frontend.shared.discover();
-        let (closing, mut stop) = (watch::Sender::new(()), pin!(stop));
+        let closing = watch::Sender::new(());
+        let mut stop = pin!(stop);
         loop {
             tokio::select! {
                 () = &mut stop => break,
                 accepted = listener.accept() => match accepted {
                     Ok((socket, from)) => {
-                        let (frontend, from) = (Arc::clone(&frontend), from.ip().to_canonical());
+                        let frontend = Arc::clone(&frontend);
+                        let from = from.ip().to_canonical();
                         task::spawn(frontend.serve(socket, from, closing.subscribe()));
                     }
                     Err(why) => {
@@ -182,10 +184,12 @@ impl Frontend {
         client: &Arc<Client>,
         closing: watch::Receiver<()>,
     ) -> Arc<Gateway> {
-        let (frontend, client) = (Arc::clone(self), Arc::clone(client));
+        let frontend = Arc::clone(self);
+        let client = Arc::clone(client);
         Gateway::new(Arc::default(), move |stream| {
-            let (frontend, client, closing) =
-                (Arc::clone(&frontend), Arc::clone(&client), closing.clone());
+            let frontend = Arc::clone(&frontend);
+            let client = Arc::clone(&client);
+            let closing = closing.clone();
             task::spawn(async move {
                 frontend.http2(Socket::in_memory(stream), &client, None, closing).await
             });
@@ -225,7 +229,8 @@ impl Frontend {
         let Ok(connection) = timeout(HANDSHAKE_TIMEOUT, builder.handshake(socket)).await else {
             return Ok(());
         };
-        let (mut connection, mut is_closing) = (connection?, false);
+        let mut connection = connection?;
+        let mut is_closing = false;
         let mut closed = pin!(closing.changed());
         loop {
             let (request, respond) = tokio::select! {

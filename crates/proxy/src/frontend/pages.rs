@@ -109,7 +109,8 @@ fn register_members(registry: &mut Registry, members: &[Arc<Member>]) {
     let [outstanding, healthy] = [(); 2].map(|()| ByMember::<Gauge>::default());
     let latency = ByMember::<Gauge<f64, AtomicU64>>::default();
     for member in members {
-        let (label, report) = ([("member", member.url().to_owned())], member.load.report());
+        let label = [("member", member.url().to_owned())];
+        let report = member.load.report();
         attempts.get_or_create(&label).inc_by(report.attempts);
         ejections.get_or_create(&label).inc_by(report.ejections);
         outstanding.get_or_create(&label).set(report.outstanding.into());

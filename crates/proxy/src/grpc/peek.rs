@@ -20,7 +20,8 @@ enum Value<'a> {
 
 /// A `RangeRequest`. Here and below, `None` means that the message is malformed.
 pub(crate) fn range(message: &[u8]) -> Option<Access<'_>> {
-    let (mut key, mut serializable) = (&[][..], false);
+    let mut key = &[][..];
+    let mut serializable = false;
     each_field(message, |number, value| {
         match (number, value) {
             (1, Value::Bytes(bytes)) => key = bytes,
@@ -46,7 +47,9 @@ pub(crate) fn txn(message: &[u8]) -> Option<Access<'_>> {
 pub(crate) fn field(message: &[u8], wanted: u64) -> Option<&[u8]> {
     let mut found = &[][..];
     each_field(message, |number, value| {
-        if let (true, Value::Bytes(bytes)) = (number == wanted, value) {
+        if number == wanted
+            && let Value::Bytes(bytes) = value
+        {
             found = bytes;
         }
         Some(())
@@ -55,7 +58,8 @@ pub(crate) fn field(message: &[u8], wanted: u64) -> Option<&[u8]> {
 }
 
 fn nested_txn(message: &[u8], depth: u32) -> Option<Access<'_>> {
-    let (mut compared, mut access) = (&[][..], None);
+    let mut compared = &[][..];
+    let mut access = None;
     each_field(message, |number, value| match (number, value) {
         (1, Value::Bytes(compare)) => field(compare, 3).map(|key| compared = key),
         (2 | 3, Value::Bytes(operation)) => each_field(operation, |kind, value| {

@@ -76,9 +76,14 @@ impl Cluster {
         if configured.is_empty() {
             return Err(ConfigError::NoEndpoint);
         }
-        let (balancer, metrics, known) = Default::default();
-        let (policy, security) = (config.policy, config.upstream_tls.clone());
-        Ok(Self { balancer, metrics, policy, security, configured, known })
+        Ok(Self {
+            balancer: Balancer::default(),
+            metrics: Metrics::default(),
+            policy: config.policy,
+            security: config.upstream_tls.clone(),
+            configured,
+            known: Mutex::default(),
+        })
     }
 
     /// Whether it is reached with TLS.
@@ -114,7 +119,8 @@ impl Cluster {
 
     /// All members by the policy, beginning with those that hold the shard of `key`.
     pub(crate) fn order(&self, head: &Head, key: &[u8]) -> Vec<Arc<Member>> {
-        let (policy, now) = (self.policy.unwrap_or_default(), Instant::now());
+        let policy = self.policy.unwrap_or_default();
+        let now = Instant::now();
         let map = self.map(head);
         let holders = map.as_ref().and_then(|map| map.shard(key)).map_or(&[][..], |it| &it.holders);
         let mut order = self.balancer.order(policy, holders.iter().filter(is_verified), now);
@@ -130,14 +136,16 @@ impl Cluster {
 
     /// Whether the caller should fetch the shard map of the call's keyspace.
     pub(super) fn claim_refresh(&self, head: &Head) -> bool {
-        let (name, now) = (head.keyspace().cloned(), Instant::now());
+        let name = head.keyspace().cloned();
+        let now = Instant::now();
         let maps = &mut self.known().maps;
         if let Some(cached) = maps.get_mut(&name) {
             let is_urgent = cached.is_suspect || cached.map.is_none();
             let interval = if is_urgent { REFRESH_INTERVAL_MIN } else { REFRESH_INTERVAL };
             let is_due = now >= cached.requested_at + interval;
             if is_due {
-                (cached.requested_at, cached.is_suspect) = (now, false);
+                cached.requested_at = now;
+                cached.is_suspect = false;
             }
             return is_due;
         }
@@ -150,7 +158,8 @@ impl Cluster {
 
     /// Whether the caller should use this auth token at every member.
     pub(super) fn claim_extension(&self, token: &HeaderValue) -> bool {
-        let (tokens, now) = (&mut self.known().tokens, Instant::now());
+        let tokens = &mut self.known().tokens;
+        let now = Instant::now();
         let key = tokens.hasher().hash_one(token);
         if tokens.len() >= TOKENS_MAX && !tokens.contains_key(&key) {
             tokens.retain(|_, extended| now < *extended + TOKEN_INTERVAL);

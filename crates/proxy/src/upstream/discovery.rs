@@ -28,7 +28,8 @@ impl Cluster {
         if !self.claim_refresh(head) {
             return;
         }
-        let (cluster, mut head) = (Arc::clone(self), head.sibling(STATUS));
+        let cluster = Arc::clone(self);
+        let mut head = head.sibling(STATUS);
         head.headers.remove(HAS_LEADER);
         task::spawn(async move {
             if let Ok(Err(why)) = timeout(RETRY_TIME, cluster.refresh(&head)).await {

@@ -77,17 +77,15 @@ impl Member {
         let url = url.trim_end_matches('/');
         let uri: Uri = url.parse().ok()?;
         let is_valid = matches!(uri.scheme_str()?, "http" | "https") && uri.port().is_some();
-        let (load, is_verified, leaderless_at, calls, streams) = Default::default();
-        let target = Target::new(url);
-        is_valid.then_some(Self {
-            load,
-            is_verified,
-            leaderless_at,
+        is_valid.then(|| Self {
+            load: Load::default(),
+            is_verified: AtomicBool::new(false),
+            leaderless_at: Mutex::default(),
             uri,
-            target,
+            target: Target::new(url),
             security,
-            calls,
-            streams,
+            calls: Pool::default(),
+            streams: Pool::default(),
         })
     }
 
@@ -154,8 +152,11 @@ impl Member {
             closed = &mut driver => return Err(closed.map_or_else(Into::into, |()| "it hung up".into())),
             pong = pings.ping(Ping::opaque()) => pong?,
         };
-        let (is_closed, was_used) = Default::default();
-        let connection = Arc::new(Connection { sender, is_closed, was_used });
+        let connection = Arc::new(Connection {
+            sender,
+            is_closed: AtomicBool::new(false),
+            was_used: AtomicBool::new(false),
+        });
         let weak = Arc::downgrade(&connection);
         task::spawn(async move {
             tokio::select! {

@@ -73,7 +73,9 @@ impl Feeds {
         let feed = Arc::new(Feed { next: next.into(), progress_wanted: Notify::new() });
         feeds.insert(key.clone(), (sender.clone(), Arc::clone(&feed)));
         source.charge_to(&self.account);
-        let (feeds, key, published) = (Arc::clone(self), key.clone(), Arc::clone(&feed));
+        let feeds = Arc::clone(self);
+        let key = key.clone();
+        let published = Arc::clone(&feed);
         task::spawn(async move {
             published.publish(&mut source, &sender).await;
             feeds.lock().remove(&key);

@@ -111,7 +111,8 @@ impl Source {
                 let request = frame(RequestUnion::ProgressRequest(WatchProgressRequest {}));
                 let _ = self.exchange.requests.send_data(request, false);
                 let now = Instant::now();
-                (self.asked_at, self.ask_at) = (Some(now), now + PROGRESS_INTERVAL);
+                self.asked_at = Some(now);
+                self.ask_at = now + PROGRESS_INTERVAL;
             }
             let frame = tokio::select! {
                 biased;

@@ -55,7 +55,8 @@ struct Watch {
     progress: Progress,
     progress_wanted: Arc<Notify>,
     task: AbortHandle,
-    _held: (Charge, Counted),
+    _charge: Charge,
+    _counted: Counted,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -129,7 +130,8 @@ impl Stream<'_> {
         request: WatchCreateRequest,
         order: &Arc<RwLock<()>>,
     ) -> Result<(), Status> {
-        let (id, serial) = (request.watch_id, self.next_serial);
+        let id = request.watch_id;
+        let serial = self.next_serial;
         if id != 0 && self.serials.contains_key(&id) {
             return self.refuse("mvcc: duplicate watch ID provided on the WatchStream").await;
         }
@@ -147,16 +149,20 @@ impl Stream<'_> {
             progress_wanted: Arc::clone(&progress_wanted),
         };
         let task = task::spawn(watcher.run(Arc::clone(order).read_owned().await)).abort_handle();
-        let _held = (charge, Counted::new(&self.context.cluster.metrics.watches));
+        let _counted = Counted::new(&self.context.cluster.metrics.watches);
         let progress = Progress::NotAsked;
-        self.watches
-            .insert(serial, Watch { id, is_live: true, progress, progress_wanted, task, _held });
-        (self.creating, self.next_serial) = (Some(serial), serial + 1);
+        self.watches.insert(
+            serial,
+            Watch { id, is_live: true, progress, progress_wanted, task, _charge: charge, _counted },
+        );
+        self.creating = Some(serial);
+        self.next_serial = serial + 1;
         Ok(())
     }
 
     async fn refuse(&mut self, reason: &str) -> Result<(), Status> {
-        let (cancel_reason, response) = (reason.to_owned(), self.response(NO_WATCH_ID));
+        let cancel_reason = reason.to_owned();
+        let response = self.response(NO_WATCH_ID);
         self.send(&WatchResponse { created: true, canceled: true, cancel_reason, ..response }).await
     }
 
@@ -180,7 +186,8 @@ impl Stream<'_> {
                 self.next_id += 1;
             }
             if watch.id == 0 {
-                (watch.id, self.next_id) = (self.next_id, self.next_id + 1);
+                watch.id = self.next_id;
+                self.next_id = self.next_id + 1;
             }
             let watch_id = watch.id;
             self.serials.insert(watch_id, serial);
@@ -198,8 +205,8 @@ impl Stream<'_> {
         }
         if last.watch_id == NO_WATCH_ID {
             if watch.progress == Progress::Asked && self.awaited > 0 {
-                (watch.progress, self.awaited) =
-                    (Progress::At(update.revision()), self.awaited - 1);
+                watch.progress = Progress::At(update.revision());
+                self.awaited = self.awaited - 1;
                 return self.maybe_report_progress().await;
             }
             return Ok(());
@@ -223,7 +230,8 @@ impl Stream<'_> {
         if self.asked_at.is_some_and(|at| at.elapsed() < PROGRESS_PAUSE) {
             return;
         }
-        (self.asked_at, self.awaited) = (Some(Instant::now()), 0);
+        self.asked_at = Some(Instant::now());
+        self.awaited = 0;
         for watch in self.watches.values_mut().filter(|it| it.is_live) {
             watch.progress = Progress::Asked;
             watch.progress_wanted.notify_one();

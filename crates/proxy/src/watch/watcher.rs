@@ -77,7 +77,8 @@ impl Watcher {
         // No progress below this revision may be reported any more.
         let mut seen = 0;
         if self.request.start_revision == 0 {
-            (seen, self.request.start_revision) = (source.created_at, source.created_at + 1);
+            seen = source.created_at;
+            self.request.start_revision = source.created_at + 1;
         }
         let mut input = Some(Input::Own(Box::new(source)));
         self.deliver(Arc::new(created), &mut input).await?;

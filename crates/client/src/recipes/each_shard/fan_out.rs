@@ -34,7 +34,9 @@ where
     F: Future<Output = T> + Send + 'static,
     T: Send + 'static,
 {
-    let (mut waiting, mut running, mut done) = (clients.iter().enumerate(), JoinSet::new(), vec![]);
+    let mut waiting = clients.iter().enumerate();
+    let mut running = JoinSet::new();
+    let mut done = vec![];
     loop {
         for (number, client) in waiting.by_ref().take(CALLS_MAX - running.len()) {
             let call = call(client.clone());

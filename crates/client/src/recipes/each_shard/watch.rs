@@ -110,7 +110,8 @@ impl Client {
                 return Err(Error::BadWatchToken { why });
             }
         };
-        let ((sender, responses), mut tasks) = (mpsc::channel(RESPONSES_MAX), JoinSet::new());
+        let (sender, responses) = mpsc::channel(RESPONSES_MAX);
+        let mut tasks = JoinSet::new();
         for (shard, (client, next)) in clients.iter().zip(&token.next).enumerate() {
             // Notifications keep the token ahead of compactions in shards where only other keys change.
             let request = WatchCreateRequest {
@@ -126,7 +127,8 @@ impl Client {
 
 /// The revision after the current one of each shard. The read needs the same rights as the watch.
 async fn next_revisions(clients: &[Client], watch: &WatchCreateRequest) -> Result<Vec<i64>, Error> {
-    let (key, range_end) = (watch.key.clone(), watch.range_end.clone());
+    let key = watch.key.clone();
+    let range_end = watch.range_end.clone();
     let range = RangeRequest { key, range_end, count_only: true, ..RangeRequest::default() };
     let read = |client: Client| {
         let range = range.clone();

@@ -36,7 +36,8 @@ impl Member {
     pub(crate) async fn new(script: impl Fn(&str, usize) -> Then + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("its number").to_string();
-        let (heard, script) = (Arc::default(), Arc::new(script));
+        let heard = Arc::default();
+        let script = Arc::new(script);
         let member = Self { address, heard: Arc::clone(&heard) };
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
@@ -58,7 +59,8 @@ where
     S: Fn(&str, usize) -> Then + Send + Sync + 'static,
 {
     let Ok(mut connection) = h2::server::handshake(socket).await else { return };
-    let (over, deaf) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+    let over = Arc::new(Notify::new());
+    let deaf = Arc::new(Notify::new());
     loop {
         let call = tokio::select! {
             call = connection.accept() => call,
@@ -66,8 +68,10 @@ where
             () = deaf.notified() => std::future::pending().await,
         };
         let Some(Ok((request, respond))) = call else { return };
-        let (script, heard) = (Arc::clone(&script), Arc::clone(&heard));
-        let (over, deaf) = (Arc::clone(&over), Arc::clone(&deaf));
+        let script = Arc::clone(&script);
+        let heard = Arc::clone(&heard);
+        let over = Arc::clone(&over);
+        let deaf = Arc::clone(&deaf);
         tokio::spawn(async move {
             let method = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
             let number = request.headers().get("trimaran-number").cloned();

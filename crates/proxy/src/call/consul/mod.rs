@@ -136,7 +136,8 @@ async fn forward(
     request: HttpRequest,
     is_write: bool,
 ) -> Result<Reply, Status> {
-    let (cluster, writers) = (&client.shared.cluster, &client.shared.writers);
+    let cluster = &client.shared.cluster;
+    let writers = &client.shared.writers;
     // Boxed, so that a blocking query does not hold the room for the others while it waits.
     let reply = if is_write {
         Box::pin(writers::write(cluster, writers, &mut head, &[], &Write::Consul(request))).await?
@@ -147,7 +148,8 @@ async fn forward(
             Some(_) => Plan::new(Placement::Spread, Repeat::WeakRead),
             None => Plan::new(Placement::Strong, Repeat::Read),
         };
-        let (head, request) = (&head, &request);
+        let head = &head;
+        let request = &request;
         Box::pin(cluster.run(head, plan, |member| async move {
             member.request(Traffic::Calls, head, request.clone()).await
         }))
@@ -166,7 +168,8 @@ async fn block(
     request: &HttpRequest,
     blocking: Blocking,
 ) -> Result<Reply, Status> {
-    let (begun, plan) = (Instant::now(), Plan::new(Placement::Spread, Repeat::Blocking));
+    let begun = Instant::now();
+    let plan = Plan::new(Placement::Spread, Repeat::Blocking);
     let silent = |_| Failure::Declined(Status::unavailable("trimaran proxy: no response in time"));
     let attempts = cluster.run(head, plan, |member| async move {
         let (path, held_max) = blocking.after(begun.elapsed(), &request.path);

@@ -27,7 +27,8 @@ pub(super) fn of(Reply { status, mut headers, frame }: Reply) -> Response<Respon
         (length > 0).then(|| Ok(hyper::body::Frame::data(unsent.copy_to_bytes(length))))
     });
     let mut response = Response::new(StreamBody::new(stream::iter(pieces)).boxed_unsync());
-    (*response.status_mut(), *response.headers_mut()) = (status, headers);
+    *response.status_mut() = status;
+    *response.headers_mut() = headers;
     response
 }
 
@@ -38,7 +39,8 @@ pub(super) fn error(error: &Status, is_write: bool, account: &Arc<Account>) -> R
     if let Some(Refusal { status, headers, body }) = Refusal::of(error).cloned() {
         return Reply { status, headers, frame: frame(body) };
     }
-    let (mut text, mut reason) = (error.message(), None);
+    let mut text = error.message();
+    let mut reason = None;
     let status = match error.code() {
         Code::InvalidArgument => StatusCode::BAD_REQUEST,
         Code::DeadlineExceeded => StatusCode::REQUEST_TIMEOUT,

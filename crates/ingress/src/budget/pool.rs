@@ -1,6 +1,6 @@
 //! Counts many small charges of one connection against a budget. Most of them take no lock.
 
-use super::{Account, Reservation};
+use super::account::{Account, Reservation};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

@@ -2,13 +2,14 @@
 
 pub(crate) mod failure;
 mod round;
+pub(crate) mod route;
 #[cfg(test)]
 mod tests;
 
 use super::balancer::{Balancer, LEADER_PATIENCE};
-use super::load::Load;
 use failure::{CallFailure, Failure, NO_LEADER, NOT_MET};
 use round::Round;
+use route::{Extra, Route};
 use std::time::{Duration, Instant};
 use tonic::Status;
 
@@ -35,38 +36,6 @@ pub enum Repeat {
     WeakRead,
     /// Always. The member holds it on purpose, so it is not hedged, and does not count as load.
     Blocking,
-}
-
-/// An attempt beyond the first, for metrics.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Extra {
-    /// It follows a failed one.
-    Retry,
-    /// It runs beside a late one.
-    Hedge,
-    /// The budget has delayed it.
-    Throttled,
-}
-
-/// The members that one call can go to.
-pub trait Route {
-    /// A member.
-    type Target: Clone;
-
-    /// Its load, which also identifies it.
-    fn load(target: &Self::Target) -> &Load;
-    /// Its name in errors.
-    fn name(target: &Self::Target) -> &str;
-    /// Keeps the budget for extra attempts.
-    fn balancer(&self) -> &Balancer;
-    /// All members, in the order of a round.
-    fn all(&self) -> Vec<Self::Target>;
-    /// Whether a policy has placed the attempt. Only then is its latency comparable between members.
-    fn is_balanced(&self, target: &Self::Target) -> bool;
-    /// Reports that the member has failed, so another one may lead now.
-    fn suspect(&self, target: &Self::Target);
-    /// Reports an extra attempt.
-    fn count(&self, _: Extra) {}
 }
 
 /// How one call is tried.

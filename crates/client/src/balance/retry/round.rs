@@ -1,6 +1,6 @@
 //! Goes through the members once. It asks for their order only when the preferred ones do not suffice.
 
-use super::Route;
+use super::route::Route;
 
 /// One pass over the members.
 pub(super) struct Round<R: Route> {

@@ -1,7 +1,8 @@
 //! Runs the retry policy against three scripted members, in simulated time.
 
 use super::failure::{CallFailure, Failure, NO_LEADER, NOT_MET, UNHEALTHY, UNREACHABLE};
-use super::{Attempts, RETRY_TIME, Repeat, Retry, Route, Step};
+use super::route::Route;
+use super::{Attempts, RETRY_TIME, Repeat, Retry, Step};
 use crate::balance::{Balancer, Load};
 use Repeat::{Blocking, IfDeclined, IfUnsent, Numbered, Read, SlowRead, WeakRead};
 use std::time::{Duration, Instant};

@@ -1,0 +1,352 @@
+//! Books what each connection, user and address holds of a budget.
+//!
+//! The limits are dynamic thresholds (Choudhury and Hahne, 1998): a party may hold a multiple of what is still free.
+//! One busy client therefore gets most of an idle node, and each further one finds something left.
+
+use crate::network::Network;
+use bytes::Bytes;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::Gauge;
+use std::collections::{HashMap, VecDeque};
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::oneshot;
+
+/// A user may hold twice what is free, which is two thirds of an idle budget. An address may hold seven eighths, so
+/// that one user leaves room for the others behind the same proxy.
+const USER_FACTOR: usize = 2;
+const ADDRESS_FACTOR: usize = 7;
+
+/// The size of a budget, in bytes or slots.
+#[derive(Clone, Copy, Debug)]
+pub struct Limit {
+    /// For all clients together.
+    pub total: usize,
+    /// What one connection may hold, unless it is a single reservation.
+    pub connection: usize,
+}
+
+/// The metrics of one budget.
+#[derive(Clone, Debug, Default)]
+pub struct Meter {
+    /// What is reserved.
+    pub used: Gauge<u64, AtomicU64>,
+    /// Calls that were refused or aborted.
+    pub refused: Counter,
+}
+
+/// One resource of a node or a proxy.
+#[derive(Debug)]
+pub struct Budget {
+    limit: Limit,
+    /// Changed only while `holdings` is locked.
+    used: AtomicUsize,
+    holdings: Mutex<Holdings>,
+    meter: Meter,
+}
+
+#[derive(Debug, Default)]
+struct Holdings {
+    /// Has no entry for a party that holds nothing.
+    held: HashMap<Party, usize>,
+    /// Oldest first, and one for each account.
+    waiting: VecDeque<Waiter>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+enum Party {
+    User(Bytes),
+    /// The callers of one address that have no name count as one user.
+    Anonymous(Network),
+    Address(Network),
+}
+
+#[derive(Debug)]
+struct Waiter {
+    account: Arc<Account>,
+    amount: usize,
+    granted: oneshot::Sender<Reservation>,
+}
+
+/// What one user holds of a budget on one connection.
+#[derive(Debug)]
+pub struct Account {
+    budget: Arc<Budget>,
+    /// `None` at a proxy, which does not know who calls.
+    user: Option<Party>,
+    address: Party,
+    /// Changed only while the holdings are locked.
+    held: AtomicUsize,
+    /// Held by the reservation that waits in the holdings. The account's others wait here, in order.
+    turn: tokio::sync::Mutex<()>,
+}
+
+/// A part of a budget, released on drop.
+#[derive(Debug)]
+pub struct Reservation {
+    account: Arc<Account>,
+    amount: usize,
+}
+
+impl Budget {
+    /// An idle budget.
+    #[must_use]
+    pub fn new(limit: Limit, meter: Meter) -> Arc<Self> {
+        Arc::new(Self { limit, used: AtomicUsize::new(0), holdings: Mutex::default(), meter })
+    }
+
+    /// Opens an account for a connection from `address`.
+    pub fn account(self: &Arc<Self>, user: Option<&Bytes>, address: IpAddr) -> Arc<Account> {
+        let user = user.cloned().map_or(Party::Anonymous(address.into()), Party::User);
+        self.open(Some(user), address)
+    }
+
+    /// Like [`Self::account`], without the limit of a user.
+    pub fn address_account(self: &Arc<Self>, address: IpAddr) -> Arc<Account> {
+        self.open(None, address)
+    }
+
+    /// Its size.
+    pub const fn total(&self) -> usize {
+        self.limit.total
+    }
+
+    /// Its metrics.
+    pub const fn meter(&self) -> &Meter {
+        &self.meter
+    }
+
+    fn open(self: &Arc<Self>, user: Option<Party>, address: IpAddr) -> Arc<Account> {
+        Arc::new(Account {
+            budget: Arc::clone(self),
+            user,
+            address: Party::Address(address.into()),
+            held: AtomicUsize::new(0),
+            turn: tokio::sync::Mutex::new(()),
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Holdings> {
+        self.holdings.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Account {
+    /// The most that one item counts. A larger one must not wait for ever, nor close the budget to others.
+    pub fn item_max(&self) -> usize {
+        self.budget.limit.total / 8
+    }
+
+    /// A reservation of nothing, to be resized.
+    pub fn nothing(self: &Arc<Self>) -> Reservation {
+        Reservation { account: Arc::clone(self), amount: 0 }
+    }
+
+    /// Reserves `amount` if it fits now and no earlier reservation of this account waits.
+    pub fn try_take(self: &Arc<Self>, amount: usize) -> Option<Reservation> {
+        let _turn = self.turn.try_lock().ok()?;
+        let mut reservation = self.nothing();
+        reservation.try_resize(amount.min(self.item_max())).then_some(reservation)
+    }
+
+    /// Reserves `amount`, waiting if necessary. The caller sets the deadline.
+    pub async fn take(self: &Arc<Self>, amount: usize) -> Option<Reservation> {
+        let amount = amount.min(self.item_max());
+        let _turn = self.turn.lock().await;
+        let (granted, reservation) = oneshot::channel();
+        {
+            let mut holdings = self.budget.lock();
+            if self.fits(&holdings, amount) {
+                self.book(&mut holdings, 0, amount);
+                return Some(Reservation { account: Arc::clone(self), amount });
+            }
+            holdings.waiting.retain(|waiter| !waiter.granted.is_closed());
+            holdings.waiting.push_back(Waiter { account: Arc::clone(self), amount, granted });
+        }
+        reservation.await.ok()
+    }
+
+    /// Whether nothing more can be reserved.
+    pub fn is_full(&self) -> bool {
+        let Limit { total, connection } = self.budget.limit;
+        let is_idle = self.budget.used.load(Relaxed) < connection.min(total / 4);
+        !is_idle && !self.fits(&self.budget.lock(), 1)
+    }
+
+    /// Whether this account holds something that others of its user or address may be waiting for.
+    pub fn is_scarce(&self) -> bool {
+        self.held.load(Relaxed) > 0 && self.headroom(&self.budget.lock()) < self.item_max()
+    }
+
+    /// Counts a call that was refused or aborted because of this budget.
+    pub fn count_refusal(&self) {
+        self.budget.meter.refused.inc();
+    }
+
+    /// How much more its user and address may take.
+    fn headroom(&self, holdings: &Holdings) -> usize {
+        let free = self.budget.limit.total.saturating_sub(self.budget.used.load(Relaxed));
+        let of = |party, factor: usize| {
+            let held = holdings.held.get(party).copied().unwrap_or_default();
+            factor.saturating_mul(free).saturating_sub(held) / (factor + 1)
+        };
+        let of_user = self.user.as_ref().map_or(usize::MAX, |user| of(user, USER_FACTOR));
+        of_user.min(of(&self.address, ADDRESS_FACTOR))
+    }
+
+    /// A connection leaves the other connections of its user as much as it holds itself.
+    fn fits(&self, holdings: &Holdings, amount: usize) -> bool {
+        let Some(left) = self.headroom(holdings).checked_sub(amount) else { return false };
+        let held = self.held.load(Relaxed);
+        held == 0 || held + amount <= left.min(self.budget.limit.connection)
+    }
+
+    /// Records that a reservation changes its size.
+    fn book(&self, holdings: &mut Holdings, from: usize, to: usize) {
+        let change = |count: &AtomicUsize| count.store(count.load(Relaxed) + to - from, Relaxed);
+        change(&self.held);
+        change(&self.budget.used);
+        self.budget.meter.used.set(self.budget.used.load(Relaxed) as u64);
+        for party in self.user.iter().chain([&self.address]) {
+            let held = holdings.held.entry(party.clone()).or_default();
+            *held = *held + to - from;
+            if *held == 0 {
+                holdings.held.remove(party);
+            }
+        }
+    }
+}
+
+impl Reservation {
+    /// Its size.
+    #[must_use]
+    pub const fn amount(&self) -> usize {
+        self.amount
+    }
+
+    /// Changes its size, unless it would grow beyond the limits.
+    pub fn try_resize(&mut self, amount: usize) -> bool {
+        if amount <= self.amount {
+            self.resize(amount);
+            return true;
+        }
+        let mut holdings = self.account.budget.lock();
+        let fits = self.account.fits(&holdings, amount - self.amount);
+        if fits {
+            self.account.book(&mut holdings, self.amount, amount);
+            self.amount = amount;
+        }
+        fits
+    }
+
+    /// Changes its size regardless of the limits, and passes on what it releases.
+    pub fn resize(&mut self, amount: usize) {
+        let before = std::mem::replace(&mut self.amount, amount);
+        if before == amount {
+            return;
+        }
+        let mut holdings = self.account.budget.lock();
+        self.account.book(&mut holdings, before, amount);
+        let granted = if amount < before { holdings.grant() } else { Vec::new() };
+        drop(holdings);
+        for Waiter { account, amount, granted } in granted {
+            // If its caller has just left, this releases it again.
+            let _ = granted.send(Reservation { account, amount });
+        }
+    }
+}
+
+impl Holdings {
+    /// Books every waiting reservation that fits. One that does not fit holds up no other account.
+    fn grant(&mut self) -> Vec<Waiter> {
+        let mut granted = Vec::new();
+        for waiter in std::mem::take(&mut self.waiting) {
+            if waiter.granted.is_closed() {
+                continue;
+            }
+            if waiter.account.fits(self, waiter.amount) {
+                waiter.account.book(self, 0, waiter.amount);
+                granted.push(waiter);
+            } else {
+                self.waiting.push_back(waiter);
+            }
+        }
+        granted
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.resize(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+
+    const TOTAL: usize = 2400;
+
+    fn budget() -> Arc<Budget> {
+        Budget::new(Limit { total: TOTAL, connection: TOTAL }, Meter::default())
+    }
+
+    fn account(budget: &Arc<Budget>, user: &str, address: u8) -> Arc<Account> {
+        let user = (!user.is_empty()).then(|| Bytes::from(user.to_owned()));
+        budget.account(user.as_ref(), [10, 0, 0, address].into())
+    }
+
+    /// Reserves one unit from each account until one is refused.
+    fn take_all(mut account: impl FnMut(usize) -> Arc<Account>) -> Vec<Reservation> {
+        (0..).map_while(|n| account(n).try_take(1)).collect()
+    }
+
+    #[test]
+    fn budget_caps_the_share_of_each_connection_user_and_address() {
+        let budget = budget();
+        let connection = account(&budget, "ann", 1);
+        assert_eq!(take_all(|_| Arc::clone(&connection)).len(), TOTAL / 3);
+        assert_eq!(take_all(|n| account(&budget, "ann", n as u8)).len(), TOTAL / 3 * 2);
+        assert_eq!(take_all(|_| account(&budget, "", 1)).len(), TOTAL / 3 * 2);
+        assert_eq!(take_all(|n| account(&budget, &n.to_string(), 1)).len(), TOTAL / 8 * 7);
+        assert!(budget.lock().held.is_empty() && budget.meter.used.get() == 0);
+    }
+
+    #[test]
+    fn user_at_its_limit_leaves_capacity_for_another_users_largest_item() {
+        let budget = budget();
+        let held = take_all(|_| account(&budget, "ann", 1));
+        assert!(held[0].account.is_scarce() && held[0].account.is_full());
+        let other = account(&budget, "bob", 1).try_take(usize::MAX);
+        assert_eq!(other.map(|it| it.amount()), Some(TOTAL / 8));
+    }
+
+    #[test]
+    fn a_reservation_that_waits_holds_up_only_its_own_account() {
+        let budget = budget();
+        let mut held = take_all(|_| account(&budget, "ann", 1));
+        let [large, small] = [(); 2].map(|()| account(&budget, "ann", 1));
+        let mut first = Box::pin(large.take(100));
+        let mut second = Box::pin(small.take(1));
+        assert!(first.as_mut().now_or_never().is_none());
+        assert!(second.as_mut().now_or_never().is_none());
+        held.truncate(held.len() - 10);
+        assert!(second.now_or_never().is_some());
+        assert!(large.try_take(1).is_none(), "it must not overtake the one that waits");
+        held.clear();
+        drop(first);
+        assert_eq!(budget.meter.used.get(), 0, "a grant that nobody takes is released");
+    }
+
+    /// Each of the addresses that one machine can choose had a share of its own.
+    #[test]
+    fn the_addresses_of_one_ipv6_network_have_one_share() {
+        let budget = Budget::new(Limit { total: 80, connection: 80 }, Meter::default());
+        let take = |address: String| budget.account(None, address.parse().unwrap()).try_take(10);
+        let held: Vec<_> = (0..8).filter_map(|n| take(format!("2001:db8::{n}"))).collect();
+        assert_eq!(held.len(), 5);
+        assert!(take("2001:db8:0:1::".into()).is_some());
+    }
+}

@@ -19,6 +19,9 @@ pub use balance::{Policy, UnknownPolicy};
 pub use base::consistency::{Choice, Consistency, ConsistencyError, Level, SessionToken};
 pub use builder::Builder;
 pub use bytes::Bytes;
+pub use calls::admin::MemberStatus;
+pub use calls::kv::AtLevel;
+pub use calls::send::Call;
 pub use calls::snapshot::{Snapshot, SnapshotPart};
 pub use calls::watch::WatchStream;
 pub use client::Client;
@@ -40,6 +43,8 @@ pub use recipes::each_shard::token::WatchToken;
 pub use recipes::each_shard::watch::{ShardEvents, ShardWatch, WatchEachShard};
 pub use recipes::lease::Lease;
 pub use recipes::lock::{Leaders, Lock, LockRequest};
+#[doc(hidden)]
+pub use retry::driver::run_attempts;
 pub use retry::read::Served;
 #[doc(hidden)]
 pub use timeouts::Timeouts;

@@ -12,8 +12,8 @@ pub(crate) const CONNECTIONS_MAX: usize = 16_384;
 pub(crate) const CALL_BYTES: usize = 8 << 10;
 pub(crate) const WATCH_BYTES: usize = 8 << 10;
 
-/// What a connection may hold even when its address has used up its share.
-pub(crate) const ALLOWANCE_BYTES: usize = 64 << 10;
+/// What a connection may hold beside the budget, so that it can always make a few small calls.
+pub(crate) const ALLOWANCE_BYTES: usize = 32 << 10;
 
 /// The largest request message that a server can be configured for. The members apply their own limits.
 pub(crate) const REQUEST_BYTES_MAX: usize = (10 << 20) + (512 << 10);
@@ -39,15 +39,11 @@ pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 /// For a connection to a member, until its first response.
 pub(crate) const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// After this time a call begins no further round of the members.
-pub(crate) const RETRY_TIME: Duration = Duration::from_secs(10);
-
 /// For a member to respond to a blocking query whose time is up.
 pub(crate) const BLOCKING_GRACE: Duration = Duration::from_secs(5);
 
-/// Pairs of caller and shard that have idle writers, and the writers of each.
+/// Pairs of caller and shard that have idle writers.
 pub(crate) const WRITER_POOLS_MAX: usize = 4_096;
-pub(crate) const IDLE_WRITERS_MAX: usize = 256;
 
 /// Keyspaces whose shard maps are cached.
 pub(crate) const SHARD_MAPS_MAX: usize = 1_024;

@@ -1,5 +1,6 @@
 //! Runs transactions and conditional writes.
 
+use crate::calls::kv::AtLevel;
 use crate::client::Client;
 use crate::error::Error;
 use crate::keys::condition::Condition;
@@ -81,11 +82,14 @@ impl Txn {
     async fn send(mut self) -> Result<TxnResponse, Error> {
         // etcd checks the conditions of a transaction without operations on state that may be stale.
         let is_empty = self.request.success.is_empty() && self.request.failure.is_empty();
-        if let (true, Some(condition)) = (is_empty, self.request.compare.first()) {
+        if is_empty && let Some(condition) = self.request.compare.first() {
             let read = self.client.get(&condition.key).count_only();
             self = self.then(read);
         }
-        let (response, served) = self.client.send_txn_at(self.request, self.consistency).await?;
+        let (response, served) = self
+            .client
+            .send(AtLevel { request: self.request, consistency: self.consistency })
+            .await?;
         let revision = revision(response.header);
         let responses = if is_empty { Vec::new() } else { response.responses };
         let gets = responses.into_iter().filter_map(|op| match op.response? {

@@ -2,6 +2,7 @@
 
 use crate::client::Client;
 use crate::error::Error;
+use proto::etcdserverpb::LeaseKeepAliveRequest;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -91,8 +92,11 @@ impl Lease {
 impl Drop for Lease {
     fn drop(&mut self) {
         self.keeper.abort();
-        if let (true, Ok(runtime)) = (self.revoke_on_drop, Handle::try_current()) {
-            let (client, id) = (self.client.clone(), self.id);
+        if self.revoke_on_drop
+            && let Ok(runtime) = Handle::try_current()
+        {
+            let client = self.client.clone();
+            let id = self.id;
             runtime.spawn(async move { drop(client.lease_revoke_retried(id).await) });
         }
     }
@@ -120,7 +124,7 @@ async fn keep_alive(client: Client, lease: i64, renewed: watch::Sender<LeaseVali
     loop {
         sleep_until(validity.until.min(Instant::now() + pause)).await;
         let requested_at = Instant::now();
-        match timeout_at(validity.until, client.lease_keep_alive(lease)).await {
+        match timeout_at(validity.until, client.send(LeaseKeepAliveRequest { id: lease })).await {
             Ok(Ok(response)) if response.ttl > 0 => {
                 validity = LeaseValidity::since(requested_at, response.ttl);
                 renewed.send_replace(validity);
@@ -139,7 +143,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_holder_is_warned_before_its_lease_may_expire_and_renewals_postpone_that() {
         let client = Client::new(["127.0.0.1:1"]).unwrap();
-        let (begun, seconds) = (Instant::now(), Duration::from_secs);
+        let begun = Instant::now();
+        let seconds = Duration::from_secs;
         let (renewed, validity) = watch::channel(LeaseValidity::since(begun, 10));
         let keeper = tokio::spawn(async move {
             sleep(seconds(3)).await;

@@ -2,6 +2,7 @@
 
 use super::allowance::{Allowance, guarded};
 use super::methods::JsonMethod;
+use crate::frame::HEAD_BYTES;
 use bytes::{Buf, Bytes};
 use h2::RecvStream;
 use http::header::CONTENT_TYPE;
@@ -43,7 +44,7 @@ impl JsonResponses {
 
     /// The JSON of the next response; `None` after the last one of a call that has succeeded.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
-        let Some(head) = self.take(5).await? else {
+        let Some(head) = self.take(HEAD_BYTES).await? else {
             let trailers = self.body.trailers().await.map_err(broken)?;
             return trailers.as_ref().and_then(failure).map_or(Ok(None), Err);
         };
@@ -136,7 +137,9 @@ pub(crate) fn refusal(http: StatusCode, why: &Status) -> Response<ResponseBody> 
 
 /// It has the fields of etcd 3.5 and those of later versions, because clients read either.
 pub(super) fn error_json(why: &Status, is_stream: bool) -> Bytes {
-    let (code, message, http) = (why.code() as i32, why.message(), http_status(why.code()));
+    let code = why.code() as i32;
+    let message = why.message();
+    let http = http_status(why.code());
     let json = match is_stream {
         false => json!({ "error": message, "code": code, "message": message }),
         true => json!({ "error": {

@@ -2,18 +2,18 @@
 
 use super::writers::Writers;
 use crate::bounds::ALLOWANCE_BYTES;
-use crate::budget::{Account, Budget};
+use crate::budget::{self, Account};
 use crate::config::{Config, ConfigError};
 use crate::upstream::cluster::Cluster;
-use crate::upstream::exchange::UNREACHABLE;
 use crate::upstream::head::{GATEWAY, Head, KEYSPACE};
 use crate::watch::feeds::Feeds;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use client::Consistency;
-use client::balance::SessionState;
+use client::balance::{SessionState, UNREACHABLE};
 use http::header::CONTENT_LENGTH;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use ingress::budget::Budget;
 use ingress::forwarded;
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, Ipv4Addr};
@@ -63,10 +63,14 @@ impl Shared {
         let keyspace = config.keyspace.as_ref().map(|name| {
             HeaderValue::from_str(name).map_err(|_| ConfigError::BadKeyspace(name.clone()))
         });
-        let memory = Budget::new(config.buffer_bytes, ALLOWANCE_BYTES);
+        let memory = budget::budget(config.buffer_bytes);
         Ok(Arc::new(Self {
             cluster: Arc::new(Cluster::new(config)?),
-            feeds: Feeds::new(memory.account(Ipv4Addr::UNSPECIFIED.into())),
+            feeds: Feeds::new(budget::account(
+                &memory,
+                Ipv4Addr::UNSPECIFIED.into(),
+                ALLOWANCE_BYTES,
+            )),
             memory,
             writers: Writers::default(),
             keyspace: keyspace.transpose()?,
@@ -88,7 +92,7 @@ impl Client {
     pub(crate) fn new(shared: &Arc<Shared>, address: IpAddr, name: Option<&str>) -> Self {
         Self {
             shared: Arc::clone(shared),
-            account: shared.memory.account(address),
+            account: budget::account(&shared.memory, address, ALLOWANCE_BYTES),
             session: SessionState::default(),
             has_left_session: AtomicBool::new(false),
             order: Arc::default(),
@@ -141,7 +145,8 @@ mod tests {
         let all = |head: &Head, key| head.headers.get_all(key).iter().cloned().collect::<Vec<_>>();
         let root = (CALLER_NAME, "cm9vdA==");
         let claims = [root.clone(), root, (CALLER_ADDRESS, "10.0.0.2")];
-        let (ann, nobody) = (head(Some("ann"), &claims), head(None, &claims));
+        let ann = head(Some("ann"), &claims);
+        let nobody = head(None, &claims);
         assert_eq!(all(&ann, CALLER_NAME), ["YW5u"]);
         assert_eq!(all(&ann, CALLER_ADDRESS), ["10.0.0.1"]);
         assert!(all(&nobody, CALLER_NAME).is_empty());

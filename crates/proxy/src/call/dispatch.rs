@@ -9,9 +9,9 @@ use crate::grpc::peek::{self, Access};
 use crate::upstream::cluster::Placement;
 use crate::upstream::exchange::Reply;
 use crate::upstream::head::{HAS_LEADER, KEYSPACE};
-use crate::upstream::retry::{Plan, Repeat};
+use crate::upstream::retry::Plan;
 use crate::watch;
-use client::balance::PROXIED;
+use client::balance::{PROXIED, Repeat};
 use h2::RecvStream;
 use http::header::CONTENT_TYPE;
 use http::uri::PathAndQuery;
@@ -84,7 +84,7 @@ async fn forward(
         .iter()
         .map(|(name, value)| HEADER_BYTES + name.as_str().len() + value.len())
         .sum();
-    let _charge = client.account.charge(CALL_BYTES + header_bytes)?;
+    let _charge = client.account.try_charge(CALL_BYTES + header_bytes)?;
     if !is_grpc(&parts.headers) {
         return Err(Status::invalid_argument("invalid gRPC request content-type"));
     }
@@ -117,8 +117,8 @@ async fn forward(
         Method::Kv(peek) => output.unless_gone(kv::call(client, head, requests, peek)).await?,
         Method::Unary(repeat) => {
             let call = Box::pin(async {
-                let (request, plan) =
-                    (requests.only().await?, Plan::new(Placement::Leader, repeat));
+                let request = requests.only().await?;
+                let plan = Plan::new(Placement::Leader, repeat);
                 cluster.unary(&head, plan, request.bytes.clone()).await
             });
             let mut reply = output.unless_gone(call).await?;

@@ -5,11 +5,12 @@ use crate::grpc::message::{Frame, Messages};
 use crate::grpc::output::Output;
 use crate::grpc::peek;
 use crate::upstream::cluster::{Cluster, Placement};
-use crate::upstream::exchange::{Exchange, Failure};
+use crate::upstream::exchange::Exchange;
 use crate::upstream::head::Head;
 use crate::upstream::member::{Member, Traffic};
-use crate::upstream::retry::{Plan, Repeat};
+use crate::upstream::retry::Plan;
 use crate::watch::watcher::RESUME_PAUSE;
+use client::balance::{Failure, Repeat};
 use futures_util::stream::{FuturesOrdered, StreamExt};
 use http::HeaderMap;
 use std::sync::Arc;
@@ -25,13 +26,14 @@ pub(super) async fn keep_alive(
 ) -> Result<(), Status> {
     output.begin(HeaderMap::new());
     let renew = |mut request: Frame| async move {
-        request.charge.grow(CALL_BYTES)?;
+        request.charge.try_grow(CALL_BYTES)?;
         cluster
             .unary(head, Plan::new(Placement::Leader, Repeat::Read), request.bytes.clone())
             .await
             .map(|reply| reply.frame)
     };
-    let (mut renewals, mut is_open) = (FuturesOrdered::new(), true);
+    let mut renewals = FuturesOrdered::new();
+    let mut is_open = true;
     while is_open || !renewals.is_empty() {
         tokio::select! {
             status = output.gone() => return Err(status),

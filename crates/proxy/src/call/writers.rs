@@ -3,23 +3,20 @@
 //! A writer belongs to one caller and one shard, and has one write in flight. If it is used in another shard, because
 //! the shard map was not known, its number leaves a gap there and is rejected like that of an evicted writer.
 
-use crate::bounds::{IDLE_WRITERS_MAX, WRITER_POOLS_MAX};
-use crate::grpc::message::encode;
+use crate::bounds::WRITER_POOLS_MAX;
 use crate::upstream::cluster::{Cluster, Placement};
-use crate::upstream::exchange::{Reply, SEQUENCE_GAP};
+use crate::upstream::exchange::Reply;
 use crate::upstream::head::{Caller, Head, NUMBER};
 use crate::upstream::http::HttpRequest;
 use crate::upstream::member::Traffic;
-use crate::upstream::retry::{Plan, Repeat};
+use crate::upstream::retry::Plan;
 use bytes::Bytes;
+use client::balance::{IDLE_WRITERS_MAX, Repeat, SEQUENCE_GAP, first_number, no_op_write};
 use http::uri::PathAndQuery;
 use http::{HeaderValue, Method};
-use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcdserverpb::request_op::Request as Op;
-use proto::etcdserverpb::{Compare, DeleteRangeRequest, RequestOp, TxnRequest};
+use ingress::frame::encode;
 use proto::metadata::Number;
 use std::collections::HashMap;
-use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -41,7 +38,13 @@ pub(super) enum Write {
 
 /// The idle writers, by caller and shard.
 #[derive(Debug, Default)]
-pub(super) struct Writers(Mutex<HashMap<(Caller, usize), Pool>>);
+pub(super) struct Writers(Mutex<HashMap<PoolKey, Pool>>);
+
+#[derive(PartialEq, Eq, Hash, Debug)]
+struct PoolKey {
+    caller: Caller,
+    shard: usize,
+}
 
 #[derive(Debug, Default)]
 struct Pool {
@@ -63,7 +66,7 @@ pub(super) async fn write(
     if head.headers.contains_key(NUMBER) {
         return Ok(Box::pin(write.send(cluster, head, numbered)).await?.0);
     }
-    let owner = (head.caller(), cluster.shard_number(head, key));
+    let owner = PoolKey { caller: head.caller(), shard: cluster.shard_number(head, key) };
     let (mut idle, is_unnumbered) = writers.lock().get_mut(&owner).map_or((None, false), |pool| {
         (pool.idle.pop(), pool.unnumbered_at.is_some_and(|at| at.elapsed() < UNNUMBERED_TIME))
     });
@@ -116,7 +119,7 @@ async fn register(
     plan: Plan<'_>,
     write: &Write,
 ) -> Result<Option<Number>, Status> {
-    let number = Number { client: RandomState::new().hash_one(0), sequence: 1 };
+    let number = first_number();
     let (mut head, no_op) = write.no_op(head, plan.key);
     set_number(&mut head, number);
     cluster.metrics.writers.inc();
@@ -151,22 +154,11 @@ impl Write {
     /// A write of the same caller to the same shard that changes nothing.
     fn no_op(&self, head: &Head, key: &[u8]) -> (Head, Self) {
         if let Self::Consul(_) = self {
-            let (method, path) = (Method::PUT, PathAndQuery::from_static(DESTROY_NO_SESSION));
+            let method = Method::PUT;
+            let path = PathAndQuery::from_static(DESTROY_NO_SESSION);
             return (head.clone(), Self::Consul(HttpRequest { method, path, body: Bytes::new() }));
         }
-        let key = Bytes::copy_from_slice(key);
-        // No key has a version below 0.
-        let never = Compare {
-            result: CompareResult::Less.into(),
-            target: CompareTarget::Version.into(),
-            key: key.clone(),
-            target_union: Some(TargetUnion::Version(0)),
-            ..Compare::default()
-        };
-        let delete = Op::RequestDeleteRange(DeleteRangeRequest { key, ..Default::default() });
-        let success = vec![RequestOp { request: Some(delete) }];
-        let no_op = TxnRequest { compare: vec![never], success, failure: Vec::new() };
-        (head.sibling("/etcdserverpb.KV/Txn"), Self::Etcd(encode(&no_op)))
+        (head.sibling("/etcdserverpb.KV/Txn"), Self::Etcd(encode(&no_op_write(key))))
     }
 }
 
@@ -177,7 +169,7 @@ fn set_number(head: &mut Head, number: Number) {
 }
 
 impl Writers {
-    fn update(&self, owner: (Caller, usize), change: impl FnOnce(&mut Pool)) {
+    fn update(&self, owner: PoolKey, change: impl FnOnce(&mut Pool)) {
         let mut pools = self.lock();
         if pools.len() >= WRITER_POOLS_MAX && !pools.contains_key(&owner) {
             pools.clear();
@@ -185,7 +177,7 @@ impl Writers {
         change(pools.entry(owner).or_default());
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<(Caller, usize), Pool>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<PoolKey, Pool>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

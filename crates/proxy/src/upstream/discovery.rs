@@ -5,10 +5,10 @@
 use super::cluster::{Cluster, Placement};
 use super::head::{CONSUL_KEYSPACE, HAS_LEADER, Head};
 use super::member::Member;
-use super::retry::{Plan, Repeat};
-use crate::bounds::{DIAL_TIMEOUT, RETRY_TIME};
-use crate::grpc::message::encode;
-use client::balance::ShardMap;
+use super::retry::Plan;
+use crate::bounds::DIAL_TIMEOUT;
+use client::balance::{RETRY_TIME, Repeat, ShardMap};
+use ingress::frame::encode;
 use ingress::task;
 use prost::Message;
 use proto::etcdserverpb::{MemberListRequest, MemberListResponse, StatusRequest, StatusResponse};
@@ -28,7 +28,8 @@ impl Cluster {
         if !self.claim_refresh(head) {
             return;
         }
-        let (cluster, mut head) = (Arc::clone(self), head.sibling(STATUS));
+        let cluster = Arc::clone(self);
+        let mut head = head.sibling(STATUS);
         head.headers.remove(HAS_LEADER);
         task::spawn(async move {
             if let Ok(Err(why)) = timeout(RETRY_TIME, cluster.refresh(&head)).await {

@@ -3,10 +3,11 @@
 use super::watcher::{Context, Notice, Watcher};
 use crate::bounds::WATCH_BYTES;
 use crate::budget::{Charge, OVER_BUDGET};
-use crate::grpc::message::{Frame, Messages, encode};
+use crate::grpc::message::{Frame, Messages};
 use crate::grpc::output::Output;
 use crate::metrics::Counted;
 use http::HeaderMap;
+use ingress::frame::encode;
 use ingress::task;
 use prost::Message;
 use proto::etcdserverpb::watch_request::RequestUnion;
@@ -54,7 +55,8 @@ struct Watch {
     progress: Progress,
     progress_wanted: Arc<Notify>,
     task: AbortHandle,
-    _held: (Charge, Counted),
+    _charge: Charge,
+    _counted: Counted,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -128,15 +130,16 @@ impl Stream<'_> {
         request: WatchCreateRequest,
         order: &Arc<RwLock<()>>,
     ) -> Result<(), Status> {
-        let (id, serial) = (request.watch_id, self.next_serial);
+        let id = request.watch_id;
+        let serial = self.next_serial;
         if id != 0 && self.serials.contains_key(&id) {
             return self.refuse("mvcc: duplicate watch ID provided on the WatchStream").await;
         }
-        let charge = match self.context.head.account.charge(WATCH_BYTES + 3 * request.encoded_len())
-        {
-            Ok(charge) => charge,
-            Err(status) => return self.refuse(status.message()).await,
-        };
+        let charge =
+            match self.context.head.account.try_charge(WATCH_BYTES + 3 * request.encoded_len()) {
+                Ok(charge) => charge,
+                Err(status) => return self.refuse(status.message()).await,
+            };
         let progress_wanted = Arc::new(Notify::new());
         let watcher = Watcher {
             context: Arc::clone(&self.context),
@@ -146,16 +149,20 @@ impl Stream<'_> {
             progress_wanted: Arc::clone(&progress_wanted),
         };
         let task = task::spawn(watcher.run(Arc::clone(order).read_owned().await)).abort_handle();
-        let _held = (charge, Counted::new(&self.context.cluster.metrics.watches));
+        let _counted = Counted::new(&self.context.cluster.metrics.watches);
         let progress = Progress::NotAsked;
-        self.watches
-            .insert(serial, Watch { id, is_live: true, progress, progress_wanted, task, _held });
-        (self.creating, self.next_serial) = (Some(serial), serial + 1);
+        self.watches.insert(
+            serial,
+            Watch { id, is_live: true, progress, progress_wanted, task, _charge: charge, _counted },
+        );
+        self.creating = Some(serial);
+        self.next_serial = serial + 1;
         Ok(())
     }
 
     async fn refuse(&mut self, reason: &str) -> Result<(), Status> {
-        let (cancel_reason, response) = (reason.to_owned(), self.response(NO_WATCH_ID));
+        let cancel_reason = reason.to_owned();
+        let response = self.response(NO_WATCH_ID);
         self.send(&WatchResponse { created: true, canceled: true, cancel_reason, ..response }).await
     }
 
@@ -179,7 +186,8 @@ impl Stream<'_> {
                 self.next_id += 1;
             }
             if watch.id == 0 {
-                (watch.id, self.next_id) = (self.next_id, self.next_id + 1);
+                watch.id = self.next_id;
+                self.next_id = self.next_id + 1;
             }
             let watch_id = watch.id;
             self.serials.insert(watch_id, serial);
@@ -197,8 +205,8 @@ impl Stream<'_> {
         }
         if last.watch_id == NO_WATCH_ID {
             if watch.progress == Progress::Asked && self.awaited > 0 {
-                (watch.progress, self.awaited) =
-                    (Progress::At(update.revision()), self.awaited - 1);
+                watch.progress = Progress::At(update.revision());
+                self.awaited = self.awaited - 1;
                 return self.maybe_report_progress().await;
             }
             return Ok(());
@@ -222,7 +230,8 @@ impl Stream<'_> {
         if self.asked_at.is_some_and(|at| at.elapsed() < PROGRESS_PAUSE) {
             return;
         }
-        (self.asked_at, self.awaited) = (Some(Instant::now()), 0);
+        self.asked_at = Some(Instant::now());
+        self.awaited = 0;
         for watch in self.watches.values_mut().filter(|it| it.is_live) {
             watch.progress = Progress::Asked;
             watch.progress_wanted.notify_one();
@@ -272,7 +281,7 @@ impl Stream<'_> {
 
     async fn send(&mut self, response: &WatchResponse) -> Result<(), Status> {
         let bytes = encode(response);
-        let charge = self.context.head.account.charge(bytes.len()).map_err(resumable)?;
+        let charge = self.context.head.account.try_charge(bytes.len()).map_err(resumable)?;
         self.output.send(Frame { bytes, charge }).await.map_err(resumable)
     }
 }

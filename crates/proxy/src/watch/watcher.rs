@@ -4,8 +4,8 @@ use super::feeds::{FeedKey, Feeds, Subscription};
 use super::source::{Source, Update};
 use crate::bounds::WATCH_STALL_TIME;
 use crate::upstream::cluster::Cluster;
-use crate::upstream::exchange::{Failure, NO_LEADER};
 use crate::upstream::head::Head;
+use client::balance::{Failure, NO_LEADER};
 use proto::etcdserverpb::WatchCreateRequest;
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,7 +77,8 @@ impl Watcher {
         // No progress below this revision may be reported any more.
         let mut seen = 0;
         if self.request.start_revision == 0 {
-            (seen, self.request.start_revision) = (source.created_at, source.created_at + 1);
+            seen = source.created_at;
+            self.request.start_revision = source.created_at + 1;
         }
         let mut input = Some(Input::Own(Box::new(source)));
         self.deliver(Arc::new(created), &mut input).await?;

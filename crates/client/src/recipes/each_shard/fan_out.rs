@@ -2,6 +2,7 @@
 
 use crate::client::{Client, NamedShard};
 use crate::error::Error;
+use proto::trimaranpb::ListKeyspacesRequest;
 use std::panic::resume_unwind;
 use tokio::task::JoinSet;
 
@@ -11,7 +12,7 @@ const CALLS_MAX: usize = 64;
 impl Client {
     /// A client for each shard, in the order of their numbers. `default`, and etcd's only keyspace, have one.
     pub(super) async fn shard_clients(&self) -> Result<Vec<Self>, Error> {
-        let listed = match self.keyspaces().await {
+        let listed = match self.send(ListKeyspacesRequest { serializable: false }).await {
             Err(error) if error.unimplemented() => return Ok(vec![self.clone()]),
             listed => listed?,
         };
@@ -33,7 +34,9 @@ where
     F: Future<Output = T> + Send + 'static,
     T: Send + 'static,
 {
-    let (mut waiting, mut running, mut done) = (clients.iter().enumerate(), JoinSet::new(), vec![]);
+    let mut waiting = clients.iter().enumerate();
+    let mut running = JoinSet::new();
+    let mut done = vec![];
     loop {
         for (number, client) in waiting.by_ref().take(CALLS_MAX - running.len()) {
             let call = call(client.clone());

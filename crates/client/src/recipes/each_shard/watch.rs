@@ -2,13 +2,14 @@
 
 use super::fan_out::call_each;
 use super::token::WatchToken;
+use crate::calls::kv::AtLevel;
 use crate::calls::watch::WatchStream;
 use crate::client::Client;
 use crate::error::Error;
 use crate::keys::entry::revision;
 use crate::keys::watch::{Event, WatchRequest};
 use base::checksum::hash64;
-use proto::etcdserverpb::{RangeRequest, WatchCreateRequest, WatchResponse};
+use proto::etcdserverpb::{RangeRequest, StatusRequest, WatchCreateRequest, WatchResponse};
 use std::pin::Pin;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -92,7 +93,12 @@ impl Client {
             return Err(Error::BadWatchToken { why: "shards share no revision; use a token" });
         }
         let clients = self.shard_clients().await?;
-        let cluster = self.status().await?.header.map_or(0, |header| header.cluster_id);
+        let cluster = self
+            .send(StatusRequest {})
+            .await?
+            .response
+            .header
+            .map_or(0, |header| header.cluster_id);
         let groups = clients.iter().filter_map(|it| Some(it.shard?.group));
         let ids: Vec<u8> = [cluster].into_iter().chain(groups).flat_map(u64::to_le_bytes).collect();
         let keyspace = hash64(&ids);
@@ -104,7 +110,8 @@ impl Client {
                 return Err(Error::BadWatchToken { why });
             }
         };
-        let ((sender, responses), mut tasks) = (mpsc::channel(RESPONSES_MAX), JoinSet::new());
+        let (sender, responses) = mpsc::channel(RESPONSES_MAX);
+        let mut tasks = JoinSet::new();
         for (shard, (client, next)) in clients.iter().zip(&token.next).enumerate() {
             // Notifications keep the token ahead of compactions in shards where only other keys change.
             let request = WatchCreateRequest {
@@ -120,12 +127,14 @@ impl Client {
 
 /// The revision after the current one of each shard. The read needs the same rights as the watch.
 async fn next_revisions(clients: &[Client], watch: &WatchCreateRequest) -> Result<Vec<i64>, Error> {
-    let (key, range_end) = (watch.key.clone(), watch.range_end.clone());
+    let key = watch.key.clone();
+    let range_end = watch.range_end.clone();
     let range = RangeRequest { key, range_end, count_only: true, ..RangeRequest::default() };
     let read = |client: Client| {
         let range = range.clone();
         async move {
-            let (response, _) = client.send_range_at(range, Default::default()).await?;
+            let (response, _) =
+                client.send(AtLevel { request: range, consistency: Default::default() }).await?;
             Ok(revision(response.header).saturating_add(1))
         }
     };

@@ -11,12 +11,13 @@ use crate::bounds::{
 };
 use crate::grpc::message::Frame;
 use crate::upstream::cluster::{Cluster, Placement};
-use crate::upstream::exchange::{Failure, Reply};
+use crate::upstream::exchange::Reply;
 use crate::upstream::head::{CONSUL_KEYSPACE, CONSUL_TOKEN, Head, KEYSPACE};
-use crate::upstream::http::{HttpRequest, collect};
+use crate::upstream::http::{HttpRequest, Refusal, collect};
 use crate::upstream::member::Traffic;
-use crate::upstream::retry::{Plan, Repeat};
+use crate::upstream::retry::Plan;
 use bytes::Bytes;
+use client::balance::{Failure, Repeat};
 use futures_util::stream::{Stream, StreamExt};
 use http::request::Parts;
 use http::uri::PathAndQuery;
@@ -24,7 +25,7 @@ use http::{HeaderValue, Method, Response};
 use ingress::forwarded::CALLER_ADDRESS;
 use ingress::gateway::ResponseBody;
 use query::{Blocking, parameter};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::time::timeout;
 use tonic::Status;
 
@@ -44,6 +45,9 @@ const HOP_BY_HOP: [&str; 10] = [
 
 /// What HTTP/2 adds to the size of each header (RFC 9113, 6.5.2).
 const HEADER_OVERHEAD_BYTES: usize = 32;
+
+/// A blocking query that has waited for this long was being served.
+const HELD_TIME: Duration = Duration::from_secs(1);
 
 /// Whether a request with this path is one of Consul's API.
 pub(crate) fn has_path(path: &str) -> bool {
@@ -98,7 +102,8 @@ async fn receive<E>(
     if text_bytes + headers.len() * HEADER_OVERHEAD_BYTES > HEADER_LIST_BYTES_MAX as usize {
         return Err(too_large("path and headers", HEADER_LIST_BYTES_MAX as usize));
     }
-    let charge = client.account.charge(CALL_BYTES + text_bytes + headers.len() * HEADER_BYTES)?;
+    let charge =
+        client.account.try_charge(CALL_BYTES + text_bytes + headers.len() * HEADER_BYTES)?;
     let mut received = 0;
     let body = body.map(|piece| {
         let piece = piece.map_err(|_| Status::invalid_argument("the request's body is broken"))?;
@@ -131,7 +136,8 @@ async fn forward(
     request: HttpRequest,
     is_write: bool,
 ) -> Result<Reply, Status> {
-    let (cluster, writers) = (&client.shared.cluster, &client.shared.writers);
+    let cluster = &client.shared.cluster;
+    let writers = &client.shared.writers;
     // Boxed, so that a blocking query does not hold the room for the others while it waits.
     let reply = if is_write {
         Box::pin(writers::write(cluster, writers, &mut head, &[], &Write::Consul(request))).await?
@@ -142,7 +148,8 @@ async fn forward(
             Some(_) => Plan::new(Placement::Spread, Repeat::WeakRead),
             None => Plan::new(Placement::Strong, Repeat::Read),
         };
-        let (head, request) = (&head, &request);
+        let head = &head;
+        let request = &request;
         Box::pin(cluster.run(head, plan, |member| async move {
             member.request(Traffic::Calls, head, request.clone()).await
         }))
@@ -161,13 +168,22 @@ async fn block(
     request: &HttpRequest,
     blocking: Blocking,
 ) -> Result<Reply, Status> {
-    let (begun, plan) = (Instant::now(), Plan::new(Placement::Spread, Repeat::Blocking));
+    let begun = Instant::now();
+    let plan = Plan::new(Placement::Spread, Repeat::Blocking);
     let silent = |_| Failure::Declined(Status::unavailable("trimaran proxy: no response in time"));
     let attempts = cluster.run(head, plan, |member| async move {
         let (path, held_max) = blocking.after(begun.elapsed(), &request.path);
         let attempt =
             member.request(Traffic::Streams, head, HttpRequest { path, ..request.clone() });
-        timeout(held_max + BLOCKING_GRACE, attempt).await.map_err(silent)?
+        let sent = Instant::now();
+        match timeout(held_max + BLOCKING_GRACE, attempt).await.map_err(silent)? {
+            Err(Failure::Unknown(why))
+                if Refusal::of(&why).is_none() && sent.elapsed() >= HELD_TIME =>
+            {
+                Err(Failure::Interrupted(why))
+            }
+            result => result,
+        }
     });
     attempts.await
 }

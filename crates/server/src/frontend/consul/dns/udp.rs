@@ -1,9 +1,9 @@
 //! Serves DNS over UDP, where a source address proves nothing: one task for each socket, with many queries in flight.
 
 use super::resolver::Resolver;
-use crate::transport::network::Network;
 use api::dns::{DATAGRAM_BYTES_MAX, Transport, strip};
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use ingress::network::Network;
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

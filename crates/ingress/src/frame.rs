@@ -52,7 +52,7 @@ impl Rules {
     /// The message in a whole frame that [`Self::end`] has accepted.
     pub fn message(self, mut frame: Bytes) -> Result<Bytes, FrameError> {
         let is_compressed = frame.first() == Some(&1);
-        frame.advance(HEAD_BYTES);
+        frame.advance(HEAD_BYTES.min(frame.len()));
         if !is_compressed {
             return Ok(frame);
         }

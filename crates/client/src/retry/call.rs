@@ -184,6 +184,10 @@ impl Client {
 /// Unlike a member's status, that of the gRPC library may stand for a broken connection, whatever its code is. A write
 /// is therefore refused only by a code that says so.
 fn failure(status: Status, repeat: Repeat) -> Failure {
+    // The proxy itself runs, and its members may be back soon.
+    if status.message().starts_with(crate::balance::UNREACHABLE) && repeat.is_idempotent() {
+        return Failure::Declined(status);
+    }
     let is_uncertain = status.code() != Code::Unavailable
         && !error::is_rejection(&status)
         && (repeat.is_write() || try_elsewhere(&status));

@@ -31,6 +31,8 @@ const CALLER_ADDRESS: HeaderName = HeaderName::from_static(forwarded::CALLER_ADD
 pub(crate) struct Shared {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) memory: Arc<Budget>,
+    /// What each connection may hold beside that. All together get at most a sixteenth of it.
+    allowance: usize,
     pub(super) feeds: Arc<Feeds>,
     pub(super) writers: Writers,
     pub(super) keyspace: Option<HeaderValue>,
@@ -72,6 +74,8 @@ impl Shared {
                 ALLOWANCE_BYTES,
             )),
             memory,
+            allowance: ALLOWANCE_BYTES
+                .min(config.buffer_bytes / 16 / config.connections_max.max(1)),
             writers: Writers::default(),
             keyspace: keyspace.transpose()?,
             consistency: config.consistency,
@@ -92,7 +96,7 @@ impl Client {
     pub(crate) fn new(shared: &Arc<Shared>, address: IpAddr, name: Option<&str>) -> Self {
         Self {
             shared: Arc::clone(shared),
-            account: budget::account(&shared.memory, address, ALLOWANCE_BYTES),
+            account: budget::account(&shared.memory, address, shared.allowance),
             session: SessionState::default(),
             has_left_session: AtomicBool::new(false),
             order: Arc::default(),

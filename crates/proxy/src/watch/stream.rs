@@ -206,7 +206,7 @@ impl Stream<'_> {
         if last.watch_id == NO_WATCH_ID {
             if watch.progress == Progress::Asked && self.awaited > 0 {
                 watch.progress = Progress::At(update.revision());
-                self.awaited = self.awaited - 1;
+                self.awaited -= 1;
                 return self.maybe_report_progress().await;
             }
             return Ok(());

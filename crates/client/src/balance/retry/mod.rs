@@ -137,7 +137,11 @@ impl<R: Route> Attempts<R> {
     pub(crate) fn on_success(&self, target: &R::Target, latency: Duration, now: Instant) {
         R::load(target).succeed(self.route.is_balanced(target).then_some(latency), now);
         for overtaken in self.round.older_than(target) {
-            self.blame(overtaken, now);
+            R::load(overtaken).fail(now);
+            // The client hedges only weak reads, so early that a healthy leader may lose.
+            if self.deadline.is_none() {
+                self.route.suspect(overtaken);
+            }
         }
     }
 
@@ -153,9 +157,15 @@ impl<R: Route> Attempts<R> {
             Failure::Final(_) => R::load(target).succeed(None, now),
             // A caller must not be able to eject members by asking for what none can do.
             Failure::Declined(status) if status.message() != NO_LEADER => {}
+            // The same for an error that the member has worded.
+            Failure::Unknown(status)
+                if status.code() != tonic::Code::Unavailable
+                    && status.message().starts_with("etcdserver: ") => {}
             _ => self.blame(target, now),
         }
         let name = R::name(target);
+        // A member that got nothing has had no work, so leaving it is free.
+        let is_free = matches!(failure, Failure::Unsent(_));
         match failure {
             Failure::Final(status) => return Err(self.conclude(status)),
             Failure::Unsent(why) => self.round.unreachable.push(format!("{name}: {why}")),
@@ -180,7 +190,7 @@ impl<R: Route> Attempts<R> {
                 self.on_lost(name, status)?;
             }
         }
-        self.next = self.retry_time(now).map(|at| Next { at, is_hedge: false });
+        self.next = self.retry_time(now, is_free).map(|at| Next { at, is_hedge: false });
         Ok(())
     }
 
@@ -209,8 +219,8 @@ impl<R: Route> Attempts<R> {
     }
 
     /// When the attempt after a failed one begins, if there is one.
-    fn retry_time(&mut self, now: Instant) -> Option<Instant> {
-        self.failed += 1;
+    fn retry_time(&mut self, now: Instant, is_free: bool) -> Option<Instant> {
+        self.failed += u32::from(!is_free);
         let mut pause = Duration::ZERO;
         if self.round.peek(&self.route).is_none() {
             if !self.has_another_round(now) {
@@ -219,7 +229,7 @@ impl<R: Route> Attempts<R> {
             self.round.restart();
             pause = ROUND_PAUSE;
         }
-        if let Some(backoff) = self.route.balancer().backoff(self.failed) {
+        if !is_free && let Some(backoff) = self.route.balancer().backoff(self.failed) {
             self.route.count(Extra::Throttled);
             pause = backoff;
         }
@@ -231,7 +241,12 @@ impl<R: Route> Attempts<R> {
         let is_uncertain = self.round.was_lost || self.applied_at.is_some();
         self.repeat.is_idempotent()
             && match self.deadline {
-                Some(_) => is_uncertain || self.round.was_declined,
+                // The member that has declined a write may be restarting.
+                Some(_) => {
+                    is_uncertain
+                        || self.round.was_declined
+                        || self.repeat.is_write() && self.error.is_some()
+                }
                 None => is_uncertain && now < self.begun + RETRY_TIME,
             }
     }

@@ -217,6 +217,7 @@ fn without_a_budget_only_the_first_retry_and_leaving_an_ejected_member_are_free(
     let cluster = Cluster::new();
     while cluster.balancer.try_spend() {}
     assert_eq!(cluster.run(Read, PROXY, "hang ok"), "a waits");
+    assert_eq!(cluster.run(Numbered, CLIENT, "unsent unsent ok"), "a b c ok");
     assert!(cluster.run(Read, PROXY, "lost lost ok").starts_with("a b c@"));
     cluster.eject(0);
     assert_eq!(cluster.run(Read, PROXY, "hang ok"), "a b@500 ok");

@@ -349,6 +349,8 @@ mutants! {
     ResponseOvertakesEvents,
     /// A connection's writes have no sequence number, so one that is proposed again takes effect twice.
     PipelinedWritesNotNumbered,
+    /// A ZooKeeper client learns a zxid before all its watches are set again.
+    ZxidBeforeWatches,
 }
 
 static CHOSEN: AtomicUsize = AtomicUsize::new(0);

@@ -36,7 +36,12 @@ fn call(
 }
 
 fn connection() -> Connection {
-    let peer = Peer { address: [127, 0, 0, 1].into(), subject: None, random: [[7; 16]; 2] };
+    let peer = Peer {
+        address: [127, 0, 0, 1].into(),
+        subject: None,
+        random: [[7; 16]; 2],
+        needs_user: false,
+    };
     Connection::new(Arc::new(Settings::default()), peer)
 }
 
@@ -181,10 +186,47 @@ fn a_client_learns_no_zxid_before_its_watches_are_set() {
     assert_eq!(reply.get(4..).unwrap(), moved);
 }
 
+/// A ping overtakes the requests before it, and a client may keep the zxid of every reply.
+#[test]
+fn a_pong_tells_no_zxid_before_the_watches_are_set() {
+    let mut connection = connection();
+    let mut machine = Machine::new(KeyspaceId(2));
+    let set_watches = body(|out| _ = out.int(5).int(101).long(0).int(1).string(b"/").int(0).int(0));
+    for request in [connect(0), set_watches] {
+        call(&mut connection, &mut machine, request).1.unwrap();
+        let mut pong = Vec::new();
+        connection.on_pong(&mut pong);
+        assert_eq!(pong.get(4..).unwrap(), body(|out| _ = out.int(-2).long(0).int(0)));
+    }
+}
+
+/// The reply had one result, however many operations the request had.
+#[test]
+fn a_multi_that_does_not_fit_in_the_quota_fails_as_a_whole() {
+    let mut connection = connection();
+    let mut machine = Machine::new(KeyspaceId(2));
+    call(&mut connection, &mut machine, connect(0)).1.unwrap();
+    let multi = body(|out| {
+        out.int(5).int(14);
+        (0..2)
+            .for_each(|_| _ = out.int(5).boolean(false).int(-1).string(b"/").string(b"x").int(-1));
+        out.int(-1).boolean(true).int(-1);
+    });
+    connection.on_frame(multi.into(), 0).unwrap();
+    let mut reply = Vec::new();
+    connection.on_response(Ok(machine.no_space()), &mut reply).unwrap();
+    assert_eq!(reply.get(4..).unwrap(), body(|out| _ = out.int(5).long(1).int(-125)));
+}
+
 #[test]
 fn sessions_are_throttled_per_ipv4_address_or_ipv6_network() {
     let source = |address: &str| {
-        let peer = Peer { address: address.parse().unwrap(), subject: None, random: [[7; 16]; 2] };
+        let peer = Peer {
+            address: address.parse().unwrap(),
+            subject: None,
+            random: [[7; 16]; 2],
+            needs_user: false,
+        };
         let mut connection = Connection::new(Arc::default(), peer);
         let (step, _) = connection.on_frame(connect(0).into(), 0).unwrap();
         let Step::Write(Command::Connect { source, .. }) = step else { panic!() };

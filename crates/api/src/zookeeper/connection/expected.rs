@@ -3,6 +3,7 @@
 use super::step::Disconnect;
 use crate::zookeeper::reply::{self, reply};
 use alloc::vec::Vec;
+use base::mutant;
 use bytes::Bytes;
 use model::{BadRequest, Forbidden, RequestError, Unavailable};
 use zookeeper::{Code, Outcome};
@@ -81,7 +82,8 @@ impl Expected {
         if matches!(self, Self::Watches { is_last: false }) && end.is_none() {
             return Ok(());
         }
-        let zxid = if self.may_precede_watches(error) { 0 } else { zxid };
+        let is_hidden = mutant!(ZxidBeforeWatches, self.may_precede_watches(error), false);
+        let zxid = if is_hidden { 0 } else { zxid };
         reply(out, (xid, zxid), error, |out| match self {
             Self::One { opcode } => outcomes.iter().for_each(|it| reply::outcome(out, *opcode, it)),
             Self::Multi { opcode, parts } => reply::multi(out, *opcode, parts, outcomes),

@@ -10,13 +10,13 @@ mod watch_list;
 use super::reply::{self, reply};
 use super::request::{self, Decoder};
 use super::settings::Settings;
-use super::wire::Input;
 use super::wire::opcode::{
     ADD_WATCH, AUTH, CHECK, CHECK_WATCHES, CLOSE_SESSION, CREATE, CREATE_CONTAINER, CREATE_TTL,
     CREATE2, DELETE, EXISTS, GET_ACL, GET_ALL_CHILDREN_NUMBER, GET_CHILDREN, GET_CHILDREN2,
     GET_DATA, GET_EPHEMERALS, MULTI, MULTI_READ, PING, RECONFIG, REMOVE_WATCHES, SASL, SET_ACL,
     SET_DATA, SET_WATCHES, SET_WATCHES2, SYNC, WHO_AM_I,
 };
+use super::wire::{Input, frame_length};
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -25,12 +25,15 @@ use bytes::Bytes;
 use expected::Expected;
 use handshake::Handshake;
 use identities::Identities;
-use model::RequestError;
+use model::{Forbidden, RequestError};
 pub use step::{Disconnect, Login, Peer, Step};
 use watch_list::WatchList;
 use zookeeper::{Attachment, Change, Code, Command, Op, Query, Read, Reply, Response};
 
 const PING_XID: i32 = -2;
+
+/// The largest frame before a session has begun.
+const CONNECT_BYTES_MAX: usize = 2 << 10;
 
 /// One connection of a client.
 #[derive(Debug)]
@@ -38,6 +41,8 @@ pub struct Connection {
     settings: Arc<Settings>,
     phase: Phase,
     identities: Identities,
+    /// See [`Peer::needs_user`].
+    needed_user: bool,
     /// The steps without a response, oldest first, with the xids of their requests.
     pending: VecDeque<(i32, Expected)>,
     /// A `setWatches` that has further steps, with its xid.
@@ -62,9 +67,16 @@ impl Connection {
     /// A connection before its first frame.
     #[must_use]
     pub fn new(settings: Arc<Settings>, peer: Peer) -> Self {
-        let (identities, phase) = (Identities::new(&settings, &peer), Phase::New(peer));
-        let (pending, watches, earlier_error, zxid) = Default::default();
-        Self { settings, phase, identities, pending, watches, earlier_error, zxid }
+        Self {
+            identities: Identities::new(&settings, &peer),
+            settings,
+            needed_user: peer.needs_user,
+            phase: Phase::New(peer),
+            pending: VecDeque::new(),
+            watches: None,
+            earlier_error: None,
+            zxid: 0,
+        }
     }
 
     /// Whether it takes the next frame now.
@@ -77,6 +89,17 @@ impl Connection {
     #[must_use]
     pub const fn is_established(&self) -> bool {
         !matches!(self.phase, Phase::New(_) | Phase::Connecting(_))
+    }
+
+    /// The length of the frame whose four bytes of length begin `input`, if they are there.
+    pub fn next_length(&self, input: &[u8]) -> Result<Option<usize>, Disconnect> {
+        let is_allowed = |length: &usize| self.is_established() || *length <= CONNECT_BYTES_MAX;
+        let length = |prefix: &[u8; 4]| {
+            frame_length(*prefix)
+                .filter(is_allowed)
+                .ok_or(Disconnect("a frame has an invalid length"))
+        };
+        input.first_chunk().map(length).transpose()
     }
 
     /// Handles a frame, without its length, at this Unix time. The login comes before the step, and those of
@@ -232,6 +255,12 @@ impl Connection {
         response: Result<Response, RequestError>,
         out: &mut Vec<u8>,
     ) -> Result<(), Disconnect> {
+        // A client logs in only when it connects.
+        if let Err(RequestError::Forbidden(why)) = response
+            && (!self.needed_user || why == Forbidden::TokenInvalid)
+        {
+            return Err(Disconnect("it must log in again"));
+        }
         let response = response.map(|mut it| {
             it.replies.pop().unwrap_or(Reply { zxid: Revision::ZERO, outcomes: Vec::new() })
         });

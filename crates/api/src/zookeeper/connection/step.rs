@@ -13,6 +13,8 @@ pub struct Peer {
     pub subject: Option<String>,
     /// Unpredictable bytes: the password of a new session, and the nonce for SASL.
     pub random: [[u8; 16]; 2],
+    /// Whether callers must be users of the cluster at this time.
+    pub needs_user: bool,
 }
 
 /// What the node must do for a frame.

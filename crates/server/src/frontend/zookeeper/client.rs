@@ -9,11 +9,10 @@ use crate::os::clock;
 use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::{Share, Shares};
 use crate::transport::identity::Origin;
-use api::zookeeper::{Connection, Disconnect, Login, Peer, Step, frame_length};
+use api::zookeeper::{Connection, Disconnect, Login, Peer, Step};
 use bytes::{Buf, BytesMut};
 use node::event::{
-    BadRequest, Body, Change, ClientOutput, CloseReason, Consistency, Forbidden, RequestError,
-    ServiceResponse,
+    BadRequest, Body, Change, ClientOutput, CloseReason, Consistency, ServiceResponse,
 };
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -35,7 +34,7 @@ const REQUEST_BYTES_MAX: usize = 4 << 20;
 /// What a request is charged beside its frame.
 const REQUEST_COST: usize = 512;
 
-/// The size of an idle connection's buffers. A connect request fits.
+/// The size of an idle connection's buffers.
 const BUFFER_BYTES: usize = 2 << 10;
 
 /// The time limit for a session to begin, and that for the last replies to be sent.
@@ -50,8 +49,6 @@ struct Client<'a> {
     service: &'a Service,
     origin: &'a Origin,
     call: Call,
-    /// Whether callers needed a user when it connected.
-    needed_user: bool,
     reads: Consistency,
     protocol: Connection,
     lane: OrderedConnection,
@@ -114,13 +111,16 @@ impl<'a> Client<'a> {
         prefix: [u8; 4],
         is_linearizable: bool,
     ) -> Option<Self> {
-        let mut peer =
-            Peer { address: origin.from, subject: origin.subject(), random: Default::default() };
+        let mut peer = Peer {
+            address: origin.from,
+            subject: origin.subject(),
+            random: Default::default(),
+            needs_user: service.dispatcher.requires_users(),
+        };
         getrandom::fill(peer.random.as_flattened_mut()).ok()?;
         let mut shares = Shares::new(Arc::clone(&service.budgets), Arc::default());
         Some(Self {
             reads: if is_linearizable { Consistency::LINEARIZABLE } else { Consistency::SESSION },
-            needed_user: service.dispatcher.requires_users(),
             protocol: Connection::new(Arc::clone(&service.settings), peer),
             lane: OrderedConnection::open(&service.dispatcher, &call),
             input: BytesMut::from(&prefix[..]),
@@ -203,23 +203,14 @@ impl<'a> Client<'a> {
             && self.output.len() < REQUEST_BYTES_MAX
     }
 
-    /// The length of the next frame, if that has been read.
-    fn next_length(&self) -> Result<Option<usize>, Disconnect> {
-        let most = if self.protocol.is_established() { usize::MAX } else { BUFFER_BYTES };
-        let length = |prefix: &[u8; 4]| {
-            frame_length(*prefix)
-                .filter(|it| *it <= most)
-                .ok_or(Disconnect("a frame has an invalid length"))
-        };
-        self.input.first_chunk().map(length).transpose()
-    }
-
     /// Passes the whole frames to the lane, up to one with a login.
     fn take_frames(&mut self) -> Result<Option<Login>, Disconnect> {
         self.take_steps();
         while self.takes_requests()
-            && let Some(length) =
-                self.next_length()?.filter(|length| self.input.len() >= 4 + length)
+            && let Some(length) = self
+                .protocol
+                .next_length(&self.input)?
+                .filter(|length| self.input.len() >= 4 + length)
         {
             self.input.advance(4);
             let frame = self.input.split_to(length).freeze();
@@ -295,7 +286,7 @@ impl<'a> Client<'a> {
     /// Charges the buffers, and makes room for the next frame. Returns whether to read it.
     fn charge(&mut self) -> Result<bool, Disconnect> {
         let wanted = if self.takes_requests() {
-            self.next_length()?.map_or(0, |length| 4 + length)
+            self.protocol.next_length(&self.input)?.map_or(0, |length| 4 + length)
         } else {
             0
         };
@@ -316,11 +307,6 @@ impl<'a> Client<'a> {
     fn on_output(&mut self, output: ClientOutput) -> Result<(), Disconnect> {
         self.meter.on_output(&output);
         match output {
-            ClientOutput::Response(Err(RequestError::Forbidden(why)))
-                if !self.needed_user || why == Forbidden::TokenInvalid =>
-            {
-                return Err(Disconnect("it must log in again"));
-            }
             ClientOutput::Response(response) => {
                 let response = response.and_then(|it| match it {
                     ServiceResponse::ZooKeeper(response) => Ok(response),

@@ -42,6 +42,10 @@ pub enum Asked {
     Read(Vec<Read>),
     /// To catch up with the leader.
     Sync,
+    /// To add an identity.
+    LogIn,
+    /// To set these watches of an earlier connection again.
+    SetWatches(Vec<Read>),
 }
 
 /// A request and its response.
@@ -57,7 +61,7 @@ pub struct Call {
     pub events: Vec<Change>,
     /// When its response came.
     pub answered: Option<Time>,
-    /// The response, unless the node refused the request.
+    /// The response, unless the node refused the request. It has the zxid at which it was served, even if its frame has none.
     pub reply: Option<Reply>,
 }
 
@@ -84,7 +88,10 @@ pub struct Watch {
 impl Call {
     /// Each read with its outcome. There are none if the session was refused.
     pub fn reads(&self) -> impl Iterator<Item = (&Read, &Outcome)> {
-        let reads = if let Asked::Read(reads) = &self.asked { &reads[..] } else { &[] };
+        let reads = match &self.asked {
+            Asked::Read(reads) | Asked::SetWatches(reads) => &reads[..],
+            _ => &[],
+        };
         let served = self.reply.iter().filter(|it| refusal(it).is_none());
         reads.iter().zip(served.flat_map(|it| &it.outcomes))
     }
@@ -93,6 +100,13 @@ impl Call {
     #[must_use]
     pub fn refusal(&self) -> Option<Code> {
         refusal(self.reply.as_ref()?)
+    }
+
+    /// Whether a client may get this reply to the call before all its watches are set again.
+    #[must_use]
+    pub fn precedes_watches(&self, reply: &Reply) -> bool {
+        matches!(self.asked, Asked::Connect(_) | Asked::LogIn | Asked::SetWatches(_))
+            || refusal(reply).is_some()
     }
 
     /// Adds and removes the watches that the response has set and removed.

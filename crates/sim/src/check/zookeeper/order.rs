@@ -64,7 +64,7 @@ pub(super) fn check_zxids(history: &History, log: &Log) -> Result<(), String> {
             let Some(reply) = &call.reply else { continue };
             // Pipelined writes share a log entry, and the events of all come before the first response.
             let least = match call.asked {
-                Asked::Read(_) => notified,
+                Asked::Read(_) | Asked::LogIn | Asked::SetWatches(_) => notified,
                 Asked::Sync => notified.max(call.newest),
                 Asked::Connect(_) | Asked::Close | Asked::Write(_) => call.newest,
             };
@@ -101,9 +101,11 @@ pub(super) fn check_sessions(history: &History, log: &Log) -> Result<(), String>
         for call in &connection.calls {
             let expected = match (&call.asked, connection.session, &call.reply) {
                 (Asked::Connect(id), _, Some(reply)) => expected(*id, None, reply.zxid),
-                (Asked::Read(_) | Asked::Sync, Some(session), Some(reply)) => {
-                    expected(session.id, Some(session.owner), reply.zxid)
-                }
+                (
+                    Asked::Read(_) | Asked::Sync | Asked::LogIn | Asked::SetWatches(_),
+                    Some(session),
+                    Some(reply),
+                ) => expected(session.id, Some(session.owner), reply.zxid),
                 _ => continue,
             };
             if call.refusal() != expected {

@@ -4,11 +4,14 @@
 use super::history::{Call, ConnectionHistory, History, Watch};
 use super::log::Log;
 use base::Revision;
+use std::collections::BTreeMap;
 use zookeeper::{Change, Event, Outcome, Read, WatchKind};
 
 pub(super) fn check(history: &History, log: &Log) -> Result<(), String> {
+    let mut followed = BTreeMap::new();
     history.connections.iter().try_for_each(|connection| {
-        check_connection(connection, log).map_err(|why| format!("{:?} {why}", connection.session))
+        check_connection(connection, log, followed.entry(connection.client).or_default())
+            .map_err(|why| format!("{:?} {why}", connection.session))
     })
 }
 
@@ -19,7 +22,12 @@ struct Follower<'a> {
     watches: Vec<Watch>,
 }
 
-fn check_connection(connection: &ConnectionHistory, log: &Log) -> Result<(), String> {
+/// `followed`: up to this zxid the client has had the events of all its watches.
+fn check_connection(
+    connection: &ConnectionHistory,
+    log: &Log,
+    followed: &mut Revision,
+) -> Result<(), String> {
     let mut follower = Follower { ahead: &log.changes, watches: Vec::new() };
     for call in &connection.calls {
         call.events.iter().try_for_each(|event| follower.on_event(event))?;
@@ -27,7 +35,10 @@ fn check_connection(connection: &ConnectionHistory, log: &Log) -> Result<(), Str
             if let Some(late) = follower.next_event(reply.zxid) {
                 return Err(format!("got {reply:?} without the event for {late:?}"));
             }
-            check_missed(call, log.until(reply.zxid))?;
+            check_missed(call, log.until(reply.zxid), *followed)?;
+            if !call.precedes_watches(reply) {
+                *followed = reply.zxid;
+            }
             call.update(&mut follower.watches);
         }
     }
@@ -37,7 +48,9 @@ fn check_connection(connection: &ConnectionHistory, log: &Log) -> Result<(), Str
 impl<'a> Follower<'a> {
     fn on_event(&mut self, event: &Change) -> Result<(), String> {
         match self.next_event(event.zxid) {
-            Some(expected) if expected == event => Ok(()),
+            Some(it) if (it.zxid, it.event, &it.path) == (event.zxid, event.event, &event.path) => {
+                Ok(())
+            }
             expected => Err(format!("got {event:?} in place of {expected:?}")),
         }
     }
@@ -56,11 +69,13 @@ impl<'a> Follower<'a> {
 }
 
 /// Checks the watches that a call sets again. `changes` are those that its response shows.
-fn check_missed(call: &Call, changes: &[Change]) -> Result<(), String> {
+fn check_missed(call: &Call, changes: &[Change], followed: Revision) -> Result<(), String> {
     for (read, outcome) in call.reads() {
         let Read::Watch { path, kind, since } = read else { continue };
         let watch = Watch { path: path.clone(), kind: *kind };
-        let mut missed = changes.iter().rev().take_while(|it| it.zxid.0.cast_signed() > *since);
+        // The client takes `since` from the replies, so a wrong reply makes it too high.
+        let since = followed.min(Revision(since.cast_unsigned()));
+        let mut missed = changes.iter().rev().take_while(|it| it.zxid > since);
         let last = missed.find(|it| watch.fires(it));
         let must_fire = match kind {
             WatchKind::Data | WatchKind::Children => last.is_some(),

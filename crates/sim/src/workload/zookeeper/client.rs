@@ -1,20 +1,21 @@
 //! An application with a session: it pipelines random requests, contends for the lock, moves, and falls silent.
 
-use super::link::Link;
+use super::link::{Link, Outbound};
 use super::lock::LockRecipe;
 use super::requests;
-use super::session::{KEYSPACE, Session};
+use super::session::{Received, Session};
+use super::wire::Input;
 use crate::check::zookeeper::{Asked, Call, History};
 use crate::params::Params;
 use crate::record::Violation;
 use crate::world::World;
+use api::zookeeper::Peer;
 use base::prng::Prng;
-use base::{KeyspaceId, Revision, Time};
+use base::{Revision, Time};
 use bytes::Bytes;
 use core::time::Duration;
-use model::{RequestError, Unavailable};
-use node::event::{Change, ClientOutput, ConnectionId, ServiceResponse};
-use zookeeper::{Code, Outcome, Reply};
+use node::event::ConnectionId;
+use zookeeper::{Code, Outcome};
 
 const IN_FLIGHT_MAX: usize = 24;
 
@@ -114,7 +115,10 @@ impl Client {
         let Some(node) = self.prng.pick(&world.up()).copied() else { return };
         let divisor = DELAY_DIVISOR * if self.prng.chance(1, 4) { 1 } else { 20 };
         let delay = self.prng.span(Duration::ZERO, self.session.timeout / divisor);
-        let link = Link::open(node, KeyspaceId::named(KEYSPACE), delay, world);
+        let random = [(); 2].map(|()| u128::from(self.prng.next()).to_le_bytes());
+        let address = [10, 0, 0, self.session.client as u8].into();
+        let peer = Peer { address, subject: None, random, needs_user: false };
+        let link = Link::open(node, peer, delay, world);
         self.session.connect(link, newest, world);
     }
 
@@ -141,7 +145,8 @@ impl Client {
     }
 
     fn act_randomly(&mut self, newest: Revision, world: &mut World) {
-        let (now, timeout) = (world.now(), self.session.timeout);
+        let now = world.now();
+        let timeout = self.session.timeout;
         match self.prng.below(500) {
             0..=3 => self.disconnect(world),
             4 | 5 => self.link().into_iter().for_each(Link::cut),
@@ -189,11 +194,11 @@ impl Client {
         }
     }
 
-    /// The node has sent an output. The end of a connection does not always reach the client.
-    pub(super) fn on_sent(&mut self, output: &ClientOutput, world: &mut World) {
-        let is_lost = matches!(output, ClientOutput::Closed(_)) && self.prng.chance(1, 3);
-        if let Some(link) = self.link().filter(|_| !is_lost) {
-            link.send_back(output.clone(), world);
+    /// The node has sent frames. The end of a connection does not always reach the client.
+    pub(super) fn on_sent(&mut self, mut outbound: Outbound, world: &mut World) {
+        outbound.is_last = outbound.is_last && self.prng.chance(2, 3);
+        if let Some(link) = self.link() {
+            link.send_back(outbound, world);
         }
     }
 
@@ -207,61 +212,48 @@ impl Client {
         }
     }
 
-    /// An output has reached the client.
-    pub(super) fn on_output(
+    /// Frames have reached the client.
+    pub(super) fn on_received(
         &mut self,
-        output: &ClientOutput,
+        outbound: &Outbound,
         newest: &mut Revision,
         world: &mut World,
     ) {
         self.maybe_time_out(world);
-        let Some(link) = self.link() else { return };
-        link.on_received(output, world);
-        if matches!(output, ClientOutput::Closed(_)) {
-            return self.disconnect(world);
-        }
-        self.session.on_received(world.now());
-        match output {
-            ClientOutput::Pong => {}
-            ClientOutput::Event(Change::ZooKeeper(change)) => {
-                *newest = change.zxid.max(*newest);
-                self.session.on_event(change);
-                self.lock.on_event(&change.path);
-            }
-            ClientOutput::Response(Ok(ServiceResponse::ZooKeeper(it)))
-                if world.params.may_exceed_quota()
-                    && it.outcomes().eq([&Code::QuotaExceeded.into()]) =>
-            {
-                world.counts.failed += 1;
-                self.on_response(None, *newest, world);
-            }
-            ClientOutput::Response(Ok(ServiceResponse::ZooKeeper(it))) if it.replies.len() == 1 => {
-                *newest = it.replies.iter().fold(*newest, |newest, it| newest.max(it.zxid));
-                world.counts.ok += 1;
-                self.on_response(it.replies.first().cloned(), *newest, world);
-            }
-            ClientOutput::Response(Err(why)) => {
-                world.counts.failed += 1;
-                self.on_response(None, *newest, world);
-                // The server has an error code for this refusal, and closes the connection after the others.
-                if *why != RequestError::Unavailable(Unavailable::NoSpace) {
-                    self.disconnect(world);
+        let mut frames = Input(outbound.frames.clone());
+        while self.session.connection.is_some() && !frames.0.is_empty() {
+            let frame = frames.string();
+            match frame.and_then(|it| self.session.on_frame(it, outbound.served, world.now())) {
+                None => {
+                    let what =
+                        format!("a client got a malformed or unexpected frame: {outbound:?}");
+                    return world.violations.push(Violation::new("zookeeper/api", what));
+                }
+                Some(Received::Nothing) => {}
+                Some(Received::Event(change)) => {
+                    *newest = change.zxid.max(*newest);
+                    self.lock.on_event(&change.path);
+                }
+                Some(Received::Response { place, call }) => {
+                    *newest = call.reply.as_ref().map_or(*newest, |it| it.zxid.max(*newest));
+                    self.on_response(place, &call, *newest, world);
                 }
             }
-            _ => report(format!("a connection got {output:?}"), world),
+        }
+        if outbound.is_last && self.session.connection.is_some() {
+            self.disconnect(world);
         }
         self.run_recipe(*newest, world);
     }
 
-    fn on_response(&mut self, reply: Option<Reply>, newest: Revision, world: &mut World) {
-        let Some((place, call)) = self.session.on_response(reply, world.now()) else {
-            return report("a response has no request".into(), world);
-        };
+    fn on_response(&mut self, place: usize, call: &Call, newest: Revision, world: &mut World) {
+        world.counts.ok += u64::from(call.reply.is_some());
+        world.counts.failed += u64::from(call.reply.is_none());
         if self.lock_call.take_if(|it| *it == place).is_some() {
             let outcome = call.reply.as_ref().and_then(|it| it.outcomes.first());
             self.lock.on_outcome(outcome, self.session.id, world.now());
         } else {
-            self.on_outcomes(&call, world);
+            self.on_outcomes(call, world);
         }
         match (&call.asked, call.refusal()) {
             (Asked::Close, _) | (_, Some(Code::SessionExpired)) => {
@@ -270,15 +262,27 @@ impl Client {
                 self.lock.on_session_ended(world.now());
             }
             (_, Some(_)) => self.disconnect(world),
-            (Asked::Connect(_), _) if !self.session.is_connected() => self.disconnect(world),
-            (Asked::Connect(_), _) => {
-                self.session.set_watches().and_then(|it| self.session.send(it, newest, world));
+            (Asked::Connect(_), _) => self.resume(newest, world),
+            // The connection breaks while the watches are set again.
+            (Asked::LogIn | Asked::SetWatches(_), _)
+                if self.phase == Phase::Random && self.prng.chance(1, 12) =>
+            {
+                self.disconnect(world);
             }
             (Asked::Sync, _) if self.phase == Phase::LastSync => {
                 self.disconnect(world);
                 self.phase = Phase::Done;
             }
             _ => {}
+        }
+    }
+
+    /// Sends what a client library sends first on a new connection.
+    fn resume(&mut self, newest: Revision, world: &mut World) {
+        let log_in = self.prng.chance(1, 2).then_some(Asked::LogIn);
+        let watches = self.session.set_watches(self.prng.between(2, 12) as usize);
+        for asked in log_in.into_iter().chain(watches) {
+            self.session.send(asked, newest, world);
         }
     }
 
@@ -297,8 +301,4 @@ impl Client {
             }
         }
     }
-}
-
-fn report(what: String, world: &mut World) {
-    world.violations.push(Violation::new("zookeeper/api", what));
 }

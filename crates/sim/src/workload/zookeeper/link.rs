@@ -1,18 +1,41 @@
-//! Carries the inputs and outputs of one ordered connection between a client and a node, in order and with a delay.
+//! Carries the bytes of one connection between a client and a node, in order and with a delay.
 
 use crate::world::World;
-use base::KeyspaceId;
+use api::zookeeper::Peer;
+use base::Revision;
+use bytes::Bytes;
 use core::time::Duration;
-use node::event::{ClientInput, ClientOutput, CloseReason, ConnectionId};
+use node::event::ConnectionId;
 
-/// A client gives credit whenever it has received so many bytes.
-const CREDIT_BYTES: u64 = 32 << 10;
+/// The timer at which something reaches the node's end of a connection.
+pub(super) struct ReachesNode(pub(super) ConnectionId, pub(super) Inbound);
 
-/// The timer at which an input reaches its node.
-pub(super) struct InputArrives(pub(super) usize, pub(super) ConnectionId, pub(super) ClientInput);
+/// The timer at which something reaches the client's end.
+pub(super) struct ReachesClient(pub(super) ConnectionId, pub(super) Outbound);
 
-/// The timer at which an output reaches its client.
-pub(super) struct OutputArrives(pub(super) ConnectionId, pub(super) ClientOutput);
+/// What the node's end of a connection learns.
+#[derive(Debug)]
+pub(super) enum Inbound {
+    Open {
+        node: usize,
+        peer: Peer,
+        delay: Duration,
+    },
+    Bytes(Vec<u8>),
+    /// Outputs of this size have left the node.
+    Sent(u64),
+    Close,
+}
+
+/// The frames for one output of the node.
+#[derive(Clone, Default, Debug)]
+pub(super) struct Outbound {
+    pub(super) frames: Bytes,
+    /// The zxid at which the node served the request. The checkers need it also where the reply hides it.
+    pub(super) served: Option<Revision>,
+    /// The connection ends after these frames.
+    pub(super) is_last: bool,
+}
 
 /// A client's connection to a node.
 #[derive(Debug)]
@@ -22,50 +45,33 @@ pub(super) struct Link {
     delay: Duration,
     /// Nothing passes any more, and neither end is told.
     is_cut: bool,
-    /// The bytes that the client has received since it last gave credit.
-    received: u64,
 }
 
 impl Link {
-    pub(super) fn open(
-        node: usize,
-        keyspace: KeyspaceId,
-        delay: Duration,
-        world: &mut World,
-    ) -> Self {
-        let id = ConnectionId(world.number());
-        let link = Self { id, node, delay, is_cut: false, received: 0 };
-        link.send(ClientInput::Open(keyspace), world);
+    pub(super) fn open(node: usize, peer: Peer, delay: Duration, world: &mut World) -> Self {
+        let link = Self { id: ConnectionId(world.number()), node, delay, is_cut: false };
+        link.send(Inbound::Open { node, peer, delay }, world);
         link
     }
 
-    pub(super) fn send(&self, input: ClientInput, world: &mut World) {
+    pub(super) fn send(&self, inbound: Inbound, world: &mut World) {
         if !self.is_cut {
-            world.set_timer(self.delay, InputArrives(self.node, self.id, input));
+            world.set_timer(self.delay, ReachesNode(self.id, inbound));
         }
     }
 
-    /// Carries an output of the node to the client.
-    pub(super) fn send_back(&self, output: ClientOutput, world: &mut World) {
+    pub(super) fn send_back(&self, outbound: Outbound, world: &mut World) {
         if !self.is_cut {
-            world.set_timer(self.delay, OutputArrives(self.id, output));
+            world.set_timer(self.delay, ReachesClient(self.id, outbound));
         }
     }
 
     /// Tells the client that the node's process is gone.
     pub(super) fn reset(&self, world: &mut World) {
-        self.send_back(ClientOutput::Closed(CloseReason::Stopped), world);
+        self.send_back(Outbound { is_last: true, ..Outbound::default() }, world);
     }
 
     pub(super) const fn cut(&mut self) {
         self.is_cut = true;
-    }
-
-    pub(super) fn on_received(&mut self, output: &ClientOutput, world: &mut World) {
-        self.received += output.bytes();
-        if self.received >= CREDIT_BYTES {
-            let credit = ClientInput::Credit(core::mem::take(&mut self.received));
-            self.send(credit, world);
-        }
     }
 }

@@ -1,4 +1,4 @@
-//! The workload of the theme `zookeeper`: clients with sessions on ordered connections. After the healing each must take
+//! The workload of the theme `zookeeper`: clients with sessions, which send and receive frames. After the healing each must take
 //! the lock once more. Then all leave, and their sessions must expire.
 
 mod client;
@@ -6,6 +6,8 @@ mod link;
 mod lock;
 mod requests;
 mod session;
+mod sockets;
+mod wire;
 
 use super::pending::Pending;
 use super::{Driver, Workload, generate};
@@ -16,10 +18,11 @@ use crate::world::{Message, Observed, World};
 use base::prng::Prng;
 use base::{GroupId, KeyspaceId, Revision};
 use client::{Client, Phase};
-use link::{InputArrives, OutputArrives};
+use link::{ReachesClient, ReachesNode};
 use metadata::keyspace::ServiceKind;
 use node::event::{Body, ConnectionId, Response, ServiceResponse};
 use session::KEYSPACE;
+use sockets::Sockets;
 use zookeeper::{Outcome, Query};
 
 const CLIENTS: usize = 6;
@@ -38,6 +41,7 @@ struct AdminDue;
 pub(crate) struct ZooKeeperWorkload {
     prng: Prng,
     clients: Vec<Client>,
+    sockets: Sockets,
     /// The keyspace's only shard, once it exists. The clients begin then.
     group: Option<GroupId>,
     pending: Pending<()>,
@@ -51,11 +55,11 @@ pub(crate) struct ZooKeeperWorkload {
 
 impl Workload for ZooKeeperWorkload {
     fn on_message(&mut self, message: &Message, world: &mut World) {
-        if let Some(InputArrives(node, id, input)) = message.get() {
-            world.client_input(*node, *id, input.clone());
-        } else if let Some(OutputArrives(id, output)) = message.get() {
+        if let Some(ReachesNode(id, inbound)) = message.get() {
+            self.sockets.on_inbound(*id, inbound, world);
+        } else if let Some(ReachesClient(id, outbound)) = message.get() {
             if let Some(client) = owner(&mut self.clients, *id) {
-                client.on_output(output, &mut self.newest, world);
+                client.on_received(outbound, &mut self.newest, world);
             }
         } else if let Some(ClientDue(index)) = message.get() {
             if let Some(client) = self.clients.get_mut(*index).filter(|it| it.phase != Phase::Done)
@@ -71,13 +75,17 @@ impl Workload for ZooKeeperWorkload {
     fn on_observed(&mut self, observed: &Observed, world: &mut World) {
         match observed {
             Observed::Client { id, output } => {
-                owner(&mut self.clients, *id).into_iter().for_each(|it| it.on_sent(output, world));
+                let outbound = self.sockets.on_output(*id, output, world);
+                if let Some((client, outbound)) = owner(&mut self.clients, *id).zip(outbound) {
+                    client.on_sent(outbound, world);
+                }
             }
             Observed::Response { id, response, .. } if self.pending.take(*id).is_some() => {
                 self.on_admin_response(response, world);
             }
             Observed::Down { node } => {
                 self.pending.take_lost(*node);
+                self.sockets.on_node_down(*node);
                 self.clients.iter_mut().for_each(|it| it.on_node_down(*node, world));
             }
             _ => {}
@@ -126,6 +134,7 @@ impl ZooKeeperWorkload {
         Self {
             prng,
             clients,
+            sockets: Sockets::default(),
             group: None,
             pending,
             newest: Revision::ZERO,

@@ -1,27 +1,29 @@
 //! Does what a ZooKeeper client library does: it keeps a session over connections, pings, gives up a silent connection,
 //! and sets its watches again on the next one. It records all that it sends and receives.
 
-use super::link::Link;
+use super::link::{Inbound, Link};
+use super::wire::{self, Frame, Handshake, Input, WATCH_KINDS};
 use crate::check::zookeeper::{Asked, Call, ConnectionHistory, Watch};
-use crate::workload::generate;
+use crate::record::Violation;
 use crate::world::World;
-use base::{KeyspaceId, Revision, Time};
+use base::{Revision, Time};
+use bytes::Bytes;
 use core::time::Duration;
-use model::Consistency;
-use node::event::{Body, ClientInput};
-use zookeeper::{Attachment, Change, Code, Command, Outcome, Query, Read, Reply};
+use std::collections::VecDeque;
+use zookeeper::{Attachment, Change, Code, Event, Outcome, Read, Reply, WatchKind};
 
 pub(super) const KEYSPACE: &str = "zookeeper";
 
 /// The sessions of one client, one after the other.
 #[derive(Debug)]
 pub(super) struct Session {
-    client: usize,
+    pub(super) client: usize,
     pub(super) timeout: Duration,
     /// 0 while there is none.
     pub(super) id: i64,
-    /// The zxid of the last response.
-    seen: Revision,
+    password: Bytes,
+    /// The highest zxid in any reply, also to a ping.
+    seen: i64,
     watches: Vec<Watch>,
     pub(super) connection: Option<Connection>,
     /// The connections that have ended.
@@ -35,14 +37,36 @@ pub(super) struct Connection {
     history: ConnectionHistory,
     /// How many calls have their response.
     answered: usize,
+    /// The events that precede the reply to a `setWatches`.
+    missed: VecDeque<Outcome>,
     last_received: Time,
     last_sent: Time,
 }
 
+/// What a frame means for the application.
+#[derive(Debug)]
+pub(super) enum Received {
+    Nothing,
+    Event(Change),
+    /// A call has its response. `place` is that among the calls of the connection.
+    Response {
+        place: usize,
+        call: Call,
+    },
+}
+
 impl Session {
     pub(super) fn new(client: usize, timeout: Duration) -> Self {
-        let (watches, past) = (Vec::new(), Vec::new());
-        Self { client, timeout, id: 0, seen: Revision::ZERO, watches, connection: None, past }
+        Self {
+            client,
+            timeout,
+            id: 0,
+            password: Bytes::new(),
+            seen: 0,
+            watches: Vec::new(),
+            connection: None,
+            past: Vec::new(),
+        }
     }
 
     /// Whether it can send requests.
@@ -68,8 +92,14 @@ impl Session {
 
     pub(super) fn connect(&mut self, link: Link, newest: Revision, world: &mut World) {
         let history = ConnectionHistory { client: self.client, ..ConnectionHistory::default() };
-        let (last_received, last_sent) = (world.now(), world.now());
-        self.connection = Some(Connection { link, history, answered: 0, last_received, last_sent });
+        self.connection = Some(Connection {
+            link,
+            history,
+            answered: 0,
+            missed: VecDeque::new(),
+            last_received: world.now(),
+            last_sent: world.now(),
+        });
         self.send(Asked::Connect(self.id), newest, world);
     }
 
@@ -81,7 +111,7 @@ impl Session {
         }
         world.counts.unknown += self.in_flight() as u64;
         if let Some(Connection { link, history, .. }) = self.connection.take() {
-            link.send(ClientInput::Close, world);
+            link.send(Inbound::Close, world);
             self.past.push(ConnectionHistory { trusted_until, ..history });
         }
         trusted_until
@@ -89,7 +119,8 @@ impl Session {
 
     /// The session has ended. The next connection begins a new one.
     pub(super) fn forget(&mut self) {
-        (self.id, self.watches) = (0, Vec::new());
+        self.id = 0;
+        self.watches.clear();
     }
 
     /// Sends a request and returns its place among those of the connection. `newest`: see [`Call::newest`].
@@ -99,43 +130,31 @@ impl Session {
         newest: Revision,
         world: &mut World,
     ) -> Option<usize> {
-        let (body, level) = self.body(&asked)?;
-        let request = generate::request(KeyspaceId::named(KEYSPACE), body).with(level);
         world.counts.pipelined += u64::from(self.in_flight() > 0);
         let Connection { link, history, last_sent, .. } = self.connection.as_mut()?;
-        link.send(ClientInput::Request(request.into()), world);
+        let place = history.calls.len();
+        let frame = if let Asked::Connect(id) = asked {
+            let timeout_ms = self.timeout.as_millis() as i32;
+            let password = self.password.clone();
+            wire::connect(&Handshake { seen: self.seen, timeout_ms, id, password })
+        } else if let Some(frame) = wire::request(place as i32, &asked) {
+            frame
+        } else {
+            let what = format!("{asked:?} cannot be encoded");
+            world.violations.push(Violation::new("zookeeper/api", what));
+            return None;
+        };
+        link.send(Inbound::Bytes(frame), world);
         *last_sent = world.now();
-        let (sent, events) = (world.now(), Vec::new());
-        history.calls.push(Call { asked, sent, newest, events, answered: None, reply: None });
-        Some(history.calls.len() - 1)
-    }
-
-    /// What the server makes of a request.
-    fn body(&self, asked: &Asked) -> Option<(Body, Consistency)> {
-        let (session, credentials) = (self.connection.as_ref()?.history.session, [].into());
-        let write = |it: Command| (Body::Write(it.into()), Consistency::LINEARIZABLE);
-        let read = |it: Query, level| (Body::Read(it.into()), level);
-        Some(match asked.clone() {
-            Asked::Connect(id) => write(Command::Connect {
-                id,
-                secret: self.client.to_string().into(),
-                timeout_ms: self.timeout.as_millis() as u64,
-                seen: self.seen.0.cast_signed(),
-                source: self.client as u64,
-            }),
-            Asked::Close => write(Command::Close { session: session? }),
-            Asked::Write(ops) => {
-                let (session, transactions) = (session?, vec![ops]);
-                write(Command::Write { session, credentials, time_ms: 0, transactions })
-            }
-            Asked::Read(reads) => {
-                read(Query::Read { session, credentials, reads }, Consistency::SESSION)
-            }
-            Asked::Sync => {
-                let reads = Vec::new();
-                read(Query::Read { session, credentials, reads }, Consistency::LINEARIZABLE)
-            }
-        })
+        history.calls.push(Call {
+            asked,
+            sent: world.now(),
+            newest,
+            events: Vec::new(),
+            answered: None,
+            reply: None,
+        });
+        Some(place)
     }
 
     /// Pings if nothing was sent for a while.
@@ -143,52 +162,107 @@ impl Session {
         let is_due = |it: &&mut Connection| world.now().since(it.last_sent) >= self.timeout / 4;
         if let Some(connection) = self.connection.as_mut().filter(is_due) {
             connection.last_sent = world.now();
-            connection.link.send(ClientInput::Ping, world);
+            connection.link.send(Inbound::Bytes(wire::ping()), world);
         }
     }
 
-    /// Something has come over the connection.
-    pub(super) fn on_received(&mut self, now: Time) {
-        self.connection.iter_mut().for_each(|it| it.last_received = now);
-    }
-
-    pub(super) fn on_event(&mut self, change: &Change) {
-        self.watches.retain(|it| it.survives(change));
-        self.connection.iter_mut().for_each(|it| it.history.events.push(change.clone()));
-    }
-
-    /// Records the response to the oldest request without one. Returns that call and its place.
-    pub(super) fn on_response(&mut self, reply: Option<Reply>, now: Time) -> Option<(usize, Call)> {
-        let Connection { history, answered, .. } = self.connection.as_mut()?;
-        let call = history.calls.get_mut(*answered)?;
-        *answered += 1;
-        let sets_watches = *answered == 2
-            && matches!(&call.asked, Asked::Read(all) if matches!(all.first(), Some(Read::Watch { .. })));
-        match reply.as_ref().map(|it| (it.zxid, it.outcomes.first())) {
-            // The response to a connect request tells the client no zxid.
-            Some((owner, Some(&Outcome::Connected { id, .. }))) => {
-                (self.id, history.session) = (id, Some(Attachment { id, owner }));
+    /// Handles a frame. `served`: see [`super::link::Outbound`]. Returns `None` if no server may send this frame now.
+    pub(super) fn on_frame(
+        &mut self,
+        frame: Bytes,
+        served: Option<Revision>,
+        now: Time,
+    ) -> Option<Received> {
+        let connection = self.connection.as_mut()?;
+        connection.last_received = now;
+        if connection.answered == 0 {
+            let reply = self.on_handshake(Input(frame).handshake()?, served?)?;
+            return self.on_response(Some(reply), now);
+        }
+        match Input(frame).frame()? {
+            Frame::Pong { zxid } => self.seen = self.seen.max(zxid),
+            Frame::Missed(missed) => connection.missed.push_back(missed),
+            Frame::Event(change) => {
+                self.watches.retain(|it| it.survives(&change));
+                connection.history.events.push(change.clone());
+                return Some(Received::Event(change));
             }
-            // Neither does a refusal of the session.
-            Some((
-                _,
-                Some(Outcome::Failed { code: Code::SessionExpired | Code::SessionMoved }),
-            )) => {}
-            // Nor does `setWatches`, which a client may send in several requests.
-            Some(_) if sets_watches => {}
-            Some((zxid, _)) => self.seen = self.seen.max(zxid),
-            None => {}
+            Frame::Reply { xid, zxid, error, body } => {
+                self.seen = self.seen.max(zxid);
+                let is_next = usize::try_from(xid) == Ok(connection.answered);
+                let call = connection.history.calls.get(connection.answered).filter(|_| is_next)?;
+                let outcomes = match (&call.asked, body.outcomes(&call.asked, error)?) {
+                    (_, outcomes) if outcomes == [Code::QuotaExceeded.into()] => {
+                        return self.on_response(None, now);
+                    }
+                    (Asked::SetWatches(reads), _) if error == 0 => {
+                        reads.iter().map(|it| take_missed(&mut connection.missed, it)).collect()
+                    }
+                    (_, outcomes) => outcomes,
+                };
+                let reply = Reply { zxid: served?, outcomes };
+                let may_hide = call.precedes_watches(&reply);
+                let is_right = zxid == reply.zxid.0.cast_signed() || may_hide && zxid == 0;
+                if !is_right || !connection.missed.is_empty() {
+                    return None;
+                }
+                return self.on_response(Some(reply), now);
+            }
         }
-        (call.answered, call.reply) = (Some(now), reply);
+        Some(Received::Nothing)
+    }
+
+    fn on_handshake(&mut self, handshake: Handshake, zxid: Revision) -> Option<Reply> {
+        let Handshake { id, timeout_ms, password, .. } = handshake;
+        if id == 0 {
+            return Some(Reply { zxid, outcomes: vec![Code::SessionExpired.into()] });
+        }
+        let timeout_ms = u64::try_from(timeout_ms).ok()?;
+        if Duration::from_millis(timeout_ms) != self.timeout || ![0, id].contains(&self.id) {
+            return None;
+        }
+        self.id = id;
+        self.password = password;
+        self.connection.as_mut()?.history.session = Some(Attachment { id, owner: zxid });
+        Some(Reply { zxid, outcomes: vec![Outcome::Connected { id, timeout_ms }] })
+    }
+
+    /// Records the response to the oldest request without one.
+    fn on_response(&mut self, reply: Option<Reply>, now: Time) -> Option<Received> {
+        let Connection { history, answered, .. } = self.connection.as_mut()?;
+        let place = *answered;
+        let call = history.calls.get_mut(place)?;
+        *answered += 1;
+        call.answered = Some(now);
+        call.reply = reply;
         call.events = core::mem::take(&mut history.events);
         call.update(&mut self.watches);
-        Some((*answered - 1, call.clone()))
+        Some(Received::Response { place, call: call.clone() })
     }
 
-    /// The request that sets the watches again, if there are any.
-    pub(super) fn set_watches(&self) -> Option<Asked> {
-        let since = self.seen.0.cast_signed();
-        let again = |it: &Watch| Read::Watch { path: it.path.clone(), kind: it.kind, since };
-        (!self.watches.is_empty()).then(|| Asked::Read(self.watches.iter().map(again).collect()))
+    /// The requests that set the watches again, with at most `per_request` in each.
+    pub(super) fn set_watches(&self, per_request: usize) -> Vec<Asked> {
+        let of_kind = |kind| self.watches.iter().filter(move |it| it.kind == kind);
+        let again =
+            |it: &Watch| Read::Watch { path: it.path.clone(), kind: it.kind, since: self.seen };
+        let reads: Vec<Read> = WATCH_KINDS.into_iter().flat_map(of_kind).map(again).collect();
+        reads.chunks(per_request).map(|it| Asked::SetWatches(it.into())).collect()
     }
+}
+
+/// The outcome of one watch of a `setWatches`: the next of its events, if that is for this watch.
+fn take_missed(missed: &mut VecDeque<Outcome>, read: &Read) -> Outcome {
+    let is_own = match (read, missed.front()) {
+        (Read::Watch { path, kind, .. }, Some(Outcome::Missed { path: changed, event })) => {
+            path == changed
+                && matches!(
+                    (kind, event),
+                    (WatchKind::Data, Event::Data | Event::Deleted)
+                        | (WatchKind::Exists, Event::Created)
+                        | (WatchKind::Children, Event::Children | Event::Deleted)
+                )
+        }
+        _ => false,
+    };
+    if is_own { missed.pop_front() } else { None }.unwrap_or(Outcome::Done)
 }

@@ -86,7 +86,7 @@ fn good() -> (History, Log) {
     let connections = vec![
         connection(WRITER, writes),
         connection(READER, reads),
-        connection(MOVED_READER, vec![call(Asked::Read(vec![again]), 8, missed)]),
+        connection(MOVED_READER, vec![call(Asked::SetWatches(vec![again]), 8, missed)]),
     ];
     let hold = |session, from, until| LockHold { session, from: Time(from), until: Time(until) };
     (History { connections, holds: vec![hold(2, 8, 9), hold(1, 4, 6)], disk_was_full: false }, log)
@@ -183,6 +183,11 @@ fn lost_late_duplicate_or_unwatched_event_is_detected() {
     // The watch that is set again does not report what it has missed.
     assert_found("watch", |history, _| {
         history.connections[2].calls[0].reply.as_mut().unwrap().outcomes = vec![Outcome::Done];
+    });
+    // The same, because the client was told a zxid whose events it has not had.
+    assert_found("watch", |history, _| {
+        let again = Read::Watch { path: "/q".into(), kind: WatchKind::Children, since: 7 };
+        history.connections[2].calls[0] = call(Asked::SetWatches(vec![again]), 8, Outcome::Done);
     });
 }
 

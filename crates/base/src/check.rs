@@ -208,6 +208,22 @@ marks! {
     AcceptedBeyondGap,
     /// A slot was chosen although one of its acceptors lacked an earlier slot.
     ChosenAcrossGap,
+    /// A batch of pipelined writes was refused, and they ran one by one.
+    BatchSplit,
+    /// A read of an ordered connection was repeated, because changes had overtaken it.
+    OvertakenReadRepeated,
+    /// An output of an ordered connection waited until its session was confirmed.
+    OutputHeld,
+    /// Another connection took up a ZooKeeper session.
+    SessionMoved,
+    /// A ZooKeeper session ended while it had ephemeral znodes.
+    EphemeralsDeleted,
+    /// An operation of a `multi` failed, and the transaction was undone.
+    MultiUndone,
+    /// A Consul session ended while it held a lock.
+    LockLostWithSession,
+    /// A lock was refused during its lock delay.
+    LockDelayed,
 }
 
 static HITS: [AtomicU64; Mark::ALL.len()] = [const { AtomicU64::new(0) }; Mark::ALL.len()];

@@ -319,6 +319,26 @@ mutants! {
     SessionLivesOneTtl,
     /// A key can be acquired during its lock delay.
     LockDelayIgnored,
+    /// Acquiring a lock does not raise its `LockIndex`.
+    LockIndexNotRaised,
+    /// A released key stays among those of its session, whose end then takes it from the next holder.
+    ReleasedLockStaysLinked,
+    /// A session outlives a check that it depends on.
+    CriticalCheckKeepsSession,
+    /// The change of a check does not raise the index of its service.
+    CheckWakesNoQuery,
+
+    // ZooKeeper's data model.
+    /// An expired session keeps its ephemeral znodes.
+    EphemeralOutlivesSession,
+    /// A connection is served after another one has taken up its session.
+    MovedSessionAccepted,
+    /// A failed `multi` keeps the changes of its earlier operations.
+    FailedMultiNotUndone,
+    /// A sequential znode is numbered by the children that exist, and not by all that were created.
+    SequenceNumberReused,
+    /// Deleting a child lowers its parent's `cversion`.
+    DeletionLowersChildVersion,
 
     // Users and permissions.
     /// A request is executed although it was authorized before a revocation.
@@ -349,6 +369,10 @@ mutants! {
     ResponseOvertakesEvents,
     /// A connection's writes have no sequence number, so one that is proposed again takes effect twice.
     PipelinedWritesNotNumbered,
+    /// A read does not wait for the state that the connection's earlier responses have shown.
+    ReadIgnoresEarlierResponses,
+    /// A read is answered, and sets its watch, although later changes have been passed to the watches.
+    OvertakenReadNotRepeated,
     /// A ZooKeeper client learns a zxid before all its watches are set again.
     ZxidBeforeWatches,
 }

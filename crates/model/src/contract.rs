@@ -266,7 +266,7 @@ pub trait DataModel: Checkpoint + Default + Clone + Debug {
     fn raise(&mut self, by: u64);
 
     /// Checks the invariants of the whole state and stops the process on a violation. For tests and the simulator.
-    fn validate(&self) {}
+    fn validate(&self);
 
     /// Frees about `budget` changes that are no longer retained, and returns whether more remain. Replicas may sweep at
     /// any time and rate: no response or hash depends on it.

@@ -121,6 +121,11 @@ impl Subscriptions {
         self.0.report(bytes_max)
     }
 
+    /// See [`zookeeper::Watches::validate`].
+    pub fn validate(&self) {
+        self.0.validate();
+    }
+
     /// Forgets a connection.
     pub fn remove(&mut self, id: ConnectionId) {
         self.0.remove(id);

@@ -137,6 +137,11 @@ impl DataModel for Data {
         self.now.revision = Revision(self.now.revision.0.saturating_add(by));
         self.history.clear();
     }
+
+    fn validate(&self) {
+        let ends_now = self.history.back().is_none_or(|last| *last == self.now);
+        base::invariant!(I194, ends_now && self.history.len() <= HISTORY_MAX);
+    }
 }
 
 /// The whole state fits in the first chunk.

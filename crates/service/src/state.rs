@@ -194,6 +194,11 @@ impl State {
         each!(State(it) = self => it.hash())
     }
 
+    /// Checks the invariants of the whole state and stops the process on a violation. For tests and the simulator.
+    pub fn validate(&self) {
+        each!(State(it) = self => it.validate());
+    }
+
     /// The sessions, if the service has any.
     #[must_use]
     pub fn sessions(&self) -> Option<&Sessions> {

@@ -94,6 +94,10 @@ impl DataModel for Data {
         self.skip(by);
     }
 
+    fn validate(&self) {
+        self.check_invariants();
+    }
+
     fn sessions(&self) -> Option<&Sessions> {
         Some(&self.timers)
     }

@@ -134,7 +134,7 @@ pub enum Outcome {
         sessions: Vec<SessionSummary>,
         next: Option<i64>,
     },
-    /// `bytes` are those of paths and data.
+    /// `bytes` are those of the data of all znodes below the root.
     Statistics {
         znodes: u64,
         ephemerals: u64,

@@ -6,7 +6,7 @@ use crate::request::{Query, Read, WatchKind};
 use crate::response::{Change, Code, Event, Outcome, Response};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use base::Revision;
+use base::{Revision, invariant};
 use bytes::Bytes;
 use model::contract::Response as _;
 use model::session::ConnectionId;
@@ -178,6 +178,23 @@ impl Watches {
         if let Some(watcher) = self.watchers.remove(&connection) {
             self.sessions.remove(&(watcher.session, connection));
         }
+    }
+
+    /// Stops the process unless the indexes and totals match the watches. For tests and the simulator.
+    pub fn validate(&self) {
+        let mut listed = BTreeSet::new();
+        for (connection, watcher) in &self.watchers {
+            let bytes: usize = watcher.paths.iter().map(|path| WATCH_COST + path.len()).sum();
+            invariant!(I189, watcher.bytes == bytes, "{watcher:?}");
+            listed.extend(watcher.paths.iter().map(|path| (path.clone(), *connection)));
+        }
+        invariant!(I189, self.by_path.keys().eq(&listed));
+        invariant!(I189, self.bytes == self.watchers.values().map(|it| it.bytes).sum::<usize>());
+        let paths: BTreeSet<&Bytes> = listed.iter().map(|(path, _)| path).collect();
+        invariant!(I189, self.paths == paths.len());
+        let recursive = self.by_path.values().filter(|kinds| **kinds & RECURSIVE != 0);
+        invariant!(I189, self.recursive == recursive.count());
+        invariant!(I189, self.sessions.keys().all(|(_, it)| self.watchers.contains_key(it)));
     }
 
     fn on_path(&self, path: &Path, kinds: u8) -> impl Iterator<Item = (ConnectionId, u8)> {

@@ -125,7 +125,7 @@ impl Table {
             self.link(key::PROBES.as_bytes(), &key);
         }
         self.on_check_changed(&new);
-        if new.status == Health::Critical {
+        if base::mutant!(CriticalCheckKeepsSession, new.status == Health::Critical, false) {
             self.end_sessions_of(&new.node, &new.id);
         }
     }
@@ -146,7 +146,7 @@ impl Table {
             self.touch_node_and_services(&check.node);
         } else {
             self.touch(Topic::Node(&check.node));
-            self.touch(Topic::Service(&check.service_name));
+            base::mutant!(CheckWakesNoQuery, self.touch(Topic::Service(&check.service_name)), ());
         }
     }
 

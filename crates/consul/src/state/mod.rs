@@ -10,6 +10,7 @@ mod sessions;
 mod snapshot;
 mod table;
 mod txn;
+mod validate;
 
 use crate::acl::Resource;
 use crate::key::{self, Topic};
@@ -68,11 +69,13 @@ impl Data {
         let is_atomic = command.agent.is_none()
             && matches!(&command.action, Action::Txn { ops, .. } if matches!(ops[..], [Op { target: Target::Pair { .. }, .. }]));
         let before = (!is_atomic).then(|| self.table.clone());
+        let digest = self.table.digest();
         let result = self.table.run(command);
         if let (Err(_), Some(before)) = (&result, before) {
             self.table = before;
         }
         let changed = self.table.commit();
+        base::invariant!(I195, result.is_ok() || self.table.digest() == digest, "{result:?}");
         let revision = self.table.revision;
         changed.into_iter().for_each(|key| self.history.push(Change { key, revision }));
         let (rows, failures) =

@@ -62,10 +62,13 @@ impl Table {
             Verb::Delete | Verb::DeleteCas => old.iter().for_each(|row| self.delete_pair(row)),
             Verb::Lock if holder.is_none() || holder != session => {
                 self.acquire(name, &key, holder, session)?;
-                (lock_index, holder) = (lock_index + 1, session);
+                lock_index += base::mutant!(LockIndexNotRaised, 1, 0);
+                holder = session;
             }
             Verb::Unlock => {
-                holder.take().into_iter().for_each(|id| self.unlink(&key::held_by(id), &key))
+                let released =
+                    holder.take().filter(|_| base::mutant!(ReleasedLockStaysLinked, true, false));
+                released.into_iter().for_each(|id| self.unlink(&key::held_by(id), &key));
             }
             _ => {}
         }
@@ -90,6 +93,7 @@ impl Table {
             self.get(&key::of(key::DELAYS, name)).map(|row| &row.value)
             && base::mutant!(LockDelayIgnored, !self.timers.is_over(*timer, self.log_time), false)
         {
+            base::sometimes!(LockDelayed);
             return Err(Refusal::LockDelay);
         }
         let session = session.filter(|id| self.get(&key::of(key::SESSIONS, id)).is_some());

@@ -64,6 +64,7 @@ impl Table {
         let (key, held) = (key::of(key::SESSIONS, session.id), key::held_by(session.id));
         let mut delay = 0;
         for row in self.linked(&held) {
+            base::sometimes!(LockLostWithSession);
             self.unlink(&held, &row.key);
             match row.pair().filter(|_| !session.deletes_keys) {
                 Some(pair) => {

@@ -262,7 +262,8 @@ impl Table {
             return 0;
         }
         self.last_timer += 1;
-        self.timers.grant(self.last_timer, ms, self.log_time);
+        let is_new = self.timers.grant(self.last_timer, ms, self.log_time);
+        invariant!(I192, is_new, "the timer {} exists", self.last_timer);
         self.link(&key::timed_by(self.last_timer), key);
         self.last_timer
     }
@@ -330,24 +331,16 @@ impl Table {
         ])
     }
 
-    /// Stops the process unless every link leads to a row, every lock has its session, and every timer has a row.
-    pub(crate) fn validate(&self) {
-        self.rows.validate();
-        for Slot { row, .. } in self.rows.iter() {
-            let needed = match &row.value {
-                Value::Link(key) => key.clone(),
-                Value::Pair(pair) => {
-                    pair.session.map_or(row.key.clone(), |id| key::of(key::SESSIONS, id))
-                }
-                Value::Service(service) => key::node(&service.node),
-                Value::Check(check) => key::node(&check.node),
-                Value::Session(session) => key::node(&session.node),
-                _ => continue,
-            };
-            invariant!(I63, self.rows.get(&needed).is_some(), "{row:?}");
+    /// Stops the process unless the totals match the rows.
+    pub(super) fn validate_totals(&self) {
+        for Slot { key, row, hash, bytes } in self.rows.iter() {
+            let encoded = encode(row);
+            let is_right = *hash == hash64(&encoded) && *bytes == ROW_COST + encoded.len();
+            invariant!(I196, is_right && *key == row.key, "{row:?}");
         }
-        for timer in self.timers.owned() {
-            invariant!(I63, self.count(key::timed_by(timer.id)) > 0, "{timer:?}");
-        }
+        let slots = || self.rows.iter();
+        invariant!(I196, self.hash == slots().map(|it| it.hash).fold(0, u64::wrapping_add));
+        invariant!(I196, self.bytes == slots().map(|it| it.bytes).sum::<usize>());
+        invariant!(I196, self.tombstone_bytes == slots().map(Slot::tombstone_bytes).sum::<usize>());
     }
 }

@@ -42,6 +42,14 @@ impl Lane {
         Some((machine.applied(), machine.state_hash()))
     }
 
+    /// Checks the invariants of every replica's data and of the ordered connections, and stops the process on a
+    /// violation. For tests and the simulator.
+    pub fn validate(&self) {
+        let replicas = self.host.groups.range(GroupId::DEFAULT..);
+        replicas.filter_map(|(_, it)| it.machine().service()).for_each(|state| state.validate());
+        self.clients.validate();
+    }
+
     /// The index of a group's newest local checkpoint and a hash of its chunks' content ids. The hash is equal on all
     /// nodes with a checkpoint at that index.
     #[must_use]

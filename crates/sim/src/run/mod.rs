@@ -209,6 +209,8 @@ fn finish(driver: &mut Driver) {
     if !driver.world.violations.is_empty() {
         return;
     }
+    // The clients still have their connections, sessions and locks.
+    driver.world.validate();
     driver.world.heal();
     driver.for_each(|workload, driver| workload.drain(driver));
     await_convergence(driver);
@@ -223,6 +225,7 @@ fn finish(driver: &mut Driver) {
             workload.check_history(driver);
         }
     });
+    driver.world.validate();
 }
 
 /// Requires the nodes to converge without new requests: they must detect lost messages without a later write. The

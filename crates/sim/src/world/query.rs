@@ -73,6 +73,11 @@ impl World {
         ]
     }
 
+    /// Checks the invariants of all replicas and connections of the nodes that are up. A violation is a panic.
+    pub(crate) fn validate(&self) {
+        self.hosts.iter().filter_map(|host| host.lane.as_ref()).for_each(|lane| lane.validate());
+    }
+
     /// Whether every machine runs a member that is up, as many vote as may, and all of them have that in the metadata
     /// and in their groups.
     pub(crate) fn is_whole(&self) -> bool {

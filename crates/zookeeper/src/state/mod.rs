@@ -6,6 +6,7 @@ mod quota;
 mod read;
 mod snapshot;
 mod sources;
+mod validate;
 mod write;
 mod znodes;
 
@@ -15,8 +16,8 @@ use crate::request::{Attachment, Command};
 use crate::response::{Change, Code, Event, Outcome, Reply, Response};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use base::Revision;
 use base::checksum::hash64;
+use base::{Revision, invariant, mutant, sometimes};
 use bytes::Bytes;
 use core::ops::Bound::{Excluded, Unbounded};
 use model::Summary;
@@ -176,6 +177,7 @@ impl Data {
 
     /// Ends a transaction. It takes the next zxid if it has changed anything.
     fn commit(&mut self) -> Revision {
+        invariant!(I186, self.history.newest() <= self.zxid.next());
         self.zxid = self.history.newest().max(self.zxid);
         self.zxid
     }
@@ -202,13 +204,15 @@ impl Data {
         }
         let owner = self.zxid.next();
         let session = if let Some(known) = known {
+            sometimes!(SessionMoved);
             self.timers.renew(id, log_time);
             Session { owner, ..known }
         } else if !self.sources.admits(source) {
             return Err(Code::Throttled);
         } else {
             let ttl_ms = timeout_ms.max(1).saturating_add((timeout_ms / 8).min(GRACE_MS_MAX));
-            self.timers.grant(self.next_zxid(), ttl_ms, log_time);
+            let is_new = self.timers.grant(self.next_zxid(), ttl_ms, log_time);
+            invariant!(I185, is_new, "the session {} exists", self.next_zxid());
             Session {
                 id: self.next_zxid(),
                 owner,
@@ -237,14 +241,19 @@ impl Data {
 
     fn check_session(&self, Attachment { id, owner }: Attachment) -> Result<(), Code> {
         let session = self.sessions.get(&id).ok_or(Code::SessionExpired)?;
-        (session.owner == owner).then_some(()).ok_or(Code::SessionMoved)
+        mutant!(MovedSessionAccepted, session.owner == owner, true)
+            .then_some(())
+            .ok_or(Code::SessionMoved)
     }
 
     fn end_session(&mut self, id: i64, event: Event) {
-        self.timers.end(id);
+        let had_timer = self.timers.end(id).is_some();
+        invariant!(I185, had_timer && self.sessions.get(&id).is_some(), "the session {id} ends");
         self.set_session(id, None);
         self.record(event, &"/".into());
-        if self.znodes.ephemerals_of(id).next().is_some() {
+        let deletes = mutant!(EphemeralOutlivesSession, true, event == Event::Other);
+        if deletes && self.znodes.ephemerals_of(id).next().is_some() {
+            sometimes!(EphemeralsDeleted);
             self.ended.insert(id);
         }
     }

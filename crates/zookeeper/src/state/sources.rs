@@ -11,7 +11,7 @@ const SESSIONS_PER_SOURCE_MAX: u64 = SESSIONS_MAX / 4;
 const RESERVE_PER_SOURCE: u64 = 64;
 
 /// How many sessions each source has begun that have not ended.
-#[derive(Clone, Default, Debug)]
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct Sources {
     counts: BTreeMap<u64, u64>,
     total: u64,
@@ -35,6 +35,14 @@ impl Sources {
         if let Some(own @ 2..) = self.counts.remove(&source) {
             self.counts.insert(source, own - 1);
         }
+    }
+}
+
+impl FromIterator<u64> for Sources {
+    fn from_iter<I: IntoIterator<Item = u64>>(sources: I) -> Self {
+        let mut all = Self::default();
+        sources.into_iter().for_each(|source| all.add(source));
+        all
     }
 }
 

@@ -9,6 +9,7 @@ use crate::response::{Code, Event, Outcome};
 use alloc::format;
 use alloc::vec::Vec;
 use base::limits::ENTRY_BYTES_MAX;
+use base::{invariant, mutant, sometimes};
 use bytes::Bytes;
 
 /// How long an empty container stays, so that a lock which is taken again and again keeps its parent.
@@ -30,6 +31,7 @@ impl Data {
         }
         // An operation that fails has changed nothing.
         let before = (ops.len() > 1).then(|| self.znodes.clone());
+        let digest = self.znodes.digest;
         let mut outcomes = Vec::with_capacity(ops.len());
         let end = self.history.bytes() + TRANSACTION_BYTES_MAX;
         for op in ops {
@@ -38,9 +40,14 @@ impl Data {
                 Ok(outcome) => outcomes.push(outcome),
                 Err(code) => {
                     if let Some(znodes) = before {
-                        self.znodes = znodes;
+                        sometimes!(MultiUndone);
+                        self.znodes = mutant!(FailedMultiNotUndone, znodes, self.znodes.clone());
                         self.history.undo(self.zxid);
                     }
+                    invariant!(
+                        I188,
+                        self.znodes.digest == digest && self.history.newest() <= self.zxid
+                    );
                     outcomes.fill(Outcome::Done);
                     outcomes.push(code.into());
                     outcomes.resize(ops.len(), Code::RuntimeInconsistency.into());
@@ -157,7 +164,8 @@ impl Data {
         new.restart_ttl(context.log_time);
         let created = Outcome::Created { path: new.path.bytes().clone(), stat: new.stat };
         self.update(new, Event::Created);
-        parent.created = parent.created.saturating_add(1);
+        parent.created = mutant!(SequenceNumberReused, parent.created, parent.stat.num_children)
+            .saturating_add(1);
         self.count_child(parent, 1);
         Ok(created)
     }
@@ -176,7 +184,8 @@ impl Data {
 
     fn count_child(&mut self, mut parent: Znode, added: i32) {
         parent.stat.num_children = parent.stat.num_children.saturating_add(added);
-        parent.stat.cversion = parent.stat.cversion.wrapping_add(1);
+        parent.stat.cversion =
+            parent.stat.cversion.wrapping_add(mutant!(DeletionLowersChildVersion, 1, added));
         parent.stat.pzxid = self.next_zxid();
         self.update(parent, Event::Children);
     }

@@ -7,6 +7,7 @@ use crate::response::Stat;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::checksum::hash64;
+use base::invariant;
 use bytes::Bytes;
 use core::ops::Bound::Excluded;
 use model::codec::Codec;
@@ -231,6 +232,26 @@ impl Znodes {
     pub(super) fn ephemerals_of(&self, session: i64) -> impl Iterator<Item = &Path> {
         let all = self.ephemerals.iter_from(&(session, Path::from("")));
         all.take_while(move |it| it.0.0 == session).map(|it| &it.0.1)
+    }
+
+    /// Stops the process unless the totals and the indexes match the znodes.
+    pub(super) fn validate(&self) {
+        self.tree.validate();
+        let all = || self.tree.iter().map(|it| &*it.0);
+        invariant!(I187, self.bytes == all().map(Znode::cost).sum::<u64>());
+        invariant!(I187, self.digest == all().map(Znode::digest).fold(0, u64::wrapping_add));
+        for znode in all() {
+            let content = znode.clone().with_data(znode.data.as_deref()).content;
+            invariant!(I187, znode.content == content, "{znode:?}");
+        }
+        let compare = |index: &Tree<Indexed>, entry: fn(&Znode) -> Option<Indexed>| {
+            index.validate();
+            let mut expected: Vec<_> = all().filter_map(entry).map(|it| it.0).collect();
+            expected.sort_unstable();
+            invariant!(I187, index.iter().map(|it| &it.0).eq(&expected), "{expected:?}");
+        };
+        compare(&self.ephemerals, Znode::as_ephemeral);
+        compare(&self.expiring, Znode::as_expiring);
     }
 
     /// The childless znode that is due first, and that log time.

@@ -85,6 +85,11 @@ impl Feed {
         self.waiting.remove(&place);
     }
 
+    /// The places of the waiting responses, in order.
+    pub(super) fn places(&self) -> impl Iterator<Item = &(Revision, ConnectionId)> {
+        self.waiting.keys()
+    }
+
     /// Takes the next change or response. Changes that no waiting response shows come only at the end of a turn, because
     /// until then a response from an earlier state may be on its way.
     pub(super) fn next(&mut self, ends_turn: bool) -> Option<Next> {

@@ -9,6 +9,7 @@ mod feed;
 mod queue;
 mod rights;
 mod session;
+mod validate;
 
 use crate::event::{Action, ClientInput, ClientOutput, CloseReason, Response, Served};
 use crate::host::ReplicaHost;
@@ -20,7 +21,7 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::time::earliest;
-use base::{KeyspaceId, Revision, Time};
+use base::{KeyspaceId, Revision, Time, invariant, mutant, sometimes};
 use bytes::Bytes;
 use feed::{Feed, Next};
 use metadata::users::Caller;
@@ -202,7 +203,9 @@ impl Clients {
         client.place.into_iter().for_each(|place| feed.cancel((place, id)));
         // A read that another node has served may have been overtaken by changes.
         let is_too_old = |it: &service::Query| it.sets_watches() || revision < client.notified;
-        if feed.has_passed(revision) && client.queue.query().is_some_and(is_too_old) {
+        let is_overtaken = mutant!(OvertakenReadNotRepeated, feed.has_passed(revision), false);
+        if is_overtaken && client.queue.query().is_some_and(is_too_old) {
+            sometimes!(OvertakenReadRepeated);
             let (place, index) = feed.hold(id);
             client.place = Some(place);
             client.queue.observe(served.group, index);
@@ -323,7 +326,8 @@ impl Clients {
                 session.on_heard();
             }
         }
-        client.place = None;
+        let place = client.place.take();
+        invariant!(I182, place.is_some(), "the response of {id:?} did not wait in the feed");
         let responses = response.split();
         if client.queue.finish(responses.len()) {
             for response in responses {
@@ -346,6 +350,7 @@ impl Clients {
         if client.session.as_ref().is_none_or(|it| it.may_send(cx.now)) {
             cx.out.push(Action::Client { id, output });
         } else {
+            sometimes!(OutputHeld);
             client.held.push(output);
         }
     }
@@ -468,20 +473,18 @@ impl Clients {
 
 impl Client {
     fn new(keyspace: KeyspaceId, opened: Time) -> Self {
-        let (queue, session, uses_feed, place, held, unsent, alarm) = Default::default();
-        let (caller, notified) = (Caller::Anonymous, Revision::ZERO);
         Self {
             keyspace,
-            caller,
+            caller: Caller::Anonymous,
             opened,
-            queue,
-            session,
-            uses_feed,
-            place,
-            notified,
-            held,
-            unsent,
-            alarm,
+            queue: RequestQueue::default(),
+            session: None,
+            uses_feed: false,
+            place: None,
+            notified: Revision::ZERO,
+            held: Vec::new(),
+            unsent: 0,
+            alarm: None,
         }
     }
 

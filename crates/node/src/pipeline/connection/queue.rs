@@ -10,7 +10,7 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use base::consistency::Positions;
 use base::prng::Prng;
-use base::{GroupId, Index, Time, mutant};
+use base::{GroupId, Index, Time, invariant, mutant, sometimes};
 use core::time::Duration;
 use metadata::users::Caller;
 use model::{BadRequest, RequestError, Unavailable};
@@ -23,18 +23,40 @@ pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(20);
 #[derive(Default, Debug)]
 pub(super) struct RequestQueue {
     requests: VecDeque<Box<Request>>,
-    /// How many of them the running or next attempt covers; 0 until that is decided.
-    batch: usize,
-    is_running: bool,
-    /// An earlier attempt may have taken effect.
-    is_uncertain: bool,
+    state: State,
     /// This many requests run without batching, because their batch was refused.
     singly: usize,
-    retry_at: Option<Time>,
-    /// The caller, the client id and the number of the next write.
-    number: Option<(Caller, u64, u64)>,
+    numbering: Option<Numbering>,
     /// No read shows an older state than this.
     seen: Arc<Positions>,
+}
+
+/// What has become of the oldest requests.
+#[derive(Clone, Copy, Default, Debug)]
+enum State {
+    /// They have had no effect, and the next attempt may take any number of them.
+    #[default]
+    Idle,
+    /// An attempt waits for its response (I180).
+    Running(Batch),
+    /// The next attempt takes the same requests (I181). It is due at this time, or at once.
+    Retrying { batch: Batch, at: Option<Time> },
+}
+
+/// The oldest requests, which are tried together.
+#[derive(Clone, Copy, Debug)]
+struct Batch {
+    requests: usize,
+    /// An earlier attempt may have taken effect.
+    is_uncertain: bool,
+}
+
+/// How the writes of one caller are numbered.
+#[derive(Debug)]
+struct Numbering {
+    caller: Caller,
+    client: u64,
+    next: u64,
 }
 
 impl RequestQueue {
@@ -47,7 +69,7 @@ impl RequestQueue {
     }
 
     pub(super) const fn deadline(&self) -> Option<Time> {
-        self.retry_at
+        if let State::Retrying { at, .. } = self.state { at } else { None }
     }
 
     pub(super) fn oldest_mut(&mut self) -> Option<&mut Request> {
@@ -69,52 +91,76 @@ impl RequestQueue {
 
     /// The next attempt, unless one is running or none is due.
     pub(super) fn start(&mut self, now: Time, prng: &mut Prng) -> Option<Request> {
-        if self.is_running || self.retry_at.is_some_and(|at| now < at) {
-            return None;
-        }
-        let mut request = (**self.requests.front()?).clone();
-        (self.is_running, self.retry_at) = (true, None);
-        let Request { body: Body::Write(command), caller, sequence, .. } = &mut request else {
-            self.batch = 1;
-            return Some(Request { session: Some(Arc::clone(&self.seen)), ..request });
+        let earlier = match self.state {
+            State::Idle => None,
+            State::Retrying { batch, at } if at.is_none_or(|at| at <= now) => Some(batch),
+            State::Retrying { .. } | State::Running(_) => return None,
         };
-        let most = if self.batch == 0 && self.singly == 0 { usize::MAX } else { self.batch.max(1) };
+        let mut request = (**self.requests.front()?).clone();
+        let Request { body: Body::Write(command), caller, sequence, .. } = &mut request else {
+            self.state = State::Running(Batch { requests: 1, is_uncertain: false });
+            let session =
+                mutant!(ReadIgnoresEarlierResponses, Arc::clone(&self.seen), Arc::default());
+            return Some(Request { session: Some(session), ..request });
+        };
+        let most = earlier.map_or(if self.singly == 0 { usize::MAX } else { 1 }, |it| it.requests);
         let later = self.requests.iter().take(most).skip(1).map_while(|it| match &it.body {
             Body::Write(next) if it.caller == *caller => Some(next),
             _ => None,
         });
-        self.batch = 1 + command.append(later);
+        let requests = 1 + command.append(later);
+        let batch = earlier.unwrap_or(Batch { requests, is_uncertain: false });
+        invariant!(I181, batch.requests == requests, "{batch:?} is repeated with {requests}");
+        self.state = State::Running(batch);
         // Each user has its own numbers.
-        self.number.take_if(|(owner, ..)| *owner != *caller);
-        let (_, client, number) =
-            self.number.get_or_insert_with(|| (caller.clone(), prng.next(), 1));
-        *sequence = mutant!(PipelinedWritesNotNumbered, Some((*client, *number)), None);
+        self.numbering.take_if(|it| it.caller != *caller);
+        invariant!(I181, self.numbering.is_some() || !batch.is_uncertain);
+        let first = || Numbering { caller: caller.clone(), client: prng.next(), next: 1 };
+        let Numbering { client, next, .. } = self.numbering.get_or_insert_with(first);
+        *sequence = mutant!(PipelinedWritesNotNumbered, Some((*client, *next)), None);
         Some(request)
     }
 
+    /// Ends the running attempt, and returns its batch.
+    fn stop(&mut self) -> Batch {
+        let State::Running(batch) = core::mem::take(&mut self.state) else {
+            invariant!(I180, false, "a response has no running attempt");
+            return Batch { requests: 0, is_uncertain: false };
+        };
+        invariant!(I180, (1..=self.requests.len()).contains(&batch.requests), "{batch:?}");
+        batch
+    }
+
     /// Discards the response of the running read, so that it starts again.
-    pub(super) const fn repeat(&mut self) {
-        self.is_running = false;
+    pub(super) fn repeat(&mut self) {
+        self.state = State::Retrying { batch: self.stop(), at: None };
     }
 
     /// Removes the requests of the running attempt, which has so many responses. Returns false if it has fewer responses
     /// than requests: the batch did not fit in the quota, and its requests run again one by one, under new numbers.
     pub(super) fn finish(&mut self, responses: usize) -> bool {
-        if let (None, Some((.., number))) = (self.query().map(drop), &mut self.number) {
-            *number += 1;
+        let batch = self.stop();
+        let is_write = self.query().is_none();
+        if let Some(numbering) = self.numbering.as_mut().filter(|_| is_write) {
+            numbering.next += 1;
         }
-        let is_answered = responses >= self.batch;
-        if !is_answered {
-            self.singly = core::mem::take(&mut self.batch);
+        let is_answered = responses >= batch.requests;
+        if is_answered {
+            self.pop(batch);
+        } else {
+            self.split(batch);
         }
-        self.pop();
         is_answered
     }
 
-    fn pop(&mut self) {
-        self.requests.drain(..self.batch.min(self.requests.len()));
-        self.singly = self.singly.saturating_sub(self.batch);
-        (self.batch, self.is_running, self.is_uncertain) = (0, false, false);
+    fn pop(&mut self, batch: Batch) {
+        self.requests.drain(..batch.requests);
+        self.singly = self.singly.saturating_sub(batch.requests);
+    }
+
+    fn split(&mut self, batch: Batch) {
+        sometimes!(BatchSplit);
+        self.singly = batch.requests;
     }
 
     /// Handles the failure of the running attempt. Returns whether `why` is the response to the oldest request;
@@ -125,33 +171,35 @@ impl RequestQueue {
         why: RequestError,
         is_local: bool,
     ) -> Result<bool, CloseReason> {
-        self.is_running = false;
+        let mut batch = self.stop();
         let is_write = self.query().is_none();
+        let is_first = self.numbering.as_ref().is_some_and(|it| it.next == 1);
         match why {
             // If the cluster has forgotten the client meanwhile, it would take a first write for a new one.
-            RequestError::Unknown(_) if is_write && matches!(self.number, Some((.., 1))) => {
+            RequestError::Unknown(_) if is_write && is_first => {
                 return Err(CloseReason::OutcomeUnknown);
             }
-            RequestError::Unknown(_) => self.is_uncertain = is_write,
+            RequestError::Unknown(_) => batch.is_uncertain = is_write,
             RequestError::Unavailable(why) if why != Unavailable::NoSpace => {}
-            RequestError::Bad(BadRequest::SequenceGap) if is_local && !self.is_uncertain => {
-                self.number = None;
+            RequestError::Bad(BadRequest::SequenceGap) if is_local && !batch.is_uncertain => {
+                self.numbering = None;
+                self.state = State::Retrying { batch, at: None };
                 return Ok(false);
             }
             RequestError::Bad(BadRequest::SequenceGap | BadRequest::SequenceOld) => {
                 return Err(CloseReason::OutcomeUnknown);
             }
-            _ if self.is_uncertain => return Err(CloseReason::OutcomeUnknown),
-            _ if self.batch > 1 => {
-                (self.singly, self.batch) = (self.batch, 0);
+            _ if batch.is_uncertain => return Err(CloseReason::OutcomeUnknown),
+            _ if batch.requests > 1 => {
+                self.split(batch);
                 return Ok(false);
             }
             _ => {
-                self.pop();
+                self.pop(batch);
                 return Ok(true);
             }
         }
-        self.retry_at = Some(now + RETRY_PAUSE);
+        self.state = State::Retrying { batch, at: Some(now + RETRY_PAUSE) };
         Ok(false)
     }
 }

@@ -1,5 +1,6 @@
 //! Consul's API in the simulator: each checker is shown wrong histories, and then some seeds run.
 
+use base::check::Mark;
 use base::{Revision, Time};
 use sim::check::consul::{Expiry, History, LockHold, Log, Poll, Renewal, Version, Wait, check};
 use sim::params::{ProtocolKind, Theme};
@@ -133,4 +134,7 @@ fn locks_checks_and_blocking_queries_keep_their_guarantees_under_faults() {
     let reached =
         [sessions_expired, expired_holders, checks_expired, queries_woken, queries_timed_out];
     assert!(!reached.contains(&0), "the seeds have not reached everything:\n{sum}");
+    for mark in [Mark::LockLostWithSession, Mark::LockDelayed] {
+        assert!(mark.count() > 0, "no seed has reached {mark:?}");
+    }
 }

@@ -3,6 +3,7 @@
 mod consul;
 mod zookeeper;
 
+use base::check::Mark;
 use base::prng::Prng;
 use sim::params::{ProtocolKind, Theme};
 use sim::record::counts::Counts;
@@ -77,4 +78,5 @@ fn every_api_keeps_its_guarantees_and_its_quota_when_it_is_full() {
         }
         assert!(refusals > 0, "{theme:?}");
     }
+    assert!(Mark::BatchSplit.count() > 0);
 }

@@ -1,5 +1,6 @@
 //! ZooKeeper's API in the simulator: each checker is shown wrong histories, and then some seeds run.
 
+use base::check::Mark;
 use base::{Revision, Time};
 use sim::check::zookeeper::{
     Asked, Call, ConnectionHistory, History, LockHold, Log, SessionEnd, Transaction, check,
@@ -218,4 +219,13 @@ fn sessions_keep_their_guarantees_while_they_move_expire_and_lose_leaders() {
     let reached =
         [sessions_expired, sessions_moved, missed_events, lock_handovers, failover_writes];
     assert!(!reached.contains(&0), "the seeds have not reached everything:\n{sum}");
+    for mark in [
+        Mark::SessionMoved,
+        Mark::EphemeralsDeleted,
+        Mark::MultiUndone,
+        Mark::OutputHeld,
+        Mark::OvertakenReadRepeated,
+    ] {
+        assert!(mark.count() > 0, "no seed has reached {mark:?}");
+    }
 }

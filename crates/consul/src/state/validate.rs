@@ -1,0 +1,105 @@
+//! Checks the invariants of the whole table: it derives the links and timers from the rows, and compares them with those
+//! that are stored.
+
+use super::table::Table;
+use crate::catalog::{Check, Health};
+use crate::key::{self, Topic};
+use crate::row::{Row, Value};
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use base::invariant;
+use bytes::Bytes;
+
+impl Table {
+    /// Stops the process on a violation.
+    pub(crate) fn validate(&self) {
+        self.rows.validate();
+        self.timers.validate(core::iter::empty());
+        self.validate_totals();
+        let mut stored = BTreeSet::new();
+        let mut derived = BTreeSet::new();
+        let mut timers = BTreeSet::new();
+        for row in self.rows.iter().map(|slot| &*slot.row) {
+            invariant!(I190, self.has_dependencies(row), "{row:?}");
+            if let Value::Link(target) = &row.value {
+                invariant!(I191, row.key.ends_with(target), "{row:?}");
+                stored.insert(row.key.to_vec());
+            } else {
+                invariant!(
+                    I193,
+                    row.created <= row.modified && row.modified <= self.revision,
+                    "{row:?}"
+                );
+            }
+            let own = timers_of(&row.value).into_iter().filter(|timer| *timer != 0);
+            timers.extend(own.clone());
+            let prefixes = indexes_of(row).into_iter().chain(own.map(key::timed_by));
+            derived.extend(prefixes.map(|prefix| [&prefix[..], &row.key].concat()));
+        }
+        let wrong = stored.symmetric_difference(&derived).next();
+        invariant!(I191, wrong.is_none(), "{:?}", wrong.map(|it| Bytes::copy_from_slice(it)));
+        invariant!(
+            I192,
+            self.timers.owned().map(|it| it.id).eq(timers.iter().copied()),
+            "{timers:?}"
+        );
+        invariant!(I192, timers.last().is_none_or(|last| *last <= self.last_timer));
+        invariant!(I193, self.restored <= self.floor && self.floor <= self.revision);
+    }
+
+    /// Whether all that a row cannot outlive exists.
+    fn has_dependencies(&self, row: &Row) -> bool {
+        let has = |key: Bytes| self.get(&key).is_some();
+        match &row.value {
+            Value::Pair(pair) => pair.session.is_none_or(|id| has(key::of(key::SESSIONS, id))),
+            Value::Node(node) => has(Topic::Node(&node.name).key()),
+            Value::Service(it) => has(key::node(&it.node)) && has(Topic::Service(&it.name).key()),
+            Value::Check(check) => has(key::node(&check.node)) && self.matches_service(check),
+            Value::Session(session) => {
+                let holds = |id| {
+                    self.check(&session.node, id).is_some_and(|it| it.status != Health::Critical)
+                };
+                has(key::node(&session.node)) && session.checks().all(holds)
+            }
+            Value::Token(_) | Value::Policy(_) => self.has_acl(),
+            _ => true,
+        }
+    }
+
+    fn matches_service(&self, check: &Check) -> bool {
+        let row = self.get(&key::on_node(key::SERVICES, &check.node, &check.service_id));
+        let matches = row
+            .and_then(|row| row.service())
+            .is_some_and(|it| it.name == check.service_name && it.tags == check.service_tags);
+        check.service_id.is_empty() || matches
+    }
+}
+
+/// The timers that a value names; 0 is none.
+fn timers_of(value: &Value) -> [i64; 2] {
+    match value {
+        Value::Session(session) => [session.timer, 0],
+        Value::Check(check) => [check.ttl_timer, check.critical_timer],
+        Value::Token(token) => [token.timer, 0],
+        Value::Runner { timer, .. } | Value::Delay { timer } => [*timer, 0],
+        _ => [0, 0],
+    }
+}
+
+/// The prefixes of the links to a row, beside those of its timers.
+fn indexes_of(row: &Row) -> Vec<Bytes> {
+    match &row.value {
+        Value::Pair(pair) => pair.session.map(key::held_by).into_iter().collect(),
+        Value::Session(it) => {
+            it.checks().chain([""]).map(|id| key::sessions_of(&it.node, id)).collect()
+        }
+        Value::Service(service) => Vec::from([key::instances(&service.name)]),
+        Value::Check(check) => {
+            let probes = check.probe().map(|_| key::PROBES.into());
+            probes.into_iter().chain([key::checks_of(&check.node, &check.service_id)]).collect()
+        }
+        Value::Token(token) => Vec::from([key::secret(&token.secret.0)]),
+        Value::Deleted => Vec::from([key::tombstones(row.modified.0)]),
+        _ => Vec::new(),
+    }
+}

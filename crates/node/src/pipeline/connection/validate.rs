@@ -1,0 +1,25 @@
+//! Checks that the indexes and totals of the ordered connections match the connections.
+
+use super::{Client, Clients};
+use alloc::collections::BTreeSet;
+use base::invariant;
+
+impl Clients {
+    /// Stops the process on a violation. For tests and the simulator, between two steps of the lane.
+    pub(crate) fn validate(&self) {
+        invariant!(I182, self.unsent == self.all.values().map(|it| it.unsent).sum::<u64>());
+        let alarms = self.all.iter().filter_map(|(id, it)| Some((it.alarm?, *id)));
+        invariant!(I182, self.alarms == alarms.collect());
+        let mut listed = self.leaderless.iter().chain(self.connecting.keys());
+        invariant!(I182, listed.all(|id| self.all.contains_key(id)));
+        let has_feed = |it: &Client| self.feeds.contains_key(&it.keyspace);
+        invariant!(I182, self.all.values().filter(|it| it.uses_feed).all(has_feed));
+        for (keyspace, feed) in &self.feeds {
+            let users = self.all.iter().filter(|(_, it)| it.keyspace == *keyspace && it.uses_feed);
+            invariant!(I182, feed.users > 0 && feed.users == users.clone().count());
+            let places: BTreeSet<_> = users.filter_map(|(id, it)| Some((it.place?, *id))).collect();
+            invariant!(I182, feed.places().eq(&places), "{places:?} in {feed:?}");
+            feed.subscriptions.validate();
+        }
+    }
+}

@@ -4,7 +4,7 @@
 //! leaves on disk, and what clients request. Time jumps from one event to the next. Nodes run the production lanes;
 //! only their environment is simulated.
 //!
-//! Each folder uses only those before it: [`record`], [`params`], [`hardware`], [`check`], [`world`], `workload`,
+//! Each folder uses only those before it: [`record`], [`params`], [`hardware`], [`reference`](mod@reference), [`check`], [`world`], `workload`,
 //! [`faults`], [`mod@run`], [`swarm`].
 
 pub mod check;
@@ -12,6 +12,7 @@ pub mod faults;
 pub mod hardware;
 pub mod params;
 pub mod record;
+pub mod reference;
 pub mod run;
 pub mod swarm;
 mod workload;

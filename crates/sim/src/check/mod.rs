@@ -1,5 +1,5 @@
 //! The checkers, one module per property. Each is first tested against bad histories. They read what `record`,
-//! `params` and `hardware` hold, and never act on a world.
+//! `params` and `hardware` hold, compare it with `reference`, and never act on a world.
 
 pub mod consistency;
 pub mod consul;

@@ -6,6 +6,7 @@ mod damage;
 mod mutants;
 mod partitions;
 mod paxos;
+mod reference;
 mod run_id;
 mod seeds;
 mod shards;

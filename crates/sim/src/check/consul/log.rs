@@ -1,15 +1,14 @@
 //! Replays the log of a keyspace, to find out when sessions and checks expired and when results changed.
 //!
-//! The replay uses the production state machine. It compares rows, and relies on no index, topic or timer.
+//! The replay uses the reference model. It compares rows, and relies on no index of a query.
 
 use crate::record::applied_log::AppliedEntry;
+use crate::reference::consul::Model;
+use crate::reference::log::{Logged, commands};
 use api::consul::{Render, Reply};
 use base::checksum::hash64;
 use base::{Revision, Time};
-use consensus::entry::EntryKind;
-use consul::{Action, Check, Data, Health, Machine, Query, Read, Row};
-use model::contract::DataModel;
-use model::machine::entry::{Payload, decode};
+use consul::{Action, Check, Data, Health, Query, Read, Row};
 use std::sync::Arc;
 
 type Rows = Vec<Arc<Row>>;
@@ -59,8 +58,8 @@ struct Living {
 }
 
 impl Living {
-    fn of(data: &Data) -> Self {
-        let rows = |read: Read| data.query(&read.into()).rows;
+    fn of(model: &Model) -> Self {
+        let rows = |read: Read| model.query(&read.into()).rows;
         Self { sessions: rows(Read::Sessions(None)), checks: rows(Read::Checks) }
     }
 
@@ -87,24 +86,22 @@ impl Log {
     /// Replays a log, and follows the results of these resources. Fails if an entry cannot be decoded.
     pub fn replay(entries: &[AppliedEntry], resources: &[(Query, Render)]) -> Result<Self, String> {
         let mut log = Self { versions: vec![Vec::new(); resources.len()], ..Self::default() };
-        let (mut machine, mut living) = (None, Living::default());
+        let mut model = Model::default();
+        let mut living = Living::default();
+        let mut responses = Vec::new();
         let mut rows = vec![None; resources.len()];
-        log.add_versions(&Data::default(), resources, &mut rows, Time::ZERO);
-        for AppliedEntry { entry, at } in entries {
-            if entry.kind != EntryKind::Command {
+        log.add_versions(&model, resources, &mut rows, Time::ZERO);
+        for Logged { command, log_time, at, repeats } in commands::<Data>(entries)? {
+            if let Some(response) = repeats.and_then(|place| responses.get(place)).cloned() {
+                model.on_repeated(&response, log_time);
+                responses.push(response);
                 continue;
             }
-            let unreadable = |why| format!("{} is no command: {why}", entry.index);
-            let (envelope, payload) = decode::<Data>(entry.body.clone()).map_err(unreadable)?;
-            let machine = machine.get_or_insert_with(|| Machine::new(envelope.keyspace));
-            let applied = machine.apply(entry.index, entry.log_time, &entry.body, &|| true);
-            let (Payload::Command(command), Ok(_)) = (payload, applied.map_err(unreadable)?) else {
-                continue;
-            };
-            let before = core::mem::replace(&mut living, Living::of(machine));
+            responses.push(model.apply(&command, log_time));
+            let before = core::mem::replace(&mut living, Living::of(&model));
             let ids = living.expired_since(&before, &command.action);
-            log.expiries.extend(ids.into_iter().map(|id| Expiry { id, at: at.time }));
-            log.add_versions(machine, resources, &mut rows, at.time);
+            log.expiries.extend(ids.into_iter().map(|id| Expiry { id, at }));
+            log.add_versions(&model, resources, &mut rows, at);
         }
         Ok(log)
     }
@@ -112,16 +109,16 @@ impl Log {
     /// Records the results that have changed. `last`: the rows of each resource, which spare rendering them again.
     fn add_versions(
         &mut self,
-        data: &Data,
+        model: &Model,
         resources: &[(Query, Render)],
         last: &mut [Option<Rows>],
         at: Time,
     ) {
-        self.revision = data.revision();
+        self.revision = model.revision();
         for (((query, render), last), versions) in
             resources.iter().zip(last).zip(&mut self.versions)
         {
-            let response = data.query(query);
+            let response = model.query(query);
             if last.as_ref() == Some(&response.rows) {
                 continue;
             }

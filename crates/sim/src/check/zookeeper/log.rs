@@ -1,19 +1,18 @@
-//! Replays the log of a keyspace, to find out what took effect and when.
-//!
-//! The replay uses the production state machine. The checkers judge its results by rules of their own.
+//! Replays the log of a keyspace on the reference model, to find out what took effect and when.
 
 use crate::record::applied_log::AppliedEntry;
+use crate::reference::log::{Logged, commands};
+use crate::reference::zookeeper::Model;
 use base::{Ballot, Revision, Time};
 use bytes::Bytes;
-use consensus::entry::EntryKind;
-use model::contract::{DataModel, Response as _};
-use model::machine::entry::{Payload, decode};
-use std::collections::{BTreeMap, BTreeSet};
-use zookeeper::{Attachment, Change, Command, Data, Event, Machine, Op, Outcome, Reply, Response};
+use std::collections::BTreeMap;
+use zookeeper::{Attachment, Change, Command, Data, Event, Op, Outcome, Reply, Response};
 
 /// What a keyspace's log has done.
 #[derive(Clone, Default, Debug)]
 pub struct Log {
+    /// The commands that were executed, in order.
+    pub commands: Vec<Logged<Command>>,
     /// All changes, in order.
     pub changes: Vec<Change>,
     /// The transactions of clients, in order, also those that failed.
@@ -49,36 +48,27 @@ pub struct SessionEnd {
 impl Log {
     /// Replays a log. Fails if an entry cannot be decoded.
     pub fn replay(entries: &[AppliedEntry]) -> Result<Self, String> {
-        let (mut log, mut machine) = (Self::default(), None);
-        let (mut numbers, mut ballot) = (BTreeSet::new(), Ballot::ZERO);
+        let mut log = Self::default();
+        let mut ballot = Ballot::ZERO;
         for AppliedEntry { entry, at } in entries {
             if core::mem::replace(&mut ballot, entry.ballot) != entry.ballot {
                 log.leader_changes.push(at.time);
             }
-            if entry.kind != EntryKind::Command {
-                continue;
-            }
-            let unreadable = |why| format!("{} is no command: {why}", entry.index);
-            let (envelope, payload) = decode::<Data>(entry.body.clone()).map_err(unreadable)?;
-            let machine = machine.get_or_insert_with(|| Machine::new(envelope.keyspace));
-            let before = machine.revision();
-            let applied = machine.apply(entry.index, entry.log_time, &entry.body, &|| true);
-            let Ok(Some(response)) = applied.map_err(unreadable)? else { continue };
-            // A repeated number gets the cached response.
-            let is_first = envelope.sequence.is_none_or(|number| numbers.insert(number));
-            let Payload::Command(command) = payload else { continue };
-            if is_first || machine.revision() > before {
-                let changes = machine.changes_since(before.next());
-                log.changes.extend(changes.map_err(|why| format!("{why:?}"))?);
-                log.add(command, response, before, at.time);
-            }
+        }
+        let mut model = Model::default();
+        for logged in commands::<Data>(entries)?.into_iter().filter(|it| it.repeats.is_none()) {
+            let before = model.zxid();
+            let response = model.apply(&logged.command, logged.log_time);
+            log.changes.extend_from_slice(model.changes_after(before));
+            log.add(logged.command.clone(), response, before, logged.at);
+            log.commands.push(logged);
         }
         Ok(log)
     }
 
     /// Records a command that ran after the zxid `before`.
     fn add(&mut self, command: Command, response: Response, before: Revision, at: Time) {
-        let zxid = response.revision();
+        let zxid = response.replies.last().map_or(before, |it| it.zxid);
         match command {
             Command::Write { session, transactions, .. } => {
                 let all = transactions.into_iter().zip(response.replies);
@@ -93,7 +83,7 @@ impl Log {
                     self.attachments.push(Attachment { id: *id, owner: zxid });
                 }
             }
-            Command::Close { session } if response.is_ok() => {
+            Command::Close { session } if response.failure().is_none() => {
                 self.ends.insert(session.id, SessionEnd { zxid, expired: None });
             }
             Command::Expire { .. } => {

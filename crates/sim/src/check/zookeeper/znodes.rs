@@ -2,53 +2,40 @@
 
 use super::history::History;
 use super::log::{Log, Transaction};
+use crate::reference::zookeeper::Model;
 use base::Revision;
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use zookeeper::{Change, Code, Event, Mode, Op, Outcome, Read};
+use zookeeper::{Change, Event, Mode, Op, Query, Read};
 
 /// The digits at the end of a sequential znode's name.
 const DIGITS: usize = 10;
 
-/// A read shows the znodes as the changes up to its zxid have left them.
+/// A read has the result that the reference model gives at its zxid.
 pub(super) fn check_reads(history: &History, log: &Log) -> Result<(), String> {
     let calls = history.connections.iter().flat_map(|it| &it.calls);
     let mut calls: Vec<_> = calls.filter_map(|it| Some((it.reply.as_ref()?.zxid, it))).collect();
     calls.sort_by_key(|(zxid, _)| *zxid);
-    // The zxid of each znode's last modification.
-    let mut tree: BTreeMap<&[u8], Revision> = BTreeMap::new();
-    let mut changes = log.changes.iter().peekable();
+    let mut model = Model::default();
+    let mut commands = log.commands.iter();
     for (zxid, call) in calls {
-        while let Some(change) = changes.next_if(|it| it.zxid <= zxid) {
-            match change.event {
-                Event::Created | Event::Data => tree.insert(change.path.bytes(), change.zxid),
-                Event::Deleted => tree.remove(&change.path.bytes()[..]),
-                _ => None,
-            };
+        while model.zxid() < zxid
+            && let Some(next) = commands.next()
+        {
+            model.apply(&next.command, next.log_time);
         }
-        if let Some(wrong) = call.reads().find(|(read, outcome)| !shows(&tree, read, outcome)) {
-            return Err(format!("not the state at {zxid}: {wrong:?}"));
+        // Only the node knows the watches of a connection.
+        for (read, outcome) in call.reads().filter(|(it, _)| !matches!(it, Read::FindWatch { .. }))
+        {
+            let query =
+                Query::Read { session: None, credentials: [].into(), reads: vec![read.clone()] };
+            let expected = model.query(&query);
+            if model.zxid() != zxid || expected.outcomes().ne([outcome]) {
+                return Err(format!("{read:?} got {outcome:?} at {zxid}, and not {expected:?}"));
+            }
         }
     }
     Ok(())
-}
-
-fn shows(tree: &BTreeMap<&[u8], Revision>, read: &Read, outcome: &Outcome) -> bool {
-    let (Read::Exists { path, .. } | Read::Data { path, .. } | Read::Children { path, .. }) = read
-    else {
-        return true;
-    };
-    let modified = tree.get(&path.bytes()[..]).map(|it| it.0.cast_signed());
-    match outcome {
-        Outcome::Stat { stat } | Outcome::Data { stat, .. } => modified == Some(stat.mzxid),
-        Outcome::Children { names, stat } => {
-            let below =
-                tree.keys().filter_map(|it| it.strip_prefix(&path.bytes()[..])?.strip_prefix(b"/"));
-            let children = below.filter(|name| !name.contains(&b'/'));
-            modified == Some(stat.mzxid) && children.eq(names.iter().map(|it| &it[..]))
-        }
-        _ => modified.is_none() && *outcome == Code::NoNode.into(),
-    }
 }
 
 /// An ephemeral znode goes with the transaction that ends its session, unless a client has deleted it before.

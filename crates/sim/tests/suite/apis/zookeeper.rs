@@ -7,8 +7,12 @@ use sim::check::zookeeper::{
 };
 use sim::params::{ProtocolKind, Theme};
 use sim::record::counts::Counts;
+use sim::reference::log::Logged;
 use sim::{Options, run};
-use zookeeper::{Attachment, Change, Code, Event, Mode, Op, Outcome, Read, Reply, Stat, WatchKind};
+use zookeeper::{
+    Acl, Attachment, Change, Code, Command, Event, Mode, Op, Outcome, Read, Reply, Stat, WatchKind,
+    permission,
+};
 
 const WRITER: Attachment = Attachment { id: 1, owner: Revision(1) };
 const READER: Attachment = Attachment { id: 2, owner: Revision(2) };
@@ -29,7 +33,8 @@ fn call(asked: Asked, zxid: u64, outcome: Outcome) -> Call {
 fn create(zxid: u64, path: &'static str, mode: Mode) -> Call {
     let is_sequential = mode == Mode::Ephemeral;
     let stem = if is_sequential { "/q/" } else { path };
-    let op = Op::Create { path: stem.into(), data: None, acls: [].into(), mode, is_sequential };
+    let acls = [Acl::world(permission::ALL)].into();
+    let op = Op::Create { path: stem.into(), data: None, acls, mode, is_sequential };
     call(Asked::Write(vec![op]), zxid, Outcome::Created { path: path.into(), stat: stat(zxid) })
 }
 
@@ -40,12 +45,41 @@ fn stat(zxid: u64) -> Stat {
 fn children(zxid: u64, count: usize) -> Call {
     let names = [FIRST, SECOND].into_iter().take(count).map(|it| it.split_at(3).1.into()).collect();
     let read = Read::Children { path: "/q".into(), watch: true };
-    call(Asked::Read(vec![read]), zxid, Outcome::Children { names, stat: stat(3) })
+    let count = count as i32;
+    let stat = Stat {
+        czxid: 3,
+        pzxid: 3 + i64::from(count),
+        cversion: count,
+        num_children: count,
+        ..stat(3)
+    };
+    call(Asked::Read(vec![read]), zxid, Outcome::Children { names, stat })
 }
 
 fn connection(session: Attachment, calls: Vec<Call>) -> ConnectionHistory {
     let (client, events) = (session.id as usize, Vec::new());
     ConnectionHistory { client, session: Some(session), calls, events, trusted_until: Time(6) }
+}
+
+/// The commands of [`good`], with the zxids 1 to 8.
+fn commands(writes: &[Call]) -> Vec<Logged<Command>> {
+    let connect =
+        |id| Command::Connect { id, secret: "".into(), timeout_ms: 1, seen: 0, source: 0 };
+    let transactions = writes
+        .iter()
+        .filter_map(|it| if let Asked::Write(ops) = &it.asked { Some(ops.clone()) } else { None });
+    let write = |ops| Command::Write {
+        session: WRITER,
+        credentials: [].into(),
+        time_ms: 0,
+        transactions: vec![ops],
+    };
+    let rest =
+        [Command::Configure { text: "x".into() }, Command::Expire { ids: vec![1] }, connect(2)];
+    let all = [connect(0), connect(0)].into_iter().chain(transactions.map(write)).chain(rest);
+    all.zip(1..)
+        .map(|(command, log_time)| Logged { command, log_time, at: Time(log_time), repeats: None })
+        .collect()
 }
 
 /// A writer creates two ephemeral znodes and expires. A reader watches them, and moves while they go.
@@ -68,6 +102,7 @@ fn good() -> (History, Log) {
         _ => None,
     });
     let log = Log {
+        commands: commands(&writes),
         changes: vec![
             change(3, Event::Created, "/q"),
             change(4, Event::Created, FIRST),

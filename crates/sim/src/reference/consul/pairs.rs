@@ -1,0 +1,148 @@
+//! Pairs, their locks, and the sessions that hold those.
+
+use super::acl::Caller;
+use super::table::Shown;
+use super::{CONFLICT, Model, Rows, on_node, require};
+use base::Revision;
+use consul::{Health, Op, Pair, Refusal, Resource, Row, Session, Uuid, Verb};
+
+/// Whether a session ends with this check of its node.
+pub(super) fn depends_on(session: &Session, check: &str) -> bool {
+    [&session.node_checks, &session.service_checks]
+        .iter()
+        .any(|ids| ids.iter().any(|id| id == check))
+}
+
+impl Model {
+    /// `sent` has the value, the flags and the session of the request.
+    pub(super) fn on_pair(
+        &mut self,
+        caller: &Caller,
+        op: &Op,
+        key: &String,
+        sent: Pair,
+    ) -> Result<Rows, Refusal> {
+        match op.verb {
+            Verb::GetTree => {
+                let keys =
+                    self.keys_below(key).into_iter().filter(|it| caller.reads(Resource::Key, it));
+                return Ok(keys.flat_map(|it| self.pairs.row(&it)).collect());
+            }
+            Verb::DeleteTree => require(caller.writes_tree(key), Refusal::Denied)?,
+            Verb::Get
+            | Verb::GetOrEmpty
+            | Verb::CheckIndex
+            | Verb::CheckSession
+            | Verb::CheckNotExists => {
+                caller.must_read(Resource::Key, key)?;
+            }
+            _ => caller.must_write(Resource::Key, key)?,
+        }
+        let exists = self.pairs.get(key).is_some();
+        let old = self.pairs.get(key).cloned().unwrap_or_default();
+        let has_index = self.pairs.index(key) == op.index;
+        let is_holder = old.session.is_some() && old.session == sent.session;
+        let mut new = Pair { value: sent.value, flags: sent.flags, ..old };
+        match op.verb {
+            Verb::GetOrEmpty if !exists => {
+                let zero = Revision::ZERO;
+                let row = Row {
+                    key: Pair::row_key(key),
+                    created: zero,
+                    modified: zero,
+                    value: Pair::default().show(),
+                };
+                return Ok(vec![row.into()]);
+            }
+            Verb::Get | Verb::CheckIndex | Verb::CheckSession if !exists => {
+                return Err(Refusal::Missing);
+            }
+            Verb::Cas | Verb::CheckIndex => require(has_index, Refusal::Stale)?,
+            Verb::CheckSession => require(old.session == sent.session, Refusal::NotHolder)?,
+            Verb::CheckNotExists => require(!exists, Refusal::Exists)?,
+            Verb::Lock if !is_holder => {
+                let is_delayed =
+                    self.delays.get(key).is_some_and(|it| !self.timers.is_over(*it, self.log_time));
+                require(!is_delayed, Refusal::LockDelay)?;
+                sent.session
+                    .and_then(|id| self.sessions.get(&id))
+                    .ok_or(Refusal::UnknownSession)?;
+                require(old.session.is_none(), Refusal::Locked)?;
+                new.session = sent.session;
+                new.lock_index += 1;
+            }
+            Verb::Unlock => {
+                require(is_holder, Refusal::NotHolder)?;
+                new.session = None;
+            }
+            Verb::Delete | Verb::DeleteCas => {
+                require(op.verb == Verb::Delete || has_index || !exists, Refusal::Stale)?;
+                self.pairs.remove(key, &mut self.clock);
+            }
+            Verb::DeleteTree => {
+                for key in self.keys_below(key) {
+                    self.pairs.remove(&key, &mut self.clock);
+                }
+            }
+            _ => {}
+        }
+        if matches!(op.verb, Verb::Set | Verb::Cas | Verb::Lock | Verb::Unlock) {
+            self.pairs.set(key.clone(), new, &mut self.clock);
+        }
+        Ok(self.pairs.row(key))
+    }
+
+    pub(super) fn keys_below(&self, prefix: &str) -> Vec<String> {
+        self.pairs.keys(|_| true).into_iter().filter(|it| it.starts_with(prefix)).collect()
+    }
+
+    pub(super) fn create_session(
+        &mut self,
+        caller: &Caller,
+        session: &Session,
+    ) -> Result<Rows, Refusal> {
+        caller.must_write(Resource::Session, &session.node)?;
+        require(self.sessions.get(&session.id).is_none(), Refusal::Exists)?;
+        self.node(&session.node).ok_or(CONFLICT)?;
+        for id in session.node_checks.iter().chain(&session.service_checks) {
+            let check = self.checks.get(&on_node(&session.node, id));
+            require(check.is_some_and(|it| it.status != Health::Critical), CONFLICT)?;
+        }
+        let timer = self.start_timer(2 * session.ttl_ms);
+        self.sessions.set(session.id, Session { timer, ..session.clone() }, &mut self.clock);
+        Ok(self.sessions.row(&session.id))
+    }
+
+    pub(super) fn destroy_session(&mut self, caller: &Caller, id: Uuid) -> Result<(), Refusal> {
+        if let Some(session) = self.sessions.get(&id) {
+            caller.must_write(Resource::Session, &session.node)?;
+        }
+        self.end_sessions(|it| it.id == id);
+        Ok(())
+    }
+
+    /// Releases or deletes the keys of each, and starts one lock delay for them.
+    pub(super) fn end_sessions(&mut self, ends: impl Fn(&Session) -> bool) {
+        for id in self.sessions.keys(ends) {
+            let Some(session) = self.sessions.remove(&id, &mut self.clock) else { continue };
+            let held = self.pairs.keys(|it| it.session == Some(id));
+            let delay_ms =
+                if held.is_empty() { 0 } else { session.lock_delay_ns.div_ceil(1_000_000) };
+            let delay = self.start_timer(delay_ms);
+            for key in held {
+                if delay != 0
+                    && let Some(earlier) = self.delays.insert(key.clone(), delay)
+                {
+                    // It was over when this session got the key, although a new leader may have restarted it since.
+                    self.delays.retain(|_, it| *it != earlier);
+                }
+                match self.pairs.get(&key).filter(|_| !session.deletes_keys) {
+                    Some(pair) => {
+                        self.pairs.set(key, Pair { session: None, ..pair.clone() }, &mut self.clock)
+                    }
+                    None => drop(self.pairs.remove(&key, &mut self.clock)),
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Queries. Those that may return no rows for a known index always return them here.
+
+use super::acl::Caller;
+use super::catalog::subject_of;
+use super::{Model, Rows, on_node, require};
+use consul::{Failure, Monitor, Query, Read, Refusal, Resource, Response, Row, Value};
+
+impl Model {
+    /// Answers a query. Its index is the newest revision.
+    #[must_use]
+    pub fn query(&self, query: &Query) -> Response {
+        let visible = self.identify(query.token).map_err(Vec::from).and_then(|caller| {
+            let seen = self.read(&caller, &query.read)?;
+            let is_filtered = !matches!(query.read, Read::Txn(_) | Read::OwnToken)
+                && seen.len() < self.read(&Caller::Unrestricted, &query.read)?.len();
+            Ok(Response { is_filtered, ..self.respond(Ok(seen)) })
+        });
+        visible.unwrap_or_else(|failures| self.respond(Err(failures)))
+    }
+
+    fn read(&self, caller: &Caller, read: &Read) -> Result<Rows, Vec<Failure>> {
+        let nodes = || self.nodes.rows(|_| true);
+        let mut rows = match read {
+            Read::Txn(ops) => return self.clone().transact(caller, ops),
+            Read::OwnToken | Read::Tokens(_) | Read::Policies => {
+                return Ok(self.read_acl(caller, read)?);
+            }
+            Read::Instances(name) | Read::InstancesUnless(name, _) => {
+                return Ok(self.instances(caller, name));
+            }
+            Read::Pair(key) => {
+                caller.must_read(Resource::Key, key).map(|()| self.pairs.row(key))?
+            }
+            Read::Permission(resource, name) => {
+                caller.must_read(*resource, name).map(|()| Vec::new())?
+            }
+            Read::SessionToRenew(id) => {
+                self.sessions
+                    .get(id)
+                    .map_or(Ok(()), |it| caller.must_write(Resource::Session, &it.node))?;
+                self.sessions.row(id)
+            }
+            Read::CheckToRenew { node, id } => {
+                if let Some((resource, name)) = self.checks.get(&on_node(node, id)).map(subject_of)
+                {
+                    caller.must_write(resource, name)?;
+                }
+                return Ok(self.checks.row(&on_node(node, id)));
+            }
+            Read::Pairs(prefix) => {
+                self.keys_below(prefix).iter().flat_map(|key| self.pairs.row(key)).collect()
+            }
+            Read::Session(id) => self.sessions.row(id),
+            Read::Sessions(node) => self
+                .sessions
+                .rows(|it| node.as_ref().is_none_or(|node| it.node.eq_ignore_ascii_case(node))),
+            Read::Nodes => nodes(),
+            Read::Services => [nodes(), self.services.rows(|_| true)].concat(),
+            Read::Checks => [nodes(), self.checks.rows(|_| true)].concat(),
+            Read::Node(name) | Read::Agent(name) => [
+                self.nodes.row(&name.to_ascii_lowercase()),
+                self.services.rows(|it| it.node.eq_ignore_ascii_case(name)),
+                self.checks.rows(|it| it.node.eq_ignore_ascii_case(name)),
+            ]
+            .concat(),
+            Read::Events => self.events.rows(|_| true),
+            Read::Probes(_) => [
+                self.runners.rows(|_| true),
+                self.checks.rows(|it| matches!(it.monitor, Monitor::Probe(_))),
+            ]
+            .concat(),
+            Read::Renew(_) => Vec::new(),
+        };
+        rows.retain(|row| is_visible(caller, row, matches!(read, Read::Agent(_))));
+        Ok(rows)
+    }
+
+    fn read_acl(&self, caller: &Caller, read: &Read) -> Result<Rows, Refusal> {
+        require(self.has_acl(), Refusal::AclDisabled)?;
+        let tokens = match (read, caller) {
+            (Read::OwnToken, Caller::Unrestricted) => return Ok(Vec::new()),
+            (Read::OwnToken, Caller::Token { accessor, .. }) => {
+                return Ok([self.tokens.row(accessor), self.policy_rows(*accessor)].concat());
+            }
+            (Read::Tokens(wanted), _) => {
+                self.tokens.rows(|it| wanted.is_none_or(|id| id == it.accessor))
+            }
+            _ => Vec::new(),
+        };
+        caller.must_read(Resource::Acl, "")?;
+        Ok([self.policies.rows(|_| true), tokens].concat())
+    }
+
+    /// An instance is shown with all its rows or not at all.
+    fn instances(&self, caller: &Caller, name: &str) -> Rows {
+        let mut all = Vec::new();
+        for key in self.services.keys(|it| it.name.eq_ignore_ascii_case(name)) {
+            let (node, id) = &key;
+            let checks = |id: &str| {
+                self.checks.rows(|it| it.node.eq_ignore_ascii_case(node) && it.service_id == id)
+            };
+            let rows =
+                [self.nodes.row(node), self.services.row(&key), checks(""), checks(id)].concat();
+            if rows.iter().all(|row| is_visible(caller, row, false)) {
+                all.extend(rows);
+            }
+        }
+        all
+    }
+}
+
+/// A service or a check also needs the right to its node, unless the caller asks its own agent.
+fn is_visible(caller: &Caller, row: &Row, is_of_agent: bool) -> bool {
+    let sees_node = |name: &str| is_of_agent || caller.reads(Resource::Node, name);
+    match &row.value {
+        Value::Pair(_) => caller.reads(Resource::Key, row.pair_key()),
+        Value::Session(session) => caller.reads(Resource::Session, &session.node),
+        Value::Event(event) => caller.reads(Resource::Event, &event.name),
+        Value::Node(node) => caller.reads(Resource::Node, &node.name),
+        Value::Service(it) => caller.reads(Resource::Service, &it.name) && sees_node(&it.node),
+        Value::Check(check) => {
+            let (resource, name) = subject_of(check);
+            caller.reads(resource, name) && sees_node(&check.node)
+        }
+        _ => caller.reads(Resource::Acl, ""),
+    }
+}

@@ -1,0 +1,121 @@
+//! A map whose values have a `CreateIndex` and a `ModifyIndex`.
+
+use super::{Clock, OnNode, Rows, Runner};
+use base::Revision;
+use bytes::Bytes;
+use consul::{AclPolicy, Check, Event, Node, Pair, Row, Service, Session, Token, Uuid, Value};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// A clone shares the map until one of the two is written.
+#[derive(Clone, Debug)]
+pub(super) struct Table<K, V>(Rc<BTreeMap<K, Stamped<V>>>);
+
+#[derive(Clone, Debug)]
+struct Stamped<V> {
+    value: V,
+    created: Revision,
+    modified: Revision,
+}
+
+/// How a value appears in a response.
+pub(super) trait Shown<K>: Clone + PartialEq {
+    fn show(&self) -> Value;
+
+    fn row_key(_key: &K) -> Bytes {
+        Bytes::new()
+    }
+}
+
+impl Shown<String> for Pair {
+    fn show(&self) -> Value {
+        Value::Pair(self.clone())
+    }
+
+    fn row_key(key: &String) -> Bytes {
+        format!("key/{key}").into()
+    }
+}
+
+impl Shown<u64> for Runner {
+    fn show(&self) -> Value {
+        Value::Runner { member: self.member, timer: self.timer }
+    }
+}
+
+macro_rules! shown {
+    ($($key:ty => $type:ty as $variant:ident),*) => {$(
+        impl Shown<$key> for $type {
+            fn show(&self) -> Value {
+                Value::$variant(self.clone().into())
+            }
+        }
+    )*};
+}
+
+shown! {
+    Uuid => Session as Session, String => Node as Node, OnNode => Service as Service, OnNode => Check as Check,
+    Revision => Event as Event, Uuid => Token as Token, Uuid => AclPolicy as Policy
+}
+
+impl<K, V> Default for Table<K, V> {
+    fn default() -> Self {
+        Self(Rc::default())
+    }
+}
+
+impl<K: Ord + Clone, V: Shown<K>> Table<K, V> {
+    pub(super) fn get(&self, key: &K) -> Option<&V> {
+        self.0.get(key).map(|it| &it.value)
+    }
+
+    /// `ModifyIndex`; 0 for a missing key.
+    pub(super) fn index(&self, key: &K) -> u64 {
+        self.0.get(key).map_or(0, |it| it.modified.0)
+    }
+
+    pub(super) fn values(&self) -> impl Iterator<Item = &V> {
+        self.0.values().map(|it| &it.value)
+    }
+
+    pub(super) fn keys(&self, wants: impl Fn(&V) -> bool) -> Vec<K> {
+        self.0.iter().filter(|(_, it)| wants(&it.value)).map(|(key, _)| key.clone()).collect()
+    }
+
+    /// One row or none.
+    pub(super) fn row(&self, key: &K) -> Rows {
+        let row = |it: &Stamped<V>| Row {
+            key: V::row_key(key),
+            created: it.created,
+            modified: it.modified,
+            value: it.value.show(),
+        };
+        self.0.get(key).map(|it| row(it).into()).into_iter().collect()
+    }
+
+    pub(super) fn rows(&self, wants: impl Fn(&V) -> bool) -> Rows {
+        self.keys(wants).iter().flat_map(|key| self.row(key)).collect()
+    }
+
+    /// Writing the same value again is no change.
+    pub(super) fn set(&mut self, key: K, value: V, clock: &mut Clock) {
+        if self.get(&key) != Some(&value) {
+            let modified = clock.tick();
+            let created = self.0.get(&key).map_or(modified, |it| it.created);
+            Rc::make_mut(&mut self.0).insert(key, Stamped { value, created, modified });
+        }
+    }
+
+    /// Changes a value without a new index.
+    pub(super) fn amend(&mut self, key: &K, change: impl FnOnce(&mut V)) {
+        if let Some(it) = Rc::make_mut(&mut self.0).get_mut(key) {
+            change(&mut it.value);
+        }
+    }
+
+    pub(super) fn remove(&mut self, key: &K, clock: &mut Clock) -> Option<V> {
+        let old = Rc::make_mut(&mut self.0).remove(key)?;
+        clock.tick();
+        Some(old.value)
+    }
+}

@@ -1,0 +1,66 @@
+//! Finds the commands of a log that reach the data model: those that pass the fence and the duplicate filter.
+
+use crate::record::applied_log::AppliedEntry;
+use base::Time;
+use consensus::entry::EntryKind;
+use model::contract::DataModel;
+use model::machine::entry::{Payload, decode};
+use std::collections::BTreeMap;
+
+/// A command in the log.
+#[derive(Clone, Debug)]
+pub struct Logged<C> {
+    /// The command.
+    pub command: C,
+    /// The log time of its entry, in milliseconds.
+    pub log_time: u64,
+    /// When the first node applied it.
+    pub at: Time,
+    /// The place of an earlier command with the same sequence number. This one then only gets that one's response.
+    pub repeats: Option<usize>,
+}
+
+/// The last numbered write of a client.
+#[derive(Default)]
+struct LastWrite {
+    sequence: u64,
+    /// Its place among the commands; `None` if it was refused for lack of space.
+    place: Option<usize>,
+}
+
+/// The commands of a log, in order. Fails if an entry cannot be decoded.
+pub fn commands<M: DataModel>(entries: &[AppliedEntry]) -> Result<Vec<Logged<M::Command>>, String> {
+    let mut all = Vec::new();
+    let mut clients: BTreeMap<_, LastWrite> = BTreeMap::new();
+    let mut fence = 0;
+    for AppliedEntry { entry, at } in
+        entries.iter().filter(|it| it.entry.kind == EntryKind::Command)
+    {
+        let unreadable = |why| format!("{} is no command: {why}", entry.index);
+        let (envelope, payload) = decode::<M>(entry.body.clone()).map_err(unreadable)?;
+        let command = match payload {
+            Payload::Fence(revision) => {
+                fence = fence.max(revision);
+                continue;
+            }
+            _ if envelope.auth_revision < fence => continue,
+            Payload::ClearAlarm => continue,
+            Payload::Refusal(_) => None,
+            Payload::Command(command) => Some(command),
+        };
+        let mut repeats = None;
+        if let Some((client, sequence)) = envelope.sequence {
+            let last = clients.entry((envelope.caller, client)).or_default();
+            if sequence == last.sequence + 1 {
+                *last = LastWrite { sequence, place: command.is_some().then_some(all.len()) };
+            } else if sequence == last.sequence && last.place.is_some() {
+                repeats = last.place;
+            } else {
+                continue;
+            }
+        }
+        let log_time = entry.log_time;
+        all.extend(command.map(|command| Logged { command, log_time, at: at.time, repeats }));
+    }
+    Ok(all)
+}

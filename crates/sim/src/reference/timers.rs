@@ -1,0 +1,45 @@
+//! Times to live, as the log knows them (docs/decisions/0033-lease-time.md).
+
+use std::collections::BTreeMap;
+
+/// The running timers, by id. All times are milliseconds of log time.
+#[derive(Clone, Default, Debug)]
+pub(super) struct Timers(BTreeMap<i64, Timer>);
+
+#[derive(Clone, Copy, Debug)]
+struct Timer {
+    ttl: u64,
+    since: u64,
+    /// A new leader has restarted it, and no entry has renewed it since.
+    is_inherited: bool,
+}
+
+impl Timers {
+    pub(super) fn start(&mut self, id: i64, ttl: u64, now: u64) {
+        self.0.insert(id, Timer { ttl, since: now, is_inherited: false });
+    }
+
+    pub(super) fn renew(&mut self, id: i64, now: u64) {
+        if let Some(timer) = self.0.get(&id) {
+            self.start(id, timer.ttl, now);
+        }
+    }
+
+    /// The entry with which a leader renews timers. A new leader first restarts all that its predecessor may have
+    /// renewed without an entry.
+    pub(super) fn on_renewals(&mut self, is_new_leader: bool, ids: &[i64], now: u64) {
+        for timer in self.0.values_mut().filter(|it| is_new_leader && !it.is_inherited) {
+            timer.since = now;
+            timer.is_inherited = true;
+        }
+        ids.iter().for_each(|id| self.renew(*id, now));
+    }
+
+    pub(super) fn is_over(&self, id: i64, now: u64) -> bool {
+        self.0.get(&id).is_some_and(|it| it.since.saturating_add(it.ttl) <= now)
+    }
+
+    pub(super) fn retain(&mut self, keeps: impl Fn(i64) -> bool) {
+        self.0.retain(|id, _| keeps(*id));
+    }
+}

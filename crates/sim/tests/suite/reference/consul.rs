@@ -1,0 +1,413 @@
+//! Compares Consul's state machine with its reference model, and checks the indexes of queries against their results.
+
+use super::{KEYSPACE, Reached, apply, pick, restart, some};
+use base::Revision;
+use base::prng::Prng;
+use consul::{
+    AclPolicy, Action, Check, Command, Event, Grant, Health, Machine, Monitor, Node, Op, Probe,
+    ProbeTarget, Query, Read, Refusal, Report, Resource, Response, Row, Rule, Secret, Service,
+    Session, Target, Token, Uuid, Value, Verb,
+};
+use model::contract::DataModel;
+use sim::reference::consul::Model;
+use std::ops::Range;
+use std::sync::Arc;
+
+const STEPS: u64 = 600;
+
+const KEYS: [&str; 6] = ["a", "a", "a/", "a/b", "ab", "b"];
+const NODES: [&str; 5] = ["n", "n", "n", "N", "n2"];
+const SERVICES: [&str; 5] = ["web", "web", "Web", "db", "consul"];
+const CHECKS: [&str; 4] = ["c", "c", "d", "serfHealth"];
+const SECRETS: [&str; 4] = ["root", "one", "two", "anonymous"];
+const RESOURCES: [Resource; 7] = [
+    Resource::Key,
+    Resource::Key,
+    Resource::Service,
+    Resource::Node,
+    Resource::Session,
+    Resource::Event,
+    Resource::Acl,
+];
+
+fn text(prng: &mut Prng, all: &[&str]) -> String {
+    pick(prng, all).into()
+}
+
+/// Also those of the management policy and the anonymous token.
+fn id(prng: &mut Prng) -> Uuid {
+    Uuid(prng.between(1, 5).into())
+}
+
+fn status(prng: &mut Prng) -> Health {
+    pick(prng, &[Health::Passing, Health::Passing, Health::Warning, Health::Critical])
+}
+
+fn node(prng: &mut Prng) -> Node {
+    Node {
+        name: text(prng, &NODES),
+        address: text(prng, &["10.0.0.1", "10.0.0.2"]),
+        ..Node::default()
+    }
+}
+
+fn probe(interval_ms: u64) -> Probe {
+    Probe {
+        target: ProbeTarget::Tcp { address: "host:1".into(), uses_tls: false },
+        interval_ms,
+        timeout_ms: 1,
+        skips_verification: false,
+        server_name: String::new(),
+        successes_before_passing: 0,
+        failures_before_warning: 0,
+        failures_before_critical: 0,
+        output_bytes_max: 1,
+        author: [10, 0, 0, 1].into(),
+        is_author_local: false,
+    }
+}
+
+fn check(prng: &mut Prng) -> Check {
+    let monitors = [
+        Monitor::default(),
+        Monitor::Ttl(1000),
+        Monitor::Ttl(1000),
+        Monitor::Ttl(3000),
+        Monitor::Probe(probe(1).into()),
+        Monitor::Probe(probe(1).into()),
+    ];
+    Check {
+        node: text(prng, &NODES),
+        id: text(prng, &CHECKS),
+        status: status(prng),
+        output: text(prng, &["", "fine", "slow"]),
+        service_id: text(prng, &["", "web", "web", "db"]),
+        monitor: pick(prng, &monitors),
+        deregister_after_ms: pick(prng, &[0, 1000]),
+        ..Check::default()
+    }
+}
+
+fn op(prng: &mut Prng, machine: &Machine) -> Op {
+    use Verb::{
+        Cas, CheckIndex, CheckNotExists, CheckSession, Delete, DeleteCas, DeleteTree, Get,
+        GetOrEmpty, GetTree, Heartbeat, Lock, PruneChecks, Register, Set, Unlock,
+    };
+    let (target, verbs): (Target, &[Verb]) = match prng.below(12) {
+        0..=4 => (
+            Target::Pair {
+                key: text(prng, &KEYS),
+                value: pick(prng, &["", "x"]).into(),
+                flags: prng.below(2),
+                session: prng.chance(9, 10).then(|| id(prng)),
+            },
+            &[
+                Set,
+                Cas,
+                Lock,
+                Lock,
+                Lock,
+                Lock,
+                Lock,
+                Unlock,
+                Unlock,
+                Get,
+                GetOrEmpty,
+                GetTree,
+                CheckIndex,
+                CheckSession,
+                CheckNotExists,
+                Delete,
+                DeleteTree,
+                DeleteCas,
+            ],
+        ),
+        5 => (
+            Target::Node(node(prng).into()),
+            &[Set, Set, Register, Register, Cas, Get, Delete, DeleteCas],
+        ),
+        6 | 7 => {
+            let service = Service {
+                node: text(prng, &NODES),
+                id: text(prng, &SERVICES),
+                name: text(prng, &SERVICES),
+                tags: some(prng, 1, |_| "tag".into()),
+                ..Service::default()
+            };
+            (
+                Target::Service(service.into()),
+                &[Set, Set, Register, Register, Cas, Get, Delete, DeleteCas, PruneChecks],
+            )
+        }
+        _ => (
+            Target::Check(check(prng).into()),
+            &[
+                Set, Set, Register, Register, Heartbeat, Heartbeat, Heartbeat, Cas, Get, Delete,
+                DeleteCas,
+            ],
+        ),
+    };
+    let current = machine.query(&Read::Txn(vec![Op::new(Get, target.clone())]).into());
+    let current = current.rows.first().map_or(0, |row| row.modified.0);
+    Op { verb: pick(prng, verbs), index: pick(prng, &[current, current, 0, 1]), target }
+}
+
+fn session(prng: &mut Prng) -> Session {
+    Session {
+        id: id(prng),
+        node: text(prng, &NODES),
+        node_checks: some(prng, 1, |prng| text(prng, &CHECKS)),
+        service_checks: prng.chance(1, 4).then(|| text(prng, &CHECKS)).into_iter().collect(),
+        lock_delay_ns: pick(prng, &[0, 1, 4_000_000_000]),
+        deletes_keys: prng.chance(1, 2),
+        ttl_ms: pick(prng, &[0, 1000]),
+        ..Session::default()
+    }
+}
+
+fn token(prng: &mut Prng) -> Token {
+    let policy = |prng: &mut Prng| {
+        if prng.chance(1, 2) { id(prng).to_string() } else { text(prng, &["p", "Q"]) }
+    };
+    Token {
+        accessor: id(prng),
+        secret: Secret::of(pick(prng, &SECRETS)),
+        policies: some(prng, 2, policy),
+        service_identities: some(prng, 1, |prng| text(prng, &SERVICES)),
+        node_identities: some(prng, 1, |prng| text(prng, &NODES)),
+        created_ms: prng.below(2),
+        ttl_ms: pick(prng, &[0, 0, 5000]),
+        ..Token::default()
+    }
+}
+
+fn rule(prng: &mut Prng) -> Rule {
+    let resource = pick(prng, &RESOURCES);
+    let names: &[&str] = match resource {
+        _ if prng.chance(1, 3) => &[""],
+        Resource::Key | Resource::Event => &KEYS,
+        Resource::Service => &SERVICES,
+        Resource::Node | Resource::Session => &NODES,
+        _ => &[""],
+    };
+    let grant = pick(prng, &[Grant::Read, Grant::Write, Grant::Write, Grant::Deny]);
+    Rule { resource, is_prefix: prng.chance(2, 3), name: text(prng, names), grant }
+}
+
+fn report(prng: &mut Prng) -> Report {
+    let probe = probe(pick(prng, &[1, 1, 1, 2])).fingerprint();
+    Report {
+        node: text(prng, &NODES),
+        id: text(prng, &CHECKS),
+        probe,
+        status: pick(prng, &[Health::Passing, Health::Critical]),
+        output: text(prng, &["up", "down"]),
+    }
+}
+
+fn action(prng: &mut Prng, machine: &Machine) -> Action {
+    let timers: Vec<i64> =
+        machine.sessions().unwrap().owned().map(|it| it.id).chain([0, 1]).collect();
+    let ids = some(prng, 3, |prng| pick(prng, &timers));
+    let is_update = prng.chance(1, 2);
+    let member = prng.between(1, 3);
+    match prng.below(120) {
+        0..=11 => Action::CreateSession(session(prng).into()),
+        12..=14 => Action::DestroySession(id(prng)),
+        15 => Action::Fire(
+            Event { id: id(prng), name: text(prng, &KEYS), payload: "x".into() }.into(),
+        ),
+        16 => Action::Bootstrap(
+            Token { accessor: Uuid(3), secret: Secret::of("root"), ..token(prng) }.into(),
+        ),
+        17..=23 => Action::SetToken { token: token(prng).into(), is_update },
+        24 => Action::DeleteToken(id(prng)),
+        25..=30 => {
+            let policy = AclPolicy {
+                id: id(prng),
+                name: text(prng, &["p", "P", "q", "r"]),
+                rules: some(prng, 12, rule),
+                ..AclPolicy::default()
+            };
+            Action::SetPolicy { policy: policy.into(), is_update }
+        }
+        31 => Action::DeletePolicy(id(prng)),
+        32 => Action::Members(some(prng, 2, |prng| (node(prng), prng.below(2)))),
+        33..=35 => Action::Join(member),
+        36..=41 => Action::Reports { member, reports: some(prng, 4, report) },
+        42..=50 => Action::Expire { ids },
+        51..=53 => Action::Renew { new_leader: prng.chance(1, 2), ids },
+        54..=65 => Action::Txn {
+            ops: some(prng, 4, |prng| op(prng, machine)),
+            wants_rows: prng.chance(3, 4),
+        },
+        _ => Action::Txn { ops: vec![op(prng, machine)], wants_rows: prng.chance(3, 4) },
+    }
+}
+
+fn caller(prng: &mut Prng) -> Option<Secret> {
+    prng.chance(1, 2).then(|| Secret::of(pick(prng, &SECRETS)))
+}
+
+fn read(prng: &mut Prng, machine: &Machine) -> Read {
+    let mut ops = some(prng, 4, |prng| op(prng, machine));
+    ops.retain(|op| !op.verb.writes());
+    let all = [
+        Read::Pair(text(prng, &KEYS)),
+        Read::Pairs(text(prng, &["", "a", "a/"])),
+        Read::Txn(ops),
+        Read::Session(id(prng)),
+        Read::Sessions(prng.chance(1, 2).then(|| text(prng, &NODES))),
+        Read::Nodes,
+        Read::Services,
+        Read::Checks,
+        Read::Instances(text(prng, &SERVICES)),
+        Read::InstancesUnless(text(prng, &SERVICES), Revision::ZERO),
+        Read::Node(text(prng, &NODES)),
+        Read::Agent(text(prng, &NODES)),
+        Read::Events,
+        Read::OwnToken,
+        Read::Tokens(prng.chance(1, 2).then(|| id(prng))),
+        Read::Policies,
+        Read::Permission(pick(prng, &RESOURCES), text(prng, &KEYS)),
+        Read::SessionToRenew(id(prng)),
+        Read::CheckToRenew { node: text(prng, &NODES), id: text(prng, &CHECKS) },
+        Read::Probes(Revision::ZERO),
+    ];
+    pick(prng, &all)
+}
+
+/// Removes what the reference model omits.
+fn plain(mut response: Response) -> Response {
+    response.index = response.revision;
+    for row in response.rows.iter_mut().filter(|row| row.pair().is_none()) {
+        Arc::make_mut(row).key.clear();
+    }
+    for failure in &mut response.failures {
+        if let Refusal::Conflict(text) = &mut failure.why {
+            text.clear();
+        }
+    }
+    response
+}
+
+/// A blocking query, and its last result.
+struct Blocked {
+    read: Read,
+    index: Revision,
+    rows: Vec<Row>,
+}
+
+impl Blocked {
+    fn all() -> Vec<Self> {
+        let reads = [
+            Read::Pair("a".into()),
+            Read::Pairs("a".into()),
+            Read::Sessions(None),
+            Read::Nodes,
+            Read::Services,
+            Read::Checks,
+            Read::Instances("web".into()),
+            Read::Instances("consul".into()),
+            Read::Node("n".into()),
+            Read::Events,
+            Read::Tokens(None),
+            Read::Probes(Revision::ZERO),
+        ];
+        reads.map(|read| Self { read, index: Revision::ZERO, rows: Vec::new() }).into()
+    }
+
+    /// The index never falls, and is the newest revision if the last command has changed the result.
+    fn follow(&mut self, machine: &Machine, model: &Model, context: &dyn Fn() -> String) {
+        let query = self.read.clone().into();
+        let response = machine.query(&query);
+        let index = response.index;
+        let response = plain(response);
+        assert_eq!(response, model.query(&query), "{}: {query:?}", context());
+        // These lists have the nodes only to select by them.
+        let lists_nodes = !matches!(self.read, Read::Services | Read::Checks);
+        let rows = response.rows.iter().filter(|row| lists_nodes || row.node().is_none());
+        let rows: Vec<Row> = rows.map(|row| awaited(row)).collect();
+        let least =
+            if rows == self.rows { self.index } else { model.revision().max(self.index.next()) };
+        assert!(
+            (least..=model.revision()).contains(&index),
+            "{}: {query:?} has {index}",
+            context()
+        );
+        self.index = index;
+        self.rows = rows;
+    }
+}
+
+/// The part of a row whose change must end a blocking query.
+fn awaited(row: &Row) -> Row {
+    let mut row = row.clone();
+    if let Value::Check(check) = &mut row.value {
+        **check = Check {
+            output: String::new(),
+            ttl_timer: 0,
+            critical_timer: 0,
+            is_suspected: false,
+            ..*check.clone()
+        };
+    }
+    row
+}
+
+fn compare(seed: u64, reached: &mut Reached) {
+    let mut prng = Prng::new(seed);
+    let mut machine = Machine::new(KEYSPACE);
+    let mut model = Model::default();
+    let mut blocked = Blocked::all();
+    let mut log_time = 0;
+    for step in 0..STEPS {
+        // Round times make deadlines meet.
+        log_time += pick(&mut prng, &[0, 0, 0, 1, 250, 1000]);
+        let before = model.revision();
+        let command = Command {
+            token: caller(&mut prng),
+            agent: prng.chance(1, 10).then(|| node(&mut prng).into()),
+            action: action(&mut prng, &machine),
+        };
+        let context = || format!("{seed}/{step}: {command:?}");
+        let written = plain(apply(&mut machine, &command, log_time));
+        assert_eq!(written, model.apply(&command, log_time), "{}", context());
+        if written.revision > before && command.agent.is_none() {
+            reached.add(&command.action);
+        }
+        if prng.chance(1, 25) {
+            restart(&mut machine);
+        }
+        blocked.iter_mut().for_each(|it| it.follow(&machine, &model, &context));
+        let query = Query { token: caller(&mut prng), read: read(&mut prng, &machine) };
+        let answer = plain(machine.query(&query));
+        assert_eq!(answer, model.query(&query), "{}: {query:?}", context());
+        written.failures.iter().chain(&answer.failures).for_each(|it| reached.add(&it.why));
+        if answer.is_filtered {
+            reached.add(&format_args!("Filtered"));
+        }
+    }
+    restart(&mut machine);
+}
+
+fn compare_all(seeds: Range<u64>) {
+    let mut reached = Reached::default();
+    seeds.for_each(|seed| compare(seed, &mut reached));
+    reached.assert_has(
+        "Txn CreateSession DestroySession Fire Bootstrap SetToken DeleteToken SetPolicy DeletePolicy Members Join \
+         Reports Expire Filtered Denied UnknownToken AclDisabled Stale Missing Exists Locked LockDelay NotHolder \
+         UnknownSession Conflict",
+    );
+}
+
+#[test]
+fn pairs_catalog_and_acls_match_the_reference_model() {
+    compare_all(0..4);
+}
+
+#[test]
+#[ignore = "long"]
+fn pairs_catalog_and_acls_match_the_reference_model_for_many_seeds() {
+    compare_all(4..100);
+}

@@ -340,4 +340,14 @@ mod tests {
         let page = Data::default().changes(&WatchFilter, Revision::ZERO, 9).unwrap();
         assert!(page.events.is_empty() && page.next > Revision::ZERO);
     }
+
+    #[test]
+    fn the_history_is_bounded_and_ends_with_the_current_value() {
+        let mut data = Data::default();
+        for _ in 0..=HISTORY_MAX {
+            data.apply(&Command::Add(1), 0, &|| true);
+            data.validate();
+        }
+        assert_eq!(data.history.len(), HISTORY_MAX);
+    }
 }

@@ -3,7 +3,6 @@
 use super::step::Disconnect;
 use crate::zookeeper::reply::{self, reply};
 use alloc::vec::Vec;
-use base::mutant;
 use bytes::Bytes;
 use model::{BadRequest, Forbidden, RequestError, Unavailable};
 use zookeeper::{Code, Outcome};
@@ -58,6 +57,8 @@ impl Expected {
         match (failures.clone().next(), self) {
             (first @ Some(Code::SessionExpired | Code::SessionMoved), _)
             | (first, Self::One { .. }) => first,
+            // A `multi` that was refused as a whole has no result for each operation.
+            (first, Self::Multi { parts, .. }) if outcomes.len() < parts.len() => first,
             // After an error, a client may not send the rest of its watches.
             (_, Self::Watches { .. }) => failures.find(|it| *it != Code::NoAuth),
             (_, Self::Known { result: Err(code), .. }) => Some(*code),
@@ -82,8 +83,6 @@ impl Expected {
         if matches!(self, Self::Watches { is_last: false }) && end.is_none() {
             return Ok(());
         }
-        let is_hidden = mutant!(ZxidBeforeWatches, self.may_precede_watches(error), false);
-        let zxid = if is_hidden { 0 } else { zxid };
         reply(out, (xid, zxid), error, |out| match self {
             Self::One { opcode } => outcomes.iter().for_each(|it| reply::outcome(out, *opcode, it)),
             Self::Multi { opcode, parts } => reply::multi(out, *opcode, parts, outcomes),
@@ -101,7 +100,7 @@ impl Expected {
 
     /// Whether the client may get this reply before its watches are set again. It must then learn no zxid: its next
     /// connection would ask only for the events after that one. Clients send many watches in several requests.
-    const fn may_precede_watches(&self, error: Option<Code>) -> bool {
+    pub(super) const fn may_precede_watches(&self, error: Option<Code>) -> bool {
         matches!(
             (error, self),
             (Some(Code::SessionExpired | Code::SessionMoved), _)

@@ -20,7 +20,7 @@ use super::wire::{Input, frame_length};
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use base::Revision;
+use base::{Revision, mutant};
 use bytes::Bytes;
 use expected::Expected;
 use handshake::Handshake;
@@ -49,7 +49,7 @@ pub struct Connection {
     watches: Option<(i32, WatchList)>,
     /// The error of an earlier step of the request that is answered next.
     earlier_error: Option<Code>,
-    /// The newest zxid that the client has been told.
+    /// The newest zxid that the client knows. A pong repeats it, because a pong can overtake a `setWatches`.
     zxid: i64,
 }
 
@@ -266,19 +266,19 @@ impl Connection {
         });
         if let Phase::Connecting(handshake) = &self.phase {
             let session = handshake.answer(response, &self.settings, out)?;
-            self.zxid = session.map_or(self.zxid, |it| it.owner.0.cast_signed());
             self.phase = session.map_or(Phase::ReadOnly, Phase::Session);
             return Ok(());
         }
         let (xid, expected) =
             self.pending.pop_front().ok_or(Disconnect("a response has no request"))?;
+        let mut served = self.zxid;
         let (outcomes, refusal) = match response {
             Ok(Reply { zxid, outcomes }) => {
                 // Only a node without a leader can be behind its client.
                 if zxid.0.cast_signed() < self.zxid && matches!(self.phase, Phase::ReadOnly) {
                     return Err(Disconnect::CLIENT_AHEAD);
                 }
-                self.zxid = self.zxid.max(zxid.0.cast_signed());
+                served = served.max(zxid.0.cast_signed());
                 (outcomes, None)
             }
             Err(why) => (Vec::new(), expected.refusal(why)?),
@@ -287,7 +287,10 @@ impl Connection {
         if matches!(expected, Expected::Watches { is_last: false }) {
             self.earlier_error = error;
         }
-        expected.answer((xid, self.zxid), (&outcomes, error), out)
+        let is_hidden = mutant!(ZxidBeforeWatches, expected.may_precede_watches(error), false);
+        let zxid = if is_hidden { 0 } else { served };
+        self.zxid = self.zxid.max(zxid);
+        expected.answer((xid, zxid), (&outcomes, error), out)
     }
 
     /// Appends a watch event.

@@ -265,7 +265,7 @@ impl Client {
             (Asked::Connect(_), _) => self.resume(newest, world),
             // The connection breaks while the watches are set again.
             (Asked::LogIn | Asked::SetWatches(_), _)
-                if self.phase == Phase::Random && self.prng.chance(1, 12) =>
+                if self.phase == Phase::Random && self.prng.chance(1, 4) =>
             {
                 self.disconnect(world);
             }

@@ -369,8 +369,6 @@ mutants! {
     ResponseOvertakesEvents,
     /// A connection's writes have no sequence number, so one that is proposed again takes effect twice.
     PipelinedWritesNotNumbered,
-    /// A read does not wait for the state that the connection's earlier responses have shown.
-    ReadIgnoresEarlierResponses,
     /// A read is answered, and sets its watch, although later changes have been passed to the watches.
     OvertakenReadNotRepeated,
     /// A ZooKeeper client learns a zxid before all its watches are set again.

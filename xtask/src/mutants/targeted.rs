@@ -140,6 +140,11 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
         test: "crates/node/tests/suite/leases.rs",
         protocol: "",
     },
+    TargetedMutant {
+        name: "OvertakenReadNotRepeated",
+        test: "crates/node/tests/suite/connections.rs",
+        protocol: "",
+    },
     lost("RequestToOldProcessExecuted"),
     turnover("OldReplicaVoteForgotten"),
     turnover("ReplicaRemovedBeforeMove"),

@@ -99,9 +99,7 @@ impl RequestQueue {
         let mut request = (**self.requests.front()?).clone();
         let Request { body: Body::Write(command), caller, sequence, .. } = &mut request else {
             self.state = State::Running(Batch { requests: 1, is_uncertain: false });
-            let session =
-                mutant!(ReadIgnoresEarlierResponses, Arc::clone(&self.seen), Arc::default());
-            return Some(Request { session: Some(session), ..request });
+            return Some(Request { session: Some(Arc::clone(&self.seen)), ..request });
         };
         let most = earlier.map_or(if self.singly == 0 { usize::MAX } else { 1 }, |it| it.requests);
         let later = self.requests.iter().take(most).skip(1).map_while(|it| match &it.body {

@@ -1,6 +1,7 @@
 //! Tokens, policies, and what their rules allow.
 
-use super::{CONFLICT, Model, Rows, require};
+use super::state::{CONFLICT, Model, require};
+use super::table::Rows;
 use consul::{
     ANONYMOUS, AclPolicy, Grant, MANAGEMENT, Refusal, Resource, Rule, Secret, Token, Uuid,
 };

@@ -2,7 +2,8 @@
 
 use super::acl::Caller;
 use super::pairs::depends_on;
-use super::{CONFLICT, Model, OnNode, Rows, on_node, require};
+use super::state::{CONFLICT, Model, on_node, require};
+use super::table::{OnNode, Rows};
 use consul::{
     Check, Health, Monitor, Node, Op, Refusal, Report, Resource, Service, Target, Turn, Verb,
 };

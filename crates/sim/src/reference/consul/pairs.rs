@@ -1,8 +1,8 @@
 //! Pairs, their locks, and the sessions that hold those.
 
 use super::acl::Caller;
-use super::table::Shown;
-use super::{CONFLICT, Model, Rows, on_node, require};
+use super::state::{CONFLICT, Model, on_node, require};
+use super::table::{Rows, Shown};
 use base::Revision;
 use consul::{Health, Op, Pair, Refusal, Resource, Row, Session, Uuid, Verb};
 
@@ -11,6 +11,20 @@ pub(super) fn depends_on(session: &Session, check: &str) -> bool {
     [&session.node_checks, &session.service_checks]
         .iter()
         .any(|ids| ids.iter().any(|id| id == check))
+}
+
+/// `get-tree` needs no right: it leaves out what the caller may not read.
+fn may(caller: &Caller, verb: Verb, key: &str) -> bool {
+    match verb {
+        Verb::GetTree => true,
+        Verb::DeleteTree => caller.writes_tree(key),
+        Verb::Get
+        | Verb::GetOrEmpty
+        | Verb::CheckIndex
+        | Verb::CheckSession
+        | Verb::CheckNotExists => caller.reads(Resource::Key, key),
+        _ => caller.writes(Resource::Key, key),
+    }
 }
 
 impl Model {
@@ -22,21 +36,11 @@ impl Model {
         key: &String,
         sent: Pair,
     ) -> Result<Rows, Refusal> {
-        match op.verb {
-            Verb::GetTree => {
-                let keys =
-                    self.keys_below(key).into_iter().filter(|it| caller.reads(Resource::Key, it));
-                return Ok(keys.flat_map(|it| self.pairs.row(&it)).collect());
-            }
-            Verb::DeleteTree => require(caller.writes_tree(key), Refusal::Denied)?,
-            Verb::Get
-            | Verb::GetOrEmpty
-            | Verb::CheckIndex
-            | Verb::CheckSession
-            | Verb::CheckNotExists => {
-                caller.must_read(Resource::Key, key)?;
-            }
-            _ => caller.must_write(Resource::Key, key)?,
+        require(may(caller, op.verb, key), Refusal::Denied)?;
+        if op.verb == Verb::GetTree {
+            let keys =
+                self.keys_below(key).into_iter().filter(|it| caller.reads(Resource::Key, it));
+            return Ok(keys.flat_map(|it| self.pairs.row(&it)).collect());
         }
         let exists = self.pairs.get(key).is_some();
         let old = self.pairs.get(key).cloned().unwrap_or_default();

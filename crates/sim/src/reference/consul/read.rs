@@ -2,7 +2,8 @@
 
 use super::acl::Caller;
 use super::catalog::subject_of;
-use super::{Model, Rows, on_node, require};
+use super::state::{Model, on_node, require};
+use super::table::Rows;
 use consul::{Failure, Monitor, Query, Read, Refusal, Resource, Response, Row, Value};
 
 impl Model {

@@ -1,11 +1,39 @@
 //! A map whose values have a `CreateIndex` and a `ModifyIndex`.
 
-use super::{Clock, OnNode, Rows, Runner};
 use base::Revision;
 use bytes::Bytes;
 use consul::{AclPolicy, Check, Event, Node, Pair, Row, Service, Session, Token, Uuid, Value};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
+
+pub(super) type Rows = Vec<Arc<Row>>;
+
+/// The name of a node in lower case, and the id of one of its services or checks.
+pub(super) type OnNode = (String, String);
+
+/// Counts the commands that have changed something.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct Clock {
+    pub(super) commands: u64,
+    /// Whether the running command has.
+    pub(super) has_changed: bool,
+}
+
+/// A member that runs health checks.
+#[derive(Clone, PartialEq, Debug)]
+pub(super) struct Runner {
+    pub(super) member: u64,
+    pub(super) timer: i64,
+}
+
+impl Clock {
+    /// Notes a change, and returns the revision of the running command. That of the empty state is 1.
+    pub(super) const fn tick(&mut self) -> Revision {
+        self.has_changed = true;
+        Revision(self.commands + 2)
+    }
+}
 
 /// A clone shares the map until one of the two is written.
 #[derive(Clone, Debug)]

@@ -1,7 +1,7 @@
 //! Queries. The model has no watches: it only says what one that is set again has missed.
 
-use super::Model;
 use super::rules::{allows, below, parent_of, text};
+use super::state::Model;
 use bytes::Bytes;
 use zookeeper::permission::{ADMIN, READ};
 use zookeeper::{

@@ -1,10 +1,8 @@
 //! The rules for paths, ACLs and quotas.
 
-use super::{Model, Znode};
+use super::state::{Model, Znode};
 use core::net::Ipv4Addr;
 use zookeeper::{Acl, Code, Identity, Path, Scheme};
-
-pub(super) const FIXED: [&str; 4] = ["/", "/zookeeper", "/zookeeper/config", "/zookeeper/quota"];
 
 /// Bytes that are not UTF-8 become U+FFFD, which no legal path has.
 pub(super) fn text(path: &Path) -> String {

@@ -1,7 +1,7 @@
 //! Transactions. The checks of each operation are in the order in which ZooKeeper makes them.
 
-use super::rules::{FIXED, Usage, parent_of, require_legal, text};
-use super::{Model, Znode};
+use super::rules::{Usage, parent_of, require_legal, text};
+use super::state::{FIXED, Model, Znode};
 use bytes::Bytes;
 use zookeeper::permission::{ADMIN, CREATE, DELETE, READ, WRITE};
 use zookeeper::{Attachment, Code, Event, Identity, Mode, Op, Outcome, Stat};

@@ -1,0 +1,185 @@
+//! Executes commands, and keeps their timers.
+
+use super::acl::Caller;
+use super::state::{Model, on_node};
+use super::table::{Rows, Runner};
+use base::Revision;
+use consul::{
+    Action, Command, Event, Failure, Op, Pair, Refusal, Resource, Response, Row, Target, Value,
+    Verb,
+};
+use std::sync::Arc;
+
+const EVENTS_KEPT: usize = 256;
+const RUNNER_TTL_MS: u64 = 3000;
+
+impl Model {
+    /// The newest revision.
+    #[must_use]
+    pub const fn revision(&self) -> Revision {
+        Revision(self.clock.commands + 1)
+    }
+
+    /// Executes a command at this log time, on a copy that is dropped if it fails.
+    pub fn apply(&mut self, command: &Command, log_time: u64) -> Response {
+        let mut draft = Self { log_time, ..self.clone() };
+        let result = draft.run(command);
+        if result.is_ok() {
+            draft.clock.commands += u64::from(core::mem::take(&mut draft.clock.has_changed));
+            draft.drop_unused_timers();
+            *self = draft;
+        }
+        self.respond(result)
+    }
+
+    /// Restarts the TTL of the session in a response that a client has got again.
+    pub fn on_repeated(&mut self, response: &Response, log_time: u64) {
+        if let Some(session) = response.rows.first().and_then(|row| row.session()) {
+            self.timers.renew(session.timer, log_time);
+        }
+    }
+
+    pub(super) fn respond(&self, result: Result<Rows, Vec<Failure>>) -> Response {
+        let revision = self.revision();
+        let empty = Response { revision, index: revision, ..Response::default() };
+        match result {
+            Ok(rows) => Response { rows, ..empty },
+            Err(failures) => Response { failures, ..empty },
+        }
+    }
+
+    fn run(&mut self, Command { token, agent, action }: &Command) -> Result<Rows, Vec<Failure>> {
+        // The bootstrap needs no token.
+        let caller = self.identify(token.filter(|_| !matches!(action, Action::Bootstrap(_))))?;
+        if let Some(agent) = agent {
+            self.register_agent(agent, caller.writes(Resource::Node, &agent.name));
+        }
+        match action {
+            Action::Txn { ops, wants_rows } => {
+                let rows = self.transact(&caller, ops)?;
+                return Ok(if *wants_rows { rows } else { Vec::new() });
+            }
+            Action::CreateSession(session) => return Ok(self.create_session(&caller, session)?),
+            Action::DestroySession(id) => self.destroy_session(&caller, *id)?,
+            Action::Fire(event) => return Ok(self.fire(&caller, event)?),
+            Action::Bootstrap(token) => return Ok(self.bootstrap(token)?),
+            Action::SetToken { token, is_update } => {
+                return Ok(self.set_token(&caller, token, *is_update)?);
+            }
+            Action::DeleteToken(accessor) => self.delete_token(&caller, *accessor)?,
+            Action::SetPolicy { policy, is_update } => {
+                return Ok(self.set_policy(&caller, policy, *is_update)?);
+            }
+            Action::DeletePolicy(id) => self.delete_policy(&caller, *id)?,
+            Action::Members(members) => self.set_members(members),
+            Action::Join(member) => return Ok(self.join(*member)),
+            Action::Reports { member, reports } => {
+                reports.iter().for_each(|it| self.report(*member, it))
+            }
+            Action::Expire { ids } => ids.iter().for_each(|id| self.expire(*id)),
+            Action::Renew { new_leader, ids } => {
+                self.timers.on_renewals(*new_leader, ids, self.log_time)
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// Tries all operations, also after a failed one.
+    pub(super) fn transact(&mut self, caller: &Caller, ops: &[Op]) -> Result<Rows, Vec<Failure>> {
+        let mut all = Vec::new();
+        let mut failures = Vec::new();
+        for (place, op) in (0..).zip(ops) {
+            let result = match &op.target {
+                Target::Pair { key, value, flags, session } => {
+                    let sent = Pair {
+                        value: value.clone(),
+                        flags: *flags,
+                        lock_index: 0,
+                        session: *session,
+                    };
+                    self.on_pair(caller, op, key, sent)
+                }
+                Target::Node(node) => self.on_node(caller, op, node),
+                Target::Service(service) => self.on_service(caller, op, service, ops),
+                Target::Check(check) => self.on_check(caller, op, check),
+            };
+            let is_get = matches!(op.verb, Verb::Get | Verb::GetOrEmpty | Verb::GetTree);
+            match result {
+                Ok(rows) => all.extend(
+                    rows.into_iter().map(|row| if is_get { row } else { without_value(row) }),
+                ),
+                Err(why) => failures.push(Failure { op: place, why }),
+            }
+        }
+        if failures.is_empty() { Ok(all) } else { Err(failures) }
+    }
+
+    fn fire(&mut self, caller: &Caller, event: &Event) -> Result<Rows, Refusal> {
+        caller.must_write(Resource::Event, &event.name)?;
+        let revision = self.clock.tick();
+        self.events.set(revision, event.clone(), &mut self.clock);
+        if let [oldest, kept @ ..] = &self.events.keys(|_| true)[..]
+            && kept.len() == EVENTS_KEPT
+        {
+            self.events.remove(oldest, &mut self.clock);
+        }
+        Ok(self.events.row(&revision))
+    }
+
+    fn join(&mut self, member: u64) -> Rows {
+        if let Some(runner) = self.runners.get(&member) {
+            self.timers.renew(runner.timer, self.log_time);
+        } else {
+            let timer = self.start_timer(RUNNER_TTL_MS);
+            self.runners.set(member, Runner { member, timer }, &mut self.clock);
+        }
+        self.runners.row(&member)
+    }
+
+    /// Timers are numbered from 1. The time 0 needs none, and gives the number 0.
+    pub(super) fn start_timer(&mut self, ms: u64) -> i64 {
+        if ms == 0 {
+            return 0;
+        }
+        self.timers_started += 1;
+        self.timers.start(self.timers_started, ms, self.log_time);
+        self.timers_started
+    }
+
+    fn drop_unused_timers(&mut self) {
+        let mut used: Vec<i64> = self.delays.values().copied().collect();
+        used.extend(self.sessions.values().map(|it| it.timer));
+        used.extend(self.checks.values().flat_map(|it| [it.ttl_timer, it.critical_timer]));
+        used.extend(self.tokens.values().map(|it| it.timer));
+        used.extend(self.runners.values().map(|it| it.timer));
+        self.timers.retain(|id| used.contains(&id));
+    }
+
+    fn expire(&mut self, timer: i64) {
+        if !self.timers.is_over(timer, self.log_time) {
+            return;
+        }
+        self.delays.retain(|_, it| *it != timer);
+        self.end_sessions(|it| it.timer == timer);
+        for key in self.checks.keys(|it| it.ttl_timer == timer) {
+            self.expire_check(&key);
+        }
+        let critical = self.checks.values().find(|it| it.critical_timer == timer);
+        if let Some(service) = critical.map(|it| on_node(&it.node, &it.service_id)) {
+            self.delete_service(&service);
+        }
+        for accessor in self.tokens.keys(|it| it.timer == timer) {
+            self.tokens.remove(&accessor, &mut self.clock);
+        }
+        for member in self.runners.keys(|it| it.timer == timer) {
+            self.runners.remove(&member, &mut self.clock);
+        }
+    }
+}
+
+fn without_value(mut row: Arc<Row>) -> Arc<Row> {
+    if let Value::Pair(pair) = &mut Arc::make_mut(&mut row).value {
+        pair.value.clear();
+    }
+    row
+}

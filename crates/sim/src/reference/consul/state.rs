@@ -1,0 +1,38 @@
+//! The state: one map for each kind of value.
+
+use super::table::{Clock, OnNode, Runner, Table};
+use crate::reference::timers::Timers;
+use base::Revision;
+use consul::{AclPolicy, Check, Event, Node, Pair, Refusal, Service, Session, Token, Uuid};
+use std::collections::BTreeMap;
+
+pub(super) const CONFLICT: Refusal = Refusal::Conflict(String::new());
+
+/// The state of a keyspace.
+#[derive(Clone, Default, Debug)]
+pub struct Model {
+    pub(super) pairs: Table<String, Pair>,
+    pub(super) sessions: Table<Uuid, Session>,
+    /// By their names in lower case.
+    pub(super) nodes: Table<String, Node>,
+    pub(super) services: Table<OnNode, Service>,
+    pub(super) checks: Table<OnNode, Check>,
+    pub(super) events: Table<Revision, Event>,
+    pub(super) tokens: Table<Uuid, Token>,
+    pub(super) policies: Table<Uuid, AclPolicy>,
+    pub(super) runners: Table<u64, Runner>,
+    /// The timer of each key's lock delay.
+    pub(super) delays: BTreeMap<String, i64>,
+    pub(super) timers: Timers,
+    pub(super) timers_started: i64,
+    pub(super) log_time: u64,
+    pub(super) clock: Clock,
+}
+
+pub(super) fn on_node(node: &str, id: &str) -> OnNode {
+    (node.to_ascii_lowercase(), id.into())
+}
+
+pub(super) fn require(holds: bool, otherwise: Refusal) -> Result<(), Refusal> {
+    if holds { Ok(()) } else { Err(otherwise) }
+}

@@ -143,6 +143,11 @@ impl DataModel for Data {
         self.now.revision = Revision(self.now.revision.0.saturating_add(by));
         self.history.clear();
     }
+
+    fn validate(&self) {
+        let ends_now = self.history.back().is_none_or(|last| *last == self.now);
+        base::invariant!(I194, ends_now && self.history.len() <= HISTORY_MAX);
+    }
 }
 
 /// The whole state fits in the first chunk.
@@ -340,5 +345,15 @@ mod tests {
     fn a_watch_of_an_empty_counter_advances_past_revision_zero() {
         let page = Data::default().changes(&WatchFilter, Revision::ZERO, 9).unwrap();
         assert!(page.events.is_empty() && page.next > Revision::ZERO);
+    }
+
+    #[test]
+    fn the_history_is_bounded_and_ends_with_the_current_value() {
+        let mut data = Data::default();
+        for _ in 0..=HISTORY_MAX {
+            data.apply(&Command::Add(1), 0, &|| true);
+            data.validate();
+        }
+        assert_eq!(data.history.len(), HISTORY_MAX);
     }
 }

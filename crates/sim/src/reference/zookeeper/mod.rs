@@ -1,0 +1,9 @@
+//! The reference model of ZooKeeper's data (ZooKeeper Programmer's Guide, and docs/zookeeper/differences.md).
+
+mod commands;
+mod read;
+mod rules;
+mod state;
+mod write;
+
+pub use state::Model;

@@ -2,53 +2,39 @@
 //! client leaves.
 
 use super::call::{Authenticated, Call};
-use crate::auth::audit::{Audit, PendingAudit};
-use crate::auth::authenticator::Authenticator;
-use crate::auth::logins::Logins;
+use super::gate::Gate;
+use super::settings::CallSettings;
+use crate::auth::audit::PendingAudit;
 use crate::auth::status::{failure, mismatch, refusal, refused, users_status};
 use crate::config::ServerConfig;
-use crate::error::ServerError;
 use crate::lane::event_loop::Execution;
 use crate::lane::inbox::Inbox;
 use crate::lane::item::InboxItem;
-use crate::lane::node_view::Leaderless;
+use crate::lane::leaders::Leaders;
 use crate::lane::node_view::NodeView;
 use crate::lane::responses::{Responder, ResponseQueue, ResponseSlot};
 use crate::lane::watch_queue::WatchQueue;
 use crate::metrics::events::RecordedEvent;
 use crate::metrics::{InboxDepth, Metrics};
 use crate::os::clock;
-use crate::transport::budget::share::{Share, Shares};
-use crate::transport::identity::Origin;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
-use api::etcd::kv::{KvRequest, RequestLimits};
+use api::etcd::kv::KvRequest;
 use base::consistency::Freshness;
 use base::{KeyspaceId, RequestId, WatchKey};
 use bytes::Bytes;
 use etcd::{LeaseQuery, Query};
-use http::HeaderMap;
 use metadata::users::{Need, UsersQuery, UsersResponse};
 use model::contract::Response as _;
 use model::{Unavailable, UnknownOutcome};
 use node::event::KeyspaceStatus;
 use node::event::{
-    Body, Caller, Consistency, Event, NO_TERM, Request, RequestError, Response, Served,
-    ServiceResponse, StateQuery, WatchOpen,
+    Body, Consistency, Event, NO_TERM, Request, RequestError, Response, Served, ServiceResponse,
+    StateQuery, WatchOpen,
 };
-use proto::trimaranpb::OpenPorts;
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
-use tokio::time::{Instant, timeout_at};
-
-/// Election timeouts after which a stream that requires a leader fails without one, as in etcd.
-const ELECTIONS_WITHOUT_LEADER: u32 = 3;
-
-/// Backups that are streamed at one time.
-const BACKUPS_MAX: usize = 4;
+use tokio::sync::{Semaphore, oneshot, watch};
 
 /// Revocations that read or hold the keys of a lease for the audit log at one time, and how many keys do not count.
 const KEY_LISTS_MAX: usize = 32;
@@ -62,24 +48,11 @@ pub(crate) struct Dispatcher {
     metrics: Arc<Metrics>,
     next: Arc<AtomicU64>,
     closing: watch::Receiver<bool>,
-    /// The interval between watch progress notifications.
-    notices: Duration,
-    /// The keyspaces without a leader, and how long calls that require one tolerate that.
-    leaderless: watch::Receiver<Leaderless>,
-    leaderless_timeout: Duration,
-    /// Limits concurrent backups.
-    backups: Arc<Semaphore>,
-    /// Held during a search for a lease in all keyspaces.
-    searches: Arc<Semaphore>,
     /// Limits the lists of keys that are held for the audit log.
     key_lists: Arc<Semaphore>,
-    pub(super) authenticator: Arc<Authenticator>,
-    logins: Arc<Logins>,
-    audit: Option<Arc<Audit>>,
-    open_ports: OpenPorts,
-    pub(crate) request_limits: RequestLimits,
-    /// [`ServerConfig::published_urls`].
-    pub(crate) published_urls: Arc<[String]>,
+    pub(crate) gate: Arc<Gate>,
+    pub(crate) leaders: Leaders,
+    pub(crate) settings: Arc<CallSettings>,
 }
 
 /// Requests that are submitted together, so that the lane wakes once.
@@ -99,152 +72,29 @@ impl Batch {
 impl Dispatcher {
     pub(crate) fn new(
         config: &ServerConfig,
-        (inbox, node_view, metrics): (Arc<Inbox>, Arc<NodeView>, Arc<Metrics>),
-        (authenticator, logins): (Arc<Authenticator>, Logins),
+        inbox: Arc<Inbox>,
+        node_view: Arc<NodeView>,
+        metrics: Arc<Metrics>,
+        gate: Gate,
         closing: watch::Receiver<bool>,
-    ) -> Result<Self, ServerError> {
-        let lost = metrics.counted.audit_lost.clone();
-        let audit =
-            config.audit.clone().map(|it| Audit::open(it, Arc::clone(&authenticator), lost));
-        Ok(Self {
+    ) -> Self {
+        Self {
             // Start at a random value, so that ids from an earlier incarnation are not reused.
             next: Arc::new(AtomicU64::new(clock::random() >> 2)),
-            notices: config.progress_notices,
-            leaderless: node_view.leaderless(),
-            leaderless_timeout: config.election * ELECTIONS_WITHOUT_LEADER,
-            backups: Arc::new(Semaphore::new(BACKUPS_MAX)),
-            searches: Arc::new(Semaphore::new(1)),
             key_lists: Arc::new(Semaphore::new(KEY_LISTS_MAX)),
-            logins: Arc::new(logins),
-            audit: audit.transpose()?.map(Arc::new),
-            open_ports: config.open_ports(),
-            request_limits: config.request_limits,
-            published_urls: config.published_urls().into(),
+            gate: Arc::new(gate),
+            leaders: Leaders::new(&node_view, config.election),
+            settings: Arc::new(CallSettings::new(config)),
             inbox,
             node_view,
             metrics,
             closing,
-            authenticator,
-        })
-    }
-
-    /// Identifies the caller of a request with these headers.
-    pub(crate) fn authenticate(
-        &self,
-        origin: &Origin,
-        headers: &HeaderMap,
-    ) -> Result<Call, Status> {
-        self.authenticator.authenticate(origin, headers)
-    }
-
-    /// Whether this node knows that callers need a user.
-    pub(crate) fn requires_users(&self) -> bool {
-        self.authenticator.is_enabled()
-    }
-
-    /// Whether the caller has no user although it needs one.
-    pub(crate) fn is_stranger(&self, call: &Call) -> bool {
-        matches!(call.caller(), Caller::Anonymous) && self.requires_users()
-    }
-
-    /// The share of the budgets that a call is charged to.
-    pub(crate) fn share_of(&self, call: &Call, origin: &Origin, shares: &mut Shares) -> Arc<Share> {
-        let from = call.address().unwrap_or(origin.from);
-        match call.caller() {
-            Caller::User { name, .. } | Caller::Token { name } => {
-                shares.of_user(Some(name.clone()), from)
-            }
-            _ if self.requires_users() => shares.of_stranger(from),
-            _ => shares.of_user(None, from),
-        }
-    }
-
-    /// How the node listens beyond loopback.
-    pub(crate) const fn open_ports(&self) -> OpenPorts {
-        self.open_ports
-    }
-
-    /// The audit log, if enabled.
-    pub(crate) fn audit(&self) -> Option<&Arc<Audit>> {
-        self.audit.as_ref()
-    }
-
-    /// Audits a call that was refused for its token, or for the lack of one, before it became a request.
-    pub(crate) fn audit_stranger(&self, path: &str, from: IpAddr, why: &Status) {
-        if let Some(audit) = self.audit()
-            && [Status::INVALID_TOKEN, Status::USER_EMPTY].contains(why)
-        {
-            audit.unauthenticated(path, from, &why.text);
-        }
-    }
-
-    /// Audits a call that was refused before it became a request, whether or not its caller is known.
-    pub(super) fn audit_refusal(&self, call: &Call, operation: &str, why: &Status) {
-        if *why != Status::PERMISSION_DENIED {
-            return call
-                .address()
-                .into_iter()
-                .for_each(|from| self.audit_stranger(operation, from, why));
-        }
-        let request = call.read(StateQuery::Users(UsersQuery::Right(Need::Root)));
-        if let Some(mut record) = self.audit().and_then(|audit| audit.record(&request)) {
-            record.rename(operation, "");
-            record.end(Err(&why.text));
-        }
-    }
-
-    /// Logs and audits certificate errors, but not closed connections.
-    pub(crate) fn log_tls_failure(&self, from: SocketAddr, why: &std::io::Error) {
-        if let Some(why) = tls::TlsFailure::of(why) {
-            tracing::warn!(%from, %why, "refused a client");
-            if let Some(audit) = self.audit() {
-                audit.refused_handshake(from.ip(), &why.to_string());
-            }
         }
     }
 
     /// Whether this node has started without a vote that it should have, and is not ready yet.
     pub(crate) fn is_joining(&self) -> bool {
         self.node_view.is_joining.load(Ordering::Relaxed)
-    }
-
-    /// False while a keyspace is known to have no leader.
-    pub(crate) fn has_leader(&self, keyspace: KeyspaceId) -> bool {
-        !self.leaderless.borrow().contains_key(&keyspace)
-    }
-
-    /// Completes once [`Self::has_leader`] holds.
-    pub(crate) fn leader_known(
-        &self,
-        keyspace: KeyspaceId,
-    ) -> impl Future<Output = ()> + Send + use<> {
-        let mut leaderless = self.leaderless.clone();
-        // A closed channel means shutdown, which is reported elsewhere.
-        async move { drop(leaderless.wait_for(|all| !all.contains_key(&keyspace)).await) }
-    }
-
-    /// Completes once a keyspace has had no leader for the leaderless timeout. With `begun`, the timeout starts no
-    /// earlier than that, so that a new watch waits as long as existing ones did.
-    pub(crate) fn leader_lost(
-        &self,
-        keyspace: KeyspaceId,
-        begun: Option<Instant>,
-    ) -> impl Future<Output = ()> + Send + use<> {
-        let mut leaderless = self.leaderless.clone();
-        let leaderless_timeout = self.leaderless_timeout;
-        let is_lost = move |all: &Leaderless| all.contains_key(&keyspace);
-        async move {
-            // A closed channel means shutdown, which is reported elsewhere.
-            while let Ok(since) =
-                leaderless.wait_for(is_lost).await.map(|all| all.get(&keyspace).copied())
-            {
-                let until = since.max(begun).unwrap_or_else(Instant::now) + leaderless_timeout;
-                if timeout_at(until, leaderless.wait_for(|all| !is_lost(all))).await.is_err() {
-                    return;
-                }
-            }
-            std::future::pending().await
-        }
     }
 
     /// The health of a keyspace, as this node knows it. It shows no key and no user, so every front end may ask.
@@ -256,21 +106,6 @@ impl Dispatcher {
             Response::KeyspaceStatus(status) => Ok(*status),
             _ => Err(node::event::BadRequest::NoSuchKeyspace.into()),
         }
-    }
-
-    /// A permit to stream a backup, if one is free.
-    pub(crate) fn try_backup_permit(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.backups).try_acquire_owned().ok()
-    }
-
-    /// The permit to search all keyspaces, if it is free.
-    pub(crate) fn try_search_permit(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.searches).try_acquire_owned().ok()
-    }
-
-    /// The interval between watch progress notifications.
-    pub(crate) const fn notice_interval(&self) -> Duration {
-        self.notices
     }
 
     /// Sends a request to the lane and awaits the response. If the future is dropped, the lane forgets the request.
@@ -330,10 +165,10 @@ impl Dispatcher {
         request: Authenticated<Request>,
         bytes: usize,
     ) -> Result<(Response, Header), RequestError> {
-        let mut record = self.audit().and_then(|audit| audit.record(&request));
+        let mut record = self.gate.audit().and_then(|audit| audit.record(&request));
         let mut _turn = None;
         if let Some(record) = &mut record
-            && let Some(lease) = self.audit().and_then(|audit| audit.revoked_lease(&request))
+            && let Some(lease) = self.gate.audit().and_then(|audit| audit.revoked_lease(&request))
         {
             let turn = self.key_lists.acquire().await;
             // A revocation whose keys cannot be logged is not submitted.
@@ -362,7 +197,7 @@ impl Dispatcher {
         request: Authenticated<Request>,
         bytes: usize,
     ) -> Result<(Response, Freshness), RequestError> {
-        let record = self.audit().and_then(|audit| audit.record(&request));
+        let record = self.gate.audit().and_then(|audit| audit.record(&request));
         let (response, served) = self.round_trip(request, bytes, record).await?;
         Ok((response, served.map_or(Freshness::UNKNOWN, |it| it.freshness)))
     }
@@ -443,11 +278,6 @@ impl Dispatcher {
         self.inbox.waits()
     }
 
-    /// The password checker.
-    pub(crate) fn logins(&self) -> &Logins {
-        &self.logins
-    }
-
     /// Checks that the caller has this right, for operations that the lane does not perform. The audit log names
     /// the operation by `verb` and `target`.
     pub(crate) async fn permit(
@@ -458,7 +288,7 @@ impl Dispatcher {
     ) -> Result<(), tonic::Status> {
         let query = StateQuery::Users(UsersQuery::Right(right));
         let request = call.read(query).with(Consistency::EVENTUAL);
-        let mut record = self.audit().and_then(|audit| audit.record(&request));
+        let mut record = self.gate.audit().and_then(|audit| audit.record(&request));
         record.iter_mut().for_each(|it| it.rename(verb, target));
         match self.exchange(request, 0, record).await.map_err(refused)? {
             (Response::Users(Ok(UsersResponse::Done)), _) => Ok(()),
@@ -550,8 +380,13 @@ impl Drop for ForgetGuard<'_> {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
+    use crate::auth::authenticator::Authenticator;
+    use crate::auth::authenticator::logins::Logins;
+    use crate::transport::identity::Origin;
     use base::{ClusterId, NodeId, Revision};
+    use http::HeaderMap;
     use std::collections::VecDeque;
+    use std::time::Duration;
     use tokio::time::timeout;
 
     /// A dispatcher that no lane serves, and the switch that closes it.
@@ -559,10 +394,10 @@ pub(crate) mod tests {
         let node_view = Arc::new(NodeView::new(ClusterId(7), NodeId(1)));
         let metrics = Arc::new(Metrics::new(NodeId(1), config, Vec::new()));
         let authenticator = Authenticator::new(ClusterId(7), &config.token_kind).expect("no files");
-        let users = (Arc::new(authenticator), Logins::new(4, tokio::runtime::Handle::current()));
+        let logins = Logins::new(4, tokio::runtime::Handle::current());
+        let gate = Gate::new(config, Arc::new(authenticator), logins, &metrics).expect("no files");
         let (open, closing) = watch::channel(false);
-        let lane = (Arc::new(Inbox::new()), node_view, metrics);
-        (Dispatcher::new(config, lane, users, closing).expect("no files"), open)
+        (Dispatcher::new(config, Arc::new(Inbox::new()), node_view, metrics, gate, closing), open)
     }
 
     fn dispatcher() -> (Dispatcher, Arc<Inbox>, watch::Sender<bool>) {
@@ -607,7 +442,8 @@ pub(crate) mod tests {
             without_lane(&ServerConfig { audit: Some(policy), ..ServerConfig::new("", "") });
         let revoke = Body::Write(etcd::Command::LeaseRevoke { id: 7 }.into());
         let origin = Origin::plain([127, 0, 0, 1].into(), KeyspaceId::DEFAULT);
-        let revoke = dispatcher.authenticate(&origin, &HeaderMap::new()).unwrap().request(revoke);
+        let revoke =
+            dispatcher.gate.authenticate(&origin, &HeaderMap::new()).unwrap().request(revoke);
         let all = (0..2 * KEY_LISTS_MAX).map(|_| Box::pin(dispatcher.request(revoke.clone())));
         let mut all: Vec<_> = all.collect();
         for asking in &mut all {
@@ -633,20 +469,23 @@ pub(crate) mod tests {
         let (dispatcher, _inbox, _open) = dispatcher();
         let node_view = &dispatcher.node_view;
         node_view.on_leader(KeyspaceId::DEFAULT, true);
-        assert!(dispatcher.has_leader(KeyspaceId::DEFAULT));
-        let mut leader_lost = Box::pin(dispatcher.leader_lost(KeyspaceId::DEFAULT, None));
+        assert!(dispatcher.leaders.has_leader(KeyspaceId::DEFAULT));
+        let mut leader_lost = Box::pin(dispatcher.leaders.leader_lost(KeyspaceId::DEFAULT, None));
         assert!(timeout(10 * LEADERLESS_TIMEOUT, &mut leader_lost).await.is_err());
         node_view.on_leader(KeyspaceId::DEFAULT, false);
-        assert!(!dispatcher.has_leader(KeyspaceId::DEFAULT));
+        assert!(!dispatcher.leaders.has_leader(KeyspaceId::DEFAULT));
         assert!(timeout(LEADERLESS_TIMEOUT / 2, &mut leader_lost).await.is_err());
         node_view.on_leader(KeyspaceId::DEFAULT, true);
         assert!(timeout(10 * LEADERLESS_TIMEOUT, &mut leader_lost).await.is_err());
         node_view.on_leader(KeyspaceId::DEFAULT, false);
         assert!(timeout(2 * LEADERLESS_TIMEOUT, &mut leader_lost).await.is_ok());
         assert!(
-            timeout(LEADERLESS_TIMEOUT / 2, dispatcher.leader_lost(KeyspaceId::DEFAULT, None))
-                .await
-                .is_ok(),
+            timeout(
+                LEADERLESS_TIMEOUT / 2,
+                dispatcher.leaders.leader_lost(KeyspaceId::DEFAULT, None)
+            )
+            .await
+            .is_ok(),
             "who comes later waits no more"
         );
     }

@@ -1,8 +1,8 @@
 //! What the node does with its own rights for users: it creates `root`, checks passwords and issues tokens.
 
+use super::authenticator::logins::Memory;
 use super::call::Call;
 use super::dispatcher::Dispatcher;
-use super::logins::Memory;
 use super::status::{mismatch, refusal};
 use api::etcd::error;
 use api::etcd::header::Header;
@@ -29,7 +29,7 @@ pub(crate) async fn create_root(dispatcher: &Dispatcher, password: String) {
             return;
         }
         if hash.is_none() {
-            hash = dispatcher.logins().hash(password.clone()).await.ok();
+            hash = dispatcher.gate.logins().hash(password.clone()).await.ok();
         }
         if let (Some(password), Ok(secret)) = (hash.clone(), secret()) {
             let change = Body::ChangeUsers(UsersChange::Begin { password, secret });
@@ -59,7 +59,7 @@ pub(crate) async fn warn_when_open(dispatcher: Dispatcher) {
                 "authentication is disabled: anyone who reaches the client port can read and change everything"
             );
         }
-        dispatcher.authenticator.changed().await;
+        dispatcher.gate.authenticator.changed().await;
     }
 }
 
@@ -88,7 +88,7 @@ pub(crate) async fn login(
 ) -> Result<String, Status> {
     let token = |revision| async move {
         ensure_secret(dispatcher).await?;
-        dispatcher.authenticator.token(name, revision).map_err(refusal)
+        dispatcher.gate.authenticator.token(name, revision).map_err(refusal)
     };
     with_password(dispatcher, call, (name, password, Memory::Forget), token).await
 }
@@ -115,11 +115,16 @@ pub(super) async fn with_password<T, F: Future<Output = Result<T, Status>>>(
         let (hash, revision) = user.map_err(refusal)?;
         // An empty password is never valid. bcrypt cannot tell it from one of zero bytes.
         let hash = hash.filter(|_| password.bytes().any(|byte| byte != 0));
-        dispatcher.logins().check((name, from), password, (hash, memory)).await.map_err(refusal)?;
+        dispatcher
+            .gate
+            .logins()
+            .check((name, from), password, (hash, memory))
+            .await
+            .map_err(refusal)?;
         grant(revision).await
     };
     let granted = granted.await;
-    if let Some(audit) = dispatcher.audit() {
+    if let Some(audit) = dispatcher.gate.audit() {
         audit.login(name, from, granted.as_ref().map(drop).map_err(Status::message));
     }
     granted
@@ -128,7 +133,7 @@ pub(super) async fn with_password<T, F: Future<Output = Result<T, Status>>>(
 /// Ensures that the cluster has a signing secret. The first login after a restore creates it.
 async fn ensure_secret(dispatcher: &Dispatcher) -> Result<(), Status> {
     for _ in 0..PAUSES_MAX {
-        if !dispatcher.authenticator.lacks_secret() {
+        if !dispatcher.gate.authenticator.lacks_secret() {
             break;
         }
         let change = Body::ChangeUsers(UsersChange::SetSecret(secret()?));

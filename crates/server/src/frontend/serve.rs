@@ -107,7 +107,7 @@ pub(crate) async fn serve(
     options: ServeOptions,
 ) {
     let (slots, mut closed) = ConnectionSlots::new(files_max(), &dispatcher.metrics().counted);
-    if dispatcher.open_ports().plain_peers {
+    if dispatcher.settings.open_ports.plain_peers {
         warn!("the peer port verifies no certificates: anyone who reaches it can act as a node");
     }
     let hot_meters = Method::ALL.map(|it| Arc::clone(dispatcher.metrics().calls.of(&it.path())));
@@ -125,8 +125,10 @@ pub(crate) async fn serve(
             () = dispatcher.closing() => return,
         }
     }
-    let budgets =
-        Arc::new(Budgets::new(&dispatcher.metrics().counted, dispatcher.request_limits.bytes));
+    let budgets = Arc::new(Budgets::new(
+        &dispatcher.metrics().counted,
+        dispatcher.settings.request_limits.bytes,
+    ));
     let routes = Arc::new(Routes::new(&dispatcher));
     let mut tasks = JoinSet::new();
     let consul = consul::start(&mut tasks, consul, &dispatcher, (&slots, &budgets));
@@ -153,7 +155,7 @@ pub(crate) async fn serve(
     });
     accepting.for_each(|task| _ = tasks.spawn(task));
     zookeeper::serve(&mut tasks, zookeeper, &dispatcher, (&slots, &budgets));
-    if dispatcher.open_ports().unverified_clients {
+    if dispatcher.settings.open_ports.unverified_clients {
         tasks.spawn(users::warn_when_open(dispatcher.clone()));
     }
     dispatcher.closing().await;
@@ -179,7 +181,7 @@ async fn serve_connection(
     let (socket, start, protocol) = tokio::select! {
         sniffed = sniffed => match sniffed {
             Some(Ok(Ok(sniffed))) => sniffed,
-            Some(Ok(Err(why))) => return shared.dispatcher.log_tls_failure(from, &why),
+            Some(Ok(Err(why))) => return shared.dispatcher.gate.log_tls_failure(from, &why),
             // Silent for too long.
             Some(Err(_)) => return,
             None => {

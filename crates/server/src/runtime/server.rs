@@ -1,8 +1,9 @@
 //! Starts and stops the components of a server in the right order.
 
 use crate::auth::authenticator::Authenticator;
+use crate::auth::authenticator::logins::Logins;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::logins::Logins;
+use crate::auth::gate::Gate;
 use crate::auth::probe::Probe;
 use crate::config::{Listen, ServerConfig, origin_in};
 use crate::error::ServerError;
@@ -145,8 +146,9 @@ impl Server {
         let mut server = Self::start_threads(config, (disk, lane), &inbox, shared)?;
         let watch_runtime = watch_runtime().map_err(ServerError::Threads)?;
         let logins = Logins::new(config.password_cost, watch_runtime.handle().clone());
-        let (lane, closing) = ((inbox, node_view, metrics), server.closing.subscribe());
-        let dispatcher = Dispatcher::new(config, lane, (authenticator, logins), closing)?;
+        let gate = Gate::new(config, authenticator, logins, &metrics)?;
+        let dispatcher =
+            Dispatcher::new(config, inbox, node_view, metrics, gate, server.closing.subscribe());
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .thread_name("sockets")
             .enable_all()

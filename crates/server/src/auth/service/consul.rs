@@ -103,18 +103,19 @@ impl ConsulKeyspace {
         };
         let secret = uri.query().and_then(api::consul::token_in).or_else(given).unwrap_or_default();
         // The token of a user is a JSON Web Token. Without any token, a certificate may name one.
-        let call =
-            if self.dispatcher.requires_users() && (secret.is_empty() || secret.contains('.')) {
-                let mut headers = headers.clone();
-                headers.remove("authorization");
-                match HeaderValue::from_str(&secret).ok().filter(|it| !it.is_empty()) {
-                    Some(token) => headers.insert("token", token),
-                    None => headers.remove("token"),
-                };
-                self.dispatcher.authenticate(origin, &headers)?
-            } else {
-                Call::new(Caller::Anonymous, origin, headers)?
+        let call = if self.dispatcher.gate.requires_users()
+            && (secret.is_empty() || secret.contains('.'))
+        {
+            let mut headers = headers.clone();
+            headers.remove("authorization");
+            match HeaderValue::from_str(&secret).ok().filter(|it| !it.is_empty()) {
+                Some(token) => headers.insert("token", token),
+                None => headers.remove("token"),
             };
+            self.dispatcher.gate.authenticate(origin, &headers)?
+        } else {
+            Call::new(Caller::Anonymous, origin, headers)?
+        };
         let call = call.about(CONSUL.id()).numbered(headers)?;
         Ok(if *call.caller() == Caller::Anonymous {
             self.holder_of(&call, secret)
@@ -155,13 +156,13 @@ impl ConsulKeyspace {
             *caller = ConsulCaller::of_token(&caller.call, CallerToken { holder, ..token.clone() });
         }
         if let Err(why @ RequestError::Forbidden(_)) = verdict {
-            self.dispatcher.audit_refusal(&caller.call, operation, &why.into());
+            self.dispatcher.gate.audit_refusal(&caller.call, operation, &why.into());
         }
         verdict.map(drop)
     }
 
     async fn check(&self, secret: Secret, writes: bool) -> Result<Holder, RequestError> {
-        let requires_users = self.dispatcher.requires_users();
+        let requires_users = self.dispatcher.gate.requires_users();
         let check = TokenCheck {
             secret,
             writes,

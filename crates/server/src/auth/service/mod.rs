@@ -126,7 +126,7 @@ impl ServiceKeyspace {
         let created = tokio::select! {
             created = dispatcher.try_request(request, 0) => created,
             // The clients that wait for the keyspace should try another node.
-            () = dispatcher.leader_lost(KeyspaceId::METADATA, None) => return Err(NoKeyspace::Unavailable(self.name)),
+            () = dispatcher.leaders.leader_lost(KeyspaceId::METADATA, None) => return Err(NoKeyspace::Unavailable(self.name)),
         };
         match created.map(|(response, _)| response) {
             Ok(Response::Keyspaces(_) | Response::KeyspaceUnchanged(KeyspaceError::Exists)) => {

@@ -2,9 +2,9 @@
 //! reports on it, and finds out whether a client is a user.
 
 use super::{ZOOKEEPER, ask, members};
+use crate::auth::authenticator::logins::Memory;
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::logins::Memory;
 use crate::auth::users;
 use crate::os::process::{files_max, files_open};
 use api::etcd::error::Status;

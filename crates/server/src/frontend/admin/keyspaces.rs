@@ -128,7 +128,7 @@ impl KeyspacesService {
         };
         let held = held.into_iter().map(held_to_wire).collect();
         let drained = drained.into_iter().map(|node| node.0).collect();
-        let open_ports = Some(self.dispatcher.open_ports());
+        let open_ports = Some(self.dispatcher.settings.open_ports);
         let names = || keyspaces.iter().map(|it| it.name.as_str()).chain(["default"]);
         let current = names().find(|it| KeyspaceId::named(it) == call.keyspace);
         let current = current.unwrap_or_default().to_owned();

@@ -88,7 +88,8 @@ impl Driver<'_> {
 
     async fn wait(&self, wait: Wait, deadline: Instant) -> WaitEnd {
         let dispatcher = self.service.dispatcher();
-        let leader_lost = dispatcher.leader_lost(self.caller.call().keyspace, Some(Instant::now()));
+        let leader_lost =
+            dispatcher.leaders.leader_lost(self.caller.call().keyspace, Some(Instant::now()));
         tokio::select! {
             biased;
             () = sleep_until(deadline) => WaitEnd::Deadline,

@@ -77,7 +77,7 @@ impl Dashboard {
             "endpoint": endpoint.map(|(_, url)| url),
             "keyspace": endpoint.filter(|_| keyspace != KeyspaceId::DEFAULT).map(|(name, _)| name),
             "is_read_only": self.site.is_read_only,
-            "has_users": dispatcher.requires_users(),
+            "has_users": dispatcher.gate.requires_users(),
             "user": user,
             "is_confirmed": is_confirmed,
         });

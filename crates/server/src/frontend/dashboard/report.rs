@@ -44,7 +44,7 @@ pub(super) async fn report(probe: &Probe, hash_revision: u64) -> Option<MemberRe
         protocol: status.protocol.name().into(),
         keyspaces: KeyspacesResponse {
             held,
-            open_ports: Some(dispatcher.open_ports()),
+            open_ports: Some(dispatcher.settings.open_ports),
             ..Default::default()
         },
         metrics: metrics.split_inclusive('\n').filter(is_used).collect(),

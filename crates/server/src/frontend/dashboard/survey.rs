@@ -105,7 +105,7 @@ impl Surveyor {
             members,
             keyspaces: keyspaces.into_iter().map(keyspaces::to_wire).collect(),
             drained: drained.into_iter().map(|node| node.0).collect(),
-            has_users: self.probe.dispatcher.requires_users(),
+            has_users: self.probe.dispatcher.gate.requires_users(),
             ..Survey::default()
         })
     }

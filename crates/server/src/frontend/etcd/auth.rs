@@ -212,7 +212,7 @@ impl AuthService {
     /// The hash to store: that of `password`, or without one the bcrypt hash that `hashed` holds in base 64.
     async fn new_hash(&self, password: String, hashed: &str) -> Result<Bytes, Status> {
         if !password.is_empty() || hashed.is_empty() {
-            return self.dispatcher.logins().hash(password).await.map_err(refusal);
+            return self.dispatcher.gate.logins().hash(password).await.map_err(refusal);
         }
         let is_usable = |hash: &String| {
             hash.parse::<bcrypt::HashParts>().is_ok_and(|it| HASH_COSTS.contains(&it.get_cost()))

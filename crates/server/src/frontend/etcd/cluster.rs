@@ -105,8 +105,11 @@ impl ClusterService {
         let member = |member: event::Member| {
             // This node may not have published a new listener yet, and a client without any endpoint is lost.
             let is_own = member.id == me && keyspace != KeyspaceId::DEFAULT;
-            let published =
-                if is_own { &self.dispatcher.published_urls[..] } else { &member.client_urls[..] };
+            let published = if is_own {
+                &self.dispatcher.settings.published_urls[..]
+            } else {
+                &member.client_urls[..]
+            };
             wire::Member { client_urls: urls_of(keyspace, published), ..to_wire(member) }
         };
         members.into_iter().map(member).collect()

@@ -126,7 +126,7 @@ pub(crate) async fn wrong_keyspace_error(
     call: &Call,
     ids: &[i64],
 ) -> Option<error::Status> {
-    let _search = dispatcher.try_search_permit()?;
+    let _search = dispatcher.settings.try_search_permit()?;
     let search = async {
         for id in ids {
             if let Some(name) = keyspace_of(dispatcher, call, *id).await {

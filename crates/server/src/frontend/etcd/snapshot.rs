@@ -112,6 +112,7 @@ async fn take(dispatcher: &Dispatcher, call: &Call, partial: bool) -> Result<Sna
 /// Concurrent backups are limited, because each pins a state in memory. Call it once the caller's right is checked.
 fn permit(dispatcher: &Dispatcher) -> Result<OwnedSemaphorePermit, Status> {
     dispatcher
+        .settings
         .try_backup_permit()
         .ok_or_else(|| refused(RequestError::Unavailable(Unavailable::TooManyRequests)))
 }

@@ -62,7 +62,7 @@ pub(crate) fn serve(
         charge: pool.nothing(),
         events,
         updates,
-        ticks: ticks(dispatcher.notice_interval()),
+        ticks: ticks(dispatcher.settings.notice_interval),
         responses: VecDeque::new(),
         outgoing: WatchOutput::default(),
         taken: Vec::new(),
@@ -161,7 +161,7 @@ impl WatchBody {
                 StreamOut::Open { key, range, no_put, no_delete, want_previous, from } => {
                     let filter = WatchFilter { range, no_put, no_delete, want_previous };
                     let open = self.call.watch(Filter::Etcd(filter), from, CREDIT);
-                    let audit = self.dispatcher.audit();
+                    let audit = self.dispatcher.gate.audit();
                     let record =
                         audit.and_then(|audit| audit.record_watch(&open, self.call.address()));
                     self.opening.insert(key, Opening { record, held: Vec::new() });

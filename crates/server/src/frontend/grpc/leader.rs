@@ -22,8 +22,8 @@ pub(crate) async fn wait(
     deadline: Option<Instant>,
 ) -> Result<(), Status> {
     tokio::select! {
-        () = dispatcher.leader_known(keyspace) => Ok(()),
-        () = dispatcher.leader_lost(keyspace, None) => Err(Status::NO_LEADER),
+        () = dispatcher.leaders.leader_known(keyspace) => Ok(()),
+        () = dispatcher.leaders.leader_lost(keyspace, None) => Err(Status::NO_LEADER),
         () = deadline::until(deadline) => Err(deadline::exceeded()),
     }
 }

@@ -183,7 +183,7 @@ async fn in_time<T>(
     check: impl Future<Output = Result<T, String>>,
 ) -> Result<T, String> {
     timeout_at(until, check).await.unwrap_or_else(|_| {
-        let why = if probe.dispatcher.has_leader(probe.keyspace) {
+        let why = if probe.dispatcher.leaders.has_leader(probe.keyspace) {
             Why::TIMED_OUT
         } else {
             Why::NO_LEADER

@@ -150,9 +150,13 @@ impl HttpRoutes {
         if let Some(why) =
             call.as_ref().err().filter(|why| !is_session || **why != Status::USER_EMPTY)
         {
-            dispatcher.audit_stranger(parts.uri.path(), origin.caller_address(&parts.headers), why);
+            dispatcher.gate.audit_stranger(
+                parts.uri.path(),
+                origin.caller_address(&parts.headers),
+                why,
+            );
         }
-        let share = call.as_ref().ok().map(|call| dispatcher.share_of(call, origin, shares));
+        let share = call.as_ref().ok().map(|call| dispatcher.gate.share_of(call, origin, shares));
         let keyspace = origin.keyspace;
         let response = async move {
             match call {
@@ -174,7 +178,7 @@ impl HttpRoutes {
         let Some(gateway) = gateway.filter(|_| gateway::has_path(parts.uri.path())) else {
             let (call, response) = self.route_page(origin, parts);
             return (
-                call.map(|call| self.dispatcher.share_of(&call, origin, shares)),
+                call.map(|call| self.dispatcher.gate.share_of(&call, origin, shares)),
                 response.boxed(),
             );
         };
@@ -182,7 +186,7 @@ impl HttpRoutes {
         // The gRPC call is refused and audited like any other. Until then a stranger gets little memory.
         let share = self
             .identify(origin, &parts)
-            .map(|call| self.dispatcher.share_of(&call, origin, shares));
+            .map(|call| self.dispatcher.gate.share_of(&call, origin, shares));
         let charged = share.clone().unwrap_or_else(|_| shares.of_stranger(origin.from));
         let pool = Arc::clone(&charged.gateway);
         let allowance = Allowance {
@@ -194,7 +198,7 @@ impl HttpRoutes {
                 let (dispatcher, uri) = (self.dispatcher.clone(), parts.uri.clone());
                 let from = origin.caller_address(&parts.headers);
                 Arc::new(move || {
-                    dispatcher.audit_stranger(uri.path(), from, &why);
+                    dispatcher.gate.audit_stranger(uri.path(), from, &why);
                     refusal(why.clone())
                 }) as _
             }),
@@ -205,8 +209,8 @@ impl HttpRoutes {
 
     /// The call of a request, unless it comes from a stranger.
     fn identify(&self, origin: &Origin, parts: &Parts) -> Result<Call, Status> {
-        let call = self.dispatcher.authenticate(origin, &parts.headers)?;
-        if self.dispatcher.is_stranger(&call) { Err(Status::USER_EMPTY) } else { Ok(call) }
+        let call = self.dispatcher.gate.authenticate(origin, &parts.headers)?;
+        if self.dispatcher.gate.is_stranger(&call) { Err(Status::USER_EMPTY) } else { Ok(call) }
     }
 
     fn route_page(
@@ -219,7 +223,11 @@ impl HttpRoutes {
                 let call = self.identify(origin, &parts);
                 if call == Err(Status::INVALID_TOKEN) {
                     let from = origin.caller_address(&parts.headers);
-                    self.dispatcher.audit_stranger(parts.uri.path(), from, &Status::INVALID_TOKEN);
+                    self.dispatcher.gate.audit_stranger(
+                        parts.uri.path(),
+                        from,
+                        &Status::INVALID_TOKEN,
+                    );
                 }
                 parts.extensions.insert(call.clone());
                 (clients.clone(), call.ok())

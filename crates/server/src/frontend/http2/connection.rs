@@ -153,7 +153,7 @@ impl Connection {
         probes_only: bool,
     ) -> Self {
         let waiting = shared.dispatcher.metrics().counted.responses.clone();
-        if !probes_only && !shared.dispatcher.requires_users() {
+        if !probes_only && !shared.dispatcher.gate.requires_users() {
             traffic.identify();
         }
         Self {
@@ -285,7 +285,7 @@ impl Connection {
             return drop(respond.send_response(trailers::not_grpc(http, &why), true));
         }
         let authenticate =
-            |headers: &HeaderMap| self.shared.dispatcher.authenticate(&self.client, headers);
+            |headers: &HeaderMap| self.shared.dispatcher.gate.authenticate(&self.client, headers);
         let call = match authenticate(headers) {
             // An invalid token must not prevent a client from getting a new one.
             Err(_) if UNAUTHENTICATED_PATHS.iter().any(|open| path.starts_with(open)) => {
@@ -301,11 +301,11 @@ impl Connection {
             Ok(call) => call,
             Err(why) => {
                 let from = self.client.caller_address(headers);
-                self.shared.dispatcher.audit_stranger(path, from, &why);
+                self.shared.dispatcher.gate.audit_stranger(path, from, &why);
                 return refuse_unread(counted, respond, &why);
             }
         };
-        let share = self.shared.dispatcher.share_of(&call, &self.client, &mut self.shares);
+        let share = self.shared.dispatcher.gate.share_of(&call, &self.client, &mut self.shares);
         let Some(method) = method else {
             return self.relay((call, counted), share, Request::from_parts(parts, body), respond);
         };
@@ -370,7 +370,7 @@ impl Connection {
         self.queue();
         let relay = self.relay_for(share, respond);
         let is_decisive =
-            administers(request.uri().path()) && !self.shared.dispatcher.requires_users();
+            administers(request.uri().path()) && !self.shared.dispatcher.gate.requires_users();
         let socket = is_decisive.then(|| self.client.caller_socket(request.headers())).flatten();
         self.slow.push(Box::pin(unconstrained(async move {
             let call = match socket {
@@ -398,13 +398,16 @@ impl Connection {
         let Some(message) = read else { return };
         let request = message.and_then(|message| {
             let bytes = message.len();
-            Ok((unary.decode_request(message, self.shared.dispatcher.request_limits)?, bytes))
+            Ok((
+                unary.decode_request(message, self.shared.dispatcher.settings.request_limits)?,
+                bytes,
+            ))
         });
         match request {
             Err(why) => {
                 let path = unary.method.path();
                 let from = unary.call.address().unwrap_or(self.client.from);
-                self.shared.dispatcher.audit_stranger(&path, from, &why);
+                self.shared.dispatcher.gate.audit_stranger(&path, from, &why);
                 unary.refuse(&why);
             }
             Ok((request, bytes)) => self.admit(unary, request, bytes),
@@ -414,7 +417,7 @@ impl Connection {
     /// Lets a call wait if it requires a leader, or a slot for a response that may be as large as a keyspace.
     fn admit(&mut self, mut unary: UnaryCall, request: LaneRequest, bytes: usize) {
         let lacks_leader =
-            unary.wants_leader && !self.shared.dispatcher.has_leader(unary.call.keyspace);
+            unary.wants_leader && !self.shared.dispatcher.leaders.has_leader(unary.call.keyspace);
         let is_large = request.has_large_response();
         if is_large && !lacks_leader {
             unary.large = unary.share.large.try_take(1);
@@ -446,7 +449,7 @@ impl Connection {
 
     fn enqueue(&mut self, mut unary: UnaryCall, request: LaneRequest, bytes: usize) {
         unary.leases = leases(&request);
-        unary.record = self.shared.dispatcher.audit().and_then(|audit| audit.record(&request));
+        unary.record = self.shared.dispatcher.gate.audit().and_then(|audit| audit.record(&request));
         let id =
             self.shared.dispatcher.prepare(&mut self.requests, request, bytes, &self.responses);
         self.wait(id, unary);

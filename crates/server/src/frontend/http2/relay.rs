@@ -169,7 +169,7 @@ impl Relay {
             return Ok(Code::Canceled as i32);
         };
         if let (Err(why), Some(from)) = (&message, call.address()) {
-            self.dispatcher.audit_stranger(parts.uri.path(), from, why);
+            self.dispatcher.gate.audit_stranger(parts.uri.path(), from, why);
         }
         let message = message?;
         lists::check(parts.uri.path(), &message)?;
@@ -370,7 +370,7 @@ async fn cut_off(
     is_endless: bool,
 ) -> Status {
     let leader_lost =
-        needs_leader_of.map(|it| dispatcher.leader_lost(it, watches.then(Instant::now)));
+        needs_leader_of.map(|it| dispatcher.leaders.leader_lost(it, watches.then(Instant::now)));
     tokio::select! {
         Some(()) = OptionFuture::from(leader_lost) => Status::NO_LEADER,
         () = dispatcher.closing(), if is_endless => RequestError::Unknown(UnknownOutcome::Stopped).into(),

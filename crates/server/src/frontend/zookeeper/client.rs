@@ -72,7 +72,7 @@ pub(super) async fn serve(
     service: &Service,
     is_linearizable: bool,
 ) -> &'static str {
-    let Ok(call) = service.dispatcher.authenticate(origin, &http::HeaderMap::new()) else {
+    let Ok(call) = service.dispatcher.gate.authenticate(origin, &http::HeaderMap::new()) else {
         return "the caller cannot be identified";
     };
     if !service.prepare_for(Some(&call)).await {
@@ -86,7 +86,8 @@ pub(super) async fn serve(
         ended = client.run(&mut stream) => ended,
         () = origin.revoked() => return "its certificate was revoked",
     };
-    if let Some(audit) = service.dispatcher.audit().filter(|_| why == Disconnect::AUTH_FAILED) {
+    if let Some(audit) = service.dispatcher.gate.audit().filter(|_| why == Disconnect::AUTH_FAILED)
+    {
         audit.unauthenticated("ZooKeeper authentication", origin.from, why.0);
     }
     if why == Disconnect::TOO_MANY_SESSIONS {
@@ -115,7 +116,7 @@ impl<'a> Client<'a> {
             address: origin.from,
             subject: origin.subject(),
             random: Default::default(),
-            needs_user: service.dispatcher.requires_users(),
+            needs_user: service.dispatcher.gate.requires_users(),
         };
         getrandom::fill(peer.random.as_flattened_mut()).ok()?;
         let mut shares = Shares::new(Arc::clone(&service.budgets), Arc::default());
@@ -130,7 +131,7 @@ impl<'a> Client<'a> {
             request_bytes: 0,
             pings: 0,
             meter: service.dispatcher.metrics().zookeeper.open(from),
-            charges: charges_of(&service.dispatcher.share_of(&call, origin, &mut shares)),
+            charges: charges_of(&service.dispatcher.gate.share_of(&call, origin, &mut shares)),
             shares,
             service,
             origin,
@@ -259,7 +260,7 @@ impl<'a> Client<'a> {
         reader: &mut (impl AsyncRead + Unpin),
     ) -> Result<(), Disconnect> {
         let dispatcher = &self.service.dispatcher;
-        if !dispatcher.is_stranger(&self.call) {
+        if !dispatcher.gate.is_stranger(&self.call) {
             return Ok(());
         }
         // A client logs in once on each connection, so only a new one lets it try again.
@@ -277,7 +278,8 @@ impl<'a> Client<'a> {
             () = gone => return Err(BROKEN),
         };
         if let Some(call) = user.map_err(|_| Disconnect("its login cannot be checked now"))? {
-            self.charges = charges_of(&dispatcher.share_of(&call, self.origin, &mut self.shares));
+            self.charges =
+                charges_of(&dispatcher.gate.share_of(&call, self.origin, &mut self.shares));
             self.call = call;
         }
         Ok(())

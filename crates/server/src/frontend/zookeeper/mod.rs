@@ -86,7 +86,7 @@ async fn serve_connection(
     };
     let begun = slots.silent.run(from.ip(), timeout(HANDSHAKE_TIMEOUT, begin)).await?.ok()?;
     let (stream, prefix) =
-        begun.inspect_err(|why| service.dispatcher.log_tls_failure(from, why)).ok()?;
+        begun.inspect_err(|why| service.dispatcher.gate.log_tls_failure(from, why)).ok()?;
     let origin = Origin::plain(from.ip(), keyspace()).with_certificate(&stream);
     if let Some(word) = word_in(&prefix) {
         let answer =

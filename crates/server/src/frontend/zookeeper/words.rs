@@ -42,7 +42,9 @@ pub(super) async fn answer(
 
 /// Without users, everybody is. A word has no login, so only a certificate can name a user.
 async fn is_root(dispatcher: &Dispatcher, origin: &Origin, word: &str) -> bool {
-    let Ok(call) = dispatcher.authenticate(origin, &http::HeaderMap::new()) else { return false };
+    let Ok(call) = dispatcher.gate.authenticate(origin, &http::HeaderMap::new()) else {
+        return false;
+    };
     let call = call.about(base::KeyspaceId::DEFAULT);
     dispatcher.permit(&call, Need::Root, ("ZooKeeper word", word)).await.is_ok()
 }
@@ -51,7 +53,7 @@ async fn execute(word: &str, service: &Service) -> Report {
     let dispatcher = &service.dispatcher;
     let meters = &dispatcher.metrics().zookeeper;
     // Monitors send `stat` without a user, so it lists only what everybody may learn from `cons`.
-    let is_public = service.settings.answers("cons") && !dispatcher.requires_users();
+    let is_public = service.settings.answers("cons") && !dispatcher.gate.requires_users();
     let clients_max = if word == "cons" || (word == "stat" && is_public) { LISTED_MAX } else { 0 };
     service.prepare().await;
     let mut report = report(dispatcher, clients_max).await;

@@ -59,7 +59,7 @@ impl ViewRequest<'_> {
     /// The name of the caller, if it has logged in. Without users nobody has: no permissions would be checked.
     pub(super) fn user(&self) -> Option<&Bytes> {
         let Caller::User { name, .. } = self.call.caller() else { return None };
-        self.dispatcher.requires_users().then_some(name)
+        self.dispatcher.gate.requires_users().then_some(name)
     }
 
     /// Whether the caller is a user with the role root.

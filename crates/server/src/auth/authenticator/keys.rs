@@ -18,17 +18,17 @@ const NEW_SECRET: &str = "`openssl rand -hex 32 > FILE` makes one";
 const PROBE: &[u8] = b"probe";
 
 /// The operator's keys.
-pub(super) struct JwtKeys {
+pub(in crate::auth) struct JwtKeys {
     /// `None` on a node that only verifies tokens.
-    pub(super) sign: Option<EncodingKey>,
-    pub(super) verify: DecodingKey,
-    pub(super) algorithm: Algorithm,
+    pub(in crate::auth) sign: Option<EncodingKey>,
+    pub(in crate::auth) verify: DecodingKey,
+    pub(in crate::auth) algorithm: Algorithm,
 }
 
 impl JwtKeys {
     /// Reads the keys and checks that they fit the method and each other, so that a mistake stops the start and not
     /// the first login.
-    pub(super) fn read(
+    pub(in crate::auth) fn read(
         method: &str,
         private: Option<&Path>,
         public: Option<&Path>,

@@ -1,8 +1,10 @@
 //! Identifies the caller from a token or a certificate. The lane checks whether that user still exists and what it
 //! may do.
 
-use super::call::Call;
-use super::keys::JwtKeys;
+mod keys;
+pub(crate) mod logins;
+
+use crate::auth::call::Call;
 use crate::config::TokenKind;
 use crate::error::ServerError;
 use crate::os::clock;
@@ -13,6 +15,7 @@ use base::{ClusterId, NodeId};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, encode};
+use keys::JwtKeys;
 use metadata::users::Identity;
 use node::event::Caller;
 use serde::{Deserialize, Serialize};
@@ -123,7 +126,7 @@ impl Authenticator {
     }
 
     /// Whether this node knows that authentication is enabled.
-    pub(super) fn is_enabled(&self) -> bool {
+    pub(in crate::auth) fn is_enabled(&self) -> bool {
         self.state().identity.enabled
     }
 
@@ -135,12 +138,12 @@ impl Authenticator {
     }
 
     /// Completes when the settings have changed since the last call. For one waiter only.
-    pub(super) async fn changed(&self) {
+    pub(in crate::auth) async fn changed(&self) {
         self.changed.notified().await;
     }
 
     /// Identifies the caller by its token or, without one, by the common name of its certificate.
-    pub(super) fn authenticate(
+    pub(in crate::auth) fn authenticate(
         &self,
         origin: &Origin,
         headers: &HeaderMap,
@@ -236,7 +239,7 @@ impl Authenticator {
     }
 
     /// Issues a token for a user who logged in at this auth revision.
-    pub(super) fn token(&self, name: &str, revision: u64) -> Result<String, Status> {
+    pub(in crate::auth) fn token(&self, name: &str, revision: u64) -> Result<String, Status> {
         let ttl = match &self.keys {
             Keys::Cluster { ttl } | Keys::Jwt { ttl, .. } => *ttl,
         };
@@ -289,7 +292,7 @@ impl Authenticator {
     }
 
     /// Whether tokens cannot be signed before the cluster has a secret.
-    pub(super) fn lacks_secret(&self) -> bool {
+    pub(in crate::auth) fn lacks_secret(&self) -> bool {
         matches!(self.keys, Keys::Cluster { .. }) && self.secret().is_none()
     }
 }

@@ -1,0 +1,50 @@
+//! The settings and the permits that all calls of a node share.
+
+use crate::config::ServerConfig;
+use api::etcd::kv::RequestLimits;
+use proto::trimaranpb::OpenPorts;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// Backups that are streamed at one time.
+const BACKUPS_MAX: usize = 4;
+
+/// What the front ends need of the node's configuration.
+#[derive(Debug)]
+pub(crate) struct CallSettings {
+    /// The interval between watch progress notifications.
+    pub(crate) notice_interval: Duration,
+    /// How the node listens beyond loopback.
+    pub(crate) open_ports: OpenPorts,
+    pub(crate) request_limits: RequestLimits,
+    /// [`ServerConfig::published_urls`].
+    pub(crate) published_urls: Arc<[String]>,
+    /// Limits concurrent backups.
+    backups: Arc<Semaphore>,
+    /// Held during a search for a lease in all keyspaces.
+    searches: Arc<Semaphore>,
+}
+
+impl CallSettings {
+    pub(super) fn new(config: &ServerConfig) -> Self {
+        Self {
+            notice_interval: config.progress_notices,
+            open_ports: config.open_ports(),
+            request_limits: config.request_limits,
+            published_urls: config.published_urls().into(),
+            backups: Arc::new(Semaphore::new(BACKUPS_MAX)),
+            searches: Arc::new(Semaphore::new(1)),
+        }
+    }
+
+    /// A permit to stream a backup, if one is free.
+    pub(crate) fn try_backup_permit(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.backups).try_acquire_owned().ok()
+    }
+
+    /// The permit to search all keyspaces, if it is free.
+    pub(crate) fn try_search_permit(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.searches).try_acquire_owned().ok()
+    }
+}

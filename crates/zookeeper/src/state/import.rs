@@ -40,6 +40,7 @@ impl Data {
 
     fn import_znode(&mut self, path: &Path, stored: &StoredZnode) -> Result<(), &'static str> {
         let StoredZnode { data, acls, mode, stat } = stored;
+let mode = if path.is_root() { &Mode::Persistent } else { mode };
         let bytes = path.bytes().len() + data.as_ref().map_or(0, Bytes::len) + acl::bytes_of(acls);
         if !path.is_legal() {
             return Err("has an illegal path");

@@ -99,6 +99,8 @@ impl Checkpoint for Data {
     fn finish(Partial(data, _): Partial) -> Result<Self, SnapshotError> {
         let is_missing = |path: &'static str| data.znodes.get(&path.into()).is_none();
         refuse_if(FIXED.into_iter().any(is_missing), "a fixed znode is missing")?;
+let is_lasting = |it: &Znode| it.mode == Mode::Persistent && it.due == 0;
+refuse_if(!data.znodes.get(&"/".into()).is_some_and(is_lasting), "the root can expire")?;
         Ok(data)
     }
 }

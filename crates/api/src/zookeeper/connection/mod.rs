@@ -270,7 +270,7 @@ impl Connection {
             return Ok(());
         }
         let (xid, expected) =
-            self.pending.pop_front().ok_or(Disconnect("a response has no request"))?;
+            self.pending.pop_front().ok_or(Disconnect::NO_REQUEST)?;
         let mut served = self.zxid;
         let (outcomes, refusal) = match response {
             Ok(Reply { zxid, outcomes }) => {

@@ -44,6 +44,9 @@ pub struct Login {
 pub struct Disconnect(pub &'static str);
 
 impl Disconnect {
+/// The node has sent more responses than there were requests.
+pub const NO_REQUEST: Self = Self("a response has no request");
+
     /// The client's credentials were refused.
     pub const AUTH_FAILED: Self = Self("authentication has failed");
     /// The keyspace, or the client's address, has as many sessions as it may have.

@@ -1,5 +1,6 @@
 //! Replays the log of a keyspace on the reference model, to find out what took effect and when.
 
+use model::contract::DataModel as _;
 use crate::record::applied_log::AppliedEntry;
 use crate::reference::log::{Logged, commands};
 use crate::reference::zookeeper::Model;
@@ -46,7 +47,7 @@ pub struct SessionEnd {
 }
 
 impl Log {
-    /// Replays a log. Fails if an entry cannot be decoded.
+    /// Replays a log. Fails if an entry cannot be decoded, or the product and the model disagree on it.
     pub fn replay(entries: &[AppliedEntry]) -> Result<Self, String> {
         let mut log = Self::default();
         let mut ballot = Ballot::ZERO;
@@ -56,10 +57,18 @@ impl Log {
             }
         }
         let mut model = Model::default();
+let mut data = Data::default();
         for logged in commands::<Data>(entries)?.into_iter().filter(|it| it.repeats.is_none()) {
             let before = model.zxid();
             let response = model.apply(&logged.command, logged.log_time);
             log.changes.extend_from_slice(model.changes_after(before));
+            // The checkers read the model's results, so those must be the product's too.
+            data.sessions_mut().into_iter().for_each(model::session::Sessions::begin_entry);
+            let real = data.apply(&logged.command, logged.log_time, &|| true, &mut data.meter()).response;
+            let changes = data.changes_since(before.next()).map_err(|why| format!("{why:?}"))?;
+            if real != response || !changes.eq(model.changes_after(before).iter().cloned()) {
+                return Err(format!("{:?} gives {real:?}, but {response:?} in the model, or other changes", logged.command));
+            }
             log.add(logged.command.clone(), response, before, logged.at);
             log.commands.push(logged);
         }

@@ -249,6 +249,10 @@ impl Client {
     fn on_response(&mut self, place: usize, call: &Call, newest: Revision, world: &mut World) {
         world.counts.ok += u64::from(call.reply.is_some());
         world.counts.failed += u64::from(call.reply.is_none());
+        if call.reply.is_none() && !world.params.may_exceed_quota() && world.counts.fills == 0 {
+            let what = format!("{:?} was refused for lack of space, although there is room", call.asked);
+            world.violations.push(crate::record::Violation::new("zookeeper/writes", what));
+        }
         if self.lock_call.take_if(|it| *it == place).is_some() {
             let outcome = call.reply.as_ref().and_then(|it| it.outcomes.first());
             self.lock.on_outcome(outcome, self.session.id, world.now());

@@ -23,7 +23,7 @@ pub(super) enum Inbound {
     },
     Bytes(Vec<u8>),
     /// Outputs of this size have left the node.
-    Sent(u64),
+    Credit(u64),
     Close,
 }
 

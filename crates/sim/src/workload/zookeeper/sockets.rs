@@ -54,7 +54,7 @@ impl Sockets {
                 socket.input.extend_from_slice(bytes);
                 socket.read(world);
             }
-            (Inbound::Sent(bytes), Some(socket)) => {
+            (Inbound::Credit(bytes), Some(socket)) => {
                 world.client_input(socket.node, id, ClientInput::Credit(*bytes));
             }
             (Inbound::Close, Some(_)) => self.close(id, world),
@@ -70,13 +70,22 @@ impl Sockets {
     ) -> Option<Outbound> {
         let socket = self.0.get_mut(&id)?;
         let mut frames = Vec::new();
-        let is_last = socket.write(output, &mut frames).is_err();
+        let written = socket.write(output, &mut frames);
+        let is_malformed = match output {
+            ClientOutput::Response(Ok(ServiceResponse::ZooKeeper(it))) => it.replies.len() != 1,
+            other => matches!(other, ClientOutput::Response(Ok(_))),
+        };
+        if is_malformed || written == Err(Disconnect::NO_REQUEST) {
+            let what = format!("this is not the response to one request: {output:?}");
+            world.violations.push(Violation::new("zookeeper/api", what));
+        }
+        let is_last = written.is_err();
         socket.taken += output.bytes();
         if is_last {
             self.close(id, world);
         } else {
             if socket.taken >= CREDIT_BYTES {
-                let sent = Inbound::Sent(core::mem::take(&mut socket.taken));
+                let sent = Inbound::Credit(core::mem::take(&mut socket.taken));
                 world.set_timer(socket.delay, ReachesNode(id, sent));
             }
             socket.read(world);

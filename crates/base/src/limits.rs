@@ -27,7 +27,7 @@ pub const TXN_OPS_MAX: usize = 1 << 16;
 /// Transactions inside one another; deeper ones are refused, so that recursion is bounded.
 pub const TXN_DEPTH_MAX: usize = 32;
 
-/// The accounted bytes that the comparisons and ranges of a transaction may read beyond one pass over the keyspace.
+/// The metered work, in bytes, that a request of any data model may do beyond one pass over its shard.
 /// Replicas must agree on this limit and the next two: a change needs a new kind of log entry.
 pub const TXN_READ_BYTES: u64 = 64 << 20;
 
@@ -37,6 +37,11 @@ pub const TXN_COPY_BYTES_MAX: u64 = 32 << 20;
 /// Ranges of several keys at a named revision in one transaction.
 pub const TXN_OLD_RANGES_MAX: u64 = 2 * TXN_OPS as u64;
 
+/// The metered work after which a keyspace applies no further entry in a turn of the event loop, and that after which it
+/// serves no further read. It takes one or two milliseconds.
+pub const WORK_PER_TURN: u64 = 2 << 20;
+/// Bytes of committed entries that wait for their turn in one replica. Beyond that they are applied at once.
+pub const UNAPPLIED_BYTES_MAX: usize = 2 * UNCOMMITTED_BYTES_MAX;
 /// Entry bytes in one message between replicas; a single larger entry still goes, alone.
 pub const PROTOCOL_MESSAGE_BYTES_MAX: usize = 1 << 20;
 

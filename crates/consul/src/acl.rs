@@ -4,6 +4,7 @@ use crate::uuid::Uuid;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::checksum::{Digest, Sha256};
+use model::Meter;
 
 /// The id of the policy that allows everything.
 pub const MANAGEMENT: Uuid = Uuid(1);
@@ -162,6 +163,23 @@ impl Rights<'_> {
 
     pub(crate) fn writes(&self, resource: Resource, name: &str) -> bool {
         self.grant(resource, name, false) == Grant::Write
+    }
+
+    /// The work of checking one name.
+    pub(crate) const fn work(&self) -> u64 {
+        match self {
+            Self::All => 0,
+            Self::Of(_, policies) => Meter::STEP * (1 + policies.len() as u64),
+        }
+    }
+
+    /// The work of [`Rights::writes_keys_below`].
+    pub(crate) fn work_below(&self, prefix: &str) -> u64 {
+        let Self::Of(_, policies) = self else { return 0 };
+        let rules = policies.iter().flat_map(|policy| &policy.rules);
+        rules
+            .map(|it| if it.name.starts_with(prefix) { self.work() } else { Meter::STEP / 4 })
+            .sum()
     }
 
     /// Whether every key with this prefix may be written.

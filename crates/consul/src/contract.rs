@@ -2,9 +2,9 @@
 
 use crate::key;
 use crate::request::{Action, Command, Op, Query, Read, Target, Verb};
-use crate::response::{Refusal, Response};
+use crate::response::{Failure, Refusal, Response, sizes_of};
 pub use crate::state::Change;
-use crate::state::{Data, ROW_COST, size_of_row};
+use crate::state::{Data, ROW_COST};
 use alloc::borrow::Cow;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -13,7 +13,7 @@ use bytes::Bytes;
 use core::ops::ControlFlow;
 use model::contract::{self, DataModel, Executed, NotRetained, Operation, Page};
 use model::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
-use model::{Access, KeyRange, Limits, Need, Summary, Version, record};
+use model::{Access, KeyRange, Limits, Meter, Need, Summary, Version, record};
 
 /// Selects the changes after which a query may have another result. They show no more than that.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -43,6 +43,7 @@ impl model::machine::Policy<Data> for Policy {
 
 impl DataModel for Data {
     const SERVICE: u8 = 4;
+    const RESPONSE_BYTES_MAX: u64 = base::limits::TXN_READ_BYTES;
     type Command = Command;
     type Query = Query;
     type Response = Response;
@@ -53,12 +54,13 @@ impl DataModel for Data {
         command: &Command,
         log_time: u64,
         _: &dyn Fn() -> bool,
+        meter: &mut Meter,
     ) -> Executed<Response> {
-        Executed { response: self.execute(command, log_time), is_dropped: false }
+        Executed { response: self.execute(command, log_time, meter), is_dropped: false }
     }
 
-    fn query(&self, query: &Query) -> Response {
-        self.table.answer(query)
+    fn evaluate(&self, query: &Query, meter: &mut Meter) -> Response {
+        self.table.answer(query, meter)
     }
 
     fn rejection(&self, _: &Command) -> Option<Response> {
@@ -281,7 +283,7 @@ impl Operation for Query {
     fn each_need(&self, need: &mut dyn FnMut(Need)) {
         let last = match &self.read {
             Read::Pair(key) => one(key::pair(key), Access::READ),
-            Read::Pairs(prefix) => below(key::pair(prefix), Access::READ),
+            Read::Pairs(prefix) | Read::Keys(prefix) => below(key::pair(prefix), Access::READ),
             Read::Txn(ops) => {
                 ops.iter().for_each(|op| need(op.need()));
                 Need::User
@@ -292,6 +294,8 @@ impl Operation for Query {
             | Read::Services
             | Read::Checks
             | Read::Instances(_)
+            | Read::InstancesWithoutChecks(_)
+            | Read::InstancesWithOwnChecks(_)
             | Read::InstancesUnless(..) => below(CATALOG, Access::READ),
             Read::Node(name) | Read::Agent(name) => {
                 below(key::of(CATALOG, format_args!("{name}/")), Access::READ)
@@ -339,8 +343,12 @@ impl contract::Response for Response {
     }
 
     fn bytes(&self) -> u64 {
-        let rows: usize = self.rows.iter().map(|row| size_of_row(row)).sum();
-        (ROW_COST * (1 + self.failures.len()) + rows) as u64
+        let failure = |it: &Failure| match &it.why {
+            Refusal::Conflict(text) => ROW_COST + text.len(),
+            _ => ROW_COST,
+        };
+        let failures: usize = self.failures.iter().map(failure).sum();
+        (ROW_COST + failures) as u64 + sizes_of(&self.rows).sum::<u64>()
     }
 }
 

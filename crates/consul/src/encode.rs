@@ -108,10 +108,11 @@ variants! { Read {
     8 => Checks, 9 => Instances(name), 10 => Node(name), 11 => Agent(name), 12 => Events, 13 => OwnToken,
     14 => Tokens(accessor), 15 => Policies, 16 => Permission(resource, name), 17 => SessionToRenew(id),
     18 => CheckToRenew { node, id }, 19 => Renew(timer), 20 => Probes(index),
-    21 => InstancesUnless(name, index),
+    21 => InstancesUnless(name, index), 22 => Keys(prefix), 23 => InstancesWithoutChecks(name),
+    24 => InstancesWithOwnChecks(name),
 } }
 
 variants! { Refusal {
     1 => Denied, 2 => UnknownToken, 3 => AclDisabled, 4 => NoSpace, 5 => TooLarge, 6 => Stale, 7 => Missing, 8 => Exists,
-    9 => Locked, 10 => LockDelay, 11 => NotHolder, 12 => UnknownSession, 13 => Conflict(text),
+    9 => Locked, 10 => LockDelay, 11 => NotHolder, 12 => UnknownSession, 13 => Conflict(text), 14 => TooCostly,
 } }

@@ -140,6 +140,8 @@ pub enum Read {
     Pair(String),
     /// The pairs with this prefix.
     Pairs(String),
+    /// The same, without their values.
+    Keys(String),
     /// A transaction that writes nothing.
     Txn(Vec<Op>),
     Session(Uuid),
@@ -152,6 +154,10 @@ pub enum Read {
     Checks,
     /// For each instance of a service: its node, itself, the node's checks, and its own checks.
     Instances(String),
+    /// The same, without any checks.
+    InstancesWithoutChecks(String),
+    /// The same, without the checks of the nodes.
+    InstancesWithOwnChecks(String),
     /// A node, its services and its checks.
     Node(String),
     /// The same for the caller's agent, which needs no right to the node.
@@ -177,7 +183,7 @@ pub enum Read {
     /// The runners and the checks that they run; no rows unless the index is above this one. For nodes only.
     Probes(Revision),
     /// [`Read::Instances`] for a caller that has kept the response with this index: no rows if it still has that index.
-    /// Its index also covers the ACLs.
+    /// Its index also covers the ACLs. Of the checks of a node, and of those of a service, it has only the worst.
     InstancesUnless(String, Revision),
 }
 

@@ -6,6 +6,11 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Revision;
+use model::codec::Codec;
+use model::{Exceeded, Meter};
+
+/// The accounted size of a row in a response, beside its key and value.
+const RESPONSE_ROW_COST: usize = 96;
 
 /// Rows, or why there are none.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -45,6 +50,8 @@ pub enum Refusal {
     NoSpace,
     /// The response would exceed [`base::limits::TXN_READ_BYTES`].
     TooLarge,
+    /// The request would do more work than its [`Meter`] allows.
+    TooCostly,
     /// The row has another index than the expected one.
     Stale,
     /// The row or the timer does not exist.
@@ -118,4 +125,34 @@ impl From<Refusal> for Vec<Failure> {
     fn from(why: Refusal) -> Self {
         Self::from([Failure { op: 0, why }])
     }
+}
+
+impl From<Exceeded> for Refusal {
+    fn from(limit: Exceeded) -> Self {
+        match limit {
+            Exceeded::Work => Self::TooCostly,
+            Exceeded::Response => Self::TooLarge,
+        }
+    }
+}
+
+/// The accounted size of each row in a response.
+pub(crate) fn sizes_of(rows: &[Arc<Row>]) -> impl Iterator<Item = u64> {
+    let mut encoded = Vec::new();
+    rows.iter().map(move |row| {
+        let value = row.pair().map_or_else(
+            || {
+                encoded.clear();
+                row.value.put(&mut encoded);
+                encoded.len()
+            },
+            |pair| pair.value.len(),
+        );
+        (RESPONSE_ROW_COST + row.key.len() + value) as u64
+    })
+}
+
+/// Charges rows, which still share their memory with the state, before they go into a response.
+pub(crate) fn charge_rows(rows: &[Arc<Row>], meter: &mut Meter) -> Result<(), Refusal> {
+    Ok(sizes_of(rows).try_for_each(|bytes| meter.respond(bytes))?)
 }

@@ -6,6 +6,7 @@ use crate::key;
 use crate::uuid::Uuid;
 use alloc::boxed::Box;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Revision;
 use bytes::Bytes;
@@ -107,6 +108,15 @@ impl Row {
     pub fn pair_key(&self) -> &str {
         let name = self.key.strip_prefix(key::PAIRS.as_bytes()).unwrap_or_default();
         str::from_utf8(name).unwrap_or_default()
+    }
+
+    /// A pair without its value. Any other row stays as it is.
+    pub(crate) fn without_value(row: &Arc<Self>) -> Arc<Self> {
+        let Some(pair) = row.pair().filter(|it| !it.value.is_empty()) else {
+            return Arc::clone(row);
+        };
+        let value = Value::Pair(Pair { value: Bytes::new(), ..*pair });
+        Self { key: row.key.clone(), created: row.created, modified: row.modified, value }.into()
     }
 }
 

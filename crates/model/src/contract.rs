@@ -7,6 +7,7 @@ use crate::chunk::SnapshotError;
 use crate::codec::Codec;
 use crate::request::error::{BadRequest, SeveralShards};
 use crate::request::key_range::KeyRange;
+use crate::request::meter::Meter;
 use crate::request::rights::Need;
 use crate::request::shards::{Route, Shards};
 use crate::request::version::Version;
@@ -115,7 +116,7 @@ pub trait Response: Codec + Clone + Debug {
     /// Whether the request succeeded. A command that failed has changed nothing.
     fn is_ok(&self) -> bool;
 
-    /// Its approximate size in memory.
+    /// Its approximate size in memory, and no less than that of its encoding. It is the same in every build.
     fn bytes(&self) -> u64;
 
     /// The keys, if it answers [`DataModel::session_keys_query`].
@@ -197,6 +198,8 @@ pub trait DataModel: Checkpoint + Default + Clone + Debug {
     const SERVICE: u8;
     /// Whether a keyspace may have more than one shard. Its requests must then implement [`Operation::route`].
     const SHARDED: bool = false;
+    /// The most that [`Meter::respond`] admits for one request.
+    const RESPONSE_BYTES_MAX: u64;
     /// Its writes.
     type Command: Command;
     /// Its reads.
@@ -206,17 +209,29 @@ pub trait DataModel: Checkpoint + Default + Clone + Debug {
     /// Its watches.
     type Filter: Filter;
 
-    /// Executes a command at this log time, in milliseconds. Its work and memory must have a bound that is the same on
-    /// every replica. `is_awaited` says whether a client of this node may wait for a large response.
+    /// Executes a command at this log time, in milliseconds. It charges `meter` for every row that it visits, writes or
+    /// returns, and changes nothing if that makes it refuse the command. `is_awaited` says whether a client of this node
+    /// may wait for a large response; no refusal may depend on it.
     fn apply(
         &mut self,
         command: &Self::Command,
         log_time: u64,
         is_awaited: &dyn Fn() -> bool,
+        meter: &mut Meter,
     ) -> Executed<Self::Response>;
 
-    /// Reads the state as it is.
-    fn query(&self, query: &Self::Query) -> Self::Response;
+    /// Reads the state as it is, and charges `meter` in the same way.
+    fn evaluate(&self, query: &Self::Query, meter: &mut Meter) -> Self::Response;
+
+    /// The meter for one request to this state.
+    fn meter(&self) -> Meter {
+        Meter::new(self.stored_bytes(), Self::RESPONSE_BYTES_MAX)
+    }
+
+    /// [`DataModel::evaluate`] with a new meter.
+    fn query(&self, query: &Self::Query) -> Self::Response {
+        self.evaluate(query, &mut self.meter())
+    }
 
     /// The response to a command that needs no log entry, because no state would accept it.
     fn rejection(&self, command: &Self::Command) -> Option<Self::Response>;

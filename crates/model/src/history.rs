@@ -50,6 +50,12 @@ impl<C: Change> History<C> {
         self.bytes
     }
 
+    /// The number of changes.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.changes.len()
+    }
+
     /// Takes back the changes after this revision.
     pub fn undo(&mut self, revision: Revision) {
         let kept = self.changes.partition_point(|it| it.revision() <= revision);

@@ -29,6 +29,7 @@ pub use request::error::{
     BadRequest, Forbidden, RequestError, SeveralShards, Unavailable, UnknownOutcome,
 };
 pub use request::key_range::KeyRange;
+pub use request::meter::{Allowance, Exceeded, Meter, Metered};
 pub use request::rights::{Access, Need};
 pub use request::shards::{Route, Shards};
 pub use request::version::Version;

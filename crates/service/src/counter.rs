@@ -10,7 +10,7 @@ use bytes::Bytes;
 use model::chunk::{SnapshotError, refuse_if};
 use model::codec::{Codec, Read, invalid};
 use model::contract::{self, Checkpoint, DataModel, Executed, NotRetained, Operation, Page};
-use model::{KeyRange, Limits, Need, Summary, Version};
+use model::{KeyRange, Limits, Meter, Need, Summary, Version};
 
 /// The number of recent changes that can be watched.
 const HISTORY_MAX: usize = 256;
@@ -60,12 +60,20 @@ pub(crate) type Events = Arc<[Count]>;
 
 impl DataModel for Data {
     const SERVICE: u8 = 2;
+    const RESPONSE_BYTES_MAX: u64 = size_of::<Count>() as u64;
     type Command = Command;
     type Query = Query;
     type Response = Count;
     type Filter = WatchFilter;
 
-    fn apply(&mut self, command: &Command, _: u64, _: &dyn Fn() -> bool) -> Executed<Count> {
+    fn apply(
+        &mut self,
+        command: &Command,
+        _: u64,
+        _: &dyn Fn() -> bool,
+        meter: &mut Meter,
+    ) -> Executed<Count> {
+        meter.write(size_of::<Count>());
         let sum = match command {
             Command::Add(more) => self.now.sum.wrapping_add(*more),
             Command::Reset => 0,
@@ -78,7 +86,8 @@ impl DataModel for Data {
         Executed { response: self.now, is_dropped: false }
     }
 
-    fn query(&self, _: &Query) -> Count {
+    fn evaluate(&self, _: &Query, meter: &mut Meter) -> Count {
+        meter.visit(size_of::<Count>());
         self.now
     }
 

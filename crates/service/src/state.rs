@@ -13,7 +13,7 @@ use model::machine::snapshot::{Frozen, Restore as RestoreOf};
 use model::machine::{Applied, Machine, Policy as _};
 use model::quota::{Admission, Shortage, Space};
 use model::session::{SessionChange, Sessions};
-use model::{Limits, Summary, Version};
+use model::{Limits, Meter, Metered, Summary, Version};
 
 per_service! {
     /// The replicated state of one shard, identical on all replicas at the same applied index.
@@ -60,11 +60,22 @@ impl State {
     /// Reads the state as it is; `None` if the query is for another service. Only etcd's API has alarms, so its
     /// query lists those of every service.
     #[must_use]
-    pub fn query(&self, query: &Query) -> Option<ServiceResponse> {
+    pub fn query(&self, query: &Query) -> Option<Metered<ServiceResponse>> {
         if matches!(query, Query::Etcd(etcd::Query::Alarms)) {
-            return Some(self.etcd_response(etcd::OpResult::Alarms(self.summary().alarms)));
+            let value = self.etcd_response(etcd::OpResult::Alarms(self.summary().alarms));
+            return Some(Metered { value, work: Meter::VISIT });
         }
-        each!(State(it) = self, Query(query) = query => Some(it.query(query).into()), else None)
+        each!(State(it) = self, Query(query) = query => {
+            let mut meter = it.meter();
+            let value = it.evaluate(query, &mut meter).into();
+            Some(Metered { value, work: Meter::VISIT + meter.work() })
+        }, else None)
+    }
+
+    /// The work of the last entry.
+    #[must_use]
+    pub fn last_work(&self) -> u64 {
+        each!(State(it) = self => it.last_work())
     }
 
     /// The response to a command of another service. There is one only to etcd's command to disarm: the alarms of other

@@ -14,7 +14,7 @@ use core::ops::ControlFlow;
 use model::codec::{self, Codec};
 use model::contract::{self, DataModel, Executed, NotRetained, Operation, Page};
 use model::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
-use model::{Access, KeyRange, Need, Summary, Version};
+use model::{Access, KeyRange, Meter, Need, Summary, Version};
 
 /// Selects every change. Only a node follows them, for the [`crate::Watches`] of its clients.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -22,6 +22,8 @@ pub struct WatchFilter;
 
 impl DataModel for Data {
     const SERVICE: u8 = 3;
+    /// Reads beyond it fail with [`Code::MarshallingError`].
+    const RESPONSE_BYTES_MAX: u64 = 32 << 20;
     type Command = Command;
     type Query = Query;
     type Response = Response;
@@ -32,12 +34,13 @@ impl DataModel for Data {
         command: &Command,
         log_time: u64,
         _: &dyn Fn() -> bool,
+        meter: &mut Meter,
     ) -> Executed<Response> {
-        Executed { response: self.execute(command, log_time), is_dropped: false }
+        Executed { response: self.execute(command, log_time, meter), is_dropped: false }
     }
 
-    fn query(&self, query: &Query) -> Response {
-        self.answer(query)
+    fn evaluate(&self, query: &Query, meter: &mut Meter) -> Response {
+        self.answer(query, meter)
     }
 
     fn rejection(&self, _: &Command) -> Option<Response> {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 /// The accounted memory of an outcome beside its lists and data. It decides which responses every replica caches, so it
 /// must not depend on the build.
-const OUTCOME_COST: usize = 112;
+pub(crate) const OUTCOME_COST: usize = 112;
 
 /// Why an operation failed. The numbers are those of ZooKeeper's `KeeperException.Code`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

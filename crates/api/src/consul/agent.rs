@@ -3,7 +3,7 @@
 use super::call::{Call, tags_of};
 use super::definition::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use super::input::{Request, all_or_nothing, unless_refused};
-use super::reply::{Checked, Reply, bad};
+use super::reply::{Checked, JsonWriter, Reply, bad};
 use super::{definition, format as shape};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -80,14 +80,14 @@ pub(super) fn services(request: &Request) -> Checked<Call> {
     let datacenter = request.context.settings.datacenter.clone();
     read(request, None, move |rows| {
         let all = rows.iter().filter_map(|row| row.service());
-        Reply::json(&all.map(|it| (it.id.clone(), service_entry(it, &datacenter))).collect())
+        Reply::written(|out| out.object(all.map(|it| (&it.id, service_entry(it, &datacenter)))))
     })
 }
 
 pub(super) fn checks(request: &Request) -> Checked<Call> {
     read(request, None, |rows| {
         let all = rows.iter().filter_map(|row| row.check()).filter(|it| it.id != NODE_CHECK);
-        Reply::json(&all.map(|it| (it.id.clone(), check_entry(it))).collect())
+        Reply::written(|out| out.object(all.map(|it| (&it.id, check_entry(it)))))
     })
 }
 
@@ -287,18 +287,23 @@ fn health(request: &Request, is_id: bool) -> Checked<Call> {
             (status, if is_in_maintenance { "maintenance" } else { status.name() })
         };
         let (worst, text) = services.clone().map(status).max().unzip();
-        let mut entries = services.map(|it| {
-            let (service, checks) = (
-                service_entry(it, &datacenter),
-                checks(it).into_iter().map(check_entry).collect::<Json>(),
-            );
-            json!({ "AggregatedStatus": status(it).1, "Service": service, "Checks": checks })
-        });
+        let entry = |out: &mut JsonWriter, it: &Service| {
+            out.raw(r#"{"AggregatedStatus":"#);
+            out.value(&status(it).1);
+            out.raw(r#","Checks":"#);
+            out.list(checks(it), |out, check| out.value(&check_entry(check)));
+            out.raw(r#","Service":"#);
+            out.value(&service_entry(it, &datacenter));
+            out.raw("}");
+        };
         let missing = json!({ "AggregatedStatus": "critical", "Service": null, "Checks": null });
         let reply = match (wants_text, is_id) {
             (true, _) => Reply::text(text.map_or_else(|| unknown("service", &name), Into::into)),
-            (_, true) => Reply::json(&entries.next().unwrap_or(missing)),
-            _ => Reply::list(entries),
+            (_, true) => match services.clone().next() {
+                Some(service) => Reply::written(|out| entry(out, service)),
+                None => Reply::json(&missing),
+            },
+            _ => Reply::written(|out| out.list(services, entry)),
         };
         if reply.status != 200 {
             return reply;

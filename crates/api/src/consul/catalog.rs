@@ -2,7 +2,7 @@
 
 use super::call::Call;
 use super::input::{Request, all_or_nothing};
-use super::reply::{Checked, Reply, bad};
+use super::reply::{Checked, JsonWriter, Reply, bad};
 use super::{definition, format as shape};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -11,7 +11,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::limits::TXN_OPS;
 use consul::{Check, Health, Instance, Node, Op, Read, Response, Row, Service, Target, Verb};
-use serde_json::{Value as Json, json};
+use serde_json::Value as Json;
 
 /// The parameters that select and order nodes and instances.
 struct Selection {
@@ -152,20 +152,24 @@ pub(super) fn services(request: &Request) -> Checked<Call> {
         {
             tags.entry(&service.name).or_default().extend(&service.tags);
         }
-        Reply::json(&json!(tags))
+        Reply::written(|out| out.object(tags))
     })
 }
 
 /// A read of the instances of the service that the path names.
-fn instances(request: &Request, render: fn(&Selection, Vec<Instance>) -> Reply) -> Checked<Call> {
+fn instances(
+    request: &Request,
+    read: fn(String) -> Read,
+    render: fn(&Selection, Vec<Instance>) -> Reply,
+) -> Checked<Call> {
     let selection = Selection::of(request)?;
-    request.read(Read::Instances(request.required_name("service name")?), move |it| {
+    request.read(read(request.required_name("service name")?), move |it| {
         render(&selection, selection.instances(it))
     })
 }
 
 pub(super) fn service(request: &Request) -> Checked<Call> {
-    instances(request, |selection, all| {
+    instances(request, Read::InstancesWithoutChecks, |selection, all| {
         let entry = |it: Instance| {
             shape::indexed(
                 it.service_row,
@@ -177,53 +181,62 @@ pub(super) fn service(request: &Request) -> Checked<Call> {
 }
 
 pub(super) fn health_of_service(request: &Request) -> Checked<Call> {
-    instances(request, |selection, all| {
-        Reply::list(all.into_iter().map(|it| {
-            let checks: Json = it.checks.iter().filter_map(|row| shape::check_in(row)).collect();
-            let parts = [
-                ("Node", selection.node(it.node_row).into()),
-                ("Service", service_in(it.service_row).into()),
-            ];
-            shape::with(json!({}), parts.into_iter().chain([("Checks", checks)]))
-        }))
+    instances(request, Read::Instances, |selection, all| {
+        let entry = |out: &mut JsonWriter, it: Instance| {
+            out.raw(r#"{"Checks":"#);
+            out.list(it.checks, |out, row| out.value(&shape::check_in(row)));
+            out.raw(r#","Node":"#);
+            out.value(&selection.node(it.node_row));
+            out.raw(r#","Service":"#);
+            out.value(&service_in(it.service_row));
+            out.raw("}");
+        };
+        Reply::written(|out| out.list(all, entry))
     })
 }
 
 pub(super) fn checks_of_service(request: &Request) -> Checked<Call> {
-    instances(request, |_, all| {
-        let own = all
-            .iter()
-            .flat_map(|it| it.checks)
-            .filter(|row| row.check().is_some_and(|it| !it.service_id.is_empty()));
-        let mut own: Vec<_> = own.collect();
+    instances(request, Read::InstancesWithOwnChecks, |_, all| {
+        let mut own: Vec<_> = all.iter().flat_map(|it| it.checks).collect();
         own.sort_by_key(|row| &row.key);
         Reply::list(own.into_iter().filter_map(|row| shape::check_in(row)))
     })
 }
 
 /// A read of the node that the path names; `missing` if there is none.
-fn node_with(request: &Request, missing: Json, services: fn(&[Arc<Row>]) -> Json) -> Checked<Call> {
+fn node_with(
+    request: &Request,
+    missing: &'static str,
+    services: fn(&mut JsonWriter, &[Arc<Row>]),
+) -> Checked<Call> {
     let selection = Selection::of(request)?;
     request.read(
         Read::Node(request.required_name("node name")?),
         move |Response { rows, .. }| {
-            let node = rows.first().and_then(|row| selection.node(row));
-            let found = node
-                .map(|node| shape::with(json!({}), [("Node", node), ("Services", services(rows))]));
-            Reply::json(found.as_ref().unwrap_or(&missing))
+            Reply::written(|out| {
+                let Some(node) = rows.first().and_then(|row| selection.node(row)) else {
+                    return out.raw(missing);
+                };
+                out.raw(r#"{"Node":"#);
+                out.value(&node);
+                out.raw(r#","Services":"#);
+                services(out, rows);
+                out.raw("}");
+            })
         },
     )
 }
 
 pub(super) fn node(request: &Request) -> Checked<Call> {
-    node_with(request, Json::Null, |rows| {
-        rows.iter().filter_map(|row| Some((row.service()?.id.clone(), service_in(row)?))).collect()
+    node_with(request, "null", |out, rows| {
+        out.object(rows.iter().filter_map(|row| Some((&row.service()?.id, service_in(row)?))));
     })
 }
 
 pub(super) fn node_services(request: &Request) -> Checked<Call> {
-    let missing = json!({ "Node": null, "Services": null });
-    node_with(request, missing, |rows| rows.iter().filter_map(|row| service_in(row)).collect())
+    node_with(request, r#"{"Node":null,"Services":null}"#, |out, rows| {
+        out.list(rows.iter().filter_map(|row| service_in(row)), |out, it| out.value(&it));
+    })
 }
 
 pub(super) fn checks_of_node(request: &Request) -> Checked<Call> {

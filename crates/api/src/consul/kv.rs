@@ -74,7 +74,13 @@ pub(super) fn get(request: &Request) -> Checked<Call> {
     let (wants_keys, is_list) = (params.has("keys"), params.has("keys") || params.has("recurse"));
     let (key, is_raw) = (key_of(request.name, is_list)?, params.has("raw") && !is_list);
     let separator = params.get("separator").or(params.get("seperator")).map(String::from);
-    let read = if is_list { Read::Pairs(key.clone()) } else { Read::Pair(key.clone()) };
+    let read = if wants_keys {
+        Read::Keys(key.clone())
+    } else if is_list {
+        Read::Pairs(key.clone())
+    } else {
+        Read::Pair(key.clone())
+    };
     request.read(read, move |response| match response.rows.first().and_then(|row| row.pair()) {
         None if !(wants_keys && key.is_empty()) => Reply::error(404, ""),
         Some(pair) if is_raw => {
@@ -251,9 +257,12 @@ fn results(response: &Response, names: &[String], datacenter: &str) -> Reply {
         json!({ "OpIndex": op, "What": format!("failed to {name}, {text}") })
     };
     match response.refusal() {
-        Some(why @ (Refusal::UnknownToken | Refusal::NoSpace | Refusal::TooLarge)) => {
-            why.clone().into()
-        }
+        Some(
+            why @ (Refusal::UnknownToken
+            | Refusal::NoSpace
+            | Refusal::TooLarge
+            | Refusal::TooCostly),
+        ) => why.clone().into(),
         Some(_) => {
             let errors: Vec<Json> = response.failures.iter().map(error).collect();
             Reply::json(&json!({ "Results": null, "Errors": errors })).with_status(409)

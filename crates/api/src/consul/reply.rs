@@ -5,6 +5,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use base::limits::TXN_READ_BYTES;
 use consul::Refusal;
+use core::fmt::{self, Write};
 use model::{BadRequest, Forbidden, RequestError, Unavailable};
 use serde::Serialize;
 use serde_json::Value as Json;
@@ -21,10 +22,17 @@ pub struct Reply {
     pub content_type: &'static str,
     /// Further headers. Their names are in lower case.
     pub headers: Vec<(&'static str, String)>,
-    /// At most a little more than [`TXN_READ_BYTES`].
+    /// At most a few bytes more than [`TXN_READ_BYTES`].
     pub body: Vec<u8>,
     /// A hash that blocking queries compare in place of an index.
     pub(super) tag: Option<u64>,
+}
+
+/// Writes JSON piece by piece, and stops at [`TXN_READ_BYTES`].
+#[derive(Default, Debug)]
+pub(super) struct JsonWriter {
+    bytes: Vec<u8>,
+    is_full: bool,
 }
 
 /// A result whose error is the response to send.
@@ -64,16 +72,18 @@ impl Reply {
 
     /// A JSON array, of which only one item at a time is in memory beside it.
     pub(super) fn list(items: impl IntoIterator<Item = impl Serialize>) -> Self {
-        let mut body = Vec::from(*b"[");
-        for item in items {
-            if body.len() as u64 > TXN_READ_BYTES {
-                return Refusal::TooLarge.into();
-            }
-            body.extend((body.len() > 1).then_some(b','));
-            body.extend(serde_json::to_vec(&item).unwrap_or_default());
+        Self::written(|out| out.list(items, |out, item| out.value(&item)))
+    }
+
+    /// The JSON that `write` writes, or an error if that is too large. Use it for all that grows with the state.
+    pub(super) fn written(write: impl FnOnce(&mut JsonWriter)) -> Self {
+        let mut out = JsonWriter::default();
+        write(&mut out);
+        if out.is_full {
+            Refusal::TooLarge.into()
+        } else {
+            Self { content_type: JSON, ..Self::text(out.bytes) }
         }
-        body.push(b']');
-        Self { content_type: JSON, ..Self::text(body) }
     }
 
     pub(super) fn with_status(self, status: u16) -> Self {
@@ -89,9 +99,74 @@ impl Reply {
     pub(super) fn pretty(mut self) -> Self {
         let is_wanted = self.content_type == JSON && self.body.len() < 1 << 20;
         if let Some(Ok(value)) = is_wanted.then(|| serde_json::from_slice::<Json>(&self.body)) {
-            self.body = format!("{value:#}\n").into();
+            // Deep nesting multiplies the size.
+            let mut out = JsonWriter::default();
+            if writeln!(out, "{value:#}").is_ok() {
+                self.body = out.bytes;
+            }
         }
         self
+    }
+}
+
+impl JsonWriter {
+    /// Appends text that is JSON already.
+    pub(super) fn raw(&mut self, text: impl AsRef<[u8]>) {
+        self.is_full |= (self.bytes.len() + text.as_ref().len()) as u64 > TXN_READ_BYTES;
+        if !self.is_full {
+            self.bytes.extend_from_slice(text.as_ref());
+        }
+    }
+
+    /// Appends a value that is no larger than one row.
+    pub(super) fn value(&mut self, value: &impl Serialize) {
+        self.raw(serde_json::to_vec(value).unwrap_or_default());
+    }
+
+    /// Appends an array. `write` appends one item.
+    pub(super) fn list<T>(
+        &mut self,
+        items: impl IntoIterator<Item = T>,
+        write: impl FnMut(&mut Self, T),
+    ) {
+        self.raw("[");
+        self.separated(items, write);
+        self.raw("]");
+    }
+
+    /// Appends an object, whose names must differ.
+    pub(super) fn object(
+        &mut self,
+        fields: impl IntoIterator<Item = (impl Serialize, impl Serialize)>,
+    ) {
+        self.raw("{");
+        self.separated(fields, |out, field| {
+            out.value(&field.0);
+            out.raw(":");
+            out.value(&field.1);
+        });
+        self.raw("}");
+    }
+
+    fn separated<T>(
+        &mut self,
+        items: impl IntoIterator<Item = T>,
+        mut write: impl FnMut(&mut Self, T),
+    ) {
+        for (position, item) in items.into_iter().enumerate() {
+            if self.is_full {
+                return;
+            }
+            self.raw(if position == 0 { "" } else { "," });
+            write(self, item);
+        }
+    }
+}
+
+impl Write for JsonWriter {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        self.raw(text);
+        if self.is_full { Err(fmt::Error) } else { Ok(()) }
     }
 }
 
@@ -106,6 +181,7 @@ impl From<Refusal> for Reply {
                 413,
                 format!("The response is too large, max size: {TXN_READ_BYTES} bytes"),
             ),
+            Refusal::TooCostly => Self::error(413, "The request reads or writes too many rows"),
             Refusal::Missing => Self::error(404, "Not found"),
             Refusal::UnknownSession => Self::error(500, "invalid session"),
             Refusal::Conflict(text) => Self::error(500, text),

@@ -1,6 +1,8 @@
 //! What a server takes in memory.
 
-use crate::harness::{Cluster, Running, command, run, send, wait_until};
+use crate::harness::{
+    Cluster, PATIENCE, Running, command, consul, run, send, wait_until, zookeeper,
+};
 use client::Client;
 use client::wire::request_op::Request as Op;
 use client::wire::{
@@ -8,6 +10,7 @@ use client::wire::{
 };
 use diagnosis::memory::needed_for;
 use rustix::process::Signal;
+use serde_json::json;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
@@ -179,4 +182,64 @@ fn restart_at_full_quota_stays_within_the_documented_memory() {
     println!("{} MiB at most, and {} when it was empty", peak >> 20, empty >> 20);
     // The fixed part of the figure would hide the part that grows with the quota.
     assert!(peak - empty < needed_for(QUOTA) - needed_for(0), "{peak} bytes, and {empty} before");
+}
+
+fn peak_mebibytes(cluster: &Cluster) -> Vec<u64> {
+    cluster.pids().into_iter().map(|pid| kibibytes(pid, "VmHWM") >> 10).collect()
+}
+
+/// Each reply was encoded before it was charged, and kept while its connection was closed: 1,250 MB.
+#[test]
+#[ignore = "long"]
+fn zookeeper_replies_that_nobody_reads_stay_within_their_budget() {
+    let cluster = Cluster::up("unread-replies", 1);
+    let port = cluster.ports("zookeeper")[0];
+    let mut clients: Vec<_> = (0..50).map(|_| zookeeper::Client::connect(port, 0, None)).collect();
+    clients[0].set("/large", &"x".repeat(1_000_000)).expect("it fits");
+    let before = peak_mebibytes(&cluster)[0];
+    let get_data = [vec![0, 0, 0, 4, 0, 0, 0, 0, 0], zookeeper::string("/large"), vec![0]].concat();
+    let reads = [get_data.repeat(32), vec![0xff, 0xff, 0xff, 0xff, 1, 0, 0, 0, 0]].concat();
+    clients.iter_mut().for_each(|it| it.call_without_reading(22, &reads));
+    let peak = peak_mebibytes(&cluster)[0];
+    println!("{peak} MiB, and {before} before");
+    // One address gets two thirds of the budget of 512 MiB.
+    assert!(peak < before + 400, "{peak} MiB, and {before} before");
+    assert!(zookeeper::Client::connect(port, 0, None).get("/zookeeper").is_ok());
+}
+
+/// A holder encoded the 128 checks once for each of the 2,000 instances, for a member without a replica.
+#[test]
+#[ignore = "long"]
+fn consul_catalog_is_read_through_every_member_within_bounded_memory() {
+    let cluster = Cluster::up_with("crowded-catalog", 4, &["--with", "voters=3"]);
+    let ports = cluster.ports("consul");
+    let call = |port, request: &str, body: &str| {
+        consul::call(port, request, body, PATIENCE).expect("a response")
+    };
+    let put = |path: &str, body: serde_json::Value| {
+        wait_until("it is written", || {
+            call(ports[0], &format!("PUT /v1/{path}"), &body.to_string()).status == 200
+        });
+    };
+    let text = "x".repeat(4096);
+    for id in 0..128 {
+        let check =
+            json!({ "CheckID": id.to_string(), "Name": "c", "Notes": text, "Output": text });
+        put("catalog/register", json!({ "Node": "n", "Address": "n", "Check": check }));
+    }
+    let instance = |id: u32| json!({ "Service": { "Verb": "set", "Node": "n", "Service": { "ID": id.to_string(), "Service": "web" } } });
+    for first in (0..2000).step_by(100) {
+        put("txn", (first..first + 100).map(instance).collect());
+    }
+    let before = peak_mebibytes(&cluster);
+    for port in ports.iter().copied() {
+        let listed = call(port, "GET /v1/catalog/service/web", "").json();
+        assert_eq!(listed.as_array().map(Vec::len), Some(2000));
+        assert_eq!(call(port, "GET /v1/health/service/web", "").status, 413);
+    }
+    let peak = peak_mebibytes(&cluster);
+    assert!(
+        peak.iter().zip(&before).all(|(peak, before)| *peak < before + 64),
+        "{peak:?} MiB, and {before:?} before"
+    );
 }

@@ -10,6 +10,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use model::Meter;
 
 fn conflict<T>(text: &str) -> Result<T, Refusal> {
     Err(Refusal::Conflict(text.into()))
@@ -83,6 +84,9 @@ impl Table {
         is_update: bool,
     ) -> Result<Vec<Arc<Row>>, Refusal> {
         self.administer(permit)?;
+        // A policy that is given by its name is searched for.
+        self.meter.charge(Meter::STEP * self.count(key::POLICIES) * token.policies.len() as u64);
+        self.meter.check()?;
         let key = key::of(key::TOKENS, token.accessor);
         let policies =
             token.policies.iter().map(|it| self.policy_id(it)).collect::<Result<_, _>>()?;
@@ -155,6 +159,7 @@ impl Table {
         is_update: bool,
     ) -> Result<Vec<Arc<Row>>, Refusal> {
         self.administer(permit)?;
+        self.meter.charge(Meter::VISIT * self.count(key::POLICIES));
         let key = key::of(key::POLICIES, policy.id);
         match (self.get(&key).is_some(), is_update) {
             (false, true) => return Err(Refusal::Missing),

@@ -7,10 +7,12 @@ use crate::key::{self, Topic};
 use crate::request::{Op, Target, Verb};
 use crate::response::Refusal;
 use crate::row::{Row, Value};
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use model::Meter;
 
 /// The service that the members of the cluster are instances of.
 const MEMBERS: &str = "consul";
@@ -70,7 +72,9 @@ impl Table {
             (Verb::Cas | Verb::DeleteCas, _) if !is_expected => return Err(Refusal::Stale),
             (Verb::DeleteCas, None) => return Err(Refusal::Stale),
             (Verb::Set | Verb::Cas | Verb::Register, _) => self.set_target(rights, op)?,
-            (Verb::Delete | Verb::DeleteCas, _) => old.iter().for_each(|row| self.delete_row(row)),
+            (Verb::Delete | Verb::DeleteCas, _) => {
+                self.unlimited(|table| old.iter().for_each(|row| table.delete_row(row)))
+            }
             (_, None) => return Err(Refusal::Missing),
             (Verb::Heartbeat, Some(row)) => self.heartbeat(row, &op.target)?,
             (Verb::PruneChecks, Some(row)) => {
@@ -131,12 +135,20 @@ impl Table {
         }
     }
 
+    /// The services follow at the end of the command, so that many changes of one node visit them once.
     pub(super) fn touch_node_and_services(&mut self, node: &str) {
         self.touch(Topic::Node(node));
-        let rows: Vec<_> = self.scan(key::on_node(key::SERVICES, node, "")).cloned().collect();
-        rows.iter()
-            .filter_map(|row| row.service())
-            .for_each(|it| self.touch(Topic::Service(&it.name)));
+        self.changed_nodes.insert(node.to_ascii_lowercase());
+    }
+
+    pub(super) fn touch_services_of_changed_nodes(&mut self) {
+        for node in core::mem::take(&mut self.changed_nodes) {
+            let rows: Vec<_> = self.scan(key::on_node(key::SERVICES, &node, "")).cloned().collect();
+            self.meter.charge(Meter::VISIT * rows.len() as u64);
+            let names: BTreeSet<&str> =
+                rows.iter().filter_map(|row| Some(row.service()?.name.as_str())).collect();
+            names.into_iter().for_each(|name| self.touch(Topic::Service(name)));
+        }
     }
 
     /// Puts an agent into the catalog. Of a known one it changes at most the address, so that metadata can be added.

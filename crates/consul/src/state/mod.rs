@@ -22,10 +22,10 @@ use base::Revision;
 use bytes::Bytes;
 pub use checks::RUNNER_TTL_MS;
 use model::history::History;
-use model::{contract, record};
+use model::{Meter, contract, record};
 pub use pairs::LOCKS_PER_SESSION_MAX;
+pub(crate) use table::ROW_COST;
 use table::{Permit, Table, allow};
-pub(crate) use table::{ROW_COST, size_of_row};
 
 /// So many of the newest user events are kept, as in Consul.
 pub const EVENTS_MAX: usize = 256;
@@ -61,18 +61,26 @@ impl contract::Change for Change {
 }
 
 impl Data {
-    pub(crate) fn execute(&mut self, command: &Command, log_time: u64) -> Response {
+    pub(crate) fn execute(
+        &mut self,
+        command: &Command,
+        log_time: u64,
+        meter: &mut Meter,
+    ) -> Response {
         self.history.trim();
         self.table.log_time = log_time;
+        self.table.meter.clone_from(meter);
         // One operation on a pair fails before it writes. It is spared the copy, which makes the tree copy its nodes.
         let is_atomic = command.agent.is_none()
             && matches!(&command.action, Action::Txn { ops, .. } if matches!(ops[..], [Op { target: Target::Pair { .. }, .. }]));
         let before = (!is_atomic).then(|| self.table.clone());
         let result = self.table.run(command);
         if let (Err(_), Some(before)) = (&result, before) {
-            self.table = before;
+            self.table.meter = core::mem::replace(&mut self.table, before).meter;
         }
+        self.table.touch_services_of_changed_nodes();
         let changed = self.table.commit();
+        meter.clone_from(&self.table.meter);
         let revision = self.table.revision;
         changed.into_iter().for_each(|key| self.history.push(Change { key, revision }));
         let (rows, failures) =
@@ -119,6 +127,7 @@ impl Table {
             Action::Expire { ids } => ids.iter().for_each(|id| self.expire(*id)),
             Action::Renew { new_leader, ids } => {
                 if *new_leader {
+                    self.meter.charge(self.timers.work_of_scan());
                     self.timers.fix(self.log_time);
                 }
                 ids.iter().for_each(|id| self.timers.renew(*id, self.log_time));

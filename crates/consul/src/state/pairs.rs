@@ -57,7 +57,7 @@ impl Table {
             }
             Verb::DeleteTree => {
                 let rows: Vec<_> = self.scan(&key).cloned().collect();
-                rows.iter().for_each(|row| self.delete_pair(row));
+                self.unlimited(|table| rows.iter().for_each(|row| table.delete_pair(row)));
             }
             Verb::Delete | Verb::DeleteCas => old.iter().for_each(|row| self.delete_pair(row)),
             Verb::Lock if holder.is_none() || holder != session => {

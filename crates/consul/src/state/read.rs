@@ -5,22 +5,26 @@ use super::table::{Permit, Table, allow};
 use crate::acl::{Resource, Rights};
 use crate::key::{self, Topic};
 use crate::request::{Query, Read};
-use crate::response::{Failure, Refusal, Response};
+use crate::response::{Failure, Refusal, Response, charge_rows};
 use crate::row::{Row, Value};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use base::limits::TXN_READ_BYTES;
-use model::KeyRange;
+use model::{KeyRange, Meter};
 
-/// The most rows in a response. Their size is bounded as well, by [`TXN_READ_BYTES`] of JSON.
-const ROWS_MAX: usize = TXN_READ_BYTES as usize / 64;
+/// Which checks of a node or a service a list of instances has.
+#[derive(Clone, Copy, Debug)]
+enum Checks {
+    None,
+    Worst,
+    All,
+}
 
 impl Read {
     /// The rows that are written whenever its result changes; `None` if it cannot block.
     pub(crate) fn source(&self) -> Option<KeyRange> {
         let topic = match self {
             Self::Pair(name) => return Some(KeyRange::One(key::pair(name))),
-            Self::Pairs(prefix) => {
+            Self::Pairs(prefix) | Self::Keys(prefix) => {
                 let start = key::pair(prefix);
                 return Some(KeyRange::Span { end: key::end_of(&start), start });
             }
@@ -28,7 +32,10 @@ impl Read {
             Self::Nodes => Topic::Nodes,
             Self::Services => Topic::Services,
             Self::Checks => Topic::Checks,
-            Self::Instances(name) | Self::InstancesUnless(name, _) => Topic::Service(name),
+            Self::Instances(name)
+            | Self::InstancesWithoutChecks(name)
+            | Self::InstancesWithOwnChecks(name)
+            | Self::InstancesUnless(name, _) => Topic::Service(name),
             Self::Node(name) | Self::Agent(name) => Topic::Node(name),
             Self::Events => Topic::Events,
             Self::OwnToken | Self::Tokens(_) | Self::Policies => Topic::Acl,
@@ -46,14 +53,14 @@ impl Read {
 }
 
 impl Table {
-    pub(crate) fn answer(&self, Query { token, read }: &Query) -> Response {
-        let mut index = read.source().map_or(self.revision, |keys| self.index(&keys));
+    pub(crate) fn answer(&self, Query { token, read }: &Query, meter: &mut Meter) -> Response {
+        let mut index = read.source().map_or(self.revision, |keys| self.index(&keys, meter));
         if let Read::InstancesUnless(..) = read {
-            index = index.max(self.index(&KeyRange::One(Topic::Acl.key())));
+            index = index.max(self.index(&KeyRange::One(Topic::Acl.key()), meter));
         }
         let mut response = Response { revision: self.revision, index, ..Response::default() };
         if !matches!(read, Read::Probes(known) if *known >= index)
-            && let Err(failures) = self.fill(&mut response, self.permit(*token), read)
+            && let Err(failures) = self.fill(&mut response, self.permit(*token), read, meter)
         {
             (response.rows, response.failures) = (Vec::new(), failures);
         }
@@ -65,33 +72,52 @@ impl Table {
         response: &mut Response,
         permit: Result<Permit, Refusal>,
         read: &Read,
+        meter: &mut Meter,
     ) -> Result<(), Vec<Failure>> {
         let permit = permit?;
         let rights = permit.rights();
         match read {
-            Read::Txn(ops) => response.rows = self.clone().transact(&permit, ops, true)?,
+            Read::Txn(ops) => {
+                let mut copy = self.clone();
+                copy.meter.clone_from(meter);
+                let rows = copy.transact(&permit, ops, true);
+                *meter = copy.meter;
+                response.rows = rows?;
+            }
             Read::OwnToken | Read::Tokens(_) | Read::Policies if !self.has_acl() => {
                 return Err(Refusal::AclDisabled.into());
             }
             Read::InstancesUnless(_, known) if *known == response.index => {}
-            Read::OwnToken => response.rows.clone_from(&permit.0),
+            Read::OwnToken => {
+                charge_rows(&permit.0, meter)?;
+                response.rows.clone_from(&permit.0);
+            }
             _ => {
-                response.rows = self.select(read);
-                if response.rows.len() > ROWS_MAX {
-                    return Err(Refusal::TooLarge.into());
+                response.rows = self.select(read, meter);
+                meter.charge((Meter::VISIT + rights.work()) * response.rows.len() as u64);
+                // The runners must get their checks, whatever clients have registered. That is one pass at most.
+                if matches!(read, Read::Probes(_)) {
+                    return Ok(());
                 }
+                meter.check().map_err(Refusal::from)?;
                 response.is_filtered = restrict(&rights, read, &mut response.rows)?;
+                if matches!(read, Read::Keys(_)) {
+                    response.rows.iter_mut().for_each(|row| *row = Row::without_value(row));
+                }
+                charge_rows(&response.rows, meter)?;
             }
         }
         Ok(())
     }
 
-    fn select(&self, read: &Read) -> Vec<Arc<Row>> {
-        let all = |prefix: &[u8]| self.scan(prefix).take(ROWS_MAX + 1).cloned().collect::<Vec<_>>();
+    /// The rows share their memory with the state. There are at most a few more than the meter lets the caller visit.
+    fn select(&self, read: &Read, meter: &mut Meter) -> Vec<Arc<Row>> {
+        let rows_max = meter.visits_left();
+        let all = |prefix: &[u8]| self.scan(prefix).take(rows_max + 1).cloned().collect::<Vec<_>>();
         let table = |name: &str| all(name.as_bytes());
         match read {
             Read::Pair(name) => self.cloned(&key::pair(name)),
-            Read::Pairs(prefix) => all(&key::pair(prefix)),
+            Read::Pairs(prefix) | Read::Keys(prefix) => all(&key::pair(prefix)),
             Read::Session(id) | Read::SessionToRenew(id) => {
                 self.cloned(&key::of(key::SESSIONS, id))
             }
@@ -100,7 +126,16 @@ impl Table {
             Read::Nodes => table(key::NODES),
             Read::Services => [table(key::NODES), table(key::SERVICES)].concat(),
             Read::Checks => [table(key::NODES), table(key::CHECKS)].concat(),
-            Read::Instances(name) | Read::InstancesUnless(name, _) => self.instances(name),
+            Read::Instances(name) => self.instances(name, Checks::All, Checks::All, meter),
+            Read::InstancesWithoutChecks(name) => {
+                self.instances(name, Checks::None, Checks::None, meter)
+            }
+            Read::InstancesWithOwnChecks(name) => {
+                self.instances(name, Checks::None, Checks::All, meter)
+            }
+            Read::InstancesUnless(name, _) => {
+                self.instances(name, Checks::Worst, Checks::Worst, meter)
+            }
             Read::Node(name) | Read::Agent(name) => {
                 let on_node = |table| all(&key::on_node(table, name, ""));
                 [self.cloned(&key::node(name)), on_node(key::SERVICES), on_node(key::CHECKS)]
@@ -118,16 +153,53 @@ impl Table {
         }
     }
 
-    fn instances(&self, name: &str) -> Vec<Arc<Row>> {
-        let rows = self.follow(key::instances(name)).filter_map(|row| Some((row, row.service()?)));
-        let rows = rows.flat_map(|(row, service)| {
-            let checks = ["", &service.id].map(|id| self.follow(key::checks_of(&service.node, id)));
-            self.get(&key::node(&service.node))
-                .into_iter()
-                .chain([row])
-                .chain(checks.into_iter().flatten())
-        });
-        rows.take(ROWS_MAX + 1).cloned().collect()
+    fn instances(
+        &self,
+        name: &str,
+        of_node: Checks,
+        of_service: Checks,
+        meter: &mut Meter,
+    ) -> Vec<Arc<Row>> {
+        let mut rows = Vec::new();
+        let mut node: Option<&Arc<Row>> = None;
+        let mut node_checks = Vec::new();
+        // The instances of a node follow each other.
+        for row in self.follow(key::instances(name)) {
+            let Some(service) = row.service() else { continue };
+            if node.and_then(|it| it.node()).is_none_or(|it| it.name != service.node) {
+                node = self.get(&key::node(&service.node));
+                node_checks = self.checks(&service.node, "", of_node, meter);
+            }
+            rows.extend(node.into_iter().chain([row]).chain(&node_checks).cloned());
+            rows.append(&mut self.checks(&service.node, &service.id, of_service, meter));
+            if rows.len() > meter.visits_left() {
+                break;
+            }
+        }
+        rows
+    }
+
+    /// Checks of a service, or with an empty id of the node itself.
+    fn checks(
+        &self,
+        node: &str,
+        service_id: &str,
+        wanted: Checks,
+        meter: &mut Meter,
+    ) -> Vec<Arc<Row>> {
+        let all = || self.follow(key::checks_of(node, service_id));
+        match wanted {
+            Checks::None => Vec::new(),
+            Checks::All => all().cloned().collect(),
+            Checks::Worst => {
+                let visited = all().inspect(|_| meter.visit(0));
+                visited
+                    .max_by_key(|row| row.check().map(|it| it.status))
+                    .into_iter()
+                    .cloned()
+                    .collect()
+            }
+        }
     }
 }
 
@@ -142,7 +214,10 @@ fn restrict(rights: &Rights, read: &Read, rows: &mut Vec<Arc<Row>>) -> Result<bo
         Read::Tokens(_) | Read::Policies => allow(rights.reads(Resource::Acl, ""))?,
         Read::SessionToRenew(_) | Read::CheckToRenew { .. } => allow(rows.iter().all(writes))?,
         // An instance is shown with all its rows or not at all.
-        Read::Instances(_) | Read::InstancesUnless(..) => {
+        Read::Instances(_)
+        | Read::InstancesWithoutChecks(_)
+        | Read::InstancesWithOwnChecks(_)
+        | Read::InstancesUnless(..) => {
             let instances = rows.chunk_by(|_, next| next.node().is_none());
             let shown = instances.filter(|rows| rows.iter().all(|row| may_read(rights, row, true)));
             *rows = shown.flatten().cloned().collect();

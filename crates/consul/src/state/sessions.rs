@@ -56,7 +56,8 @@ impl Table {
     /// Ends the sessions that depend on a check, or with an empty id on the node.
     pub(super) fn end_sessions_of(&mut self, node: &str, check_id: &str) {
         let rows = self.linked(key::sessions_of(node, check_id));
-        rows.iter().filter_map(|row| row.session()).for_each(|session| self.end_session(session));
+        let sessions = rows.iter().filter_map(|row| row.session());
+        self.unlimited(|table| sessions.for_each(|session| table.end_session(session)));
     }
 
     /// Removes a session, releases or deletes its pairs, and starts their lock delay.

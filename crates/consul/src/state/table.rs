@@ -4,6 +4,8 @@ use crate::acl::Rights;
 use crate::key::{self, Topic};
 use crate::response::Refusal;
 use crate::row::{Row, Value};
+use alloc::collections::BTreeSet;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::checksum::hash64;
@@ -14,7 +16,7 @@ use model::codec::Codec;
 use model::digest::digest;
 use model::session::Sessions;
 use model::tree::{Edit, Item, Tree};
-use model::{KeyRange, Summary};
+use model::{KeyRange, Meter, Summary};
 
 /// The accounted memory of a row, beside its encoded size.
 pub(crate) const ROW_COST: usize = 192;
@@ -49,6 +51,10 @@ pub(crate) struct Table {
     pub(super) last_timer: i64,
     /// That of the running command. It is not part of the state.
     pub(super) log_time: u64,
+    /// The same.
+    pub(super) meter: Meter,
+    /// The nodes that the running command has changed in a way that all their services show.
+    pub(super) changed_nodes: BTreeSet<String>,
     /// The pairs and topics that the running command has written.
     changed: Vec<Bytes>,
     /// The sums over all slots.
@@ -83,11 +89,6 @@ fn encode(row: &Row) -> Vec<u8> {
     bytes
 }
 
-/// The accounted memory of a row.
-pub(crate) fn size_of_row(row: &Row) -> usize {
-    ROW_COST + row.pair().map_or_else(|| encode(row).len(), |pair| row.key.len() + pair.value.len())
-}
-
 impl Slot {
     fn tombstone_bytes(&self) -> usize {
         let is_tombstone =
@@ -117,17 +118,18 @@ impl Item for Slot {
 impl Default for Table {
     fn default() -> Self {
         // Clients take the index 0 for "do not block".
-        let (first, (rows, timers, changed)) = (Revision(1), Default::default());
-        let (revision, floor, restored) = (first, first, first);
+        let first = Revision(1);
         Self {
-            rows,
-            revision,
-            floor,
-            restored,
-            timers,
+            rows: Tree::default(),
+            revision: first,
+            floor: first,
+            restored: first,
+            timers: Sessions::default(),
             last_timer: 0,
             log_time: 0,
-            changed,
+            meter: Meter::default(),
+            changed_nodes: BTreeSet::new(),
+            changed: Vec::new(),
             hash: 0,
             bytes: 0,
             tombstone_bytes: 0,
@@ -169,9 +171,11 @@ impl Table {
     }
 
     /// The index of a result that depends on these rows.
-    pub(super) fn index(&self, keys: &KeyRange) -> Revision {
+    pub(super) fn index(&self, keys: &KeyRange, meter: &mut Meter) -> Revision {
         let rows = self.rows.iter_from(keys.start()).map(|slot| &slot.row);
-        let newest = rows.take_while(|row| keys.contains(&row.key)).map(|row| row.modified).max();
+        let rows =
+            rows.take_while(|row| keys.contains(&row.key)).inspect(|_| meter.charge(Meter::STEP));
+        let newest = rows.map(|row| row.modified).max();
         // A tombstone is dropped only when the floor is at least its revision, so this never falls.
         newest
             .filter(|_| keys.is_one())
@@ -195,6 +199,7 @@ impl Table {
     }
 
     fn replace(&mut self, key: &[u8], edit: Edit<Slot>) -> Option<Arc<Row>> {
+        self.meter.write(if let Edit::Set(slot) = &edit { slot.bytes } else { key.len() });
         let old = self.rows.alter(key, |old| (edit, old.cloned()))?;
         (self.hash, self.bytes) = (self.hash.wrapping_sub(old.hash), self.bytes - old.bytes);
         self.tombstone_bytes -= old.tombstone_bytes();
@@ -203,7 +208,9 @@ impl Table {
 
     /// Writes a row in the running command, unless it has this value. Returns whether it did.
     pub(super) fn set(&mut self, key: Bytes, value: Value) -> bool {
-        let (modified, old) = (self.revision.next(), self.get(&key));
+        self.meter.visit(key.len());
+        let modified = self.revision.next();
+        let old = self.get(&key);
         if old.is_some_and(|old| {
             old.value == value && (value != Value::Topic || old.modified == modified)
         }) {
@@ -277,6 +284,13 @@ impl Table {
             self.scan(key::timed_by(timer)).map(|link| link.key.clone()).collect();
         links.iter().for_each(|link| self.remove(link));
         rows
+    }
+
+    /// Runs a deletion, whose work must cause no refusal: see [`Meter::allowance`].
+    pub(super) fn unlimited(&mut self, delete: impl FnOnce(&mut Self)) {
+        let allowance = self.meter.allowance();
+        delete(self);
+        self.meter.restore(allowance);
     }
 
     /// Ends a command, and returns the keys that blocking queries may wait for. If there are any, it has a revision.

@@ -1,17 +1,14 @@
 //! Runs the operations of a transaction. Its caller undoes it if one fails.
 
-use super::table::{Permit, Table, size_of_row};
+use super::table::{Permit, Table};
+use crate::acl::Rights;
 use crate::key;
 use crate::request::{Op, Target, Verb};
-use crate::response::{Failure, Refusal};
-use crate::row::{Pair, Row, Value};
+use crate::response::{Failure, charge_rows};
+use crate::row::Row;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use base::limits::TXN_READ_BYTES;
-use bytes::Bytes;
-
-/// The pairs that the `get-tree` operations of one transaction may visit, also those that its caller may not read.
-const VISITS_MAX: u64 = 1 << 18;
+use model::Meter;
 
 impl Table {
     /// As in Consul, the operations after a failed one are tried too, so that all failures are reported.
@@ -21,51 +18,41 @@ impl Table {
         ops: &[Op],
         wants_rows: bool,
     ) -> Result<Vec<Arc<Row>>, Vec<Failure>> {
-        let (rights, mut all, mut failures, mut bytes) =
-            (permit.rights(), Vec::new(), Vec::new(), 0);
-        let mut visits = 0;
+        let rights = permit.rights();
+        let mut all = Vec::new();
+        let mut failures = Vec::new();
         for (op, position) in ops.iter().zip(0..) {
-            if let (Verb::GetTree, Target::Pair { key, .. }) = (op.verb, &op.target) {
-                visits += self.count(key::pair(key));
-            }
+            let only = |why| Vec::from([Failure { op: position, why }]);
+            self.meter.charge(self.work_before(&rights, op));
+            self.meter.check().map_err(|limit| only(limit.into()))?;
             let result = match &op.target {
-                _ if visits > VISITS_MAX => {
-                    return Err(Vec::from([Failure { op: position, why: Refusal::TooLarge }]));
-                }
                 Target::Pair { key, value, flags, session } => {
                     self.on_pair(&rights, op, key, (value, *flags, *session))
                 }
                 _ => self.on_catalog(&rights, op, ops),
             };
-            let rows = match result {
-                Ok(rows) if wants_rows => rows,
-                Ok(_) => continue,
-                Err(why) => {
-                    failures.push(Failure { op: position, why });
-                    continue;
+            match result {
+                Ok(mut rows) if wants_rows => {
+                    if !matches!(op.verb, Verb::Get | Verb::GetOrEmpty | Verb::GetTree) {
+                        rows.iter_mut().for_each(|row| *row = Row::without_value(row));
+                    }
+                    charge_rows(&rows, &mut self.meter).map_err(only)?;
+                    all.append(&mut rows);
                 }
-            };
-            let shows_values = matches!(op.verb, Verb::Get | Verb::GetOrEmpty | Verb::GetTree);
-            for row in
-                rows.into_iter().map(|row| if shows_values { row } else { without_value(row) })
-            {
-                bytes += size_of_row(&row) as u64;
-                all.push(row);
-            }
-            if bytes > TXN_READ_BYTES {
-                return Err(Vec::from([Failure { op: position, why: Refusal::TooLarge }]));
+                Ok(_) => {}
+                Err(why) => failures.push(Failure { op: position, why }),
             }
         }
         if failures.is_empty() { Ok(all) } else { Err(failures) }
     }
-}
 
-fn without_value(row: Arc<Row>) -> Arc<Row> {
-    match row.pair() {
-        Some(pair) => {
-            Row { value: Value::Pair(Pair { value: Bytes::new(), ..*pair }), ..Row::clone(&row) }
-                .into()
+    /// The work of what an operation reads, also of pairs that its caller may not see. The table counts what it writes.
+    fn work_before(&self, rights: &Rights, op: &Op) -> u64 {
+        let row = Meter::VISIT + rights.work();
+        match (op.verb, &op.target) {
+            (Verb::GetTree, Target::Pair { key, .. }) => row * (1 + self.count(key::pair(key))),
+            (Verb::DeleteTree, Target::Pair { key, .. }) => row + rights.work_below(key),
+            _ => row,
         }
-        None => row,
     }
 }

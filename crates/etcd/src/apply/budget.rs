@@ -4,19 +4,17 @@
 //! when it replays its log. The cost is therefore counted before anything changes. It depends only on the replicated
 //! state, never on a node's flags or on how far it has swept, so all replicas reach the same result.
 //!
-//! Deletions are not counted: they skip keys that are already deleted, so all of them together visit each key once.
+//! Deletions are not limited: they skip keys that are already deleted, so all of them together visit each key once.
 
 use crate::error::KvError;
 use crate::read::range;
 use crate::request::{Put, RangeQuery};
+use crate::store::Store;
 use crate::store::pair::Pair;
-use crate::store::{Store, VERSION_COST};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use base::limits::{
-    SEQUENCE_REPLY_BYTES_MAX, TXN_COPY_BYTES_MAX, TXN_OLD_RANGES_MAX, TXN_READ_BYTES,
-};
-use model::KeyRange;
+use base::limits::{SEQUENCE_REPLY_BYTES_MAX, TXN_COPY_BYTES_MAX, TXN_OLD_RANGES_MAX};
+use model::{KeyRange, Meter};
 
 /// A response with more pairs is too large for the cache of numbered writes, which counts 128 bytes or more for each.
 const PAIRS_CACHED_MAX: usize = SEQUENCE_REPLY_BYTES_MAX as usize / 128;
@@ -26,8 +24,8 @@ const PAIRS_SMALL: usize = 16;
 
 /// What a transaction may still do.
 pub(crate) struct TxnBudget<'a> {
-    /// Accounted bytes of the pairs that its comparisons and ranges visit.
-    read: u64,
+    /// It counts the pairs that its comparisons and ranges visit.
+    meter: &'a mut Meter,
     /// Bytes of the values that its puts keep.
     copy: u64,
     /// Ranges at a named revision. Each may pass over deleted keys that are not swept yet, which cannot be counted.
@@ -37,24 +35,18 @@ pub(crate) struct TxnBudget<'a> {
 }
 
 impl<'a> TxnBudget<'a> {
-    /// The budget grows with the keyspace, so that any single range fits.
-    pub(crate) fn new(store: &Store) -> Self {
-        let budget = Self {
-            read: TXN_READ_BYTES + store.bytes_held(),
+    pub(crate) const fn new(meter: &'a mut Meter) -> Self {
+        Self {
+            meter,
             copy: TXN_COPY_BYTES_MAX,
             old_ranges: TXN_OLD_RANGES_MAX,
             puts: BTreeMap::new(),
-        };
-        base::mutant!(
-            TxnUnbounded,
-            budget,
-            Self { read: u64::MAX, copy: u64::MAX, old_ranges: u64::MAX, ..budget }
-        )
+        }
     }
 
     /// Counts the visit of one key, and `bytes` of it that are compared or returned.
     pub(crate) fn visit(&mut self, bytes: usize) -> Result<(), KvError> {
-        spend(&mut self.read, VERSION_COST + bytes as u64)
+        visit(self.meter, bytes)
     }
 
     /// Counts a put.
@@ -94,15 +86,24 @@ impl<'a> TxnBudget<'a> {
             }
         }
         self.puts.range::<[u8], _>(range.bounds()).try_for_each(|(key, bytes)| {
-            let bytes = if reads_values { *bytes } else { key.len() as u64 };
-            spend(&mut self.read, VERSION_COST + bytes)
+            visit(self.meter, if reads_values { *bytes as usize } else { key.len() })
         })
     }
 }
 
+fn visit(meter: &mut Meter, bytes: usize) -> Result<(), KvError> {
+    meter.visit(bytes);
+    refuse_if(meter.check().is_err())
+}
+
 fn spend(left: &mut u64, cost: u64) -> Result<(), KvError> {
-    *left = left.checked_sub(cost).ok_or(KvError::TxnTooCostly)?;
+    refuse_if(cost > *left)?;
+    *left = left.saturating_sub(cost);
     Ok(())
+}
+
+fn refuse_if(is_over: bool) -> Result<(), KvError> {
+    if base::mutant!(TxnUnbounded, is_over, false) { Err(KvError::TxnTooCostly) } else { Ok(()) }
 }
 
 /// Counts the pairs of a response, and cuts it short if it is large and nobody on this node waits for it.

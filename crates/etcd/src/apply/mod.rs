@@ -12,7 +12,7 @@ use crate::request::{Command, Compact, Put, Txn};
 use crate::response::OpResult;
 use alloc::vec::Vec;
 use budget::{ResponseBudget, TxnBudget};
-use model::AlarmKind;
+use model::{AlarmKind, Meter};
 use revision::RevisionDraft;
 use state::Data;
 
@@ -22,11 +22,12 @@ pub(crate) fn run(
     command: &Command,
     log_time: u64,
     response: &mut ResponseBudget<'_>,
+    meter: &mut Meter,
 ) -> Result<OpResult, KvError> {
     state.alarms.admit(command)?;
     match command {
         Command::Put(put) => run_put(state, put),
-        Command::Txn(txn) => run_txn(state, txn, response),
+        Command::Txn(txn) => run_txn(state, txn, response, meter),
         Command::DeleteRange(delete) => {
             let mut draft = RevisionDraft::begin(state);
             let result = txn::run_delete(&mut draft, delete, response);
@@ -47,6 +48,7 @@ pub(crate) fn run(
         }
         Command::LeaseRenew { new_leader, ids } => {
             if *new_leader {
+                meter.charge(state.leases.work_of_scan());
                 state.leases.fix(log_time);
             }
             ids.iter().for_each(|id| state.leases.renew(*id, log_time));
@@ -69,8 +71,9 @@ pub(crate) fn run_txn(
     state: &mut Data,
     txn: &Txn,
     response: &mut ResponseBudget<'_>,
+    meter: &mut Meter,
 ) -> Result<OpResult, KvError> {
-    let plan = txn::plan(state, txn, &mut TxnBudget::new(&state.store))?;
+    let plan = txn::plan(state, txn, &mut TxnBudget::new(meter))?;
     let mut draft = RevisionDraft::begin(state);
     let result = txn::run(&mut draft, &plan, response);
     draft.seal();

@@ -16,15 +16,21 @@ use crate::response::{OpResult, Response};
 use crate::store::Change;
 use crate::store::pair::Pair;
 use base::Revision;
+
 use bytes::Bytes;
-use model::contract::{DataModel, Executed, NotRetained, Page};
+use model::contract::{DataModel, Executed, NotRetained, Page, Response as _};
 use model::digest::digest;
 use model::session::{ALL_SESSIONS, SessionChange, Sessions};
-use model::{Alarm, KeyRange, Summary};
+use model::{Alarm, KeyRange, Meter, Summary};
+
+/// With this factor, a small version costs about [`Meter::WRITE`].
+const WORK_PER_STORED_BYTE: u64 = 4;
 
 impl DataModel for Data {
     const SERVICE: u8 = 1;
     const SHARDED: bool = true;
+    /// The allowance of work bounds a response, because all that is returned was visited.
+    const RESPONSE_BYTES_MAX: u64 = u64::MAX;
     type Command = Command;
     type Query = Query;
     type Response = Response;
@@ -35,32 +41,43 @@ impl DataModel for Data {
         command: &Command,
         log_time: u64,
         is_awaited: &dyn Fn() -> bool,
+        meter: &mut Meter,
     ) -> Executed<Response> {
         let mut budget = ResponseBudget::new(is_awaited);
-        let result = check(command).and_then(|()| run(self, command, log_time, &mut budget));
+        let before = self.bytes_held();
+        let result = check(command).and_then(|()| run(self, command, log_time, &mut budget, meter));
+        // Every put and every deletion adds a version.
+        meter.charge(WORK_PER_STORED_BYTE * self.bytes_held().saturating_sub(before));
         Executed { response: self.respond(result), is_dropped: budget.is_dropped() }
     }
 
-    fn query(&self, query: &Query) -> Response {
-        self.respond(match query {
-            Query::Range(query) => self.range(query),
+    fn evaluate(&self, query: &Query, meter: &mut Meter) -> Response {
+        let response = self.respond(match query {
+            Query::Range(query) => self.range(query, meter),
             Query::Txn(txn) => {
                 base::invariant!(I60, txn.is_read());
                 // The copy costs nothing and lets reads and writes share their code.
                 check_txn(txn).and_then(|()| {
-                    run_txn(&mut self.clone(), txn, &mut ResponseBudget::new(&|| true))
+                    run_txn(&mut self.clone(), txn, &mut ResponseBudget::new(&|| true), meter)
                 })
             }
             Query::LeaseKeys(id, status) => {
-                Ok(OpResult::Lease { status: *status, keys: self.leases.keys(*id) })
+                let keys = self.leases.keys(*id);
+                meter.charge(Meter::VISIT * keys.len() as u64);
+                Ok(OpResult::Lease { status: *status, keys })
             }
-            Query::Leases => Ok(OpResult::Leases(self.leases.owned().map(|it| it.id).collect())),
+            Query::Leases => {
+                meter.charge(self.leases.work_of_scan());
+                Ok(OpResult::Leases(self.leases.owned().map(|it| it.id).collect()))
+            }
             Query::EndedLeases(ids) => Ok(OpResult::Leases(
                 ids.iter().copied().filter(|id| !self.leases.holds(*id)).collect(),
             )),
             Query::Alarms => Ok(OpResult::Alarms(self.alarms.list())),
             Query::HashKv(at) => {
-                let (store, at) = (&self.store, at.unwrap_or(self.revision()));
+                let store = &self.store;
+                let at = at.unwrap_or(self.revision());
+                meter.charge(store.bytes_held());
                 let hash = |()| OpResult::HashKv {
                     hash: store.hash_of_pairs(at),
                     at,
@@ -70,7 +87,10 @@ impl DataModel for Data {
             }
             // The leader's timers answer this.
             Query::Lease(_) => Err(KvError::LeaseNotFound),
-        })
+        });
+        // It shares its keys and values with the state, and is never refused.
+        meter.charge(response.bytes());
+        response
     }
 
     fn rejection(&self, command: &Command) -> Option<Response> {
@@ -186,9 +206,10 @@ impl DataModel for Data {
 
 impl Data {
     /// Reads a range, or starts a scan if it is large and the caller can read it in parts.
-    fn range(&self, query: &RangeQuery) -> Result<OpResult, KvError> {
+    fn range(&self, query: &RangeQuery, meter: &mut Meter) -> Result<OpResult, KvError> {
         check_range(&query.range).and_then(|()| range::check_window(&self.store, query))?;
-        Ok(scan::answer_or_scan(&self.store, query).map_or_else(OpResult::Scan, OpResult::Range))
+        let result = scan::answer_or_scan(&self.store, query, meter);
+        Ok(result.map_or_else(OpResult::Scan, OpResult::Range))
     }
 
     const fn respond(&self, result: Result<OpResult, KvError>) -> Response {

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use base::Revision;
 use bytes::Bytes;
 use core::cmp::Ordering;
-use model::KeyRange;
+use model::{KeyRange, Meter};
 
 /// The result of a range query.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -39,7 +39,12 @@ pub(crate) fn check_revision(store: &Store, at: Revision) -> Result<(), KvError>
 }
 
 /// Answers `query`; where it names no revision, as of `newest`.
-pub(crate) fn evaluate(store: &Store, query: &RangeQuery, newest: Revision) -> RangeResult {
+pub(crate) fn evaluate(
+    store: &Store,
+    query: &RangeQuery,
+    newest: Revision,
+    meter: &mut Meter,
+) -> RangeResult {
     let at = query.revision.unwrap_or(newest);
     if let KeyRange::One(key) = &query.range
         && !query.count_only
@@ -50,7 +55,9 @@ pub(crate) fn evaluate(store: &Store, query: &RangeQuery, newest: Revision) -> R
         let kvs = kv.map_or_else(Vec::new, |kv| vec![kv]);
         return RangeResult { more: false, count: kvs.len() as u64, kvs };
     }
-    response(store.range(&query.range, at, fetched(query)), query)
+    let page = store.range(&query.range, at, fetched(query));
+    meter.charge(Meter::VISIT * page.visited);
+    response(page, query)
 }
 
 /// Builds the response from the fetched pairs and their count.

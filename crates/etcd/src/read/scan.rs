@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use base::Revision;
 use base::limits::{RANGE_BYTES_AT_ONCE, RANGE_PAIRS_AT_ONCE};
 use bytes::Bytes;
-use model::KeyRange;
+use model::{KeyRange, Meter};
 
 /// A cursor over the unread part of a range. A clone advances independently over the same snapshot.
 #[derive(Clone, Debug)]
@@ -95,13 +95,18 @@ impl PartialEq for Scan {
 impl Eq for Scan {}
 
 /// Answers `query`, or returns a scan if the result is large and the caller can read it in parts.
-pub(crate) fn answer_or_scan(store: &Store, query: &RangeQuery) -> Result<RangeResult, Box<Scan>> {
+pub(crate) fn answer_or_scan(
+    store: &Store,
+    query: &RangeQuery,
+    meter: &mut Meter,
+) -> Result<RangeResult, Box<Scan>> {
     let newest = store.revision();
     if !query.in_parts || !query.is_plain() {
-        return Ok(range::evaluate(store, query, newest));
+        return Ok(range::evaluate(store, query, newest, meter));
     }
     let at = query.revision.unwrap_or(newest);
     let page = store.range(&query.range, at, range::fetched(query).min(RANGE_PAIRS_AT_ONCE + 1));
+    meter.charge(Meter::VISIT * page.visited);
     if is_large(query, &page.pairs) {
         return Err(Box::new(Scan::new(store, query, at, page.count)));
     }

@@ -181,10 +181,16 @@ mod tests {
     fn state_rebuilt_from_versions_is_equal_with_or_without_compacted_ones() {
         for seed in 0..200 {
             let (mut data, mut prng) = (Data::default(), Prng::new(seed));
-            (0..40).for_each(|_| drop(data.apply(&command(&mut prng), 0, &|| false)));
+            let mut meter = data.meter();
+            (0..40).for_each(|_| drop(data.apply(&command(&mut prng), 0, &|| false, &mut meter)));
             let all: Vec<_> = data.by_revision().collect();
             let revision = Revision(prng.between(0, data.revision().0));
-            data.apply(&Command::Compact(Compact { revision, physical: false }), 0, &|| false);
+            data.apply(
+                &Command::Compact(Compact { revision, physical: false }),
+                0,
+                &|| false,
+                &mut meter,
+            );
             let kept: Vec<_> = data.by_revision().collect();
             assert!(kept.is_sorted_by_key(|it| it.kv.modified));
             for versions in [all, kept] {

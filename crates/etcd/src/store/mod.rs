@@ -31,7 +31,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::Revision;
 use core::mem::size_of;
-pub(crate) use cost::VERSION as VERSION_COST;
+
 pub(crate) use kept::{Contradiction, KeptVersion, RestoredPair, RestoredVersion, VersionCursor};
 use key_versions::{KeyVersions, Older};
 use model::KeyRange;
@@ -128,12 +128,18 @@ impl Store {
         if range.is_empty() {
             return RangePage::default();
         }
-        let pairs = self.pairs(range, at);
         if at < self.newest {
-            return page(pairs, limit);
+            let mut visited = 0;
+            let entries = self.entries(range, false).inspect(|_| visited += 1);
+            let page = page(entries.filter_map(|entry| entry.at(at)), limit);
+            return RangePage { visited, ..page };
         }
-        let pairs = pairs.take(limit).cloned().collect();
-        RangePage { pairs, count: self.index.weight_of(range.bounds()) }
+        let pairs: Vec<_> = self.pairs(range, at).take(limit).cloned().collect();
+        RangePage {
+            visited: pairs.len() as u64,
+            pairs,
+            count: self.index.weight_of(range.bounds()),
+        }
     }
 
     /// The pairs of the range as it was at revision `at`, in the order of their keys.
@@ -399,5 +405,5 @@ fn check(kv: &Pair, revision: Revision) {
 fn page<'a>(mut pairs: impl Iterator<Item = &'a Pair>, limit: usize) -> RangePage {
     let first: Vec<_> = pairs.by_ref().take(limit).cloned().collect();
     let count = (first.len() + pairs.count()) as u64;
-    RangePage { pairs: first, count }
+    RangePage { pairs: first, count, visited: count }
 }

@@ -14,4 +14,6 @@ pub struct RangePage {
     pub pairs: Vec<Pair>,
     /// How many pairs the whole range has.
     pub count: u64,
+    /// How many keys were visited. Deleted ones count until they are swept, so this may differ between replicas.
+    pub visited: u64,
 }

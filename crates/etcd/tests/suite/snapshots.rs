@@ -224,7 +224,7 @@ fn small_snapshot_matches_its_golden_bytes() {
     let told = chunks(&small());
     assert_eq!(told.len(), wanted.len());
     for (chunk, (kind, items)) in told.iter().zip(wanted) {
-        let content = [b"TRIMST\x01", &[kind][..], &items.concat()].concat();
+        let content = [b"TRIMST\x02", &[kind][..], &items.concat()].concat();
         let check = base::checksum::hash64(&content).to_le_bytes();
         let wanted = Bytes::from([content, check.into()].concat());
         assert_eq!(*chunk, wanted);
@@ -235,8 +235,8 @@ fn small_snapshot_matches_its_golden_bytes() {
 fn unknown_chunk_format_or_kind_is_rejected() {
     let told = chunks(&small());
     let mut newer = told[0].to_vec();
-    newer[6] = 2;
-    assert_eq!(restore(&[newer.into()]).unwrap_err(), SnapshotError::Format { got: 2 });
+    newer[6] = 3;
+    assert_eq!(restore(&[newer.into()]).unwrap_err(), SnapshotError::Format { got: 3 });
     let mut other = told[2].to_vec();
     other[7] = 9;
     let check = base::checksum::hash64(&other[..other.len() - 8]).to_le_bytes();

@@ -1,7 +1,7 @@
 //! Cuts a state into chunks with content-defined boundaries. It uses nothing else of the crate.
 //!
 //! ```text
-//! chunk     "TRIMST" | format u8 = 1 | kind u8 | items to the end | check u64
+//! chunk     "TRIMST" | format u8 = 2 | kind u8 | items to the end | check u64
 //! check     hash64 of everything before it
 //! ```
 //!
@@ -27,7 +27,7 @@ pub use error::SnapshotError;
 const MAGIC: &[u8; 6] = b"TRIMST";
 
 /// The format that is written. A reader refuses every other one.
-const FORMAT: u8 = 1;
+const FORMAT: u8 = 2;
 
 /// The head, with the log position and the hash of the whole state.
 pub(crate) const HEAD: u8 = 1;

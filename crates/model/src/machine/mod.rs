@@ -14,6 +14,7 @@ use crate::digest::digest;
 use crate::quota::{Admission, AlarmEffect, Refusal, Shortage, Space};
 use crate::request::envelope::Envelope;
 use crate::request::error::{RequestError, Unavailable, UnknownOutcome};
+use crate::request::meter::Meter;
 use crate::request::version::Version;
 use crate::session::{Sessions, fingerprint_keys};
 use crate::summary::{Limits, Summary};
@@ -40,6 +41,8 @@ pub struct Machine<M: DataModel> {
     shortage: Option<Shortage>,
     sequences: Sequences<M::Response>,
     data: M,
+    /// What the last entry cost. It is not part of the state.
+    last_work: u64,
 }
 
 /// The outcome of a log entry: the data model's response, `None` if it needs none, or why the data model was not asked.
@@ -90,6 +93,7 @@ impl<M: DataModel> Machine<M> {
             shortage: None,
             sequences: Sequences::new(),
             data,
+            last_work: 0,
         }
     }
 
@@ -109,6 +113,7 @@ impl<M: DataModel> Machine<M> {
         let (envelope, payload) = self.decode(body)?;
         self.skip(index);
         self.log_time = self.log_time.max(log_time);
+        self.last_work = Meter::VISIT + body.len() as u64;
         Ok(match payload {
             Payload::Fence(auth_revision) => {
                 self.fence = self.fence.max(auth_revision);
@@ -121,11 +126,27 @@ impl<M: DataModel> Machine<M> {
             Payload::Refusal(refusal) if envelope.auth_revision >= self.fence => {
                 self.execute_once(&envelope, |it| it.refuse(refusal)).map(Some)
             }
-            Payload::Command(command) if self.is_authorized(&envelope, &command) => self
-                .execute_once(&envelope, |it| it.data.apply(&command, it.log_time, is_awaited))
-                .map(Some),
+            Payload::Command(command) if self.is_authorized(&envelope, &command) => {
+                self.execute_once(&envelope, |it| it.execute(&command, is_awaited)).map(Some)
+            }
             Payload::Refusal(_) | Payload::Command(_) => Err(Unavailable::RightsChanged.into()),
         })
+    }
+
+    fn execute(
+        &mut self,
+        command: &M::Command,
+        is_awaited: &dyn Fn() -> bool,
+    ) -> Executed<M::Response> {
+        let mut meter = self.data.meter();
+        let executed = self.data.apply(command, self.log_time, is_awaited, &mut meter);
+        self.last_work += meter.work();
+        executed
+    }
+
+    /// The [`Meter::work`] of the last entry that was applied or skipped.
+    pub const fn last_work(&self) -> u64 {
+        self.last_work
     }
 
     /// Raises the alarm for a write that did not fit.
@@ -218,6 +239,7 @@ impl<M: DataModel> Machine<M> {
     pub fn skip(&mut self, index: Index) {
         base::invariant!(I54, index > self.applied, "{index} after {}", self.applied);
         self.applied = index;
+        self.last_work = 0;
         self.data.sessions_mut().into_iter().for_each(Sessions::begin_entry);
     }
 

@@ -40,6 +40,8 @@ pub(super) struct LastWrite<R> {
     pub(super) index: Index,
     /// The response, unless it was too large to cache.
     pub(super) response: Option<Arc<R>>,
+    /// [`stored_bytes`] of that response.
+    response_bytes: u64,
 }
 
 /// An entry of the eviction order.
@@ -156,9 +158,10 @@ impl<R: Response> Sequences<R> {
         let last_sequence = self.clients.get(&client).map_or(0, |last| last.sequence);
         base::invariant!(I67, last_sequence + 1 == sequence);
         self.forget(client);
-        let is_small = response.bytes() <= SEQUENCE_REPLY_BYTES_MAX;
-        let response = is_small.then(|| Arc::new(response.clone()));
-        self.remember(LastWrite { client, sequence, user_since, index, response });
+        let bytes = Some(stored_bytes(response)).filter(|it| *it <= SEQUENCE_REPLY_BYTES_MAX);
+        let response = bytes.map(|_| Arc::new(response.clone()));
+        let response_bytes = bytes.unwrap_or(0);
+        self.remember(LastWrite { client, sequence, user_since, index, response, response_bytes });
         self.evict(client.user);
     }
 
@@ -272,9 +275,21 @@ impl<R: Response> Sequences<R> {
     }
 }
 
+/// What a response takes in memory or in a checkpoint, whichever is more. The encoding is measured, so that nothing that a
+/// data model leaves out of its own count is stored for free.
+fn stored_bytes(response: &impl Response) -> u64 {
+    let counted = response.bytes();
+    if counted > SEQUENCE_REPLY_BYTES_MAX {
+        return counted;
+    }
+    let mut encoded = Vec::with_capacity(counted as usize);
+    response.put(&mut encoded);
+    counted.max(encoded.len() as u64)
+}
+
 impl<R: Response> LastWrite<R> {
-    fn bytes(&self) -> u64 {
-        CLIENT_COST + self.response.as_deref().map_or(0, R::bytes)
+    const fn bytes(&self) -> u64 {
+        CLIENT_COST + self.response_bytes
     }
 
     fn digest(&self) -> u64 {
@@ -295,13 +310,16 @@ impl<R: Response> Codec for LastWrite<R> {
     }
 
     fn take(reader: &mut Reader) -> Read<Self> {
-        Ok(Self {
+        let mut last = Self {
             client: ClientId { user: reader.u64()?, id: reader.u64()? },
             sequence: reader.varint()?,
             user_since: reader.varint()?,
             index: Index(reader.varint()?),
             response: <Option<R> as Codec>::take(reader)?.map(Arc::new),
-        })
+            response_bytes: 0,
+        };
+        last.response_bytes = last.response.as_deref().map_or(0, stored_bytes);
+        Ok(last)
     }
 }
 

@@ -3,6 +3,7 @@
 pub(crate) mod envelope;
 pub(crate) mod error;
 pub(crate) mod key_range;
+pub(crate) mod meter;
 pub(crate) mod rights;
 pub(crate) mod shards;
 pub(crate) mod version;

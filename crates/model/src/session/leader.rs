@@ -103,6 +103,11 @@ impl<W> SessionLeader<W> {
         requests
     }
 
+    /// Whether the timers run.
+    pub const fn is_timing(&self) -> bool {
+        self.tenure.is_some()
+    }
+
     /// Updates the timers of the sessions that the last applied entry touched.
     pub fn on_applied(&mut self, table: &Sessions, log_time: u64, now: Time) {
         let Some(Tenure { timers, stamped, .. }) = &mut self.tenure else { return };

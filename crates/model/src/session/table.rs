@@ -6,6 +6,7 @@
 
 use super::time::{ALL_SESSIONS, SessionTime};
 use crate::digest::digest;
+use crate::request::meter::Meter;
 use crate::tree::{Builder, Edit, Item, Tree};
 use alloc::vec::Vec;
 use base::checksum::hash64;
@@ -144,6 +145,11 @@ impl Sessions {
             all.push(SessionEntry { time, keys });
         }
         self.held = all.into();
+    }
+
+    /// The work of visiting every session, as [`Sessions::fix`] does.
+    pub fn work_of_scan(&self) -> u64 {
+        Meter::VISIT * self.held.weight()
     }
 
     fn add(&mut self, time: &SessionTime) {

@@ -81,6 +81,7 @@ impl<'a, T: Item> Iterator for Iter<'a, T> {
     type Item = &'a T;
 
     fn next(&mut self) -> Option<&'a T> {
+        super::visits::on_visit();
         loop {
             if let Some(item) = self.leaf.next() {
                 return Some(item);

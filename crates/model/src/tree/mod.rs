@@ -13,6 +13,7 @@ mod build;
 mod item;
 mod iter;
 mod node;
+mod visits;
 
 use alloc::sync::Arc;
 pub use build::Builder;
@@ -20,6 +21,7 @@ use core::ops::Bound;
 pub use item::{Edit, Item};
 pub use iter::Iter;
 use node::TreeNode;
+pub use visits::count_visits;
 
 /// A persistent ordered set of items, each under its own key.
 #[derive(Clone, Debug)]
@@ -42,11 +44,13 @@ impl<T: Item> From<Builder<T>> for Tree<T> {
 impl<T: Item> Tree<T> {
     /// The item with this key.
     pub fn get(&self, key: &T::Key) -> Option<&T> {
+        visits::on_visit();
         self.root.get(key)
     }
 
     /// The last item whose key is not above this one.
     pub fn floor(&self, key: &T::Key) -> Option<&T> {
+        visits::on_visit();
         self.root.floor(key)
     }
 
@@ -61,6 +65,7 @@ impl<T: Item> Tree<T> {
         key: &T::Key,
         change: impl FnOnce(Option<&mut T>) -> (Edit<T>, R),
     ) -> R {
+        visits::on_visit();
         let done = Arc::make_mut(&mut self.root).alter(key, change);
         if let Some(right) = done.split {
             let left = core::mem::replace(&mut self.root, Arc::new(TreeNode::empty()));

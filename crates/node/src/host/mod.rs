@@ -27,6 +27,7 @@ use crate::peer::wire::PeerMessage;
 use crate::replica::Replica;
 use crate::replica::turn::{TurnContext, VoteProgress};
 use crate::request::admission::Requests;
+use crate::state::budget::TurnBudget;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::Index;
@@ -67,6 +68,8 @@ pub(crate) struct ReplicaHost {
     pub(crate) round_trips: RoundTrips,
     pub(crate) outgoing: Outgoing,
     pub(crate) requests: Requests,
+    /// The work that each keyspace may still do in this turn.
+    pub(crate) budget: TurnBudget,
     pub(crate) meter: LoadMeter,
     pub(crate) votes: VoteProgress,
     pub(crate) leaders: leaders::Leaders,
@@ -105,6 +108,7 @@ impl ReplicaHost {
             round_trips: RoundTrips::new(prng.next()),
             outgoing: Outgoing::default(),
             requests: Requests::new(request_timeout),
+            budget: TurnBudget::new(factory.limits.work_per_turn),
             meter: LoadMeter::default(),
             votes: VoteProgress::default(),
             leaders: leaders::Leaders::default(),
@@ -134,6 +138,7 @@ impl ReplicaHost {
             space: &mut self.space,
             stall: &self.stall,
             requests: &mut self.requests,
+            budget: &mut self.budget,
             halt: &mut self.halt,
             out,
         };
@@ -187,6 +192,15 @@ impl ReplicaHost {
     /// Wakes the replicas that match, and those that have been quiescent for the longest allowed time.
     pub(crate) fn wake_if(&mut self, now: Time, matches: impl Fn(&Replica) -> bool) {
         self.groups.wake_if(now, |node| self.connectivity.heard(node), matches);
+    }
+
+    /// Goes on with the entries and reads that have waited for this turn.
+    pub(crate) fn resume_replicas(&mut self, now: Time, out: &mut Vec<Action>) {
+        while self.halt.is_none()
+            && let Some((group, kind)) = self.budget.next_waiting()
+        {
+            self.with_replica(now, out, group, |replica, turn| replica.resume(turn, kind));
+        }
     }
 
     /// Quiesces the replicas that have decided to in this turn.

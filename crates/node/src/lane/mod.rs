@@ -193,12 +193,13 @@ impl Lane {
         if self.lifecycle == Lifecycle::Halted {
             return None;
         }
-        let ReplicaHost { connectivity, requests, wal, space, groups, .. } = &self.host;
+        let ReplicaHost { connectivity, requests, wal, space, groups, budget, .. } = &self.host;
         [
             requests.deadline(),
             wal.deadline(),
             space.deadline(),
             groups.deadline(),
+            budget.deadline(),
             self.detector.suspicions.deadline(),
             self.control.deadline(),
             self.watches.deadline(),
@@ -270,6 +271,7 @@ impl Lane {
             out.push(Action::Note(Note::VersionRaised(self.host.version)));
         }
         self.clients.begin_turn_end();
+        self.host.resume_replicas(now, out);
         self.host.for_replicas(Selection::Touched, now, out, Replica::end_turn);
         if self.authorizer.resume_confirmed(&mut self.host, &mut self.subrequests, now) {
             self.run_subrequests(now, out);
@@ -293,6 +295,7 @@ impl Lane {
         host.quiesce_replicas(now, out);
         self.authorizer.publish_identity(host, out);
         host.groups.end_turn(now);
+        host.budget.end_turn(host.groups.metadata());
         self.control.check_shutdown(host, now, out);
         let (leader, term) = host.default_leader(now).unzip();
         self.default_term = term.unwrap_or(self.default_term);

@@ -12,6 +12,7 @@ use crate::replica::read::weak::{ReadStart, WeakRead, is_refresh_due};
 use crate::replica::turn::TurnContext;
 use crate::replica::write::pending::WriteOrigin;
 use crate::request::{Body, Request, StateQuery};
+use crate::state::budget::{TurnBudget, WorkKind};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use base::consistency::Freshness;
@@ -168,7 +169,13 @@ pub(crate) fn read(
     let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
     // Metadata never waits: operators need the list of members most when there is no leader.
     if group == GroupId::METADATA && request.consistency == Consistency::EVENTUAL {
-        let mut response = read_locally(host, request, replica, &query)?;
+        let mut response = match read_locally(&mut host.budget, request, replica, &query)? {
+            // Until the first entry of the metadata is applied, the node knows only its initial cluster.
+            Response::Members(none) if none.is_empty() => {
+                Response::Members(host.own.bootstrap.members.clone())
+            }
+            response => response,
+        };
         // Without a leader, nothing records in the metadata who has fallen silent.
         if let (Response::Members(members), None) = (&mut response, replica.log.leader()) {
             members.iter_mut().for_each(|it| {
@@ -209,9 +216,11 @@ fn read_weakly(
     let start = read_start(host, now, request, replica);
     let refreshes = is_refresh_due(&reads.pending, now, consistency);
     let freshness = reads.progress(state).freshness(start);
-    if let Some(freshness) = freshness.filter(|it| it.meets(consistency.first().level)) {
+    if let Some(freshness) = freshness.filter(|it| it.meets(consistency.first().level))
+        && host.budget.allows(group, WorkKind::Reads)
+    {
         let served = log.served(replica.machine().applied(), freshness);
-        let response = read_locally(host, request, replica, &query)?;
+        let response = read_locally(&mut host.budget, request, replica, &query)?;
         host.requests.respond(id, Some(served), response);
     } else {
         host.requests.admit(now, (id, request), group, size_of::<WeakRead>())?;
@@ -235,7 +244,7 @@ fn read_start(host: &ReplicaHost, now: Time, request: &Request, replica: &Replic
 
 /// Answers a weak read of one shard if that needs neither a wait nor a refresh.
 pub(crate) fn read_if_fresh(
-    host: &ReplicaHost,
+    host: &mut ReplicaHost,
     now: Time,
     request: &Request,
 ) -> Option<(Option<Served>, Response)> {
@@ -251,13 +260,14 @@ pub(crate) fn read_if_fresh(
     let start = read_start(host, now, request, replica);
     let freshness = reads.progress(state).freshness(start)?;
     let auth_revision = request.auth_revision.unwrap_or_default();
-    freshness
-        .meets(consistency.first().level)
-        .then(|| read_state(replica, auth_revision, query, freshness))
+    let is_ready = freshness.meets(consistency.first().level)
+        && host.budget.allows(request.group(), WorkKind::Reads);
+    is_ready.then(|| read_state(&mut host.budget, replica, auth_revision, query, freshness))
 }
 
 /// Answers a query from the state of a shard, which is known to have this freshness.
 pub(crate) fn read_state(
+    budget: &mut TurnBudget,
     replica: &Replica,
     auth_revision: u64,
     query: &StateQuery,
@@ -267,7 +277,10 @@ pub(crate) fn read_state(
         return (None, Response::Error(Unavailable::RightsChanged.into()));
     }
     let machine = replica.machine();
-    (Some(replica.log.served(machine.applied(), freshness)), machine.query(query))
+    (
+        Some(replica.log.served(machine.applied(), freshness)),
+        budget.read(replica.log.sender.group, machine, query),
+    )
 }
 
 /// Rejects a request that was authorized before the replica's fence.
@@ -277,19 +290,13 @@ fn check_fence(request: &Request, replica: &Replica) -> Result<(), RequestError>
 }
 
 fn read_locally(
-    host: &ReplicaHost,
+    budget: &mut TurnBudget,
     request: &Request,
     replica: &Replica,
     query: &StateQuery,
 ) -> Result<Response, RequestError> {
     check_fence(request, replica)?;
-    Ok(match replica.machine().query(query) {
-        // Until the first entry of the metadata is applied, the node knows only its initial cluster.
-        Response::Members(none) if none.is_empty() => {
-            Response::Members(host.own.bootstrap.members.clone())
-        }
-        response => response,
-    })
+    Ok(budget.read(replica.log.sender.group, replica.machine(), query))
 }
 
 /// Starts a query that only the leader can answer.

@@ -76,6 +76,14 @@ impl Checkpointer {
             base::sometimes!(CheckpointWaited);
             return false;
         }
+        // While entries wait for their turn, a fetched checkpoint or the start of the log may be ahead of the state.
+        let is_overtaken = || {
+            index.next() < protocol.status().first
+                || self.stored.newest().is_some_and(|it| it.contents.index > index)
+        };
+        if log.unapplied.last_index().is_some() && is_overtaken() {
+            return false;
+        }
         let members = protocol.roster().at(index);
         if members.voters().is_empty() {
             // This replica joined later, and does not know the members at this index.

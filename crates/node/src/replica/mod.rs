@@ -34,6 +34,7 @@ use crate::replica::watch::Watches;
 use crate::replica::write::pending::{WriteOrigin, WriteOutcome};
 use crate::request::response::MoveObstacle;
 use crate::request::snapshot::Snapshot;
+use crate::state::budget::WorkKind;
 use crate::state::machine::GroupMachine;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -51,6 +52,7 @@ use journal::checkpoint::Contents;
 use log::ReplicatedLog;
 use log::failover::FailoverTimer;
 use log::leadership::LeadershipPolicy;
+use log::unapplied::Unapplied;
 use model::{Unavailable, UnknownOutcome};
 use read::ReadPath;
 use state::{AppliedState, session_table};
@@ -64,6 +66,8 @@ pub(crate) struct Limits {
     pub(crate) checkpoint_bytes: u64,
     /// How many discarded changes one turn frees.
     pub(crate) sweep_per_turn: usize,
+    /// See [`base::limits::WORK_PER_TURN`].
+    pub(crate) work_per_turn: u64,
     /// Proposals are rejected while more bytes than this wait for the disk.
     pub(crate) pending_bytes: usize,
 }
@@ -179,6 +183,12 @@ impl Replica {
                 }
             }
             if let Some(commit) = self.log.outbox.commit.take() {
+                turn.wal.committed(
+                    turn.now,
+                    self.log.sender.group,
+                    self.log.retained.incarnation,
+                    commit,
+                );
                 self.apply(turn, commit);
             }
             self.failover.on_progress(turn, &self.log, self.state.place.ballot);
@@ -204,10 +214,24 @@ impl Replica {
         }
     }
 
+    /// Goes on with work that has waited for its turn.
+    pub(crate) fn resume(&mut self, turn: &mut TurnContext<'_>, kind: WorkKind) {
+        match kind {
+            WorkKind::Entries => {
+                self.apply(turn, self.log.unapplied.last_index().unwrap_or_default());
+                self.failover.on_progress(turn, &self.log, self.state.place.ballot);
+                self.log.dirty = true;
+                self.advance(turn);
+            }
+            WorkKind::Reads => self.reads.serve_deferred(turn, &self.log, &self.state),
+        }
+    }
+
+    /// Applies entries up to `commit`, as far as the budget of this turn allows.
     fn apply(&mut self, turn: &mut TurnContext<'_>, commit: Index) {
         let Self { log, state, writes, watches, .. } = self;
-        let (group, ballot) = (log.sender.group, state.place.ballot);
-        turn.wal.committed(turn.now, group, log.retained.incarnation, commit);
+        let group = log.sender.group;
+        let ballot = state.place.ballot;
         if let GroupMachine::Unloaded(unloaded) = &mut state.machine {
             let indexes = (unloaded.next_index().0..=commit.0).map(Index);
             return unloaded
@@ -215,17 +239,32 @@ impl Replica {
                 .extend(indexes.map_while(|it| log.protocol().entry(it).cloned()));
         }
         while state.machine.applied() < commit {
+            if !turn.budget.allows(group, WorkKind::Entries)
+                && !self.replaying
+                && !log.unapplied.is_full()
+            {
+                log.defer(turn.now, state.machine.applied(), commit);
+                turn.budget.wait(group, WorkKind::Entries);
+                break;
+            }
             let index = state.machine.applied().next();
-            let Some(entry) = log.protocol().entry(index) else {
+            let deferred = log.unapplied.pop();
+            let Some(entry) = deferred.as_ref().or_else(|| log.protocol().entry(index)) else {
                 base::invariant!(I75, false, "{index} is committed and not in the log");
                 return;
             };
+            base::invariant!(I75, entry.index == index, "{} is applied as {index}", entry.index);
             let Ok(response) =
                 state.apply(entry, turn.group_time, &|| writes.pending.awaits(entry))
             else {
                 *turn.halt = Some(Halt::UnknownCommand { group, index });
                 return;
             };
+            turn.budget.charge(
+                group,
+                WorkKind::Entries,
+                state.service().map_or(0, service::State::last_work),
+            );
             writes.pending.on_applied(index, entry.ballot, response, &mut writes.outcomes);
             // Before the next entry, which may discard these changes.
             state.service().into_iter().for_each(|service| watches.on_changed(service));
@@ -324,6 +363,10 @@ impl Replica {
             for ((origin, query), _) in sessions.stop() {
                 reads.postpone(turn, log, origin, &query);
             }
+            return;
+        }
+        // The timers must start from a state that has all entries of former leaders.
+        if !sessions.is_timing() && log.unapplied.has_older(log.lead.ballot) {
             return;
         }
         let Some((table, log_time)) = session_table(machine) else { return };
@@ -427,6 +470,7 @@ impl Replica {
             self.checkpoints.fetch = None;
             return self.checkpoints.on_written(turn, kept);
         }
+        self.log.unapplied = Unapplied::default();
         let old = self.state.machine.unload(group, index);
         turn.out.extend(old.map(|old| Action::Job(Job::drop_state(old))));
         let job = Install::new(turn.own.owner, kept.slot, kept.contents, InstallSteps::Build);
@@ -459,6 +503,7 @@ impl Replica {
             return turn.out.push(Action::Job(Job::drop_state(machine)));
         }
         base::sometimes!(CheckpointInstalled);
+        log.unapplied = Unapplied::default();
         let old = state.replace(machine, place, log_time);
         state.service().into_iter().for_each(|service| self.watches.on_installed(service));
         writes.pending.on_skipped(index, &mut writes.outcomes);

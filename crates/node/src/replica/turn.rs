@@ -7,6 +7,7 @@ use crate::event::{Action, Halt};
 use crate::peer::connectivity::Connectivity;
 use crate::peer::outgoing::Outgoing;
 use crate::request::admission::Requests;
+use crate::state::budget::TurnBudget;
 use alloc::vec::Vec;
 use base::{Index, Lsn, NodeId, Time};
 use journal::wal::Wal;
@@ -31,6 +32,7 @@ pub(crate) struct TurnContext<'a> {
     pub(crate) space: &'a mut DiskSpace,
     pub(crate) stall: &'a Stall,
     pub(crate) requests: &'a mut Requests,
+    pub(crate) budget: &'a mut TurnBudget,
     pub(crate) halt: &'a mut Option<Halt>,
     /// The actions for the driver.
     pub(crate) out: &'a mut Vec<Action>,

@@ -13,7 +13,7 @@ use consensus::entry::{Entry, EntryKind};
 use metadata::state::change::Change;
 use metadata::state::{LocalNode, Metadata};
 use model::machine::entry;
-use model::{BadRequest, ClientId, Summary, Version};
+use model::{BadRequest, ClientId, Metered, Summary, Version};
 use service::{ServiceKind, State};
 
 /// The state machine of one group.
@@ -186,12 +186,13 @@ impl GroupMachine {
     }
 
     /// Reads the current state. A query for another kind of machine gets [`RequestError::Bad(BadRequest::NoSuchKeyspace)`].
-    pub(crate) fn query(&self, query: &StateQuery) -> Response {
-        let wrong_machine = || Response::Error(BadRequest::NoSuchKeyspace.into());
-        match (self, query) {
-            (Self::Service(state), StateQuery::Service(query)) => {
-                state.query(query).map_or_else(wrong_machine, Response::Service)
-            }
+    pub(super) fn query(&self, query: &StateQuery) -> Metered<Response> {
+        if let (Self::Service(state), StateQuery::Service(query)) = (self, query)
+            && let Some(Metered { value, work }) = state.query(query)
+        {
+            return Metered { value: Response::Service(value), work };
+        }
+        let value = match (self, query) {
             (Self::Metadata(metadata), StateQuery::Members) => {
                 Response::Members(metadata.members())
             }
@@ -207,8 +208,9 @@ impl GroupMachine {
             (Self::Metadata(metadata), StateQuery::Users(query)) => {
                 Response::Users(metadata.users().query(query))
             }
-            _ => wrong_machine(),
-        }
+            _ => Response::Error(BadRequest::NoSuchKeyspace.into()),
+        };
+        Metered { value, work: 0 }
     }
 
     /// What the group's log lacks and this node should propose.

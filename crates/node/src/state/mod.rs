@@ -1,5 +1,6 @@
 //! The state machine of a group, which is the metadata or a service, and its restore from chunks. It may use `request`.
 
+pub(crate) mod budget;
 pub mod machine;
 pub mod restore;
 pub(crate) mod timeline;

@@ -12,7 +12,10 @@ use model::contract::DataModel;
 
 fn data(writes: u64, value_bytes_max: u64) -> Data {
     let (mut data, mut prng) = (Data::default(), Prng::new(writes));
-    let mut apply = |command| drop(data.apply(&command, 0, &|| false));
+    let mut apply = |command| {
+        let mut meter = data.meter();
+        drop(data.apply(&command, 0, &|| false, &mut meter));
+    };
     [7, -7].into_iter().for_each(|id| apply(Command::LeaseGrant(LeaseGrant { id, ttl_s: 60 })));
     for number in 0..writes {
         let key = Bytes::from(format!("k{}", prng.between(0, writes / 2)));

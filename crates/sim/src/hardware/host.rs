@@ -317,6 +317,7 @@ fn options(params: &Params, node: usize) -> BootOptions {
         checkpoint_bytes: params.checkpoint_bytes,
         held_bytes: base::limits::HELD_BYTES,
         sweep_per_turn: params.sweep_per_turn,
+        work_per_turn: params.work_per_turn,
         // A disk that hangs is far behind soon.
         pending_bytes: pending_bytes(params),
         seed: 0,

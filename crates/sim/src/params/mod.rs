@@ -124,6 +124,8 @@ pub struct Params {
     pub checkpoint_bytes: u64,
     /// Changes that one turn takes out of a compacted keyspace.
     pub sweep_per_turn: usize,
+    /// The work of a keyspace in one turn. With 1, every further entry and read waits for the next turn.
+    pub work_per_turn: u64,
     /// How much faster or slower than the world a node's clock may run, in thousandths.
     pub clocks: u64,
     /// Bytes that the keyspace may hold.
@@ -306,6 +308,7 @@ impl Params {
             segment_bytes: one_of(prng, &[16 << 10, 32 << 10, 64 << 10]),
             checkpoint_bytes: one_of(prng, &[4 << 10, 16 << 10, 1 << 30]),
             sweep_per_turn: one_of(prng, &[1, 10, 2_048]),
+            work_per_turn: base::limits::WORK_PER_TURN,
             clocks: one_of(prng, &[0, 0, 1, 50, 100]),
             quota: prng.chance(1, 8).then(|| prng.between(40_000, 200_000)),
             keep_history: prng.chance(1, 8).then(|| prng.span(ms(200), ms(1_500))),
@@ -337,6 +340,13 @@ impl Params {
             let depth = one_of(&mut prng, &[2, 4, 8]);
             self.load.pipeline = Some(depth);
             self.load.clients = self.load.clients.div_ceil(depth).max(2);
+        }
+    }
+
+    /// The simulated requests are too cheap to use up a turn. So with every eighth seed from 100 on, each one does.
+    pub(crate) const fn choose_turn_budget(&mut self, seed: u64) {
+        if seed >= 100 && seed % 8 == 7 {
+            self.work_per_turn = 1;
         }
     }
 

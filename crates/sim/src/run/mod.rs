@@ -93,6 +93,7 @@ impl Options {
         params.nodes = self.nodes.unwrap_or(params.nodes);
         if self.scenario.is_none() {
             params.draw_pipelining(self.seed);
+            params.choose_turn_budget(self.seed);
         }
         params.count_equally();
         if self.flexible && params.protocol.takes_any_quorums() {

@@ -2,7 +2,8 @@
 
 use crate::size;
 use base::check::Mark;
-use sim::params::Theme;
+use base::prng::Prng;
+use sim::params::{ProtocolKind, Theme};
 use sim::swarm::self_test::SelfTest;
 use sim::swarm::swarm_with;
 use sim::{Options, run};
@@ -100,4 +101,18 @@ fn both_known_bad_runs_are_detected() {
     assert!(self_test.caught(), "{self_test}");
     let blind = SelfTest { history: None, ..self_test };
     assert!(!blind.caught() && blind.to_string().contains("WAS NOT NOTICED"));
+}
+
+/// With these seeds a keyspace applies one entry and serves one read in a turn.
+#[test]
+#[ignore = "long"]
+fn work_that_waits_for_its_turn_violates_no_guarantee() {
+    for (number, protocol) in
+        size::selected_or(0..24).zip(ProtocolKind::ALL.iter().copied().cycle())
+    {
+        let options = Options { seed: 103 + 8 * number, protocol, ..Options::default() };
+        assert_eq!(options.params(&mut Prng::new(options.seed)).work_per_turn, 1);
+        let report = run(options);
+        assert!(report.passed(), "{report}");
+    }
 }

@@ -6,6 +6,7 @@ mod quota;
 mod read;
 mod snapshot;
 mod sources;
+mod work;
 mod write;
 mod znodes;
 
@@ -19,12 +20,12 @@ use base::Revision;
 use base::checksum::hash64;
 use bytes::Bytes;
 use core::ops::Bound::{Excluded, Unbounded};
-use model::Summary;
 use model::digest::digest;
 use model::history::{HISTORY_BYTES_MAX, History};
 use model::record;
 use model::session::Sessions;
 use model::tree::{Item, Tree};
+use model::{Meter, Summary};
 use sources::Sources;
 pub use znodes::StoredZnode;
 pub(crate) use znodes::ZNODE_COST;
@@ -133,14 +134,23 @@ impl Data {
         }
     }
 
-    pub(crate) fn execute(&mut self, command: &Command, log_time: u64) -> Response {
+    pub(crate) fn execute(
+        &mut self,
+        command: &Command,
+        log_time: u64,
+        meter: &mut Meter,
+    ) -> Response {
         self.history.trim();
+        let changes = self.history.count();
         let result = match command {
             Command::Write { session, credentials, time_ms, transactions } => {
                 let context =
                     write::Context { session: *session, credentials, time_ms: *time_ms, log_time };
                 let reply = |ops: &Vec<_>| {
-                    let outcomes = self.transact(&context, ops);
+                    // Whether a transaction shares its entry with others must not decide its outcome.
+                    let allowance = meter.allowance();
+                    let outcomes = self.transact(&context, ops, meter);
+                    meter.restore(allowance);
                     Reply { zxid: self.commit(), outcomes }
                 };
                 return Response { replies: transactions.iter().map(reply).collect() };
@@ -162,6 +172,7 @@ impl Data {
             }
             Command::Renew { new_leader, ids } => {
                 if *new_leader {
+                    meter.charge(self.timers.work_of_scan());
                     self.timers.fix(log_time);
                 }
                 ids.iter().for_each(|id| self.timers.renew(*id, log_time));
@@ -171,6 +182,7 @@ impl Data {
             Command::Clean => Ok(self.delete_ephemerals(log_time)),
             Command::Configure { text } => Ok(self.configure(text)),
         };
+        meter.charge(Meter::WRITE * (self.history.count() - changes) as u64);
         Response::of(self.commit(), Vec::from([result.unwrap_or_else(Outcome::from)]))
     }
 

@@ -12,11 +12,13 @@ const LIMITS: &[u8] = b"/zookeeper_limits";
 const USAGE: &[u8] = b"/zookeeper_stats";
 
 impl Data {
+    pub(super) fn has_quotas(&self) -> bool {
+        self.znodes.get(&QUOTAS.into()).is_some_and(|it| it.stat.num_children > 0)
+    }
+
     /// Refuses to add so many znodes and bytes at `path` if that exceeds a hard limit above it.
     pub(super) fn check_quota(&self, path: &Path, count: u64, bytes: usize) -> Result<(), Code> {
-        let has_quotas =
-            || self.znodes.get(&QUOTAS.into()).is_some_and(|it| it.stat.num_children > 0);
-        if (count, bytes) == (0, 0) || !has_quotas() {
+        if (count, bytes) == (0, 0) || !self.has_quotas() {
             return Ok(());
         }
         for top in path.ancestors().skip(usize::from(count > 0)) {

@@ -6,23 +6,32 @@ use crate::acl::permission::{ADMIN, READ};
 use crate::acl::{self, Acl, Identity, Scheme};
 use crate::path::Path;
 use crate::request::{Attachment, Query, Read, WatchKind};
-use crate::response::{Code, Event, Outcome, Response};
+use crate::response::{Code, Event, OUTCOME_COST, Outcome, Response};
 use alloc::vec::Vec;
 use bytes::Bytes;
+use model::{Exceeded, Meter};
 
-/// The most that one response holds. Reads beyond it fail with [`Code::MarshallingError`].
-const RESPONSE_BYTES_MAX: usize = 32 << 20;
+impl From<Exceeded> for Code {
+    fn from(_: Exceeded) -> Self {
+        Self::MarshallingError
+    }
+}
 
 impl Data {
-    pub(crate) fn answer(&self, query: &Query) -> Response {
+    pub(crate) fn answer(&self, query: &Query, meter: &mut Meter) -> Response {
         let outcomes = match query {
             Query::Read { session, credentials, reads } => {
-                self.read_all(*session, credentials, reads)
+                self.read_all(*session, credentials, reads, meter)
             }
             // Only the leader's timers can answer it.
             Query::Renew { .. } => Vec::from([Code::Unimplemented.into()]),
             Query::Sessions { from, sessions_max, paths_max, credentials } => {
-                Vec::from([self.session_page(*from, (*sessions_max, *paths_max), credentials)])
+                let page = self.session_page(*from, (*sessions_max, *paths_max), credentials);
+                meter.charge(
+                    page.bytes() as u64
+                        + Meter::VISIT * self.znodes.ephemeral_count().min(*paths_max),
+                );
+                Vec::from([page])
             }
             Query::Statistics => Vec::from([Outcome::Statistics {
                 znodes: self.znodes.count(),
@@ -39,23 +48,31 @@ impl Data {
         session: Option<Attachment>,
         caller: &[Identity],
         reads: &[Read],
+        meter: &mut Meter,
     ) -> Vec<Outcome> {
         if let Some(Err(code)) = session.map(|it| self.check_session(it)) {
             return Vec::from([code.into()]);
         }
-        let mut left = RESPONSE_BYTES_MAX;
-        let read = |read| {
-            let has_room = if left > 0 { Ok(()) } else { Err(Code::MarshallingError) };
-            let outcome =
-                has_room.and_then(|()| self.read(session.map_or(0, |it| it.id), caller, read));
-            let outcome = outcome.unwrap_or_else(Outcome::from);
-            left = left.saturating_sub(outcome.bytes());
-            if left > 0 { outcome } else { Code::MarshallingError.into() }
+        let session = session.map_or(0, |it| it.id);
+        let mut read = |read| {
+            meter.check()?;
+            meter.charge(self.work_of_read(read, caller));
+            let outcome = self.read(session, caller, read, meter).unwrap_or_else(Outcome::from);
+            // The names of a list were charged one by one.
+            let is_list = matches!(outcome, Outcome::Children { .. } | Outcome::Paths { .. });
+            meter.respond(if is_list { OUTCOME_COST } else { outcome.bytes() } as u64)?;
+            Ok::<_, Code>(outcome)
         };
-        reads.iter().map(read).collect()
+        reads.iter().map(|it| read(it).unwrap_or_else(Outcome::from)).collect()
     }
 
-    fn read(&self, session: i64, caller: &[Identity], read: &Read) -> Result<Outcome, Code> {
+    fn read(
+        &self,
+        session: i64,
+        caller: &[Identity],
+        read: &Read,
+        meter: &mut Meter,
+    ) -> Result<Outcome, Code> {
         Ok(match read {
             Read::Exists { path, .. } => {
                 Outcome::Stat { stat: self.find(path, caller, READ)?.stat }
@@ -67,7 +84,7 @@ impl Data {
             Read::Children { path, .. } => {
                 let stat = self.find(path, caller, READ)?.stat;
                 let names = self.znodes.children(path).map(|it| it.path.name());
-                Outcome::Children { names: bounded(names), stat }
+                Outcome::Children { names: list(names, b"", meter)?, stat }
             }
             Read::ChildPage { path, from } => self.child_page(path, from, caller)?,
             Read::Acl { path } => {
@@ -83,7 +100,7 @@ impl Data {
             }
             Read::Ephemerals { prefix } => {
                 let all = self.znodes.ephemerals_of(session).map(|it| it.bytes().clone());
-                Outcome::Paths { paths: bounded(all.filter(|it| it.starts_with(prefix))) }
+                Outcome::Paths { paths: list(all, prefix, meter)? }
             }
             Read::Watch { path, kind, since } => match self.missed(path, caller, *kind, *since) {
                 Some(event) => Outcome::Missed { path: path.clone(), event },
@@ -113,15 +130,21 @@ impl Data {
     }
 }
 
-/// Collects names until they exceed a response.
-fn bounded(names: impl Iterator<Item = Bytes>) -> Vec<Bytes> {
-    let mut bytes = 0;
-    let fits = |name: &Bytes| {
-        let before = bytes;
-        bytes += 4 + name.len();
-        before <= RESPONSE_BYTES_MAX
-    };
-    names.take_while(fits).collect()
+/// Collects the names that have this prefix, unless they exceed a response.
+fn list(
+    names: impl Iterator<Item = Bytes>,
+    prefix: &[u8],
+    meter: &mut Meter,
+) -> Result<Vec<Bytes>, Exceeded> {
+    let mut listed = Vec::new();
+    for name in names {
+        meter.visit(0);
+        if name.starts_with(prefix) {
+            meter.respond(4 + name.len() as u64)?;
+            listed.push(name);
+        }
+    }
+    Ok(listed)
 }
 
 /// Hides the hash of a password, which could be guessed offline.

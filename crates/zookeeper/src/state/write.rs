@@ -10,6 +10,7 @@ use alloc::format;
 use alloc::vec::Vec;
 use base::limits::ENTRY_BYTES_MAX;
 use bytes::Bytes;
+use model::Meter;
 
 /// How long an empty container stays, so that a lock which is taken again and again keeps its parent.
 pub(super) const CONTAINER_GRACE_MS: u64 = 10_000;
@@ -24,7 +25,12 @@ pub(super) struct Context<'a> {
 
 impl Data {
     /// Runs all operations or none.
-    pub(super) fn transact(&mut self, context: &Context<'_>, ops: &[Op]) -> Vec<Outcome> {
+    pub(super) fn transact(
+        &mut self,
+        context: &Context<'_>,
+        ops: &[Op],
+        meter: &mut Meter,
+    ) -> Vec<Outcome> {
         if let Err(code) = self.check_session(context.session) {
             return Vec::from([code.into()]);
         }
@@ -33,7 +39,9 @@ impl Data {
         let mut outcomes = Vec::with_capacity(ops.len());
         let end = self.history.bytes() + TRANSACTION_BYTES_MAX;
         for op in ops {
-            let has_room = refuse_if(self.history.bytes() > end, Code::MarshallingError);
+            let is_over = self.history.bytes() > end || meter.check().is_err();
+            let has_room = refuse_if(is_over, Code::MarshallingError);
+            meter.charge(self.work_of(op, context.credentials));
             match has_room.and_then(|()| self.run(context, op)) {
                 Ok(outcome) => outcomes.push(outcome),
                 Err(code) => {
@@ -226,7 +234,11 @@ mod tests {
     fn versions_wrap_around_and_sequence_numbers_fail_on_overflow() {
         let (mut data, root) = (Data::default(), Path::from("/"));
         let secret = Bytes::new();
-        data.execute(&Command::Connect { id: 0, secret, timeout_ms: 1, seen: 0, source: 0 }, 0);
+        data.execute(
+            &Command::Connect { id: 0, secret, timeout_ms: 1, seen: 0, source: 0 },
+            0,
+            &mut Meter::default(),
+        );
         let mut old = data.znodes.get(&root).unwrap().clone();
         (old.stat.version, old.stat.aversion, old.stat.cversion) = (i32::MAX, -2, i32::MAX);
         old.created = i32::MAX - 1;

@@ -1,6 +1,7 @@
 //! Consul's API on its state machine, without a node: from the bytes of a request to those of its reply.
 
 mod acl;
+mod bounds;
 mod calls;
 mod peer;
 mod random;

@@ -67,6 +67,13 @@ impl Client {
         }
     }
 
+    /// Sends a request, and waits until its reply begins or the connection is closed. It takes nothing of the reply.
+    pub(crate) fn call_without_reading(&mut self, opcode: i32, fields: &[u8]) {
+        let request = [&[0, 0, 0, 1], &opcode.to_be_bytes(), fields].concat();
+        self.socket.write_all(&string(request)).unwrap();
+        self.socket.peek(&mut [0]).unwrap();
+    }
+
     /// Returns the path of the new znode.
     pub(crate) fn create(&mut self, path: &str, data: &str, flags: i32) -> Result<String, i32> {
         let acl = [vec![0, 0, 0, 1, 0, 0, 0, 31], string("world"), string("anyone")].concat();

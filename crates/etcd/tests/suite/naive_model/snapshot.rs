@@ -168,7 +168,7 @@ proptest! {
         prop_assert!(restore(&[tail.clone().into()]).is_err());
         // Behind a head that is right, to get deeper.
         let empty = chunks(&Machine::new(KeyspaceId(0)));
-        let bytes = [b"TRIMST\x01", &[kind][..], &tail, &[0; 8]].concat();
+        let bytes = [b"TRIMST\x02", &[kind][..], &tail, &[0; 8]].concat();
         prop_assert!(restore(&[empty[0].clone(), resealed(&bytes)]).is_err());
         prop_assert!(restore(&[resealed(&bytes)]).is_err());
     }

@@ -136,6 +136,8 @@ pub struct BootOptions {
     pub held_bytes: usize,
     /// How many discarded changes one turn frees.
     pub sweep_per_turn: usize,
+    /// See [`base::limits::WORK_PER_TURN`]. At least 1.
+    pub work_per_turn: u64,
     /// The record bytes that may wait for the disk before a leader transfers leadership and stops proposing.
     pub pending_bytes: usize,
     /// Seeds all random choices of this process. Must differ at each start.
@@ -367,6 +369,7 @@ fn assemble(
             },
             checkpoint_bytes: options.checkpoint_bytes,
             sweep_per_turn: options.sweep_per_turn,
+            work_per_turn: options.work_per_turn.max(1),
             pending_bytes: options.pending_bytes,
         },
     };

@@ -20,6 +20,7 @@ use crate::replica::Replica;
 use crate::replica::read::pending::ReadOrigin;
 use crate::request::forwarding::is_about_replica;
 use crate::request::{Body, Request, StateQuery};
+use crate::state::budget::WorkKind;
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::collections::btree_map::Entry;
@@ -220,7 +221,7 @@ impl Router {
         groups: Vec<GroupId>,
     ) {
         for (read, is_confirmed) in self.quiescent.on_response(host, call, groups) {
-            if is_confirmed {
+            if is_confirmed && host.budget.allows(read.group, WorkKind::Reads) {
                 self.serve_confirmed(host, now, &read);
             } else {
                 self.read_awake(host, subrequests, now, read);
@@ -242,8 +243,14 @@ impl Router {
 
     fn serve_confirmed(&mut self, host: &mut ReplicaHost, now: Time, read: &QuiescentRead) {
         let Some(replica) = host.groups.get(read.group) else { return };
-        let serve = |auth_revision, query| {
-            execute::read_state(replica, auth_revision, query, Freshness::LINEARIZABLE)
+        let mut serve = |auth_revision, query| {
+            execute::read_state(
+                &mut host.budget,
+                replica,
+                auth_revision,
+                query,
+                Freshness::LINEARIZABLE,
+            )
         };
         match &read.waiter {
             ReadWaiter::Request(id, query) => {

@@ -18,7 +18,9 @@ pub(super) const PART_BYTES_MAX: usize = 2 << 20;
 /// Bytes of the responses that a node sends in parts at one time, and of those that it receives.
 pub(super) const PARTED_BYTES_MAX: usize = 1 << 30;
 
-/// What a snapshot counts towards that. Its chunks are encoded as they are requested, but it keeps an old state.
+/// The response to a read is encoded only if it is the only one, or all together then have no more than this.
+const PARTED_READ_BYTES_MAX: usize = PARTED_BYTES_MAX / 8;
+/// What a snapshot counts towards the first of these. Its chunks are encoded as they are requested, but it keeps an old state.
 const SNAPSHOT_BYTES: usize = PARTED_BYTES_MAX / 8;
 
 const _: () =
@@ -79,6 +81,18 @@ impl Parts {
 
     fn receiving_bytes(&self) -> usize {
         self.receiving.values().map(|it| it.bytes.len()).sum()
+    }
+
+    /// Whether a response of about so many bytes is worth encoding.
+    pub(super) fn has_room(&self, bytes: usize, is_write: bool) -> bool {
+        if bytes <= PART_BYTES_MAX {
+            return true;
+        }
+        // A read can be repeated, but a write would lose its outcome.
+        let responses = self.sending.values().filter(|it| it.snapshot.is_none());
+        let others: usize = responses.map(|it| it.bytes).sum();
+        let is_crowded = !is_write && others > 0 && others + bytes > PARTED_READ_BYTES_MAX;
+        !is_crowded && self.sending_bytes() + bytes <= PARTED_BYTES_MAX
     }
 
     /// Begins to send a response under a new random id. Returns its first part, or `None` if there is no room.

@@ -20,6 +20,7 @@ use base::limits::FORWARDED_BYTES_MAX;
 use base::{GroupId, Index, NodeId, RequestId, Time};
 use bytes::Bytes;
 use model::Consistency;
+use model::contract::Response as _;
 use model::{BadRequest, Unavailable, UnknownOutcome};
 
 /// A poll may take this many request timeouts. On a narrow link its response needs more than one, and a new poll would
@@ -426,6 +427,11 @@ impl RemoteCalls {
         (served, response): (Option<&Served>, Response),
     ) {
         let is_write = self.executing.remove(&call) == Some(true);
+        let bytes = if let Response::Service(it) = &response { it.bytes() as usize } else { 0 };
+        if !self.parts.has_room(bytes, is_write) {
+            let message = error_message(call.1, no_room(is_write, bytes > PARTED_BYTES_MAX));
+            return host.outgoing.send(host.factory.sender(group), call.0, message);
+        }
         let body = encode_response(served, &response);
         let timeouts = if matches!(response, Response::Changes(_)) { POLL_TIMEOUTS_MAX } else { 1 };
         let snapshot = if let Response::Snapshot(it) = response { Some(it) } else { None };

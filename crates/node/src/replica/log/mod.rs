@@ -4,12 +4,14 @@ pub(crate) mod failover;
 pub(crate) mod leadership;
 pub(crate) mod pending_changes;
 pub(crate) mod retained_vote;
+pub(crate) mod unapplied;
 
 use crate::disk::stall::STALL_ELECTIONS;
 use crate::event::{Action, Note, Response, Served};
 use crate::peer::outgoing::Sender;
 use crate::peer::wire::PeerMessage;
 use crate::replica::log::retained_vote::RetainedVote;
+use crate::replica::log::unapplied::Unapplied;
 use crate::replica::turn::TurnContext;
 use alloc::vec::Vec;
 use base::consistency::Freshness;
@@ -35,6 +37,7 @@ pub(crate) struct ReplicatedLog {
     /// The body of the entry that opens a leadership: random for each process (see [`crate::state::timeline`]).
     pub(super) opening_body: Bytes,
     pub(super) outbox: Outbox,
+    pub(super) unapplied: Unapplied,
     /// The protocol was stepped, and its output is still in `outbox`.
     has_output: bool,
     /// The incarnation on this replica's log records, and its newest vote.
@@ -74,6 +77,7 @@ impl ReplicatedLog {
             protocol,
             opening_body,
             outbox: Outbox::default(),
+            unapplied: Unapplied::default(),
             has_output: false,
             retained,
             lead: Lead { ballot: status.ballot, leader: status.leader },
@@ -127,6 +131,14 @@ impl ReplicatedLog {
             Some(InputResponse::Accepted { index, ballot, .. }) => Ok((index, ballot)),
             Some(InputResponse::Error { why, .. }) => Err(why),
             Some(InputResponse::ReadAt { .. }) | None => Err(Refusal::NotLeader(None)),
+        }
+    }
+
+    /// Keeps the entries after `applied` up to `commit` until their turn comes.
+    pub(super) fn defer(&mut self, now: Time, applied: Index, commit: Index) {
+        let first = self.unapplied.last_index().unwrap_or(applied).next();
+        for entry in (first.0..=commit.0).map_while(|it| self.protocol.entry(Index(it))) {
+            self.unapplied.push(entry.clone(), now);
         }
     }
 

@@ -16,8 +16,9 @@ use crate::replica::read::restart_guard::RestartGuard;
 use crate::replica::read::weak::{Progress, WeakRead, WeakReads};
 use crate::replica::turn::TurnContext;
 use crate::request::StateQuery;
+use crate::state::budget::WorkKind;
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeSet, VecDeque};
 use base::consistency::Freshness;
 use base::time::earliest;
 use base::{NodeId, RequestId, Time};
@@ -36,6 +37,16 @@ pub(crate) struct ReadPath {
     weak: WeakReads,
     leader_queries: LeaderQueries,
     guard: RestartGuard,
+    /// Reads that wait for their keyspace's turn. Each is an admitted request.
+    deferred: VecDeque<ReadyRead>,
+}
+
+/// A read whose level is met. A later state meets it too.
+#[derive(Debug)]
+struct ReadyRead {
+    id: RequestId,
+    query: StateQuery,
+    freshness: Freshness,
 }
 
 impl ReadPath {
@@ -48,6 +59,7 @@ impl ReadPath {
             weak: WeakReads::default(),
             leader_queries: LeaderQueries::new(process),
             guard: RestartGuard::new(now, election_timeout),
+            deferred: VecDeque::new(),
         }
     }
 
@@ -106,9 +118,44 @@ impl ReadPath {
             Ok(()) if progress.contradicts(read.start) => {
                 turn.requests.fail(id, BadRequest::SessionFromFuture);
             }
-            Ok(()) => {
-                let served = log.served(state.place.index, freshness);
-                turn.requests.complete(id, Some(served), state.machine.query(&read.query));
+            Ok(()) => self.answer(turn, log, state, ReadyRead { id, query: read.query, freshness }),
+        }
+    }
+
+    /// Answers an authorized read, now or in a later turn.
+    fn answer(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &ReplicatedLog,
+        state: &AppliedState,
+        read: ReadyRead,
+    ) {
+        let group = log.sender.group;
+        if self.deferred.is_empty() && turn.budget.allows(group, WorkKind::Reads) {
+            read.run(turn, log, state);
+        } else {
+            self.deferred.push_back(read);
+            turn.budget.wait(group, WorkKind::Reads);
+        }
+    }
+
+    /// Answers the reads that have waited for their turn, as far as its budget allows.
+    pub(super) fn serve_deferred(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &ReplicatedLog,
+        state: &AppliedState,
+    ) {
+        let group = log.sender.group;
+        while state.machine.is_loaded() && !self.deferred.is_empty() {
+            if !turn.budget.allows(group, WorkKind::Reads) {
+                return turn.budget.wait(group, WorkKind::Reads);
+            }
+            let Some(read) = self.deferred.pop_front() else { return };
+            match state.authorize_read(turn.requests, read.id, &read.query) {
+                Ok(()) if turn.requests.has(read.id) => read.run(turn, log, state),
+                Ok(()) => _ = turn.requests.finish(read.id),
+                Err(why) => turn.requests.fail(read.id, why),
             }
         }
     }
@@ -144,7 +191,9 @@ impl ReadPath {
         if !state.machine.is_loaded() {
             return;
         }
-        for read in &self.pending.ready(turn.now, state.machine.applied()) {
+        // They may have waited while the state was not loaded.
+        self.serve_deferred(turn, log, state);
+        for read in self.pending.ready(turn.now, state.machine.applied()) {
             self.serve(turn, log, state, read);
         }
         if self.pending.confirmed().is_some() {
@@ -162,7 +211,7 @@ impl ReadPath {
         turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
         state: &mut AppliedState,
-        read: &PendingRead,
+        read: PendingRead,
     ) {
         if let ReadOrigin::Client(id) = read.origin
             && let Err(why) = state.authorize_read(turn.requests, id, &read.query)
@@ -183,8 +232,9 @@ impl ReadPath {
                 let snapshot = state.snapshot(log.protocol().kind(), false);
                 log.respond(turn, id, state.place.index, Response::Snapshot(snapshot));
             }
-            (ReadOrigin::Client(id), query) => {
-                log.respond(turn, id, state.place.index, state.machine.query(query))
+            (ReadOrigin::Client(id), _) => {
+                let read = ReadyRead { id, query: read.query, freshness: Freshness::LINEARIZABLE };
+                self.answer(turn, log, state, read);
             }
             (ReadOrigin::Peer(..), _) => {}
         }
@@ -408,6 +458,7 @@ impl ReadPath {
 
     pub(super) fn is_idle(&self) -> bool {
         self.weak.is_empty()
+            && self.deferred.is_empty()
             && !(self.pending.any()
                 || self.leader_queries.any_parked()
                 || self.leader_queries.any_sent())
@@ -416,7 +467,19 @@ impl ReadPath {
     /// Drops expired requests.
     pub(super) fn forget(&mut self, expired: &BTreeSet<RequestId>) {
         self.pending.forget(expired);
+        self.deferred.retain(|read| !expired.contains(&read.id));
         expired.iter().for_each(|id| drop(self.weak.take(*id)));
         self.leader_queries.forget(expired);
+    }
+}
+
+impl ReadyRead {
+    fn run(self, turn: &mut TurnContext<'_>, log: &ReplicatedLog, state: &AppliedState) {
+        let response = turn.budget.read(log.sender.group, &state.machine, &self.query);
+        turn.requests.complete(
+            self.id,
+            Some(log.served(state.place.index, self.freshness)),
+            response,
+        );
     }
 }

@@ -102,6 +102,10 @@ impl WritePath {
             base::sometimes!(WriteInLog);
             return Ok(place);
         }
+        // Entries are committed faster than costly ones are applied.
+        if log.unapplied.delay(turn.now) > log.election_timeout {
+            return Err(NotProposed::Busy);
+        }
         if let Some(why) = machine.metadata().and_then(|it| reason_to_reject(turn, log, it, body)) {
             return Err(why);
         }

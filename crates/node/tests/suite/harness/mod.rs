@@ -70,6 +70,7 @@ pub(crate) fn options(name: &str, seed: u64) -> BootOptions {
         checkpoint_bytes: 1 << 15,
         held_bytes: base::limits::HELD_BYTES,
         sweep_per_turn: base::limits::SWEEP_PER_TURN,
+        work_per_turn: base::limits::WORK_PER_TURN,
         pending_bytes: base::limits::LOG_PENDING_BYTES_MAX,
         seed,
         incarnation: seed,
@@ -331,11 +332,16 @@ impl Cluster {
         }
     }
 
-    #[expect(clippy::too_many_lines, reason = "one arm for each kind of action")]
     pub(crate) fn step(&mut self, at: usize, event: Event) {
+        self.turn(at, [event]);
+    }
+
+    /// One turn of a node with all these events.
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind of action")]
+    pub(crate) fn turn(&mut self, at: usize, events: impl IntoIterator<Item = Event>) {
         let Some(node) = &mut self.nodes[at] else { return };
         let mut actions = Vec::new();
-        node.lane.step(self.now, event, &mut actions);
+        events.into_iter().for_each(|event| node.lane.step(self.now, event, &mut actions));
         node.lane.step(self.now, Event::TurnEnd, &mut actions);
         let me = node.me;
         let mut rejoin = None;

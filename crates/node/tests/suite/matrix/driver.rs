@@ -204,7 +204,7 @@ impl Client {
     }
 
     /// Opens a session of ZooKeeper's.
-    fn connect(self, site: &mut Site) -> Result<Attachment, Response> {
+    pub(super) fn connect(self, site: &mut Site) -> Result<Attachment, Response> {
         let secret = "secret".into();
         let connect =
             zookeeper::Command::Connect { id: 0, secret, timeout_ms: 10_000, seen: 0, source: 0 };

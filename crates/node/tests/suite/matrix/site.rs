@@ -17,6 +17,8 @@ pub(super) const REPLACE_AFTER: Duration = Duration::from_secs(10);
 
 /// The quota of every keyspace.
 pub(super) const QUOTA: u64 = 120_000;
+/// The work of a keyspace in one turn. A small request can use it up within that quota.
+pub(super) const WORK_PER_TURN: u64 = 128 << 10;
 
 /// How a cluster came to be.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,7 +52,7 @@ pub(super) struct Site {
 
 fn site_options(name: &str, seed: u64) -> BootOptions {
     let repair = RepairPolicy { replace_after: Some(REPLACE_AFTER), ..RepairPolicy::default() };
-    BootOptions { repair, quota: Some(QUOTA), ..options(name, seed) }
+    BootOptions { repair, quota: Some(QUOTA), work_per_turn: WORK_PER_TURN, ..options(name, seed) }
 }
 
 impl Site {

@@ -313,8 +313,19 @@ impl<'a> Client<'a> {
         Ok(self.takes_requests() && (wanted == 0 || unread < wanted))
     }
 
+    /// Charges a large reply before it is encoded. Until then it shares its data with the state.
+    fn reserve(&mut self, bytes: usize) -> Result<(), Disconnect> {
+        if bytes > BUFFER_BYTES {
+            let [_, output] = &mut self.charges;
+            output.try_resize(self.output.len() + bytes).map_err(|_| OVER_BUDGET)?;
+            self.output.reserve(bytes);
+        }
+        Ok(())
+    }
+
     fn on_output(&mut self, output: ClientOutput) -> Result<(), Disconnect> {
         self.meter.on_output(&output);
+        self.reserve(output.bytes() as usize)?;
         match output {
             ClientOutput::Response(Err(RequestError::Forbidden(why)))
                 if !self.needed_user || why == Forbidden::TokenInvalid =>

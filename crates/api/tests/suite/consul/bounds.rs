@@ -1,0 +1,179 @@
+//! What a request to Consul's API may cost, return and leave behind.
+
+use super::{Agent, text_of};
+use api::consul::Call;
+use base::KeyspaceId;
+use consul::{Action, Check, Data, Health, Op, Read, Refusal, Response, Service, Target, Verb};
+use model::Envelope;
+use model::contract::{DataModel, Response as _};
+use model::machine::entry;
+use model::machine::snapshot::Frozen;
+use serde_json::json;
+
+fn txn(ops: impl IntoIterator<Item = Op>) -> consul::Command {
+    Action::Txn { ops: ops.into_iter().collect(), wants_rows: false }.into()
+}
+
+fn set_check(id: usize, service_id: &str, status: Health) -> Op {
+    let check = Check {
+        node: "n".into(),
+        id: id.to_string(),
+        service_id: service_id.into(),
+        status,
+        notes: "x".repeat(4096),
+        output: "x".repeat(4096),
+        ..Check::default()
+    };
+    Op::new(Verb::Set, Target::Check(check.into()))
+}
+
+fn set_instance(id: usize, name: &str) -> Op {
+    let service =
+        Service { node: "n".into(), id: id.to_string(), name: name.into(), ..Service::default() };
+    Op::new(Verb::Set, Target::Service(service.into()))
+}
+
+fn pair(verb: Verb, key: String, value: Vec<u8>) -> Op {
+    Op::new(verb, Target::Pair { key, value: value.into(), flags: 0, session: None })
+}
+
+/// One node with 128 checks of 8 KiB, and so many instances of the service `web`.
+fn crowded_node(instances: usize) -> Agent {
+    let mut agent = Agent::new();
+    agent.put("catalog/register", r#"{"Node":"n","Address":"n"}"#);
+    assert!(agent.apply(&txn((0..128).map(|it| set_check(it, "", Health::Passing)))).is_ok());
+    for id in 0..instances {
+        assert!(agent.apply(&txn([set_instance(id, "web")])).is_ok());
+    }
+    agent
+}
+
+/// What a holder of the keyspace would encode for a member without a replica.
+fn forwarded(agent: &Agent, path: &str) -> Response {
+    let Ok(Call::Read { query, .. }) = agent.route("GET", path, "") else { panic!("{path}") };
+    agent.machine.query(&query)
+}
+
+/// Each instance had all checks of its node in the response of the state: 2 GB.
+#[test]
+fn a_list_of_instances_has_only_the_checks_that_it_shows() {
+    let mut agent = crowded_node(2000);
+    for path in ["catalog/service/web", "health/checks/web"] {
+        assert!(forwarded(&agent, path).bytes() < 1 << 20, "{path}");
+    }
+    assert_eq!(agent.get("catalog/service/web").as_array().unwrap().len(), 2000);
+    assert_eq!(agent.get("health/checks/web"), json!([]));
+    assert!(forwarded(&agent, "health/service/web").bytes() < 1 << 10);
+    assert_eq!(agent.call("GET", "health/service/web", "").status, 413);
+}
+
+#[test]
+fn dns_gets_the_worst_check_of_each_instance() {
+    let mut agent = crowded_node(2000);
+    agent.apply(&txn([set_check(7, "", Health::Warning), set_check(200, "0", Health::Critical)]));
+    let response =
+        agent.machine.query(&Read::InstancesUnless("web".into(), Default::default()).into());
+    let count = |status| response.instances().filter(|it| it.status() == status).count();
+    assert_eq!([Health::Warning, Health::Critical].map(count), [1999, 1]);
+    assert!(response.rows.len() <= 4 * 2000);
+}
+
+#[test]
+fn keys_are_listed_whatever_their_values_take() {
+    let mut agent = Agent::new();
+    for number in 0..130 {
+        agent.apply(&txn([pair(Verb::Set, number.to_string(), vec![0; 512 << 10])]));
+    }
+    assert!(forwarded(&agent, "kv/?keys").bytes() < 1 << 20);
+    assert_eq!(agent.get("kv/?keys").as_array().unwrap().len(), 130);
+    assert_eq!(forwarded(&agent, "kv/?recurse").refusal(), Some(&Refusal::TooLarge));
+}
+
+/// A control character takes six bytes of JSON. Only arrays had a limit, which was checked between their items.
+#[test]
+#[ignore = "long"]
+fn json_is_bounded_where_it_is_larger_than_the_rows() {
+    let mut agent = Agent::new();
+    agent.put("agent/service/register", r#"{"Name":"a"}"#);
+    let node = agent.context.host.name.clone();
+    for id in 0..400 {
+        let meta = [("key".into(), "\u{1}".repeat(32 << 10))].into();
+        let service = Service {
+            node: node.clone(),
+            id: id.to_string(),
+            name: "a".into(),
+            meta,
+            ..Service::default()
+        };
+        assert!(agent.apply(&txn([Op::new(Verb::Set, Target::Service(service.into()))])).is_ok());
+    }
+    for path in [
+        "agent/services",
+        &format!("catalog/node/{node}"),
+        &format!("catalog/node-services/{node}"),
+    ] {
+        assert_eq!(agent.call("GET", path, "").status, 413, "{path}");
+    }
+}
+
+/// Each of the 128 operations visited every instance twice.
+#[test]
+fn many_changes_of_a_node_visit_its_instances_once() {
+    let mut agent = crowded_node(2000);
+    let status = |it: usize| [Health::Warning, Health::Passing][it % 2];
+    assert!(agent.apply(&txn((0..128).map(|it| set_check(0, "", status(it))))).is_ok());
+    assert!(agent.machine.last_work() < 8 << 20, "{}", agent.machine.last_work());
+    assert_eq!(forwarded(&agent, "catalog/service/web").index, agent.machine.revision());
+}
+
+/// Renaming a service rewrites all its checks.
+#[test]
+fn a_transaction_that_does_too_much_is_refused_and_changes_nothing() {
+    let mut agent = crowded_node(1);
+    assert!(agent.apply(&txn((200..328).map(|it| set_check(it, "0", Health::Passing)))).is_ok());
+    let before = Data::hash(&agent.machine);
+    let rename = |it: usize| json!({ "Service": { "Verb": "set", "Node": "n", "Service": { "ID": "0", "Service": it.to_string() } } });
+    let reply =
+        agent.call("PUT", "txn", &json!((0..128).map(rename).collect::<Vec<_>>()).to_string());
+    assert_eq!(
+        (reply.status, text_of(&reply).as_str()),
+        (413, "The request reads or writes too many rows")
+    );
+    assert_eq!(Data::hash(&agent.machine), before);
+}
+
+#[test]
+fn a_large_deletion_leaves_room_for_the_rest_of_its_transaction() {
+    let mut agent = Agent::new();
+    for number in 0..20_000 {
+        agent.apply(&txn([pair(Verb::Set, format!("old/{number}"), Vec::new())]));
+    }
+    let ops = [
+        pair(Verb::DeleteTree, "old/".into(), Vec::new()),
+        pair(Verb::Set, "new".into(), Vec::new()),
+    ];
+    assert!(agent.apply(&txn(ops)).is_ok());
+    assert!(agent.machine.last_work() > base::limits::TXN_READ_BYTES + (8 << 20));
+}
+
+/// The texts of errors were not counted: 330 refused transactions made a backup of 261 MB.
+#[test]
+fn cached_refusals_take_no_more_than_is_counted() {
+    let mut agent = crowded_node(0);
+    for client in 1..=32 {
+        let command =
+            txn((0..4 * client).map(|it| set_check(it, &"\u{1}".repeat(1024), Health::Passing)));
+        let envelope = Envelope {
+            keyspace: KeyspaceId(2),
+            sequence: Some((client as u64, 1)),
+            ..Envelope::default()
+        };
+        let body = entry::encode::<Data>(&envelope, &command);
+        let applied = agent.machine.apply(agent.machine.applied().next(), 0, &body, &|| true);
+        assert!(!applied.unwrap().unwrap().unwrap().is_ok());
+    }
+    let mut frozen = Frozen::of(&agent.machine);
+    let written: usize = std::iter::from_fn(|| frozen.next_chunk()).map(|it| it.len()).sum();
+    assert!(written as u64 <= agent.machine.summary().bytes, "{written}");
+    agent.restart();
+}

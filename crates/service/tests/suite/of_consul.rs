@@ -1,0 +1,253 @@
+//! Consul's data model, for a node, and for tokens that are unknown, anonymous, narrow with many policies, or all-powerful.
+
+use crate::subject::{Subject, assert_every_kind, for_seeds, skewed, text};
+use base::Revision;
+use base::prng::Prng;
+use consul::{
+    AclPolicy, Action, Check, Command, Data, Event, Grant, Health, Node, Op, Query, Read, Report,
+    Resource, Rule, Secret, Service, Session, Target, Token, Uuid, Verb,
+};
+
+#[test]
+fn every_request_is_charged_for_what_it_takes() {
+    for_seeds(0..1, 128, check);
+}
+
+#[test]
+#[ignore = "long"]
+fn every_request_to_a_large_state_is_charged_for_what_it_takes() {
+    for_seeds(1..2, 2000, check);
+}
+
+const VERBS: [Verb; 16] = [
+    Verb::Set,
+    Verb::Cas,
+    Verb::Lock,
+    Verb::Unlock,
+    Verb::Get,
+    Verb::GetOrEmpty,
+    Verb::GetTree,
+    Verb::CheckIndex,
+    Verb::CheckSession,
+    Verb::CheckNotExists,
+    Verb::Delete,
+    Verb::DeleteTree,
+    Verb::DeleteCas,
+    Verb::Register,
+    Verb::Heartbeat,
+    Verb::PruneChecks,
+];
+
+fn txn(ops: Vec<Op>) -> Action {
+    Action::Txn { ops, wants_rows: true }
+}
+
+fn pair(key: &str, value: String, session: u64) -> Target {
+    Target::Pair {
+        key: key.into(),
+        value: value.into(),
+        flags: 0,
+        session: Some(Uuid(session.into())),
+    }
+}
+
+fn node(number: u64) -> Node {
+    Node { name: format!("n{number}"), ..Node::default() }
+}
+
+fn service(node: u64, id: u64, name: u64) -> Target {
+    Target::Service(
+        Service {
+            node: format!("n{node}"),
+            id: format!("i{id}"),
+            name: format!("s{name}"),
+            ..Service::default()
+        }
+        .into(),
+    )
+}
+
+/// A check of the first node, or of one of its services.
+fn health_check(id: &str, service_id: &str, status: Health) -> Target {
+    Target::Check(
+        Check {
+            node: "n0".into(),
+            id: id.into(),
+            service_id: service_id.into(),
+            status,
+            notes: "x".repeat(4096),
+            ..Check::default()
+        }
+        .into(),
+    )
+}
+
+fn session(id: u64) -> Action {
+    let node_checks = vec!["c0".into()];
+    Action::CreateSession(
+        Session {
+            id: Uuid(id.into()),
+            node: "n0".into(),
+            node_checks,
+            ttl_ms: 1000,
+            lock_delay_ns: 1,
+            ..Session::default()
+        }
+        .into(),
+    )
+}
+
+fn policy(number: u64) -> Box<AclPolicy> {
+    let rule = |it| Rule {
+        resource: Resource::Key,
+        is_prefix: true,
+        name: format!("k/{it}"),
+        grant: Grant::Write,
+    };
+    let rules = (number..number + 16).map(rule).collect();
+    AclPolicy {
+        id: Uuid((100 + number).into()),
+        name: format!("p{number}"),
+        rules,
+        ..AclPolicy::default()
+    }
+    .into()
+}
+
+fn token(accessor: u128, secret: &str) -> Box<Token> {
+    let policies = (0..64).map(|it| format!("p{it}")).collect();
+    Token {
+        accessor: Uuid(accessor),
+        secret: Secret::of(secret),
+        policies,
+        service_identities: vec!["s0".into()],
+        ..Token::default()
+    }
+    .into()
+}
+
+/// One node has 128 checks and most instances, two services have most instances, and two sessions hold most locks.
+fn state(prng: &mut Prng, rows: u64) -> Subject<Data> {
+    let mut subject = Subject::<Data>::new();
+    let mut run = |action: Action| drop(subject.apply(&action.into()));
+    let set = |target| txn(vec![Op::new(Verb::Set, target)]);
+    (0..rows / 4).for_each(|it| run(set(Target::Node(node(it).into()))));
+    run(set(service(0, 0, 0)));
+    for number in 0..128 {
+        run(set(health_check(&format!("c{number}"), "", Health::Passing)));
+        run(set(health_check(&format!("own{number}"), "i0", Health::Passing)));
+    }
+    (0..rows / 4).for_each(|it| run(session(it)));
+    for number in 1..rows {
+        run(set(service(skewed(prng, rows / 4), number, skewed(prng, rows))));
+        let pair = pair(&format!("k/{number}"), text(prng, 1 << 18), skewed(prng, rows / 4));
+        run(txn(vec![Op::new(Verb::Lock, pair)]));
+    }
+    run(set(pair("k/", "x".repeat(512 << 10), 0)));
+    for number in 0..rows {
+        run(set(pair(&format!("gone/{number}"), String::new(), 0)));
+    }
+    run(txn(vec![Op::new(Verb::DeleteTree, pair("gone/", String::new(), 0))]));
+    run(Action::Join(1));
+    run(Action::Bootstrap(token(10, "root")));
+    (0..64).for_each(|it| run(Action::SetPolicy { policy: policy(it), is_update: false }));
+    run(Action::SetToken { token: token(11, "narrow"), is_update: false });
+    subject
+}
+
+/// Each verb on each kind of row, repeated. Consecutive writes differ, so that each has an effect.
+fn transactions(count: u64) -> Vec<Vec<Op>> {
+    let status = |it: u64| [Health::Warning, Health::Critical][it as usize % 2];
+    let targets: [&dyn Fn(u64) -> Target; 6] = [
+        &|_| pair("k/", String::new(), 0),
+        &|_| pair("gone/", String::new(), 0),
+        &|it| Target::Node(Node { address: it.to_string(), ..node(0) }.into()),
+        &|it| service(0, 0, it),
+        &|it| health_check("c0", "", status(it)),
+        &|it| health_check("own0", "i0", status(it)),
+    ];
+    let repeated =
+        |verb| targets.map(|target| (0..count).map(|it| Op::new(verb, target(it))).collect());
+    VERBS.into_iter().flat_map(repeated).collect()
+}
+
+fn reads() -> Vec<Read> {
+    vec![
+        Read::Pair("k/".into()),
+        Read::Pairs("k/".into()),
+        Read::Pairs("gone/".into()),
+        Read::Keys(String::new()),
+        Read::Session(Uuid(0)),
+        Read::Sessions(None),
+        Read::Sessions(Some("n0".into())),
+        Read::Nodes,
+        Read::Services,
+        Read::Checks,
+        Read::Instances("s0".into()),
+        Read::InstancesWithoutChecks("s0".into()),
+        Read::InstancesWithOwnChecks("s0".into()),
+        Read::InstancesUnless("s0".into(), Revision::ZERO),
+        Read::Node("n0".into()),
+        Read::Agent("n0".into()),
+        Read::Events,
+        Read::OwnToken,
+        Read::Tokens(None),
+        Read::Policies,
+        Read::Permission(Resource::Node, "n0".into()),
+        Read::SessionToRenew(Uuid(0)),
+        Read::CheckToRenew { node: "n0".into(), id: "c0".into() },
+        Read::Renew(1),
+        Read::Probes(Revision::ZERO),
+    ]
+}
+
+fn actions() -> Vec<Action> {
+    let report = Report {
+        node: "n0".into(),
+        id: "c0".into(),
+        probe: 0,
+        status: Health::Critical,
+        output: String::new(),
+    };
+    vec![
+        session(u64::MAX),
+        Action::DestroySession(Uuid(0)),
+        Action::Fire(Event::default().into()),
+        Action::Bootstrap(token(12, "new")),
+        Action::SetToken { token: token(12, "new"), is_update: false },
+        Action::DeleteToken(Uuid(11)),
+        Action::SetPolicy { policy: policy(0), is_update: true },
+        Action::DeletePolicy(Uuid(100)),
+        Action::Members(
+            (0..7).map(|it| (Node { address: "moved".into(), ..node(it) }, 1)).collect(),
+        ),
+        Action::Join(2),
+        Action::Reports { member: 1, reports: vec![report; 128] },
+        Action::Expire { ids: (1..=500).collect() },
+        Action::Renew { new_leader: true, ids: (1..=500).collect() },
+    ]
+}
+
+fn check(prng: &mut Prng, rows: u64) {
+    let subject = state(prng, rows);
+    let mut reads = reads();
+    let mut actions = actions();
+    for ops in [1, (rows / 32).min(128)].into_iter().flat_map(transactions) {
+        if !ops[0].verb.writes() {
+            reads.push(Read::Txn(ops.clone()));
+        }
+        actions.push(txn(ops));
+    }
+    assert_every_kind(&VERBS);
+    assert_every_kind(&reads);
+    assert_every_kind(&actions);
+    let first = txn(vec![Op::new(Verb::Set, pair("first", String::new(), 0))]).into();
+    for secret in [None, Some("unknown"), Some(""), Some("narrow"), Some("root")] {
+        let token = secret.map(Secret::of);
+        let queries: Vec<_> = reads.iter().cloned().map(|read| Query { token, read }).collect();
+        let commands: Vec<_> =
+            actions.iter().cloned().map(|action| Command { token, agent: None, action }).collect();
+        subject.check_queries(&queries);
+        subject.check_commands(&first, &commands);
+    }
+}

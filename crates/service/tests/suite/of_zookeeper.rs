@@ -1,0 +1,150 @@
+//! ZooKeeper's data model, for callers with no identity, with many, and with that of the superuser.
+
+use crate::subject::{Subject, assert_every_kind, for_seeds, skewed, text};
+use base::prng::Prng;
+use zookeeper::{
+    Acl, Acls, Attachment, Code, Command, Credentials, Data, Identity, Mode, Op, Outcome, Path,
+    Query, Read, Scheme, WatchKind, permission,
+};
+
+#[test]
+fn every_request_is_charged_for_what_it_takes() {
+    for_seeds(0..1, 800, check);
+}
+
+#[test]
+#[ignore = "long"]
+fn every_request_to_a_large_state_is_charged_for_what_it_takes() {
+    for_seeds(1..2, 5000, check);
+}
+
+fn connect() -> Command {
+    Command::Connect { id: 0, secret: "secret".into(), timeout_ms: 1000, seen: 0, source: 0 }
+}
+
+fn open() -> Acls {
+    [Acl::world(permission::ALL)].into()
+}
+
+fn user(number: usize) -> Identity {
+    Identity { scheme: Scheme::Sasl, id: format!("{number:0200}").into() }
+}
+
+fn create(path: &str, data: String, acls: Acls, mode: Mode) -> Op {
+    Op::Create {
+        path: path.to_owned().into(),
+        data: Some(data.into()),
+        acls,
+        mode,
+        is_sequential: path.ends_with('-'),
+    }
+}
+
+fn write(session: Attachment, credentials: &Credentials, transactions: Vec<Vec<Op>>) -> Command {
+    Command::Write { session, credentials: credentials.clone(), time_ms: 0, transactions }
+}
+
+/// One znode has most children, one is large, one has a long ACL, and one is deep. Two sessions have most ephemerals.
+fn state(prng: &mut Prng, rows: u64, deep: &str) -> (Subject<Data>, Attachment) {
+    let mut subject = Subject::<Data>::new();
+    let mut sessions = Vec::new();
+    for _ in 0..rows / 2 {
+        let reply = subject.apply(&connect()).replies.remove(0);
+        let [Outcome::Connected { id, .. }] = reply.outcomes[..] else { panic!("{reply:?}") };
+        sessions.push(Attachment { id, owner: reply.zxid });
+    }
+    let plain = |path: &str| create(path, String::new(), open(), Mode::Persistent);
+    let guarded = (0..128).map(|it| Acl { permissions: permission::ALL, identity: user(it) });
+    let mut ops = vec![
+        plain("/wide"),
+        plain("/zookeeper/quota/wide"),
+        create("/large", "x".repeat(1_000_000), open(), Mode::Persistent),
+        create("/guarded", String::new(), guarded.collect(), Mode::Persistent),
+    ];
+    ops.extend((2..=deep.len()).step_by(2).map(|end| plain(&deep[..end])));
+    subject.apply(&write(sessions[0], &[].into(), vec![ops]));
+    for _ in 0..rows {
+        let mode = if prng.chance(1, 4) { Mode::Ttl { ms: 1 } } else { Mode::Ephemeral };
+        let op = create("/wide/n-", text(prng, 1 << 16), open(), mode);
+        subject.apply(&write(
+            sessions[skewed(prng, rows / 2) as usize],
+            &[].into(),
+            vec![vec![op]],
+        ));
+    }
+    (subject, sessions[0])
+}
+
+fn reads(path: &str) -> Vec<Read> {
+    let path = || Path::from(path.to_owned());
+    vec![
+        Read::Exists { path: path(), watch: false },
+        Read::Data { path: path(), watch: false },
+        Read::Children { path: path(), watch: false },
+        Read::Acl { path: path() },
+        Read::ChildPage { path: path(), from: "".into() },
+        Read::Descendants { path: path() },
+        Read::Ephemerals { prefix: path().bytes().clone() },
+        Read::Watch { path: path(), kind: WatchKind::Children, since: 0 },
+        Read::FindWatch { path: path(), kinds: Vec::new(), remove: false },
+        Read::Denied,
+    ]
+}
+
+fn ops(path: &str) -> Vec<Op> {
+    let child = create(&format!("{path}/n-"), String::new(), open(), Mode::Persistent);
+    let path = || Path::from(path.to_owned());
+    vec![
+        child,
+        Op::Delete { path: path(), version: -1 },
+        Op::SetData { path: path(), data: Some("data".into()), version: -1 },
+        Op::SetAcl { path: path(), acls: open(), version: -1 },
+        Op::Check { path: path(), version: -1 },
+        Op::Fail { code: Code::BadArguments },
+    ]
+}
+
+fn check(prng: &mut Prng, rows: u64) {
+    let deep = "/d".repeat(200);
+    let (subject, session) = state(prng, rows, &deep);
+    let ids: Vec<i64> = (1..=500).collect();
+    let mut queries = vec![Query::Renew { id: session.id }, Query::Statistics];
+    let mut commands = vec![
+        connect(),
+        Command::Close { session },
+        Command::Expire { ids: ids.clone() },
+        Command::Renew { new_leader: true, ids },
+        Command::Clean,
+        Command::Configure { text: "server.1".into() },
+    ];
+    let superuser = Identity { scheme: Scheme::Super, id: "".into() };
+    let callers: [Credentials; 3] = [[].into(), (127..143).map(user).collect(), [superuser].into()];
+    for credentials in callers {
+        for path in ["/wide", "/large", "/guarded", &deep] {
+            for count in [1, (rows as usize / 40).min(8192)] {
+                queries.extend(reads(path).into_iter().map(|read| Query::Read {
+                    session: Some(session),
+                    credentials: credentials.clone(),
+                    reads: vec![read; count],
+                }));
+                commands.extend(
+                    ops(path)
+                        .into_iter()
+                        .map(|op| write(session, &credentials, vec![vec![op; count]])),
+                );
+            }
+        }
+        queries.push(Query::Sessions {
+            from: 0,
+            sessions_max: 10_000,
+            paths_max: 10_000,
+            credentials,
+        });
+    }
+    assert_every_kind(&reads("/"));
+    assert_every_kind(&ops("/"));
+    assert_every_kind(&queries);
+    assert_every_kind(&commands);
+    subject.check_queries(&queries);
+    subject.check_commands(&connect(), &commands);
+}

@@ -1,0 +1,181 @@
+//! A state under test, and the bounds that every request to it must keep.
+
+use base::KeyspaceId;
+use base::codec::{CodecError, Reader};
+use base::limits::TXN_READ_BYTES;
+use base::prng::Prng;
+use model::Meter;
+use model::codec::Codec;
+use model::contract::{DataModel, Response};
+use model::machine::Machine;
+use model::tree::count_visits;
+use std::fmt::Debug;
+use std::ops::Range;
+use std::sync::Mutex;
+
+/// A request may allocate so many bytes for each unit of its work. Freed memory counts too.
+const BYTES_PER_WORK: u64 = 8;
+/// What any request may allocate and visit beside that.
+const FREE_BYTES: u64 = 128 << 10;
+const FREE_VISITS: u64 = 512;
+/// Beyond the constant of the meter, a request may do so much work for each stored byte. Deleting small rows comes closest.
+const WORK_PER_STORED_BYTE: u64 = 32;
+
+/// Visits are counted for the whole process.
+static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+
+/// Runs `test` for each seed, with the number of rows that its state should have.
+pub(crate) fn for_seeds(seeds: Range<u64>, rows: u64, test: fn(&mut Prng, u64)) {
+    let _alone = ONE_AT_A_TIME.lock();
+    for seed in seeds {
+        println!("seed {seed}");
+        test(&mut Prng::new(seed), rows);
+    }
+}
+
+/// A number below `bound`. Half of them are 0, a quarter are 1, and the rest is spread evenly.
+pub(crate) fn skewed(prng: &mut Prng, bound: u64) -> u64 {
+    match prng.below(4) {
+        0 | 1 => 0,
+        2 => 1,
+        _ => prng.below(bound),
+    }
+}
+
+/// A text that is nearly always short, and sometimes has up to `bytes_max`.
+pub(crate) fn text(prng: &mut Prng, bytes_max: u64) -> String {
+    let bound = if prng.chance(1, 100) { bytes_max } else { 32 };
+    "x".repeat(prng.below(bound) as usize)
+}
+
+#[derive(Clone)]
+pub(crate) struct Subject<M: DataModel> {
+    pub(crate) machine: Machine<M>,
+}
+
+/// What a request really took.
+struct Usage {
+    allocated: u64,
+    visits: u64,
+}
+
+impl Usage {
+    fn of(work: impl FnOnce()) -> Self {
+        let mut allocated = 0;
+        let visits = count_visits(|| allocated = allocation_counter::measure(work).bytes_total);
+        Self { allocated, visits }
+    }
+}
+
+impl<M: DataModel<Command: PartialEq, Query: PartialEq>> Subject<M> {
+    pub(crate) fn new() -> Self {
+        Self { machine: Machine::new(KeyspaceId(2)) }
+    }
+
+    /// Applies a command that must succeed.
+    pub(crate) fn apply(&mut self, command: &M::Command) -> M::Response {
+        let body = self.machine.encode_own(command);
+        let applied = self.machine.apply(self.machine.applied().next(), 0, &body, &|| true);
+        let response = applied.unwrap().unwrap().unwrap();
+        assert!(response.is_ok(), "{}: {response:?}", short(command));
+        response
+    }
+
+    pub(crate) fn check_queries(&self, queries: &[M::Query]) {
+        for query in queries {
+            let mut meter = self.machine.meter();
+            let mut response = None;
+            let usage = Usage::of(|| response = Some(self.machine.evaluate(query, &mut meter)));
+            let response = response.unwrap();
+            self.check(query, &usage, meter.work(), &response);
+            assert!(
+                response.bytes() <= meter.work() + FREE_BYTES + 16 * encode(query).len() as u64,
+                "{}",
+                short(query)
+            );
+        }
+    }
+
+    /// Applies each command to a copy of the state, after all timers have run out. `first` goes before it, so that the
+    /// copy's history has spare capacity.
+    pub(crate) fn check_commands(&self, first: &M::Command, commands: &[M::Command]) {
+        for command in commands {
+            let mut copy = self.clone();
+            copy.apply(first);
+            let machine = &mut copy.machine;
+            let before = M::hash(machine);
+            let body = machine.encode_own(command);
+            let mut applied = None;
+            let usage = Usage::of(|| {
+                applied = Some(machine.apply(machine.applied().next(), 1 << 40, &body, &|| true))
+            });
+            let response = applied.unwrap().unwrap().unwrap().unwrap();
+            self.check(command, &usage, machine.last_work(), &response);
+            assert!(response.is_ok() || M::hash(machine) == before, "{}", short(command));
+        }
+    }
+
+    fn check<R: Codec + Debug + PartialEq>(
+        &self,
+        request: &R,
+        usage: &Usage,
+        work: u64,
+        response: &M::Response,
+    ) {
+        let Usage { allocated, visits } = *usage;
+        let stored = self.machine.stored_bytes();
+        let request_bytes = encode(request).len() as u64;
+        let bytes = response.bytes();
+        let facts = || {
+            format!(
+                "work {work}, allocated {allocated}, visits {visits}, response {bytes}, stored {stored}: {}",
+                short(request)
+            )
+        };
+        // A decoded request is larger than its encoding.
+        assert!(
+            allocated <= BYTES_PER_WORK * work + 64 * request_bytes + FREE_BYTES,
+            "{}",
+            facts()
+        );
+        assert!(visits <= work / Meter::STEP + request_bytes + FREE_VISITS, "{}", facts());
+        let work_max = 3 * TXN_READ_BYTES + WORK_PER_STORED_BYTE * stored;
+        assert!(work <= work_max, "{}", facts());
+        assert!(
+            bytes <= M::RESPONSE_BYTES_MAX.min(work_max) + 64 * request_bytes + FREE_BYTES,
+            "{}",
+            facts()
+        );
+        // Another node never gets a request for a response in parts.
+        let is_forwarded =
+            R::take(&mut Reader::new(encode(request).into())).as_ref() == Ok(request);
+        assert!(
+            !is_forwarded || encode(response).len() as u64 <= bytes + Meter::STEP,
+            "{}",
+            facts()
+        );
+    }
+}
+
+/// Asserts that there is a sample of every kind. An encoding begins with the kind, and no other first byte is valid.
+pub(crate) fn assert_every_kind<T: Codec>(samples: &[T]) {
+    for kind in 0..=u8::MAX {
+        let taken = T::take(&mut Reader::new(vec![kind].into()));
+        let exists = !matches!(taken, Err(CodecError::Invalid { .. }));
+        assert!(
+            !exists || samples.iter().any(|it| encode(it)[0] == kind),
+            "no {} of kind {kind}",
+            std::any::type_name::<T>()
+        );
+    }
+}
+
+fn encode(value: &impl Codec) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    value.put(&mut bytes);
+    bytes
+}
+
+fn short(value: &impl Debug) -> String {
+    format!("{value:?}").chars().take(400).collect()
+}

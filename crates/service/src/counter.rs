@@ -7,11 +7,11 @@ use alloc::vec::Vec;
 use base::Revision;
 use base::codec::{Reader, Writer};
 use bytes::Bytes;
-use model::Protection;
+
 use model::chunk::{SnapshotError, refuse_if};
 use model::codec::{Codec, Read, invalid};
 use model::contract::{self, Checkpoint, DataModel, Executed, NotRetained, Operation, Page};
-use model::{KeyRange, Limits, Need, Summary, Version};
+use model::{KeyRange, Limits, Meter, Need, Protection, Summary, Version};
 
 /// The number of recent changes that can be watched.
 const HISTORY_MAX: usize = 256;
@@ -62,12 +62,20 @@ pub(crate) type Events = Arc<[Count]>;
 impl DataModel for Data {
     const SERVICE: u8 = 2;
     const HAS_ACLS: bool = false;
+    const RESPONSE_BYTES_MAX: u64 = size_of::<Count>() as u64;
     type Command = Command;
     type Query = Query;
     type Response = Count;
     type Filter = WatchFilter;
 
-    fn apply(&mut self, command: &Command, _: u64, _: &dyn Fn() -> bool) -> Executed<Count> {
+    fn apply(
+        &mut self,
+        command: &Command,
+        _: u64,
+        _: &dyn Fn() -> bool,
+        meter: &mut Meter,
+    ) -> Executed<Count> {
+        meter.write(size_of::<Count>());
         let sum = match command {
             Command::Add(more) => self.now.sum.wrapping_add(*more),
             Command::Reset => 0,
@@ -80,7 +88,8 @@ impl DataModel for Data {
         Executed { response: self.now, is_dropped: false }
     }
 
-    fn query(&self, _: &Query) -> Count {
+    fn evaluate(&self, _: &Query, meter: &mut Meter) -> Count {
+        meter.visit(size_of::<Count>());
         self.now
     }
 

@@ -269,8 +269,7 @@ impl Connection {
             self.phase = session.map_or(Phase::ReadOnly, Phase::Session);
             return Ok(());
         }
-        let (xid, expected) =
-            self.pending.pop_front().ok_or(Disconnect::NO_REQUEST)?;
+        let (xid, expected) = self.pending.pop_front().ok_or(Disconnect::NO_REQUEST)?;
         let mut served = self.zxid;
         let (outcomes, refusal) = match response {
             Ok(Reply { zxid, outcomes }) => {

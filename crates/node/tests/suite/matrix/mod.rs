@@ -5,6 +5,7 @@
 
 mod acls;
 mod driver;
+mod fairness;
 mod formats;
 mod health;
 mod lost_disk;

@@ -1,11 +1,11 @@
 //! Replays the log of a keyspace on the reference model, to find out what took effect and when.
 
-use model::contract::DataModel as _;
 use crate::record::applied_log::AppliedEntry;
 use crate::reference::log::{Logged, commands};
 use crate::reference::zookeeper::Model;
 use base::{Ballot, Revision, Time};
 use bytes::Bytes;
+use model::contract::DataModel as _;
 use std::collections::BTreeMap;
 use zookeeper::{Attachment, Change, Command, Data, Event, Op, Outcome, Reply, Response};
 
@@ -57,17 +57,21 @@ impl Log {
             }
         }
         let mut model = Model::default();
-let mut data = Data::default();
+        let mut data = Data::default();
         for logged in commands::<Data>(entries)?.into_iter().filter(|it| it.repeats.is_none()) {
             let before = model.zxid();
             let response = model.apply(&logged.command, logged.log_time);
             log.changes.extend_from_slice(model.changes_after(before));
             // The checkers read the model's results, so those must be the product's too.
             data.sessions_mut().into_iter().for_each(model::session::Sessions::begin_entry);
-            let real = data.apply(&logged.command, logged.log_time, &|| true, &mut data.meter()).response;
+            let real =
+                data.apply(&logged.command, logged.log_time, &|| true, &mut data.meter()).response;
             let changes = data.changes_since(before.next()).map_err(|why| format!("{why:?}"))?;
             if real != response || !changes.eq(model.changes_after(before).iter().cloned()) {
-                return Err(format!("{:?} gives {real:?}, but {response:?} in the model, or other changes", logged.command));
+                return Err(format!(
+                    "{:?} gives {real:?}, but {response:?} in the model, or other changes",
+                    logged.command
+                ));
             }
             log.add(logged.command.clone(), response, before, logged.at);
             log.commands.push(logged);

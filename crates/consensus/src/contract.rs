@@ -373,7 +373,7 @@ pub struct Retention {
     pub bytes: usize,
     /// Additional bytes kept while a follower receives a checkpoint.
     pub pinned_bytes: usize,
-    /// The size limit for entries that no checkpoint covers yet. Older entries are evicted if they are applied and no
+    /// The size limit for entries that no checkpoint covers yet. Older entries are evicted if they are committed and no
     /// follower is known to lack them. A follower that does lack them needs a newer checkpoint.
     pub held_bytes: usize,
 }

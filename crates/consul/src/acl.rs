@@ -1,10 +1,11 @@
 //! Tokens, policies, and what their rules allow.
 
+use crate::key;
 use crate::uuid::Uuid;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::checksum::{Digest, Sha256};
-use model::{Access, Meter};
+use model::{Access, KeyRange, Meter};
 
 /// The id of the policy that allows everything.
 pub const MANAGEMENT: Uuid = Uuid(1);
@@ -184,7 +185,7 @@ impl Rights<'_> {
         }
     }
 
-    /// The work of [`Rights::writes_keys_below`].
+    /// The work of looking at all rules below a prefix.
     pub(crate) fn work_below(&self, prefix: &str) -> u64 {
         let Self::Of(_, policies) = self else { return 0 };
         let rules = policies.iter().flat_map(|policy| &policy.rules);
@@ -193,11 +194,54 @@ impl Rights<'_> {
             .sum()
     }
 
+    /// Whether some name of this resource may be read.
+    pub(crate) fn reads_any(&self, resource: Resource) -> bool {
+        let Self::Of(token, policies) = self else { return true };
+        let mut rules = policies.iter().flat_map(|policy| &policy.rules);
+        let has_own_node = resource == Resource::Node && !token.node_identities.is_empty();
+        has_own_node
+            || token.identity(resource, "").is_some()
+            || rules.any(|it| it.resource == resource && it.grant != Grant::Deny)
+    }
+
+    /// The rules for keys that have this prefix.
+    fn rules_below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Rule> {
+        let policies = if let Self::Of(_, policies) = self { policies.as_slice() } else { &[] };
+        let rules = policies.iter().flat_map(|policy| &policy.rules);
+        rules.filter(move |it| it.resource == Resource::Key && it.name.starts_with(prefix))
+    }
+
+    /// Whether every key with this prefix may be read, whichever keys there are.
+    pub(crate) fn reads_keys_below(&self, prefix: &str) -> bool {
+        self.grant(Resource::Key, prefix, true) != Grant::Deny
+            && self.rules_below(prefix).all(|it| it.grant != Grant::Deny)
+    }
+
+    /// Ranges of the table, in order and disjoint, that have all keys with this prefix that may be read. A read of
+    /// only these costs, and tells, nothing about the other keys.
+    pub(crate) fn readable_ranges(&self, prefix: &str) -> Vec<KeyRange> {
+        let below = |name: &str| {
+            let start = key::pair(name);
+            KeyRange::Span { end: key::end_of(&start), start }
+        };
+        if self.grant(Resource::Key, prefix, true) != Grant::Deny {
+            return Vec::from([below(prefix)]);
+        }
+        let mut rules: Vec<&Rule> =
+            self.rules_below(prefix).filter(|it| it.grant != Grant::Deny).collect();
+        rules.sort_unstable_by_key(|it| (&it.name, !it.is_prefix));
+        rules.dedup_by(|next, kept| {
+            next.name == kept.name || kept.is_prefix && next.name.starts_with(&kept.name)
+        });
+        let range = |it: &Rule| {
+            if it.is_prefix { below(&it.name) } else { KeyRange::One(key::pair(&it.name)) }
+        };
+        rules.into_iter().map(range).collect()
+    }
+
     /// Whether every key with this prefix may be written.
     pub(crate) fn writes_keys_below(&self, prefix: &str) -> bool {
-        let Self::Of(_, policies) = self else { return true };
-        let rules = policies.iter().flat_map(|policy| &policy.rules);
-        let below = rules.filter(|it| it.resource == Resource::Key && it.name.starts_with(prefix));
+        let below = self.rules_below(prefix);
         let mut all = below.map(|it| (it.name.as_str(), it.is_prefix)).chain([(prefix, true)]);
         all.all(|(name, as_prefix)| self.grant(Resource::Key, name, as_prefix) == Grant::Write)
     }

@@ -22,7 +22,7 @@ pub struct Response {
     pub index: Revision,
     /// They share their memory with the state.
     pub rows: Vec<Arc<Row>>,
-    /// Whether rows were left out that the caller may not read.
+    /// Whether rows may be missing because the caller may not read them.
     pub is_filtered: bool,
     /// If there is one, nothing was changed. Only a transaction has several.
     pub failures: Vec<Failure>,

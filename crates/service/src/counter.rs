@@ -360,7 +360,7 @@ mod tests {
     fn the_history_is_bounded_and_ends_with_the_current_value() {
         let mut data = Data::default();
         for _ in 0..=HISTORY_MAX {
-            data.apply(&Command::Add(1), 0, &|| true);
+            data.apply(&Command::Add(1), 0, &|| true, &mut data.meter());
             data.validate();
         }
         assert_eq!(data.history.len(), HISTORY_MAX);

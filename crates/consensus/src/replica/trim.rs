@@ -54,7 +54,7 @@ impl Trim {
     }
 
     /// Evicts unneeded entries and, above the size limit, those that are probably unneeded. Call it only in a step
-    /// that commits nothing, so that all committed entries are applied.
+    /// that commits nothing, so that the caller has taken all committed entries.
     pub(crate) fn forget<T: AsRef<Progress>>(
         &self,
         (now, timing): (Time, Timing),

@@ -17,6 +17,18 @@ use bytes::Bytes;
 pub const LOCKS_PER_SESSION_MAX: u64 = 16_384;
 
 impl Table {
+    /// The pairs of [`Rights::readable_ranges`]. Rules that deny some of them have yet to be applied.
+    pub(super) fn readable_pairs(
+        &self,
+        rights: &Rights,
+        prefix: &str,
+    ) -> impl Iterator<Item = &Arc<Row>> + use<'_> {
+        rights.readable_ranges(prefix).into_iter().flat_map(|keys| {
+            let start = keys.start().clone();
+            self.scan(start).take_while(move |row| keys.contains(&row.key))
+        })
+    }
+
     /// Changes nothing if it fails.
     pub(super) fn on_pair(
         &mut self,
@@ -53,7 +65,7 @@ impl Table {
             }
             Verb::GetTree => {
                 let may_read = |row: &&Arc<Row>| rights.reads(Resource::Key, row.pair_key());
-                return Ok(self.scan(key).filter(may_read).cloned().collect());
+                return Ok(self.readable_pairs(rights, name).filter(may_read).cloned().collect());
             }
             Verb::DeleteTree => {
                 let rows: Vec<_> = self.scan(&key).cloned().collect();

@@ -9,7 +9,11 @@ use crate::response::{Failure, Refusal, Response, charge_rows};
 use crate::row::{Row, Value};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use base::Revision;
 use model::{KeyRange, Meter};
+
+/// The index of a result that the caller may see nothing of. It tells nothing either.
+const HIDDEN_INDEX: Revision = Revision(1);
 
 /// Which checks of a node or a service a list of instances has.
 #[derive(Clone, Copy, Debug)]
@@ -54,13 +58,27 @@ impl Read {
 
 impl Table {
     pub(crate) fn answer(&self, Query { token, read }: &Query, meter: &mut Meter) -> Response {
-        let mut index = read.source().map_or(self.revision, |keys| self.index(&keys, meter));
+        let permit = self.permit(*token);
+        let rights = permit.as_ref().map(Permit::rights);
+        let is_hidden = rights.as_ref().map_or(true, |it| hides_all(it, read));
+        // One pass is always allowed, and this is no more than a part of it.
+        let allowance = meter.allowance();
+        let mut index = match (&rights, read) {
+            _ if is_hidden => HIDDEN_INDEX,
+            (Ok(rights), Read::Pairs(prefix) | Read::Keys(prefix)) => {
+                meter.charge(rights.work_below(prefix));
+                let ranges = rights.readable_ranges(prefix);
+                ranges.iter().map(|keys| self.index(keys, meter)).max().unwrap_or(HIDDEN_INDEX)
+            }
+            _ => read.source().map_or(self.revision, |keys| self.index(&keys, meter)),
+        };
+        meter.restore(allowance);
         if let Read::InstancesUnless(..) = read {
             index = index.max(self.index(&KeyRange::One(Topic::Acl.key()), meter));
         }
         let mut response = Response { revision: self.revision, index, ..Response::default() };
         if !matches!(read, Read::Probes(known) if *known >= index)
-            && let Err(failures) = self.fill(&mut response, self.permit(*token), read, meter)
+            && let Err(failures) = self.fill(&mut response, permit, read, meter)
         {
             (response.rows, response.failures) = (Vec::new(), failures);
         }
@@ -87,14 +105,22 @@ impl Table {
             Read::OwnToken | Read::Tokens(_) | Read::Policies if !self.has_acl() => {
                 return Err(Refusal::AclDisabled.into());
             }
+            Read::Tokens(_) | Read::Policies if !rights.reads(Resource::Acl, "") => {
+                return Err(Refusal::Denied.into());
+            }
+            _ if hides_all(&rights, read) => response.is_filtered = true,
             Read::InstancesUnless(_, known) if *known == response.index => {}
             Read::OwnToken => {
                 charge_rows(&permit.0, meter)?;
                 response.rows.clone_from(&permit.0);
             }
             _ => {
-                response.rows = self.select(read, meter);
-                meter.charge((Meter::VISIT + rights.work()) * response.rows.len() as u64);
+                response.rows = self.select(&rights, read, meter);
+                meter.charge(Meter::VISIT * response.rows.len() as u64);
+                // Its policies must not decide how many rows a caller can list.
+                let allowance = meter.allowance();
+                meter.charge(rights.work() * response.rows.len() as u64);
+                meter.restore(allowance);
                 // The runners must get their checks, whatever clients have registered. That is one pass at most.
                 if matches!(read, Read::Probes(_)) {
                     return Ok(());
@@ -111,13 +137,15 @@ impl Table {
     }
 
     /// The rows share their memory with the state. There are at most a few more than the meter lets the caller visit.
-    fn select(&self, read: &Read, meter: &mut Meter) -> Vec<Arc<Row>> {
+    fn select(&self, rights: &Rights, read: &Read, meter: &mut Meter) -> Vec<Arc<Row>> {
         let rows_max = meter.visits_left();
         let all = |prefix: &[u8]| self.scan(prefix).take(rows_max + 1).cloned().collect::<Vec<_>>();
         let table = |name: &str| all(name.as_bytes());
         match read {
             Read::Pair(name) => self.cloned(&key::pair(name)),
-            Read::Pairs(prefix) | Read::Keys(prefix) => all(&key::pair(prefix)),
+            Read::Pairs(prefix) | Read::Keys(prefix) => {
+                self.readable_pairs(rights, prefix).take(rows_max + 1).cloned().collect()
+            }
             Read::Session(id) | Read::SessionToRenew(id) => {
                 self.cloned(&key::of(key::SESSIONS, id))
             }
@@ -203,7 +231,36 @@ impl Table {
     }
 }
 
-/// Refuses a read, or removes the rows that the caller may not see. Returns whether it has removed any.
+/// Whether the caller may see no row of a list, whatever the table has.
+fn hides_all(rights: &Rights, read: &Read) -> bool {
+    let needed = match read {
+        Read::Session(_) | Read::Sessions(_) => Resource::Session,
+        Read::Nodes | Read::Node(_) | Read::Services | Read::Checks => Resource::Node,
+        Read::Agent(_) if rights.reads_any(Resource::Node) => return false,
+        Read::Agent(_)
+        | Read::Instances(_)
+        | Read::InstancesWithoutChecks(_)
+        | Read::InstancesWithOwnChecks(_)
+        | Read::InstancesUnless(..) => Resource::Service,
+        Read::Events => Resource::Event,
+        // These are refused, or limited to what their caller may read.
+        Read::Pair(_)
+        | Read::Pairs(_)
+        | Read::Keys(_)
+        | Read::Txn(_)
+        | Read::OwnToken
+        | Read::Tokens(_)
+        | Read::Policies
+        | Read::Permission(..)
+        | Read::SessionToRenew(_)
+        | Read::CheckToRenew { .. }
+        | Read::Renew(_)
+        | Read::Probes(_) => return false,
+    };
+    !rights.reads_any(needed)
+}
+
+/// Refuses a read, or removes the rows that the caller may not see. Returns whether some may be missing.
 fn restrict(rights: &Rights, read: &Read, rows: &mut Vec<Arc<Row>>) -> Result<bool, Refusal> {
     let writes = |row: &Arc<Row>| rights.writes(guard(&row.value).0, guard(&row.value).1);
     let count = rows.len();
@@ -211,7 +268,12 @@ fn restrict(rights: &Rights, read: &Read, rows: &mut Vec<Arc<Row>>) -> Result<bo
         _ if matches!(rights, Rights::All) => {}
         Read::Pair(name) => allow(rights.reads(Resource::Key, name))?,
         Read::Permission(resource, name) => allow(rights.reads(*resource, name))?,
-        Read::Tokens(_) | Read::Policies => allow(rights.reads(Resource::Acl, ""))?,
+        // By the rules alone: a flag that depended on the keys would let the caller spell their names.
+        Read::Pairs(prefix) | Read::Keys(prefix) => {
+            rows.retain(|row| may_read(rights, row, true));
+            return Ok(!rights.reads_keys_below(prefix));
+        }
+        Read::Tokens(_) | Read::Policies => {}
         Read::SessionToRenew(_) | Read::CheckToRenew { .. } => allow(rows.iter().all(writes))?,
         // An instance is shown with all its rows or not at all.
         Read::Instances(_)

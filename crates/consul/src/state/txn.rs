@@ -2,7 +2,7 @@
 
 use super::table::{Permit, Table};
 use crate::acl::Rights;
-use crate::key;
+
 use crate::request::{Op, Target, Verb};
 use crate::response::{Failure, charge_rows};
 use crate::row::Row;
@@ -46,11 +46,17 @@ impl Table {
         if failures.is_empty() { Ok(all) } else { Err(failures) }
     }
 
-    /// The work of what an operation reads, also of pairs that its caller may not see. The table counts what it writes.
+    /// The work of what an operation reads. The table counts what it writes.
     fn work_before(&self, rights: &Rights, op: &Op) -> u64 {
         let row = Meter::VISIT + rights.work();
         match (op.verb, &op.target) {
-            (Verb::GetTree, Target::Pair { key, .. }) => row * (1 + self.count(key::pair(key))),
+            (Verb::GetTree, Target::Pair { key, .. }) => {
+                let count = |keys: &model::KeyRange| {
+                    if keys.is_one() { 1 } else { self.count(keys.start()) }
+                };
+                rights.work_below(key)
+                    + row * (1 + rights.readable_ranges(key).iter().map(count).sum::<u64>())
+            }
             (Verb::DeleteTree, Target::Pair { key, .. }) => row + rights.work_below(key),
             _ => row,
         }

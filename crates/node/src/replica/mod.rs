@@ -377,8 +377,16 @@ impl Replica {
         if !sessions.is_timing() && log.unapplied.has_older(log.lead.ballot) {
             return;
         }
+        // A renewal waits for the entries before it, so the timers lag as much as those do. After a long wait it may have
+        // timed out, and its client needs time to repeat it.
+        let backlog =
+            if sessions.is_timing() { log.unapplied.delay(turn.now) } else { Duration::ZERO };
+        if backlog > log.election_timeout {
+            return;
+        }
+        let now = Time::ZERO + turn.group_time.since(Time::ZERO).saturating_sub(backlog);
         let Some((table, log_time)) = session_table(machine) else { return };
-        let Some((number, change)) = sessions.next(table, log_time, lag, turn.group_time) else {
+        let Some((number, change)) = sessions.next(table, log_time, lag, now) else {
             return;
         };
         let Some(body) = machine.service().and_then(|it| it.encode_session_change(change)) else {

@@ -100,13 +100,15 @@ impl TurnBudget {
         })
     }
 
-    /// Renews all budgets.
+    /// Renews the budgets. Of those that wait, each owes what it has used beyond the most modest one, so one costly request
+    /// for each turn gets no more than many cheap ones (deficit round robin: Shreedhar and Varghese, 1995).
     pub(crate) fn end_turn(&mut self, metadata: Option<&Metadata>) {
-        self.accounts.retain(|_, account| {
-            account.used = 0;
+        self.accounts.retain(|_, account| !account.waiting.is_empty());
+        let least = self.accounts.values().map(|it| it.used).min().unwrap_or_default();
+        for account in self.accounts.values_mut() {
+            account.used = account.used.saturating_sub(least.max(self.work_max));
             account.is_reserved = true;
-            !account.waiting.is_empty()
-        });
+        }
         let Some(metadata) = metadata.filter(|it| it.applied() != self.followed) else { return };
         self.followed = metadata.applied();
         self.first_groups.clear();
@@ -146,5 +148,23 @@ mod tests {
             budget.charge(group, Entries, 10);
             budget.wait(group, Entries);
         }
+    }
+
+    /// The costly one ran a request in every turn, and so got ten times the share of the other.
+    #[test]
+    fn keyspaces_that_both_wait_get_equal_work() {
+        let mut budget = TurnBudget::new(10);
+        let mut work = BTreeMap::<GroupId, u64>::new();
+        [2, 3].into_iter().for_each(|it| budget.wait(GroupId(it), Entries));
+        for _ in 0..100 {
+            while let Some((group, kind)) = budget.next_waiting() {
+                let cost = if group == GroupId(2) { 100 } else { 1 };
+                *work.entry(group).or_default() += cost;
+                budget.charge(group, kind, cost);
+                budget.wait(group, kind);
+            }
+            budget.end_turn(None);
+        }
+        assert_eq!(Vec::from_iter(work.into_values()), [1000, 1000]);
     }
 }

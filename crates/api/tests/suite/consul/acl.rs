@@ -103,3 +103,51 @@ fn invalid_acl_rules_are_rejected() {
         assert!(text_of(&reply).starts_with("Failed to parse ACL rules"), "{}", text_of(&reply));
     }
 }
+
+/// The filter's header and the index showed whether a prefix had keys, letter by letter.
+#[test]
+fn a_reply_is_the_same_whether_or_not_hidden_rows_exist() {
+    let rules =
+        r#"key_prefix "app/" { policy = "read" } key_prefix "app/secret" { policy = "deny" }"#;
+    let (mut agent, _) = with_policies(&[rules]);
+    for secret in [agent.context.secret.clone(), Some(String::new())] {
+        agent.context.secret = secret;
+        for (present, absent) in [
+            ("kv/ot?keys", "kv/ox?keys"),
+            ("kv/app/secret/b?recurse", "kv/app/secret/x?recurse"),
+            ("health/service/web", "health/service/absent"),
+            ("catalog/node/host-10-0-0-1", "catalog/node/absent"),
+        ] {
+            assert_eq!(agent.call("GET", present, ""), agent.call("GET", absent, ""), "{present}");
+        }
+    }
+    let headers = agent.call("GET", "kv/?keys", "").headers;
+    assert!(headers.iter().all(|(name, _)| !name.contains("filtered")), "{headers:?}");
+}
+
+/// Each write made every blocking query of an anonymous caller visit all keys.
+#[test]
+fn a_list_costs_nothing_for_the_rows_that_its_caller_may_not_read() {
+    use consul::{Op, Query, Read, Secret, Target, Verb};
+    use model::contract::DataModel;
+    let (mut agent, root) = with_policies(&[r#"key_prefix "app/" { policy = "read" }"#]);
+    let tokens = [Secret::of(agent.context.secret.as_ref().unwrap()), Secret::of("")];
+    let costs = |agent: &Agent| {
+        let tree = Target::Pair { key: "".into(), value: "".into(), flags: 0, session: None };
+        let reads =
+            [Read::Keys("".into()), Read::Txn(vec![Op::new(Verb::GetTree, tree)]), Read::Services];
+        let cost = |token, read: &Read| {
+            let mut meter = agent.machine.meter();
+            agent.machine.evaluate(&Query { token: Some(token), read: read.clone() }, &mut meter);
+            meter.work()
+        };
+        tokens.map(|token| reads.each_ref().map(|read| cost(token, read)))
+    };
+    let before = costs(&agent);
+    agent.context.secret = Some(root);
+    for number in 0..50 {
+        agent.put(&format!("kv/hidden/{number}"), "");
+        agent.put("agent/service/register", &json!({ "Name": format!("s{number}") }).to_string());
+    }
+    assert_eq!(costs(&agent), before);
+}

@@ -20,7 +20,8 @@ pub(super) const PARTED_BYTES_MAX: usize = 1 << 30;
 
 /// The response to a read is encoded only if it is the only one, or all together then have no more than this.
 const PARTED_READ_BYTES_MAX: usize = PARTED_BYTES_MAX / 8;
-/// What a snapshot counts towards the first of these. Its chunks are encoded as they are requested, but it keeps an old state.
+
+/// What a snapshot counts towards [`PARTED_BYTES_MAX`]. Its chunks are encoded as they are requested, but it keeps an old state.
 const SNAPSHOT_BYTES: usize = PARTED_BYTES_MAX / 8;
 
 const _: () =

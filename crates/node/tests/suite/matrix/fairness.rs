@@ -18,6 +18,7 @@ rows!(
     costly_reads_of_one_keyspace_delay_another_by_one_turn,
     costly_entries_of_one_keyspace_cost_no_leader_and_let_others_write,
     a_leader_refuses_writes_while_its_committed_entries_wait_too_long,
+    a_lease_outlives_the_entries_that_its_renewal_waits_for,
 );
 
 const VALUE_BYTES: usize = 32 << 10;
@@ -207,6 +208,44 @@ fn a_leader_refuses_writes_while_its_committed_entries_wait_too_long(site: &mut 
         assert_all_succeed(site, &ids);
         site.settle();
         assert_eq!(client.write(site, KEY, "afterwards"), Ok(()));
+    }
+}
+
+/// The timer went on while the renewal waited behind the entries.
+fn a_lease_outlives_the_entries_that_its_renewal_waits_for(site: &mut Site) {
+    let timing = options("", 0).timing;
+    for keyspace in [Keyspace::Default, Keyspace::OneShard] {
+        let client = fill(site, keyspace);
+        let ttl_s = (timing.election * 2).as_secs();
+        client
+            .run(site, etcd::Command::LeaseGrant(etcd::LeaseGrant { id: 7, ttl_s }).into())
+            .unwrap();
+        let request = costly_write(site, client);
+        let group = site.group(keyspace);
+        let applied = |site: &Site| lane(&site.cluster, client.at).applied(group).unwrap().0;
+        let ids = flood(site, client.at, vec![request; FLOOD]);
+        while answered(site, &ids) < 8 {
+            turn_all_nodes(site);
+        }
+        let renewal = etcd::Query::Lease(etcd::LeaseQuery { id: 7, renew: true });
+        let renewal = site.cluster.ask(client.at, client.request(Body::Read(renewal.into())));
+        while answered(site, &ids) < FLOOD {
+            let before = applied(site);
+            turn_all_nodes(site);
+            site.cluster.now =
+                site.cluster.now + timing.election / 20 * (applied(site) - before) as u32;
+        }
+        assert_all_succeed(site, &ids);
+        site.cluster.run(|it| it.responses.contains_key(&renewal));
+        let renewed = site.cluster.responses.remove(&renewal).unwrap();
+        let Response::Service(ServiceResponse::Etcd(etcd::Response { result, .. })) = &renewed
+        else {
+            panic!("{renewed:?}")
+        };
+        assert!(
+            matches!(result, Ok(etcd::OpResult::Lease { status, .. }) if status.ttl_s > 0),
+            "{result:?}"
+        );
     }
 }
 

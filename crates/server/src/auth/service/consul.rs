@@ -307,8 +307,9 @@ impl ConsulKeyspace {
 
     /// Makes the members the instances of the service `consul`, unless they are.
     pub(crate) async fn publish_members(&self) -> Result<(), RequestError> {
-        let listed =
-            self.read_as_node(Read::Instances("consul".into()), Consistency::EVENTUAL).await?;
+        let listed = self
+            .read_as_node(Read::InstancesWithoutChecks("consul".into()), Consistency::EVENTUAL)
+            .await?;
         let Action::Members(known) = self.cluster(Consistency::EVENTUAL).await?.registration()
         else {
             return Ok(());

@@ -26,8 +26,33 @@ impl Model {
             Read::OwnToken | Read::Tokens(_) | Read::Policies => {
                 return Ok(self.read_acl(caller, read)?);
             }
-            Read::Instances(name) | Read::InstancesUnless(name, _) => {
-                return Ok(self.instances(caller, name));
+            Read::Instances(name) => return Ok(self.instances(caller, name, |_, checks| checks)),
+            Read::InstancesWithoutChecks(name) => {
+                return Ok(self.instances(caller, name, |_, _| Vec::new()));
+            }
+            Read::InstancesWithOwnChecks(name) => {
+                return Ok(self.instances(caller, name, |id, checks| {
+                    if id.is_empty() { Vec::new() } else { checks }
+                }));
+            }
+            Read::InstancesUnless(name, _) => {
+                let worst = |_: &str, checks: Rows| {
+                    checks
+                        .into_iter()
+                        .max_by_key(|row| row.check().map(|it| it.status))
+                        .into_iter()
+                        .collect()
+                };
+                return Ok(self.instances(caller, name, worst));
+            }
+            Read::Keys(prefix) => {
+                let mut rows = self.read(caller, &Read::Pairs(prefix.clone()))?;
+                for row in &mut rows {
+                    if let Value::Pair(pair) = &mut std::sync::Arc::make_mut(row).value {
+                        pair.value.clear();
+                    }
+                }
+                return Ok(rows);
             }
             Read::Pair(key) => {
                 caller.must_read(Resource::Key, key).map(|()| self.pairs.row(key))?
@@ -92,13 +117,17 @@ impl Model {
         Ok([self.policies.rows(|_| true), tokens].concat())
     }
 
-    /// An instance is shown with all its rows or not at all.
-    fn instances(&self, caller: &Caller, name: &str) -> Rows {
+    /// An instance is shown with all its rows or not at all. `select` gets the checks of its node, with an empty id, and its own.
+    fn instances(&self, caller: &Caller, name: &str, select: impl Fn(&str, Rows) -> Rows) -> Rows {
         let mut all = Vec::new();
         for key in self.services.keys(|it| it.name.eq_ignore_ascii_case(name)) {
             let (node, id) = &key;
             let checks = |id: &str| {
-                self.checks.rows(|it| it.node.eq_ignore_ascii_case(node) && it.service_id == id)
+                select(
+                    id,
+                    self.checks
+                        .rows(|it| it.node.eq_ignore_ascii_case(node) && it.service_id == id),
+                )
             };
             let rows =
                 [self.nodes.row(node), self.services.row(&key), checks(""), checks(id)].concat();

@@ -92,7 +92,7 @@ fn json_gateway_responses_streams_and_errors_match_etcds_format() {
             let (status, error) = post(at, "kv/put", "", bad);
             assert_eq!((status, &error["code"]), (400, &json!(3)), "{error}");
         }
-        assert_eq!(post(at, "kv/range", "origin: http://page\r\n", r#"{"key":"aw=="}"#).0, 403);
+        assert_eq!(post(at, "kv/range", "origin: http://page\r\n", r#"{"key":"aw=="}"#).0, 421);
     }
 }
 

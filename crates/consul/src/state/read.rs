@@ -122,7 +122,7 @@ impl Table {
                 meter.charge(rights.work() * response.rows.len() as u64);
                 meter.restore(allowance);
                 // The runners must get their checks, whatever clients have registered. That is one pass at most.
-                if matches!(read, Read::Probes(_)) {
+                if matches!(read, Read::Probes(_)) && matches!(rights, Rights::All) {
                     return Ok(());
                 }
                 meter.check().map_err(Refusal::from)?;

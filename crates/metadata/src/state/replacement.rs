@@ -126,6 +126,7 @@ mod tests {
         let mut metadata = metadata();
         assert_eq!(metadata.shard_that_needs(OLD, |_| true), None);
         assert_eq!(metadata.shard_that_needs(OLD, |node| node != NodeId(2)), Some(GROUP));
+        metadata.keyspaces.replicate(base::KeyspaceId::named("orders"), 1).unwrap();
         assign(&mut metadata.keyspaces, 6, &[1]);
         metadata.keyspaces.on_settled(Index(7), GROUP, Index(6));
         assign(&mut metadata.keyspaces, 8, &[1, 4]);

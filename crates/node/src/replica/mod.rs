@@ -366,6 +366,7 @@ impl Replica {
     /// Proposes the next command that the session timers of a leader ask for, such as an expiry.
     fn propose_for_sessions(&mut self, turn: &mut TurnContext<'_>) {
         let lag = self.log_time_lag();
+        let backlog = self.log.unapplied.take_delay_of_turn(turn.now);
         let Self { log, state: AppliedState { machine, sessions, .. }, writes, reads, .. } = self;
         if !log.leads() || !log.protocol().status().serves {
             for ((origin, query), _) in sessions.stop() {
@@ -379,8 +380,7 @@ impl Replica {
         }
         // A renewal waits for the entries before it, so the timers lag as much as those do. After a long wait it may have
         // timed out, and its client needs time to repeat it.
-        let backlog =
-            if sessions.is_timing() { log.unapplied.delay(turn.now) } else { Duration::ZERO };
+        let backlog = if sessions.is_timing() { backlog } else { Duration::ZERO };
         if backlog > log.election_timeout {
             return;
         }

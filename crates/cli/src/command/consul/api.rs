@@ -38,7 +38,7 @@ pub(super) struct Api<'a> {
     current: usize,
     connection: Option<Connection>,
     /// Whether some response has lacked what the token may not read.
-    pub(super) is_filtered: bool,
+    is_filtered: bool,
 }
 
 struct Connection {
@@ -75,6 +75,14 @@ impl<'a> Api<'a> {
         let variable = ProcessEnv.get("CONSUL_HTTP_TOKEN").filter(|_| !context.has_user());
         let token = args.token.clone().or(variable).filter(|it| !it.is_empty());
         Ok(Self { context, token, current: 0, connection: None, is_filtered: false })
+    }
+
+    /// Whether the lists so far were complete. A caller without a token is not told, so then it asks whether ACLs exist.
+    pub(super) async fn has_seen_all(&mut self) -> bool {
+        let is_anonymous = self.token.is_none() && !self.context.has_user();
+        !self.is_filtered
+            && !(is_anonymous
+                && self.get::<serde::de::IgnoredAny>("/v1/acl/token/self?stale").await.is_ok())
     }
 
     /// A GET, with its JSON response.

@@ -71,7 +71,7 @@ async fn find_services(context: &ClientContext, found: &mut Listing) -> Result<(
             found.names.push(name);
         }
     }
-    found.is_complete = !api.is_filtered;
+    found.is_complete = api.has_seen_all().await;
     Ok(())
 }
 
@@ -80,6 +80,6 @@ async fn find_sessions(context: &ClientContext, found: &mut Listing) -> Result<(
     let sessions: Vec<Session> = api.get("/v1/session/list?stale").await?;
     let unmonitored = sessions.iter().filter(|it| !it.is_monitored());
     found.names = unmonitored.map(|it| format!("{} on {}", it.id, it.node)).collect();
-    found.is_complete = !api.is_filtered;
+    found.is_complete = api.has_seen_all().await;
     Ok(())
 }

@@ -34,7 +34,7 @@ pub(super) fn open(cluster: &ClusterFacts) -> Found {
 /// What stays open although a keyspace has ACLs.
 pub(super) fn gaps(cluster: &ClusterFacts) -> Found {
     let status = cluster.health.cluster_status.as_ref()?;
-    status.with_acls().next()?;
+
     let finding = |gap: Gap| {
         let (severity, impact, remedy) = match gap {
             Gap::AnonymousToken { writes, .. } => (

@@ -12,6 +12,8 @@ pub(crate) struct Unapplied {
     /// Each with the node's time at which it began to wait.
     entries: VecDeque<(Entry, Time)>,
     bytes: usize,
+    /// When the first entry that was taken in this turn began to wait.
+    taken_since: Option<Time>,
 }
 
 impl Unapplied {
@@ -21,7 +23,8 @@ impl Unapplied {
     }
 
     pub(crate) fn pop(&mut self) -> Option<Entry> {
-        let (entry, _) = self.entries.pop_front()?;
+        let (entry, since) = self.entries.pop_front()?;
+        self.taken_since.get_or_insert(since);
         self.bytes -= entry.cost();
         Some(entry)
     }
@@ -38,6 +41,11 @@ impl Unapplied {
     /// How long the oldest one has waited.
     pub(crate) fn delay(&self, now: Time) -> Duration {
         self.entries.front().map_or(Duration::ZERO, |(_, since)| now.since(*since))
+    }
+
+    /// The [`Self::delay`] that the reads of this turn have had. Call it once in each turn.
+    pub(crate) fn take_delay_of_turn(&mut self, now: Time) -> Duration {
+        self.taken_since.take().map_or(self.delay(now), |since| now.since(since))
     }
 
     /// Whether one of them was proposed before this ballot.

@@ -19,11 +19,11 @@ mod watches;
 
 pub use acl::{Acl, Acls, Credentials, Identity, Scheme, permission};
 pub use contract::WatchFilter;
-pub use path::Path;
+pub use path::{CONFIG, Path};
 pub use policy::Policy;
 pub use request::{Attachment, Command, Mode, Op, Query, Read, WatchKind};
 pub use response::{Change, Child, Code, Event, Outcome, Reply, Response, SessionSummary, Stat};
-pub use state::{CONFIG, Data, EPHEMERALS_PER_ENTRY_MAX, StoredZnode};
+pub use state::{Data, EPHEMERALS_PER_ENTRY_MAX, StoredZnode};
 pub use watches::{Notice, WatchReport, Watches};
 
 /// The state machine of a keyspace.

@@ -3,6 +3,9 @@
 use bytes::Bytes;
 use core::cmp::Ordering;
 
+/// The znode that lists the members of the cluster.
+pub const CONFIG: &str = "/zookeeper/config";
+
 /// A path, which may be illegal. Paths sort by their directory first, so the children of a znode are neighbours.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Path {

@@ -145,7 +145,6 @@ const OUTSIDE: &[(&str, &[&str])] = &[
             "base64",
             "bytes",
             "form_urlencoded",
-            "libm",
             "md-5",
             "simple-dns",
             "percent-encoding",

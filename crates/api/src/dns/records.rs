@@ -182,12 +182,28 @@ fn healthy<'r>(all: &'r Response, tag: Option<&str>, seed: u64) -> Vec<(Instance
             Health::Critical => return None,
         };
         let weight = u16::try_from(weight).unwrap_or(u16::MAX);
-        let uniform = (f64::from(prng.next() as u32) + 0.5) / (f64::from(u32::MAX) + 1.0);
-        Some((-libm::log(uniform) / f64::from(weight), (it, weight)))
+        let rank = (negative_log(prng.next() as u32) << 32).checked_div(weight.into());
+        Some((rank.unwrap_or(u64::MAX), (it, weight)))
     });
     let mut ranked: Vec<_> = ranked.collect();
-    ranked.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
+    ranked.sort_unstable_by_key(|it| it.0);
     ranked.into_iter().map(|(_, instance)| instance).collect()
+}
+
+/// `-log2((draw + 0.5) / 2^32)`, with 20 binary places. Squaring a number doubles its logarithm, which gives the next one.
+fn negative_log(draw: u32) -> u64 {
+    const PLACES: u32 = 20;
+    let number = 2 * u64::from(draw) + 1;
+    let mut log = u64::from(number.ilog2());
+    // From 1 up to 2, with 31 binary places.
+    let mut mantissa = (number << 31) >> log;
+    for _ in 0..PLACES {
+        mantissa = (mantissa * mantissa) >> 31;
+        let digit = mantissa >> 32;
+        mantissa >>= digit;
+        log = 2 * log + digit;
+    }
+    (33 << PLACES) - log
 }
 
 fn host_of<'r>(instance: &Instance<'r>) -> &'r str {
@@ -213,4 +229,18 @@ fn name_of(parts: &[&str]) -> Option<Name<'static>> {
     });
     let name = Name::new_with_labels(&labels.collect::<Option<Vec<_>>>()?);
     (name_bytes(&name) <= NAME_BYTES_MAX).then(|| name.into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::negative_log;
+
+    #[test]
+    fn the_logarithm_is_right_to_its_last_place() {
+        // The third is log2(4 / 3).
+        assert_eq!(
+            [0, 1 << 31, 3 << 30, u32::MAX].map(negative_log),
+            [33 << 20, 1 << 20, 435_199, 1]
+        );
+    }
 }

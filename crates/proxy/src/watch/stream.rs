@@ -187,7 +187,7 @@ impl Stream<'_> {
             }
             if watch.id == 0 {
                 watch.id = self.next_id;
-                self.next_id = self.next_id + 1;
+                self.next_id += 1;
             }
             let watch_id = watch.id;
             self.serials.insert(watch_id, serial);

@@ -4,6 +4,7 @@
 mod admin;
 mod consul;
 pub(crate) mod dashboard;
+mod endpoint;
 mod etcd;
 mod grpc;
 pub(crate) mod http;
@@ -11,4 +12,5 @@ mod http2;
 mod serve;
 pub(crate) mod zookeeper;
 
-pub(crate) use serve::{Endpoint, ServeOptions, serve};
+pub(crate) use endpoint::Endpoint;
+pub(crate) use serve::{ServeOptions, serve};

@@ -2,7 +2,8 @@
 //! connection.
 
 use super::consul;
-use super::dashboard::Dashboard;
+use super::endpoint::Endpoint;
+
 use super::http::{HttpRoutes, http1};
 use super::http2::connection::{Connection, ServiceContext};
 use super::http2::routes::Routes;
@@ -20,7 +21,7 @@ use crate::transport::http2::pings::Pings;
 use crate::transport::identity::Origin;
 use crate::transport::listen::{self, DnsSockets, Listener};
 use crate::transport::slots::{ConnectionSlots, Http1Slot};
-use base::KeyspaceId;
+
 use bytes::Bytes;
 use ingress::authority::{AuthorityRewriter, FRAME_BYTES_MAX};
 use ingress::gateway::Gateway;
@@ -31,7 +32,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tls::{Security, Stream};
+use tls::Stream;
 use tokio::io::DuplexStream;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
@@ -61,26 +62,6 @@ const RESETS_OURS_MAX: usize = 1024;
 
 /// The time limit for a new connection's handshake and protocol detection.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The settings of one listening address.
-#[derive(Clone, Debug)]
-pub(crate) struct Endpoint {
-    /// The TLS settings; `None` for plain text.
-    pub(crate) security: Option<Arc<Security>>,
-    pub(crate) keyspace: KeyspaceId,
-    /// Without these three it serves only health, metrics and versions.
-    pub(crate) serves_grpc: bool,
-    pub(crate) serves_consul: bool,
-    pub(crate) has_gateway: bool,
-    /// It makes its calls through the gateway.
-    pub(crate) dashboard: Option<Arc<Dashboard>>,
-}
-
-impl Endpoint {
-    const fn is_for_probes(&self) -> bool {
-        !self.serves_grpc && !self.serves_consul && !self.has_gateway
-    }
-}
 
 /// Settings for serving clients.
 #[derive(Debug)]

@@ -2,9 +2,9 @@
 
 use super::write::CONTAINER_GRACE_MS;
 use super::znodes::{StoredZnode, Znode};
-use super::{CONFIG, Data, FIXED, QUOTAS};
+use super::{Data, FIXED, QUOTAS};
 use crate::acl;
-use crate::path::Path;
+use crate::path::{CONFIG, Path};
 use crate::request::Mode;
 use crate::response::Stat;
 use alloc::vec::Vec;

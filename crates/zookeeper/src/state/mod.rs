@@ -12,7 +12,7 @@ mod write;
 mod znodes;
 
 use crate::acl::{Acl, Acls, permission};
-use crate::path::Path;
+use crate::path::{CONFIG, Path};
 use crate::request::{Attachment, Command};
 use crate::response::{Change, Code, Event, Outcome, Reply, Response};
 use alloc::collections::BTreeSet;
@@ -32,8 +32,6 @@ pub use znodes::StoredZnode;
 pub(crate) use znodes::ZNODE_COST;
 use znodes::{Znode, Znodes};
 
-/// The znode that lists the members of the cluster.
-pub const CONFIG: &str = "/zookeeper/config";
 const QUOTAS: &str = "/zookeeper/quota";
 /// These znodes always exist.
 const FIXED: [&str; 4] = ["/", "/zookeeper", CONFIG, QUOTAS];

@@ -1,7 +1,7 @@
 //! The tree of znodes, and its indexes of those that are deleted without a request.
 
 use crate::acl::{self, Acl, Acls, Scheme, permission};
-use crate::path::Path;
+use crate::path::{CONFIG, Path};
 use crate::request::Mode;
 use crate::response::Stat;
 use alloc::sync::Arc;
@@ -145,8 +145,7 @@ impl Znode {
     fn is_protected(&self) -> bool {
         let of_world = self.acls.iter().filter(|it| it.identity.scheme == Scheme::World);
         let granted = of_world.fold(0, |all, it| all | it.permissions) & permission::ALL;
-        granted != permission::ALL
-            && !(granted == permission::READ && self.path.bytes() == super::CONFIG)
+        granted != permission::ALL && !(granted == permission::READ && self.path.bytes() == CONFIG)
     }
 
     fn cost(&self) -> u64 {

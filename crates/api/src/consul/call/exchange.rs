@@ -4,7 +4,7 @@
 //! both do that.
 
 use super::{Blocking, Call, Cluster, Render};
-use crate::consul::Reply;
+use crate::consul::reply::Reply;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use base::Revision;

@@ -80,9 +80,9 @@ impl<'a> Api<'a> {
     /// Whether the lists so far were complete. A caller without a token is not told, so then it asks whether ACLs exist.
     pub(super) async fn has_seen_all(&mut self) -> bool {
         let is_anonymous = self.token.is_none() && !self.context.has_user();
-        !self.is_filtered
-            && !(is_anonymous
-                && self.get::<serde::de::IgnoredAny>("/v1/acl/token/self?stale").await.is_ok())
+        let has_acls = is_anonymous
+            && self.get::<serde::de::IgnoredAny>("/v1/acl/token/self?stale").await.is_ok();
+        !(self.is_filtered || has_acls)
     }
 
     /// A GET, with its JSON response.

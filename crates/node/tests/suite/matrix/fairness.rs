@@ -171,7 +171,7 @@ fn costly_entries_of_one_keyspace_cost_no_leader_and_let_others_write(site: &mut
             let before = applied(site);
             turn_all_nodes(site);
             let entries = (applied(site) - before) as u32;
-            site.cluster.now = site.cluster.now + entry_time * entries;
+            site.cluster.now += entry_time * entries;
             // The leader may log the time for its sessions too.
             assert!(entries <= 2, "{keyspace:?}: {entries} entries in a turn");
             assert!(
@@ -198,7 +198,7 @@ fn a_leader_refuses_writes_while_its_committed_entries_wait_too_long(site: &mut 
             let lane = lane(it, client.at);
             lane.protocol_status(group).map(|status| status.commit) > lane.applied(group)
         });
-        site.cluster.now = site.cluster.now + options("", 0).timing.election * 11 / 10;
+        site.cluster.now += options("", 0).timing.election * 11 / 10;
         let late = site.cluster.answer(client.at, request);
         let is_refused = matches!(
             late,
@@ -232,8 +232,7 @@ fn a_lease_outlives_the_entries_that_its_renewal_waits_for(site: &mut Site) {
         while answered(site, &ids) < FLOOD {
             let before = applied(site);
             turn_all_nodes(site);
-            site.cluster.now =
-                site.cluster.now + timing.election / 20 * (applied(site) - before) as u32;
+            site.cluster.now += timing.election / 20 * (applied(site) - before) as u32;
         }
         assert_all_succeed(site, &ids);
         site.cluster.run(|it| it.responses.contains_key(&renewal));

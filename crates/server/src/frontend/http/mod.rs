@@ -16,7 +16,7 @@ use crate::auth::probe::Probe;
 use crate::auth::status::refusal;
 use crate::frontend::consul::ConsulService;
 use crate::frontend::dashboard::{Dashboard, views};
-use crate::frontend::serve::Endpoint;
+use crate::frontend::endpoint::Endpoint;
 use crate::transport::budget::share::{Share, Shares};
 use crate::transport::identity::Origin;
 use api::etcd::error::Status;

@@ -35,24 +35,9 @@ impl Model {
                     if id.is_empty() { Vec::new() } else { checks }
                 }));
             }
-            Read::InstancesUnless(name, _) => {
-                let worst = |_: &str, checks: Rows| {
-                    checks
-                        .into_iter()
-                        .max_by_key(|row| row.check().map(|it| it.status))
-                        .into_iter()
-                        .collect()
-                };
-                return Ok(self.instances(caller, name, worst));
-            }
+            Read::InstancesUnless(name, _) => return Ok(self.instances(caller, name, worst)),
             Read::Keys(prefix) => {
-                let mut rows = self.read(caller, &Read::Pairs(prefix.clone()))?;
-                for row in &mut rows {
-                    if let Value::Pair(pair) = &mut std::sync::Arc::make_mut(row).value {
-                        pair.value.clear();
-                    }
-                }
-                return Ok(rows);
+                return self.read(caller, &Read::Pairs(prefix.clone())).map(without_values);
             }
             Read::Pair(key) => {
                 caller.must_read(Resource::Key, key).map(|()| self.pairs.row(key))?
@@ -154,4 +139,17 @@ fn is_visible(caller: &Caller, row: &Row, is_of_agent: bool) -> bool {
         }
         _ => caller.reads(Resource::Acl, ""),
     }
+}
+
+fn worst(_: &str, checks: Rows) -> Rows {
+    checks.into_iter().max_by_key(|row| row.check().map(|it| it.status)).into_iter().collect()
+}
+
+fn without_values(mut rows: Rows) -> Rows {
+    for row in &mut rows {
+        if let Value::Pair(pair) = &mut std::sync::Arc::make_mut(row).value {
+            pair.value.clear();
+        }
+    }
+    rows
 }

@@ -87,7 +87,7 @@ fn write(keyspace: &Keyspace, node: usize, may_be_full: bool) -> Request {
         }
         ServiceKind::Consul if !may_be_full => {
             let pair = consul::Target::Pair {
-                key: format!("settled-{node}").into(),
+                key: format!("settled-{node}"),
                 value,
                 flags: 0,
                 session: None,

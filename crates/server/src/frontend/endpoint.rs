@@ -1,0 +1,26 @@
+//! Says what one listener for clients serves.
+
+use super::dashboard::Dashboard;
+use base::KeyspaceId;
+use std::sync::Arc;
+use tls::Security;
+
+/// The settings of one listening address.
+#[derive(Clone, Debug)]
+pub(crate) struct Endpoint {
+    /// The TLS settings; `None` for plain text.
+    pub(crate) security: Option<Arc<Security>>,
+    pub(crate) keyspace: KeyspaceId,
+    /// Without these three it serves only health, metrics and versions.
+    pub(crate) serves_grpc: bool,
+    pub(crate) serves_consul: bool,
+    pub(crate) has_gateway: bool,
+    /// It makes its calls through the gateway.
+    pub(crate) dashboard: Option<Arc<Dashboard>>,
+}
+
+impl Endpoint {
+    pub(super) const fn is_for_probes(&self) -> bool {
+        !self.serves_grpc && !self.serves_consul && !self.has_gateway
+    }
+}

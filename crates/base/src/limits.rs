@@ -41,8 +41,8 @@ pub const TXN_OLD_RANGES_MAX: u64 = 2 * TXN_OPS as u64;
 /// serves no further read. It takes one or two milliseconds.
 pub const WORK_PER_TURN: u64 = 2 << 20;
 /// Bytes of committed entries that wait for their turn in one replica. Beyond that they are applied at once.
-/// It is well below what the log holds, so that a backlog never holds up a checkpoint.
-pub const UNAPPLIED_BYTES_MAX: usize = HELD_BYTES / 4;
+/// A leader stops proposing at half of it, so only a slower follower gets there.
+pub const UNAPPLIED_BYTES_MAX: usize = 2 * UNCOMMITTED_BYTES_MAX;
 /// Entry bytes in one message between replicas; a single larger entry still goes, alone.
 pub const PROTOCOL_MESSAGE_BYTES_MAX: usize = 1 << 20;
 

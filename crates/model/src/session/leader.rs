@@ -103,6 +103,13 @@ impl<W> SessionLeader<W> {
         requests
     }
 
+    /// Proposes nothing for this long, unless the last pause has ended less than twice as long ago.
+    pub fn pause(&mut self, now: Time, length: Duration) {
+        if self.retry_at + length * 2 <= now {
+            self.retry_at = now + length;
+        }
+    }
+
     /// Whether the timers run.
     pub const fn is_timing(&self) -> bool {
         self.tenure.is_some()

@@ -378,9 +378,12 @@ impl Replica {
         if !sessions.is_timing() && log.unapplied.has_older(log.lead.ballot) {
             return;
         }
-        // A renewal waits for the entries before it, so the timers lag as much as those do. After a long wait it may have
-        // timed out, and its client needs time to repeat it.
+        // A renewal waits for the entries before it, so the timers lag as much as those do. When the wait is over,
+        // it may need a second step, or have to be repeated.
         let backlog = if sessions.is_timing() { backlog } else { Duration::ZERO };
+        if backlog > log.election_timeout / 4 && log.unapplied.last_index().is_none() {
+            sessions.pause(turn.group_time, log.election_timeout / 2);
+        }
         if backlog > log.election_timeout {
             return;
         }

@@ -31,7 +31,7 @@ const CALLER_ADDRESS: HeaderName = HeaderName::from_static(forwarded::CALLER_ADD
 pub(crate) struct Shared {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) memory: Arc<Budget>,
-    /// What each connection may hold beside that. All together get at most a sixteenth of it.
+    /// What each connection may hold beside that. All together get at most a quarter of it.
     allowance: usize,
     pub(super) feeds: Arc<Feeds>,
     pub(super) writers: Writers,
@@ -74,8 +74,7 @@ impl Shared {
                 ALLOWANCE_BYTES,
             )),
             memory,
-            allowance: ALLOWANCE_BYTES
-                .min(config.buffer_bytes / 16 / config.connections_max.max(1)),
+            allowance: ALLOWANCE_BYTES.min(config.buffer_bytes / 4 / config.connections_max.max(1)),
             writers: Writers::default(),
             keyspace: keyspace.transpose()?,
             consistency: config.consistency,

@@ -217,7 +217,10 @@ impl Blocking {
         }
         self.is_index = true;
         let content = Some(hash64(&reply.body) ^ u64::from(reply.status));
-        if response.index.0 > self.known {
+        // The index also stays or falls if the caller's rights have changed the result.
+        if response.index.0 > self.known
+            || self.content.is_some() && !self.is_ahead_of(response.revision)
+        {
             return self.content != content;
         }
         // A replica that is behind the client has not seen the client's result yet.

@@ -274,6 +274,7 @@ impl<'a> Saving<'a> {
                 let mut received = self.try_receive(&client, shard.group.0, partial, &what).await?;
                 // The member that was named may know this caller as its owner. It relays the shard.
                 if received.as_ref().is_err_and(client::Error::is_denied) {
+                    self.back_to(begin)?;
                     let named = self.context.client.clone();
                     received = self.try_receive(&named, shard.group.0, partial, &what).await?;
                 }

@@ -38,6 +38,11 @@ impl Unapplied {
         self.bytes > UNAPPLIED_BYTES_MAX
     }
 
+    /// Whether a leader must add no further entries, so that those in flight cannot fill it.
+    pub(crate) const fn is_half_full(&self) -> bool {
+        self.bytes >= UNAPPLIED_BYTES_MAX / 2
+    }
+
     /// How long the oldest one has waited.
     pub(crate) fn delay(&self, now: Time) -> Duration {
         self.entries.front().map_or(Duration::ZERO, |(_, since)| now.since(*since))

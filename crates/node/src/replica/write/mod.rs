@@ -103,7 +103,7 @@ impl WritePath {
             return Ok(place);
         }
         // Entries are committed faster than costly ones are applied.
-        if log.unapplied.delay(turn.now) > log.election_timeout {
+        if log.unapplied.delay(turn.now) > log.election_timeout || log.unapplied.is_half_full() {
             return Err(NotProposed::Busy);
         }
         if let Some(why) = machine.metadata().and_then(|it| reason_to_reject(turn, log, it, body)) {

@@ -214,7 +214,8 @@ fn a_leader_refuses_writes_while_its_committed_entries_wait_too_long(site: &mut 
 /// The timer went on while the renewal waited behind the entries.
 fn a_lease_outlives_the_entries_that_its_renewal_waits_for(site: &mut Site) {
     let timing = options("", 0).timing;
-    for keyspace in [Keyspace::Default, Keyspace::OneShard] {
+    // The second one comes late, like the second step of Consul's.
+    for (keyspace, is_late) in [(Keyspace::Default, false), (Keyspace::OneShard, true)] {
         let client = fill(site, keyspace);
         let ttl_s = (timing.election * 2).as_secs();
         client
@@ -228,13 +229,18 @@ fn a_lease_outlives_the_entries_that_its_renewal_waits_for(site: &mut Site) {
             turn_all_nodes(site);
         }
         let renewal = etcd::Query::Lease(etcd::LeaseQuery { id: 7, renew: true });
-        let renewal = site.cluster.ask(client.at, client.request(Body::Read(renewal.into())));
+        let renewal = client.request(Body::Read(renewal.into()));
+        let early = (!is_late).then(|| site.cluster.ask(client.at, renewal.clone()));
         while answered(site, &ids) < FLOOD {
             let before = applied(site);
             turn_all_nodes(site);
             site.cluster.now += timing.election / 20 * (applied(site) - before) as u32;
         }
         assert_all_succeed(site, &ids);
+        let renewal = early.unwrap_or_else(|| {
+            turn_all_nodes(site);
+            site.cluster.ask(client.at, renewal)
+        });
         site.cluster.run(|it| it.responses.contains_key(&renewal));
         let renewed = site.cluster.responses.remove(&renewal).unwrap();
         let Response::Service(ServiceResponse::Etcd(etcd::Response { result, .. })) = &renewed

@@ -328,7 +328,9 @@ fn partial_requests_and_unread_responses_use_bounded_proxy_memory() {
             kv.put(put("k", &value)).await.unwrap();
             assert_eq!(watch.until(revision).await, [revision]);
         }
-        assert!(front.metric("buffer_bytes").await[0] < BUFFER_BYTES as u64 / 2);
+        // Three connections may each have reserved their fifth.
+        let reserved = front.metric("buffer_bytes").await[0];
+        assert!(reserved < BUFFER_BYTES as u64 * 2 / 3, "{reserved}");
         assert_eq!(unread_watch.until(40).await, (3..=40).collect::<Vec<_>>());
 
         let (response, mut stream) =

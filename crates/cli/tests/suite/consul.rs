@@ -256,14 +256,14 @@ fn doctor_lists_the_services_and_sessions_that_would_outlive_their_host() {
 fn only_the_owner_of_a_node_administers_a_keyspace_with_acls() {
     let home = directory("consul-owner");
     let (_node, at) = node(&home.join("data"), &["--listen-consul-urls=http://127.0.0.1:0"]);
-    let (_proxy, guest) = proxy(&[format!("--endpoints={at}")]);
+    let (_proxy, proxied) = proxy(&[format!("--endpoints={at}")]);
     served(&at, "PUT /v1/kv/secret", "v");
-    ours(&guest, &["keyspace", "set", "consul", "--quota", "9000000"]).ok();
+    ours(&proxied, &["keyspace", "set", "consul", "--quota", "9000000"]).ok();
     let root = served(&at, "PUT /v1/acl/bootstrap", "").json();
     for line in
         ["keyspace rm consul --force", "keyspace set consul --quota 1000000", "user add root:pw"]
     {
-        let refused = failure(ours(&guest, &Vec::from_iter(line.split(' '))));
+        let refused = failure(ours(&proxied, &Vec::from_iter(line.split(' '))));
         assert!(refused.contains("could bypass the ACLs"), "{line}: {refused}");
     }
     let through_gateway = http(&at, "POST /v3/auth/user/add", r#"{"name":"root","password":"pw"}"#);

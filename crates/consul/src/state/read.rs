@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 use base::Revision;
 use model::{KeyRange, Meter};
 
-/// The index of a result that the caller may see nothing of. It tells nothing either.
+/// The index of a result that the caller may see nothing of. It reveals nothing about hidden rows.
 const HIDDEN_INDEX: Revision = Revision(1);
 
 /// Which checks of a node or a service a list of instances has.

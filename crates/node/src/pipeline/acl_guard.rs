@@ -1,4 +1,4 @@
-//! Keeps the ACLs of a data model from being void in a cluster without users, where any caller may administer.
+//! Stops administrative requests from bypassing a data model's ACLs in a cluster without users, where any caller may send them.
 //!
 //! A backup would show what the ACLs hide, and so would a new member or a new user `root`. While a keyspace uses its ACLs,
 //! such requests are left to the owner of the node's data directory, who can read the files anyway.
@@ -22,7 +22,7 @@ enum Reach {
 
 /// Match without a wildcard, so that a new request does not compile until it says what it reaches.
 fn reach(host: &ReplicaHost, request: &Request) -> Reach {
-    if !request.is_guest
+    if !request.is_unprivileged
         || request.auth_revision.is_some()
         || host.users().is_some_and(|it| it.enabled())
     {

@@ -28,9 +28,9 @@ use service::{Command, Filter, Query, ServiceKind};
 pub struct Request {
     /// The caller.
     pub caller: Caller,
-    /// Set by a driver that serves other people than the owner of the node's data directory, unless it knows that the
-    /// caller is that owner. Only the node that authorizes the request reads it.
-    pub is_guest: bool,
+    /// Whether the caller may be another user than the owner of the node's data directory. The server sets it unless the
+    /// socket proves that the caller is that owner. Only the node that authorizes the request reads it.
+    pub is_unprivileged: bool,
     /// The target keyspace; `default` for requests about the cluster or a node.
     pub keyspace: KeyspaceId,
     /// The shard of that keyspace to which the caller restricts the request; `None` leaves the choice to its keys.
@@ -178,7 +178,7 @@ impl Request {
                 None
             },
             caller,
-            is_guest: false,
+            is_unprivileged: false,
             keyspace,
             shard: None,
             consistency: Consistency::LINEARIZABLE,

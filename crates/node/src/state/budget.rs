@@ -2,7 +2,7 @@
 //! (docs/decisions/0070-meter.md).
 //!
 //! In one turn a keyspace begins entries until they have cost the budget, and likewise reads. The rest waits for the next
-//! turn, which follows at once. Heartbeats, timers and the other keyspaces have their place in between.
+//! turn, which follows at once. Heartbeats, timers and the other keyspaces run in between.
 
 use super::machine::GroupMachine;
 use crate::request::StateQuery;
@@ -29,7 +29,7 @@ pub(crate) struct TurnBudget {
     /// For each further shard of a keyspace, the group of its first one.
     first_groups: BTreeMap<GroupId, GroupId>,
     /// The applied index of the metadata that `first_groups` is from.
-    followed: Index,
+    reconciled_index: Index,
 }
 
 #[derive(Default, Debug)]
@@ -49,7 +49,7 @@ impl TurnBudget {
             work_max,
             accounts: BTreeMap::new(),
             first_groups: BTreeMap::new(),
-            followed: Index::ZERO,
+            reconciled_index: Index::ZERO,
         }
     }
 
@@ -100,8 +100,8 @@ impl TurnBudget {
         })
     }
 
-    /// Renews the budgets. Of those that wait, each owes what it has used beyond the most modest one, so one costly request
-    /// for each turn gets no more than many cheap ones (deficit round robin: Shreedhar and Varghese, 1995).
+    /// Renews the budgets. A keyspace that waits carries over what it has used beyond the least used account, so costly
+    /// requests get no larger share than cheap ones (deficit round robin: Shreedhar and Varghese, 1995).
     pub(crate) fn end_turn(&mut self, metadata: Option<&Metadata>) {
         self.accounts.retain(|_, account| !account.waiting.is_empty());
         let least = self.accounts.values().map(|it| it.used).min().unwrap_or_default();
@@ -109,8 +109,10 @@ impl TurnBudget {
             account.used = account.used.saturating_sub(least.max(self.work_max));
             account.is_reserved = true;
         }
-        let Some(metadata) = metadata.filter(|it| it.applied() != self.followed) else { return };
-        self.followed = metadata.applied();
+        let Some(metadata) = metadata.filter(|it| it.applied() != self.reconciled_index) else {
+            return;
+        };
+        self.reconciled_index = metadata.applied();
         self.first_groups.clear();
         for keyspace in metadata.keyspaces().all() {
             if let [first, others @ ..] = &keyspace.shards[..] {
@@ -150,7 +152,7 @@ mod tests {
         }
     }
 
-    /// The costly one ran a request in every turn, and so got ten times the share of the other.
+    /// Without the carry-over, the costly keyspace would get ten times the share of the other.
     #[test]
     fn keyspaces_that_both_wait_get_equal_work() {
         let mut budget = TurnBudget::new(10);

@@ -135,7 +135,7 @@ impl Call {
         let sequence = self.number.map(|Number { client, sequence }| (client, sequence));
         let request = Request::new(self.caller.clone(), self.keyspace, body);
         Authenticated(Request {
-            is_guest: !self.is_owner,
+            is_unprivileged: !self.is_owner,
             shard: self.shard,
             sequence,
             wall_ms: clock::wall_ms(),

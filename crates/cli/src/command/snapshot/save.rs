@@ -113,7 +113,7 @@ impl Saved {
                 first.join(", ")
             ));
         }
-        let remedy = "try: start the members that `trimaran status` names, and save again";
+        let remedy = "try: correct the causes above, and save again; `trimaran status` names members that are down";
         (!lines.is_empty()).then(|| format!("{}\n  {remedy}", lines.join("\n  ")))
     }
 }

@@ -46,12 +46,12 @@ fn acls_that_cannot_be_checked_count_as_in_use(site: &mut Site) {
     site.running().into_iter().for_each(|node| site.cluster.kill(node));
     site.cluster.start(client.at);
     site.wait(Duration::from_secs(2));
-    let response = site.cluster.answer(client.at, Request { is_guest: true, ..backup });
+    let response = site.cluster.answer(client.at, Request { is_unprivileged: true, ..backup });
     assert!(matches!(response, Response::Error(_)), "{response:?}");
 }
 
-fn is_refused(site: &mut Site, at: usize, request: &Request, is_guest: bool) -> bool {
-    let response = site.cluster.answer(at, Request { is_guest, ..request.clone() });
+fn is_refused(site: &mut Site, at: usize, request: &Request, is_unprivileged: bool) -> bool {
+    let response = site.cluster.answer(at, Request { is_unprivileged, ..request.clone() });
     assert!(
         !matches!(response, Response::Error(RequestError::Unavailable(_))),
         "at {at}: {response:?}"
@@ -86,7 +86,8 @@ fn check(site: &mut Site, keyspace: Keyspace, protect: fn(&mut Site, Client) -> 
     for at in site.running() {
         assert!(is_refused(site, at, &removal, true), "at {at}");
         for it in &guarded {
-            let refusals = [true, false].map(|is_guest| is_refused(site, at, it, is_guest));
+            let refusals =
+                [true, false].map(|is_unprivileged| is_refused(site, at, it, is_unprivileged));
             assert_eq!(refusals, [true, false], "at {at}: {it:?}");
         }
         for other in [backup(KeyspaceId::METADATA), set_quota(Keyspace::OneShard.id())] {

@@ -40,7 +40,7 @@ impl MessageRules {
 
     fn status(self, why: FrameError) -> Status {
         match why {
-            // A stranger gets the error that a smaller request would get, at which clients log in.
+            // An unauthenticated caller gets the error that a smaller request would get, at which clients log in.
             FrameError::TooLarge(_) if self.0.bytes_max == STRANGER_MESSAGE_BYTES_MAX => {
                 Status::USER_EMPTY
             }

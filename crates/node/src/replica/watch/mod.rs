@@ -35,6 +35,9 @@ const VISITS_PER_WORK: usize = 16;
 struct Watch {
     credit: u32,
     position: WatchPosition,
+    /// The revision after that of the last progress notification. The cursor of an idle watch does not move, so that
+    /// its cohort stays whole; but the watch needs no history before this revision.
+    after_progress: Revision,
 }
 
 /// I110: a watch is either in exactly one cohort or out of credit.
@@ -111,7 +114,8 @@ impl Watches {
         let cursor = (self.feeds.of(filter), next);
         self.cohorts.stall(cursor);
         self.stalled += 1;
-        self.open.insert(key, Watch { credit: 0, position: WatchPosition::Stalled(cursor) });
+        let position = WatchPosition::Stalled(cursor);
+        self.open.insert(key, Watch { credit: 0, position, after_progress: Revision::ZERO });
         self.feeds.update(cursor.0, &self.cohorts);
         self.credit(key, credit);
     }
@@ -153,7 +157,7 @@ impl Watches {
     fn take_all(&mut self) -> Vec<(WatchKey, WatchStart)> {
         let start = |(key, watch): (&WatchKey, &Watch)| {
             let (feed, next) = self.cursor(*key)?;
-            let (filter, from) = self.feeds.unread(feed, next)?;
+            let (filter, from) = self.feeds.unread(feed, next.max(watch.after_progress))?;
             Some((
                 *key,
                 WatchStart { filter: filter.clone(), from: Some(from), credit: watch.credit },
@@ -297,9 +301,7 @@ impl Watches {
     ) {
         let Some((feed, from)) = self.cohorts.cursor(cohort) else { return };
         match page {
-            Err(NotRetained { oldest }) => {
-                self.end(cohort, &WatchEvent::NotRetained { oldest }, term, work, out);
-            }
+            Err(NotRetained { oldest }) => self.on_not_retained(cohort, oldest, term, work, out),
             Ok(Page { events: changes, next, visited }) => {
                 base::invariant!(I72, next > from, "{next:?} after {from:?}");
                 if changes.is_empty() {
@@ -357,21 +359,30 @@ impl Watches {
         }
     }
 
-    /// Closes the watches of a cohort with a final event.
-    fn end(
+    /// Ends the watches of a cohort whose history begins only at `oldest`, except those that need none before it.
+    fn on_not_retained(
         &mut self,
         cohort: CohortId,
-        event: &WatchEvent,
+        oldest: Revision,
         term: u64,
         work: &mut usize,
         out: &mut Vec<Action>,
     ) {
+        let Some((feed, _)) = self.cohorts.cursor(cohort) else { return };
         while let Some(key) = (*work > 0).then(|| self.cohorts.pop(cohort)).flatten() {
             *work -= 1;
+            if let Some(watch) = self.open.get_mut(&key)
+                && watch.after_progress >= oldest
+            {
+                let cursor = (feed, watch.after_progress);
+                watch.position =
+                    WatchPosition::InCohort(self.cohorts.join(cursor, key, &self.feeds));
+                continue;
+            }
             sometimes!(WatchCompacted);
             self.open.remove(&key);
             self.ended.push(key);
-            out.push(Action::Watch { key, term, event: event.clone() });
+            out.push(Action::Watch { key, term, event: WatchEvent::NotRetained { oldest } });
         }
         self.cohorts.schedule(cohort, &self.feeds);
     }
@@ -385,6 +396,11 @@ impl Watches {
             });
             if base::mutant!(ProgressTooEarly, up_to_date, true) {
                 sometimes!(ProgressNotified);
+                for key in &all {
+                    if let Some(watch) = self.open.get_mut(key) {
+                        watch.after_progress = revision.next();
+                    }
+                }
                 let event = WatchEvent::Progress { revision, all };
                 out.push(Action::Watch { key, term, event });
             }
@@ -397,5 +413,61 @@ impl Watches {
             WatchPosition::InCohort(cohort) => self.cohorts.cursor(cohort),
             WatchPosition::Stalled(cursor) => Some(cursor),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use etcd::{KeyRange, WatchFilter};
+    use model::contract::Filter as _;
+
+    const KEY: WatchKey = WatchKey(1);
+
+    /// Runs one turn with a history that begins at `oldest` and has no change for the watch. Returns what it is told.
+    fn turn(watches: &mut Watches, oldest: Revision) -> Vec<WatchEvent> {
+        let newest = watches.feeds.seen;
+        let history = &mut |_, filter: &Filter, from| {
+            let page = Page { events: filter.select([].iter()), next: newest.next(), visited: 0 };
+            Some(if from < oldest { Err(NotRetained { oldest }) } else { Ok(page) })
+        };
+        let mut out = Vec::new();
+        watches.fill_from(Time(1_000_000_000), history, (newest, 1), &mut out);
+        let event = |action| match action {
+            Action::Watch { event, .. } => event,
+            other => panic!("{other:?}"),
+        };
+        out.into_iter().map(event).collect()
+    }
+
+    /// An idle watch from revision 3 that was told of its progress to revision 3, and has then missed two revisions.
+    fn notified_and_behind() -> Watches {
+        let range = KeyRange::One("idle".into());
+        let filter = WatchFilter { range, no_put: false, no_delete: false, want_previous: false };
+        let start = WatchStart { filter: filter.into(), from: None, credit: 1 };
+        let mut watches = Watches::default();
+        watches.open_unchecked(KEY, start, Revision(2));
+        watches.feeds.advance(Revision(4));
+        watches.progress(KEY, vec![KEY]);
+        let progress = WatchEvent::Progress { revision: Revision(3), all: vec![KEY] };
+        assert_eq!(turn(&mut watches, Revision::ZERO), [progress]);
+        watches.skip_to(Revision(5));
+        watches
+    }
+
+    #[test]
+    fn a_compaction_ends_a_watch_only_if_it_goes_beyond_the_notified_progress() {
+        let mut watches = notified_and_behind();
+        assert_eq!(turn(&mut watches, Revision(4)), []);
+        assert_eq!(watches.cursor(KEY).map(|(_, next)| next), Some(Revision(6)));
+
+        let oldest = Revision(5);
+        assert_eq!(turn(&mut notified_and_behind(), oldest), [WatchEvent::NotRetained { oldest }]);
+    }
+
+    #[test]
+    fn a_watch_that_changes_its_source_continues_after_the_notified_progress() {
+        let starts = notified_and_behind().take_all();
+        assert_eq!(starts[0].1.from, Some(Revision(4)));
     }
 }

@@ -31,7 +31,8 @@ mod tests {
     #[test]
     fn only_test_executables_are_found() {
         let found = |test: bool, executable: Option<&str>| {
-            let (target, profile) = (json!({"src_path": "zab.rs"}), json!({"test": test}));
+            let target = json!({"src_path": "zab.rs"});
+            let profile = json!({"test": test});
             let message = json!({"target": target, "profile": profile, "executable": executable});
             super::test_binary(&message.to_string())
         };

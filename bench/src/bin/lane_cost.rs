@@ -157,7 +157,8 @@ impl World {
                 } else {
                     format!("{role}/{range}")
                 };
-                let (key, range_end) = (name(begin.clone()), name(begin + "~"));
+                let key = name(begin.clone());
+                let range_end = name(begin + "~");
                 let scope = Scope { keyspace: KEYSPACE, key, range_end };
                 let permission = Permission { scope, access: Access::ReadWrite };
                 changes.push(UsersChange::GrantPermission {

@@ -50,11 +50,13 @@ fn reads(machine: &Machine, keys: u64) {
         );
     });
     measure("  page of 500 with the count of half", 200, |_| {
-        let (start, end) = (key(keys / 4), key(keys / 4 * 3));
+        let start = key(keys / 4);
+        let end = key(keys / 4 * 3);
         black_box(machine.query(&etcd::Query::Range(query(KeyRange::Span { start, end }, 500))));
     });
     measure("  count of half", 200, |_| {
-        let (start, end) = (key(keys / 4), key(keys / 4 * 3));
+        let start = key(keys / 4);
+        let end = key(keys / 4 * 3);
         let range = KeyRange::Span { start, end };
         black_box(
             machine.query(&etcd::Query::Range(RangeQuery { count_only: true, ..query(range, 0) })),
@@ -77,13 +79,15 @@ fn writes(machine: &mut Machine, keys: u64) {
 
 fn snapshots(machine: &Machine, keys: u64) -> Machine {
     // As a checkpoint does it: each chunk is gone before the next is made.
-    let (start, mut frozen) = (Instant::now(), Frozen::of(machine));
+    let start = Instant::now();
+    let mut frozen = Frozen::of(machine);
     let bytes: usize = std::iter::from_fn(|| Some(frozen.next_chunk()?.len())).sum();
     let taken = start.elapsed();
     let mut frozen = Frozen::of(machine);
     let chunks: Vec<Bytes> = std::iter::from_fn(|| frozen.next_chunk()).collect();
     println!("  freeze: {taken:?}, {bytes} bytes in {} chunks", chunks.len());
-    let (start, resident) = (Instant::now(), resident_bytes());
+    let start = Instant::now();
+    let resident = resident_bytes();
     let mut restore = Restore::<etcd::Data>::new(KeyspaceId(0));
     chunks.iter().for_each(|chunk| restore.add(chunk).unwrap());
     let added = start.elapsed();
@@ -91,7 +95,8 @@ fn snapshots(machine: &Machine, keys: u64) -> Machine {
     let taken = resident_bytes().saturating_sub(resident);
     println!("  restore: {added:?} to add, {:?} in all", start.elapsed());
     println!("  {:<44} {:>8}", "resident bytes a key after the restore", taken / keys);
-    let (start, other) = (Instant::now(), restored.clone());
+    let start = Instant::now();
+    let other = restored.clone();
     drop(restored);
     println!("  dropping a share of it: {:?}", start.elapsed());
     other

@@ -14,7 +14,8 @@ pub(crate) const FOR_FAILOVER: u8 = 1;
 
 /// Starts the servers and does not wait for them. Their listeners are HTTP and DNS.
 pub(crate) fn start(setup: &Setup, raft_multiplier: u8) -> Result<Cluster> {
-    let (program, mut cluster) = (setup.consul()?, Cluster::empty("consul")?);
+    let program = setup.consul()?;
+    let mut cluster = Cluster::empty("consul")?;
     let ports = free_ports(NODES)?;
     let gossip: Vec<_> = ports.iter().map(|[serf, ..]| address(*serf)).collect();
     for (id, [serf, server, http, dns]) in (1..).zip(ports) {

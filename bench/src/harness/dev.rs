@@ -50,7 +50,8 @@ impl Drop for Dev {
 
 fn parse_node(line: &str) -> Option<DevNode> {
     let mut columns = line.split_whitespace().map(str::to_owned);
-    let (name, pid) = (columns.next()?, columns.nth(1)?.parse().ok()?);
+    let name = columns.next()?;
+    let pid = columns.nth(1)?.parse().ok()?;
     Some(DevNode { name, pid, endpoint: columns.next()?, leads: columns.nth(1).is_some() })
 }
 

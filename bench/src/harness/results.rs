@@ -75,7 +75,8 @@ pub(crate) fn rotated<T>(items: &[T], round: usize) -> impl Iterator<Item = &T> 
 
 pub(crate) fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
-    let (low, high) = (values.len().saturating_sub(1) / 2, values.len() / 2);
+    let low = values.len().saturating_sub(1) / 2;
+    let high = values.len() / 2;
     values.get(low).zip(values.get(high)).map_or(f64::NAN, |(low, high)| low.midpoint(*high))
 }
 
@@ -95,7 +96,8 @@ mod tests {
 
     #[test]
     fn a_ratio_divides_medians_and_is_nan_without_runs() {
-        let (plan, now) = (Plan::from_args("put").unwrap(), Instant::now());
+        let plan = Plan::from_args("put").unwrap();
+        let now = Instant::now();
         let mut results = Results::default();
         for (subject, rate) in [("a", 90.0), ("b", 10.0), ("a", 60.0), ("b", 20.0), ("a", 1.0)] {
             let zero = Duration::ZERO;

@@ -36,7 +36,8 @@ const LOGBACK: &str = r#"<configuration>
 
 /// Starts three servers with these options for Java, and does not wait for them.
 pub(crate) fn start(setup: &Setup, tick_ms: u32, java_options: &str) -> Result<Cluster> {
-    let (jars, mut cluster) = (setup.zookeeper()?, Cluster::empty("zookeeper")?);
+    let jars = setup.zookeeper()?;
+    let mut cluster = Cluster::empty("zookeeper")?;
     let logback = cluster.dir.join("logback.xml");
     fs::write(&logback, LOGBACK)?;
     let ports = free_ports(NODES)?;

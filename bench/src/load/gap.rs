@@ -116,7 +116,8 @@ impl<C: Clone, F: Future<Output = Result> + Send + 'static> Writer<C, F> {
     fn start_puts(&mut self) {
         for client in self.clients.iter().cloned() {
             self.next_key += 1;
-            let (put, start) = ((self.put)(client, self.next_key), Instant::now());
+            let put = (self.put)(client, self.next_key);
+            let start = Instant::now();
             self.puts.spawn(async move {
                 timeout(PUT_TIMEOUT, put).await.ok()?.ok()?;
                 Some((start, Instant::now()))

@@ -76,7 +76,8 @@ async fn run(plan: &Plan) -> Result<Report> {
         spawn_local(stream.record(Rc::clone(&recorder), start));
     }
     let phase = Phase { plan, targets: &targets, recorder, deadline: end + DRAIN_TIMEOUT };
-    let (revisions, count) = (Revisions::default(), plan.conns() as u64);
+    let revisions = Revisions::default();
+    let count = plan.conns() as u64;
     let workers = phase.spawn(|worker| {
         let schedule = |rate| Schedule { start, rate, worker, workers: count, next: 0 };
         let open = plan.rate.map(|rate| Pace::Open { schedule: schedule(rate), end });

@@ -75,7 +75,9 @@ pub(super) fn compare(setup: &Setup, times: usize, systems: &[System<'_>]) -> Re
         for ((name, _), outages) in clusters.iter().zip(outages) {
             let worst = outages.iter().copied().fold(0.0, f64::max);
             let within = |limit: f64| outages.iter().filter(|millis| **millis <= limit).count();
-            let (fast, slow, median) = (within(1000.0), within(2500.0), median(outages.clone()));
+            let fast = within(1000.0);
+            let slow = within(2500.0);
+            let median = median(outages.clone());
             table
                 .push(format!("{fault}, {name:<9}{median:>12.1}{worst:>12.1}{fast:>12}{slow:>13}"));
         }

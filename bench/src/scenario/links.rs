@@ -16,7 +16,8 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
-    let (trimaran, etcd) = (setup.trimaran()?, setup.etcd()?);
+    let trimaran = setup.trimaran()?;
+    let etcd = setup.etcd()?;
     let env = [
         ("TRIMARAN_LINKS", &*format!("{} {}", args.scenes, args.of)),
         ("TRIMARAN_PROGRAM", &trimaran.to_string_lossy()),

@@ -43,7 +43,8 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
             nodes.iter().find(|it| (is_in("nodes", &it.name), is_in("leader", &it.name)) == role);
         node.map(|it| &*it.endpoint).ok_or_else(|| format!("no such member in {shards}"))
     };
-    let (leader, pids) = (member((true, true))?, nodes.iter().map(|it| it.pid).collect::<Vec<_>>());
+    let leader = member((true, true))?;
+    let pids = nodes.iter().map(|it| it.pid).collect::<Vec<_>>();
     let members = [
         ("leader", leader),
         ("follower", member((true, false))?),

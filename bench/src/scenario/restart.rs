@@ -98,7 +98,8 @@ fn measure(cluster: &mut Cluster, args: &Args, figures: &mut Figures) -> Result 
     if args.updates == 0 {
         return Ok(());
     }
-    let (plan, before) = (plan(cluster, args)?, cluster.device_bytes()?);
+    let plan = plan(cluster, args)?;
+    let before = cluster.device_bytes()?;
     let (timing, peaks) = peak_memory(&cluster.pids(), || block_on(update(plan, args)));
     let timing = timing?;
     // A checkpoint that the last updates have caused counts too.
@@ -123,7 +124,8 @@ fn plan(cluster: &Cluster, args: &Args) -> Result<Plan> {
 
 /// Puts random keys, and compacts as Kubernetes does, so that the store keeps its size.
 async fn update(plan: Plan, args: &Args) -> Result<Timing> {
-    let (value, random) = (value(args.val_size, false), RefCell::new(Prng::new(plan.seed)));
+    let value = value(args.val_size, false);
+    let random = RefCell::new(Prng::new(plan.seed));
     let operation = async |Turn { channel, number, .. }: Turn<'_>| {
         let key = random.borrow_mut().below(args.keys);
         let revision = channel.put(&put(key, &value)).await?;
@@ -142,7 +144,8 @@ fn restart_seconds(cluster: &mut Cluster, args: &Args) -> Result<f64> {
     for _ in 0..args.times {
         cluster.wait_until_converged()?;
         let follower = cluster.follower()?;
-        let (pid, endpoint) = (follower.pid(), follower.endpoint.clone());
+        let pid = follower.pid();
+        let endpoint = follower.endpoint.clone();
         cluster.restart(pid)?;
         let start = Instant::now();
         // The client library would add its pauses between retries to the time.

@@ -67,9 +67,11 @@ fn measure(args: &Args, cluster: &Cluster, node: &Node, puts: &str) -> Result {
     let idle = settled_memory() - unwatched;
     let first = watchers.totals()?;
     let (watched, peaks) = peak_memory(&cluster.pids(), || cluster.load(puts));
-    let (watched, last) = (watched?, watchers.totals()?);
+    let watched = watched?;
+    let last = watchers.totals()?;
     for (name, value) in [P50, P99, CPU] {
-        let (alone, watched) = (value(&alone), value(&watched));
+        let alone = value(&alone);
+        let watched = value(&watched);
         println!("  put {name}: {alone:.0} alone, {watched:.0} watched: {:.2}x", watched / alone);
     }
     println!("  failed puts: {} alone, {} watched", alone.errors, watched.errors);

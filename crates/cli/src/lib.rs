@@ -78,7 +78,8 @@ fn as_etcd_tool(mut words: Vec<OsString>) -> Result<(), Failure> {
     let has = |word: &str| {
         words.iter().any(|it| it.to_str().is_some_and(|it| it.split('=').next() == Some(word)))
     };
-    let (is_offline, has_data_dir) = (Program::current() == Program::Etcdutl, has("--data-dir"));
+    let is_offline = Program::current() == Program::Etcdutl;
+    let has_data_dir = has("--data-dir");
     if is_offline && has("defrag") {
         output::note!("Nothing to defragment: checkpoints hold no free space.");
         return Ok(());
@@ -93,7 +94,8 @@ fn as_etcd_tool(mut words: Vec<OsString>) -> Result<(), Failure> {
     if let (Some(first), Some(second)) = (position("snapshot"), position("restore"))
         && first < second
     {
-        let (restore, snapshot) = (words.remove(second), words.remove(first));
+        let restore = words.remove(second);
+        let snapshot = words.remove(first);
         words.splice(..0, [snapshot, restore]);
     }
     client_command(&words)

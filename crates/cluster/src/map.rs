@@ -94,7 +94,8 @@ mod tests {
             let map = ShardMap::new(vec![Placed::default(); count]).unwrap();
             let sizes = map.sizes();
             assert_eq!(sizes.iter().sum::<usize>(), SLOTS);
-            let (least, most) = (sizes.iter().min().unwrap(), sizes.iter().max().unwrap());
+            let least = sizes.iter().min().unwrap();
+            let most = sizes.iter().max().unwrap();
             assert!(most - least <= 1, "{count}: {least} to {most}");
             assert!(map.slots.is_sorted());
         }

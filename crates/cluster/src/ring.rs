@@ -54,7 +54,8 @@ impl Ring {
     pub fn add_node(&mut self, node: NodeId, weight: u32) {
         self.remove_node(node);
         let count = self.points_per_weight.saturating_mul(weight).min(POINTS_MAX);
-        let (numbers, salt) = (0..count, self.salt);
+        let numbers = 0..count;
+        let salt = self.salt;
         self.points.extend(numbers.map(|number| (point(salt, node, number), node)));
         self.points.sort_unstable();
     }
@@ -179,7 +180,8 @@ mod tests {
         ring.add_node(NodeId(2), 0);
         let shares = shares(&ring);
         assert_eq!(shares.get(&NodeId(2)), None);
-        let (heavy, light) = (shares[&NodeId(1)], shares[&NodeId(3)]);
+        let heavy = shares[&NodeId(1)];
+        let light = shares[&NodeId(3)];
         assert!(heavy > 2 * light && heavy < 5 * light, "{heavy} and {light}");
     }
 

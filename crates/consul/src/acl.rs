@@ -145,7 +145,8 @@ impl Token {
     }
 
     fn identity(&self, resource: Resource, name: &str) -> Option<Match> {
-        let (services, nodes) = (&self.service_identities, &self.node_identities);
+        let services = &self.service_identities;
+        let nodes = &self.node_identities;
         let (own, reads_all) = match resource {
             Resource::Service => (services, !services.is_empty() || !nodes.is_empty()),
             Resource::Node => (nodes, !services.is_empty()),

@@ -20,7 +20,8 @@ impl Uuid {
 
 impl fmt::Display for Uuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (high, low) = ((self.0 >> 64) as u64, self.0 as u64);
+        let high = (self.0 >> 64) as u64;
+        let low = self.0 as u64;
         let groups = [(high >> 16) as u16, high as u16, (low >> 48) as u16];
         write!(f, "{:08x}-", high >> 32)?;
         groups.iter().try_for_each(|group| write!(f, "{group:04x}-"))?;

@@ -69,7 +69,8 @@ mod tests {
     #[test]
     fn only_files_of_the_current_version_are_cached_as_immutable() {
         let response = |path: &str| get(path, &HeaderMap::new(), false).unwrap();
-        let (page, script) = (response(""), format!("v/{VERSION}/main.js"));
+        let page = response("");
+        let script = format!("v/{VERSION}/main.js");
         assert!(String::from_utf8_lossy(page.body()).contains(script.as_str()));
         assert_eq!(page.headers()[CACHE_CONTROL], "no-cache");
         assert_eq!(response(&script).headers()[CACHE_CONTROL], "max-age=31536000, immutable");

@@ -50,7 +50,8 @@ fn total(counts: &Counts) -> f64 {
 
 /// The upper end of the bucket in which this share of the counts is reached, in milliseconds.
 fn quantile_ms(counts: &Counts, share: f64) -> Option<f64> {
-    let (rank, mut seen) = (total(counts) * share, 0.0);
+    let rank = total(counts) * share;
+    let mut seen = 0.0;
     let (bucket, _) = counts.iter().find(|(_, count)| {
         seen += **count as f64;
         seen >= rank
@@ -175,7 +176,8 @@ mod tests {
             bytes,
             ..Sample::default()
         };
-        let (own, ahead) = ([sample(1_000, &[7, 7], 5)], [sample(1_060, &[1_000], 9)]);
+        let own = [sample(1_000, &[7, 7], 5)];
+        let ahead = [sample(1_060, &[1_000], 9)];
         let series = Series::new(1_000_900, [(0, &own[..]), (60, &ahead[..])].into_iter());
         assert_eq!((series.end_ms, series.requests.len()), (1_000_000, SECONDS_KEPT));
         assert_eq!(series.requests[SECONDS_KEPT - 2..], [None, Some(3.0)]);

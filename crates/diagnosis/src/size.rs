@@ -3,7 +3,8 @@
 /// `20 kB`, `1.5 MB`: at least two significant digits, in decimal units.
 pub fn size(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["kB", "MB", "GB", "TB", "PB", "EB"];
-    let (mut unit, mut divisor) = ("B", 1u64);
+    let mut unit = "B";
+    let mut divisor = 1u64;
     for next in UNITS {
         if bytes / divisor < 1000 {
             break;

@@ -241,7 +241,8 @@ mod tests {
         assert_eq!(plain, of(RAFT, &QuorumSpec::default()).unwrap(), "said or not");
         let flexible = QuorumSpec { claim: Some(1), commit: Some(3), ..QuorumSpec::default() };
         let paxos = ProtocolKind::Paxos;
-        let (one, two) = (of(paxos, &flexible).unwrap(), of(paxos, &usual).unwrap());
+        let one = of(paxos, &flexible).unwrap();
+        let two = of(paxos, &usual).unwrap();
         assert_ne!(one.cluster(), two.cluster());
         assert_eq!(of(RAFT, &flexible), Err(BootstrapError::OnlyMajorities(RAFT)));
         let apart = QuorumSpec { commit: None, ..flexible };

@@ -72,7 +72,9 @@ impl Member {
     /// A voter that has published nothing yet.
     #[must_use]
     pub fn new(id: NodeId, name: String, peer_urls: Vec<String>) -> Self {
-        let (role, presence, site) = (Role::Voter, Presence::Up, Site::default());
+        let role = Role::Voter;
+        let presence = Presence::Up;
+        let site = Site::default();
         Self {
             id,
             name,

@@ -88,7 +88,10 @@ impl<C: Change> History<C> {
         most: usize,
         wants: impl Fn(&C) -> bool,
     ) -> Result<Page<Arc<[C]>>, NotRetained> {
-        let (mut events, mut visited, mut bytes, mut last) = (Vec::new(), 0, 0, None);
+        let mut events = Vec::new();
+        let mut visited = 0;
+        let mut bytes = 0;
+        let mut last = None;
         let mut next = revisions.end.max(revisions.start);
         for change in self.since(revisions.start)? {
             let is_full = visited >= most || bytes >= WATCH_BATCH_BYTES_MAX;

@@ -178,7 +178,8 @@ impl Checkpoint for Data {
     }
 
     fn take_head(head: &mut Reader, _: u64) -> Result<Self, SnapshotError> {
-        let (now, history) = (Count::take(head)?, Vec::take(head)?);
+        let now = Count::take(head)?;
+        let history = Vec::take(head)?;
         refuse_if(history.len() > HISTORY_MAX, "the history is too long")?;
         Ok(Self { now, history: history.into() })
     }

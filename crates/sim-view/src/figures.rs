@@ -124,7 +124,9 @@ fn leads_at(leads: &[Leadership], call: &TimelineEvent) -> bool {
 fn trips(call: &TimelineEvent, timeline: &[TimelineEvent]) -> u64 {
     let begin = timeline.partition_point(|it| it.at < call.at);
     let later = timeline.get(begin..).unwrap_or_default();
-    let (mut node, mut time, mut messages) = (call.node, call.end.unwrap_or(call.at), 0_u64);
+    let mut node = call.node;
+    let mut time = call.end.unwrap_or(call.at);
+    let mut messages = 0_u64;
     let before = |node: Option<usize>, time: Time| {
         let came = later.iter().take_while(|it| it.at <= time).filter(|it| {
             it.kind == EventKind::Append && it.is_of_default_group() && it.to == node && !it.lost

@@ -89,7 +89,8 @@ fn parse_args(words: &[String]) -> Result<SoakArgs, String> {
         theme: None,
         network: None,
     };
-    let (mut from, mut range) = (None, None);
+    let mut from = None;
+    let mut range = None;
     let mut words = words.iter();
     while let Some(flag) = words.next() {
         let value = words.next().ok_or_else(|| format!("{flag} needs a value"))?;
@@ -134,7 +135,9 @@ fn seeds(text: &str) -> Option<Range<u64>> {
 fn soak(args: &SoakArgs) -> Soak {
     let begun = Instant::now();
     let last_report = Mutex::new(begun);
-    let (protocol, theme, network) = (args.protocol, args.theme, args.network);
+    let protocol = args.protocol;
+    let theme = args.theme;
+    let network = args.network;
     let flexible = protocol.takes_any_quorums();
     let options = Options { protocol, flexible, theme, network, ..Options::default() };
     let swarm = swarm_while(args.seeds.clone(), &options, args.jobs, &|now| {

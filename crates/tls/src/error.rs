@@ -112,7 +112,8 @@ fn certificate(why: &CertificateError) -> String {
         },
         CertificateError::NotValidForNameContext { expected, presented } => {
             let names: Vec<&str> = presented.iter().filter_map(|name| bare(name)).collect();
-            let (names, host) = (names.join(", "), expected.to_str());
+            let names = names.join(", ");
+            let host = expected.to_str();
             if !names.is_empty() {
                 return format!("is for {names}, not for {host}");
             }

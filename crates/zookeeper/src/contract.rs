@@ -130,7 +130,8 @@ fn need_path(need: &mut dyn FnMut(Need), path: &Path, access: Access) {
 
 /// The same for all paths that begin with `stem` and a byte in `first..end`.
 fn need_span(need: &mut dyn FnMut(Need), stem: &[u8], [first, end]: [&[u8]; 2], access: Access) {
-    let (start, end) = ([stem, first].concat().into(), [stem, end].concat().into());
+    let start = [stem, first].concat().into();
+    let end = [stem, end].concat().into();
     need(Need::Keys(Cow::Owned(KeyRange::Span { start, end }), access));
 }
 

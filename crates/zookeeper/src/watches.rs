@@ -220,7 +220,8 @@ impl Watches {
 
     fn set(&mut self, connection: ConnectionId, path: &Bytes, kinds: u8) {
         let Some(watcher) = self.watchers.get_mut(&connection) else { return };
-        let (key, cost) = ((path.clone(), connection), WATCH_COST + path.len());
+        let key = (path.clone(), connection);
+        let cost = WATCH_COST + path.len();
         let before = self.by_path.get(&key).copied().unwrap_or(0);
         self.recursive = self.recursive + usize::from(kinds & RECURSIVE != 0)
             - usize::from(before & RECURSIVE != 0);

@@ -77,7 +77,9 @@ fn refused<T: std::fmt::Debug>(answer: Result<T, Error>) -> (i32, String) {
 }
 
 async fn locks(mut client: Client) {
-    let (one, two, three) = (lease(&client).await, lease(&client).await, lease(&client).await);
+    let one = lease(&client).await;
+    let two = lease(&client).await;
+    let three = lease(&client).await;
     let first = lock(&client, "job", one).await.expect("it is free");
     assert_eq!(first, format!("job/{one:x}").into_bytes());
     assert_eq!(lock(&client, "job", one).await.expect("it is his"), first, "asking again");
@@ -139,7 +141,8 @@ async fn elections(mut client: Client) {
         tokio::spawn(async move { client.observe("boss").await })
     };
 
-    let (one, two) = (lease(&client).await, lease(&client).await);
+    let one = lease(&client).await;
+    let two = lease(&client).await;
     let [anna, bert] = [one, two].map(|lease| format!("boss/{lease:x}"));
     let first = campaign(&client, "anna", one).await;
     assert_eq!((first.name(), first.key(), first.lease()), (&b"boss"[..], anna.as_bytes(), one));
@@ -183,7 +186,8 @@ async fn elections(mut client: Client) {
 /// What docs/etcd/differences.md names: whether one leads whose lease ended while he waited, how often a leader
 /// has said what he said twice, and whether the lease stays of somebody who had none and waits no longer.
 async fn differences(mut client: Client) -> (bool, i64, bool) {
-    let (one, two) = (lease(&client).await, lease(&client).await);
+    let one = lease(&client).await;
+    let two = lease(&client).await;
     campaign(&client, "anna", one).await;
     let first = campaign(&client, "anna", one).await;
     let leader = client.leader("boss").await.expect("one leads");

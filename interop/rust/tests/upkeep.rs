@@ -22,7 +22,8 @@ async fn member_list_status_hash_and_alarms_work_with_etcd_client() {
     assert!(members.members().iter().all(|member| !member.is_learner() && member.id() != 0));
     client.put("k", "v", None).await.expect("put");
 
-    let (mut leaders, mut hashes) = (Vec::new(), Vec::new());
+    let mut leaders = Vec::new();
+    let mut hashes = Vec::new();
     for endpoint in &endpoints {
         let mut one = Client::connect([endpoint], None).await.expect("a client");
         let status = one.status().await.expect("status");

@@ -50,7 +50,8 @@ async fn watch_supports_prefixes_revisions_filters_progress_and_cancel() {
     let none = WatchFilterType::NoDelete;
     let options = WatchOptions::new().with_start_revision(2).with_filters([none]).with_watch_id(7);
     stream.watch("p/a", Some(options)).await.expect("watch");
-    let (created, answer) = (next(&mut stream).await, next(&mut stream).await);
+    let created = next(&mut stream).await;
+    let answer = next(&mut stream).await;
     assert_eq!((created.created(), created.watch_id(), answer.watch_id()), (true, 7, 7));
     assert_eq!(told(&answer), ["+p/a@2"]);
     let none = WatchFilterType::NoPut;

@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let home = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/proto");
-    let (source, generated) = (home.join("proto"), home.join("generated"));
+    let source = home.join("proto");
+    let generated = home.join("generated");
     fs::remove_dir_all(&generated)?;
     let files = protox::compile(protos(&source)?, [&source])?;
     let folder = |name: &str| {

@@ -376,7 +376,8 @@ mod tests {
         let examples = extract(page);
         let typed: Vec<_> =
             examples.iter().map(|it| (it.machine.as_deref(), it.command.as_str())).collect();
-        let (first, second) = (Some("n1"), Some("n2"));
+        let first = Some("n1");
+        let second = Some("n2");
         let expected =
             [(first, "echo 'a'"), (first, "b"), (second, "echo 'a'"), (second, "b"), (None, "c")];
         assert_eq!(typed, expected);

@@ -42,8 +42,8 @@ pub(super) fn install(release: &Release, program: &Program, bom: &Path) -> Resul
 
 /// `words` follow the program's name, and begin with a space: ` member add` gives `trimaran-member-add.1`.
 fn write_man_page(release: &Release, prefix: &Path, words: &str) -> Result {
-    let (program, name) =
-        (prefix.join("bin/trimaran"), format!("trimaran{words}").replace(' ', "-"));
+    let program = prefix.join("bin/trimaran");
+    let name = format!("trimaran{words}").replace(' ', "-");
     let help = shell::capture(Command::new(&program).args(words.split_whitespace()).arg("--help"))?;
     let mut help2man = release.command("help2man --no-info --source=Trimaran");
     help2man.arg(format!("--name={}", help.lines().next().unwrap_or_default()));

@@ -35,7 +35,8 @@ pub(super) fn build(release: &Release, program: &Program) -> Result<PathBuf> {
     ] {
         shell::capture(release.command(&format!("umoci {line}")).current_dir(&release.scratch))?;
     }
-    let (layout, archive) = (release.scratch.join("image"), release.package(".oci.tar"));
+    let layout = release.scratch.join("image");
+    let archive = release.package(".oci.tar");
     write_docker_manifest(&layout, &name)?;
     let entries = ["oci-layout", "index.json", "manifest.json", "blobs"];
     shell::execute(release.tar(&archive, &layout, 0).arg("--create").args(entries))?;
@@ -44,7 +45,8 @@ pub(super) fn build(release: &Release, program: &Program) -> Result<PathBuf> {
 
 /// `tar` sets the owners, so that the build needs no root.
 fn write_layer(release: &Release, program: &Program) -> Result {
-    let (root, layer) = (release.scratch.join("layer"), release.scratch.join("layer.tar"));
+    let root = release.scratch.join("layer");
+    let layer = release.scratch.join("layer.tar");
     copy(&program.path, &root.join("usr/bin/trimaran"))?;
     copy("LICENSE", &root.join("usr/share/doc/trimaran/LICENSE"))?;
     write(
@@ -72,8 +74,8 @@ fn write_docker_manifest(layout: &Path, name: &str) -> Result {
         ))
     };
     let manifest = read(&blob(&read("index.json")?, "/manifests/0/digest")?)?;
-    let (config, layer) =
-        (blob(&manifest, "/config/digest")?, blob(&manifest, "/layers/0/digest")?);
+    let config = blob(&manifest, "/config/digest")?;
+    let layer = blob(&manifest, "/layers/0/digest")?;
     let images = json!([{ "Config": config, "RepoTags": [name], "Layers": [layer] }]);
     write(&layout.join("manifest.json"), &images.to_string())
 }

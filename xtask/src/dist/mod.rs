@@ -34,7 +34,8 @@ const TOOLS: &[(&str, &str)] = &[
 ];
 
 pub(crate) fn run(mut args: &[&str]) -> Result {
-    let (mut binary, mut out) = (None, shell::target()?.join("packages"));
+    let mut binary = None;
+    let mut out = shell::target()?.join("packages");
     while !args.is_empty() {
         match args {
             ["--binary", path, ..] => binary = Some(absolute(path)?),

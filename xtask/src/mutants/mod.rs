@@ -69,7 +69,8 @@ fn run_parallel<T: Send>(
     jobs: impl Iterator<Item = T> + Send,
     run: impl Fn(T) -> Result + Sync,
 ) -> Result {
-    let (jobs, errors) = (Mutex::new(jobs), Mutex::new(Vec::new()));
+    let jobs = Mutex::new(jobs);
+    let errors = Mutex::new(Vec::new());
     let work = || {
         let next = || jobs.lock().unwrap_or_else(PoisonError::into_inner).next();
         while let Some(job) = next() {

@@ -19,7 +19,8 @@ pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
     }
     let mut found = Vec::new();
     for sources in crates.values() {
-        let (mut files, mut folders) = (ImportGraph::new(), ImportGraph::new());
+        let mut files = ImportGraph::new();
+        let mut folders = ImportGraph::new();
         for from in sources {
             for (to, line) in imports(from, sources) {
                 let place = (from.file.path.as_str(), line);
@@ -146,7 +147,8 @@ mod tests {
 
     #[test]
     fn folders_may_form_a_cycle_although_their_files_do_not() {
-        let (a, c) = (("x/a.rs", "use crate::y::d::D;"), ("y/c.rs", "use crate::x::b::B;"));
+        let a = ("x/a.rs", "use crate::y::d::D;");
+        let c = ("y/c.rs", "use crate::x::b::B;");
         assert!(cycles(&[a, ("x/b.rs", ""), c, ("y/d.rs", "")])[0].contains("of folders"));
     }
 

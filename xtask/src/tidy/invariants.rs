@@ -71,7 +71,9 @@ fn rows(text: &str) -> BTreeMap<String, Row> {
         .filter_map(|(at, line)| {
             let mut columns = line.trim_matches('|').split('|').map(str::trim);
             let name = name(columns.next()?)?;
-            let (_, checkers, tests) = (columns.next()?, columns.next()?, columns.next()?);
+            let _ = columns.next()?;
+            let checkers = columns.next()?;
+            let tests = columns.next()?;
             let row = Row {
                 line: at + 1,
                 checkers: paths(checkers),

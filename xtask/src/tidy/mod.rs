@@ -70,7 +70,8 @@ impl fmt::Display for Diagnostic {
 
 /// Prints all findings, and fails if one is an error.
 pub(crate) fn run() -> Result {
-    let (tree, packages) = (tree::RepoTree::read()?, metadata::read()?);
+    let tree = tree::RepoTree::read()?;
+    let packages = metadata::read()?;
     let mut found = Vec::new();
     found.extend(packages.iter().flat_map(arrows::manifest));
     found.extend(packages.iter().filter_map(banned::features));

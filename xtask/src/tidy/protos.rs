@@ -45,8 +45,8 @@ mod tests {
 
     #[test]
     fn a_change_of_input_or_output_is_reported() {
-        let (proto, code) =
-            ("crates/proto/proto/etcd/kv.proto", "crates/proto/generated/client/kv.rs");
+        let proto = "crates/proto/proto/etcd/kv.proto";
+        let code = "crates/proto/generated/client/kv.rs";
         let known = checksum(&tree(&[(code, "b"), (proto, "a"), ("README.md", "x")]));
         let is_current = |proto_text: &str, code_text: &str| {
             let files = [(CHECKSUM, &*known), (code, code_text), (proto, proto_text)];

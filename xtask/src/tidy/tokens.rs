@@ -89,9 +89,11 @@ impl Code {
 
     /// Every `use` path, with groups expanded, and every other path of two or more parts.
     pub(super) fn paths(&self) -> Vec<PathRef<'_>> {
-        let (mut tokens, mut paths) = (self.tokens.iter().peekable(), Vec::new());
+        let mut tokens = self.tokens.iter().peekable();
+        let mut paths = Vec::new();
         while let Some(token) = tokens.peek() {
-            let (line, in_use) = (token.line, token.text == "use");
+            let line = token.line;
+            let in_use = token.text == "use";
             tokens.next_if(|_| in_use);
             let found = parse_tree(&mut tokens, Vec::new());
             let found = found.into_iter().filter(|parts| in_use || parts.len() > 1);

@@ -36,14 +36,17 @@ pub(crate) fn measure(plan: &Plan) -> Result<Report> {
     block_on(async {
         let readers = set_up(start_queries(plan)).await?;
         let writers = set_up(Connection::open_many(&plan.endpoints, plan.conns(), &put)).await?;
-        let (unseen, is_over) = Default::default();
+        let unseen = Default::default();
+        let is_over = Default::default();
         let run = Rc::new(Run { window: Window::new(plan), unseen, is_over });
-        let (mut queries, mut writes) = (JoinSet::new(), JoinSet::new());
+        let mut queries = JoinSet::new();
+        let mut writes = JoinSet::new();
         for (connection, key, index) in readers {
             queries.spawn_local(query(Rc::clone(&run), connection, key, index));
         }
         for (first, connection) in (0..).zip(writers) {
-            let (start, keys) = (run.window.start, plan.keys);
+            let start = run.window.start;
+            let keys = plan.keys;
             let write = move |n| (start + Duration::from_nanos(n * 1_000_000_000 / rate), n % keys);
             let schedule = (first..).step_by(plan.conns()).map(write);
             writes.spawn_local(write_all(Rc::clone(&run), connection, put.clone(), schedule));
@@ -69,7 +72,8 @@ pub(crate) fn measure(plan: &Plan) -> Result<Report> {
 
 /// Reads each key on a connection of its own, and sends its first query. Returns the keys with their indexes.
 async fn start_queries(plan: &Plan) -> Result<Vec<(Connection, u64, u64)>> {
-    let (get, mut started) = (http::consistent_get(plan.val_size), Vec::new());
+    let get = http::consistent_get(plan.val_size);
+    let mut started = Vec::new();
     for first in (0..plan.keys).step_by(STARTING_MAX as usize) {
         let count = STARTING_MAX.min(plan.keys - first) as usize;
         let mut connections = Connection::open_many(&plan.endpoints, count, &get).await?;

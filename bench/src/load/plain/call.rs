@@ -64,7 +64,8 @@ pub(super) fn patch(out: &mut [u8], at: usize, bytes: &[u8]) {
 
 /// The last decimal digits of a number.
 pub(super) fn digits(mut number: u64) -> [u8; DIGITS] {
-    let (mut digits, mut rest) = ([b'0'; DIGITS], DIGITS);
+    let mut digits = [b'0'; DIGITS];
+    let mut rest = DIGITS;
     while number > 0 && rest > 0 {
         rest -= 1;
         if let Some(digit) = digits.get_mut(rest) {

@@ -20,10 +20,13 @@ pub(crate) fn measure(plan: &Plan, call: &Call) -> Result<Report> {
     block_on(async {
         let connections =
             set_up(Connection::open_many(&plan.endpoints, plan.conns(), call)).await?;
-        let (window, mut tasks) = (Rc::new(Window::new(plan)), JoinSet::new());
+        let window = Rc::new(Window::new(plan));
+        let mut tasks = JoinSet::new();
         for (index, mut connection) in connections.into_iter().enumerate() {
             let depth = share(plan.clients, plan.conns(), index);
-            let (window, call, keys) = (Rc::clone(&window), call.clone(), plan.keys);
+            let window = Rc::clone(&window);
+            let call = call.clone();
+            let keys = plan.keys;
             // Each connection starts somewhere else, so that they seldom want the same key.
             let mut key = next_serial().wrapping_mul(KEY_STRIDE).rotate_right(16) % keys;
             tasks.spawn_local(async move {
@@ -50,9 +53,12 @@ pub(crate) fn measure_swaps(
     block_on(async {
         let connections =
             set_up(Connection::open_many(&plan.endpoints, plan.conns(), read)).await?;
-        let (window, mut tasks) = (Rc::new(Window::new(plan)), JoinSet::new());
+        let window = Rc::new(Window::new(plan));
+        let mut tasks = JoinSet::new();
         for (key, mut connection) in (0..).zip(connections) {
-            let (window, read, size) = (Rc::clone(&window), read.clone(), plan.val_size);
+            let window = Rc::clone(&window);
+            let read = read.clone();
+            let size = plan.val_size;
             tasks.spawn_local(async move {
                 let mut start = Instant::now();
                 while start < window.end {
@@ -86,7 +92,8 @@ pub(super) async fn send_all(plan: &Plan, call: &Call) -> Result<Vec<Connection>
     let connections = Connection::open_many(&plan.endpoints, plan.conns(), call).await?;
     let mut tasks = JoinSet::new();
     for (index, mut connection) in connections.into_iter().enumerate() {
-        let (call, depth) = (call.clone(), share(plan.clients, plan.conns(), index));
+        let call = call.clone();
+        let depth = share(plan.clients, plan.conns(), index);
         let mut keys = (index as u64..plan.keys).step_by(plan.conns());
         tasks.spawn_local(async move {
             drive(&mut connection, &call, depth, |_| keys.next(), |_, _| ()).await?;
@@ -104,7 +111,8 @@ async fn drive(
     mut next_key: impl FnMut(Instant) -> Option<u64>,
     record: impl Fn(Instant, Instant),
 ) -> Result {
-    let (mut in_flight, mut now) = (VecDeque::with_capacity(depth), Instant::now());
+    let mut in_flight = VecDeque::with_capacity(depth);
+    let mut now = Instant::now();
     loop {
         while in_flight.len() < depth {
             let Some(key) = next_key(now) else { break };

@@ -59,9 +59,12 @@ impl Connection {
         count: usize,
         call: &Call,
     ) -> Result<Vec<Self>> {
-        let (permits, mut tasks) = (Rc::new(Semaphore::new(OPENING_MAX)), JoinSet::new());
+        let permits = Rc::new(Semaphore::new(OPENING_MAX));
+        let mut tasks = JoinSet::new();
         for address in addresses.iter().cycle().take(count) {
-            let (permits, address, call) = (Rc::clone(&permits), address.clone(), call.clone());
+            let permits = Rc::clone(&permits);
+            let address = address.clone();
+            let call = call.clone();
             tasks.spawn_local(async move {
                 let _permit = permits.acquire().await?;
                 let opened = Self::open(&address, &call).await;

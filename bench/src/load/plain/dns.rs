@@ -28,7 +28,8 @@ pub(crate) fn addresses(instances: usize) -> Call {
 fn parse(datagram: &[u8]) -> Result<Option<Response>> {
     let field =
         |at| bytes_at(datagram, at).map(u16::from_be_bytes).ok_or("a response is too short");
-    let (flags, answers) = (field(2)?, field(6)?);
+    let flags = field(2)?;
+    let answers = field(6)?;
     if flags & FAILURE_FLAGS != 0 {
         return Err(format!("a DNS query has failed with the flags {flags:#06x}").into());
     }

@@ -107,7 +107,9 @@ fn append(template: &[u8], key: u64, out: &mut Vec<u8>) {
 /// Requests are not pipelined, so the input holds at most one response, and all responses here are ASCII.
 fn parse(input: &[u8]) -> Result<Option<Response>> {
     let text = str::from_utf8(input.get(..HEAD_BYTES_MAX).unwrap_or(input))?;
-    let (mut rest, mut length, mut index) = (text, None, 0);
+    let mut rest = text;
+    let mut length = None;
+    let mut index = 0;
     loop {
         let Some((line, next)) = rest.split_once('\n') else { return Ok(None) };
         rest = next;

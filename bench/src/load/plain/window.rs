@@ -50,8 +50,8 @@ impl Window {
             ended.map_err(|_| format!("a response is missing after {DRAIN_TIMEOUT:?}"))?
         };
         let (before, after, _) = tokio::try_join!(used_at(self.from), used_at(self.end), load)?;
-        let (servers, client) =
-            (after.0.saturating_sub(before.0), after.1.saturating_sub(before.1));
+        let servers = after.0.saturating_sub(before.0);
+        let client = after.1.saturating_sub(before.1);
         let report = Report::new(plan, &plan.endpoints, &self.recorder.borrow(), servers, client);
         if report.operations == 0 {
             return Err("no operation started in the measurement window".into());

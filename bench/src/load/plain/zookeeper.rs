@@ -82,7 +82,8 @@ fn batch(operation: i32, body: &[u8], parent_bytes: usize, size_min: usize) -> C
     let header =
         |operation, is_last: bool| [int(operation), vec![is_last.into()], int(-1)].concat();
     let one = [&header(operation, false), body].concat();
-    let (stride, first) = (one.len(), DIGITS_IN_REQUEST + MULTI_HEADER_BYTES + parent_bytes);
+    let stride = one.len();
+    let first = DIGITS_IN_REQUEST + MULTI_HEADER_BYTES + parent_bytes;
     let template = request(MULTI, &[one.repeat(BATCH as usize), header(-1, true)].concat());
     call(size_min, move |number, out| {
         let start = append(&template, out);

@@ -92,7 +92,8 @@ impl Workload {
     fn of(plan: &Plan, mix: Mix, worker: u64, known: Revisions, origin: Instant) -> Option<Self> {
         let stamped = plan.has_watchers().then_some(NO_TIME.as_slice());
         let value = value(plan.val_size, stamped.is_some());
-        let (put, get) = (put(0, &value), range(0, plan.consistency == Consistency::S));
+        let put = put(0, &value);
+        let get = range(0, plan.consistency == Consistency::S);
         Some(Self {
             mix,
             keys: plan.keys,

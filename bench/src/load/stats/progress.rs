@@ -15,8 +15,10 @@ pub(crate) async fn until(end: Instant, phase: &str, recorder: &RefCell<Recorder
         let before = recorder.borrow().total();
         sleep_until(next.into()).await;
         let recorder = recorder.borrow();
-        let (left, rate) = ((end - next).as_secs_f64(), recorder.total() - before);
-        let (latency, errors) = (recorder.all(), recorder.errors().values().sum::<u64>());
+        let left = (end - next).as_secs_f64();
+        let rate = recorder.total() - before;
+        let latency = recorder.all();
+        let errors = recorder.errors().values().sum::<u64>();
         eprintln!("{phase}, {left:.0} s left  {rate}/s  {latency}  errors {errors}");
         next += SECOND;
     }

@@ -40,7 +40,8 @@ impl Report {
         servers: Duration,
         client: Duration,
     ) -> Self {
-        let (latency_us, errors) = (recorder.all(), recorder.errors());
+        let latency_us = recorder.all();
+        let errors = recorder.errors();
         let operations = latency_us.count;
         let per_operation = |cpu: Duration| cpu.as_secs_f64() * 1e6 / operations as f64;
         Self {
@@ -74,7 +75,8 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Plan { verb, clients, rate, seconds, .. } = &self.load;
         let pace = rate.map_or_else(|| "closed loop".into(), |rate| format!("{rate}/s"));
-        let (conns, to) = (self.load.conns(), self.endpoints.join(" "));
+        let conns = self.load.conns();
+        let to = self.endpoints.join(" ");
         writeln!(
             f,
             "{verb:?}: {clients} clients, {conns} connections to {to}, {pace}, {seconds} s"

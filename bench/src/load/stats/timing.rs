@@ -41,7 +41,8 @@ pub(crate) struct Stopwatch<'a> {
 impl<'a> Stopwatch<'a> {
     /// Starts to count the time, and the CPU time of these processes.
     pub(crate) fn start(pids: &'a [u32]) -> Result<Self> {
-        let (cpu_before, start) = (cpu::used(pids)?, Instant::now());
+        let cpu_before = cpu::used(pids)?;
+        let start = Instant::now();
         Ok(Self { start, pids, cpu_before, recorder: Recorder::new(start, start + WINDOW).into() })
     }
 

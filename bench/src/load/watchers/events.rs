@@ -35,12 +35,13 @@ impl Events {
     pub(crate) async fn request(plan: &Plan, watches: &[WatchCreateRequest]) -> Result<Self> {
         let (on_created, created) = mpsc::unbounded_channel();
         let (on_event, received) = mpsc::unbounded_channel();
-        let (shares, mut streams) =
-            (watches.chunks(watches.len().div_ceil(STREAMS)), JoinSet::new());
+        let shares = watches.chunks(watches.len().div_ceil(STREAMS));
+        let mut streams = JoinSet::new();
         for (share, endpoint) in shares.zip(plan.endpoints.iter().cycle()) {
             let keyspace = plan.keyspace.as_deref();
             let mut stream = WatchStream::create(endpoint, keyspace, share.to_vec()).await?;
-            let (on_created, on_event) = (on_created.clone(), on_event.clone());
+            let on_created = on_created.clone();
+            let on_event = on_event.clone();
             streams.spawn_local(async move {
                 while let Some(response) = stream.next().await.ok().filter(|it| !it.canceled) {
                     let now = Instant::now();

@@ -74,7 +74,8 @@ impl WatchStream {
             requests.send_data(framed(&request), false)?;
         }
         let stream = response.await?.into_body();
-        let (buffer, revisions) = (BytesMut::new(), BTreeMap::new());
+        let buffer = BytesMut::new();
+        let revisions = BTreeMap::new();
         Ok(Self { stream, buffer, revisions, _requests: requests, _link: link })
     }
 
@@ -117,7 +118,8 @@ impl WatchStream {
         recorder: &RefCell<Recorder>,
         origin: Instant,
     ) {
-        let (now, mut recorder) = (Instant::now(), recorder.borrow_mut());
+        let now = Instant::now();
+        let mut recorder = recorder.borrow_mut();
         if response.canceled {
             recorder.failed(CallError::Watch, now);
         }

@@ -32,7 +32,8 @@ enum Stopped {
 
 impl Outbox {
     pub(crate) fn new(window: u32, frame: usize) -> Self {
-        let (bytes, waiting) = (Vec::new(), VecDeque::new());
+        let bytes = Vec::new();
+        let waiting = VecDeque::new();
         Self { bytes, written: 0, window: window.into(), frame, waiting }
     }
 

@@ -73,10 +73,12 @@ impl Clients {
         until: Until,
         operation: impl AsyncFn(Turn) -> Result,
     ) -> Result<Timing> {
-        let (stopwatch, started) = (Stopwatch::start(&self.plan.pids)?, Cell::new(0));
+        let stopwatch = Stopwatch::start(&self.plan.pids)?;
+        let started = Cell::new(0);
         let repeat = async |(client, channel)| -> Result {
             loop {
-                let (now, number) = (Instant::now(), started.replace(started.get() + 1));
+                let now = Instant::now();
+                let number = started.replace(started.get() + 1);
                 match until {
                     Until::Count(count) if number >= count => return Ok(()),
                     Until::Elapsed(time) if now >= stopwatch.start + time => return Ok(()),

@@ -81,7 +81,8 @@ impl Worker {
 
     fn collect(&mut self, cx: &mut Context<'_>) -> Result<(), CallError> {
         let connection = self.connection.as_mut().ok_or(CallError::Connection)?;
-        let (workload, mut recorder) = (&self.workload, self.recorder.borrow_mut());
+        let workload = &self.workload;
+        let mut recorder = self.recorder.borrow_mut();
         connection.receive(cx, |now, info, response| {
             let result =
                 response.and_then(|body| workload.check_response(info.kind, info.key, body));

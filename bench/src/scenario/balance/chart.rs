@@ -36,7 +36,8 @@ pub(super) fn svg(rows: &[Row]) -> String {
     // Both latency panels have one scale.
     let longest = rows.iter().map(|row| row.p99).fold(f64::MIN_POSITIVE, f64::max);
     for (index, row) in rows.iter().enumerate() {
-        let (mut x, y) = (SHARES.0, TOP + ROW * index as f64);
+        let mut x = SHARES.0;
+        let y = TOP + ROW * index as f64;
         svg += &text("b", 12.0, y, row.policy);
         for (index, (share, (_, colour))) in row.shares.iter().zip(NODES).enumerate() {
             let width = SHARES.1 * share / 100.0;

@@ -70,8 +70,10 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
 }
 
 fn spread(setup: &Setup, args: &Args) -> Result {
-    let (cluster, Args { rate, seconds, .. }) = (Cluster::start(setup, System::Trimaran)?, args);
-    let (leader, endpoints) = (cluster.leader()?, cluster.endpoints().join(","));
+    let cluster = Cluster::start(setup, System::Trimaran)?;
+    let Args { rate, seconds, .. } = args;
+    let leader = cluster.leader()?;
+    let endpoints = cluster.endpoints().join(",");
     let used = || -> Result<_> { Ok([cpu::used(&cluster.pids())?, cpu::used(&[leader.pid()])?]) };
     println!("\nServer CPU per read in µs, {rate} reads/s");
     println!(
@@ -92,7 +94,8 @@ fn spread(setup: &Setup, args: &Args) -> Result {
         };
         let per_read = |cpu: Duration| cpu.as_secs_f64() * 1e6 / reads.operations as f64;
         let [all_after, own_after] = used()?;
-        let (all, own) = (per_read(all_after - all), per_read(own_after - own));
+        let all = per_read(all_after - all);
+        let own = per_read(own_after - own);
         let ratios = reference.map_or_else(String::new, |(all_strong, own_strong)| {
             format!("all {:.2}x, leader {:.2}x", all / all_strong, own / own_strong)
         });
@@ -122,7 +125,8 @@ fn far(setup: &Setup, args: &Args) -> Result {
 
 fn slow(setup: &Setup, args: &Args) -> Result {
     let dev = Dev::start(setup, "balance", TIMEOUTS)?;
-    let (mut nodes, slow) = (dev.nodes()?, dev.follower()?.name);
+    let mut nodes = dev.nodes()?;
+    let slow = dev.follower()?.name;
     nodes.sort_by_key(|node| (node.name == slow, !node.leads));
     let endpoints: Vec<&str> = nodes.iter().map(|node| node.endpoint.as_str()).collect();
     dev.run(&format!("slow {slow} 10ms"))?;
@@ -151,7 +155,8 @@ type Run<'a> = &'a dyn Fn() -> Result<(f64, u64)>;
 
 fn pause(setup: &Setup, args: &Args) -> Result {
     let cluster = Cluster::start(setup, System::Trimaran)?;
-    let (endpoints, third) = (cluster.endpoints().join(","), 2 * args.seconds);
+    let endpoints = cluster.endpoints().join(",");
+    let third = 2 * args.seconds;
     let flags = format!("--rate 1000 --clients 1024 --seconds {}", 3 * third);
     let ours = || {
         let flags = format!("{flags} --consistency eventual --policy {POLICY}");

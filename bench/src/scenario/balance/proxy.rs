@@ -55,7 +55,8 @@ impl Proxy {
 
     /// Runs the load generator, a client that knows nothing of balancing. The CPU time is that of the proxy.
     pub(super) fn load(&self, args: &str) -> Result<Report> {
-        let (endpoint, pid) = (&self.endpoint, self.child.id());
+        let endpoint = &self.endpoint;
+        let pid = self.child.id();
         measure(&Plan::from_args(&format!(
             "{args} --endpoints {endpoint} --pids {pid} --keys 1000 --preload"
         ))?)
@@ -78,8 +79,9 @@ pub(super) fn compare(setup: &Setup, seconds: u64) -> Result {
         let ours = Proxy::ours(setup, &cluster)?.load(&load)?;
         let etcd = Proxy::start(setup, &cluster, &setup.etcd()?, "grpc-proxy start --listen-addr");
         let etcd = etcd?.load(&load)?;
-        let (errors, ours, etcd) =
-            (ours.errors + etcd.errors, ours.server_cpu_us, etcd.server_cpu_us);
+        let errors = ours.errors + etcd.errors;
+        let ours = ours.server_cpu_us;
+        let etcd = etcd.server_cpu_us;
         let ratio = ours / etcd;
         println!("{name:<14}{ours:>10.1}{etcd:>10.1}{errors:>8}  ratio {ratio:.2}");
     }

@@ -30,7 +30,8 @@ pub(super) fn run(keep: bool) -> Result {
     println!("{:<16}{:>20}{:>20}{:>20}", "batch", "instructions", "allocations", "bytes");
     for &(operation, batch) in CASES {
         let args = |count: u64| [operation.to_string(), count.to_string(), batch.to_string()];
-        let (few, mut cost) = (total(&program, &args(FEW))?, total(&program, &args(MANY))?);
+        let few = total(&program, &args(FEW))?;
+        let mut cost = total(&program, &args(MANY))?;
         cost.iter_mut().zip(few).for_each(|(it, few)| *it = (*it - few) / (MANY - FEW) as f64);
         let name = format!("{operation} {batch}");
         println!("{name:<16}{}", compare(cost, find(&reference, &name)));

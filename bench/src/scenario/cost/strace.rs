@@ -31,7 +31,8 @@ impl Strace {
         command.args(["-q", "-c", "-f", "-o"]).arg(&summary);
         command.args(pids.iter().map(|pid| format!("-p{pid}")));
         let child = command.spawn().map_err(|error| format!("strace: {error}"))?;
-        let (mut strace, start) = (Self { child, summary }, Instant::now());
+        let mut strace = Self { child, summary };
+        let start = Instant::now();
         while thread_statuses(pids)?.iter().any(|it| status_field(it, "TracerPid:") == 0) {
             if strace.child.try_wait()?.is_some() || start.elapsed() > ATTACH_TIMEOUT {
                 return Err("strace cannot attach".into());

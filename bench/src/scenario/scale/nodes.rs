@@ -26,7 +26,8 @@ pub(super) fn run(
 ) -> Result {
     let (costs, joins) = wanted;
     let mut cluster = observe::start(setup, 3, "")?;
-    let (mut leader, mut idle) = (None, Vec::new());
+    let mut leader = None;
+    let mut idle = Vec::new();
     let skipped = if costs { 0 } else { sizes.len().saturating_sub(1) };
     for (round, &size) in sizes.iter().skip(skipped).enumerate() {
         if round > 0 {
@@ -69,9 +70,11 @@ fn idle_costs(cluster: &Cluster, leader: usize) -> Result<f64> {
     };
     let sent = || each(&|node| node.metric("etcd_network_peer_sent_bytes_total"));
     // The scrapes are outside the interval of the CPU time.
-    let (sent_before, sent_start) = (sent()?, Instant::now());
+    let sent_before = sent()?;
+    let sent_start = Instant::now();
     let clocks = cluster.pids().into_iter().map(|pid| CpuClock::start(vec![pid]));
-    let (clocks, start) = (clocks.collect::<Result<Vec<_>>>()?, Instant::now());
+    let clocks = clocks.collect::<Result<Vec<_>>>()?;
+    let start = Instant::now();
     thread::sleep(IDLE_TIME);
     let percent = |it: &CpuClock| Ok(it.elapsed()?.div_duration_f64(start.elapsed()) * 100.0);
     let cpu = clocks.iter().map(percent).collect::<Result<Vec<_>>>()?;
@@ -85,7 +88,8 @@ fn idle_costs(cluster: &Cluster, leader: usize) -> Result<f64> {
         ("open sockets", &sockets),
         ("bytes sent to peers in a second", &sent),
     ] {
-        let (size, of_leader) = (all.len(), all.get(leader).unwrap_or(&f64::NAN));
+        let size = all.len();
+        let of_leader = all.get(leader).unwrap_or(&f64::NAN);
         println!("nodes: {size}: {what}: mean {:.2}, metadata leader {of_leader:.2}", mean(all));
     }
     Ok(mean(&cpu))
@@ -113,17 +117,20 @@ fn join(cluster: &mut Cluster) -> Result {
     let before = replicas(&observe::shards(cluster)?);
     let size = cluster.nodes.len() + 1;
     cluster.grow_to(size)?;
-    let (mut seen, mut changed) = (before.clone(), Instant::now());
+    let mut seen = before.clone();
+    let mut changed = Instant::now();
     cluster.wait("rebalance", || {
         thread::sleep(POLL_INTERVAL);
-        let (shards, known) = (observe::shards(cluster).ok()?, seen.len());
+        let shards = observe::shards(cluster).ok()?;
+        let known = seen.len();
         seen.extend(replicas(&shards));
         if seen.len() > known || seen == before || shards.iter().any(|it| it.moving) {
             changed = Instant::now();
         }
         (changed.elapsed() >= CALM_TIME).then_some(())
     })?;
-    let (moved, share) = (seen.len() - before.len(), before.len() as f64 / size as f64);
+    let moved = seen.len() - before.len();
+    let share = before.len() as f64 / size as f64;
     let ratio = moved as f64 / share;
     println!("join: node {size}: {moved} replicas moved / its share of {share:.1}: {ratio:.2}");
     Ok(())

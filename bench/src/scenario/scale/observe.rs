@@ -53,7 +53,8 @@ pub(super) fn create_filled(cluster: &Cluster, shards: usize) -> Result {
 pub(super) fn settle(cluster: &Cluster) -> Result {
     cluster.wait("settle", || {
         thread::sleep(POLL_INTERVAL);
-        let (shards, leaders) = (shards(cluster).ok()?, leaders(cluster).ok()?);
+        let shards = shards(cluster).ok()?;
+        let leaders = leaders(cluster).ok()?;
         let is_settled = |it: &Shard| !it.moving && leaders.get(&it.group) == Some(&it.leader);
         shards.iter().all(is_settled).then_some(())
     })?;

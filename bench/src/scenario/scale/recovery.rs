@@ -38,7 +38,8 @@ pub(super) fn freeze(setup: &Setup) -> Result {
             clients.push(client);
         }
         send_signal(victim.pid(), Signal::STOP)?;
-        let (start, mut puts) = (Instant::now(), JoinSet::new());
+        let start = Instant::now();
+        let mut puts = JoinSet::new();
         for (number, client) in (0..PUTS).zip(clients.iter().cycle()) {
             let due = start + PUT_INTERVAL * number;
             tokio::time::sleep_until(due.into()).await;
@@ -63,7 +64,8 @@ pub(super) fn freeze(setup: &Setup) -> Result {
 
 /// Returns the time from `due` until the put succeeded, and how often it failed before.
 async fn put_until_done(client: Client, number: u32, due: Instant) -> Result<(Duration, u32)> {
-    let (key, value) = (format!("freeze/{number}").into(), vec![b'v'; 256].into());
+    let key = format!("freeze/{number}").into();
+    let value = vec![b'v'; 256].into();
     let request = PutRequest { key, value, ..Default::default() };
     let mut failures = 0;
     while let Err(why) = client.send(request.clone()).await {
@@ -79,7 +81,8 @@ async fn put_until_done(client: Client, number: u32, due: Instant) -> Result<(Du
 /// `keyspace create` ends when every shard has a leader.
 pub(super) fn create(setup: &Setup) -> Result {
     let cluster = observe::start(setup, NODES, "")?;
-    let (start, clock) = (Instant::now(), CpuClock::start(cluster.pids())?);
+    let start = Instant::now();
+    let clock = CpuClock::start(cluster.pids())?;
     cluster.client(&format!("keyspace create {KEYSPACE} --shards {SHARDS}"))?;
     let seconds = start.elapsed().as_secs_f64();
     let cpu = clock.elapsed()?;

@@ -59,7 +59,8 @@ pub(super) fn range(setup: &Setup, nodes: usize) -> Result {
 }
 
 async fn first_key(client: &Client, serializable: bool) -> Result {
-    let (key, range_end) = (vec![0].into(), vec![0].into());
+    let key = vec![0].into();
+    let range_end = vec![0].into();
     let request = RangeRequest { key, range_end, limit: 1, serializable, ..Default::default() };
     let found = client.send(request).await?.kvs.len();
     if found == 1 { Ok(()) } else { Err(format!("a range with limit 1 has {found} keys").into()) }
@@ -69,7 +70,8 @@ async fn first_key(client: &Client, serializable: bool) -> Result {
 async fn median_cpu_ms(cluster: &Cluster, call: impl AsyncFn() -> Result) -> Result<f64> {
     let mut all = Vec::new();
     for _ in 0..RANGES {
-        let (clock, end) = (CpuClock::start(cluster.pids())?, tokio::time::sleep(RANGE_INTERVAL));
+        let clock = CpuClock::start(cluster.pids())?;
+        let end = tokio::time::sleep(RANGE_INTERVAL);
         call().await?;
         end.await;
         all.push(clock.elapsed()?.as_secs_f64() * 1e3);

@@ -18,7 +18,8 @@ const COLUMNS: [(f64, &str); 2] = [(410.0, "time"), (655.0, "CPU time of all nod
 const PEER_WIDTH: f64 = 185.0;
 
 pub(super) fn draw(sections: &[Section], footer: &[String]) -> String {
-    let (mut content, mut y) = (String::new(), TOP);
+    let mut content = String::new();
+    let mut y = TOP;
     for section in sections {
         content += &text("b", MARGIN, y, &format!("Compared with {} (grey)", section.peer));
         content.extend(COLUMNS.map(|(x, heading)| text("b", x, y, heading)));

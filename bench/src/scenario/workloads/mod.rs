@@ -60,7 +60,8 @@ impl Args {
         let Flags { pairs, compact_every, .. } = self.flags;
         let compactions =
             compact_every.map(|every| format!(" --compact-every {every}")).unwrap_or_default();
-        let (seconds, date) = (self.flags.seconds(), OffsetDateTime::now_utc().date());
+        let seconds = self.flags.seconds();
+        let date = OffsetDateTime::now_utc().date();
         let machine = machine().unwrap_or_else(|| "unknown".into());
         let command = [&["bench workloads".into()], &self.rows[..]].concat().join(" ");
         [

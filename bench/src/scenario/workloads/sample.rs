@@ -85,8 +85,8 @@ impl fmt::Display for Sample {
         if self.cpu_us.is_nan() {
             return Ok(());
         }
-        let (cpu, memory) =
-            (Unit::Micros.format(self.cpu_us), Unit::Mebibytes.format(self.memory_mib));
+        let cpu = Unit::Micros.format(self.cpu_us);
+        let memory = Unit::Mebibytes.format(self.memory_mib);
         write!(f, "CPU {cpu}  memory {memory}")
     }
 }

@@ -99,7 +99,8 @@ mod tests {
 
     #[test]
     fn resources_have_one_number_in_a_cell_and_omit_rows_without_cpu_time() {
-        let (mut put, kill) = (row("put", &[(1.0, 1.0)], &[(1.0, 1.0)]), row("kill", &[], &[]));
+        let mut put = row("put", &[(1.0, 1.0)], &[(1.0, 1.0)]);
+        let kill = row("kill", &[], &[]);
         put.cpu = Medians { unit: Unit::Micros, ours: 50.0, theirs: 200.0 };
         let table = resources(&Section { peer: "etcd 3.7".into(), rows: vec![put, kill] });
         assert!(table.starts_with("| row | CPU, Trimaran | CPU, etcd 3.7 | ratio |"), "{table}");
@@ -109,8 +110,8 @@ mod tests {
 
     #[test]
     fn worst_row_includes_detail_metrics_and_skips_failed_rows() {
-        let (slow, late) =
-            (row("a", &[(1.0, 1.0)], &[(2.0, 1.0)]), row("b", &[(9.0, 3.0)], &[(1.0, 1.0)]));
+        let slow = row("a", &[(1.0, 1.0)], &[(2.0, 1.0)]);
+        let late = row("b", &[(9.0, 3.0)], &[(1.0, 1.0)]);
         let failed = row("c", &[], &[]);
         assert!(lines(&failed).contains("FAILED"));
         let section = Section { peer: "etcd".into(), rows: vec![slow, late, failed] };

@@ -55,7 +55,8 @@ fn unknown(what: &str, id: &str) -> String {
 }
 
 fn named_service(request: &Request) -> Checked<Target> {
-    let (node, id) = (request.context.host.name.clone(), request.required_name("service ID")?);
+    let node = request.context.host.name.clone();
+    let id = request.required_name("service ID")?;
     Ok(Target::Service(Service { node, id, ..Service::default() }.into()))
 }
 
@@ -93,8 +94,8 @@ pub(super) fn checks(request: &Request) -> Checked<Call> {
 
 /// It blocks by a hash of its content.
 pub(super) fn service(request: &Request) -> Checked<Call> {
-    let (id, datacenter) =
-        (request.required_name("service ID")?, request.context.settings.datacenter.clone());
+    let id = request.required_name("service ID")?;
+    let datacenter = request.context.settings.datacenter.clone();
     let known = request.params.get("hash").and_then(|it| u64::from_str_radix(it, 16).ok());
     read(request, known, move |rows| {
         let Some(service) = rows.iter().filter_map(|row| row.service()).find(|it| it.id == id)
@@ -109,7 +110,8 @@ pub(super) fn service(request: &Request) -> Checked<Call> {
 }
 
 pub(super) fn register_service(request: &Request) -> Checked<Call> {
-    let (fields, host) = (request.fields()?, &request.context.host);
+    let fields = request.fields()?;
+    let host = &request.context.host;
     let mut service = definition::service(&fields, &host.name, true)?;
     for tag in tags_of(&service.address) {
         let endpoint = Endpoint { address: service.address.clone(), port: service.port };
@@ -197,7 +199,8 @@ fn maintenance(request: &Request, id: String, name: &str, service_id: &str) -> C
 }
 
 pub(super) fn service_maintenance(request: &Request) -> Checked<Call> {
-    let (id, get) = (request.name, Op::new(Verb::Get, named_service(request)?));
+    let id = request.name;
+    let get = Op::new(Verb::Get, named_service(request)?);
     let change =
         maintenance(request, format!("{SERVICE_MAINTENANCE}{id}"), "Service Maintenance Mode", id)?;
     write(request, [get, change], unknown("service", id))
@@ -256,8 +259,8 @@ pub(super) fn health_by_name(request: &Request) -> Checked<Call> {
 
 /// The status code tells the worst status, so that a load balancer can use it.
 fn health(request: &Request, is_id: bool) -> Checked<Call> {
-    let (name, datacenter) =
-        (request.required_name("service")?, request.context.settings.datacenter.clone());
+    let name = request.required_name("service")?;
+    let datacenter = request.context.settings.datacenter.clone();
     let wants_text = request.params.get("format") == Some("text");
     read(request, None, move |rows| {
         let services = rows

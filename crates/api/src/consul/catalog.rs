@@ -25,7 +25,8 @@ struct Selection {
 
 impl Selection {
     fn of(request: &Request) -> Checked<Self> {
-        let (params, context) = (&request.params, request.context);
+        let params = &request.params;
+        let context = request.context;
         let pairs = params.all("node-meta").map(|it| it.split_once(':').unwrap_or((it, "")));
         Ok(Self {
             datacenter: context.settings.datacenter.clone(),
@@ -78,8 +79,8 @@ fn service_in(row: &Row) -> Option<Json> {
 pub(super) fn register(request: &Request) -> Checked<Call> {
     let fields = request.fields()?;
     request.require_datacenter(&fields.text("Datacenter")?)?;
-    let (node, keeps_node) =
-        (definition::node(&fields, "NodeMeta")?, fields.flag("SkipNodeUpdate")?);
+    let node = definition::node(&fields, "NodeMeta")?;
+    let keeps_node = fields.flag("SkipNodeUpdate")?;
     if node.address.is_empty() && !keeps_node {
         return Err(bad("Must provide address if SkipNodeUpdate is not set"));
     }
@@ -145,8 +146,8 @@ pub(super) fn nodes(request: &Request) -> Checked<Call> {
 pub(super) fn services(request: &Request) -> Checked<Call> {
     let selection = Selection::of(request)?;
     request.read(Read::Services, move |response| {
-        let (mut tags, has_node) =
-            (BTreeMap::<&str, BTreeSet<&String>>::new(), selection.node_filter(response));
+        let mut tags = BTreeMap::<&str, BTreeSet<&String>>::new();
+        let has_node = selection.node_filter(response);
         for service in
             response.rows.iter().filter_map(|row| row.service()).filter(|it| has_node(&it.node))
         {
@@ -246,7 +247,8 @@ pub(super) fn checks_of_node(request: &Request) -> Checked<Call> {
 }
 
 pub(super) fn checks_in_state(request: &Request) -> Checked<Call> {
-    let (selection, state) = (Selection::of(request)?, request.required_name("check state")?);
+    let selection = Selection::of(request)?;
+    let state = request.required_name("check state")?;
     request.read(Read::Checks, move |response| {
         let has_node = selection.node_filter(response);
         let is_wanted =

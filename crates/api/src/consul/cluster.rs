@@ -92,7 +92,8 @@ pub(super) fn members(request: &Request) -> Checked<Call> {
 
 /// The caller's own agent. It shows nothing that needs a right, and many clients cannot start without it.
 pub(super) fn own(request: &Request) -> Checked<Call> {
-    let (node, settings) = (request.context.host.node(), request.context.settings.clone());
+    let node = request.context.host.node();
+    let settings = request.context.settings.clone();
     describe(request, None, move |cluster| {
         let datacenter = &settings.datacenter;
         json!({

@@ -58,7 +58,8 @@ pub(super) fn node(fields: &Fields, meta: &str) -> Checked<Node> {
 pub(super) fn service(fields: &Fields, node: &str, is_whole: bool) -> Checked<Service> {
     fields.refuse(&["Kind", "Proxy", "Connect"], "the service mesh")?;
     fields.refuse(&["Namespace", "Partition"], "namespaces and partitions")?;
-    let (name, weights) = (fields.name(&["Name", "Service"])?, fields.object("Weights")?);
+    let name = fields.name(&["Name", "Service"])?;
+    let weights = fields.object("Weights")?;
     let weights = if weights.is_empty() {
         [1, 1]
     } else {
@@ -161,7 +162,8 @@ pub(super) fn agent_check(fields: &Fields, host: &Host, id: String) -> Checked<C
         &["AliasNode", "AliasService", "H2PING", "UDP", "OSService"],
         "this kind of check",
     )?;
-    let (ttl, interval) = (fields.duration("TTL")?, fields.duration("Interval")?);
+    let ttl = fields.duration("TTL")?;
+    let interval = fields.duration("Interval")?;
     let monitor = match target(fields)? {
         None if !ttl.is_zero() && interval.is_zero() => Monitor::Ttl(millis(ttl)),
         Some(target) if ttl.is_zero() && !interval.is_zero() => {

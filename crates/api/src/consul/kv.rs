@@ -71,8 +71,10 @@ fn session_named(text: &str) -> Option<Uuid> {
 
 pub(super) fn get(request: &Request) -> Checked<Call> {
     let params = &request.params;
-    let (wants_keys, is_list) = (params.has("keys"), params.has("keys") || params.has("recurse"));
-    let (key, is_raw) = (key_of(request.name, is_list)?, params.has("raw") && !is_list);
+    let wants_keys = params.has("keys");
+    let is_list = params.has("keys") || params.has("recurse");
+    let key = key_of(request.name, is_list)?;
+    let is_raw = params.has("raw") && !is_list;
     let separator = params.get("separator").or(params.get("seperator")).map(String::from);
     let read = if wants_keys {
         Read::Keys(key.clone())
@@ -113,7 +115,8 @@ fn only_one_of(request: &Request, names: &[&'static str]) -> Checked<()> {
 }
 
 pub(super) fn put(request: &Request) -> Checked<Call> {
-    let (params, key) = (&request.params, key_of(request.name, false)?);
+    let params = &request.params;
+    let key = key_of(request.name, false)?;
     only_one_of(request, &["cas", "acquire", "release"])?;
     let verbs = [("cas", Verb::Cas), ("acquire", Verb::Lock), ("release", Verb::Unlock)];
     let verb =
@@ -133,7 +136,8 @@ pub(super) fn put(request: &Request) -> Checked<Call> {
 
 pub(super) fn delete(request: &Request) -> Checked<Call> {
     only_one_of(request, &["recurse", "cas"])?;
-    let (is_tree, index) = (request.params.has("recurse"), request.params.number("cas")?);
+    let is_tree = request.params.has("recurse");
+    let index = request.params.number("cas")?;
     let verb =
         index.map_or(if is_tree { Verb::DeleteTree } else { Verb::Delete }, |_| Verb::DeleteCas);
     let target = Target::Pair {
@@ -180,8 +184,8 @@ pub(super) fn txn(request: &Request) -> Checked<Call> {
         .iter()
         .map(|item| op(&Fields::of(item, "an operation")?))
         .collect::<Checked<Vec<_>>>()?;
-    let (names, datacenter): (Vec<_>, _) =
-        (ops.iter().map(describe).collect(), request.context.settings.datacenter.clone());
+    let names: Vec<_> = ops.iter().map(describe).collect();
+    let datacenter = request.context.settings.datacenter.clone();
     let render = Box::new(move |response: &Response| results(response, &names, &datacenter));
     Ok(if ops.iter().any(|op| op.verb.writes()) {
         Call::Write { command: request.command(Action::Txn { ops, wants_rows: true }), render }
@@ -199,7 +203,8 @@ fn op(item: &Fields) -> Checked<Op> {
     let kind = ["KV", "Node", "Service", "Check"].into_iter().find(|kind| item.is_set(kind));
     let kind = kind.ok_or_else(|| bad("An operation needs one of KV, Node, Service and Check"))?;
     let fields = item.object(kind)?;
-    let (name, known) = (fields.text("Verb")?, if kind == "KV" { VERBS.len() } else { 5 });
+    let name = fields.text("Verb")?;
+    let known = if kind == "KV" { VERBS.len() } else { 5 };
     let verb = VERBS.iter().take(known).find(|(it, _)| *it == name).map(|(_, verb)| *verb);
     let verb = verb.ok_or_else(|| bad(format!("unknown {kind} verb {name:?}")))?;
     if kind == "KV" {
@@ -208,7 +213,8 @@ fn op(item: &Fields) -> Checked<Op> {
             .map_err(|_| bad("Value must be base64"))?
             .into();
         let key = key_of(&fields.text("Key")?, matches!(verb, Verb::GetTree | Verb::DeleteTree))?;
-        let (flags, session) = (fields.number("Flags")?, session_named(&fields.text("Session")?));
+        let flags = fields.number("Flags")?;
+        let session = session_named(&fields.text("Session")?);
         return Ok(Op {
             verb,
             index: fields.number("Index")?,
@@ -247,8 +253,8 @@ fn results(response: &Response, names: &[String], datacenter: &str) -> Reply {
         _ => json!({ "KV": entry(row) }),
     };
     let error = |Failure { op, why }: &Failure| {
-        let (name, reply) =
-            (names.get(*op as usize).map_or("", String::as_str), Reply::from(why.clone()));
+        let name = names.get(*op as usize).map_or("", String::as_str);
+        let reply = Reply::from(why.clone());
         let text = if *why == Refusal::Missing {
             "it doesn't exist".into()
         } else {

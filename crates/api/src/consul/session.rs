@@ -47,7 +47,8 @@ fn id_in(request: &Request) -> Checked<Uuid> {
 }
 
 pub(super) fn create(request: &Request) -> Checked<Call> {
-    let (fields, context) = (request.fields()?, request.context);
+    let fields = request.fields()?;
+    let context = request.context;
     let node = Some(fields.name(&["Node"])?)
         .filter(|it| !it.is_empty())
         .unwrap_or_else(|| context.host.name.clone());

@@ -190,7 +190,8 @@ pub(super) fn name_bytes(name: &Name<'_>) -> usize {
 
 /// Keeps the records that fit in `room` bytes. That is safe because a compressed name only points backwards.
 fn cut(bytes: &mut Vec<u8>, counts: [usize; 3], room: usize) -> Option<()> {
-    let (mut end, mut kept) = (end_of_name(bytes, HEADER_BYTES)? + 4, 0);
+    let mut end = end_of_name(bytes, HEADER_BYTES)? + 4;
+    let mut kept = 0;
     while let Some(next) = end_of_record(bytes, end).filter(|it| *it <= room) {
         (end, kept) = (next, kept + 1);
     }
@@ -243,7 +244,8 @@ mod tests {
         for (mut packet, has_opt) in [(plain.to_vec(), false), (with_edns, true)] {
             let length = packet.len();
             let query = Query::parse(&mut packet, Transport::Udp).unwrap();
-            let (name, data) = (query.question.qname.clone(), RData::A(A { address: 1 }));
+            let name = query.question.qname.clone();
+            let data = RData::A(A { address: 1 });
             let records = vec![ResourceRecord::new(name, CLASS::IN, 0, data)];
             let mut response = query.respond(Answer { records, ..RCODE::NoError.into() }).unwrap();
             strip(&mut response).unwrap();

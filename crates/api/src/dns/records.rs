@@ -93,7 +93,8 @@ impl<'a> Records<'a> {
 
     /// For a name of these addresses. `ANY` gets only one (RFC 8482).
     pub(super) fn addresses(self, addresses: impl Iterator<Item = IpAddr>) -> Answer<'a> {
-        let (kind, mut seen) = (self.query.question.qtype, BTreeSet::new());
+        let kind = self.query.question.qtype;
+        let mut seen = BTreeSet::new();
         let count = if kind == QTYPE::ANY { 1 } else { self.query.records_max() };
         let data = addresses.filter(|it| seen.insert(*it)).map(address_data);
         let data = data.filter(|it| kind == QTYPE::ANY || kind == it.type_code().into());
@@ -121,7 +122,9 @@ impl<'a> Records<'a> {
         self,
         all: impl Iterator<Item = (RData<'a>, Name<'a>, Option<IpAddr>)>,
     ) -> Answer<'a> {
-        let (mut records, mut additional, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut records = Vec::new();
+        let mut additional = Vec::new();
+        let mut seen = BTreeSet::new();
         for (data, target, address) in all {
             records.push(self.record(data));
             if let Some(address) = address.filter(|_| seen.insert(target.to_string())) {

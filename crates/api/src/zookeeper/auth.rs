@@ -52,7 +52,8 @@ pub(super) fn digest(credentials: &[u8]) -> Identity {
 /// Validates the permissions, schemes and ids that a client sent, removes duplicates, and replaces the scheme `auth` by
 /// the identities that the client has proven.
 pub(super) fn resolve(sent: Vec<(i32, Bytes, Bytes)>, own: &[Identity]) -> Result<Acls, Code> {
-    let (mut acls, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut acls = Vec::new();
+    let mut seen = BTreeSet::new();
     for (permissions, scheme, id) in sent {
         let identities: Vec<Identity> = if scheme == "auth" {
             own.iter()
@@ -89,7 +90,9 @@ pub(super) fn challenge(nonce: &str) -> String {
 pub(super) fn verify(settings: &Settings, nonce: &str, answer: &[u8]) -> Option<(String, String)> {
     let fields = directives(str::from_utf8(answer).ok()?)?;
     let field = |name: &str| fields.get(name).map(String::as_str);
-    let (user, cnonce, uri) = (field("username")?, field("cnonce")?, field("digest-uri")?);
+    let user = field("username")?;
+    let cnonce = field("cnonce")?;
+    let uri = field("digest-uri")?;
     let password = settings.sasl_users.get(user)?;
     let is_plain = field("nonce")? == nonce
         && field("nc")? == "00000001"
@@ -112,10 +115,12 @@ pub(super) fn verify(settings: &Settings, nonce: &str, answer: &[u8]) -> Option<
 
 /// Parses `name=value,name="quoted value"`.
 fn directives(text: &str) -> Option<BTreeMap<String, String>> {
-    let (mut fields, mut chars) = (BTreeMap::new(), text.chars().peekable());
+    let mut fields = BTreeMap::new();
+    let mut chars = text.chars().peekable();
     while chars.peek().is_some() {
         let name: String = chars.by_ref().take_while(|it| *it != '=').collect();
-        let (mut value, mut is_quoted) = (String::new(), false);
+        let mut value = String::new();
+        let mut is_quoted = false;
         while let Some(next) = chars.next() {
             match next {
                 '"' => is_quoted = !is_quoted,

@@ -37,7 +37,9 @@ impl Decoder<'_> {
         let path = self.input.path()?;
         Ok(match opcode {
             CREATE | CREATE2 | CREATE_CONTAINER | CREATE_TTL => {
-                let (data, acls, flags) = (self.input.buffer()?, self.acls()?, self.input.int()?);
+                let data = self.input.buffer()?;
+                let acls = self.acls()?;
+                let flags = self.input.int()?;
                 let ttl = (opcode == CREATE_TTL).then(|| self.input.long()).transpose()?;
                 if self.is_multi && !matches!((flags, ttl), (0..=4, _) | (5 | 6, Some(_))) {
                     return Err(Code::MarshallingError);

@@ -24,7 +24,8 @@ fn call(
     let result = connection.on_frame(Bytes::from(request), 0).and_then(|(step, _)| {
         let response = match step {
             Step::Write(command) => {
-                let (index, body) = (machine.applied().next(), machine.encode_own(&command));
+                let index = machine.applied().next();
+                let body = machine.encode_own(&command);
                 machine.apply(index, 0, &body, &|| true).unwrap().unwrap().unwrap()
             }
             Step::Read(query) | Step::Sync(query) => machine.query(&query),
@@ -92,8 +93,10 @@ fn malformed_request_gets_a_response_or_a_disconnect() {
         body(|out| _ = out.int(5).int(101).long(0).int(1).string(b"/").int(0).int(1).string(b"/x")),
         body(|out| _ = out.int(5).int(100).int(0).string(b"digest").string(b"a:b")),
     ];
-    let (mut prng, mut machine, mut open, mut succeeded) =
-        (Prng::new(1), Machine::new(KeyspaceId(2)), None, 0);
+    let mut prng = Prng::new(1);
+    let mut machine = Machine::new(KeyspaceId(2));
+    let mut open = None;
+    let mut succeeded = 0;
     let mut below = |end: usize| prng.next() as usize % end;
     for sample in samples.iter().cycle().take(20_000) {
         let connection = open.get_or_insert_with(|| {
@@ -121,7 +124,8 @@ fn malformed_request_gets_a_response_or_a_disconnect() {
 /// A small request must not be much work for every replica.
 #[test]
 fn oversized_multi_and_too_deep_path_are_rejected() {
-    let (mut connection, mut machine) = (connection(), Machine::new(KeyspaceId(2)));
+    let mut connection = connection();
+    let mut machine = Machine::new(KeyspaceId(2));
     call(&mut connection, &mut machine, connect(0)).1.unwrap();
     let mut error_of = |request| {
         let (reply, _) = call(&mut connection, &mut machine, request);
@@ -148,7 +152,8 @@ fn oversized_multi_and_too_deep_path_are_rejected() {
 /// One such request kept the node from all others for a second.
 #[test]
 fn large_set_watches_runs_in_batches_with_one_response() {
-    let (mut connection, mut machine) = (connection(), Machine::new(KeyspaceId(2)));
+    let mut connection = connection();
+    let mut machine = Machine::new(KeyspaceId(2));
     call(&mut connection, &mut machine, connect(0)).1.unwrap();
     let request = body(|out| {
         out.int(5).int(101).long(0).int(1).string(b"/gone").int(0).int(5000);
@@ -157,7 +162,8 @@ fn large_set_watches_runs_in_batches_with_one_response() {
     let (first, _) = connection.on_frame(request.into(), 0).unwrap();
     assert!(!connection.is_reading());
     let steps: Vec<Step> = std::iter::successors(Some(first), |_| connection.next_step()).collect();
-    let (mut sizes, mut out) = (Vec::new(), Vec::new());
+    let mut sizes = Vec::new();
+    let mut out = Vec::new();
     for step in steps {
         let Step::Read(query @ Query::Read { reads, .. }) = &step else { panic!() };
         sizes.push(reads.len());
@@ -172,7 +178,8 @@ fn large_set_watches_runs_in_batches_with_one_response() {
 
 #[test]
 fn a_client_learns_no_zxid_before_its_watches_are_set() {
-    let (mut old, mut machine) = (connection(), Machine::new(KeyspaceId(2)));
+    let mut old = connection();
+    let mut machine = Machine::new(KeyspaceId(2));
     call(&mut old, &mut machine, connect(0)).1.unwrap();
     let log_in = body(|out| _ = out.int(-4).int(100).int(0).string(b"digest").string(b"a:b"));
     let (reply, _) = call(&mut old, &mut machine, log_in);

@@ -20,8 +20,11 @@ fn claim(lease: i64) -> Claim {
 }
 
 fn kv(key: &'static str, create: u64) -> KeyValue {
-    let (key, value, extension) = (key.into(), Bytes::new(), Bytes::new());
-    let (create, modified) = (Revision(create), Revision(create));
+    let key = key.into();
+    let value = Bytes::new();
+    let extension = Bytes::new();
+    let create = Revision(create);
+    let modified = create;
     KeyValue { key, create, modified, version: 1, lease: LEASE, value, extension }
 }
 

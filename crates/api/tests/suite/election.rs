@@ -18,8 +18,11 @@ const HEADER: Header =
     Header { cluster_id: ClusterId(7), member_id: NodeId(2), revision: Revision(10), raft_term: 3 };
 
 fn kv(key: &'static str, create: u64, modified: u64) -> KeyValue {
-    let (create, modified) = (Revision(create), Revision(modified));
-    let (key, value, extension) = (key.into(), Bytes::new(), Bytes::new());
+    let create = Revision(create);
+    let modified = Revision(modified);
+    let key = key.into();
+    let value = Bytes::new();
+    let extension = Bytes::new();
     KeyValue { key, create, modified, version: 1, lease: 4, value, extension }
 }
 
@@ -59,7 +62,8 @@ fn watches(next: Next<Infallible>) -> (KeyRange, u64) {
 
 #[test]
 fn observe_reports_every_leader_and_proclamation_in_order() {
-    let (mut observer, mut seen) = (Observer::new(b"boss"), Vec::new());
+    let mut observer = Observer::new(b"boss");
+    let mut seen = Vec::new();
     assert_eq!(looks(observer.begin()), None);
     let queue = KeyRange::Span { start: "boss/".into(), end: "boss0".into() };
     assert_eq!(watches(observer.step(leads(4, None), &mut seen)), (queue, 5));
@@ -82,7 +86,8 @@ fn observe_reports_every_leader_and_proclamation_in_order() {
 
 #[test]
 fn observe_resumes_after_a_lost_watch_or_compaction_without_duplicates() {
-    let (mut observer, mut seen) = (Observer::new(b"boss"), Vec::new());
+    let mut observer = Observer::new(b"boss");
+    let mut seen = Vec::new();
     observer.begin();
     observer.step(leads(9, Some(kv("boss/a", 6, 6))), &mut seen);
     assert_eq!(looks(observer.step(Outcome::Lost, &mut seen)), None);

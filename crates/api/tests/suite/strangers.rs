@@ -219,8 +219,10 @@ proptest! {
         steps in prop::collection::vec((watch(), 0..4_u8), 0..40),
     ) {
         let mut stream = WatchStream::new();
-        let (mut keys, mut waiting) = (0_u64, Vec::new());
-        let (mut creations, mut answers) = (0, 0);
+        let mut keys = 0_u64;
+        let mut waiting = Vec::new();
+        let mut creations = 0;
+        let mut answers = 0;
         for (request, event) in steps {
             creations += usize::from(matches!(
                 request.request_union, Some(RequestUnion::CreateRequest(_))

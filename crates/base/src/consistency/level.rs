@@ -279,7 +279,8 @@ impl FromStr for Consistency {
     type Err = ConsistencyError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (mut choices, mut len) = ([UNUSED; CHOICES_MAX], 0);
+        let mut choices = [UNUSED; CHOICES_MAX];
+        let mut len = 0;
         for text in text.split(',') {
             let (level, limit) = text.split_once('<').map_or((text, None), |it| (it.0, Some(it.1)));
             let level = level.trim().parse()?;

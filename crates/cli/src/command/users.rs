@@ -229,13 +229,15 @@ async fn grant(
             "role grant command requires role name, permission type, and key [endkey] as its argument",
         ));
     };
-    let (name, access) = (text(name), text(access));
+    let name = text(name);
+    let access = text(access);
     let upper = access.to_uppercase();
     let Some(perm_type) = Type::from_str_name(&upper) else {
         return Err(Failure::arguments(format!("invalid permission type: {access}")));
     };
     let range = range(keys, (args.prefix, args.from_key), "role grant-permission")?;
-    let (key, range_end) = (range.key.into(), range.end.into());
+    let key = range.key.into();
+    let range_end = range.end.into();
     let perm = Some(Permission { perm_type: perm_type.into(), key, range_end });
     let message = format!("Role {name} updated");
     let request = AuthRoleGrantPermissionRequest { name, perm };
@@ -263,7 +265,8 @@ async fn revoke(
         end => format!("range [{}, {})", shown(&key), shown(end)),
     };
     let message = format!("Permission of {what} is revoked from role {role}");
-    let (key, range_end) = (key.into(), end.into());
+    let key = key.into();
+    let range_end = end.into();
     let request = AuthRoleRevokePermissionRequest { role, key, range_end };
     let header = context.client.send(request).await?.header;
     done(context, out, header, message)

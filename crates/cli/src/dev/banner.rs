@@ -78,7 +78,8 @@ fn calling(home: &ClusterDir, state: &DevState) -> String {
     let dir = home.certificates().dir;
     let dir = dir.display();
     let urls: Vec<String> = nodes.iter().map(|node| format!("https://{}", node.client())).collect();
-    let (urls, first) = (urls.join(","), urls.first().cloned().unwrap_or_default());
+    let first = urls.first().cloned().unwrap_or_default();
+    let urls = urls.join(",");
     format!(
         "  etcdctl    export ETCDCTL_API=3 ETCDCTL_ENDPOINTS={urls}\n  \
          \x20          export ETCDCTL_CACERT={dir}/ca.crt ETCDCTL_CERT={dir}/{CLIENT}.crt \

@@ -29,7 +29,8 @@ pub(super) async fn join(home: &ClusterDir, out: Out<'_>) -> Result<(), Failure>
         return Err(failure);
     }
     let state = home.load_existing()?;
-    let (took, count) = (stamp(begun.elapsed()), state.nodes.len() - removed(&state).await.len());
+    let took = stamp(begun.elapsed());
+    let count = state.nodes.len() - removed(&state).await.len();
     write(out, format!("{took} {name} serves at {}; {count} nodes now\n", member.node.client()))
 }
 

@@ -60,7 +60,8 @@ pub(super) fn stop_on_signals(home: ClusterDir, runtime: &Runtime) -> Result<(),
     for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()] {
         let mut signals =
             signal(kind).map_err(|error| Failure::io("install signal handlers", &error))?;
-        let (home, terminal) = (home.clone(), terminal.clone());
+        let home = home.clone();
+        let terminal = terminal.clone();
         runtime.spawn(async move {
             while signals.recv().await.is_some() {
                 if kind == SignalKind::interrupt() && WATCHING.load(Ordering::Relaxed) {

@@ -97,7 +97,8 @@ fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
     // A relay knows its node by the name and the ports that `dev` chose.
     let known_by = ["name=", "listen-client-urls=", "listen-peer-urls="];
     let is_own = |flag: &String| known_by.iter().any(|it| flag.starts_with(it));
-    let (relayed, faults) = (!args.direct && !args.more.iter().any(is_own), Faults::default());
+    let relayed = !args.direct && !args.more.iter().any(is_own);
+    let faults = Faults::default();
     Ok(DevState {
         foreground,
         times,

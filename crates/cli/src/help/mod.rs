@@ -51,10 +51,8 @@ pub(crate) fn parse<P: Parser>(words: &[impl AsRef<OsStr>]) -> Result<P, Failure
 /// etcd's programs take `--prefix=true` and `--prefix=false`. If that is the error, rewrites the argument.
 fn drop_switch_value(error: &clap::Error, words: &mut Vec<OsString>) -> Option<()> {
     let context = |kind| error.get(kind).filter(|_| error.kind() == ErrorKind::TooManyValues);
-    let (flag, value) = (
-        context(ContextKind::InvalidArg)?.to_string(),
-        context(ContextKind::InvalidValue)?.to_string(),
-    );
+    let flag = context(ContextKind::InvalidArg)?.to_string();
+    let value = context(ContextKind::InvalidValue)?.to_string();
     let at = words.iter().position(|word| *word == *format!("{flag}={value}"))?;
     words.splice(at..=at, value.parse::<bool>().ok()?.then(|| flag.into()));
     Some(())

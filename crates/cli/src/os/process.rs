@@ -53,7 +53,8 @@ impl Process {
                     .push(Self { pid, started_at: stat.started_at });
             }
         }
-        let (mut found, mut parents) = (Vec::new(), vec![self]);
+        let mut found = Vec::new();
+        let mut parents = vec![self];
         while let Some(parent) = parents.pop() {
             let mut next = children.remove(&parent.pid).unwrap_or_default();
             next.retain(|child| !skipped.contains(child));

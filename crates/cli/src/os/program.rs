@@ -28,7 +28,8 @@ impl Program {
 
     /// The response to `version`. Scripts read the first line, so it is that of the program that this one stands in for.
     pub(crate) fn version(self) -> String {
-        let (own, api) = (env!("CARGO_PKG_VERSION"), server::config::API_VERSION);
+        let own = env!("CARGO_PKG_VERSION");
+        let api = server::config::API_VERSION;
         let first = match self {
             Self::Trimaran => String::new(),
             Self::Etcd => format!("etcd Version: {api}\n"),

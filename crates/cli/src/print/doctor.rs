@@ -53,7 +53,9 @@ mod tests {
     }
 
     fn output(format: Lines, findings: Vec<(&'static str, Finding)>) -> String {
-        let (checks, unknown, remark) = (9, Vec::new(), None);
+        let checks = 9;
+        let unknown = Vec::new();
+        let remark = None;
         let all = DoctorReport { checks, findings, unknown, remark };
         String::from_utf8(report(Format::Lines(format), &all)).unwrap()
     }
@@ -72,7 +74,8 @@ critical n3 is silent: it \"hurts\"
 
     #[test]
     fn checks_without_data_are_named() {
-        let (unknown, remark) = (vec!["clocks", "data"], Some("it rains".into()));
+        let unknown = vec!["clocks", "data"];
+        let remark = Some("it rains".into());
         let report = DoctorReport { checks: 9, findings: Vec::new(), unknown, remark };
         let expected =
             "9 checks, no problems found so far; not enough data for: clocks, data; it rains";

@@ -54,7 +54,8 @@ pub(crate) fn events(format: Format, events: &[MemberEvent]) -> Vec<u8> {
 
 /// The time of day in UTC. Events are recent, so the date is omitted.
 fn time(at_ms: u64) -> String {
-    let (seconds, ms) = (at_ms / 1000 % 86_400, at_ms % 1000);
+    let seconds = at_ms / 1000 % 86_400;
+    let ms = at_ms % 1000;
     format!("{:02}:{:02}:{:02}.{ms:03}", seconds / 3600, seconds / 60 % 60, seconds % 60)
 }
 
@@ -64,7 +65,8 @@ mod tests {
 
     #[test]
     fn event_is_printed_as_time_node_code_and_text() {
-        let (node, code) = ("n1".into(), "ready".into());
+        let node = "n1".into();
+        let code = "ready".into();
         let event = MemberEvent { at_ms: 86_400_000 + 3_723_004, node, code, text: "it is".into() };
         let output = events(Format::Lines(Lines::Simple), &[event]);
         assert_eq!(String::from_utf8_lossy(&output), "01:02:03.004  n1    ready         it is\n");

@@ -163,13 +163,16 @@ pub(crate) fn deletions(format: Format, done: &ShardDeletions) -> Vec<u8> {
 /// One line for each shard, with its newest surviving replica, if any.
 pub(crate) fn survivors(format: Format, chosen: &[Chosen]) -> Vec<u8> {
     let row = |it: &Chosen| {
-        let (keyspace, shard) = (it.keyspace.clone(), it.shard.to_string());
+        let keyspace = it.keyspace.clone();
+        let shard = it.shard.to_string();
         let Some(held) = &it.held else {
             let none = || "-".to_owned();
             return [keyspace, shard, "none".into(), none(), none(), none(), none()];
         };
-        let (term, index) = (held.term.to_string(), held.index.0.to_string());
-        let (revision, keys) = (held.revision.0.to_string(), held.keys.to_string());
+        let term = held.term.to_string();
+        let index = held.index.0.to_string();
+        let revision = held.revision.0.to_string();
+        let keys = held.keys.to_string();
         [keyspace, shard, held.node.clone(), term, index, revision, keys]
     };
     rows::print(format, SURVIVOR_TITLES, &chosen.iter().map(row).collect::<Vec<_>>())

@@ -77,9 +77,10 @@ impl Instance {
             "" => id.clone(),
             text => format!("{id}: {}", text.chars().take(OUTPUT_CHARS_MAX).collect::<String>()),
         });
-        let (tags, problem) =
-            (self.tags().collect::<Vec<_>>().join(","), problem.unwrap_or_default());
-        let (id, node) = (self.service.id.as_str(), self.node.node.as_str());
+        let tags = self.tags().collect::<Vec<_>>().join(",");
+        let problem = problem.unwrap_or_default();
+        let id = self.service.id.as_str();
+        let node = self.node.node.as_str();
         [id, node, &address, self.status(), &tags, &problem].map(printable)
     }
 
@@ -109,8 +110,8 @@ pub(crate) fn summary(format: Format, services: &BTreeMap<String, Vec<Instance>>
     });
     if format == Format::Lines(Lines::Json) {
         let objects = summaries.map(|(name, counts, tags)| {
-            let (named, counts) =
-                (Object::default().with("name", name), STATUSES.iter().zip(counts));
+            let named = Object::default().with("name", name);
+            let counts = STATUSES.iter().zip(counts);
             let object = counts.fold(named, |object, (status, count)| object.with(status, count));
             object.with("tags", Json::list(tags))
         });

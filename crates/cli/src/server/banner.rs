@@ -16,7 +16,8 @@ pub(crate) fn of(config: &ServerConfig, joins: bool) -> String {
     let keyspaces = config.advertise_keyspace_urls.iter();
     let keyspaces: String =
         keyspaces.map(|(name, url)| format!("Keyspace   {url} ({name})\n  ")).collect();
-    let (zookeeper, consul) = (zookeeper(config), consul(config));
+    let zookeeper = zookeeper(config);
+    let consul = consul(config);
     let is_beside_grpc = config.dashboard.is_some() && config.listen_http.is_empty();
     let dashboard =
         config.advertise_client_urls.iter().find(|url| is_beside_grpc && url.starts_with("http"));

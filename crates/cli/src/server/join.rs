@@ -147,7 +147,8 @@ fn known(member: &Member, what: &str, endpoints: &str) -> Failure {
 /// Rejects a mix of loopback and other peer URLs: such a member would count in quorums but be unreachable.
 fn unreachable(members: &[Member], own: &[String]) -> Option<Failure> {
     let local = |urls: &[String]| urls.iter().all(|url| is_loopback(url));
-    let (here, there) = (local(own), members.iter().find(|member| !local(&member.peer_urls)));
+    let here = local(own);
+    let there = members.iter().find(|member| !local(&member.peer_urls));
     match (here, there, members.first()) {
         (true, Some(_), _) => Some(Failure::arguments(format!(
             "the members would look for this node at {}, which is a loopback address\n  \

@@ -48,10 +48,8 @@ pub(crate) fn run<R>(
     }
     let relay = args.dev_relay.as_ref().map(|dir| start_relay(dir, &resolved.config.name));
     let _relay = relay.transpose()?;
-    let (outputs, format) = (
-        settings.list(&args.log_outputs, "log-outputs"),
-        settings.of(&args.log_format, "log-format"),
-    );
+    let outputs = settings.list(&args.log_outputs, "log-outputs");
+    let format = settings.of(&args.log_format, "log-format");
     let log = log::start(
         &settings.text(&args.log_level, "log-level", "info"),
         &outputs,

@@ -128,8 +128,8 @@ impl ProxyArgs {
         }
         let own = pair(("cert-file", self.cert_file.clone()), ("key-file", self.key_file.clone()))?;
         if own.is_some() {
-            let (authorities, revoked) =
-                (self.trusted_ca_file.clone(), self.client_crl_file.clone());
+            let authorities = self.trusted_ca_file.clone();
+            let revoked = self.client_crl_file.clone();
             let role = Role::Server { client_certificates: authorities.is_some() };
             config.client_tls = Some(load(Files { own, authorities, revoked }, role)?);
         }

@@ -261,7 +261,8 @@ fn protocol(name: &str) -> Result<ProtocolKind, String> {
 /// `FROM..TO`, both counted from the beginning of the run.
 fn window(text: &str) -> Result<Window, String> {
     let (from, to) = text.split_once("..").ok_or("expected FROM..TO, such as 1500ms..1600ms")?;
-    let (from, to) = (duration::parse(from)?, duration::parse(to)?);
+    let from = duration::parse(from)?;
+    let to = duration::parse(to)?;
     if from >= to { Err("FROM must be before TO".into()) } else { Ok(Window::between(from, to)) }
 }
 

@@ -134,7 +134,8 @@ fn many(args: &RunArgs) -> Result<(), Failure> {
     let seeds = args::seeds(text, args.seed).map_err(Failure::arguments)?;
     let options = options(0, args.scenario.as_deref(), &args.world, Capture::default())?;
     let jobs = usize::try_from(args.jobs).unwrap_or(1);
-    let (timer, ticker) = (CpuTimer::begin(), Ticker::new());
+    let timer = CpuTimer::begin();
+    let ticker = Ticker::new();
     let report =
         sim::swarm::swarm_with(seeds, &options, jobs, &|progress| ticker.show_progress(progress));
     ticker.end();

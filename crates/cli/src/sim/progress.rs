@@ -29,8 +29,10 @@ impl CpuTimer {
     }
 
     pub(super) fn spent(&self, counts: &Counts) -> Spent {
-        let (operations, steps) = (counts.operations(), counts.steps);
-        let (ok, faults) = (counts.ok, counts.faults());
+        let operations = counts.operations();
+        let steps = counts.steps;
+        let ok = counts.ok;
+        let faults = counts.faults();
         Spent { operations, ok, steps, faults, cpu: cpu().saturating_sub(self.0) }
     }
 }
@@ -38,7 +40,8 @@ impl CpuTimer {
 /// The user and system time of all threads.
 fn cpu() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
-    let (s, ns) = (u64::try_from(time.tv_sec), u32::try_from(time.tv_nsec));
+    let s = u64::try_from(time.tv_sec);
+    let ns = u32::try_from(time.tv_nsec);
     Duration::new(s.unwrap_or(0), ns.unwrap_or(0))
 }
 
@@ -113,7 +116,8 @@ impl Ticker {
 fn line(Progress { done, all, failed, .. }: Progress, passed: Duration) -> String {
     let rate = done as f64 / passed.as_secs_f64().max(1e-3);
     let rest = Duration::from_secs_f64((all.saturating_sub(done) as f64 / rate.max(1e-3)).min(1e9));
-    let (minutes, seconds) = (rest.as_secs() / 60, rest.as_secs() % 60);
+    let minutes = rest.as_secs() / 60;
+    let seconds = rest.as_secs() % 60;
     let faults = if failed == 0 { "none failed".into() } else { format!("{failed} FAILED") };
     format!("{done} of {all} seeds, {rate:.1} seeds/s, {minutes} min {seconds} s left, {faults}")
 }
@@ -126,7 +130,8 @@ mod tests {
     #[test]
     fn progress_line_shows_count_rate_remaining_time_and_failures() {
         let counts = Counts::default();
-        let (seed, ending) = (7, SeedOutcome::Passed);
+        let seed = 7;
+        let ending = SeedOutcome::Passed;
         let progress = Progress { seed, ending, done: 100, all: 1_000, failed: 1, counts };
         let output = line(progress, Duration::from_secs(10));
         assert_eq!(output, "100 of 1000 seeds, 10.0 seeds/s, 1 min 30 s left, 1 FAILED");

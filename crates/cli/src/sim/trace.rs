@@ -34,7 +34,8 @@ fn line(event: &TimelineEvent, word: &str) -> String {
         }
         _ => String::new(),
     };
-    let (ms, us) = (event.at.0 / 1_000_000, event.at.0 / 1_000 % 1_000);
+    let ms = event.at.0 / 1_000_000;
+    let us = event.at.0 / 1_000 % 1_000;
     let until = if lost.is_empty() { until } else { String::new() };
     format!("{ms:>6}.{us:03} ms  {way:<8} {term}{}{lost}{until}", event.content)
 }

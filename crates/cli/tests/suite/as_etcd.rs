@@ -29,7 +29,8 @@ pub(crate) fn words(line: &str) -> Vec<&str> {
 
 /// Starts `etcd --name NAME FLAGS`, with everything that it prints in one file.
 pub(crate) fn etcd(dir: &Path, name: &str, flags: &str) -> (Running, PathBuf) {
-    let (mut command, log) = (called("etcd", dir), dir.join(format!("{name}.log")));
+    let mut command = called("etcd", dir);
+    let log = dir.join(format!("{name}.log"));
     command
         .args(["--name", name])
         .args(words(flags))

@@ -112,7 +112,8 @@ fn puts(keys: impl Iterator<Item = String>) -> TxnRequest {
 #[test]
 fn unauthenticated_flood_neither_fills_the_audit_log_nor_hides_a_user() {
     let node = Audited::start("audit-flood", &[]);
-    let (before, began) = (node.text().len(), Instant::now());
+    let before = node.text().len();
+    let began = Instant::now();
     let txn = puts((0..16).map(|number| format!("{number}{}", "\u{1}".repeat(250))));
     Runtime::new().expect("a runtime").block_on(async {
         let mut client = connect(&node.at).await;

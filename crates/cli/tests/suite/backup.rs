@@ -209,7 +209,9 @@ fn just_restarted_follower_serves_a_complete_backup() {
 fn interrupted_restore_can_be_retried() {
     let (_cluster, at) = filled("backup-interrupted", 1);
     let home = home("backup-interrupted-home");
-    let (file, slow, data) = (home.join("backup.snap"), home.join("slow"), home.join("data"));
+    let file = home.join("backup.snap");
+    let slow = home.join("slow");
+    let data = home.join("data");
     ours(&at, &["snapshot", "save", text(&file)]).ok();
     // A restore first hashes its file, and this sparse one takes long.
     fs::copy(&file, &slow).expect("a copy");
@@ -293,7 +295,8 @@ fn all_keyspaces_are_saved_by_one_command_and_restored_by_one() {
     let lease = format!("{:x}", lease.and_then(|id| id.parse::<u64>().ok()).expect("an id"));
     ours(&at, &["--keyspace", "orders", "put", "hangs", "x", "--lease", &lease]).ok();
     let home = home("backup-all-home");
-    let (file, one) = (home.join("all.snap"), home.join("users.snap"));
+    let file = home.join("all.snap");
+    let one = home.join("users.snap");
     ours(&at, &["snapshot", "save", text(&file)]).ok();
     ours(&at, &["--keyspace", "users", "snapshot", "save", text(&one)]).ok();
     let before = ["orders", "users"].map(|name| all_of(&at, name));
@@ -348,7 +351,8 @@ fn incomplete_backup_saves_available_shards_and_names_missing_ones() {
         ours(&at, &["--keyspace", "orders", "put", &format!("key{number}"), "x"]).ok();
     }
     let home = home("backup-missing-home");
-    let (file, incomplete) = (home.join("all.snap"), home.join("all.snap.incomplete"));
+    let file = home.join("all.snap");
+    let incomplete = home.join("all.snap.incomplete");
     ours(&at, &["snapshot", "save", text(&file)]).ok();
     let whole = fs::read(&file).expect("the file");
     let whole_rows = run(&["snapshot", "status", text(&file)]).ok();

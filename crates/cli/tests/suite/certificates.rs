@@ -70,9 +70,11 @@ fn peer_port_rejects_a_client_only_certificate_with_a_matching_host() {
     let extensions = "-addext basicConstraints=CA:FALSE -addext extendedKeyUsage=clientAuth";
     let signed = "-CA ca.crt -CAkey ca.key -addext subjectAltName=IP:127.0.0.1";
     request(&dir, "app", &format!("{signed} {extensions}"));
-    let ([client1, peer1], [client2, peer2]) = (free(), free());
+    let [client1, peer1] = free();
+    let [client2, peer2] = free();
     let start = |name: &str, client: &str, peer: &str| {
-        let (certificate, key) = (format!("{name}.crt"), format!("{name}.key"));
+        let certificate = format!("{name}.crt");
+        let key = format!("{name}.key");
         let own = [("peer-cert-file", &*certificate), ("peer-key-file", &*key)];
         let mut flags =
             files(&dir, &[&N1[..], &own, &[("peer-trusted-ca-file", "ca.crt")]].concat());
@@ -81,7 +83,8 @@ fn peer_port_rejects_a_client_only_certificate_with_a_matching_host() {
         flags.push(format!("--initial-cluster=n1=https://{peer1},app=https://{peer2}"));
         server(&format!("client-only-{name}"), client, &flags)
     };
-    let ((_n1, log), _app) = (start("n1", &client1, &peer1), start("app", &client2, &peer2));
+    let (_n1, log) = start("n1", &client1, &peer1);
+    let _app = start("app", &client2, &peer2);
     logged(&log, "is for clients only");
 }
 
@@ -97,7 +100,8 @@ fn peer_client_certificate_is_accepted_only_if_its_ca_signs_no_clients() {
     request(&dir, "dials", &format!("{signed} extendedKeyUsage=clientAuth"));
     for (clients, expected) in [("other.crt", "ready to serve"), ("ca.crt", "is for clients only")]
     {
-        let ([client1, peer1], [client2, peer2]) = (free(), free());
+        let [client1, peer1] = free();
+        let [client2, peer2] = free();
         let start = |name: &str, client: &str, peer: &str| {
             let peers = [
                 ("trusted-ca-file", clients),
@@ -112,7 +116,8 @@ fn peer_client_certificate_is_accepted_only_if_its_ca_signs_no_clients() {
             flags.push(format!("--initial-cluster=a=https://{peer1},b=https://{peer2}"));
             server(&format!("own-ca-{name}"), client, &flags)
         };
-        let ((_a, log), _b) = (start("a", &client1, &peer1), start("b", &client2, &peer2));
+        let (_a, log) = start("a", &client1, &peer1);
+        let _b = start("b", &client2, &peer2);
         logged(&log, expected);
     }
 }
@@ -180,7 +185,8 @@ fn doctor_reports_a_revocation_list_for_peers_that_cannot_be_loaded() {
     let list = authority("peer-list-other", &[]).join("crl.pem");
     let flag = format!("peer-crl-file={}", text(&list));
     let cluster = Cluster::up_with("peer-list", 3, &["--secure", "--with", &flag]);
-    let (dir, at) = (cluster.dir.join("certs"), format!("https://{}", cluster.leader().endpoint));
+    let dir = cluster.dir.join("certs");
+    let at = format!("https://{}", cluster.leader().endpoint);
     fs::write(&list, "garbage").expect("room for a file");
     logged(&cluster.dir.join("n1.log"), "cannot load a changed");
     let doctor = call(&dir, "root", &at, &["doctor"]);

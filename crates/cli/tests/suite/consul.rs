@@ -46,7 +46,8 @@ fn node(data: &Path, flags: &[&str]) -> (Running, String) {
     let mut server = command();
     server.args(["server", "--data-dir", text(data), "--segment-bytes=1048576"]).args(flags);
     server.arg(format!("--listen-client-urls=http://127.0.0.1:{port}")).stderr(Stdio::null());
-    let (running, at) = (Running::start(server), format!("127.0.0.1:{port}"));
+    let running = Running::start(server);
+    let at = format!("127.0.0.1:{port}");
     wait_until("it serves", || ours(&at, &["member", "list"]).code == Some(0));
     (running, at)
 }
@@ -201,7 +202,8 @@ fn a_backup_keeps_the_keys_and_services_of_consul() {
     let (_old, at) = node(&home.join("old"), &[CONSUL]);
     assert_eq!(served(&at, "PUT /v1/kv/k?flags=7", "v").json(), true);
     ours(&at, &["service", "register", "web", "--port", "80"]).ok();
-    let (file, data) = (home.join("backup.snap"), home.join("new"));
+    let file = home.join("backup.snap");
+    let data = home.join("new");
     ours(&at, &["snapshot", "save", text(&file)]).ok();
     run(&["snapshot", "restore", text(&file), "--data-dir", text(&data)]).ok();
 

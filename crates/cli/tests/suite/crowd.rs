@@ -42,7 +42,8 @@ fn words(dir: &Path, port: u16) -> Vec<String> {
 impl Server {
     /// A server that may have so many descriptors, if that is said.
     fn up(name: &str, descriptors: Option<u32>) -> Self {
-        let (dir, port) = (directory(name), port());
+        let dir = directory(name);
+        let port = port();
         let log = dir.with_extension("log");
         let mut server = match descriptors {
             None => command(),

@@ -29,7 +29,8 @@ fn corrupt_log_is_repaired_from_peers() {
     let cluster = Cluster::up("damage", 3);
     let leader = cluster.leader();
     for number in 0..50 {
-        let (key, value) = (format!("key{number}"), format!("value {number} of fifty"));
+        let key = format!("key{number}");
+        let value = format!("value {number} of fifty");
         at(&leader.endpoint, &["put", &key, &value]).expect("a put");
     }
     let hurt = cluster.ps().into_iter().find(|node| !node.leads).expect("a follower");

@@ -53,7 +53,8 @@ fn log_in(at: &str, name: &str, password: &str) -> String {
 #[test]
 fn cluster_view_matches_status_and_shows_shards_zones_and_load() {
     let cluster = Cluster::up_with("ui-view", 3, &["--zones", "east,west"]);
-    let (endpoints, at) = (cluster.endpoints().join(","), cluster.node("n1").endpoint);
+    let endpoints = cluster.endpoints().join(",");
+    let at = cluster.node("n1").endpoint;
     let ours = |words: &[&str]| run(&[&["--endpoints", &endpoints], words].concat());
     ours(&["keyspace", "create", "orders", "--shards", "4"]).ok();
     ours(&["--keyspace", "orders", "put", "a", "1"]).ok();
@@ -68,7 +69,8 @@ fn cluster_view_matches_status_and_shows_shards_zones_and_load() {
     assert_eq!(view["keyspaces"][1]["shards"].as_array().map(Vec::len), Some(4));
     cluster.dev(&["kill", "n3"]).ok();
     view_when(&at, "the view and `status` agree on a dead node", |view| {
-        let (health, node) = (&view["health"], &view["nodes"][2]);
+        let health = &view["health"];
+        let node = &view["nodes"][2];
         let status = ours(&["status"]).out;
         let is_found = view["doctor"]["findings"]
             .as_array()
@@ -120,7 +122,8 @@ fn each_protocol_reports_why_its_leader_changed() {
             shows(cause, &leader);
             cluster.dev(&[remedy, &leader]).ok();
         }
-        let (view, leader) = (settle(), cluster.leader());
+        let view = settle();
+        let leader = cluster.leader();
         let other = view["nodes"]
             .as_array()
             .expect("a list")
@@ -144,7 +147,8 @@ fn each_protocol_reports_why_its_leader_changed() {
 #[test]
 fn dev_dashboard_outlives_its_nodes_and_alone_has_fault_controls() {
     let cluster = Cluster::up("ui-dev", 1);
-    let ((page, pid), node) = (page_of(&cluster), cluster.node("n1").endpoint);
+    let (page, pid) = page_of(&cluster);
+    let node = cluster.node("n1").endpoint;
     assert_eq!(call(&node, "dev", None, json!(["kill", "n1"])).0, 404);
     for words in
         [json!(["rm"]), json!(["kill", "--dir", "x"]), json!(["on", "n1", "lock"]), json!({})]
@@ -189,7 +193,8 @@ fn dev_dashboard_uses_the_permissions_of_the_logged_in_user() {
         |verb, user| run(&["--endpoints", &endpoint, &ca, &cert, &key, "user", verb, user]).ok();
     as_root("add", "ann:pw");
     let password = fs::read_to_string(cluster.dir.join("certs/root.password")).expect("a password");
-    let (ann, root) = (log_in(&page, "ann", "pw"), log_in(&page, "root", password.trim()));
+    let ann = log_in(&page, "ann", "pw");
+    let root = log_in(&page, "root", password.trim());
     for (token, user, [cluster_status, range, control]) in [
         (None, Value::Null, [401, 400, 403]),
         (Some("forged"), Value::Null, [401, 401, 403]),

@@ -81,7 +81,8 @@ fn a_backup_is_restored_into_an_empty_volume() {
     use std::os::unix::fs::MetadataExt;
     let cluster = Cluster::up("volume", 1);
     let home = directory("volume-home");
-    let (file, volume) = (home.join("backup.snap"), home.join("volume"));
+    let file = home.join("backup.snap");
+    let volume = home.join("volume");
     let mut files = plant(&home, &["volume/lost+found/17", "volume.part/.lock", "other.snap.part"]);
     let at = cluster.endpoints().remove(0);
     let save = |file: &Path| run(&["--endpoints", &at, "snapshot", "save", text(file)]);
@@ -92,7 +93,8 @@ fn a_backup_is_restored_into_an_empty_volume() {
         let new = ["--data-dir", text(&volume), "--initial-cluster-token", "restored"];
         run(&[&["snapshot", "restore", text(file)][..], &new].concat())
     };
-    let (whole, cut) = (fs::read(&file).expect("the file"), home.join("cut.snap"));
+    let whole = fs::read(&file).expect("the file");
+    let cut = home.join("cut.snap");
     fs::write(&cut, &whole[..whole.len() - 1]).expect("it is written");
     assert_eq!(restore(&cut).code, Some(1));
     assert_eq!(fs::read_dir(&volume).expect("it stays").count(), 1, "a failure leaves nothing");

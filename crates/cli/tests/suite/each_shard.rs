@@ -28,12 +28,14 @@ async fn write(client: &Client, value: &str) {
 
 /// The values of the next `count` changes, by key; `-` for a deletion. Each shard's revisions must not fall.
 async fn changes(watch: &mut ShardWatch, count: usize) -> BTreeMap<String, String> {
-    let (mut all, mut newest, mut seen) = (BTreeMap::<_, String>::new(), BTreeMap::new(), 0);
+    let mut all = BTreeMap::<_, String>::new();
+    let mut newest = BTreeMap::new();
+    let mut seen = 0;
     while seen < count {
         let next = timeout(PATIENCE, watch.next()).await.expect("a change").expect("no error");
         for event in next.events {
-            let (entry, text) =
-                (event.entry(), |it: &[u8]| String::from_utf8_lossy(it).into_owned());
+            let entry = event.entry();
+            let text = |it: &[u8]| String::from_utf8_lossy(it).into_owned();
             assert!(newest.insert(next.shard, entry.mod_revision) <= Some(entry.mod_revision));
             let value =
                 if matches!(event, Event::Put(_)) { text(&entry.value) } else { "-".into() };
@@ -50,13 +52,15 @@ fn each(values: &str) -> BTreeMap<String, String> {
 
 #[test]
 fn each_shard_watch_resumes_exactly_and_only_in_its_own_keyspace() {
-    let (runtime, cluster) = (Runtime::new().expect("a runtime"), Cluster::up("each-shard", 3));
+    let runtime = Runtime::new().expect("a runtime");
+    let cluster = Cluster::up("each-shard", 3);
     let all = cluster.endpoints();
     call(&all, "keyspace create orders --shards 8").ok();
     call(&all, "keyspace create carts --shards 8").ok();
     let (_proxy, url) = proxy(&[format!("--endpoints={}", all.join(","))]);
     runtime.block_on(async {
-        let (orders, proxied) = (client(&all, "orders"), client(&[url], "orders"));
+        let orders = client(&all, "orders");
+        let proxied = client(&[url], "orders");
         let open = |client: &Client| client.watch("k").prefix().each_shard();
         write(&orders, "0").await;
         let mut watch = open(&orders).await.expect("it opens");
@@ -94,7 +98,8 @@ fn each_shard_watch_resumes_exactly_and_only_in_its_own_keyspace() {
 #[test]
 #[ignore = "long"]
 fn each_shard_delete_reports_the_failed_shards() {
-    let (runtime, cluster) = (Runtime::new().expect("a runtime"), Cluster::up("each-fails", 3));
+    let runtime = Runtime::new().expect("a runtime");
+    let cluster = Cluster::up("each-fails", 3);
     let all = cluster.endpoints();
     call(&all, "keyspace create orders --shards 6 --replicas 1").ok();
     runtime.block_on(async { write(&client(&all, "orders"), "v").await });
@@ -110,7 +115,8 @@ fn each_shard_delete_reports_the_failed_shards() {
         let cell = |row: &str| row.split_whitespace().nth(at).unwrap_or_default().to_owned();
         table.lines().skip(1).map(cell).collect()
     };
-    let (nodes, keys) = (column(&placed, 4), column(&placed, 6));
+    let nodes = column(&placed, 4);
+    let keys = column(&placed, 6);
     let only = |at_n3: bool| -> Vec<&str> {
         let shards = nodes.iter().zip(&keys);
         shards
@@ -176,7 +182,8 @@ fn watch_and_delete_over_a_thousand_shards_enforce_permissions() {
     runtime.block_on(async {
         let root = Client::builder(&all).keyspace("orders").user("root", "pw").timeout(PATIENCE);
         let root = root.build().expect("a client");
-        let (name, password) = ("ann".to_owned(), "pw".to_owned());
+        let name = "ann".to_owned();
+        let password = "pw".to_owned();
         let change = AuthUserChangePasswordRequest { name, password, ..Default::default() };
         root.send(change).await.expect("it is changed");
         write(&root, "again").await;
@@ -190,7 +197,8 @@ fn watch_and_delete_over_a_thousand_shards_enforce_permissions() {
 
 #[test]
 fn the_busiest_shard_is_listed_first_and_each_request_is_counted_once() {
-    let (runtime, cluster) = (Runtime::new().expect("a runtime"), Cluster::up("busiest", 3));
+    let runtime = Runtime::new().expect("a runtime");
+    let cluster = Cluster::up("busiest", 3);
     let all = cluster.endpoints();
     call(&all, "keyspace create orders --shards 40 --replicas 2").ok();
     let _entered = runtime.enter();

@@ -153,14 +153,12 @@ async fn write(name: String, endpoints: Vec<String>, shared: Arc<Shared>) -> Ack
         }
         let key = format!("{name}/{number}").into_bytes();
         let value = format!("value {number}").into_bytes();
-        let (begun, request) = (
-            Instant::now(),
-            PutRequest {
-                key: key.clone().into(),
-                value: value.clone().into(),
-                ..PutRequest::default()
-            },
-        );
+        let begun = Instant::now();
+        let request = PutRequest {
+            key: key.clone().into(),
+            value: value.clone().into(),
+            ..PutRequest::default()
+        };
         // Whatever has no answer may be there or not: each key is written once.
         if client.send(request).await.is_ok() {
             shared.note(begun);

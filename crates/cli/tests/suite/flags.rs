@@ -75,7 +75,9 @@ fn data_line(command: Command) -> String {
 
 #[test]
 fn flag_overrides_trimaran_variable_which_overrides_etcd_variable() {
-    let (flag, ours, theirs) = ("flags-flag", "flags-ours", "flags-theirs");
+    let flag = "flags-flag";
+    let ours = "flags-ours";
+    let theirs = "flags-theirs";
     let told = |command: &mut Command| {
         command.env("TRIMARAN_DATA_DIR", ours).env("ETCD_DATA_DIR", theirs);
     };

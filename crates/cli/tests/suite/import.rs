@@ -94,11 +94,11 @@ fn a_damaged_snapshot_is_refused_and_leaves_nothing() {
 #[test]
 fn a_schedule_keeps_the_newest_backups_and_deletes_nothing_else() {
     let cluster = Cluster::up("import-schedule", 1);
-    let (dir, endpoints) =
-        (cluster.dir.join("backups"), format!("127.0.0.1:1,{}", cluster.endpoints()[0]));
+    let dir = cluster.dir.join("backups");
+    let endpoints = format!("127.0.0.1:1,{}", cluster.endpoints()[0]);
     fs::create_dir(&dir).expect("a directory");
-    let (old, others) =
-        ("backup-20200101T000000Z.snap", ["backup-2020.snap", "backup-20200101T000000Z.db"]);
+    let old = "backup-20200101T000000Z.snap";
+    let others = ["backup-2020.snap", "backup-20200101T000000Z.db"];
     others
         .iter()
         .chain([&old])

@@ -43,7 +43,8 @@ fn the_builder_sets_tls_user_keyspace_and_consistency() {
     assert!(matches!(&missing, Error::BadSetting { text } if text.contains("nowhere.crt")));
     block_on(async {
         let root = builder.clone().build()?;
-        let (name, password) = ("ann".to_owned(), "secret".to_owned());
+        let name = "ann".to_owned();
+        let password = "secret".to_owned();
         root.send(AuthUserAddRequest { name, password, ..Default::default() }).await?;
         let ann = builder.clone().user("ann", "secret");
         assert!(!format!("{ann:?}").contains("secret"));

@@ -95,7 +95,8 @@ fn command_gets_sigterm_when_its_lock_is_lost() {
 fn start_job(at: &str, ttl: &str, stubborn: bool) -> (Running, i32) {
     let on_term = if stubborn { "" } else { "sleep 0.5; exit" };
     // It ends by itself with the test's process, if the test fails.
-    let (test, pause) = (std::process::id(), "sleep 0.1 & wait");
+    let test = std::process::id();
+    let pause = "sleep 0.1 & wait";
     let worker =
         format!("trap \"{on_term}\" TERM; echo $$; while kill -0 {test}; do {pause}; done");
     let script = format!("setsid sh -c '{worker}' & wait");

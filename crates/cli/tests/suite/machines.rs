@@ -49,7 +49,8 @@ fn server_help_examples_work_on_four_machines() {
         let own = format!("urls http://10.0.0.{number}:");
         first.replace("name n1", &format!("name n{number}")).replace("urls http://10.0.0.1:", &own)
     };
-    let (second, third) = (like_first(2), like_first(3));
+    let second = like_first(2);
+    let third = like_first(3);
     let output = play(&format!(
         "
 start n1 '{one}'; serves n1; stop n1

@@ -16,7 +16,8 @@ use tokio::runtime::Runtime;
 fn replacing_every_initial_member_loses_no_acknowledged_write() {
     let runtime = Runtime::new().expect("a runtime");
     let cluster = Cluster::up("members", 3);
-    let (stop, written) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(BTreeSet::new())));
+    let stop = Arc::new(AtomicBool::new(false));
+    let written = Arc::new(Mutex::new(BTreeSet::new()));
     let mut endpoints = cluster.endpoints();
     let mut writers = Vec::new();
     for (old, new) in [("n1", "n4"), ("n2", "n5"), ("n3", "n6")] {

@@ -98,7 +98,8 @@ fn lagging_member_frees_its_old_state_before_installing_a_checkpoint() {
         "2000",
     ];
     let cluster = Cluster::up_with("memory-returns", 3, &small_log);
-    let (nodes, pids) = (cluster.endpoints(), cluster.pids());
+    let nodes = cluster.endpoints();
+    let pids = cluster.pids();
     let words = |pid| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).expect("it runs");
     let words: Vec<String> = pids.iter().map(words).collect();
     let start = |at: usize| {
@@ -114,7 +115,8 @@ fn lagging_member_frees_its_old_state_before_installing_a_checkpoint() {
         json.split_once("\"revision\":")?.1.split([',', '}']).next()?.parse::<u64>().ok()
     };
     // `bench get` first writes every key once.
-    let (keys, bytes) = (KEYS.to_string(), (VALUE_KIB << 10).to_string());
+    let keys = KEYS.to_string();
+    let bytes = (VALUE_KIB << 10).to_string();
     let load = ["--keys", &keys, "--val-size", &bytes, "--clients", "4", "--seconds", "1"];
     let fill = || ask(&[&["bench", "get", "--rate", "1"][..], &load].concat()).ok();
     fill();
@@ -161,7 +163,8 @@ fn restart_at_full_quota_stays_within_the_documented_memory() {
         let value = bytes::Bytes::from(vec![b'x'; VALUE_BYTES as usize]);
         for batch in (0..KEYS).chain(0..KEYS / 2).collect::<Vec<_>>().chunks(20) {
             let put = |key: &u64| {
-                let (key, value) = (key.to_string().into(), value.clone());
+                let key = key.to_string().into();
+                let value = value.clone();
                 Op::RequestPut(PutRequest { key, value, ..Default::default() })
             };
             let header = client.send(txn(batch.iter().map(put))).await.expect("it fits").header;

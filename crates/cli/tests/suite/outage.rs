@@ -92,7 +92,8 @@ fn tell(what: &str, mut took: Vec<Duration>) {
 #[ignore = "long"]
 fn every_shard_recovers_when_its_leader_is_killed_or_paused() {
     let rounds = setting("TRIMARAN_SOAK_OUTAGE");
-    let (runtime, cluster) = (Runtime::new().expect("a runtime"), sharded("outage"));
+    let runtime = Runtime::new().expect("a runtime");
+    let cluster = sharded("outage");
     for (signal, what) in [(Signal::KILL, "killed"), (Signal::STOP, "frozen")] {
         let mut took = Vec::new();
         for round in 0..rounds.unwrap_or(1) {
@@ -118,7 +119,8 @@ fn short_pauses_of_a_node_cause_no_shard_reassignment() {
     let cluster = sharded("stutter");
     let told = |code| output(&cluster, &["events", "--code", code, "--limit", "0"]).lines().count();
     let before = (told("leader"), told("assigned"));
-    let (pids, mut stalls) = (cluster.pids(), 0);
+    let pids = cluster.pids();
+    let mut stalls = 0;
     let until = Instant::now() + Duration::from_secs(60 * minutes.unwrap_or(0));
     while stalls < 4 * pids.len() || Instant::now() < until {
         for pid in &pids {
@@ -134,6 +136,7 @@ fn short_pauses_of_a_node_cause_no_shard_reassignment() {
     if minutes.is_some() {
         assert_eq!(after.0, before.0, "after {stalls} stalls");
     }
-    let (long, led) = (STALL.as_millis(), after.0 - before.0);
+    let long = STALL.as_millis();
+    let led = after.0 - before.0;
     println!("{stalls} stalls of {long} ms: nobody else held a shard, {led} changes of leaders");
 }

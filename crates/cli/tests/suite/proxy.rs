@@ -34,16 +34,19 @@ fn only_a_trusted_proxy_forwards_an_identity_and_never_uses_its_own() {
     call(&dir, "root", &at, &["user", "add", "edge", "--no-password"]).ok();
     call(&dir, "root", &at, &["user", "grant-role", "edge", "root"]).ok();
     let start = |name: &str, for_clients: &[(&str, &str)]| {
-        let (certificate, key) = (format!("{name}.crt"), format!("{name}.key"));
+        let certificate = format!("{name}.crt");
+        let key = format!("{name}.key");
         let own = [("cacert", "ca.crt"), ("cert", &*certificate), ("key", &*key)];
         proxy(
             &[files(&dir, &own), files(&dir, for_clients), vec![format!("--endpoints={at}")]]
                 .concat(),
         )
     };
-    let (trusted, untrusted, open) =
-        (start("edge", &N1), start("root", &N1), start("edge", &N1[..2]));
-    let (nobody, denied) = ("user name is empty", "permission denied");
+    let trusted = start("edge", &N1);
+    let untrusted = start("root", &N1);
+    let open = start("edge", &N1[..2]);
+    let nobody = "user name is empty";
+    let denied = "permission denied";
     for (url, name, error) in [
         (&trusted.1, "root", ""),
         (&trusted.1, "ann", denied),

@@ -46,13 +46,16 @@ fn copies(runtime: &Runtime, endpoints: &[String]) -> BTreeMap<u64, usize> {
 #[test]
 fn removing_two_members_in_a_row_keeps_every_shard_fully_replicated() {
     let (cluster, endpoints) = sharded("removal", 5);
-    let (staying, over, looks) = (&endpoints[..3], AtomicBool::new(false), AtomicUsize::new(0));
+    let staying = &endpoints[..3];
+    let over = AtomicBool::new(false);
+    let looks = AtomicUsize::new(0);
     let gone = |name: &str| cluster.node(name).state == "removed";
     // Those who are to go are looked at first: what they let go, others have by then.
     let order: Vec<String> = endpoints.iter().rev().cloned().collect();
     thread::scope(|scope| {
         let watching = scope.spawn(|| {
-            let (runtime, mut short) = (Runtime::new().expect("a runtime"), 0);
+            let runtime = Runtime::new().expect("a runtime");
+            let mut short = 0;
             while !over.load(Ordering::Relaxed) {
                 let copies = copies(&runtime, &order);
                 let whole = copies.len() == SHARDS && copies.values().all(|it| *it >= REPLICAS);

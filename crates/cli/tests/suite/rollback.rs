@@ -241,7 +241,8 @@ fn diverged_member_stops_serving_and_keeps_its_data() {
         assert_eq!(servers.ask_all(&["get", "owner"]).ok(), "owner\nbob\n");
 
         servers.stop(leader, Signal::TERM);
-        let (kept, rescued) = (servers.dir(leader), servers.home.join("rescued"));
+        let kept = servers.dir(leader);
+        let rescued = servers.home.join("rescued");
         run(&["unsafe-recover", text(&kept), "--into", text(&rescued)]).ok();
         let mut alone = command();
         alone.args([

@@ -137,7 +137,8 @@ async fn history(client: &Client) -> Result<(), Error> {
 /// The TTLs outlast the test, so only a revocation can delete a key.
 async fn leases(client: &Client) -> Result<(), Error> {
     let ttl = PATIENCE * 10;
-    let (dropped, detached) = (client.lease(ttl).await?, client.lease(ttl).await?.detach());
+    let dropped = client.lease(ttl).await?;
+    let detached = client.lease(ttl).await?.detach();
     client.put("l/detached", "").lease(detached).await?;
     client.put("l/dropped", "").lease(dropped.id()).await?;
     let mut watch = client.watch("l/").prefix().await?;
@@ -153,7 +154,8 @@ async fn leases(client: &Client) -> Result<(), Error> {
 
 async fn queues(client: &Client) -> Result<(), Error> {
     let campaign = |name| client.campaign("q", name).ttl(PATIENCE * 10).into_future();
-    let (mut leaders, first) = (client.leaders("q"), campaign("first").await?);
+    let mut leaders = client.leaders("q");
+    let first = campaign("first").await?;
     assert_eq!(leaders.next().await?.value, "first");
     let mut queue = client.watch("q/").prefix().await?;
     let quitter = tokio::spawn(campaign("quitter"));

@@ -42,11 +42,13 @@ impl Cluster {
     }
 
     fn start(&mut self, at: usize, stage: Stage) {
-        let (plain, secure) = (self.urls("http", 1), self.urls("https", 3));
+        let plain = self.urls("http", 1);
+        let secure = self.urls("https", 3);
         let names = self.nodes.iter().map(|it| &it.name);
         let all: Vec<String> =
             names.zip(&plain).map(|(name, url)| format!("{name}={url}")).collect();
-        let (dir, certs) = (&self.dir, self.dir.join("certs"));
+        let dir = &self.dir;
+        let certs = self.dir.join("certs");
         let name = self.nodes[at].name.clone();
         let lists = |plain: &str, secure: &str| match stage {
             Stage::Plain => plain.to_owned(),
@@ -142,9 +144,11 @@ fn write(endpoints: &str, shown: &Mutex<Shown>, over: &AtomicBool) -> u64 {
 
 /// From no TLS to TLS and users.
 fn secure(cluster: &mut Cluster, shown: &Mutex<Shown>) {
-    let (plain, certs) = (cluster.urls("http", 0).join(","), cluster.dir.join("certs"));
+    let plain = cluster.urls("http", 0).join(",");
+    let certs = cluster.dir.join("certs");
     let set = |own: &Path, trusted: &str| {
-        let (trusted, own) = (own.join(trusted), Some(own.to_owned()));
+        let trusted = own.join(trusted);
+        let own = Some(own.to_owned());
         *shown.lock().expect("nobody panics") = Shown { trusted, own };
     };
     issue(&certs);
@@ -165,7 +169,8 @@ fn secure(cluster: &mut Cluster, shown: &Mutex<Shown>) {
 
 /// Another authority and other certificates, while all nodes run.
 fn rotate(cluster: &Cluster, shown: &Mutex<Shown>) {
-    let (old, new) = (cluster.dir.join("certs"), cluster.dir.join("new"));
+    let old = cluster.dir.join("certs");
+    let new = cluster.dir.join("new");
     let urls = cluster.urls("https", 2);
     let of = |own: &Path, trusted: PathBuf| Shown { trusted, own: Some(own.to_owned()) };
     let all = |what: &str, holds: &dyn Fn(&str) -> bool| {
@@ -202,7 +207,8 @@ fn enabling_tls_and_auth_and_rotating_certificates_fails_no_write() {
     let nothing = Shown { trusted: PathBuf::new(), own: None };
     wait_until("it serves", || nothing.call(&plain, &["put", "k", "0"]).code == Some(0));
     let endpoints = [cluster.urls("http", 0), cluster.urls("https", 2)].concat().join(",");
-    let (shown, over) = (Mutex::new(nothing), AtomicBool::new(false));
+    let shown = Mutex::new(nothing);
+    let over = AtomicBool::new(false);
     thread::scope(|scope| {
         let _over = Over(&over);
         let writer = scope.spawn(|| write(&endpoints, &shown, &over));

@@ -37,7 +37,8 @@ fn shards_lose_no_write_through_join_drain_and_node_replacement() {
     let cluster = Cluster::up_with("shards", 3, &["--with", "replace-after=5s"]);
     let output = at(&cluster, &["keyspace", "create", NAME, "--shards", "6"]).ok();
     assert!(output.contains("6 shards, ready in"), "{output}");
-    let (stop, written) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(BTreeSet::new())));
+    let stop = Arc::new(AtomicBool::new(false));
+    let written = Arc::new(Mutex::new(BTreeSet::new()));
     let writer = runtime.spawn(write(cluster.endpoints(), stop.clone(), written.clone()));
     let some = |more: usize| {
         let count = || written.lock().expect("no writer panics").len();

@@ -102,7 +102,8 @@ fn scenario_syntax_error_names_the_line_and_word() {
 fn html_and_svg_are_written_and_a_bad_path_fails_before_the_run() {
     let folder = directory("picture");
     fs::create_dir_all(&folder).expect("a folder");
-    let (page, still) = (folder.join("a.html"), folder.join("a.svg"));
+    let page = folder.join("a.html");
+    let still = folder.join("a.svg");
     let output = run(&[
         "sim",
         "run",
@@ -128,7 +129,8 @@ fn html_and_svg_are_written_and_a_bad_path_fails_before_the_run() {
 fn three_protocols_are_compared_side_by_side() {
     let folder = directory("abreast");
     fs::create_dir_all(&folder).expect("a folder");
-    let (page, still) = (folder.join("three.html"), folder.join("three.svg"));
+    let page = folder.join("three.html");
+    let still = folder.join("three.svg");
     let words = ["sim", "run", "minority-leader", "--seed", "4", "--protocol", "raft,paxos,zab"];
     let output = run(&[&words[..], &["--html", text(&page), "--svg", text(&still)]].concat()).ok();
     for told in ["Raft   Multi-Paxos           Zab\n", "  messages between nodes  ", "Zab: passed"]

@@ -111,7 +111,8 @@ fn member_id_has_the_same_format_in_member_list_logs_and_metrics() {
 fn wiped_member_is_reported_as_non_voting() {
     let cluster = Cluster::up("status-wiped", 3);
     status(&cluster, &["--wait"]).ok();
-    let (at, wiped) = (cluster.node("n1").endpoint, cluster.node("n3").pid.expect("it runs"));
+    let at = cluster.node("n1").endpoint;
+    let wiped = cluster.node("n3").pid.expect("it runs");
     let words =
         std::fs::read_to_string(format!("/proc/{wiped}/cmdline")).expect("its command line");
     for name in ["n2", "n3"] {
@@ -136,14 +137,16 @@ fn wiped_member_is_reported_as_non_voting() {
 fn old_majority_is_reported_as_a_second_cluster_after_unsafe_recover() {
     let cluster = Cluster::up("status-split", 3);
     status(&cluster, &["--wait"]).ok();
-    let (old, new) = (cluster.node("n1").endpoint, cluster.node("n3").endpoint);
+    let old = cluster.node("n1").endpoint;
+    let new = cluster.node("n3").endpoint;
     let members = run(&["--endpoints", &old, "member", "list"]).ok();
     let peer =
         members.lines().find(|line| line.contains(", n3, ")).and_then(|it| it.split(", ").nth(3));
     let peer = peer.expect("its peer URL");
     send(cluster.node("n3").pid.expect("it runs"), Signal::KILL);
     wait_until("it is gone", || cluster.pids().len() == 2);
-    let (left, data) = (cluster.dir.join("n3"), directory("status-split-new"));
+    let left = cluster.dir.join("n3");
+    let data = directory("status-split-new");
     let into = ["--into", text(&data), "--name", "n3", "--initial-advertise-peer-urls", peer];
     let recovered = run(&[&["unsafe-recover", text(&left)][..], &into].concat());
     assert!(recovered.code == Some(0) && recovered.err.contains("second cluster"), "{recovered:?}");
@@ -170,7 +173,8 @@ fn old_majority_is_reported_as_a_second_cluster_after_unsafe_recover() {
 #[ignore = "long"]
 fn status_from_a_diverged_sole_voter_is_marked_incomplete() {
     let cluster = Cluster::up("status-diverged", 1);
-    let (at, pid) = (cluster.node("n1").endpoint, cluster.node("n1").pid.expect("it runs"));
+    let at = cluster.node("n1").endpoint;
+    let pid = cluster.node("n1").pid.expect("it runs");
     let words = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).expect("its command line");
     cluster.dev(&["stop"]).ok();
     // A node writes this file when a quorum contradicts its log.

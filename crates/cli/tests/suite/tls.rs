@@ -247,7 +247,8 @@ fn peer_port_accepts_only_a_certificate_for_a_member_address() {
     certs(&dir, &["node", "other", "127.0.0.3"]).ok();
     certs(&dir, &["client", "app"]).ok();
     let file = |flag: &str, name: &str| format!("--{flag}={}", text(&dir.join(name)));
-    let ([client1, peer1], [client2, peer2]) = (free(), free());
+    let [client1, peer1] = free();
+    let [client2, peer2] = free();
     // Every certificate of a node is valid for 127.0.0.1.
     let peer2 = peer2.replace("127.0.0.1", "127.0.0.2");
     let start = |name: &str, (client, peer): (&str, &str), shows: &str| {

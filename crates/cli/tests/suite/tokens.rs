@@ -91,7 +91,8 @@ fn public_empty_or_mismatched_jwt_keys_fail_startup() {
 #[test]
 fn fresh_token_is_valid_on_all_nodes_despite_clock_skew() {
     let (dir, password) = with_password("token-clocks");
-    let (source, library) = ("tests/suite/harness/clock.c", dir.join("clock.so"));
+    let source = "tests/suite/harness/clock.c";
+    let library = dir.join("clock.so");
     let mut cc = Command::new("cc");
     cc.current_dir(env!("CARGO_MANIFEST_DIR")).args(["-shared", "-fPIC", source, "-o"]);
     assert!(cc.arg(&library).status().expect("there is a C compiler").success());
@@ -120,8 +121,8 @@ fn fresh_token_is_valid_on_all_nodes_despite_clock_skew() {
         let path = "/etcdserverpb.Auth/Authenticate";
         let (_, message) = answer(call(&mut connect(issuer).await, path, &[], &login)).await;
         let token = AuthenticateResponse::decode(&message[..]).expect("a response").token;
-        let (path, get) =
-            ("/etcdserverpb.KV/Range", RangeRequest { key: "k".into(), ..Default::default() });
+        let path = "/etcdserverpb.KV/Range";
+        let get = RangeRequest { key: "k".into(), ..Default::default() };
         answer(call(&mut connect(verifier).await, path, &[("token", &token)], &get)).await.0
     };
     for (issuer, verifier) in clients.iter().flat_map(|one| clients.map(|other| (one, other))) {

@@ -205,7 +205,8 @@ fn a_watch_prints_json_as_etcdctl_does() {
     program.env("ETCDCTL_ENDPOINTS", &at).args(words);
     let mut own = command();
     own.env("ETCDCTL_ENDPOINTS", &at).args(words);
-    let (mut theirs, mut ours) = (Running::start(program), Running::start(own));
+    let mut theirs = Running::start(program);
+    let mut ours = Running::start(own);
     let line = ours.line();
     assert!(line.contains("\"Events\":[{"), "{line}");
     assert_eq!(line, theirs.line());

@@ -60,7 +60,8 @@ fn a_watch_at_a_paused_follower_survives_a_compaction() {
 #[test]
 fn member_without_the_shard_relays_watches_and_ranges_across_a_failover() {
     let cluster = Cluster::up("watch-relay", 4);
-    let (nodes, all) = (cluster.ps(), cluster.endpoints().join(","));
+    let nodes = cluster.ps();
+    let all = cluster.endpoints().join(",");
     let trimaran = |words: &[&str]| run(&[&["--endpoints", &all], words].concat()).ok();
     trimaran(&["keyspace", "create", "orders", "--shards", "1"]);
     let shards = trimaran(&["shard", "ls", "orders", "-w", "json"]);
@@ -80,10 +81,12 @@ fn member_without_the_shard_relays_watches_and_ranges_across_a_failover() {
         assert!(watch.next().await.expect("it is created").created);
         let mut written = vec![put(&client, "k").await];
         for at in 0..9 {
-            let (key, value) = (format!("large/{at}").into(), vec![at; 1 << 20].into());
+            let key = format!("large/{at}").into();
+            let value = vec![at; 1 << 20].into();
             client.send(PutRequest { key, value, ..Default::default() }).await.expect("a put");
         }
-        let (key, range_end) = ("large/".into(), "large0".into());
+        let key = "large/".into();
+        let range_end = "large0".into();
         let range = client.send(RangeRequest { key, range_end, ..Default::default() }).await;
         assert_eq!(range.expect("it is read").kvs.len(), 9);
         send(leader, Signal::STOP);

@@ -12,7 +12,8 @@ use std::time::Duration;
 fn start(dir: &Path, id: usize, lines: &str, flags: &[&str]) -> Running {
     fs::create_dir_all(dir).expect("a directory");
     fs::write(dir.join("myid"), format!("{id}\n")).expect("a file");
-    let (file, lines) = (dir.join("zoo.cfg"), format!("dataDir={}\n{lines}", text(dir)));
+    let file = dir.join("zoo.cfg");
+    let lines = format!("dataDir={}\n{lines}", text(dir));
     fs::write(&file, lines).expect("a file");
     let mut program = command();
     program.env_remove("TRIMARAN_LISTEN_PEER_URLS");
@@ -28,13 +29,15 @@ fn connect(port: u16) -> Option<(u32, u64)> {
     socket.write_all(&[&28_u32.to_be_bytes()[..], &[0; 28]].concat()).ok()?;
     let mut response = [0; 20];
     socket.read_exact(&mut response).ok()?;
-    let (timeout, id) = (response[8..12].try_into().ok()?, response[12..].try_into().ok()?);
+    let timeout = response[8..12].try_into().ok()?;
+    let id = response[12..].try_into().ok()?;
     Some((u32::from_be_bytes(timeout), u64::from_be_bytes(id)))
 }
 
 #[test]
 fn an_ensemble_starts_from_its_zoo_cfg_and_each_node_from_its_myid() {
-    let (home, [peer1, peer2, client1, client2]) = (directory("zoo-cfg-ensemble"), ports());
+    let home = directory("zoo-cfg-ensemble");
+    let [peer1, peer2, client1, client2] = ports();
     let lines = format!(
         "tickTime=3000\ninitLimit=5\nserver.1=127.0.0.1:{peer1}:1;127.0.0.1:{client1}\n\
          server.2=127.0.0.1:{peer2}:2;127.0.0.1:{client2}\n"
@@ -53,8 +56,10 @@ fn an_ensemble_starts_from_its_zoo_cfg_and_each_node_from_its_myid() {
 /// Whoever reached the port made the cluster create a keyspace.
 #[test]
 fn with_users_enabled_only_root_creates_the_keyspace() {
-    let (dir, [peer, client, etcd]) = (directory("zoo-cfg-users"), ports());
-    let (password, url) = (dir.with_extension("password"), format!("http://127.0.0.1:{etcd}"));
+    let dir = directory("zoo-cfg-users");
+    let [peer, client, etcd] = ports();
+    let password = dir.with_extension("password");
+    let url = format!("http://127.0.0.1:{etcd}");
     fs::write(&password, "pw").expect("a file");
     let lines = format!("server.1=127.0.0.1:{peer}:1;127.0.0.1:{client}\n");
     let flags = ["--root-password-file", text(&password), "--listen-client-urls", &url];

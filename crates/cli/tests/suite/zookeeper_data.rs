@@ -41,7 +41,9 @@ fn install(dir: &Path, id: usize, lines: &str) {
 #[ignore = "long"]
 fn three_members_serve_an_imported_zookeeper_tree() {
     let dir = directory("zookeeper-import");
-    let (clients, peers, etcd) = (ports::<3>(), ports::<3>(), ports::<3>());
+    let clients = ports::<3>();
+    let peers = ports::<3>();
+    let etcd = ports::<3>();
     let mut servers = String::new();
     for (id, peer) in peers.iter().enumerate() {
         writeln!(servers, "server.{id}=127.0.0.1:{peer}:1").unwrap();

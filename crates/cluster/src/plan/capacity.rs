@@ -62,7 +62,8 @@ fn capacities(nodes: &[Node], all: usize, shards: usize, excess: Excess) -> Vec<
 /// Finds the smallest excess from [`Excess::USUAL`] up at which `fits` succeeds, and returns it with the solution.
 pub(super) fn smallest_excess<T>(fits: impl Fn(Excess) -> Option<T>) -> Option<(Excess, T)> {
     let mut found = fits(Excess::USUAL).map(|it| (Excess::USUAL, it));
-    let (mut low, mut high) = (Excess::USUAL.0, Excess::USUAL.0);
+    let mut low = Excess::USUAL.0;
+    let mut high = Excess::USUAL.0;
     while found.is_none() {
         low = high;
         high = high.checked_mul(2)?;

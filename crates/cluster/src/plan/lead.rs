@@ -26,7 +26,8 @@ fn attempt(
     excess: Excess,
 ) -> Option<Vec<NodeId>> {
     let mut net = FlowNetwork::default();
-    let (source, sink) = (net.add_vertex(), net.add_vertex());
+    let source = net.add_vertex();
+    let sink = net.add_vertex();
     let vertices = node_vertices(&mut net, sink, nodes, (shards.len(), shards.len()), excess);
     let mut edges = Vec::new();
     for (number, (shard, held)) in shards.iter().zip(held).enumerate() {

@@ -57,7 +57,8 @@ struct Attempt<'a> {
 impl Attempt<'_> {
     fn run(&self, order: &[Vec<&Node>]) -> Option<Vec<Vec<NodeId>>> {
         let mut net = FlowNetwork::default();
-        let (source, sink) = (net.add_vertex(), net.add_vertex());
+        let source = net.add_vertex();
+        let sink = net.add_vertex();
         let all = (self.shards.len() * self.replicas, self.shards.len());
         let vertices = node_vertices(&mut net, sink, self.nodes, all, self.excess);
         let mut edges = Vec::new();

@@ -41,7 +41,8 @@ fn check(nodes: &[Node], before: &[Placed], replicas: usize, plan: &Plan) {
     let by_id: BTreeMap<NodeId, &Node> = nodes.iter().map(|node| (node.id, node)).collect();
     let of = |id| by_id.get(id).map_or(0, |node: &&Node| node.domain);
     let most = together(nodes, replicas);
-    let (mut held, mut led) = (BTreeMap::<NodeId, usize>::new(), BTreeMap::<NodeId, usize>::new());
+    let mut held = BTreeMap::<NodeId, usize>::new();
+    let mut led = BTreeMap::<NodeId, usize>::new();
     assert_eq!(plan.shards.len(), before.len());
     for shard in &plan.shards {
         assert_eq!(shard.replicas.iter().collect::<BTreeSet<_>>().len(), replicas);
@@ -62,8 +63,8 @@ fn check(nodes: &[Node], before: &[Placed], replicas: usize, plan: &Plan) {
         for (has, all, excess) in
             [(&held, shards * replicas, plan.replicas), (&led, shards, plan.leaders)]
         {
-            let (has, room) =
-                (has.get(&node.id).copied(), room(nodes, node, all, shards, excess.0));
+            let has = has.get(&node.id).copied();
+            let room = room(nodes, node, all, shards, excess.0);
             assert!(has.unwrap_or(0) <= room, "{node:?} has {has:?}, room for {room} at {excess}");
         }
     }
@@ -80,7 +81,8 @@ fn check(nodes: &[Node], before: &[Placed], replicas: usize, plan: &Plan) {
 fn fewest(nodes: &[Node], before: &[Placed], replicas: usize, per_mille: u32) -> (usize, usize) {
     let nodes: Vec<&Node> = nodes.iter().filter(|node| node.stays).collect();
     let owned: Vec<Node> = nodes.iter().map(|node| **node).collect();
-    let (all, most) = (before.len() * replicas, together(&owned, replicas));
+    let all = before.len() * replicas;
+    let most = together(&owned, replicas);
     let rooms: Vec<usize> =
         nodes.iter().map(|it| room(&owned, it, all, before.len(), per_mille)).collect();
     let sets: Vec<u32> = (0_u32..1 << nodes.len())

@@ -45,7 +45,8 @@ struct GracePeriod {
 impl ElectionBackoff {
     /// Draws an election timeout, at random so that two candidates do not collide again.
     pub(crate) fn draw(self, timing: Timing, prng: &mut Prng) -> Duration {
-        let (least, most) = (timing.heartbeat * 2, timing.election.max(timing.heartbeat * 3));
+        let least = timing.heartbeat * 2;
+        let most = timing.election.max(timing.heartbeat * 3);
         prng.span(least, most) * (1 << self.failures)
     }
 

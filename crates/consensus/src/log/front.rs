@@ -29,7 +29,8 @@ impl Log {
             let least = end.0.saturating_sub(keep.entries as u64);
             return end.min(self.base.index.max(Index(least)));
         }
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         while let Some(entry) = self.entry(end) {
             count += 1;
             bytes += entry.cost();
@@ -45,7 +46,8 @@ impl Log {
     #[must_use]
     pub fn evictable_over(&self, most: usize) -> Index {
         let end = self.commit.min(self.durable);
-        let (mut upto, mut held) = (self.base.index, self.held_bytes);
+        let mut upto = self.base.index;
+        let mut held = self.held_bytes;
         for entry in self.entries.iter().take_while(|entry| entry.index <= end) {
             if held <= most {
                 break;

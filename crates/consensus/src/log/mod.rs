@@ -60,8 +60,10 @@ impl Log {
         stale: Option<Index>,
         entries: Vec<Entry>,
     ) -> Self {
-        let (commit, roster) = (base.index, Roster::new(members));
-        let (last, base_log_time) = (base, log_time);
+        let commit = base.index;
+        let roster = Roster::new(members);
+        let last = base;
+        let base_log_time = log_time;
         let mut log =
             Self { base, base_log_time, last, log_time, commit, stale, roster, ..Self::default() };
         log.entries.reserve_exact(entries.len());
@@ -363,7 +365,8 @@ pub(crate) fn fitting<'a>(
     entries: impl Iterator<Item = &'a Entry>,
     bytes_max: usize,
 ) -> (usize, usize) {
-    let (mut count, mut bytes) = (0, 0);
+    let mut count = 0;
+    let mut bytes = 0;
     for entry in entries {
         if bytes > 0 && bytes + entry.body.len() > bytes_max {
             break;
@@ -388,7 +391,8 @@ mod tests {
     }
 
     fn log(terms: &[u64]) -> (Log, Outbox) {
-        let (mut log, mut out) = (Log::default(), Outbox::default());
+        let mut log = Log::default();
+        let mut out = Outbox::default();
         for (index, term) in (1..).zip(terms) {
             log.put(entry(index, *term), &mut out);
         }

@@ -72,8 +72,8 @@ impl Members {
             Change::Add(id, _) if self.votes(id) || self.learns(id) => Err(ChangeError::Known(id)),
             Change::Add(..) if self.learners.len() >= MEMBERS_MAX => Err(ChangeError::TooMany),
             Change::Add(id, incarnation) => {
-                let (mut learners, mut incarnations) =
-                    (self.learners.clone(), self.incarnations.clone());
+                let mut learners = self.learners.clone();
+                let mut incarnations = self.incarnations.clone();
                 learners.push(id);
                 learners.sort_unstable();
                 incarnations.extend((incarnation > 0).then_some((id, incarnation)));
@@ -119,8 +119,9 @@ impl Members {
     #[must_use]
     pub fn settled(&self) -> Self {
         let voters = self.next.as_ref().unwrap_or(&self.voters).clone();
-        let (learners, incarnations, by) =
-            (self.learners.clone(), self.incarnations.clone(), self.by);
+        let learners = self.learners.clone();
+        let incarnations = self.incarnations.clone();
+        let by = self.by;
         Self { voters, next: None, learners, incarnations, by }.tidy()
     }
 

@@ -38,7 +38,9 @@ impl fmt::Display for Voters {
         if self.is_majority() {
             return f.write_str("a majority of equal votes decides");
         }
-        let (all, claim, commit) = (self.weight(), self.claim, self.commit);
+        let all = self.weight();
+        let claim = self.claim;
+        let commit = self.commit;
         write!(f, "of {all} votes {claim} elect a leader and {commit} commit")
     }
 }

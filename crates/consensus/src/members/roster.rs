@@ -36,7 +36,8 @@ impl Viewer {
             Voters::majority(ids)
         };
         let learners = logged.learners.iter().copied().filter(|id| *id != node).collect();
-        let (voters, next) = (seen(&logged.voters), logged.next.as_ref().map(seen));
+        let voters = seen(&logged.voters);
+        let next = logged.next.as_ref().map(seen);
         Members { voters, next, learners, incarnations: logged.incarnations.clone(), by: logged.by }
     }
 }

@@ -181,7 +181,8 @@ pub(crate) mod tests {
     pub(crate) fn members(voters: &[u64], next: &[u64], learners: &[u64]) -> Members {
         let ids = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
         let next = (!next.is_empty()).then(|| Voters::majority(ids(next)));
-        let (voters, learners) = (Voters::majority(ids(voters)), ids(learners));
+        let voters = Voters::majority(ids(voters));
+        let learners = ids(learners);
         Members { voters, next, learners, incarnations: Vec::new(), by: 0 }
     }
 

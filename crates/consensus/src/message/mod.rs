@@ -84,7 +84,8 @@ impl ProtocolMessage {
             return Err(invalid("length of a message", frame.len() as u64));
         }
         let mut reader = Reader::new(frame);
-        let (protocol, version) = (reader.u8()?, reader.u8()?);
+        let protocol = reader.u8()?;
+        let version = reader.u8()?;
         let message = match ProtocolKind::from_u8(protocol) {
             None => return Err(invalid("protocol of a message", protocol.into())),
             _ if version != VERSION => return Err(invalid("version of a message", version.into())),

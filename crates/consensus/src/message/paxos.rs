@@ -202,7 +202,8 @@ fn read_slots(reader: &mut Reader) -> Result<Vec<Accepted>, CodecError> {
     let count = read_count(reader, SLOT_BYTES_MIN)?;
     let mut slots = Vec::with_capacity(count);
     for _ in 0..count {
-        let (index, accepted) = (read_index(reader)?, read_ballot(reader)?);
+        let index = read_index(reader)?;
+        let accepted = read_ballot(reader)?;
         slots.push(Accepted { accepted, entry: read_entry(reader, index)? });
     }
     Ok(slots)

@@ -30,7 +30,8 @@ impl Paxos {
         let from = self.core.log.commit().next();
         let promise = PromiseProgress { next: from, commit: Index::ZERO, done: false };
         let promises = self.core.peers().into_iter().map(|peer| (peer, promise)).collect();
-        let (own, inherited) = (false, self.core.own_slots());
+        let own = false;
+        let inherited = self.core.own_slots();
         self.core.backoff.on_written(now);
         let deadline = now + self.core.retry_timeout();
         let proposer = Proposer { promises, own, inherited, forced, deadline };
@@ -118,7 +119,8 @@ impl Paxos {
 
     pub(super) fn conclude_prepare(&mut self, now: Time, out: &mut Outbox) {
         let Role::Proposer(proposer) = &mut self.role else { return };
-        let (own, me) = (proposer.own, self.core.me);
+        let own = proposer.own;
+        let me = self.core.me;
         let members = proposer.members(&self.core);
         // A node that was not asked yet has promised nothing.
         let asked = |id| {
@@ -143,8 +145,8 @@ impl Paxos {
             self.core.send(id, content, self.core.promise_lsn, out);
         }
         if own && mutant!(LeadsWithoutPromiseQuorum, enough, true) {
-            let (inherited, promises) =
-                (core::mem::take(&mut proposer.inherited), core::mem::take(&mut proposer.promises));
+            let inherited = core::mem::take(&mut proposer.inherited);
+            let promises = core::mem::take(&mut proposer.promises);
             self.take_over(now, inherited, promises, out);
         }
     }
@@ -222,8 +224,11 @@ impl PeerProgress {
 impl Core {
     /// The entries accepted from `first` on, as many as fit into one message.
     fn promised_part(&self, first: Index) -> Content {
-        let (commit, last) = (self.log.commit(), self.end());
-        let (mut slots, mut bytes, mut upto): (Vec<Accepted>, _, _) = (Vec::new(), 0, first.prev());
+        let commit = self.log.commit();
+        let last = self.end();
+        let mut slots: Vec<Accepted> = Vec::new();
+        let mut bytes = 0;
+        let mut upto = first.prev();
         if first <= commit {
             let (entries, size) =
                 self.log.batch(first, MESSAGE_ENTRIES_MAX, PROTOCOL_MESSAGE_BYTES_MAX);
@@ -277,7 +282,8 @@ impl Core {
     /// Proposes all remaining slots again under this ballot, with no-ops for holes and stale entries. Returns the log
     /// time of the last one.
     fn adopt_open(&mut self, inherited: &Inherited, out: &mut Outbox) -> u64 {
-        let (mut log_time, mut index) = (self.log.log_time(), self.log.commit());
+        let mut log_time = self.log.log_time();
+        let mut index = self.log.commit();
         for (place, entry) in inherited.proposals(self.log.last()) {
             while index.next() < place {
                 index = index.next();

@@ -52,7 +52,8 @@ impl Replicate for Paxos {
     }
 
     fn send_ticks(leader: &mut Leader, core: &Core, to: impl Fn(NodeId) -> bool, out: &mut Outbox) {
-        let (round, commit) = (leader.rounds.newest(), core.log.commit());
+        let round = leader.rounds.newest();
+        let commit = core.log.commit();
         for peer in leader.peers.keys().filter(|peer| to(**peer)) {
             core.send(*peer, Content::Learn { commit, round }, core.promise_lsn, out);
         }
@@ -113,7 +114,8 @@ impl Paxos {
             }
         }
         core.learn_commit(commit, out);
-        let (matched, ballot) = (core.state.held, core.state.promised);
+        let matched = core.state.held;
+        let ballot = core.state.promised;
         let after_gap = if core.state.window.end() > core.state.held {
             core.state.window.stretches(core.state.held, ballot)
         } else {
@@ -141,7 +143,8 @@ impl Paxos {
         self.on_leader(now, from, out);
         let core = &mut self.core;
         core.learn_commit(commit, out);
-        let (held, matched) = (core.state.held, core.durable_held());
+        let held = core.state.held;
+        let matched = core.durable_held();
         let (matched, after) = confirm(core.promise_lsn, core.durable, matched, out);
         core.send(from, Content::LearnResponse { held, matched, round }, after, out);
     }
@@ -156,7 +159,8 @@ impl Paxos {
     ) {
         let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
         let Some(peer) = leader.peers.get_mut(&heard.from) else { return };
-        let (first, last) = (self.core.log.first(), self.core.end());
+        let first = self.core.log.first();
+        let last = self.core.end();
         let ends = after_gap.iter().map(|(_, end)| *end).max().unwrap_or_default();
         if matched.max(ends) > last {
             return out.drop_message("accepted beyond what was proposed");

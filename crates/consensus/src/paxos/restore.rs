@@ -42,7 +42,8 @@ impl Restore for Paxos {
         }
         let Role::Follower(follower) = &self.role else { return };
         if let Some(leader) = follower.leader {
-            let (matched, prev) = (self.core.state.held, self.core.state.held);
+            let matched = self.core.state.held;
+            let prev = self.core.state.held;
             let after = self.core.state.written.max(self.core.promise_lsn);
             let content = Content::Accepted { prev, matched, after_gap: [].into() };
             self.core.send(leader, content, after, out);

@@ -202,7 +202,8 @@ impl Core {
     /// Writes the records that have been pending since recovery.
     pub(super) fn write_pending(&mut self, out: &mut Outbox) {
         if core::mem::take(&mut self.promise_unwritten) {
-            let (ballot, chosen) = (self.state.promised, self.log.commit());
+            let ballot = self.state.promised;
+            let chosen = self.log.commit();
             let body = promise_body(ballot, chosen).into();
             self.promise_lsn = out.write(Write::Vote { ballot, body });
         }
@@ -236,7 +237,8 @@ impl Core {
     /// has only one entry per slot. An entry already present from an earlier ballot is not rewritten: a few bytes
     /// re-accept a whole range, which spares a slow disk.
     pub(super) fn accept(&mut self, entry: Entry, out: &mut Outbox) {
-        let (index, accepted) = (entry.index, self.state.promised);
+        let index = entry.index;
+        let accepted = self.state.promised;
         invariant!(I131, entry.ballot <= accepted, "{} under {accepted}", entry.ballot);
         let chosen = self.log.commit();
         let is_present =

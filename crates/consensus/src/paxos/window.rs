@@ -174,7 +174,8 @@ mod tests {
     }
 
     fn slot(index: u64, round: u64) -> AcceptedSlot {
-        let (kind, body) = (EntryKind::Command, Bytes::from_static(b"ten bytes."));
+        let kind = EntryKind::Command;
+        let body = Bytes::from_static(b"ten bytes.");
         let entry = Entry { index: Index(index), ballot: ballot(1), kind, log_time: 0, body };
         AcceptedSlot { entry, accepted: ballot(round), lsn: Lsn::ZERO }
     }

@@ -244,7 +244,8 @@ impl Raft {
         let me = self.core.me;
         self.core.promise(self.core.state.term + 1, Some(me), out);
         self.core.backoff.on_written(now);
-        let (tally, deadline) = (Tally::default(), now + self.core.retry_timeout());
+        let tally = Tally::default();
+        let deadline = now + self.core.retry_timeout();
         let candidate = Candidate { tally, forced, deadline };
         candidate.request_votes(&self.core, |_| true, out);
         self.role = Role::Candidate(candidate);

@@ -115,7 +115,8 @@ impl Raft {
         let mine = self.core.log.last();
         if mutant!(PulledEntriesAcknowledged, false, true) {
             let matched = mine.index;
-            let (term, leader) = (mine.ballot.round, mine.ballot.node);
+            let term = mine.ballot.round;
+            let leader = mine.ballot.node;
             let after = self.core.log.written(matched).max(self.core.promise_lsn);
             self.core.send_in(term, leader, Content::AppendResponse { matched }, after, out);
         }

@@ -40,7 +40,8 @@ const BOOTSTRAP_TERM: u64 = 1;
 
 fn read_vote(body: Bytes) -> Result<(u64, Option<NodeId>), CodecError> {
     let mut reader = vote_reader(body, VOTE_VERSION)?;
-    let (term, vote) = (reader.u64()?, NodeId(reader.u64()?));
+    let term = reader.u64()?;
+    let vote = NodeId(reader.u64()?);
     reader.finish()?;
     Ok((term, Some(vote).filter(|vote| *vote > NodeId::ZERO)))
 }

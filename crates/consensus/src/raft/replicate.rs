@@ -120,7 +120,8 @@ impl Raft {
         }
         let matched = entries.last().map_or(prev.index, |entry| entry.index);
         for entry in entries {
-            let (index, held) = (entry.index, follower.state.held);
+            let index = entry.index;
+            let held = follower.state.held;
             let known = core.log.place(index).is_some_and(|p| p.ballot == entry.ballot);
             let known = mutant!(AppendTruncatesMatchingLog, known, false);
             if !known && core.log.put(entry, out) {

@@ -87,7 +87,8 @@ pub(crate) trait Elect: Roles {
             return None;
         }
         self.leave_role(None, out);
-        let (core, mut tally) = (self.core_mut(), Tally::default());
+        let core = self.core_mut();
+        let mut tally = Tally::default();
         tally.note(core.me, true);
         Some((tally, now + core.random(core.timing.heartbeat)))
     }

@@ -109,7 +109,8 @@ impl<P: PeerState> Leader<P> {
         core: &Core<impl ProtocolState>,
         change: Change,
     ) -> Result<Members, ChangeError> {
-        let (last, log) = (core.newest_place().index, &core.log);
+        let last = core.newest_place().index;
+        let log = &core.log;
         let own = |id| Fitness { live: id == core.me, matched: last };
         let fitness = |id| self.peers.fitness(id, now, core.timing).unwrap_or_else(|| own(id));
         core.named().changed(change, (log.commit(), last, self.serves(log)), fitness)

@@ -44,7 +44,8 @@ pub(crate) fn check_voters(kind: ProtocolKind, setup: &Setup) -> Result<(), Open
 /// Checks that entries are contiguous from the base, ballots and clocks never decrease, no round exceeds the promised
 /// one, and a stale log is empty.
 pub(crate) fn check_contiguous(stable: &Stable, round: u64) -> Result<(), OpenError> {
-    let (mut before, mut log_time) = (stable.base, stable.base_log_time);
+    let mut before = stable.base;
+    let mut log_time = stable.base_log_time;
     for entry in &stable.entries {
         let dense = entry.index == before.index.next() && stable.stale.is_none();
         if !dense || entry.ballot < before.ballot || entry.log_time < log_time {

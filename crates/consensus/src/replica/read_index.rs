@@ -78,7 +78,8 @@ impl<N, R: Ord> IndexBatches<N, R> {
     /// Starts the next batch if it is due. Calls `name` only then.
     fn begin(&mut self, now: Time, name: impl FnOnce() -> N) -> Option<&N> {
         self.due().filter(|due| *due <= now)?;
-        let (name, readers) = (name(), core::mem::take(&mut self.waiting));
+        let name = name();
+        let readers = core::mem::take(&mut self.waiting);
         self.running.push_back(IndexBatch { name, began: now, readers });
         self.running.back().map(|batch| &batch.name)
     }

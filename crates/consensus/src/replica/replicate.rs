@@ -176,7 +176,8 @@ pub(crate) trait Replicate: Roles {
         };
         let Some(progress) = leader.progress(heard.from) else { return };
         progress.hear(heard.at, heard.non_voting);
-        let (log, newest) = (&core.log, core.trim.checkpoint());
+        let log = &core.log;
+        let newest = core.trim.checkpoint();
         match log.at_or_below(near).filter(|_| tried >= log.first()) {
             Some(agree) if progress.on_reject(tried, agree.index) => sometimes!(AppendRejected),
             None if progress.on_behind(tried, log.first(), newest) => {

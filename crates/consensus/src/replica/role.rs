@@ -96,8 +96,8 @@ pub(crate) trait Roles: Sized {
     fn follow(&mut self, now: Time, leader: Option<NodeId>, out: &mut Outbox) {
         self.leave_role(leader, out);
         let core = self.core_mut();
-        let (heard, deadline) =
-            (leader.map(|_| now), Some(now + core.random(core.timing.election)));
+        let heard = leader.map(|_| now);
+        let deadline = Some(now + core.random(core.timing.election));
         self.set_follower(Follower { leader, heard, deadline, ..Follower::default() });
     }
 

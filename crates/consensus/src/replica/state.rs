@@ -163,7 +163,8 @@ impl<S: ProtocolState> Core<S> {
     /// node's groups at different times, so that on a slow disk each waits for the sync of another.
     pub(crate) fn succession_delay(&self, lost: NodeId) -> Duration {
         let order = |id: NodeId| (id < lost, id);
-        let (mut before_me, mut others) = (0, 0);
+        let mut before_me = 0;
+        let mut others = 0;
         for id in self.members().voters().into_iter().filter(|id| ![lost, self.me].contains(id)) {
             others += 1;
             before_me += u32::from(order(id) < order(self.me));

@@ -152,7 +152,8 @@ impl Replica for Zab {
 impl Zab {
     /// Until its history is committed, a leader reports itself as `leader` but not `leads`.
     pub(crate) fn status(&self) -> Status {
-        let (log, accepted) = (&self.core.log, self.core.accepted_here());
+        let log = &self.core.log;
+        let accepted = self.core.accepted_here();
         // A log that is in sync is a prefix of the leader's.
         let confirmed = if accepted { log.durable() } else { log.commit().min(log.durable()) };
         let status = self.common_status(confirmed);

@@ -49,7 +49,8 @@ impl Zab {
         else {
             return;
         };
-        let (from, goal) = (*from, *goal);
+        let from = *from;
+        let goal = *goal;
         if mutant!(ZabLeadsWithoutHistory, !self.core.holds(goal.last), false) {
             return self.core.send(from, Content::Pull { near }, self.core.after_promise(), out);
         }

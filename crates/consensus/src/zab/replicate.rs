@@ -26,7 +26,8 @@ impl Replicate for Zab {
         invariant!(I144, leader.established, "proposes before its history is committed");
         let log = &mut self.core.log;
         let log_time = leader.log_time(now, log.log_time());
-        let (ballot, index) = (self.core.state.promised, log.last().index.next());
+        let ballot = self.core.state.promised;
+        let index = log.last().index.next();
         let cut = log.put(Entry { index, ballot, kind, log_time, body }, out);
         invariant!(I143, !cut, "a leader rewrote {index}");
     }
@@ -92,7 +93,8 @@ impl Zab {
         if core.log.place(prev.index) != Some(prev) {
             return core.reject(from, prev, out);
         }
-        let (last, epoch) = (core.log.last().index, core.state.promised);
+        let last = core.log.last().index;
+        let epoch = core.state.promised;
         let own = |entry: &Entry| entry.ballot.round < epoch.round || entry.ballot == epoch;
         if !entries.iter().all(own) {
             return out.drop_message("an entry of another leader of the epoch");
@@ -198,7 +200,8 @@ impl Leader {
     pub(super) fn send_tick(&mut self, to: NodeId, core: &Core, out: &mut Outbox) {
         let Some(peer) = self.peers.get_mut(&to) else { return };
         let content = if self.established && peer.stage == SyncStage::Synced {
-            let (commit, round) = (core.log.commit(), self.rounds.newest());
+            let commit = core.log.commit();
+            let round = self.rounds.newest();
             peer.progress.commit_sent =
                 peer.progress.commit_sent.max(commit.min(peer.progress.next().prev()));
             Content::UpToDate { commit, round }
@@ -219,7 +222,8 @@ impl PeerProgress {
 /// Sends the entries that a follower lacks; to an observer, only committed ones. Also sends a new commit index, so
 /// that the follower's clients need not wait for the next tick.
 fn send_proposals(to: NodeId, peer: &mut PeerProgress, core: &Core, out: &mut Outbox) {
-    let (progress, commit) = (&mut peer.progress, core.log.commit());
+    let progress = &mut peer.progress;
+    let commit = core.log.commit();
     let observer = progress.is_non_voting();
     let last = if observer { commit } else { core.log.last().index };
     if out.has_capacity(to) {

@@ -12,7 +12,8 @@ impl Restore for Zab {
     /// The checkpoint's epoch must be promised on disk, or a later one. A log that is not in sync may come from a
     /// failed epoch, so committed state replaces it wherever it ends (SNAP).
     fn takes(&self, place: Place) -> bool {
-        let (core, log) = (&self.core, &self.core.log);
+        let core = &self.core;
+        let log = &self.core.log;
         let fits = log.takes(place) || !core.in_sync() && place.index > log.commit();
         place.ballot.round <= self.core.state.durable_epoch && fits
     }

@@ -19,7 +19,8 @@ fn far(kind: ProtocolKind, round_trip: u32, rate: u64, sync: u32) -> Far {
 fn write(far: &mut Far, count: u32, bytes: usize, every: Duration) {
     let body = Bytes::from(vec![7; bytes]);
     for _ in 0..count {
-        let (id, body) = (far.world.ask(), body.clone());
+        let id = far.world.ask();
+        let body = body.clone();
         far.turn(1, Input::Propose { id, kind: EntryKind::Command, body });
         far.run(every);
     }
@@ -90,9 +91,11 @@ fn lagging_follower_receives_missing_entries_once() {
         far.links.rate = 1_000_000;
         far.world.restart(3);
         far.reconnect(1, 3);
-        let (before, began) = (far.bytes(1, 3), far.world.now);
+        let before = far.bytes(1, 3);
+        let began = far.world.now;
         let end = settle(&mut far);
-        let (bytes, wanted) = (far.bytes(1, 3) - before, 200 * 100_000);
+        let bytes = far.bytes(1, 3) - before;
+        let wanted = 200 * 100_000;
         assert!(bytes < wanted * 23 / 20, "{kind:?}: {bytes} bytes for {wanted}");
         let took = end.since(began);
         assert!(took < Duration::from_secs(23), "{kind:?}: {took:?} for 20 s of bytes");
@@ -108,7 +111,8 @@ fn reconnect_resends_only_the_entries_in_flight() {
         far.run(MS * 1_000);
         far.reconnect(1, 3);
         settle(&mut far);
-        let (bytes, wanted) = (far.bytes(1, 3), 100 * 100_000);
+        let bytes = far.bytes(1, 3);
+        let wanted = 100 * 100_000;
         assert!(bytes < wanted + (10 << 20), "{kind:?}: {bytes} bytes for {wanted}");
     }
 }
@@ -122,7 +126,8 @@ fn lost_entries_are_resent_once_with_slow_disks() {
         far.reconnect(1, 3);
         write(&mut far, 10, 10_000, MS * 100);
         settle(&mut far);
-        let (bytes, wanted) = (far.bytes(1, 3), 20 * 10_000);
+        let bytes = far.bytes(1, 3);
+        let wanted = 20 * 10_000;
         assert!(bytes < wanted + 100_000, "{kind:?}: {bytes} bytes for {wanted}");
     }
 }
@@ -167,7 +172,8 @@ fn commit_index_is_not_delayed_behind_queued_entries() {
         let mut behind = 0;
         for _ in 0..100 {
             far.run(MS * 10);
-            let (commit, last) = (commit(&mut far, 3), held(&mut far));
+            let commit = commit(&mut far, 3);
+            let last = held(&mut far);
             behind = behind.max(last.0 - commit.0);
         }
         assert!(behind <= 1, "{kind:?}: {behind} entries are here and not known to be chosen");

@@ -23,7 +23,8 @@ fn propose(world: &mut World, count: usize, size: usize) {
     let body = Bytes::from(vec![0; size]);
     let mut seen = Vec::new();
     for _ in 0..count {
-        let (id, body) = (world.ask(), body.clone());
+        let id = world.ask();
+        let body = body.clone();
         world.step(1, Input::Propose { id, kind: EntryKind::Command, body }, &mut seen);
     }
     world.end_turn(1, &mut seen);

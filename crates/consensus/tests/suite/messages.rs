@@ -62,8 +62,11 @@ fn samples() -> Vec<(Content, &'static [u8])> {
 
 /// A non-voting replica adds 128 to the tags of the messages that a leader counts.
 fn non_voting_samples() -> Vec<(Content, &'static [u8])> {
-    let (tried, near) = (Index(9), PLACE);
-    let (held, matched, round) = (Index(9), Index(8), 4);
+    let tried = Index(9);
+    let near = PLACE;
+    let held = Index(9);
+    let matched = Index(8);
+    let round = 4;
     vec![
         (Content::AppendResponse { matched: Index(9) }, &[1, 1, 134, 7, 9]),
         (Content::Reject { tried, near }, &[1, 1, 135, 7, 9, 5, 2, 0xac, 2]),
@@ -172,7 +175,8 @@ fn decoder_rejects_invalid_field_values() {
 /// their way to replicas in every role.
 #[test]
 fn random_and_corrupted_messages_never_panic_a_replica() {
-    let (mut understood, mut refused) = (0, 0);
+    let mut understood = 0;
+    let mut refused = 0;
     for (seed, kind) in
         (0..400).flat_map(|seed| ProtocolKind::ALL.iter().map(move |it| (seed, *it)))
     {

@@ -81,7 +81,8 @@ fn both_write(non_voting: bool) -> World {
 
 /// A tick of `a` that only `b` hears, and what follows until `a` commits.
 fn tick_between(world: &mut World, a: u64, b: u64) {
-    let (both, before) = ([NodeId(a), NodeId(b)], world.node(a).commit);
+    let both = [NodeId(a), NodeId(b)];
+    let before = world.node(a).commit;
     world.now += TIMING.heartbeat;
     world.turn(a, Input::Tick);
     while !world.net.is_empty() && world.node(a).commit == before {
@@ -96,7 +97,8 @@ fn tick_between(world: &mut World, a: u64, b: u64) {
 #[test]
 fn counting_a_wiped_replica_commits_two_entries_at_one_index() {
     let mut world = both_write(false);
-    let (first, third) = (committed(&mut world, 1), committed(&mut world, 3));
+    let first = committed(&mut world, 1);
+    let third = committed(&mut world, 3);
     assert_eq!((first.len(), third.len()), (2, 2));
     assert_ne!(first[1], third[1], "what n1 acknowledged is lost");
 }
@@ -254,7 +256,8 @@ fn wiped_replica_does_not_commit_from_the_leaders_old_match_index() {
     let ballot = base::Ballot::new(0, NodeId(3));
     let kind = consensus::entry::EntryKind::Command;
     let other = Entry { index: Index(1), ballot, kind, log_time: 0, body: "other".into() };
-    let (prev, commit) = (Place::default(), Index(0));
+    let prev = Place::default();
+    let commit = Index(0);
     inject(&mut world, 3, 2, 0, Content::Append { prev, commit, entries: vec![other] });
     inject(&mut world, 1, 2, 1, Content::Heartbeat { commit: Index(1), round: 0 });
     assert_eq!(world.node(2).commit, Index(0));

@@ -38,7 +38,8 @@ fn wake(world: &mut World, id: u64, term: u64, vote: u64, terms: &[u64]) {
     body.extend(term.to_le_bytes());
     body.extend(vote.to_le_bytes());
     let vote = Write::Vote { ballot: Ballot::new(term, NodeId(vote)), body: body.into() };
-    let (cut, committed) = (false, Index::ZERO);
+    let cut = false;
+    let committed = Index::ZERO;
     let entries = entries(terms).into_iter().map(|entry| Write::Entry { entry, cut, committed });
     let node = world.node(id);
     node.disk = (1..).map(Lsn).zip(std::iter::once(vote).chain(entries)).collect();

@@ -112,7 +112,8 @@ fn new_leader_adopts_the_value_accepted_under_the_highest_ballot() {
     world.propose(2, "newer");
     world.net.clear();
     let second = ballot(&mut world, 2);
-    let (older, newer) = (at(&mut world, 1, 2), at(&mut world, 2, 2));
+    let older = at(&mut world, 1, 2);
+    let newer = at(&mut world, 2, 2);
     assert!(older.ballot < newer.ballot && newer.ballot == second);
     lead_alone(&mut world, 3, &[4, 5]);
     assert_eq!(at(&mut world, 3, 2), newer, "n1 says the older one, n2 the newer");
@@ -141,7 +142,8 @@ fn new_leader_fills_a_gap_with_a_no_op() {
     world.turn(3, Input::Campaign);
     world.settle();
     let own = ballot(&mut world, 3);
-    let (hole, kept) = (at(&mut world, 3, 2), at(&mut world, 3, 3));
+    let hole = at(&mut world, 3, 2);
+    let kept = at(&mut world, 3, 3);
     assert_eq!((hole.kind, hole.ballot, hole.body.len()), (EntryKind::NoOp, own, 0));
     assert_eq!((kept.ballot, &kept.body[..]), (first, &b"n2 gets it"[..]));
     assert!(
@@ -171,7 +173,8 @@ fn proposal_of_a_deposed_leader_is_replaced_by_a_no_op() {
     in_vain(&mut world);
     world.turn(3, Input::Campaign);
     world.settle_without(&[2]);
-    let (opening, late) = (at(&mut world, 3, 2), at(&mut world, 3, 3));
+    let opening = at(&mut world, 3, 2);
+    let late = at(&mut world, 3, 3);
     assert_eq!((opening.kind, opening.ballot), (EntryKind::Open, second));
     assert_eq!((late.kind, &late.body[..]), (EntryKind::NoOp, &b""[..]));
     assert_eq!(world.node(1).commit, Index(4));
@@ -201,7 +204,9 @@ fn reaccepting_stored_slots_takes_one_small_write() {
     let second = ballot(&mut world, 2);
     let again = |it: &&(base::Lsn, Write)| matches!(it.1, Write::Again { .. });
     let written = world.node(2).disk.iter().find(again).map(|(_, write)| write.clone());
-    let (first_place, last, committed) = (Index(2), Index(9), Index(1));
+    let first_place = Index(2);
+    let last = Index(9);
+    let committed = Index(1);
     let expected = Write::Again { first: first_place, last, accepted: second, committed };
     assert_eq!(written, Some(expected));
     assert_eq!(slots(&mut world, 2), before + 1, "the opening is new");
@@ -273,7 +278,8 @@ fn leader_rejects_proposals_as_busy_when_the_slot_window_is_full() {
     let mut world = led_by(1, 3);
     let mut seen = Vec::new();
     let id = world.ask();
-    let (kind, body) = (EntryKind::Command, bytes::Bytes::new());
+    let kind = EntryKind::Command;
+    let body = bytes::Bytes::new();
     for _ in 0..base::limits::WINDOW_SLOTS_MAX {
         world.step(1, Input::Propose { id, kind, body: body.clone() }, &mut seen);
     }
@@ -293,7 +299,8 @@ fn behind_a_long_log(reaches: bool) -> World {
     let mut world = led_by(1, 3);
     let mut seen = Vec::new();
     let id = world.ask();
-    let (kind, body) = (EntryKind::Command, bytes::Bytes::from_static(b"x"));
+    let kind = EntryKind::Command;
+    let body = bytes::Bytes::from_static(b"x");
     for _ in 0..10_000 {
         world.step(1, Input::Propose { id, kind, body: body.clone() }, &mut seen);
     }
@@ -366,8 +373,10 @@ fn an_acceptor_waits_for_a_live_proposer_to_receive_a_large_promise() {
         world.now += TIMING.election * 2;
         world.turn(3, Input::Campaign);
         world.settle();
-        let (now, acceptor) = (world.now, world.replica(2));
-        let (ballot, last) = (acceptor.status().ballot, acceptor.last());
+        let now = world.now;
+        let acceptor = world.replica(2);
+        let ballot = acceptor.status().ballot;
+        let last = acceptor.last();
         assert_eq!(ballot.node, NodeId(3));
         let is_promise_large = acceptor.is_promise_large();
         let own = LocalStatus {
@@ -396,7 +405,8 @@ fn an_acceptor_waits_for_a_live_proposer_to_receive_a_large_promise() {
 #[test]
 fn large_promise_is_split_and_a_lost_part_is_requested_again() {
     let mut world = behind_a_long_log(false);
-    let (mut parts, mut lost) = (0, false);
+    let mut parts = 0;
+    let mut lost = false;
     while !world.replica(3).status().leads {
         if world.net.is_empty() {
             world.now = world.replica(3).deadline().unwrap();

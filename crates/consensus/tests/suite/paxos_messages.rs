@@ -9,13 +9,18 @@ use consensus::message::paxos::{Accepted, Content, Message};
 const BALLOT: Ballot = Ballot { round: 7, node: NodeId(1) };
 
 fn entry(index: u64) -> Entry {
-    let (ballot, body) = (Ballot::new(5, NodeId(2)), Bytes::from_static(b"x"));
+    let ballot = Ballot::new(5, NodeId(2));
+    let body = Bytes::from_static(b"x");
     Entry { index: Index(index), ballot, kind: EntryKind::Command, log_time: 9, body }
 }
 
 fn samples() -> Vec<(bool, Content, &'static [u8])> {
-    let (commit, from, forced) = (Index(300), Index(4), true);
-    let (held, matched, round) = (Index(9), Index(8), 4);
+    let commit = Index(300);
+    let from = Index(4);
+    let forced = true;
+    let held = Index(9);
+    let matched = Index(8);
+    let round = 4;
     let slots = vec![Accepted { accepted: Ballot::new(6, NodeId(3)), entry: entry(11) }];
     let promise =
         Content::Promise { from, upto: Index(12), last: Index(13), commit: Index(9), slots };

@@ -28,7 +28,8 @@ fn runs() -> Vec<Run> {
 /// Everything that was ever accepted: by which node, what, under which ballot.
 fn accepted(run: &Run) -> Vec<(usize, Entry, Ballot)> {
     let of = |(node, disk): (usize, &Vec<Write>)| {
-        let (mut here, mut all) = (BTreeMap::new(), Vec::new());
+        let mut here = BTreeMap::new();
+        let mut all = Vec::new();
         for write in disk {
             match write {
                 Write::Slot { entry, accepted, .. } => {
@@ -79,7 +80,8 @@ fn only_a_value_that_has_been_proposed_is_chosen() {
 #[test]
 fn only_a_single_value_is_chosen() {
     for run in runs() {
-        let (accepted, committed) = (accepted(&run), committed(&run));
+        let accepted = accepted(&run);
+        let committed = committed(&run);
         for (node, entry, ballot) in &accepted {
             let same = |it: &&(usize, Entry, Ballot)| it.1.index == entry.index && it.2 == *ballot;
             let others = accepted.iter().filter(same).filter(|it| it.0 != *node).count();

@@ -133,8 +133,17 @@ impl Run {
         world.retain(Retention { entries, pinned_bytes, ..Retention::default() });
         world.nodes.values_mut().for_each(|node| node.slow_disk = true);
         let weights = *prng.pick(tempers).unwrap();
-        let (committed, rounds, leaders, reads) = Default::default();
-        Self { world, prng, committed, rounds, leaders, reads, faults: true, weights, cut: None }
+        Self {
+            world,
+            prng,
+            committed: Default::default(),
+            rounds: Default::default(),
+            leaders: Default::default(),
+            reads: Default::default(),
+            faults: true,
+            weights,
+            cut: None,
+        }
     }
 
     /// Says how often the members changed.
@@ -364,7 +373,8 @@ impl Run {
         }
         let node = self.world.node(id);
         let Some(replica) = &node.replica else { return };
-        let (status, held) = (replica.status(), node.checkpoint.place.index);
+        let status = replica.status();
+        let held = node.checkpoint.place.index;
         assert!(status.first <= held.next(), "n{id} forgot what its checkpoint at {held} lacks");
         if status.leads {
             let ballot = status.ballot;
@@ -458,7 +468,8 @@ impl Run {
 
     /// What a log in memory does not hold was chosen: `check` saw it.
     fn check_one_log(&self) {
-        let (members, ends) = (self.members(), self.ends());
+        let members = self.members();
+        let ends = self.ends();
         assert!(ends.windows(2).all(|pair| pair[0] == pair[1]), "all logs are one: {ends:?}");
         // What an acceptor holds beyond that was left by a leader that is gone.
         let (last, _) = ends[0];

@@ -278,7 +278,8 @@ fn clients(world: Delayed, node: u64, clients: usize) -> Seen {
     let mut starts: Vec<Time> =
         (0..clients).map(|_| net.world.now + prng.span(Duration::ZERO, round)).collect();
     starts.sort_unstable();
-    let (mut seen, before) = (Seen { took: Vec::new(), sent: 0 }, net.sent);
+    let mut seen = Seen { took: Vec::new(), sent: 0 };
+    let before = net.sent;
     let mut starts = starts.into_iter().peekable();
     loop {
         let next = starts.peek().copied().unwrap_or(end);
@@ -357,7 +358,8 @@ fn read_at_a_non_voting_follower_needs_confirmation_by_another_voter() {
 #[test]
 fn read_latency_is_bounded_on_a_slow_network_with_jitter() {
     for kind in ProtocolKind::ALL {
-        let (delay, jitter) = (Duration::from_millis(250), Duration::from_millis(250));
+        let delay = Duration::from_millis(250);
+        let jitter = Duration::from_millis(250);
         for readers in [1, 16] {
             let took = clients(far(*kind, 5, delay, jitter), 2, readers).took;
             let worst = took.iter().max().expect("they have read");

@@ -296,8 +296,9 @@ fn losing_candidate_follows_the_winner_of_the_same_epoch() {
         }
     }
     let promised = |world: &mut World, id: u64| world.replica(id).status().ballot;
-    let (one, two, three) =
-        (promised(&mut world, 1), promised(&mut world, 2), promised(&mut world, 3));
+    let one = promised(&mut world, 1);
+    let two = promised(&mut world, 2);
+    let three = promised(&mut world, 3);
     assert_eq!((one, two), (Ballot::new(1, NodeId(1)), Ballot::new(1, NodeId(2))));
     assert_eq!(three, one, "first come, first served");
     world.net.retain(|flight| !matches!(content(flight), Content::Claim { .. }));

@@ -10,14 +10,20 @@ const EPOCH: Ballot = Ballot { round: 7, node: NodeId(1) };
 const PLACE: Place = Place { ballot: Ballot { round: 5, node: NodeId(2) }, index: Index(10) };
 
 fn entry(index: u64) -> Entry {
-    let (ballot, body) = (Ballot::new(5, NodeId(2)), Bytes::from_static(b"x"));
+    let ballot = Ballot::new(5, NodeId(2));
+    let body = Bytes::from_static(b"x");
     Entry { index: Index(index), ballot, kind: EntryKind::Command, log_time: 9, body }
 }
 
 fn samples() -> Vec<(Content, &'static [u8])> {
     let history = History { accepted: Ballot::new(6, NodeId(3)), last: PLACE };
-    let (prev, commit, matched, entries) = (PLACE, Index(300), Index(9), vec![entry(11)]);
-    let (held, round, index) = (Index(9), 4, Index(9));
+    let prev = PLACE;
+    let commit = Index(300);
+    let matched = Index(9);
+    let entries = vec![entry(11)];
+    let held = Index(9);
+    let round = 4;
+    let index = Index(9);
     let pulled = Content::Pulled { prev, last: PLACE, entries: entries.clone() };
     vec![
         (Content::Claim { history }, &[3, 1, 1, 7, 1, 6, 3, 5, 2, 10]),

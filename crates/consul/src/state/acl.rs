@@ -65,7 +65,9 @@ impl Table {
             text: String::new(),
             rules: [Key, Service, Node, Session, Event, Agent, Acl, Operator].map(rule).into(),
         };
-        let (accessor, secret, description) = (ANONYMOUS, Secret::of(""), "Anonymous Token".into());
+        let accessor = ANONYMOUS;
+        let secret = Secret::of("");
+        let description = "Anonymous Token".into();
         let anonymous = Token {
             accessor,
             secret,

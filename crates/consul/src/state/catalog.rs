@@ -182,7 +182,8 @@ impl Table {
             .iter()
             .filter_map(|row| row.check())
         {
-            let (service_name, service_tags) = (service.name.clone(), service.tags.clone());
+            let service_name = service.name.clone();
+            let service_tags = service.tags.clone();
             self.set_check(Check { service_name, service_tags, ..check.clone() });
         }
         old_name
@@ -250,8 +251,11 @@ impl Table {
         }
         for (node, port) in members {
             self.set_agent(node, true);
-            let (node, id, name) = (node.name.clone(), MEMBERS.into(), MEMBERS.into());
-            let (weight_passing, weight_warning) = (1, 1);
+            let node = node.name.clone();
+            let id = MEMBERS.into();
+            let name = MEMBERS.into();
+            let weight_passing = 1;
+            let weight_warning = 1;
             self.set_service(Service {
                 node,
                 id,

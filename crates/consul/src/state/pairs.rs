@@ -60,7 +60,8 @@ impl Table {
             }
             Verb::CheckNotExists if old.is_some() => return Err(Refusal::Exists),
             Verb::GetOrEmpty if old.is_none() => {
-                let (zero, value) = (Revision::ZERO, Value::Pair(Pair::default()));
+                let zero = Revision::ZERO;
+                let value = Value::Pair(Pair::default());
                 return Ok(Vec::from([Row { key, created: zero, modified: zero, value }.into()]));
             }
             Verb::GetTree => {

@@ -62,7 +62,8 @@ impl Table {
 
     /// Removes a session, releases or deletes its pairs, and starts their lock delay.
     pub(super) fn end_session(&mut self, session: &Session) {
-        let (key, held) = (key::of(key::SESSIONS, session.id), key::held_by(session.id));
+        let key = key::of(key::SESSIONS, session.id);
+        let held = key::held_by(session.id);
         let mut delay = 0;
         for row in self.linked(&held) {
             base::sometimes!(LockLostWithSession);

@@ -186,7 +186,8 @@ impl Table {
 
     /// Stores a row as it is, and returns the one before.
     pub(super) fn store(&mut self, row: Row) -> Option<Arc<Row>> {
-        let (encoded, key) = (encode(&row), row.key.clone());
+        let encoded = encode(&row);
+        let key = row.key.clone();
         let slot = Slot {
             key: key.clone(),
             row: row.into(),

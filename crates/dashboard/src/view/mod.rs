@@ -60,7 +60,8 @@ impl Survey {
     /// The JSON text of the view.
     pub fn view(&self) -> String {
         let facts = self.facts();
-        let (health, doctor) = (&facts.health, checks::cluster(&facts));
+        let health = &facts.health;
+        let doctor = checks::cluster(&facts);
         let finding = |(check, Finding { severity, problem, impact, remedy }): &(&str, Finding)| json!({ "severity": severity.word(), "check": check, "problem": problem, "impact": impact, "remedy": remedy });
         let samples =
             self.reports.iter().map(|(id, (_, it))| (self.ahead_ms(*id) / 1000, &it.samples[..]));
@@ -86,9 +87,11 @@ impl Survey {
     }
 
     fn facts(&self) -> ClusterFacts {
-        let (mut metrics, mut hashes) = (BTreeMap::new(), BTreeMap::new());
+        let mut metrics = BTreeMap::new();
+        let mut hashes = BTreeMap::new();
         for (id, (arrived_ms, report)) in &self.reports {
-            let (asked, answered) = (self.at_ms as f64 / 1000.0, *arrived_ms as f64 / 1000.0);
+            let asked = self.at_ms as f64 / 1000.0;
+            let answered = *arrived_ms as f64 / 1000.0;
             metrics.insert(*id, MemberMetrics::read(&report.metrics, asked, answered));
             let is_holder = self.members.iter().any(|it| it.id == *id && !it.is_standby);
             hashes.extend(report.hash.filter(|_| is_holder).map(|hash| (*id, hash)));

@@ -35,7 +35,8 @@ pub(super) fn nodes(survey: &Survey, facts: &ClusterFacts) -> Value {
     let node = |node: &NodeHealth| {
         let NodeSummary { address, state, shards, leads, behind } = facts.health.summarize(node);
         let member = &node.member;
-        let (report, metrics) = (survey.report(member.id), facts.metrics.get(&member.id));
+        let report = survey.report(member.id);
+        let metrics = facts.metrics.get(&member.id);
         let disk = metrics.and_then(|it| it.disk);
         json!({
             "name": node.name(),

@@ -37,7 +37,8 @@ fn found(
         return (*is_complete || !cluster.health.cluster_status.as_ref()?.has_consul())
             .then(Vec::new);
     }
-    let (least, count) = (if *is_complete { "" } else { "at least " }, names.len());
+    let least = if *is_complete { "" } else { "at least " };
+    let count = names.len();
     let problem = if count == 1 { one } else { several };
     let problem = format!("{least}{count} {problem} ({})", listed(names));
     Some(vec![Finding::new(Severity::Notice, problem, impact, remedy)])

@@ -185,8 +185,15 @@ pub(super) mod tests {
         let metrics = responding.map(|node| (node.member.id, MemberMetrics::default())).collect();
         let mut health = ClusterHealth::new(nodes, "raft", Some(cluster_status));
         health.upgrade = Some(Upgrade { current: 1, target: 1, awaited: Vec::new() });
-        let (hashes, without_roles, authority, obstacles, unmonitored) = Default::default();
-        ClusterFacts { health, metrics, hashes, without_roles, authority, obstacles, unmonitored }
+        ClusterFacts {
+            health,
+            metrics,
+            hashes: Default::default(),
+            without_roles: Default::default(),
+            authority: Default::default(),
+            obstacles: Default::default(),
+            unmonitored: Default::default(),
+        }
     }
 
     #[test]

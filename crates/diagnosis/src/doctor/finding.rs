@@ -68,7 +68,8 @@ pub struct DoctorReport {
 impl DoctorReport {
     /// Runs every check.
     pub(super) fn new<F>(checks: &[Check<F>], facts: &F, remark: Option<String>) -> Self {
-        let (mut findings, mut unknown) = (Vec::new(), Vec::new());
+        let mut findings = Vec::new();
+        let mut unknown = Vec::new();
         for (name, judge) in checks {
             match judge(facts) {
                 Some(found) => findings.extend(found.into_iter().map(|it| (*name, it))),

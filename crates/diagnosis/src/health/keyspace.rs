@@ -151,14 +151,17 @@ impl Replicas {
 
 impl KeyspaceHealth {
     fn new(name: &str, protocol: &str) -> Self {
-        let (name, protocol) = (name.to_owned(), protocol.to_owned());
+        let name = name.to_owned();
+        let protocol = protocol.to_owned();
         Self { name, protocol, spare: usize::MAX, ..Self::default() }
     }
 
     /// Adds a shard to the counts.
     fn add(&mut self, it: &Replicas) {
-        let (needed, perhaps) = (it.needed, it.there + it.unknown);
-        let (lost, unknown) = (perhaps < needed, it.there < needed && needed <= perhaps);
+        let needed = it.needed;
+        let perhaps = it.there + it.unknown;
+        let lost = perhaps < needed;
+        let unknown = it.there < needed && needed <= perhaps;
         self.shards += 1;
         self.lost += usize::from(lost);
         self.stalled += usize::from(lost && needed <= perhaps + it.stalled);

@@ -113,16 +113,15 @@ impl ClusterHealth {
         let state = keyspaces.iter().map(KeyspaceHealth::state).fold(least, HealthState::max);
         let spare = keyspaces.iter().map(|it| it.spare).min().unwrap_or_default();
         let hint = hint(state, &nodes);
-        let (has_users, upgrade, clusters, stale_source) = Default::default();
         Self {
             state,
             spare,
             problems,
             hint,
-            has_users,
-            upgrade,
-            clusters,
-            stale_source,
+            has_users: Default::default(),
+            upgrade: Default::default(),
+            clusters: Default::default(),
+            stale_source: Default::default(),
             nodes,
             keyspaces,
             cluster_status,
@@ -162,7 +161,8 @@ impl ClusterHealth {
     /// Names the clusters and their addresses, if there is more than one.
     pub fn split(&self) -> Option<String> {
         let each = self.clusters.iter().map(|(id, at)| format!("{id:x} at {}", at.join(", ")));
-        let (count, each) = (self.clusters.len(), each.collect::<Vec<_>>().join("; "));
+        let count = self.clusters.len();
+        let each = each.collect::<Vec<_>>().join("; ");
         (count > 1).then(|| format!("{count} clusters respond: {each}"))
     }
 
@@ -189,8 +189,8 @@ impl ClusterHealth {
         let is_plain = |urls: &[String]| {
             urls.iter().any(|url| url.starts_with("http://") && !is_loopback(url))
         };
-        let (plain_clients, plain_peers) =
-            (is_plain(&member.client_urls), is_plain(&member.peer_urls));
+        let plain_clients = is_plain(&member.client_urls);
+        let plain_peers = is_plain(&member.peer_urls);
         let advertised =
             OpenPorts { unverified_clients: plain_clients, plain_clients, plain_peers };
         let reported = self.cluster_status.as_ref().and_then(|it| it.open_ports.get(&member.id));
@@ -332,7 +332,8 @@ mod tests {
 
     /// A leader's report of the voters of a group, and of those that it reaches.
     fn led(group: u64, voters: &[u64], reached: &[u64]) -> Held {
-        let (voters, reached) = (voters.to_vec(), reached.to_vec());
+        let voters = voters.to_vec();
+        let reached = reached.to_vec();
         Held { group, leader: reached[0], voters, reached, ..Held::default() }
     }
 

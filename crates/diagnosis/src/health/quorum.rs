@@ -11,7 +11,8 @@ const SEARCHED_MAX: usize = 14;
 /// The usual quorums of these voters.
 pub(super) fn majorities(voters: &[u64]) -> Quorums {
     let majority = u32::try_from(voters.len() / 2 + 1).unwrap_or(u32::MAX);
-    let (members, weights) = (voters.to_vec(), vec![1; voters.len()]);
+    let members = voters.to_vec();
+    let weights = vec![1; voters.len()];
     Quorums { elect: majority, commit: majority, members, weights }
 }
 

@@ -66,7 +66,8 @@ impl<'a> TxnBudget<'a> {
     /// Counts a range, as if earlier operations of the transaction had deleted nothing.
     pub(crate) fn range(&mut self, store: &Store, query: &RangeQuery) -> Result<(), KvError> {
         let RangeQuery { range, revision, .. } = query;
-        let (at, fetched) = (revision.unwrap_or(store.revision()), range::fetched(query));
+        let at = revision.unwrap_or(store.revision());
+        let fetched = range::fetched(query);
         let reads_values = range::reads_values(query);
         let bytes = |kv: &Pair| if reads_values { kv.bytes() as usize } else { kv.key().len() };
         match range {

@@ -136,7 +136,8 @@ fn sort(pairs: &mut [Pair], query: &RangeQuery) {
 }
 
 fn compare(target: SortTarget, a: &Pair, b: &Pair) -> Ordering {
-    let (a, b) = (a.fields(), b.fields());
+    let a = a.fields();
+    let b = b.fields();
     match target {
         SortTarget::Key => a.key.cmp(b.key),
         SortTarget::Version => a.version.cmp(&b.version),

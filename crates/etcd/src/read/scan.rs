@@ -62,7 +62,8 @@ impl Scan {
 
     /// Returns the next pairs, stopping once their size reaches `bytes`. Empty at the end.
     pub fn next_part(&mut self, bytes: u64) -> Vec<KeyValue> {
-        let (mut part, mut sum) = (Vec::new(), 0);
+        let mut part = Vec::new();
+        let mut sum = 0;
         for pair in self.store.pairs(&self.range, self.at) {
             if self.left == 0 || sum >= bytes {
                 break;

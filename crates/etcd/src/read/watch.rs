@@ -119,7 +119,8 @@ impl Codec for WatchFilter {
     }
 
     fn take(reader: &mut Reader) -> Read<Self> {
-        let (range, flags) = (read_range(reader)?, read_flags(reader, 0b111, "watch flags")?);
+        let range = read_range(reader)?;
+        let flags = read_flags(reader, 0b111, "watch flags")?;
         let [no_put, no_delete, want_previous] = [1, 2, 4].map(|bit| flags & bit != 0);
         Ok(Self { range, no_put, no_delete, want_previous })
     }
@@ -146,7 +147,8 @@ pub(crate) fn changes(
     if from > store.revision() {
         return Ok(Page { events: Events::default(), next: from, visited: 0 });
     }
-    let (limit, end) = (revisions_max.max(1), store.revision().next());
+    let limit = revisions_max.max(1);
+    let end = store.revision().next();
     let keys_max = usize::try_from(end.0 - from.0).map_or(limit, |behind| behind.min(limit));
     // The revision after the last one that fits says where the next page begins.
     let page = match store.changes_by_key(&filter.range, from, limit.saturating_add(1), keys_max) {
@@ -172,7 +174,9 @@ fn page(
     end: Revision,
     mut visited: usize,
 ) -> Page<Events> {
-    let (mut batches, mut next, mut bytes) = (Vec::new(), end, 0u64);
+    let mut batches = Vec::new();
+    let mut next = end;
+    let mut bytes = 0u64;
     for (seen, (revision, changes, wanted)) in history.enumerate() {
         if seen >= limit {
             next = revision;

@@ -58,7 +58,8 @@ impl Codec for Change {
     }
 
     fn take(reader: &mut Reader) -> Read<Self> {
-        let (flags, kv) = (read_flags(reader, 0b11, "flags of a change")?, read_pair(reader)?);
+        let flags = read_flags(reader, 0b11, "flags of a change")?;
+        let kv = read_pair(reader)?;
         let deleted = flags & 1 != 0;
         let kv = if deleted { Pair::deletion(&kv.key, kv.modified, 0) } else { kv.into() };
         let previous = (flags & 2 != 0).then(|| read_pair(reader)).transpose()?;
@@ -106,7 +107,9 @@ fn write_result(out: &mut Vec<u8>, result: &OpResult) {
         OpResult::LeaseRenew => out.put_u8(10),
         // Other nodes never ask for parts, so this does not occur between them.
         OpResult::Scan(scan) => {
-            let (kvs, more, count) = (scan.clone().next_part(u64::MAX), scan.more(), scan.count());
+            let kvs = scan.clone().next_part(u64::MAX);
+            let more = scan.more();
+            let count = scan.count();
             write_result(out, &OpResult::Range(RangeResult { kvs, more, count }));
         }
         OpResult::Lease { status, keys } => {
@@ -250,7 +253,8 @@ mod tests {
             let nest =
                 |inner, _| OpResult::Txn(TxnResult { succeeded: true, results: vec![inner] });
             let result = Ok((0..depth).fold(OpResult::Put { previous: None }, nest));
-            let (response, mut bytes) = (Response { revision: Revision(2), result }, Vec::new());
+            let response = Response { revision: Revision(2), result };
+            let mut bytes = Vec::new();
             response.put(&mut bytes);
             assert_eq!(
                 Response::take(&mut Reader::new(bytes.into())).ok(),

@@ -39,7 +39,8 @@ pub struct ByRevision {
 
 impl ByRevision {
     fn next_batch(&mut self) {
-        let (mut batch, mut end) = (Vec::new(), None);
+        let mut batch = Vec::new();
+        let mut end = None;
         for (kept, number) in self.store.kept_from(&VersionCursor::default()).zip(0..) {
             let position = (kept.version.modified(), kept.sub_revision, number);
             if Some(position) > self.last && end.is_none_or(|end| position < end) {
@@ -89,7 +90,8 @@ impl Data {
     ) -> Result<(Self, u64), SnapshotError> {
         let by_key = sorted_by_key(versions);
         let sub_revisions = sub_revisions(versions, &by_key, compacted.unwrap_or_default());
-        let (mut store, mut orphans) = (StoreRestore::new(revision, compacted), 0);
+        let mut store = StoreRestore::new(revision, compacted);
+        let mut orphans = 0;
         let mut kept =
             by_key.iter().filter_map(|(it, at)| Some((it, (*sub_revisions.get(*at)?)?))).peekable();
         while let Some((StoredVersion { kv, deleted }, sub_revision)) = kept.next() {
@@ -103,7 +105,9 @@ impl Data {
                 }
                 leases.move_key(&kv.key, 0, lease);
             }
-            let (create, version, extension) = (kv.create, kv.version, Bytes::new());
+            let create = kv.create;
+            let version = kv.version;
+            let extension = Bytes::new();
             let pair =
                 || RestoredPair { create, version, lease, extension, value: kv.value.clone() };
             let restored =
@@ -140,7 +144,8 @@ fn sub_revisions(
         let is_obsolete = is_replaced || *deleted && kv.modified < compacted;
         all.get_mut(*at).into_iter().for_each(|it| *it = (!is_obsolete).then_some(0));
     }
-    let (mut revision, mut count) = (compacted, 0);
+    let mut revision = compacted;
+    let mut count = 0;
     for (version, slot) in versions.iter().zip(&mut all) {
         if slot.is_some() && version.kv.modified >= compacted {
             if version.kv.modified != revision {
@@ -180,7 +185,8 @@ mod tests {
     #[test]
     fn state_rebuilt_from_versions_is_equal_with_or_without_compacted_ones() {
         for seed in 0..200 {
-            let (mut data, mut prng) = (Data::default(), Prng::new(seed));
+            let mut data = Data::default();
+            let mut prng = Prng::new(seed);
             let mut meter = data.meter();
             (0..40).for_each(|_| drop(data.apply(&command(&mut prng), 0, &|| false, &mut meter)));
             let all: Vec<_> = data.by_revision().collect();

@@ -39,7 +39,8 @@ impl PartialData {
         let revision = Revision(read_number(head, "revision")?);
         let compacted = read_number(head, "compacted revision")?.checked_sub(1).map(Revision);
         refuse_if(compacted > Some(revision), "a compaction is in the future")?;
-        let (mut data, alarms) = (Data::default(), Vec::<Alarm>::take(head)?);
+        let mut data = Data::default();
+        let alarms = Vec::<Alarm>::take(head)?;
         refuse_if(!alarms.is_sorted_by(|one, other| one < other), "alarms are not in order")?;
         for alarm in alarms {
             data.alarms.change(&AlarmChange { alarm, raise: true });

@@ -77,7 +77,8 @@ impl ValueWriter {
 
     /// The retained versions in a chunk, and the bytes of their items. `None` if the chunk does not fit the store.
     fn needed_of(&self, store: &Store, mut items: Reader) -> Option<(Vec<VersionName>, usize)> {
-        let (mut needed, mut bytes) = (Vec::new(), 0);
+        let mut needed = Vec::new();
+        let mut bytes = 0;
         while let left @ 1.. = items.left() {
             let (key, revision, value) = read_item(&mut items).ok()?;
             let Some(pair) = store.kept(&key, revision) else { continue };

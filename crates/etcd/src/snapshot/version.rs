@@ -41,10 +41,12 @@ pub(super) enum VersionKey {
 }
 
 pub(super) fn write(out: &mut Vec<u8>, kept: &KeptVersion<'_>, opening: bool) {
-    let (same, kv) = (!kept.first && !opening, kept.version.fields());
+    let same = !kept.first && !opening;
+    let kv = kept.version.fields();
     let lives = !kept.version.is_deleted();
     let created = lives && (kv.create != kv.modified || kv.version != 1);
-    let (leased, extended) = (kv.lease != 0, !kv.extension.is_empty());
+    let leased = kv.lease != 0;
+    let extended = !kv.extension.is_empty();
     let is_large = values::is_large(kv.value);
     out.put_u8(
         flag(same, SAME)

@@ -81,7 +81,8 @@ impl super::Store {
     }
 
     fn state_at(&self, at: Revision) -> (u64, u64) {
-        let (mut digest, mut bytes) = (0u64, 0);
+        let mut digest = 0u64;
+        let mut bytes = 0;
         for kv in self.index.iter().filter_map(|entry| entry.at(at)) {
             let fields = kv.fields();
             base::invariant!(I51, fields.create <= fields.modified && fields.modified <= at);

@@ -61,7 +61,8 @@ impl Item for KeyVersions {
 
 impl KeyVersions {
     pub(super) fn new(last: Pair) -> Self {
-        let (short, live) = (Short::new(last.key()), !last.is_deleted());
+        let short = Short::new(last.key());
+        let live = !last.is_deleted();
         Self { short, live, last, older: None }
     }
 

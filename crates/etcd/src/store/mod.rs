@@ -218,7 +218,8 @@ impl Store {
     /// change, and returns the new pair.
     pub fn put(&mut self, key: &[u8], make: impl FnOnce(Option<&Pair>, u32) -> Pair) -> Change {
         self.newest = self.revision.next();
-        let (revision, sub_revision) = (self.newest, self.drafted);
+        let revision = self.newest;
+        let sub_revision = self.drafted;
         let change = self.index.alter(key, |entry| {
             let previous = entry.as_ref().and_then(|entry| entry.now().cloned());
             let kv = make(previous.as_ref(), sub_revision);
@@ -239,7 +240,8 @@ impl Store {
 
     /// Deletes `key` in the revision that is being built, if it exists.
     pub fn delete(&mut self, key: &[u8]) -> Option<Change> {
-        let (revision, sub_revision) = (self.revision.next(), self.drafted);
+        let revision = self.revision.next();
+        let sub_revision = self.drafted;
         let change = self.index.alter(key, |entry| {
             let done = entry.and_then(|entry| {
                 let previous = entry.now()?.clone();
@@ -273,7 +275,8 @@ impl Store {
     pub fn compact(&mut self, revision: Revision) {
         base::invariant!(I61, revision <= self.revision);
         base::invariant!(I61, self.compacted.is_none_or(|last| last < revision));
-        let (before, at) = (self.sums_at(revision.prev()), self.sums_at(revision));
+        let before = self.sums_at(revision.prev());
+        let at = self.sums_at(revision);
         self.floor = CompactedSums {
             live: at.live,
             live_bytes: at.live_bytes,
@@ -361,7 +364,8 @@ impl Store {
     #[must_use]
     pub fn middle(&self) -> Revision {
         let oldest = self.compacted.unwrap_or_default().max(REVISION_EMPTY).min(self.revision);
-        let (mut low, mut high) = (oldest, self.revision);
+        let mut low = oldest;
+        let mut high = self.revision;
         let half = self.floor.written_bytes.midpoint(self.sums.written_bytes);
         while low.next() < high {
             let middle = Revision(low.0.midpoint(high.0));

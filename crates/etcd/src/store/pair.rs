@@ -97,8 +97,11 @@ impl Pair {
 
     /// Creates the tombstone for change number `sub_revision` of its revision.
     pub(crate) fn deletion(key: &[u8], modified: Revision, sub_revision: u32) -> Self {
-        let (create, version, lease) = (Revision::ZERO, 0, 0);
-        let (value, extension) = (&[][..], &[][..]);
+        let create = Revision::ZERO;
+        let version = 0;
+        let lease = 0;
+        let value = &[][..];
+        let extension = &[][..];
         let fields = Fields { key, create, modified, version, lease, value, extension };
         Self::of(&fields, sub_revision, DELETED)
     }
@@ -292,7 +295,8 @@ impl TrustedReader<'_> {
             self.0 = rest;
             return u64::from(*byte);
         }
-        let (mut value, mut shift) = (0, 0);
+        let mut value = 0;
+        let mut shift = 0;
         while let Some((byte, rest)) = self.0.split_first() {
             self.0 = rest;
             value |= u64::from(byte & 0x7f).wrapping_shl(shift);
@@ -318,7 +322,8 @@ impl AsRef<[u8]> for Pair {
 /// Key and value are slices that keep the whole pair alive.
 impl From<Pair> for KeyValue {
     fn from(pair: Pair) -> Self {
-        let (modified, head) = (pair.modified(), pair.head());
+        let modified = pair.modified();
+        let head = pair.head();
         let PairHeader { key, age, version, lease, extension, rest, .. } = head;
         let create = Revision(modified.0.wrapping_sub(age));
         let skipped = pair.0.len() - rest.len();
@@ -397,7 +402,9 @@ mod tests {
             let version = if usual[1] { 1 } else { version };
             let lease = if usual[2] { 0 } else { lease };
             let sub_revision = if usual[3] { 0 } else { sub_revision };
-            let (key, value, extension) = (&key[..], &value[..], &extension[..]);
+            let key = &key[..];
+            let value = &value[..];
+            let extension = &extension[..];
             let modified = Revision(modified);
             let fields = Fields { key, create, modified, version, lease, value, extension };
             let pair = Pair::new(&fields, sub_revision);

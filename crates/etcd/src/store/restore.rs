@@ -80,7 +80,8 @@ impl StoreRestore {
 
     /// Adds the next version of the current key.
     pub(crate) fn add(&mut self, version: Pair) -> Checked<()> {
-        let (revision, deleted) = (version.modified(), version.is_deleted());
+        let revision = version.modified();
+        let deleted = version.is_deleted();
         self.check(&version)?;
         let compacted = self.compacted.unwrap_or_default();
         let weight = Contribution::of(&version);
@@ -108,7 +109,8 @@ impl StoreRestore {
 
     /// Whether this can be the next version of the key.
     fn check(&self, version: &Pair) -> Checked<()> {
-        let (revision, deleted) = (version.modified(), version.is_deleted());
+        let revision = version.modified();
+        let deleted = version.is_deleted();
         let compacted = self.compacted.unwrap_or_default();
         let last = self.open.as_ref().map(|entry| entry.last.modified());
         check(!self.key.is_empty(), "a version has no key")?;
@@ -136,7 +138,8 @@ impl StoreRestore {
         self.order.sort_unstable();
         let mut order = core::mem::take(&mut self.order).into_iter().peekable();
         let mut history = Builder::default();
-        let (mut sums, mut sampled) = (self.floor, SampledSums::default());
+        let mut sums = self.floor;
+        let mut sampled = SampledSums::default();
         let mut revision = compacted.max(REVISION_EMPTY.next());
         while revision <= self.revision {
             let changes = self.revision_of(revision, &mut order, &mut sums)?;

@@ -71,7 +71,8 @@ impl Sweep {
         let mut left = slice;
         while left > 0 && !self.reached(to, history) {
             let Some(record) = history.first() else { break };
-            let (revision, below) = (record.revision, record.revision < to);
+            let revision = record.revision;
+            let below = record.revision < to;
             for change in record.as_slice().iter().skip(self.seen).take(left) {
                 trim(index, change, below);
             }

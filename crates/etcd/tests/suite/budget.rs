@@ -66,7 +66,8 @@ fn txn_over_the_read_budget_is_rejected_and_changes_nothing() {
 
 #[test]
 fn read_budget_counts_values_written_by_the_same_txn() {
-    let (mut keyspace, large) = (Keyspace::new(), "v".repeat(1 << 20));
+    let mut keyspace = Keyspace::new();
+    let large = "v".repeat(1 << 20);
     let gets = many(TxnOp::Range(query(one("large"))), 100);
     assert!(is_refused(&mut keyspace, [op_put("large", &large), gets.clone()]));
     assert!(!is_refused(&mut keyspace, [gets.clone(), op_put("large", &large)]));
@@ -120,7 +121,8 @@ fn replicas_agree_whether_or_not_they_build_a_response() {
             [Command::Txn(txn([range, op_put("a", "1")])), Command::DeleteRange(deletion)]
         {
             let envelope = Envelope { sequence: Some((7, 1)), ..Envelope::default() };
-            let (body, mut asked) = (encode(&envelope, &command), with_keys(count, ""));
+            let body = encode(&envelope, &command);
+            let mut asked = with_keys(count, "");
             let mut other = Keyspace(asked.0.clone());
             let response = asked.0.run(0, &body);
             let pairs = match response.clone().unwrap().result.unwrap() {

@@ -107,7 +107,8 @@ fn a_watch_may_start_at_the_compacted_revision_and_not_before() {
 
 #[test]
 fn hashes_and_size_do_not_depend_on_sweep_progress() {
-    let (mut one, mut other) = (sample(), sample());
+    let mut one = sample();
+    let mut other = sample();
     for revision in [4, 6, 7] {
         compact(&mut one, revision);
         compact(&mut other, revision);

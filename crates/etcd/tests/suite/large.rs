@@ -59,7 +59,8 @@ fn is_the_same_in_parts(machine: &Machine, query: &RangeQuery, bytes: u64) {
         }
         response => {
             let Ok(OpResult::Scan(mut scan)) = response.result else { unreachable!() };
-            let (more, count) = (scan.more(), scan.count());
+            let more = scan.more();
+            let count = scan.count();
             let part = || Some(scan.next_part(bytes)).filter(|part| !part.is_empty());
             (std::iter::from_fn(part).collect::<Vec<_>>(), more, count)
         }
@@ -70,7 +71,8 @@ fn is_the_same_in_parts(machine: &Machine, query: &RangeQuery, bytes: u64) {
 #[test]
 fn current_and_historical_reads_of_many_keys_match_a_reference_map() {
     let mut prng = Prng::new(50);
-    let (mut machine, mut plain) = (Machine::new(KeyspaceId(0)), Plain::new());
+    let mut machine = Machine::new(KeyspaceId(0));
+    let mut plain = Plain::new();
     let mut kept: Vec<(Machine, Plain)> = Vec::new();
     for index in 1..=20_000 {
         let body = encode(&Envelope::default(), &command(&mut prng, &mut plain));
@@ -87,7 +89,8 @@ fn current_and_historical_reads_of_many_keys_match_a_reference_map() {
             let old = RangeQuery { limit, ..at(revision, all()) };
             is_the_same_in_parts(&machine, &old, 1 + prng.below(5000));
         }
-        let (start, end) = (key(prng.below(5000)), key(5000));
+        let start = key(prng.below(5000));
+        let end = key(5000);
         is_same(then, &query(all()), plain);
         is_same(&machine, &at(revision, all()), plain);
         is_same(&machine, &at(revision, KeyRange::Span { start, end }), plain);

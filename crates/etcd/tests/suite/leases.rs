@@ -113,7 +113,8 @@ fn stale_expiry_does_not_revoke_a_regranted_lease() {
 #[test]
 fn leases_count_in_hash_and_bytes() {
     let mut keyspace = Keyspace::new();
-    let (hash, held) = (keyspace.0.hash(), keyspace.0.summary().bytes);
+    let hash = keyspace.0.hash();
+    let held = keyspace.0.summary().bytes;
     grant(&mut keyspace, 1);
     assert_ne!(keyspace.0.hash(), hash);
     assert!(keyspace.0.summary().bytes > held);

@@ -105,7 +105,8 @@ fn historical_reads_return_the_state_at_each_revision() {
 #[test]
 fn cloned_store_is_unaffected_by_later_writes() {
     let mut keyspace = Keyspace::with(&[("a", "1")]);
-    let (snapshot, hash) = (keyspace.0.store.clone(), keyspace.0.hash_at(Revision(2)));
+    let snapshot = keyspace.0.store.clone();
+    let hash = keyspace.0.hash_at(Revision(2));
     keyspace.delete(delete(all()));
     assert_eq!(Ok(snapshot.hash_of_pairs(Revision(2))), hash);
     assert_eq!((snapshot.keys(), snapshot.revision()), (1, Revision(2)));
@@ -115,7 +116,8 @@ fn cloned_store_is_unaffected_by_later_writes() {
 #[test]
 fn rejected_command_advances_the_applied_index_and_changes_nothing() {
     let mut keyspace = Keyspace::with(&[("a", "1")]);
-    let (hash, held) = (keyspace.0.hash(), keyspace.0.summary().bytes);
+    let hash = keyspace.0.hash();
+    let held = keyspace.0.summary().bytes;
     assert_eq!(keyspace.put(put("", "x")).result, Err(KvError::EmptyKey));
     let late = TxnOp::Range(at(9, all()));
     let refused = keyspace.txn(txn([op_put("b", "1"), op_delete(one("a")), late]));

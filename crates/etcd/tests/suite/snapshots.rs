@@ -38,7 +38,8 @@ fn write(machine: &mut Machine, key: &str, value: Vec<u8>) {
 
 /// Some thousand keys with values of many sizes.
 fn large() -> Machine {
-    let (mut machine, mut prng) = (Machine::new(KeyspaceId(0)), Prng::new(7));
+    let mut machine = Machine::new(KeyspaceId(0));
+    let mut prng = Prng::new(7);
     for number in 0..20_000u64 {
         let value = vec![number as u8; prng.below(500) as usize];
         write(&mut machine, &format!("/key/{:05}", number * 7919 % 20_000), value);
@@ -305,9 +306,11 @@ fn update(machine: &mut Machine, numbers: impl Iterator<Item = u64>) {
 #[test]
 #[ignore = "long"]
 fn incremental_checkpoint_writes_changed_values_with_bounded_overhead() {
-    let (mut machine, mut prng) = (Machine::new(KeyspaceId(0)), Prng::new(3));
+    let mut machine = Machine::new(KeyspaceId(0));
+    let mut prng = Prng::new(3);
     update(&mut machine, 0..OBJECTS);
-    let (mut stored, mut written) = (chunks(&machine), Vec::new());
+    let mut stored = chunks(&machine);
+    let mut written = Vec::new();
     for round in 0..60 {
         update(&mut machine, (0..30).map(|_| prng.below(OBJECTS)));
         while round % 2 == 0 && machine.sweep(100) {}
@@ -334,7 +337,8 @@ fn foreign_missing_or_duplicate_value_chunks_are_not_reused_or_restored() {
         write(&mut machine, &format!("/{number}"), vec![1; OBJECT_BYTES]);
         write(&mut other, &format!("/{number}"), vec![2; OBJECT_BYTES]);
     }
-    let (told, foreign) = (chunks(&machine), chunks(&other));
+    let told = chunks(&machine);
+    let foreign = chunks(&other);
     assert_eq!(incremental(&machine, &foreign).0, told);
     assert_eq!(incremental(&machine, &[&told[..], &told[..]].concat()).0, told);
     let keys = told.iter().position(|it| holds_values(it)).unwrap();

@@ -102,7 +102,8 @@ fn page_size_is_limited_in_bytes() {
         keyspace.put(put("a", &value));
     }
     keyspace.put(put("a", &"v".repeat(2 << 20)));
-    let (mut from, mut sizes) = (Revision(2), Vec::new());
+    let mut from = Revision(2);
+    let mut sizes = Vec::new();
     while from <= keyspace.0.revision() {
         let page = keyspace.0.changes(&of(all()), from, 100).unwrap();
         sizes.push(page.events.len());

@@ -69,7 +69,8 @@ impl DurableState {
     #[must_use]
     pub fn stable(&self, kind: ProtocolKind) -> Stable {
         let vote = self.vote.as_ref().map(|(_, body)| body.clone());
-        let (base, committed) = (self.checkpoint, self.committed);
+        let base = self.checkpoint;
+        let committed = self.committed;
         let stable = Stable { vote, base, committed, ..Stable::default() };
         if !kind.has_gaps() && !self.goes_on() {
             let stale = self.log.last().map(|slot| slot.entry.index);

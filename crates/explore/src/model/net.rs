@@ -70,7 +70,8 @@ mod tests {
 
     #[test]
     fn message_set_supports_equality_subset_and_membership() {
-        let (mut a, mut b) = (MessageSet::default(), MessageSet::default());
+        let mut a = MessageSet::default();
+        let mut b = MessageSet::default();
         for message in [3, 64, 200] {
             a.add(message);
             b.add(message);

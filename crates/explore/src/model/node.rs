@@ -142,7 +142,8 @@ impl ModelNode {
             NodeAction::Timer { named } => return self.timer(named, scope, messages, turn),
             NodeAction::QuorumLost => (NOW + TIMING.election, Input::Timeout),
             NodeAction::Propose(number) => {
-                let (id, kind) = (RequestId(u64::from(number)), EntryKind::Command);
+                let id = RequestId(u64::from(number));
+                let kind = EntryKind::Command;
                 let mut body = vec![number];
                 body.resize(scope.bytes, 0);
                 (NOW, Input::Propose { id, kind, body: Bytes::from(body) })

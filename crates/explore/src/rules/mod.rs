@@ -50,7 +50,8 @@ pub fn of_step(
 }
 
 fn led(before: &ModelNode, after: &ModelNode) -> Option<String> {
-    let (old, new) = (before.replica.status(), after.replica.status());
+    let old = before.replica.status();
+    let new = after.replica.status();
     if !after.leads() {
         return None;
     }
@@ -89,7 +90,8 @@ pub fn contradicted<'a>(
         }
     };
     let other = others.find(|other| contradict(sent, other))?;
-    let (from, to) = (sent.from, sent.to);
+    let from = sent.from;
+    let to = sent.to;
     Some(format!("{from} sends {to} a message that contradicts the one to {}", other.to))
 }
 
@@ -133,8 +135,10 @@ fn commits(
         match ghost.committed.get(at) {
             Some(committed) if committed == entry => {}
             Some(committed) => {
-                let (id, index) = (node.id, entry.index);
-                let (new, old) = (entry.ballot, committed.ballot);
+                let id = node.id;
+                let index = entry.index;
+                let new = entry.ballot;
+                let old = committed.ballot;
                 return Some(format!(
                     "{id} commits {index}={new}, but {index}={old} was committed"
                 ));
@@ -142,7 +146,8 @@ fn commits(
             None => {
                 let held = nodes.map(|node| has(node, entry));
                 let all = |set: &Vec<usize>| set.iter().all(|at| held.get(*at) == Some(&true));
-                let (id, index) = (node.id, entry.index);
+                let id = node.id;
+                let index = entry.index;
                 if !enough.iter().any(all) {
                     let copies = held.iter().filter(|held| **held).count();
                     return Some(format!("{id} commits {index}, which is on {copies} disks"));
@@ -212,7 +217,10 @@ fn answers(ghost: &mut Ghost, node: &ModelNode, turn: &TurnEffects) -> Option<St
 pub fn matching(kind: ProtocolKind, a: &ModelNode, b: &ModelNode) -> Option<String> {
     if kind.has_gaps() {
         let parted = paxos::parted(&a.disk, &b.disk)?;
-        let (a, b, index, ballot) = (a.id, b.id, parted.entry.index, parted.accepted);
+        let a = a.id;
+        let b = b.id;
+        let index = parted.entry.index;
+        let ballot = parted.accepted;
         return Some(format!("{a} and {b} accepted two entries at {index} under {ballot}"));
     }
     agreeing(a, b)
@@ -221,13 +229,16 @@ pub fn matching(kind: ProtocolKind, a: &ModelNode, b: &ModelNode) -> Option<Stri
 /// Two logs that hold the same entry at an index agree in all before it.
 fn agreeing(a: &ModelNode, b: &ModelNode) -> Option<String> {
     let mut agreed = true;
-    let (left, right): (Vec<&Entry>, Vec<&Entry>) = (a.log().collect(), b.log().collect());
+    let left: Vec<&Entry> = a.log().collect();
+    let right: Vec<&Entry> = b.log().collect();
     for entry in &left {
         let Some(other) = right.iter().find(|other| other.index == entry.index) else { continue };
         if other.ballot != entry.ballot {
             agreed = false;
         } else if !agreed || other != entry {
-            let (a, b, index) = (a.id, b.id, entry.index);
+            let a = a.id;
+            let b = b.id;
+            let index = entry.index;
             return Some(format!("the logs of {a} and {b} agree at {index} and not before it"));
         }
     }
@@ -246,7 +257,9 @@ fn complete(node: &ModelNode, ghost: &Ghost) -> Option<String> {
     let (lacks, _) = old.find(|(entry, _)| {
         entry.index >= status.first && node.replica.entry(entry.index) != Some(*entry)
     })?;
-    let (id, index, ballot) = (node.id, lacks.index, lacks.ballot);
+    let id = node.id;
+    let index = lacks.index;
+    let ballot = lacks.ballot;
     Some(format!("{id} leads {} and lacks {index}={ballot}, which is committed", status.ballot))
 }
 
@@ -271,7 +284,9 @@ pub fn inherits(
     let lacks = all.find(|entry| {
         entry.index >= status.first && leader.replica.entry(entry.index) != Some(*entry)
     })?;
-    let (id, index, ballot) = (leader.id, lacks.index, lacks.ballot);
+    let id = leader.id;
+    let index = lacks.index;
+    let ballot = lacks.ballot;
     Some(format!("{id} leads {} and lacks {index}={ballot}, which a quorum has", status.ballot))
 }
 
@@ -299,7 +314,9 @@ pub fn survives(
         let disks: Vec<&DurableState> = nodes.iter().map(|node| &node.disk).collect();
         if let Some(entry) = ghost.committed.iter().find(|entry| !survives(entry, &disks)) {
             let who: Vec<String> = nodes.iter().map(|node| node.id.to_string()).collect();
-            let (who, index, ballot) = (who.join(" and "), entry.index, entry.ballot);
+            let who = who.join(" and ");
+            let index = entry.index;
+            let ballot = entry.ballot;
             return Some(format!(
                 "{index}={ballot} is committed, but by the contents of their disks {who} could go on without it"
             ));

@@ -63,7 +63,8 @@ pub fn disorder(ghost: &Ghost, status: &Status) -> Option<String> {
         _ => None,
     });
     if let Some(entry) = { back }.next() {
-        let (index, ballot) = (entry.index, entry.ballot);
+        let index = entry.index;
+        let ballot = entry.ballot;
         return Some(format!("{index}={ballot} is delivered behind a later epoch"));
     }
     let epoch = status.ballot.round;

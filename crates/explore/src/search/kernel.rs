@@ -75,7 +75,8 @@ impl Kernel {
         };
         let fault = rules::of_step(&before, &after, asked, &turn);
         turn.fault = turn.fault.take().or(fault);
-        let (old, new) = (before.replica.status(), after.replica.status());
+        let old = before.replica.status();
+        let new = after.replica.status();
         let leads = after.leads() && (!before.leads() || old.ballot != new.ballot);
         let serves = new.leads && !old.leads;
         let news = !turn.committed.is_empty() || turn.restored.is_some();

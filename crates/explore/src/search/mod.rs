@@ -370,7 +370,8 @@ impl<'a> Search<'a> {
         for other in next.nodes {
             let pair = (changed.min(other), changed.max(other));
             if changed != other && self.matched.insert(pair) {
-                let (a, b) = (self.kernel.nodes.get(changed), self.kernel.nodes.get(other));
+                let a = self.kernel.nodes.get(changed);
+                let b = self.kernel.nodes.get(other);
                 rules::matching(self.scope.protocol, a, b).map_or(Ok(()), Err)?;
             }
         }

@@ -51,9 +51,12 @@ impl Search<'_> {
 
     fn own_moves(&self, state: &GlobalState, at: usize, node: &ModelNode, moves: &mut Vec<Move>) {
         let mut push = |action| moves.push(Move { at, action });
-        let (scope, ghost) = (self.scope, self.ghosts.get(state.ghost));
-        let (left, all) = (ghost.left, scope.budget);
-        let (status, pending) = (node.replica.status(), pending(node));
+        let scope = self.scope;
+        let ghost = self.ghosts.get(state.ghost);
+        let left = ghost.left;
+        let all = scope.budget;
+        let status = node.replica.status();
+        let pending = pending(node);
         let least = if scope.sync == crate::model::scope::Sync::Each { 1 } else { pending };
         (least.max(1)..=pending).for_each(|count| push(NodeAction::Sync(count)));
         let elections = scope.candidates.contains(&node.id.0) && left.elections > 0;

@@ -79,7 +79,9 @@ impl Contents {
             return Err(CodecError::Short { wanted, left: reader.left() });
         }
         let chunks = (0..count).map(|_| listed(&mut reader)).collect::<Result<_, _>>()?;
-        let (service, protocol, members) = (reader.u8()?, reader.u8()?, reader.bytes()?);
+        let service = reader.u8()?;
+        let protocol = reader.u8()?;
+        let members = reader.bytes()?;
         reader.finish()?;
         Ok(Self { group, index, ballot, log_time, chunks, service, protocol, members })
     }

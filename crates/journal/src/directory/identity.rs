@@ -247,7 +247,8 @@ fn parse(reader: &mut Reader, features: u64) -> Result<Identity, CodecError> {
 }
 
 fn quorums(reader: &mut Reader, members: usize) -> Result<Quorums, CodecError> {
-    let (claim, commit) = (reader.u32()?, reader.u32()?);
+    let claim = reader.u32()?;
+    let commit = reader.u32()?;
     let mut votes = Vec::new();
     for _ in 0..members {
         votes.push(reader.u32()?);

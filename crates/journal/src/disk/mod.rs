@@ -137,9 +137,11 @@ pub trait Disk {
 
     /// Like [`Self::read`], starting at `offset`.
     fn read_from(&mut self, file: &str, offset: u64, length: usize) -> Result<Bytes, DiskError> {
-        let (mut parts, mut read) = (Vec::new(), 0);
+        let mut parts = Vec::new();
+        let mut read = 0;
         while read < length {
-            let (offset, left) = (offset + read as u64, length - read);
+            let offset = offset + read as u64;
+            let left = length - read;
             let length = left.min(DISK_FILE_BYTES_MAX);
             match self.perform(DiskOp::Read { file: file.into(), offset, length }) {
                 DiskDone::Read(bytes) if bytes.is_empty() => break,

@@ -68,7 +68,9 @@ impl GroupSummary {
 impl Default for LogStart {
     /// The start of a new log.
     fn default() -> Self {
-        let (first, durable, groups) = (Lsn(1), Lsn::ZERO, BTreeMap::new());
+        let first = Lsn(1);
+        let durable = Lsn::ZERO;
+        let groups = BTreeMap::new();
         Self { number: 1, generation: 1, first, prev_hash: 0, durable, groups }
     }
 }

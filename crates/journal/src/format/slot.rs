@@ -63,7 +63,8 @@ pub fn distance(index: Index, committed: Index) -> u32 {
 /// Splits an inherited entry into its original ballot and its body. The record decoder rejects shorter bodies.
 pub(crate) fn open(body: &Bytes) -> (Ballot, Bytes) {
     let mut reader = Reader::new(body.clone());
-    let (round, node) = (reader.u64().unwrap_or_default(), reader.u64().unwrap_or_default());
+    let round = reader.u64().unwrap_or_default();
+    let node = reader.u64().unwrap_or_default();
     (Ballot::new(round, NodeId(node)), reader.rest())
 }
 
@@ -72,8 +73,10 @@ mod tests {
     use super::*;
 
     fn slot(ballot: u64, committed: u64) -> SlotRecord {
-        let (index, accepted) = (Index(1 << 40), Ballot::new(7, NodeId(3)));
-        let (ballot, committed) = (Ballot::new(ballot, NodeId(3)), Index(committed));
+        let index = Index(1 << 40);
+        let accepted = Ballot::new(7, NodeId(3));
+        let ballot = Ballot::new(ballot, NodeId(3));
+        let committed = Index(committed);
         let body = Bytes::from_static(b"what was decided");
         SlotRecord { index, ballot, accepted, entry_kind: 1, log_time: 8, committed, body }
     }
@@ -91,7 +94,9 @@ mod tests {
     #[test]
     fn commit_index_is_derived_from_the_distance_or_is_zero() {
         let committed = |last, distance| {
-            let (first, last, accepted) = (Index(1), Index(last), Ballot::ZERO);
+            let first = Index(1);
+            let last = Index(last);
+            let accepted = Ballot::ZERO;
             RecordKind::Again { first, last, accepted, distance }.committed()
         };
         assert_eq!(committed(9, 4), Index(5));

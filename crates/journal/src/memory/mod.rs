@@ -114,7 +114,8 @@ impl MemoryDisk {
     /// crash yields an error.
     pub fn finish(&mut self, op_id: OpId) -> DiskDone {
         if let Some((_, op)) = self.refused.extract_if(.., |(it, _)| *it == op_id).next() {
-            let (what, why) = (describe(&op), "the disk is full".into());
+            let what = describe(&op);
+            let why = "the disk is full".into();
             return DiskDone::Failed(DiskError { what, why, full: true });
         }
         let Some(op) = self.take(op_id) else { return lost_op_id() };

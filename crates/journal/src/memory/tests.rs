@@ -7,7 +7,8 @@ use alloc::vec;
 #[test]
 fn visible_and_durable_state_agree_after_a_crash_or_reopen() {
     for seed in 0..200 {
-        let (mut prng, mut disk) = (Prng::new(seed), MemoryDisk::new());
+        let mut prng = Prng::new(seed);
+        let mut disk = MemoryDisk::new();
         let mut out: Vec<OpId> = Vec::new();
         for _ in 0..60 {
             let file = String::from(*prng.pick(&["a", "b"]).unwrap());

@@ -47,7 +47,8 @@ fn end_of_torn(rest: &[u8], seal: &Seal) -> usize {
 /// The file ranges of the non-zero sectors in `rest`, which begins at `offset`. Each fits into one disk operation.
 fn dirty_spans(rest: &[u8], offset: usize) -> Vec<(usize, usize)> {
     let mut spans: Vec<(usize, usize)> = Vec::new();
-    let (mut start, last) = (offset, offset + rest.len());
+    let mut start = offset;
+    let last = offset + rest.len();
     while start < last {
         let end = (start + 1).next_multiple_of(SECTOR_BYTES).min(last);
         if !rest.get(start - offset..end - offset).is_none_or(is_zero) {
@@ -68,7 +69,9 @@ mod tests {
     use base::{ClusterId, Incarnation, NodeId};
 
     fn seal() -> Seal {
-        let (cluster, node, incarnation) = (ClusterId(1), NodeId(2), Incarnation(3));
+        let cluster = ClusterId(1);
+        let node = NodeId(2);
+        let incarnation = Incarnation(3);
         Seal::new(&Owner { cluster, node, incarnation }, 4, 5)
     }
 

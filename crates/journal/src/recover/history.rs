@@ -53,7 +53,10 @@ pub struct GroupRecovered {
 
 impl GroupRecovered {
     const fn new(incarnation: Incarnation, era: Era) -> Self {
-        let (vote, base, released, below) = (None, None, Index::ZERO, None);
+        let vote = None;
+        let base = None;
+        let released = Index::ZERO;
+        let below = None;
         let committed = Index::ZERO;
         Self { incarnation, era, vote, base, released, below, committed, entries: BTreeMap::new() }
     }
@@ -210,7 +213,8 @@ impl Replay {
                 if cut {
                     state.cut(index);
                 }
-                let (accepted, lsn) = (ballot, link.lsn);
+                let accepted = ballot;
+                let lsn = link.lsn;
                 let entry =
                     RecoveredEntry { ballot, accepted, entry_kind, log_time, era, body, lsn };
                 state.put(index, entry, self.checkpointed.get(&group));

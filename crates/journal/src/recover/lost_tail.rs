@@ -63,7 +63,8 @@ pub(crate) fn find_missing(
         (None, Some(end)) => (end.file.clone(), end.segment.offset),
         (None, None) => (segment::file_name(options.lane, log_start.number), 0),
     };
-    let (from, to) = (history.tail.lsn.next(), scan.watermark);
+    let from = history.tail.lsn.next();
+    let to = scan.watermark;
     Ok(Some(MissingRecords { file, offset, from, to }))
 }
 

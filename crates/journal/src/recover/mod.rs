@@ -262,7 +262,8 @@ fn replay(
     let mut records = WindowReader::new(disk, &file.name, size);
     let read = history.replay(&mut records, &segment.seal, HEAD_BYTES)?;
     let offset = read.map_err(|unknown| {
-        let (file, offset) = (file.name.clone(), unknown.offset as u64);
+        let file = file.name.clone();
+        let offset = unknown.offset as u64;
         RecoverError::Newer { file, offset, what: unknown.what, got: unknown.got }
     })?;
     segment.offset = offset as u64;

@@ -81,7 +81,8 @@ mod tests {
     #[test]
     fn window_covers_a_maximum_size_record_at_any_offset() {
         let mut disk = MemoryDisk::new();
-        let (size, file) = (WINDOW_BYTES * 2 + 77, String::from("f"));
+        let size = WINDOW_BYTES * 2 + 77;
+        let file = String::from("f");
         disk.sync(DiskOp::Create { file: file.clone(), size: size as u64, prewritten: true })
             .expect("room");
         let parts = vec![Bytes::from_static(b"end")];

@@ -397,7 +397,8 @@ impl Wal {
         let free_bytes = self.segment.free_bytes();
         let seal = &self.segment.seal;
         let note = &mut |record: &Record| self.segment_index.note(record);
-        let (buffer, tail) = (&mut self.buffer, &mut self.tail);
+        let buffer = &mut self.buffer;
+        let tail = &mut self.tail;
         let mut batch = WriteBatch::fill(buffer, tail, self.durable, seal, free_bytes, note);
         invariant!(I34, batch.bytes <= free_bytes);
         invariant!(I36, batch.bytes <= DISK_OP_BYTES_MAX);

@@ -60,8 +60,15 @@ impl SegmentIndex {
         let incarnation =
             |(group, summary): (&GroupId, &GroupSummary)| (*group, summary.incarnation);
         let incarnations = log_start.groups.iter().map(incarnation).collect();
-        let (segments, releasing, deleted) = Default::default();
-        Self { log_start, segments, released, releasing, incarnations, deleted, settled: false }
+        Self {
+            log_start,
+            segments: Default::default(),
+            released,
+            releasing: Default::default(),
+            incarnations,
+            deleted: Default::default(),
+            settled: false,
+        }
     }
 
     pub(crate) const fn log_start(&self) -> &LogStart {

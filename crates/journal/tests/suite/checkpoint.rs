@@ -144,7 +144,8 @@ fn every_flipped_bit_and_truncation_of_a_chunk_is_detected() {
 /// A good chunk in the place of another one is not that one.
 #[test]
 fn chunk_whose_content_does_not_match_its_id_is_rejected() {
-    let (here, other) = (plain(1), plain(2));
+    let here = plain(1);
+    let other = plain(2);
     let (_, file) = file_of(write_chunk(&owner(), GROUP, Slot::A, content_id(&here), &other));
     let opened = open_chunk(&owner(), GROUP, &chunk(&here), &file);
     assert_eq!(opened, Err(ChunkError::Damaged { what: "length" }));
@@ -257,7 +258,8 @@ fn missing_or_truncated_chunk_is_reported_with_its_file_name() {
     let name = chunk_name(GROUP, Slot::B, content_id(&plain(3)));
     let whole = disk.content(&name).unwrap().to_vec();
     disk.put(&name, &whole[..whole.len() - 1]);
-    let (expected, got) = (whole.len() as u64, whole.len() as u64 - 1);
+    let expected = whole.len() as u64;
+    let got = whole.len() as u64 - 1;
     let why = FileDefect::Length { expected, got };
     let found = FoundCheckpoint::Damaged { slot: Slot::B, file: name.clone(), why };
     assert_eq!(only(&mut disk), [found, good(old.clone())]);

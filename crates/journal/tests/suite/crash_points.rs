@@ -186,8 +186,11 @@ fn record_lives(prng: &mut Prng) -> Vec<Moment> {
     let mut recorder = Recorder::new(MemoryDisk::new(), Promised::default());
     let wal = recover(&mut recorder, &options(false), &BTreeMap::new()).unwrap().wal;
     recorder.promised.known = true;
-    let (now, newest) = (Time(1), BTreeMap::new());
-    let (fore, back, flying) = (None, VecDeque::new(), None);
+    let now = Time(1);
+    let newest = BTreeMap::new();
+    let fore = None;
+    let back = VecDeque::new();
+    let flying = None;
     let mut life = Life { recorder, wal, now, newest, fore, back, flying, full: false };
     for _ in 0..STEPS {
         life.fill_or_free(prng);
@@ -346,8 +349,11 @@ impl Life {
         kept.truncate(1);
         let plain = Bytes::from(format!("{group} at {index}"));
         let chunk = Chunk { id: content_id(&plain), bytes: plain.len() as u32 };
-        let (ballot, log_time, chunks) = (Ballot::new(5, NodeId(3)), 8, vec![chunk]);
-        let (protocol, members) = (0, Bytes::new());
+        let ballot = Ballot::new(5, NodeId(3));
+        let log_time = 8;
+        let chunks = vec![chunk];
+        let protocol = 0;
+        let members = Bytes::new();
         let contents =
             Contents { group, index, ballot, log_time, chunks, service: 1, protocol, members };
         let owner = crate::kit::options().owner;

@@ -145,7 +145,8 @@ fn missing_truncated_or_swapped_segment_is_reported_as_corruption() {
     let (mut disk, _) = idle_log();
     let stretches = stretches(&mut disk);
     let first_of = |file: &str| stretches.iter().find(|s| s.file == file).unwrap().lsn;
-    let (second, third) = (segment::file_name(0, 2), segment::file_name(0, 3));
+    let second = segment::file_name(0, 2);
+    let third = segment::file_name(0, 3);
     let files = disk.list().unwrap();
     let content = |file: &str| disk.content(file).unwrap().to_vec();
 

@@ -275,7 +275,9 @@ fn watermark_delay_grows_with_sync_latency() {
 /// With the next entry of the group, or with the watermark: no sync is for it alone.
 #[test]
 fn commit_index_is_persisted_with_the_next_entry_or_watermark() {
-    let (mut disk, group, life) = (MemoryDisk::new(), GroupId(1), Incarnation(1));
+    let mut disk = MemoryDisk::new();
+    let group = GroupId(1);
+    let life = Incarnation(1);
     let mut wal = start(&mut disk).wal;
     wal.append(entry(1, 1, false, b"a"));
     wal.append(entry(2, 1, false, b"a"));

@@ -59,7 +59,8 @@ fn checkpointed_segments_are_deleted_and_votes_are_kept() {
     assert!(disk.content(FLOOR).is_some());
     let stored = wal.stored_bytes();
     let found = start(&mut disk);
-    let (one, two) = (&found.groups[&ONE], &found.groups[&TWO]);
+    let one = &found.groups[&ONE];
+    let two = &found.groups[&TWO];
     assert!(found.report.log_start > 2, "{:?}", found.report);
     assert_eq!(stored, found.report.segments * (8 << 10));
     assert_eq!(one.first(), Some(one.released.next()));

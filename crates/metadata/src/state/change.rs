@@ -433,7 +433,8 @@ impl Change {
             },
             KIND_VOTE => {
                 let node = |id| (id != 0).then_some(NodeId(id));
-                let (from, to) = (node(reader.u64()?), node(reader.u64()?));
+                let from = node(reader.u64()?);
+                let to = node(reader.u64()?);
                 Self::Vote { from, to, after: Index(reader.u64()?) }
             }
             KIND_LIMIT_VOTERS => Self::LimitVoters(reader.u8()?),
@@ -514,7 +515,8 @@ fn put_quorums(bytes: &mut Vec<u8>, voters: &Voters) {
 
 /// Decodes the voters' weights and the quorum thresholds.
 fn take_quorums(reader: &mut Reader, voters: &Voters) -> Result<Voters, CodecError> {
-    let (claim, commit) = (reader.u32()?, reader.u32()?);
+    let claim = reader.u32()?;
+    let commit = reader.u32()?;
     let votes: Result<_, _> = voters.ids().map(|id| Ok((id, reader.u32()?))).collect();
     let invalid = CodecError::Invalid { what: "quorums", got: claim.into() };
     Voters::weighted(votes?, Some(claim), Some(commit)).map_err(|_| invalid)

@@ -72,7 +72,8 @@ impl Metadata {
             let member = take_member(reader)?;
             let client_urls = take_strings(reader)?;
             let incarnation = Incarnation(reader.u64()?);
-            let (role, presence) = (take_role(reader)?, take_presence(reader)?);
+            let role = take_role(reader)?;
+            let presence = take_presence(reader)?;
             let is_silent = reader.u8()? != 0;
             let site = take_site(reader)?;
             Ok((Member { client_urls, role, presence, is_silent, site, ..member }, incarnation))
@@ -81,8 +82,8 @@ impl Metadata {
         let voters_max = Some(reader.u8()?).filter(|count| *count > 0);
         let gone = |reader: &mut Reader| Ok((NodeId(reader.u64()?), take_strings(reader)?));
         let gone = take_list(&mut reader, GONE_MAX, gone)?.into_iter().collect();
-        let (keyspaces, users) =
-            (Keyspaces::take(&mut reader)?, Box::new(Users::take(&mut reader)?));
+        let keyspaces = Keyspaces::take(&mut reader)?;
+        let users = Box::new(Users::take(&mut reader)?);
         let version = Some(Version(reader.u16()?)).filter(|version| version.0 > 0);
         let report = |reader: &mut Reader| Ok((NodeId(reader.u64()?), Supported::take(reader)?));
         let supported = take_list(&mut reader, MEMBERS_MAX, report)?.into_iter().collect();

@@ -30,8 +30,13 @@ pub struct Keyspaces {
 
 impl Default for Keyspaces {
     fn default() -> Self {
-        let (all, places, drained, tombstones) = Default::default();
-        Self { all, next: FIRST_GROUP, places, drained, tombstones }
+        Self {
+            all: Default::default(),
+            next: FIRST_GROUP,
+            places: Default::default(),
+            drained: Default::default(),
+            tombstones: Default::default(),
+        }
     }
 }
 
@@ -323,9 +328,19 @@ fn places(keyspace: &Keyspace) -> impl Iterator<Item = (GroupId, (KeyspaceId, us
 impl Shard {
     /// A shard that is not in the metadata yet.
     pub fn new(nodes: Vec<NodeId>, leader: NodeId) -> Self {
-        let (group, made, assigned, settled) = Default::default();
-        let (founders, holders) = (nodes.clone(), Vec::new());
-        Self { group, nodes, made, founders, holders, assigned, settled, leader, moving: false }
+        let founders = nodes.clone();
+        let holders = Vec::new();
+        Self {
+            group: Default::default(),
+            nodes,
+            made: Default::default(),
+            founders,
+            holders,
+            assigned: Default::default(),
+            settled: Default::default(),
+            leader,
+            moving: false,
+        }
     }
 
     /// Adds the newly assigned nodes as holders since `index`.
@@ -376,7 +391,8 @@ pub(super) fn put_keyspace(bytes: &mut Vec<u8>, keyspace: &Keyspace) {
 pub(super) fn take_keyspace(reader: &mut Reader) -> Result<Keyspace, CodecError> {
     let name = take_string(reader)?;
     let partition = Partition { delimiter: reader.u8()?, depth: reader.u8()? };
-    let (protocol, service) = (reader.u8()?, reader.u8()?);
+    let protocol = reader.u8()?;
+    let service = reader.u8()?;
     let protocol =
         ProtocolKind::from_u8(protocol).map_or_else(|| invalid("protocol", protocol), Ok)?;
     let service = ServiceKind::from_u8(service).map_or_else(|| invalid("service", service), Ok)?;
@@ -420,7 +436,8 @@ pub(super) mod tests {
 
     /// One shard, made at 5.
     pub(in super::super) fn keyspaces() -> Keyspaces {
-        let (name, partition) = (String::from("orders"), Partition::default());
+        let name = String::from("orders");
+        let partition = Partition::default();
         let protocol = ProtocolKind::Zab;
         let shards = vec![Shard::new(nodes(&[1, 2, 3]), NodeId(1))];
         let id = KeyspaceId::named(&name);

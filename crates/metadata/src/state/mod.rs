@@ -275,10 +275,12 @@ impl Metadata {
             return Some(Change::Incarnation { node: own.me, incarnation: own.owner.incarnation });
         }
         if member.name != own.name || member.site != own.site {
-            let (name, site) = (own.name.clone(), own.site.clone());
+            let name = own.name.clone();
+            let site = own.site.clone();
             return Some(Change::Describe { node: own.me, name, site });
         }
-        let (node, supported) = (own.me, own.supported);
+        let node = own.me;
+        let supported = own.supported;
         let has_urls = member.client_urls == own.client_urls
             || !self.may_replace_urls(&member.client_urls, &own.client_urls);
         let is_published = has_urls && self.supported.get(&node) == Some(&supported);
@@ -370,8 +372,10 @@ mod tests {
         let bootstrap = Bootstrap::new("t", ProtocolKind::Raft, &[spec]).unwrap();
         let me = bootstrap.members[0].id;
         let owner = Owner { cluster: bootstrap.cluster(), node: me, incarnation: Incarnation(3) };
-        let (name, client_urls) = ("a".into(), vec!["http://a:2".into()]);
-        let (site, supported) = (Site::default(), Supported::BUILD);
+        let name = "a".into();
+        let client_urls = vec!["http://a:2".into()];
+        let site = Site::default();
+        let supported = Supported::BUILD;
         LocalNode { me, name, site, owner, client_urls, supported, bootstrap }
     }
 
@@ -425,7 +429,8 @@ mod tests {
 
     #[test]
     fn a_node_proposes_its_missing_records_and_the_metadata_round_trips() {
-        let (own, mut metadata) = (own(), Metadata::default());
+        let own = own();
+        let mut metadata = Metadata::default();
         assert_eq!(metadata.lacks(&own, false), None);
         for index in 1..=3 {
             let change = metadata.lacks(&own, true).unwrap();
@@ -449,7 +454,8 @@ mod tests {
 
     /// Applies changes in order to metadata with one member, and collects the responses.
     fn changed(changes: Vec<Change>) -> (Metadata, Vec<Option<ChangeOutcome>>) {
-        let (own, mut metadata) = (own(), Metadata::default());
+        let own = own();
+        let mut metadata = Metadata::default();
         metadata.apply(Index(1), Some(Change::Bootstrap(own.bootstrap)));
         let announced = changes.into_iter().zip(2..);
         let announced = announced.map(|(change, index)| metadata.apply(Index(index), Some(change)));
@@ -537,7 +543,8 @@ mod tests {
         let joins = (1..=3).map(|id| Change::Join(joiner(id, false)));
         let (mut metadata, _) = changed(joins.chain([Change::LimitVoters(2)]).collect());
         let mut vote = |index, from: Option<u64>, to: Option<u64>, after| {
-            let (from, to) = (from.map(NodeId), to.map(NodeId));
+            let from = from.map(NodeId);
+            let to = to.map(NodeId);
             metadata.apply(Index(index), Some(Change::Vote { from, to, after: Index(after) }));
             (1..=3).filter(|id| metadata.has_role(NodeId(*id), Role::Voter)).collect::<Vec<_>>()
         };
@@ -560,7 +567,8 @@ mod tests {
 
     #[test]
     fn only_the_first_bootstrap_record_counts() {
-        let (own, mut metadata) = (own(), Metadata::default());
+        let own = own();
+        let mut metadata = Metadata::default();
         metadata.apply(Index(1), Some(Change::Bootstrap(own.bootstrap.clone())));
         let before = metadata.members();
         let other = MemberSpec { name: "z".into(), peer_urls: vec![] };

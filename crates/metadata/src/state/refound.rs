@@ -20,7 +20,10 @@ impl Keyspaces {
                 let mut nodes: Vec<NodeId> = turn.copied().collect();
                 let leader = nodes.first().copied().unwrap_or_default();
                 nodes.sort_unstable();
-                let (group, made, assigned, settled) = (shard.group, index, index, index);
+                let group = shard.group;
+                let made = index;
+                let assigned = index;
+                let settled = index;
                 *shard = Shard { group, made, assigned, settled, ..Shard::new(nodes, leader) };
                 shard.hold(index);
                 first = (first + 1) % members.len().max(1);

@@ -110,7 +110,8 @@ impl Tombstones {
             })
         };
         let all = take_list(reader, KEYSPACES_MAX, |reader| {
-            let (id, deleted) = (KeyspaceId(reader.u64()?), Index(reader.varint()?));
+            let id = KeyspaceId(reader.u64()?);
+            let deleted = Index(reader.varint()?);
             Ok((id, Tombstone { deleted, left: take_list(reader, GROUPS_MAX, left)? }))
         })?;
         Ok(Self(all.into_iter().collect()))

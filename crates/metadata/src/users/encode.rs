@@ -163,7 +163,8 @@ impl Users {
             }
         }
         for _ in 0..reader.varint()? {
-            let (name, since) = (copied(reader)?, reader.varint()?);
+            let name = copied(reader)?;
+            let since = reader.varint()?;
             let password = if reader.u8()? != 0 { Some(copied(reader)?) } else { None };
             let mut user = User { password, since, ..User::default() };
             for _ in 0..reader.varint()? {

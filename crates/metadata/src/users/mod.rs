@@ -511,7 +511,8 @@ impl Users {
             UsersQuery::Role(name, keyspace)
                 if **name == *ROOT && self.roles.contains_key(name) =>
             {
-                let (key, range_end) = (Bytes::new(), Bytes::from_static(&[0]));
+                let key = Bytes::new();
+                let range_end = Bytes::from_static(&[0]);
                 let scope = Scope { keyspace: *keyspace, key, range_end };
                 UsersResponse::Permissions([Permission { scope, access: Access::ReadWrite }].into())
             }

@@ -163,13 +163,15 @@ pub(crate) fn open(chunk: &Bytes) -> Result<(u8, Reader), SnapshotError> {
     if reader.take(MAGIC.len()).is_ok_and(|magic| magic[..] != MAGIC[..]) {
         return Err(SnapshotError::NotOurs);
     }
-    let (format, kind) = (reader.u8()?, reader.u8()?);
+    let format = reader.u8()?;
+    let kind = reader.u8()?;
     if format != FORMAT {
         return Err(SnapshotError::Format { got: format });
     }
     let size = reader.left().checked_sub(CHECK_BYTES).ok_or(SnapshotError::Damaged)?;
     let items = reader.take(size)?;
-    let (covered, check) = (chunk.len() - CHECK_BYTES, reader.u64()?);
+    let covered = chunk.len() - CHECK_BYTES;
+    let check = reader.u64()?;
     if chunk.get(..covered).is_none_or(|covered| hash64(covered) != check) {
         return Err(SnapshotError::Damaged);
     }

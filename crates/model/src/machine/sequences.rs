@@ -123,8 +123,13 @@ pub(super) struct Sequences<R: Clone> {
 
 impl<R: Response> Sequences<R> {
     pub(super) fn new() -> Self {
-        let (clients, recency, shares) = Default::default();
-        Self { clients, recency, shares, digest: 0, bytes: 0 }
+        Self {
+            clients: Default::default(),
+            recency: Default::default(),
+            shares: Default::default(),
+            digest: 0,
+            bytes: 0,
+        }
     }
 
     /// The cached response if the number repeats the client's last one, and `None` if it is the next one.
@@ -166,7 +171,9 @@ impl<R: Response> Sequences<R> {
     }
 
     fn remember(&mut self, last: LastWrite<R>) {
-        let (client, bytes, share) = (last.client, last.bytes(), self.share(last.client.user));
+        let client = last.client;
+        let bytes = last.bytes();
+        let share = self.share(last.client.user);
         self.bytes += bytes;
         self.digest = self.digest.wrapping_add(last.digest());
         self.recency.insert(Recency { position: (client.user, last.index), client });
@@ -236,7 +243,8 @@ impl<R: Response> Sequences<R> {
         self.clients.remove(&client);
         self.recency.remove(&(client.user, last.index));
         let share = self.share(client.user);
-        let (clients, bytes) = (share.clients - 1, share.bytes - last.bytes());
+        let clients = share.clients - 1;
+        let bytes = share.bytes - last.bytes();
         if clients == 0 {
             self.shares.remove(&client.user);
         } else {
@@ -258,7 +266,8 @@ impl<R: Response> Sequences<R> {
     pub(super) fn validate(&self) {
         self.clients.validate();
         self.recency.validate();
-        let (mut bytes, mut sum) = (0, 0u64);
+        let mut bytes = 0;
+        let mut sum = 0u64;
         for recency in self.recency.iter() {
             let last =
                 self.clients.get(&recency.client).filter(|last| last.index == recency.position.1);
@@ -407,7 +416,8 @@ mod tests {
     fn a_user_with_many_clients_evicts_only_its_own() {
         let large = Stub(1, SEQUENCE_REPLY_BYTES_MAX);
         for (count, flood) in [(2 * SEQUENCES_MAX as u64, small(1)), (1_300, large)] {
-            let (mut sequences, quiet) = (Sequences::new(), ClientId { user: 1, id: 7 });
+            let mut sequences = Sequences::new();
+            let quiet = ClientId { user: 1, id: 7 };
             sequences.record((quiet, 1), 0, Index(1), &small(9));
             for id in 2..count {
                 sequences.record((ClientId { user: 2, id }, 1), 0, Index(id), &flood);

@@ -49,7 +49,8 @@ impl<M: DataModel> Frozen<M> {
         let sequences =
             mutant!(SnapshotWithoutSequences, machine.sequences.clone(), Sequences::new());
         let frozen = Machine { sequences, data: machine.data.freeze(), ..*machine };
-        let (next, cursor) = (NextChunk::Head, M::Cursor::default());
+        let next = NextChunk::Head;
+        let cursor = M::Cursor::default();
         Self { machine: frozen, summary: machine.summary(), next, cursor }
     }
 
@@ -172,7 +173,9 @@ impl<M: DataModel> PartialMachine<M> {
             return Err(SnapshotError::Keyspace { got });
         }
         let applied = Index(read_number(&mut head, "applied index")?);
-        let (log_time, fence, hash) = (head.u64()?, head.u64()?, head.u64()?);
+        let log_time = head.u64()?;
+        let fence = head.u64()?;
+        let hash = head.u64()?;
         let data = M::take_head(&mut head, log_time)?;
         let shortage = (head.left() > 0).then(|| Shortage::take(&mut head)).transpose()?;
         head.finish()?;

@@ -65,8 +65,10 @@ impl Codec for Envelope {
     }
 
     fn take(reader: &mut Reader) -> Read<Self> {
-        let (keyspace, caller) = (KeyspaceId(reader.varint()?), reader.bytes()?);
-        let (auth_revision, wall_ms) = (reader.varint()?, reader.varint()?);
+        let keyspace = KeyspaceId(reader.varint()?);
+        let caller = reader.bytes()?;
+        let auth_revision = reader.varint()?;
+        let wall_ms = reader.varint()?;
         let flags = read_flags(reader, SEQUENCE | SESSION_KEYS, "envelope flags")?;
         let (sequence, user_since) = match flags & SEQUENCE {
             0 => (None, 0),

@@ -107,7 +107,8 @@ mod tests {
         ];
         for (range, wanted) in table.clone() {
             for (other, _) in &table {
-                let (both, cover) = ([&range, other], range.cover(other));
+                let both = [&range, other];
+                let cover = range.cover(other);
                 let mut inside = keys.iter().filter(|key| both.iter().any(|it| it.contains(key)));
                 assert!(inside.all(|key| cover.contains(key)), "{both:?}");
             }

@@ -293,7 +293,8 @@ mod tests {
     /// Its timer stayed until its time would have been over: an hour, where nobody renews.
     #[test]
     fn revoking_a_session_removes_its_timer_at_once() {
-        let (mut table, mut leader) = (Sessions::default(), SessionLeader::<()>::default());
+        let mut table = Sessions::default();
+        let mut leader = SessionLeader::<()>::default();
         assert_eq!(leader.next(&table, 0, LAG, Time::ZERO), None);
         let mut deadline_after = |table: &Sessions| {
             leader.on_applied(table, 0, Time::ZERO);
@@ -318,7 +319,8 @@ mod tests {
             },
         ];
         for apply in earlier_entries {
-            let (mut table, mut leader) = (Sessions::default(), SessionLeader::<()>::default());
+            let mut table = Sessions::default();
+            let mut leader = SessionLeader::<()>::default();
             assert_eq!(leader.next(&table, 0, LAG, Time::ZERO), None);
             table.grant(7, 100, 0);
             leader.on_applied(&table, 0, Time::ZERO);

@@ -111,7 +111,8 @@ impl Sessions {
     /// Removes a session and returns its attached keys in order.
     pub fn end(&mut self, id: i64) -> Option<Vec<Bytes>> {
         let held = self.held.get(&id)?;
-        let (keys, time) = (held.keys(), held.time);
+        let keys = held.keys();
+        let time = held.time;
         self.held.remove(&id);
         self.subtract(&time);
         self.touched.push(id);
@@ -243,7 +244,10 @@ impl Sessions {
     /// Asserts that the attached keys are exactly the `owned` ones, each of which is given with its session.
     pub fn validate<'a>(&self, owned: impl Iterator<Item = (&'a [u8], i64)>) {
         self.held.validate();
-        let (mut attached, mut fixed, mut bytes, mut sum) = (0, 0, 0, 0u64);
+        let mut attached = 0;
+        let mut fixed = 0;
+        let mut bytes = 0;
+        let mut sum = 0u64;
         for held in self.held.iter() {
             held.keys.validate();
             attached += held.keys.weight();

@@ -60,7 +60,9 @@ impl Codec for SessionTime {
     }
 
     fn take(reader: &mut Reader) -> Read<Self> {
-        let (id, ttl_ms, since) = (i64::take(reader)?, reader.varint()?, reader.varint()?);
+        let id = i64::take(reader)?;
+        let ttl_ms = reader.varint()?;
+        let since = reader.varint()?;
         Ok(Self { id, ttl_ms, since, fixed: read_flags(reader, 1, "session flags")? != 0 })
     }
 }

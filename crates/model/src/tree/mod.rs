@@ -253,7 +253,8 @@ mod tests {
             deeds in vec(deed(), 1..25),
             probes in vec(0u16..9000, 1..8),
         ) {
-            let (mut tree, mut plain) = (Tree::default(), Plain::new());
+            let mut tree = Tree::default();
+            let mut plain = Plain::new();
             let mut kept = Vec::new();
             for deed in &deeds {
                 act(&mut tree, &mut plain, deed);
@@ -274,7 +275,8 @@ mod tests {
     fn a_bulk_built_tree_behaves_like_btree_map() {
         let full = node::LEAF_MAX * node::INNER_MAX;
         for count in [0, 1, 2, 31, 32, 33, 64, 65, full - 1, full, full + 1, full * 2 + 40] {
-            let (mut built, mut plain) = (Builder::default(), Plain::new());
+            let mut built = Builder::default();
+            let mut plain = Plain::new();
             for key in 0..count as u16 {
                 built.push(Pair(2 * key, key as u8));
                 plain.insert(2 * key, key as u8);
@@ -293,7 +295,8 @@ mod tests {
     /// What is let go of is whole leaves below the key, and what is left is a tree.
     #[test]
     fn forget_below_drops_leaves_below_the_key_and_keeps_the_tree_valid() {
-        let (mut tree, mut plain) = (Tree::default(), Plain::new());
+        let mut tree = Tree::default();
+        let mut plain = Plain::new();
         act(&mut tree, &mut plain, &Deed::Fill { start: 0, step: 1, count: 9_000 });
         let mut seen = tree.clone();
         for key in [0, 1, 31, 32, 33, 2_047, 2_048, 2_049, 5_000, 8_999, 9_500] {

@@ -76,7 +76,8 @@ impl<T: Item> TreeNode<T> {
 
     /// The new root after a root split.
     pub(super) fn above(left: Arc<Self>, right: Branch<T>) -> Self {
-        let (fence, weight) = (right.fence.clone(), left.weight());
+        let fence = right.fence.clone();
+        let weight = left.weight();
         // The first fence of a node is never read.
         Self::Inner(Vec::from([Branch { fence, weight, node: left }, right]))
     }
@@ -132,7 +133,8 @@ impl<T: Item> TreeNode<T> {
 
     /// The weight of the items below `key`, including the item at `key` if `with` is set.
     pub(super) fn weight_before(&self, key: &T::Key, with: bool) -> u64 {
-        let (mut node, mut before) = (self, 0);
+        let mut node = self;
+        let mut before = 0;
         loop {
             match node {
                 Self::Leaf(items) => {

@@ -343,7 +343,8 @@ fn send_leader_address(host: &mut ReplicaHost, to: NodeId) {
 
 /// This node's peer URLs, if a silent peer may not know them: the node has joined or moved since the cluster began.
 fn urls_to_advertise(host: &ReplicaHost) -> Option<Vec<String>> {
-    let (me, bootstrap) = (host.own.me, &host.own.bootstrap);
+    let me = host.own.me;
+    let bootstrap = &host.own.bootstrap;
     let initial = bootstrap.members.iter().find(|it| it.id == me);
     let urls = &host.metadata()?.member(me).or(initial)?.peer_urls;
     let moved = initial.is_none_or(|initial| initial.peer_urls != *urls);

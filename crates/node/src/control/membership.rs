@@ -252,7 +252,8 @@ impl MembershipReconciler {
         let Some(replica) = host.groups.get(GroupId::METADATA) else { return };
         let Some(metadata) = replica.machine().metadata() else { return };
         // A node that has just started may know only the configuration in its log, or its initial cluster.
-        let (participants, initial) = (replica.log.participants(), &host.own.bootstrap.members);
+        let participants = replica.log.participants();
+        let initial = &host.own.bootstrap.members;
         let is_initial =
             |node| !metadata.has(host.own.me) && initial.iter().any(|it| it.id == node);
         let knows = |node| metadata.has(node) || participants.contains(&node) || is_initial(node);
@@ -286,7 +287,8 @@ fn vote_progress(host: &ReplicaHost) -> Option<VoteProgress> {
 fn update_dormancy(host: &mut ReplicaHost, now: Time, is_standby: bool) {
     let is_excluded = host.connectivity.default_lead(now).is_some_and(|(_, lead)| !lead.includes);
     let Some(replica) = host.groups.get_mut(GroupId::DEFAULT) else { return };
-    let (members, me) = (replica.log.members(), replica.log.me);
+    let members = replica.log.members();
+    let me = replica.log.me;
     replica.is_dormant = is_standby || is_excluded || !members.votes(me) && !members.learns(me);
     if is_standby
         && is_excluded
@@ -298,7 +300,8 @@ fn update_dormancy(host: &mut ReplicaHost, now: Time, is_standby: bool) {
 
 /// Passes a changed configuration to the election coordinator, the repair and, if it `reports`, the node's log.
 fn publish_members(replica: &mut Replica, turn: &mut TurnContext<'_>, reports: bool) {
-    let (group, members) = (replica.log.sender.group, replica.log.members());
+    let group = replica.log.sender.group;
+    let members = replica.log.members();
     if replica.leadership.coordinator.on_members(members) {
         if let Some(healing) = &mut replica.healing {
             healing.on_members(members);
@@ -312,7 +315,8 @@ fn publish_members(replica: &mut Replica, turn: &mut TurnContext<'_>, reports: b
 
 /// Whether a group has committed its newest configuration, and that is not joint.
 pub(super) fn is_settled(log: &ReplicatedLog) -> bool {
-    let (protocol, members) = (log.protocol(), log.members());
+    let protocol = log.protocol();
+    let members = log.members();
     protocol.roster().since() <= protocol.status().commit
         && !members.is_joint()
         && !members.voters().is_empty()

@@ -170,7 +170,8 @@ impl JobScheduler {
         why: DiskError,
         out: &mut Vec<Action>,
     ) {
-        let (was_full, timeout) = (host.space.is_short(), host.election_timeout());
+        let was_full = host.space.is_short();
+        let timeout = host.election_timeout();
         match wanted {
             FailedWrite::Maintenance => {
                 host.wal.on_maintenance(Err(why.clone()));

@@ -66,8 +66,11 @@ impl Creation {
                 Members::new(voters).since(self.retained.incarnation.0).encode()
             }
         };
-        let (service, protocol) = (self.service as u8, self.protocol as u8);
-        let (index, ballot, chunks) = (Index::ZERO, Ballot::ZERO, Vec::new());
+        let service = self.service as u8;
+        let protocol = self.protocol as u8;
+        let index = Index::ZERO;
+        let ballot = Ballot::ZERO;
+        let chunks = Vec::new();
         Contents { group, index, ballot, log_time: 0, chunks, service, protocol, members }
     }
 }
@@ -174,8 +177,8 @@ impl ShardReconciler {
                 None => (empty, Bytes::new()),
             };
             let record = Record { group, incarnation, era: FIRST_ERA, kind, body };
-            let (retained, waits_for) =
-                (RetainedVote { incarnation, promise }, Some(host.wal.append(record)));
+            let retained = RetainedVote { incarnation, promise };
+            let waits_for = Some(host.wal.append(record));
             self.creating
                 .insert(group, Creation { founders, service, protocol, retained, waits_for });
         }
@@ -218,7 +221,8 @@ impl ShardReconciler {
         non_voting: bool,
         out: &mut Vec<Action>,
     ) {
-        let (group, kept) = (contents.group, StoredCheckpoint { contents, slot: Slot::A });
+        let group = contents.group;
+        let kept = StoredCheckpoint { contents, slot: Slot::A };
         let Some(Creation { retained, service, founders, .. }) = self.creating.remove(&group)
         else {
             return;
@@ -283,7 +287,8 @@ impl ShardReconciler {
 /// The next local replicas of shards that have moved away or were deleted.
 fn obsolete_replicas(host: &ReplicaHost) -> Vec<GroupId> {
     let Some(metadata) = host.metadata() else { return Vec::new() };
-    let (me, keyspaces) = (host.own.me, metadata.keyspaces());
+    let me = host.own.me;
+    let keyspaces = metadata.keyspaces();
     let has_moved = |(group, replica): &(GroupId, &Replica)| {
         // A node that leaves the cluster is needed until every group has notified it.
         let Some(shard) = keyspaces.shard(*group).filter(|_| metadata.has(me)) else {

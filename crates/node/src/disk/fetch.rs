@@ -147,7 +147,8 @@ impl Fetch {
             FetchStage::ChunkSearch(contents) | FetchStage::Install(contents) => contents.clone(),
             FetchStage::Contents { .. } | FetchStage::Chunks { .. } => return,
         };
-        let (lacking, requested) = (chunks.into(), BTreeMap::new());
+        let lacking = chunks.into();
+        let requested = BTreeMap::new();
         self.stage = FetchStage::Chunks { contents, lacking, requested, saving: 0 };
     }
 
@@ -286,7 +287,9 @@ mod tests {
     fn begun() -> (Fetch, Bytes, Vec<ChunkId>) {
         let chunk = |byte| Chunk { id: base::checksum::content_id(&[byte]), bytes: 1 };
         let chunks = Vec::from([1, 2].map(chunk));
-        let (group, index, ballot) = (GroupId(1), Index(5), Ballot::default());
+        let group = GroupId(1);
+        let index = Index(5);
+        let ballot = Ballot::default();
         let ids = chunks.iter().map(|chunk| chunk.id).collect();
         let members = Bytes::new();
         let contents = Contents {

@@ -79,12 +79,17 @@ pub(crate) fn restore(
         }
     }
     // Only `default` begins without a checkpoint. Any other shard is damaged, and the one that it fetches names its service.
-    let (machine, place) = (
-        GroupMachine::new(group, ServiceKind::default()),
-        Place { ballot: Ballot::ZERO, index: Index::ZERO },
-    );
-    let (log_time, protocol, members, stored) = Default::default();
-    Ok(Restored { machine, place, log_time, protocol, members, stored, damaged })
+    let machine = GroupMachine::new(group, ServiceKind::default());
+    let place = Place { ballot: Ballot::ZERO, index: Index::ZERO };
+    Ok(Restored {
+        machine,
+        place,
+        log_time: Default::default(),
+        protocol: Default::default(),
+        members: Default::default(),
+        stored: Default::default(),
+        damaged,
+    })
 }
 
 /// The state of the checkpoint `kept`.
@@ -127,7 +132,8 @@ fn read_chunk(
     kept: &StoredCheckpoint,
     chunk: &Chunk,
 ) -> Result<Result<Bytes, String>, DiskError> {
-    let (group, slot) = (kept.contents.group, kept.slot);
+    let group = kept.contents.group;
+    let slot = kept.slot;
     let file = match disk.perform(checkpoint::read_chunk(group, slot, chunk)) {
         DiskDone::Read(file) => file,
         DiskDone::Failed(error) => return Err(error),

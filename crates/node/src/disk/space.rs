@@ -190,7 +190,8 @@ mod tests {
 
     #[test]
     fn a_group_admits_writes_while_a_quorum_of_disks_has_space() {
-        let (me, others) = (NodeId(1), [NodeId(2), NodeId(3)]);
+        let me = NodeId(1);
+        let others = [NodeId(2), NodeId(3)];
         let members = Members::new(Voters::majority([1, 2, 3].map(NodeId)));
         let mut space = DiskSpace::default();
         assert!(space.is_enough(me, &members), "before anybody was heard");
@@ -210,7 +211,8 @@ mod tests {
     #[test]
     fn checkpoint_retries_on_a_full_disk_back_off_per_group_up_to_a_limit() {
         let mut space = DiskSpace::default();
-        let (one, two) = (GroupId(1), GroupId(2));
+        let one = GroupId(1);
+        let two = GroupId(2);
         space.on_checkpoint_full(one, Time(0), SECOND);
         space.on_checkpoint_full(two, Time(0), SECOND);
         assert_eq!(space.deadline(), Some(Time(0) + SECOND * 2));

@@ -183,7 +183,8 @@ mod tests {
 
     #[test]
     fn stalled_disks_block_writes_only_if_the_others_are_no_quorum() {
-        let (me, other) = (NodeId(1), NodeId(2));
+        let me = NodeId(1);
+        let other = NodeId(2);
         let members = Members::new(Voters::majority([1, 2, 3].map(NodeId)));
         let mut stall = stalled();
         assert_eq!(stall.of(me, &members), [me]);

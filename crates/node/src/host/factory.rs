@@ -56,7 +56,8 @@ impl Factory {
         let incarnation = retained.incarnation;
         let protocol = state.protocol.unwrap_or(protocol);
         let members = state.members.clone().unwrap_or_else(|| first.clone());
-        let (me, seed) = (owner.node, prng.next());
+        let me = owner.node;
+        let seed = prng.next();
         let non_voting = non_voting || healing;
         let setup = Setup { me, members: members.clone(), timing, seed, retention, non_voting };
         let behind: alloc::vec::Vec<usize> =

@@ -49,7 +49,9 @@ impl Groups {
     pub(crate) fn new(all: BTreeMap<GroupId, Replica>) -> Self {
         let awake = all.keys().map(|group| (*group, None)).collect();
         let touched = all.keys().copied().collect();
-        let (writing, quiescent, unannounced) = (BTreeSet::new(), BTreeMap::new(), BTreeSet::new());
+        let writing = BTreeSet::new();
+        let quiescent = BTreeMap::new();
+        let unannounced = BTreeSet::new();
         let due = BTreeSet::new();
         let all = all.into_iter().map(|(group, replica)| (group, Box::new(replica))).collect();
         let mut groups = Self { all, awake, due, touched, writing, quiescent, unannounced };

@@ -53,7 +53,8 @@ impl LoadCounter {
     /// Rounded up, so that only an idle shard shows zero.
     fn per_second(&self, now: Time) -> Load {
         let now_ms = now.millis_since(Time::ZERO);
-        let (before, span_ms) = (self.before(now_ms / WINDOW_MS), WINDOW_MS + now_ms % WINDOW_MS);
+        let before = self.before(now_ms / WINDOW_MS);
+        let span_ms = WINDOW_MS + now_ms % WINDOW_MS;
         self.total.combine(before, |all, old| (all - old).saturating_mul(1_000).div_ceil(span_ms))
     }
 }
@@ -138,7 +139,8 @@ mod tests {
     #[test]
     fn a_rate_follows_the_requests_and_falls_to_zero_without_any() {
         let at = |ms| Time::ZERO + Duration::from_millis(ms);
-        let (mut counter, read) = (LoadCounter::default(), Load { reads: 1, ..Load::default() });
+        let mut counter = LoadCounter::default();
+        let read = Load { reads: 1, ..Load::default() };
         (100_000..112_000).step_by(10).for_each(|ms| counter.add(at(ms), read));
         let rates = [112_000, 115_000, 119_999, 120_000].map(|ms| counter.per_second(at(ms)).reads);
         assert_eq!(rates, [100, 40, 21, 0]);

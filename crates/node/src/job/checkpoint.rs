@@ -64,8 +64,18 @@ impl Checkpoint {
         source: Source,
     ) -> Self {
         let stage = CheckpointStage::Offer(older.as_ref().map_or(0, Vec::len));
-        let (unread, kept, full, cancelled) = Default::default();
-        Self { owner, slot, contents, older, unread, kept, source, stage, full, cancelled }
+        Self {
+            owner,
+            slot,
+            contents,
+            older,
+            unread: Default::default(),
+            kept: Default::default(),
+            source,
+            stage,
+            full: Default::default(),
+            cancelled: Default::default(),
+        }
     }
 
     /// Makes the job end early once `cancelled` is set.
@@ -77,7 +87,8 @@ impl Checkpoint {
         if self.cancelled.load(Ordering::Relaxed) && self.full.is_none() {
             return None;
         }
-        let (group, slot) = (self.contents.group, self.slot);
+        let group = self.contents.group;
+        let slot = self.slot;
         loop {
             self.stage = match &mut self.stage {
                 &mut CheckpointStage::Offer(left) => match self.offered(left) {
@@ -145,7 +156,8 @@ impl Checkpoint {
 
     /// A chunk of the previous checkpoint was read. If it is damaged, its content is written again.
     pub(super) fn on_read(&mut self, file: &Bytes) {
-        let (owner, group) = (self.owner, self.contents.group);
+        let owner = self.owner;
+        let group = self.contents.group;
         let open = |chunk: &Chunk| checkpoint::open_chunk(&owner, group, chunk, file).ok();
         self.stage = match core::mem::replace(&mut self.stage, CheckpointStage::Chunks) {
             CheckpointStage::Offer(left) => {
@@ -259,8 +271,8 @@ mod tests {
         let mut disk = MemoryDisk::new();
         let Outcome::Checkpoint(kept) = make(&mut disk, None) else { panic!("there is room") };
         let before = files(&mut disk);
-        let (contents, source) =
-            (kept.contents, GroupMachine::new(GROUP, ServiceKind::Etcd).freeze());
+        let contents = kept.contents;
+        let source = GroupMachine::new(GROUP, ServiceKind::Etcd).freeze();
         let place = (kept.slot, Some(contents.chunks.clone()));
         let cancelled = Arc::default();
         let job = Checkpoint::new(OWNER, place, contents, source).unless(Arc::clone(&cancelled));

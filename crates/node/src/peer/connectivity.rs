@@ -46,12 +46,13 @@ pub(crate) const MONITOR_TICKS: u32 = 50;
 impl Connectivity {
     /// The first tick is due immediately.
     pub(crate) fn new(every: Duration, heartbeat_ttl: Duration, now: Time) -> Self {
-        let (links, heard, ticks) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        let (full, lagging, monitored, monitoring, default_lead) = Default::default();
+        let links = BTreeMap::new();
+        let heard = BTreeMap::new();
+        let ticks = BTreeMap::new();
         Self {
-            monitored,
-            monitoring,
-            default_lead,
+            monitored: Default::default(),
+            monitoring: Default::default(),
+            default_lead: Default::default(),
             every,
             next: now,
             heartbeat_ttl,
@@ -59,8 +60,8 @@ impl Connectivity {
             heard,
             heard_by_others: BTreeMap::new(),
             ticks,
-            full,
-            lagging,
+            full: Default::default(),
+            lagging: Default::default(),
         }
     }
 
@@ -75,7 +76,8 @@ impl Connectivity {
 
     /// Monitors a peer for the next [`MONITOR_TICKS`]. Returns whether it was not monitored before.
     pub(crate) fn monitor(&mut self, now: Time, peer: NodeId) -> bool {
-        let (count, until) = (self.monitored.len(), now + self.every * MONITOR_TICKS);
+        let count = self.monitored.len();
+        let until = now + self.every * MONITOR_TICKS;
         self.monitored.entry(peer).or_insert((now, until)).1 = until;
         self.monitored.len() > count
     }
@@ -251,7 +253,8 @@ mod tests {
 
     #[test]
     fn repeated_two_way_heartbeats_override_a_link_down_report() {
-        let (mut connectivity, peer) = (Connectivity::new(ms(50), ms(250), Time::ZERO), NodeId(2));
+        let mut connectivity = Connectivity::new(ms(50), ms(250), Time::ZERO);
+        let peer = NodeId(2);
         connectivity.on_heartbeat(Time::ZERO, peer, true);
         assert!(connectivity.reaches(Time::ZERO, peer));
         connectivity.link(peer, false);

@@ -120,7 +120,8 @@ mod tests {
 
     #[test]
     fn each_forwarded_command_is_accepted_once_in_any_order() {
-        let (mut duplicates, ballot) = (Duplicates::default(), Ballot::new(1, NodeId(1)));
+        let mut duplicates = Duplicates::default();
+        let ballot = Ballot::new(1, NodeId(1));
         duplicates.lead(ballot);
         for number in [2, 1, 5, 3, 4] {
             assert_eq!(duplicates.take(ballot, FROM, call_id(number)), Delivery::Never);
@@ -134,7 +135,8 @@ mod tests {
 
     #[test]
     fn delivery_is_unknown_for_a_command_sent_under_another_ballot() {
-        let (mut duplicates, old) = (Duplicates::default(), Ballot::new(1, NodeId(1)));
+        let mut duplicates = Duplicates::default();
+        let old = Ballot::new(1, NodeId(1));
         assert_eq!(duplicates.take(old, FROM, call_id(1)), Delivery::Perhaps, "of an earlier life");
         duplicates.lead(old);
         assert_eq!(duplicates.take(old, FROM, call_id(1)), Delivery::Never);
@@ -147,7 +149,8 @@ mod tests {
 
     #[test]
     fn a_command_below_the_bounded_window_counts_as_a_duplicate() {
-        let (mut duplicates, ballot) = (Duplicates::default(), Ballot::new(1, NodeId(1)));
+        let mut duplicates = Duplicates::default();
+        let ballot = Ballot::new(1, NodeId(1));
         duplicates.lead(ballot);
         for number in 0..=WINDOW_MAX as u64 {
             let even = duplicates.take(ballot, FROM, call_id(2 * number + 2));

@@ -114,12 +114,15 @@ pub(crate) fn take_heartbeats(
     let history_max = (own & LIMITS_HISTORY != 0).then(|| body.varint()).transpose()?;
     let mut groups = Vec::new();
     while body.left() > 0 {
-        let (group, flags) = (GroupId(body.varint()?), body.u8()?);
-        let (ballot, at) = (take_ballot(body)?, take_ballot(body)?);
+        let group = GroupId(body.varint()?);
+        let flags = body.u8()?;
+        let ballot = take_ballot(body)?;
+        let at = take_ballot(body)?;
         let last = Place { ballot: at, index: Index(body.varint()?) };
         let silence = if flags & FOLLOWS == 0 { None } else { Some(body.varint()?) };
         let silence = silence.map(Duration::from_millis);
-        let (leads, quorum) = (flags & LEADS != 0, flags & QUORUM != 0);
+        let leads = flags & LEADS != 0;
+        let quorum = flags & QUORUM != 0;
         let activity = match flags & (IDLE | QUIESCENT) {
             0 => Activity::Awake,
             IDLE => Activity::Idle,
@@ -133,7 +136,8 @@ pub(crate) fn take_heartbeats(
         ));
     }
     let disk = DiskHealth { full: own & FULL != 0, stalled: own & STALLED != 0 };
-    let (hears, monitors) = (own & HEARS != 0, own & MONITORS != 0);
+    let hears = own & HEARS != 0;
+    let monitors = own & MONITORS != 0;
     let memory = MemoryHealth { is_full: own & OUT_OF_MEMORY != 0, history_max };
     Ok((NodeHeartbeat { hears, monitors, disk, memory, leads_default }, groups))
 }

@@ -109,7 +109,8 @@ impl Hello {
 
     fn fields(reader: &mut Reader) -> Result<Result<Self, HelloError>, CodecError> {
         reader.take(MAGIC.len())?;
-        let (oldest, newest) = (reader.u16()?, reader.u16()?);
+        let oldest = reader.u16()?;
+        let newest = reader.u16()?;
         if oldest > VERSION || newest < VERSION_MIN {
             return Ok(Err(HelloError::Version { oldest, newest }));
         }

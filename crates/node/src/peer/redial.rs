@@ -129,7 +129,8 @@ impl Redial {
     ) -> Vec<(NodeId, Connections)> {
         let Self { heartbeat, heartbeat_ttl, peers: known, credit } = self;
         *credit = (*credit + 1).min(DIALS_AT_ONCE * TICKS_PER_DIAL);
-        let (mut wanted, mut there) = (Vec::new(), Vec::with_capacity(known.len()));
+        let mut wanted = Vec::new();
+        let mut there = Vec::with_capacity(known.len());
         for (id, heard) in peers {
             there.push(id);
             let peer = known.entry(id).or_insert(RedialState::new(now));

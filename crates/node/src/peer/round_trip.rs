@@ -83,9 +83,11 @@ mod tests {
 
     #[test]
     fn a_round_trip_does_not_depend_on_clock_offsets_or_on_how_long_the_peer_waits() {
-        let (mut one, mut two) = (RoundTrips::new(1), RoundTrips::new(2));
+        let mut one = RoundTrips::new(1);
+        let mut two = RoundTrips::new(2);
         // The clock of the second is a minute ahead; 30 ms there, 10 ms back.
-        let (here, there) = (Time::ZERO + ms(500), Time::ZERO + ms(60_500));
+        let here = Time::ZERO + ms(500);
+        let there = Time::ZERO + ms(60_500);
         let first = one.stamp(here, TWO);
         assert_eq!(first.echo, None);
         two.on_stamp(there + ms(30), ONE, first);

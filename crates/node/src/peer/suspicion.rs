@@ -76,8 +76,13 @@ struct Median([Option<Duration>; SAMPLES]);
 
 impl Suspicions {
     pub(crate) fn new(timing: Timing) -> Self {
-        let (links, syncs) = Default::default();
-        Self { timing, links, syncs, resumed: Time::ZERO, due: None }
+        Self {
+            timing,
+            links: Default::default(),
+            syncs: Default::default(),
+            resumed: Time::ZERO,
+            due: None,
+        }
     }
 
     /// Notices a pause of this node, by a tick that is overdue. Every silence then counts from now, because what the

@@ -214,7 +214,8 @@ impl Authorizer {
                 .for_each(|it| host.requests.complete(it.id, served.clone(), response.clone()));
         };
         // The keys are visited once for each caller, not for each request.
-        let (mut checked, mut fingerprint) = (BTreeMap::new(), None);
+        let mut checked = BTreeMap::new();
+        let mut fingerprint = None;
         for mut check in current {
             let access = check.granted.sessions.pop().map_or(Access::WRITE, |(_, access)| access);
             let Request { caller, body, session_keys, .. } = &mut *check.request;

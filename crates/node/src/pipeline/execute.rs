@@ -40,7 +40,8 @@ pub(crate) fn write(
     mut command: Command,
     out: &mut Vec<Action>,
 ) -> ExecuteResult {
-    let (group, numbered) = (GroupId(request.keyspace.0), request.sequence.is_some());
+    let group = GroupId(request.keyspace.0);
+    let numbered = request.sequence.is_some();
     command.complete(&mut host.prng, host.factory.limits.service.session_ttl_min);
     let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
     let state = replica.machine().service();
@@ -356,13 +357,20 @@ pub(crate) fn status(
 ) -> ExecuteResult {
     let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
     let (requests, request_bytes) = host.requests.pending();
-    let (log_bytes, messages) = (host.wal.pending_bytes(), host.outgoing.waiting());
+    let log_bytes = host.wal.pending_bytes();
+    let messages = host.outgoing.waiting();
     let mut status = replica.status();
     if !host.holds(group) {
         // A dormant replica may be empty or years old.
         let (leader, term) = host.default_leader(now).unzip();
-        let (commit, applied, state) = Default::default();
-        status = Status { leader, term: term.unwrap_or(NO_TERM), commit, applied, state, ..status };
+        status = Status {
+            leader,
+            term: term.unwrap_or(NO_TERM),
+            commit: Default::default(),
+            applied: Default::default(),
+            state: Default::default(),
+            ..status
+        };
     }
     status.learner = host
         .metadata()

@@ -108,8 +108,8 @@ impl Relays {
         }
         // A relay with reads in flight stays busy, so all of them are among these.
         let reads: usize = groups.iter().filter_map(|it| self.get(*it)).map(Relay::reads).sum();
-        let (last_number, reads_left) =
-            (&mut self.last_poll, &mut HISTORY_READS_MAX.saturating_sub(reads));
+        let last_number = &mut self.last_poll;
+        let reads_left = &mut HISTORY_READS_MAX.saturating_sub(reads);
         for group in groups {
             let Some(relay) = self.all.get_mut(&group) else { continue };
             let context = &mut PollContext { me, served: served(group), last_number, reads_left };

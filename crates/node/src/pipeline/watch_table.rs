@@ -118,7 +118,8 @@ impl WatchTable {
         if machine.kind() != Some(open.filter.service()) {
             return Err(BadRequest::NoSuchKeyspace.into());
         }
-        let (revision, term) = (machine.revision(), replica.log.term());
+        let revision = machine.revision();
+        let term = replica.log.term();
         out.push(Action::Watch { key, term, event: WatchEvent::Opened { revision } });
         let opened = match replica.state.service() {
             Some(state) => replica.watches.open(key, open.into(), state),
@@ -279,7 +280,8 @@ impl WatchTable {
     /// Runs once per heartbeat interval: follows shards that have moved or were deleted, and ends long waits.
     pub(crate) fn tick(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         for group in core::mem::take(&mut self.watched) {
-            let (is_held, conditions) = (host.holds(group), poll_conditions(host, group));
+            let is_held = host.holds(group);
+            let conditions = poll_conditions(host, group);
             let Some(replica) = host.groups.get_mut(group) else { continue };
             if !is_held {
                 self.relay(group, &mut replica.watches);

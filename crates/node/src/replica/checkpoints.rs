@@ -71,7 +71,8 @@ impl Checkpointer {
         log: &ReplicatedLog,
         state: &AppliedState,
     ) -> bool {
-        let (protocol, index) = (log.protocol(), state.machine.applied());
+        let protocol = log.protocol();
+        let index = state.machine.applied();
         if !base::mutant!(CheckpointBeforeLog, protocol.durable() >= index, true) {
             base::sometimes!(CheckpointWaited);
             return false;
@@ -159,7 +160,9 @@ impl Checkpointer {
             Some((self.stored.next_slot(), Chunk { id, bytes }, Some(plain)))
         });
         let queued = found.is_some_and(|(slot, chunk, plain)| {
-            let (owner, group, begun) = (turn.own.owner, log.sender.group, plain.is_some());
+            let owner = turn.own.owner;
+            let group = log.sender.group;
+            let begun = plain.is_some();
             turn.loads.add(job::Load { owner, group, slot, chunk, to: from, plain, begun })
         });
         if !queued {
@@ -210,7 +213,8 @@ impl Checkpointer {
         base::sometimes!(CheckpointOffered);
         // A local checkpoint would be older, and both would be written to the same slot.
         self.stored.cancel();
-        let (group, Offer { index, bytes, .. }) = (log.sender.group, offer);
+        let group = log.sender.group;
+        let Offer { index, bytes, .. } = offer;
         turn.out.push(Action::Note(Note::Behind { group, index, bytes, from }));
         self.fetch = Some(Fetch::new(from, offer, turn.group_time));
         self.state_bytes = machine.summary().bytes;
@@ -232,11 +236,14 @@ impl Checkpointer {
         id: ChunkId,
         plain: Bytes,
     ) {
-        let (owner, group, slot) = (turn.own.owner, log.sender.group, self.stored.next_slot());
+        let owner = turn.own.owner;
+        let group = log.sender.group;
+        let slot = self.stored.next_slot();
         let Some(fetch) = self.fetch_from(from) else { return };
         let job = match fetch.on_part(turn.group_time, id, &plain) {
             FetchedPart::ChunkSearch(contents) => {
-                let (wanted, begun) = (contents.chunks, false);
+                let wanted = contents.chunks;
+                let begun = false;
                 Job::search_chunks(job::ChunkSearch { group, slot, wanted, begun })
             }
             FetchedPart::Save(chunk) => {
@@ -285,7 +292,8 @@ impl Checkpointer {
             }
             InstallError::Unreadable(why) => {
                 self.fetch = None;
-                let (group, why) = (log.sender.group, alloc::format!("{why}"));
+                let group = log.sender.group;
+                let why = alloc::format!("{why}");
                 turn.out.push(Action::Note(Note::Unreadable { group, why }));
             }
         }
@@ -311,7 +319,8 @@ impl Checkpointer {
                     // A small state goes on serving reads while the new one is built beside it.
                     let is_small = self.state_bytes <= self.interval_bytes / 4;
                     let steps = if is_small { InstallSteps::All } else { InstallSteps::Store };
-                    let (owner, slot) = (turn.own.owner, self.stored.next_slot());
+                    let owner = turn.own.owner;
+                    let slot = self.stored.next_slot();
                     let job = job::Install::new(owner, slot, contents, steps);
                     turn.out.push(Action::Job(Job::install(job)));
                 } else {

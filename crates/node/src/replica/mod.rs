@@ -214,7 +214,9 @@ impl Replica {
         self.failover.on_leader_change(turn, &self.log, lead);
         (self.log.lead, self.log.lead_since) = (lead, turn.now);
         self.writes.on_leader_change(&self.log);
-        let (group, term, leader) = (self.log.sender.group, self.log.term(), lead.leader);
+        let group = self.log.sender.group;
+        let term = self.log.term();
+        let leader = lead.leader;
         turn.out.push(Action::Note(Note::Lead { group, term, leader }));
         if let Some(leader) = leader {
             self.reads.on_new_leader(leader);
@@ -352,7 +354,8 @@ impl Replica {
     /// Begins a leadership with an entry that has no command, if the protocol does not. Once it is applied, every
     /// node knows the outcome of the writes that it sent to former leaders.
     fn propose_first_entry(&mut self, turn: &mut TurnContext<'_>) {
-        let (protocol, ballot) = (self.log.protocol(), self.log.lead.ballot);
+        let protocol = self.log.protocol();
+        let ballot = self.log.lead.ballot;
         if self.log.leads()
             && self.state.place.ballot < ballot
             && protocol.entry(protocol.status().last).is_none_or(|entry| entry.ballot < ballot)
@@ -462,7 +465,8 @@ impl Replica {
     pub(crate) fn on_checkpoint(&mut self, turn: &mut TurnContext<'_>, kept: StoredCheckpoint) {
         base::sometimes!(CheckpointMade);
         let Contents { group, index, .. } = kept.contents;
-        let (chunks, bytes) = (kept.contents.chunks.len(), kept.contents.bytes());
+        let chunks = kept.contents.chunks.len();
+        let bytes = kept.contents.bytes();
         turn.out.push(Action::Note(Note::Checkpoint { group, index, chunks, bytes }));
         self.checkpoints.on_written(turn, kept);
         self.step(turn, Input::Trim { upto: index });
@@ -514,7 +518,8 @@ impl Replica {
         };
         checkpoints.fetch = None;
         let Contents { group, index, ballot, log_time, .. } = kept.contents;
-        let (place, bytes) = (Place { ballot, index }, kept.contents.bytes());
+        let place = Place { ballot, index };
+        let bytes = kept.contents.bytes();
         // Otherwise the log has caught up meanwhile, and the checkpoint is as good as a local one.
         let restores_log = log.protocol().takes(place);
         if !restores_log && state.machine.is_loaded() {
@@ -549,7 +554,8 @@ impl Replica {
     fn apply_deferred(&mut self, turn: &mut TurnContext<'_>, entries: &[Entry]) {
         let Self { log, state, writes, watches, .. } = self;
         for entry in entries {
-            let (group, index) = (log.sender.group, entry.index);
+            let group = log.sender.group;
+            let index = entry.index;
             let Ok(response) =
                 state.apply(entry, turn.group_time, &|| writes.pending.awaits(entry))
             else {

@@ -30,7 +30,8 @@ impl Replica {
     pub(super) fn remind_follower(&self, turn: &mut TurnContext<'_>, peer: NodeId, last: Place) {
         let log = &self.log;
         if let Some(place) = log.protocol().acknowledged(peer).filter(|it| lacks(last, *it)) {
-            let (ballot, incarnation) = (log.lead.ballot, log.members().incarnation(peer));
+            let ballot = log.lead.ballot;
+            let incarnation = log.members().incarnation(peer);
             let acknowledged =
                 Acknowledged { ballot, place, incarnation, is_repairable: self.can_repair(peer) };
             log.send(turn, peer, PeerMessage::Acknowledged(acknowledged));
@@ -44,7 +45,8 @@ impl Replica {
         from: NodeId,
         it: Acknowledged,
     ) -> Option<Rollback> {
-        let (log, Acknowledged { ballot, place, incarnation, is_repairable }) = (&self.log, it);
+        let log = &self.log;
+        let Acknowledged { ballot, place, incarnation, is_repairable } = it;
         let last = log.protocol().last();
         let is_about_me = incarnation == 0 || incarnation == log.sender.incarnation.0;
         let is_lost = log.protocol().status().ballot <= ballot && lacks(last, place);
@@ -119,7 +121,8 @@ impl Replica {
     }
 
     fn timeline(&self) -> Timeline {
-        let (log, mut timeline) = (&self.log, self.state.timeline.clone());
+        let log = &self.log;
+        let mut timeline = self.state.timeline.clone();
         let is_current = log.leader().is_some() && log.lead.ballot == self.state.place.ballot;
         timeline.is_ordered = is_current || !log.protocol().kind().has_gaps();
         timeline

@@ -38,8 +38,8 @@ pub(crate) struct AppliedState {
 
 impl AppliedState {
     pub(super) fn new(machine: GroupMachine, place: Place, log_time: u64, limits: Limits) -> Self {
-        let (policy, sessions) =
-            (machine.kind().map(|it| Policy::new(it, limits)), SessionLeader::default());
+        let policy = machine.kind().map(|it| Policy::new(it, limits));
+        let sessions = SessionLeader::default();
         Self {
             machine,
             place,

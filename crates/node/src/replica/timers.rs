@@ -177,8 +177,9 @@ impl Replica {
 
     /// A leader quiesces once it and all other members have been idle at the same position.
     fn update_activity(&mut self, turn: &TurnContext<'_>) -> Activity {
-        let (group_time, position, timeout) =
-            (turn.group_time, self.idle_position(turn), self.log.election_timeout);
+        let group_time = turn.group_time;
+        let position = self.idle_position(turn);
+        let timeout = self.log.election_timeout;
         let long_enough = self.quiescence.note(group_time, position, timeout);
         let Some(position) = position.filter(|_| long_enough) else { return Activity::Awake };
         let is_idle = |id| {

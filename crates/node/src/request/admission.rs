@@ -55,8 +55,15 @@ struct PendingRequest {
 impl Requests {
     /// No requests yet; each may take `timeout`.
     pub(crate) fn new(timeout: Duration) -> Self {
-        let (held, timeouts, deadlines, responses) = Default::default();
-        Self { timeout, held, bytes: 0, growth: BTreeMap::new(), timeouts, deadlines, responses }
+        Self {
+            timeout,
+            held: Default::default(),
+            bytes: 0,
+            growth: BTreeMap::new(),
+            timeouts: Default::default(),
+            deadlines: Default::default(),
+            responses: Default::default(),
+        }
     }
 
     pub(crate) const fn timeout(&self) -> Duration {

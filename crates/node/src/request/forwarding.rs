@@ -125,7 +125,8 @@ pub(crate) fn decode_request(body: &Bytes, now: Time) -> Read<Request> {
     let Envelope { keyspace, caller, auth_revision, wall_ms, sequence, user_since, session_keys } =
         Envelope::take(&mut reader)?;
     let consistency = Consistency::take(&mut reader)?;
-    let (mut deadline, mut session) = (Time(u64::MAX), None);
+    let mut deadline = Time(u64::MAX);
+    let mut session = None;
     let mut shown = Index::ZERO;
     if consistency != Consistency::LINEARIZABLE {
         deadline = Time(now.0.saturating_add(reader.varint()?));
@@ -149,8 +150,8 @@ pub(crate) fn decode_request(body: &Bytes, now: Time) -> Read<Request> {
         other => return invalid("kind of forwarded request", other),
     };
     reader.finish()?;
-    let (request, auth_revision) =
-        (Request::new(decode_caller(caller), keyspace, body), Some(auth_revision));
+    let request = Request::new(decode_caller(caller), keyspace, body);
+    let auth_revision = Some(auth_revision);
     Ok(Request {
         consistency,
         session,
@@ -207,8 +208,9 @@ pub(crate) fn decode_response(body: Bytes) -> Read<(Option<Served>, Response)> {
 }
 
 fn take_served(reader: &mut Reader) -> Read<Served> {
-    let (group, index, term) =
-        (GroupId(reader.varint()?), Index(reader.varint()?), reader.varint()?);
+    let group = GroupId(reader.varint()?);
+    let index = Index(reader.varint()?);
+    let term = reader.varint()?;
     Ok(Served { group, index, term, freshness: Freshness::take(reader)?, other_shards: Vec::new() })
 }
 
@@ -245,10 +247,13 @@ mod tests {
             deadline: Time(900),
             ..read(etcd::Query::Txn(txn.clone())).with(levels.parse().unwrap())
         };
-        let (mut seen, now) = (Positions::default(), Time(70));
+        let mut seen = Positions::default();
+        let now = Time(70);
         seen.advance(GroupId(5), Index(300));
         let poll = |from, mode| {
-            let (range, no_put, no_delete) = (KeyRange::One("k".into()), true, false);
+            let range = KeyRange::One("k".into());
+            let no_put = true;
+            let no_delete = false;
             let filter = etcd::WatchFilter { range, no_put, no_delete, want_previous: true }.into();
             new(Body::Poll(Box::new(Poll { node: NodeId(3), filter, from, mode })))
         };
@@ -287,7 +292,8 @@ mod tests {
     #[test]
     fn golden_responses_are_unchanged_and_read_back() {
         let freshness = Freshness { linearizable: false, session: true, age_ms: Some(400) };
-        let (group, index) = (GroupId(5), Index(300));
+        let group = GroupId(5);
+        let index = Index(300);
         let served = Served { group, index, term: 3, freshness, other_shards: Vec::new() };
         let status = LeaseStatus { ttl_s: 60, remaining_ms: 3 };
         let responses = [
@@ -299,8 +305,11 @@ mod tests {
         .map(|result| {
             Response::Service(etcd::Response { revision: Revision(9), result: Ok(result) }.into())
         });
-        let (create, modified, extension) = (Revision(2), Revision(8), Bytes::new());
-        let (key, value) = ("k".into(), "v".into());
+        let create = Revision(2);
+        let modified = Revision(8);
+        let extension = Bytes::new();
+        let key = "k".into();
+        let value = "v".into();
         let kv = etcd::KeyValue { key, create, modified, version: 2, lease: 4, value, extension };
         let change = etcd::Change { kv: (&kv).into(), deleted: false, previous: Some(kv.into()) };
         let polled = [Ok((vec![change.into()], Revision(9))), Err(NotRetained { oldest: create })]

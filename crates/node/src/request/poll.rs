@@ -88,7 +88,8 @@ impl Codec for PollResponse {
 
     fn take(reader: &mut Reader) -> Read<Self> {
         let take_revision = |reader: &mut Reader| read_number(reader, "revision").map(Revision);
-        let (revision, fence) = (take_revision(reader)?, reader.varint()?);
+        let revision = take_revision(reader)?;
+        let fence = reader.varint()?;
         let changes = match read_flags(reader, 1, "result of a poll")? {
             0 => Err(NotRetained { oldest: take_revision(reader)? }),
             _ => Ok((Vec::take(reader)?, take_revision(reader)?)),

@@ -100,10 +100,11 @@ impl Snapshot {
     /// Decodes a head and the chunks after it, to the end of the input.
     pub(crate) fn take(reader: &mut Reader) -> Read<Self> {
         let ballot = Ballot { round: reader.varint()?, node: NodeId(reader.varint()?) };
-        let (place, log_time) =
-            (Place { ballot, index: Index(reader.varint()?) }, reader.varint()?);
+        let place = Place { ballot, index: Index(reader.varint()?) };
+        let log_time = reader.varint()?;
         let size = (Revision(reader.varint()?), reader.varint()?);
-        let (service, protocol) = (reader.u8()?, reader.u8()?);
+        let service = reader.u8()?;
+        let protocol = reader.u8()?;
         let Some(service) = ServiceKind::from_u8(service) else {
             return invalid("service", service);
         };

@@ -95,7 +95,8 @@ impl Timeline {
 
     /// Decodes the rest of a message.
     pub(crate) fn decode(body: &mut Reader) -> Result<Self, CodecError> {
-        let (end, is_ordered) = (Index(body.varint()?), body.u8()? != 0);
+        let end = Index(body.varint()?);
+        let is_ordered = body.u8()? != 0;
         let mut runs = Vec::new();
         while runs.is_empty() || body.left() > 0 && runs.len() < RUNS_MAX {
             let first = Index(body.varint()?);
@@ -119,7 +120,8 @@ mod tests {
         let base = from.checked_sub(1).map_or(Ballot::ZERO, |at| ballot(log.as_bytes()[at]));
         let mut timeline = Timeline::starting_at(Place { ballot: base, index: Index(from as u64) });
         for (index, letter) in (1..).map(Index).zip(log.bytes()).skip(from) {
-            let (ballot, body) = (ballot(letter), Vec::from([letter]).into());
+            let ballot = ballot(letter);
+            let body = Vec::from([letter]).into();
             timeline
                 .push(&Entry { index, ballot, kind: EntryKind::Open, log_time: 0, body }, ballot);
         }

@@ -49,7 +49,8 @@ struct Client {
 #[test]
 #[ignore = "long"]
 fn a_script_with_crashes_has_the_same_result_under_all_protocols() {
-    let (mut crashes, mut again) = (0, 0);
+    let mut crashes = 0;
+    let mut again = 0;
     for seed in 0..SEEDS {
         let mut ends = Vec::new();
         for (kind, options) in [
@@ -96,7 +97,8 @@ impl Run {
     fn new(seed: u64, options: fn(&str, u64) -> BootOptions) -> Self {
         let mut script = Prng::new(seed);
         let clients = (1..=CLIENTS).map(|number| Client::new(number, &mut script)).collect();
-        let (cluster, prng) = (Cluster::started(options), Prng::new(seed + 1000));
+        let cluster = Cluster::started(options);
+        let prng = Prng::new(seed + 1000);
         Self { cluster, prng, clients, off: None, crashes: 0, again: 0 }
     }
 

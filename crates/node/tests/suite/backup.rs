@@ -49,7 +49,8 @@ fn backup(cluster: &mut Cluster, at: usize) -> Vec<u8> {
     let Response::Snapshot(snapshot) = asked else { panic!("no snapshot: {asked:?}") };
     let made_in = cluster.nodes[at].as_ref().unwrap().cluster;
     let mut writing = Writing::new(made_in, KEYSPACE, snapshot);
-    let (mut file, mut sum) = (Vec::new(), Sha256::new());
+    let mut file = Vec::new();
+    let mut sum = Sha256::new();
     while let Some(part) = writing.next_part() {
         sum.update(&part);
         file.extend_from_slice(&part);
@@ -63,7 +64,8 @@ fn restore(
     disk: &mut dyn Disk,
     options: &ImportOptions,
 ) -> Result<Imported, ImportError> {
-    let (mut reading, mut rest) = (Reading::new(), Bytes::copy_from_slice(file));
+    let mut reading = Reading::new();
+    let mut rest = Bytes::copy_from_slice(file);
     let mut founding = Importer::begin(disk, options)?;
     loop {
         match reading.take(&rest.split_to(reading.wants())).unwrap() {

@@ -49,7 +49,8 @@ fn sharded() -> (Cluster, i64) {
     let grant = LeaseGrant { id: 0, ttl_s: 30 };
     let granted = write(&mut cluster, Command::LeaseGrant(grant));
     let OpResult::LeaseGrant { id: lease, .. } = granted else { panic!("{granted:?}") };
-    let (key, value) = (Bytes::from_static(b"hangs"), Some(Bytes::from_static(b"x")));
+    let key = Bytes::from_static(b"hangs");
+    let value = Some(Bytes::from_static(b"x"));
     let put = Put { key, value, lease: Some(lease), want_previous: false };
     write(&mut cluster, Command::Put(put));
     cluster.put(0, "k", "default's");
@@ -76,12 +77,14 @@ pub(crate) fn backup(cluster: &mut Cluster, group: GroupId) -> Vec<Found> {
         cluster.answer(at, about(keyspace, Body::Read(StateQuery::Snapshot { partial: false })));
     let Response::Snapshot(snapshot) = saved else { panic!("no snapshot: {saved:?}") };
     let made_in = cluster.nodes[at].as_ref().unwrap().cluster;
-    let (mut writing, mut reading) = (Writing::new(made_in, keyspace, snapshot), Reading::new());
+    let mut writing = Writing::new(made_in, keyspace, snapshot);
+    let mut reading = Reading::new();
     let mut file = Vec::new();
     while let Some(part) = writing.next_part() {
         file.extend_from_slice(&part);
     }
-    let (mut rest, mut found) = (Bytes::from(file), Vec::new());
+    let mut rest = Bytes::from(file);
+    let mut found = Vec::new();
     while rest.len() >= reading.wants() && !rest.is_empty() {
         found.extend(reading.take(&rest.split_to(reading.wants())).unwrap());
     }
@@ -140,7 +143,8 @@ fn get(
 ) -> Vec<(Bytes, u64)> {
     let range = KeyRange::One(Bytes::copy_from_slice(key.as_bytes()));
     let query = Query::Range(RangeQuery { revision, ..RangeQuery::of(range) });
-    let (keyspace, level) = (KeyspaceId::named("orders"), Consistency::LINEARIZABLE);
+    let keyspace = KeyspaceId::named("orders");
+    let level = Consistency::LINEARIZABLE;
     let answer = cluster.answer(at, about(keyspace, Body::Read(query.into())).with(level));
     let Response::Service(ServiceResponse::Etcd(reply)) = answer else { panic!("{answer:?}") };
     let Ok(OpResult::Range(range)) = reply.result else { panic!("{reply:?}") };

@@ -57,7 +57,8 @@ fn a_late_message_from_a_dead_leader_does_not_delay_the_election() {
     let peer = cluster.nodes[old].as_ref().unwrap().me;
     cluster.ask(old, put("k", "sent, and nobody knows"));
     cluster.kill_and_deliver(old);
-    let (killed, on_its_way) = (cluster.now, cluster.outgoing.len());
+    let killed = cluster.now;
+    let on_its_way = cluster.outgoing.len();
     assert!(on_its_way > 0, "its last letters");
     cluster.run(|cluster| cluster.outgoing.is_empty());
     let others = [(old + 1) % 3, (old + 2) % 3];

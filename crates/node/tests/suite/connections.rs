@@ -53,7 +53,9 @@ fn watch(path: &'static str, kind: WatchKind) -> Read {
 impl Scene {
     fn new(replicas: usize) -> Self {
         let mut cluster = Cluster::new();
-        let (name, service, replicas) = ("tree".into(), ServiceKind::ZooKeeper, Some(replicas));
+        let name = "tree".into();
+        let service = ServiceKind::ZooKeeper;
+        let replicas = Some(replicas);
         let new = NewKeyspace {
             name,
             service,
@@ -97,7 +99,8 @@ impl Scene {
     }
 
     fn write_all(&mut self, client: Client, ops: Vec<Op>) {
-        let (session, transactions) = (client.session, vec![ops]);
+        let session = client.session;
+        let transactions = vec![ops];
         let command = Command::Write { session, credentials: [].into(), time_ms: 0, transactions };
         self.send(client, Body::Write(command.into()), Consistency::LINEARIZABLE);
     }
@@ -164,7 +167,8 @@ impl Scene {
 fn pipelined_requests_take_effect_once_and_in_order_whenever_the_leader_dies() {
     for events_before_death in 0..40 {
         let mut scene = Scene::new(3);
-        let (leader, client) = (scene.node(true), scene.connect(scene.node(false), 0));
+        let leader = scene.node(true);
+        let client = scene.connect(scene.node(false), 0);
         scene.write(client, create("/q", Mode::Persistent, false));
         scene.reply(client);
         for number in 0..30 {
@@ -194,8 +198,8 @@ fn pipelined_requests_take_effect_once_and_in_order_whenever_the_leader_dies() {
 fn a_watch_misses_nothing_and_fires_before_a_response_shows_its_change() {
     for replicas in [3, 1] {
         let mut scene = Scene::new(replicas);
-        let (writer, reader) =
-            (scene.connect(scene.node(true), 0), scene.connect(scene.node(false), 0));
+        let writer = scene.connect(scene.node(true), 0);
+        let reader = scene.connect(scene.node(false), 0);
         scene.write(writer, create("/a", Mode::Persistent, false));
         scene.reply(writer);
         scene.pass(Duration::from_millis(100));
@@ -228,8 +232,8 @@ fn a_watch_misses_nothing_and_fires_before_a_response_shows_its_change() {
 #[test]
 fn a_read_is_no_older_than_an_event_before_it() {
     let mut scene = Scene::new(1);
-    let (writer, reader) =
-        (scene.connect(scene.node(true), 0), scene.connect(scene.node(false), 0));
+    let writer = scene.connect(scene.node(true), 0);
+    let reader = scene.connect(scene.node(false), 0);
     scene.read(reader, watch("/a", WatchKind::Persistent));
     scene.reply(reader);
     scene.pass(Duration::from_millis(100));
@@ -250,7 +254,8 @@ fn a_partitioned_lock_holder_is_disconnected_before_its_lock_is_released() {
     for is_leader in [false, true] {
         let mut scene = Scene::new(3);
         let at = scene.node(is_leader);
-        let (holder, other) = (scene.connect(at, 0), scene.connect((at + 1) % 3, 0));
+        let holder = scene.connect(at, 0);
+        let other = scene.connect((at + 1) % 3, 0);
         scene.write(holder, create("/lock", Mode::Ephemeral, false));
         scene.reply(holder);
         scene.pass(Duration::from_millis(200));
@@ -259,7 +264,8 @@ fn a_partitioned_lock_holder_is_disconnected_before_its_lock_is_released() {
             Read::Watch { path: "/lock".into(), kind: WatchKind::Persistent, since: 0 },
         );
         scene.reply(other);
-        let (mut last_pong, mut closed) = (scene.cluster.now, None);
+        let mut last_pong = scene.cluster.now;
+        let mut closed = None;
         for round in 0.. {
             scene.cluster.cut = (round >= 100).then_some(at);
             scene.input(holder, ClientInput::Ping);
@@ -389,7 +395,8 @@ fn a_watch_from_before_authentication_was_enabled_closes_its_connection_when_it_
 #[test]
 fn a_client_that_reads_no_events_is_closed_while_other_watches_fire_once() {
     let mut scene = Scene::new(3);
-    let (writer, deaf) = (scene.connect(0, 0), scene.connect(0, 0));
+    let writer = scene.connect(0, 0);
+    let deaf = scene.connect(0, 0);
     // An event counts with its ACL.
     let identity = Identity { scheme: Scheme::Sasl, id: vec![b'a'; 4000].into() };
     let acls = [Acl::world(permission::ALL), Acl { permissions: permission::ALL, identity }].into();

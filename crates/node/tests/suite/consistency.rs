@@ -21,8 +21,10 @@ fn read(
     levels: &str,
     seen: &Positions,
 ) -> (Result<Level, RequestError>, u128) {
-    let (levels, began): (Consistency, _) = (levels.parse().unwrap(), cluster.now);
-    let (session, deadline) = (Some(Arc::new(seen.clone())), began + ms(1_000));
+    let levels: Consistency = levels.parse().unwrap();
+    let began = cluster.now;
+    let session = Some(Arc::new(seen.clone()));
+    let deadline = began + ms(1_000);
     let id = cluster.ask(at, Request { session, deadline, ..get("k", levels) });
     cluster.run(|cluster| cluster.responses.contains_key(&id));
     let level = match cluster.responses[&id] {
@@ -34,7 +36,8 @@ fn read(
 
 /// Writes, and returns what the writer's session has seen.
 fn write(cluster: &mut Cluster, at: usize) -> Positions {
-    let (id, mut seen) = (cluster.ask(at, put("k", "v")), Positions::default());
+    let id = cluster.ask(at, put("k", "v"));
+    let mut seen = Positions::default();
     cluster.run(|cluster| cluster.responses.contains_key(&id));
     cluster.served[&id].advance(&mut seen);
     seen
@@ -50,7 +53,8 @@ fn with_follower_behind() -> (Cluster, usize, [Positions; 2]) {
     let mut cluster = Cluster::new();
     cluster.run(Cluster::led);
     let leader = cluster.leader();
-    let (old, behind) = (write(&mut cluster, leader), (leader + 1) % 3);
+    let old = write(&mut cluster, leader);
+    let behind = (leader + 1) % 3;
     cluster.get(behind, "k");
     cluster.cut = Some(behind);
     let new = write(&mut cluster, leader);

@@ -12,7 +12,8 @@ const NAME: &str = "passing";
 
 /// Makes a keyspace of so many shards, waits until all nodes have it, and deletes it.
 fn make_and_delete(cluster: &mut Cluster, shards: usize) {
-    let (name, partition) = (NAME.into(), Partition { delimiter: b'/', depth: 1 });
+    let name = NAME.into();
+    let partition = Partition { delimiter: b'/', depth: 1 };
     let new = NewKeyspace {
         name,
         service: ServiceKind::Etcd,
@@ -74,9 +75,11 @@ fn the_log_floor_does_not_grow_with_deleted_shards() {
 fn a_deleted_keyspace_name_is_reserved_while_a_node_may_still_serve_it() {
     let mut cluster = Cluster::new();
     cluster.run(Cluster::led);
-    let (away, other) = ((cluster.leader() + 1) % 3, (cluster.leader() + 2) % 3);
+    let away = (cluster.leader() + 1) % 3;
+    let other = (cluster.leader() + 2) % 3;
     let create = || {
-        let (name, partition) = (NAME.into(), Partition { delimiter: b'/', depth: 1 });
+        let name = NAME.into();
+        let partition = Partition { delimiter: b'/', depth: 1 };
         let new = NewKeyspace {
             name,
             service: ServiceKind::Etcd,

@@ -25,7 +25,8 @@ fn a_write_during_a_leadership_transfer_is_applied_once_by_the_new_leader() {
     let mut cluster = Cluster::new();
     let before = revision(&cluster.put(0, "k", "before"));
     let old = cluster.leader();
-    let (next, other) = ((old + 1) % 3, (old + 2) % 3);
+    let next = (old + 1) % 3;
+    let other = (old + 2) % 3;
     let seen = Mark::WriteRetried.count();
     let to = id(&cluster, next);
     let moved = cluster.ask(old, plain(Body::MoveLeader(to)));

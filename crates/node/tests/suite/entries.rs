@@ -110,7 +110,8 @@ fn golden_entries_of_zookeeper_are_unchanged() {
 fn golden_entries_of_consul_are_unchanged() {
     use consul::{AclPolicy, Action, Check, Command, Event, Health, Node, Op, Report, Secret};
     use consul::{Service, Session, Target, Token, Uuid, Verb};
-    let (id, name) = (Uuid(7), || "n".to_owned());
+    let id = Uuid(7);
+    let name = || "n".to_owned();
     let node = Node { name: name(), address: "10.0.0.1".into(), ..Node::default() };
     let service = Service { node: name(), id: "s".into(), port: 80, ..Service::default() };
     let check = Check { node: name(), id: "c".into(), output: "o".into(), ..Check::default() };
@@ -123,7 +124,8 @@ fn golden_entries_of_consul_are_unchanged() {
     ];
     let token = Box::new(Token { accessor: id, policies: vec![name()], ..Token::default() });
     let policy = Box::new(AclPolicy { id, name: name(), ..AclPolicy::default() });
-    let (status, output) = (Health::Warning, "o".into());
+    let status = Health::Warning;
+    let output = "o".into();
     let reports = vec![Report { node: name(), id: "c".into(), probe: 2, status, output }];
     let actions = [
         Action::CreateSession(Session { id, node: name(), ..Session::default() }.into()),
@@ -147,8 +149,10 @@ fn golden_entries_of_consul_are_unchanged() {
 }
 
 fn changes_of_users() -> Vec<UsersChange> {
-    let (name, role) = (|| Bytes::from("ann"), || Bytes::from("r"));
-    let (password, secret) = (|| Bytes::from("hash"), || Bytes::from("secret"));
+    let name = || Bytes::from("ann");
+    let role = || Bytes::from("r");
+    let password = || Bytes::from("hash");
+    let secret = || Bytes::from("secret");
     let permission = crate::users::permission(KeyspaceId(5));
     vec![
         UsersChange::Enable { secret: secret() },
@@ -169,7 +173,9 @@ fn changes_of_users() -> Vec<UsersChange> {
 
 #[test]
 fn golden_entries_of_the_metadata_are_unchanged() {
-    let (node, group, urls) = (NodeId(9), GroupId(2), || vec!["http://a:1".to_owned()]);
+    let node = NodeId(9);
+    let group = GroupId(2);
+    let urls = || vec!["http://a:1".to_owned()];
     let spec = MemberSpec { name: "a".into(), peer_urls: urls() };
     let keyspace = Keyspace {
         quota: Some(1 << 20),

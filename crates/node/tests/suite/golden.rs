@@ -63,7 +63,8 @@ fn write_to_all_apis(cluster: &mut Cluster, at: usize, key: &'static str) {
     let set = consul::Command::from(consul::Action::Txn { ops, wants_rows: false });
     ask(cluster, at, about(KeyspaceId::named("consul"), Body::Write(set.into())));
 
-    let (secret, timeout_ms) = ("secret".into(), 30_000);
+    let secret = "secret".into();
+    let timeout_ms = 30_000;
     let connect = zookeeper::Command::Connect { id: 0, secret, timeout_ms, seen: 0, source: 0 };
     let reply = ask_zookeeper(cluster, at, Body::Write(connect.into()));
     let [Outcome::Connected { id, .. }] = reply.outcomes[..] else { panic!("{reply:?}") };
@@ -74,7 +75,8 @@ fn write_to_all_apis(cluster: &mut Cluster, at: usize, key: &'static str) {
         mode: Mode::Persistent,
         is_sequential: false,
     };
-    let (session, transactions) = (Attachment { id, owner: reply.zxid }, vec![vec![create]]);
+    let session = Attachment { id, owner: reply.zxid };
+    let transactions = vec![vec![create]];
     let write =
         zookeeper::Command::Write { session, credentials: [].into(), time_ms: 0, transactions };
     ask_zookeeper(cluster, at, Body::Write(write.into()));
@@ -109,7 +111,9 @@ fn make(folder: &Path) {
         ("zookeeper", ServiceKind::ZooKeeper, ProtocolKind::Zab),
         ("consul", ServiceKind::Consul, ProtocolKind::Paxos),
     ] {
-        let (name, partition, protocol) = (name.into(), Partition::default(), Some(protocol));
+        let name = name.into();
+        let partition = Partition::default();
+        let protocol = Some(protocol);
         let new = NewKeyspace { name, service, shards: 1, replicas: Some(3), partition, protocol };
         let made = cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
         assert!(matches!(made, Response::Keyspaces(_)), "{made:?}");

@@ -156,7 +156,8 @@ fn damage_on_a_majority_prevents_elections_and_keeps_the_damaged_log() {
 fn a_leaderless_node_under_repair_serves_no_local_reads_or_partial_backups() {
     let mut cluster = filled();
     let intact = cluster.leader();
-    let (hurt, away) = ((intact + 1) % 3, (intact + 2) % 3);
+    let hurt = (intact + 1) % 3;
+    let away = (intact + 2) % 3;
     cluster.kill(hurt);
     spoil(&mut cluster.disks[hurt]);
     cluster.kill(away);

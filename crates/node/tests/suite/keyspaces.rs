@@ -504,7 +504,8 @@ fn spread(cluster: &mut Cluster, at: usize) -> Option<Vec<usize>> {
 /// Goes on until so many nodes share the 36 replicas evenly, as the plan allows it, and those
 /// who run beside them hold none.
 fn until_spread(cluster: &mut Cluster, at: usize, nodes: usize) {
-    let (least, most) = ([9, 8, 6][nodes - 3], [12, 10, 8][nodes - 3]);
+    let least = [9, 8, 6][nodes - 3];
+    let most = [12, 10, 8][nodes - 3];
     let even = |held: &Vec<usize>| {
         let holding = held.iter().filter(|count| **count > 0);
         holding.clone().count() == nodes && holding.clone().all(|it| (least..=most).contains(it))

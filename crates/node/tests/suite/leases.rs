@@ -111,7 +111,8 @@ fn the_first_failover_restores_the_full_ttl_of_a_lease() {
 
 /// Kills the leader and starts it again once another one serves. Says how long that took.
 fn fail_over(cluster: &mut Cluster) -> Duration {
-    let (leader, killed) = (cluster.leader(), cluster.now);
+    let leader = cluster.leader();
+    let killed = cluster.now;
     cluster.kill(leader);
     cluster.get((leader + 1) % 3, "another");
     let took = cluster.now.since(killed);
@@ -128,7 +129,8 @@ fn an_unrenewed_lease_expires_despite_repeated_failovers() {
         let lease = grant(&mut cluster, 0, 5);
         hang(&mut cluster, 0, lease);
         assert_eq!(ask(&mut cluster, 1, lease, true).0.ttl_s, 10);
-        let (renewed, mut failovers) = (cluster.now, Duration::ZERO);
+        let renewed = cluster.now;
+        let mut failovers = Duration::ZERO;
         while cluster.get(0, "k").is_some() {
             let lost = TTL / 16 + failovers * 2;
             assert!(cluster.now < renewed + TTL * 2 + lost, "{renewed}, {failovers:?}");

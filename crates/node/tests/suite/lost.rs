@@ -158,7 +158,8 @@ fn a_remote_write_is_not_applied_again_after_its_target_restarts() {
     let id = cluster.ask(learner, put("k", "after"));
     let asks = |cluster: &Cluster| (0..3).find(|at| bulk(cluster, learner, *at) > 0);
     cluster.run(|cluster| asks(cluster).is_some());
-    let (asked, done) = (asks(&cluster).unwrap(), applied(&cluster, 0).next());
+    let asked = asks(&cluster).unwrap();
+    let done = applied(&cluster, 0).next();
     cluster.run(|cluster| applied(cluster, asked) == done);
     cluster.links.as_mut().unwrap().cut(cluster.now, asked, learner);
     cluster.kill_unheard(asked);
@@ -221,6 +222,7 @@ fn a_checkpoint_is_sent_only_once_over_a_low_bandwidth_link() {
     let links = cluster.links.as_ref().unwrap();
     let classes = [Class::Bulk, Class::Checkpoints];
     let all = (0..3).flat_map(|from| classes.map(|class| links.bytes(from, lost, class)));
-    let (bytes, wanted) = (all.sum::<usize>(), PAIRS * 10_000);
+    let bytes = all.sum::<usize>();
+    let wanted = PAIRS * 10_000;
     assert!(bytes < wanted * 23 / 20, "{bytes} bytes for {wanted}");
 }

@@ -42,7 +42,9 @@ fn four_nodes() -> Cluster {
 }
 
 fn create(cluster: &mut Cluster, shards: usize) -> Vec<Shard> {
-    let (name, service, partition) = (NAME.into(), ServiceKind::Etcd, Partition::default());
+    let name = NAME.into();
+    let service = ServiceKind::Etcd;
+    let partition = Partition::default();
     let new = NewKeyspace { name, service, shards, replicas: None, partition, protocol: None };
     let made = cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
     let Response::Keyspaces(mut all) = made else { panic!("{made:?}") };
@@ -74,7 +76,8 @@ fn range(response: Response) -> RangeResult {
 #[test]
 fn new_shards_are_led_as_planned_within_an_election_timeout_and_survive_a_restart() {
     let mut cluster = four_nodes();
-    let (shards, start) = (create(&mut cluster, 200), cluster.now);
+    let shards = create(&mut cluster, 200);
+    let start = cluster.now;
     cluster.run(|cluster| is_led_as_planned(cluster, &shards));
     assert!(cluster.now.since(start) < election_timeout(), "{:?}", cluster.now.since(start));
     let held: Vec<_> = lane(&cluster, 0).shards_here().collect();
@@ -165,7 +168,8 @@ fn a_remote_write_to_a_partitioned_leader_fails_soon_after_the_failover() {
 
 /// Drains the fourth node. Returns the most shards that moved at one time, and how long it took.
 fn drain(cluster: &mut Cluster) -> (usize, Duration) {
-    let (node, start) = (cluster.nodes[3].as_ref().unwrap().me, cluster.now);
+    let node = cluster.nodes[3].as_ref().unwrap().me;
+    let start = cluster.now;
     cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on: true })));
     let mut most = 0;
     loop {
@@ -193,7 +197,8 @@ fn small_shards_move_many_at_a_time() {
 #[test]
 fn large_shards_move_few_at_a_time() {
     let mut cluster = four_nodes();
-    let (mut left, value) = (create(&mut cluster, 8), "v".repeat(300 << 10));
+    let mut left = create(&mut cluster, 8);
+    let value = "v".repeat(300 << 10);
     for number in 0.. {
         let id = cluster.ask(0, sharded(put(&format!("k{number}"), &value)));
         cluster.run(|cluster| cluster.responses.contains_key(&id));

@@ -172,7 +172,8 @@ fn a_dead_node_is_replaced() {
 #[test]
 fn a_node_rejoins_after_its_original_peers_were_replaced_while_it_was_down() {
     let mut cluster = Cluster::new();
-    let (b, c) = (id(&cluster, 1), id(&cluster, 2));
+    let b = id(&cluster, 1);
+    let c = id(&cluster, 2);
     revision(&cluster.put(0, "k", "1"));
     let d = join(&mut cluster, 0);
     until_voters(&mut cluster, &[0, 1, 2, d]);
@@ -223,7 +224,8 @@ fn a_learner_has_no_vote_until_it_is_promoted() {
 fn removing_an_unknown_member_or_one_needed_for_quorum_is_rejected() {
     let mut cluster = Cluster::new();
     revision(&cluster.put(0, "k", "1"));
-    let (b, c) = (id(&cluster, 1), id(&cluster, 2));
+    let b = id(&cluster, 1);
+    let c = id(&cluster, 2);
     let leader = cluster.leader();
     // One of three is silent: of the two that would be left, both are needed.
     let silent = (0..3).find(|at| *at != leader).unwrap();

@@ -175,7 +175,8 @@ fn a_shard_keeps_its_voters_while_its_new_node_has_not_registered() {
     let leads = |cluster: &Cluster| (0..3).find(|at| lane(cluster, *at).leads(GroupId::METADATA));
     cluster.run(|cluster| leads(cluster).is_some());
     let by = leads(&cluster).unwrap();
-    let (stays, absent) = (id(&cluster, by), id(&cluster, (by + 1) % 3));
+    let stays = id(&cluster, by);
+    let absent = id(&cluster, (by + 1) % 3);
     cluster.kill_unheard((by + 1) % 3);
     change(&mut cluster, by, KeyspaceChange::Drain { node: absent, on: true });
     let group = create(&mut cluster, by, 2);

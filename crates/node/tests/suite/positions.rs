@@ -38,7 +38,8 @@ fn responses_report_the_log_index_of_the_write_or_of_the_state_read() {
 #[test]
 fn a_range_over_remote_shards_reports_the_log_index_of_each() {
     let mut cluster = Cluster::new();
-    let (service, partition) = (ServiceKind::Etcd, Partition::default());
+    let service = ServiceKind::Etcd;
+    let partition = Partition::default();
     let new = NewKeyspace {
         name: "orders".into(),
         service,

@@ -55,24 +55,27 @@ impl Scene {
         let made = cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
         let Response::Keyspaces(keyspaces) = made else { panic!("{made:?}") };
         let group = keyspaces[0].shards[0].group;
-        let (keyspace, caller) = (KeyspaceId::named(ORDERS), Caller::Anonymous);
+        let keyspace = KeyspaceId::named(ORDERS);
+        let caller = Caller::Anonymous;
         let mut scene = Self { cluster, keyspace, group, holder: 0, relay: 0, caller };
         scene.put("first");
         scene.pass(2);
         let find = |is: &dyn Fn(&Lane) -> bool| {
             (0..scene.cluster.nodes.len()).find(|at| is(lane(&scene.cluster, *at))).unwrap()
         };
-        let (holder, relay) =
-            (find(&|it| it.leads(group)), find(&|it| it.applied(group).is_none()));
+        let holder = find(&|it| it.leads(group));
+        let relay = find(&|it| it.applied(group).is_none());
         Self { holder, relay, ..scene }
     }
 
     /// The keyspace `default` of three voters and a standby.
     fn with_standby() -> Self {
-        let (cluster, group) = (scaling::cluster_of(4), GroupId::DEFAULT);
+        let cluster = scaling::cluster_of(4);
+        let group = GroupId::DEFAULT;
         let holder = (0..4).find(|at| lane(&cluster, *at).leads(group)).unwrap();
         let relay = (0..4).find(|at| !lane(&cluster, *at).holds(group)).unwrap();
-        let (keyspace, caller) = (KeyspaceId::DEFAULT, Caller::Anonymous);
+        let keyspace = KeyspaceId::DEFAULT;
+        let caller = Caller::Anonymous;
         Self { cluster, keyspace, group, holder, relay, caller }
     }
 
@@ -116,7 +119,8 @@ impl Scene {
         credit: u32,
     ) {
         let filter = WatchFilter { range, no_put: false, no_delete: false, want_previous: true };
-        let (caller, keyspace) = (self.caller.clone(), self.keyspace);
+        let caller = self.caller.clone();
+        let keyspace = self.keyspace;
         let open = WatchOpen {
             caller,
             keyspace,
@@ -150,7 +154,8 @@ impl Scene {
 
     /// Lets seconds pass, and returns how many frames arrived meanwhile.
     fn pass(&mut self, seconds: u64) -> usize {
-        let (end, mut frames) = (self.cluster.now + Duration::from_secs(seconds), 0);
+        let end = self.cluster.now + Duration::from_secs(seconds);
+        let mut frames = 0;
         self.cluster.run(|cluster| {
             frames +=
                 usize::from(matches!(cluster.outgoing.front(), Some((_, Event::Frame { .. }))));
@@ -231,7 +236,8 @@ fn a_watch_continues_when_its_holder_freezes_or_dies() {
     for freezes in [true, false] {
         let mut scene = Scene::new(3);
         scene.watch(1, "a", None);
-        let (first, old) = (scene.put("a"), scene.holder);
+        let first = scene.put("a");
+        let old = scene.holder;
         scene.expect(1, &[first]);
         scene.pass(1);
         if freezes {
@@ -239,7 +245,8 @@ fn a_watch_continues_when_its_holder_freezes_or_dies() {
         } else {
             scene.cluster.kill(old)
         }
-        let (group, since) = (scene.group, scene.cluster.now);
+        let group = scene.group;
+        let since = scene.cluster.now;
         let leader = |it: &Cluster| (0..4).find(|at| *at != old && lane(it, *at).leads(group));
         scene.cluster.run(|cluster| leader(cluster).is_some());
         scene.holder = leader(&scene.cluster).unwrap();
@@ -252,7 +259,9 @@ fn a_watch_continues_when_its_holder_freezes_or_dies() {
 #[test]
 fn a_watch_follows_its_shard_away_from_its_node_and_back() {
     let mut scene = Scene::new(1);
-    let (home, away, group) = (scene.holder, scene.relay, scene.group);
+    let home = scene.holder;
+    let away = scene.relay;
+    let group = scene.group;
     scene.request_watch(home, 1, one("a"), None, PLENTY);
     scene.request_watch(home, 2, one("idle"), None, PLENTY);
     scene.request_watch(home, 3, one("a"), None, 1);
@@ -279,7 +288,8 @@ fn a_watch_follows_its_shard_away_from_its_node_and_back() {
 fn ten_thousand_relayed_watches_share_one_poll_and_use_few_requests() {
     const MANY: u64 = 10_000;
     let mut scene = Scene::new(1);
-    let (from, relay) = (scene.put("k7"), scene.relay);
+    let from = scene.put("k7");
+    let relay = scene.relay;
     let frames = |scene: &mut Scene| {
         scene.pass(3);
         (0..20).map(|_| (scene.put("k5000"), scene.pass(1)).1).sum::<usize>()
@@ -365,13 +375,16 @@ fn a_lost_poll_response_delays_events_by_about_one_request_timeout() {
     let mut scene = Scene::new(1);
     scene.watch(1, "a", None);
     scene.pass(1);
-    let (relay, holder) = (scene.relay, scene.holder);
+    let relay = scene.relay;
+    let holder = scene.holder;
     let request = about(scene.keyspace, Body::Write(Command::Put(pair("a", "v")).into()));
-    let (id, since) = (scene.cluster.ask(holder, request), scene.cluster.now);
+    let id = scene.cluster.ask(holder, request);
+    let since = scene.cluster.now;
     scene.cluster.run(|cluster| cluster.responses.contains_key(&id));
     scene.cluster.outgoing.retain(|(to, _)| *to != relay);
     scene.cluster.run(|cluster| !changes(cluster, 1).is_empty());
-    let (delay, timeout) = (scene.cluster.now.since(since), options("a", 1).request_timeout);
+    let delay = scene.cluster.now.since(since);
+    let timeout = options("a", 1).request_timeout;
     assert!(timeout / 4 < delay && delay < timeout * 2, "{delay:?}");
 }
 
@@ -403,7 +416,8 @@ fn a_standby_serves_the_hash_and_the_snapshot_of_a_voter() {
 #[test]
 fn watches_continue_when_a_standby_replaces_a_voter() {
     let mut scene = Scene::with_standby();
-    let (group, standby) = (scene.group, scene.relay);
+    let group = scene.group;
+    let standby = scene.relay;
     let voter = (0..4).find(|at| ![scene.holder, standby].contains(at)).unwrap();
     scene.watch(1, "a", None);
     scene.request_watch(voter, 2, one("a"), None, PLENTY);
@@ -454,7 +468,9 @@ fn without_a_reachable_replica_only_a_new_watch_without_a_revision_is_rejected()
 #[test]
 fn a_poll_that_every_assigned_node_declines_is_rate_limited() {
     let mut scene = Scene::new(1);
-    let (holder, relay, group) = (scene.holder, scene.relay, scene.group);
+    let holder = scene.holder;
+    let relay = scene.relay;
+    let group = scene.group;
     let idle = scene.pass(2);
     // The new replica cannot begin without a disk, and the old one is gone.
     scene.cluster.stalled.insert(relay);
@@ -478,7 +494,8 @@ fn relayed_watches_leave_their_shard_quiescent() {
     let mut scene = Scene::new(2);
     scene.watch(1, "a", None);
     scene.pass(5);
-    let (holder, end) = (scene.holder, scene.cluster.now + Duration::from_secs(10));
+    let holder = scene.holder;
+    let end = scene.cluster.now + Duration::from_secs(10);
     let quiescent = lane(&scene.cluster, holder).quiescent();
     assert_eq!(quiescent, 3, "the metadata, default and the shard");
     scene.cluster.run(|cluster| {
@@ -517,7 +534,8 @@ fn a_node_that_has_missed_the_start_of_authentication_relays_nothing() {
     use node::peer::summary::{What, frame_summary};
     let mut scene = Scene::new(1);
     scene.watch(1, "a", None);
-    let (holder, relay) = (scene.holder, scene.relay);
+    let holder = scene.holder;
+    let relay = scene.relay;
     scene.cluster.cut = Some(relay);
     scene.pass(2);
     users::secure(&mut scene.cluster, &[holder]);

@@ -59,7 +59,8 @@ fn removal(node: NodeId) -> Request {
 
 /// Asks until a node is no member, as callers do; says what they heard meanwhile.
 pub(crate) fn remove(cluster: &mut Cluster, by: usize, node: NodeId) -> BTreeSet<String> {
-    let (mut heard, mut tries) = (BTreeSet::new(), 0);
+    let mut heard = BTreeSet::new();
+    let mut tries = 0;
     loop {
         match cluster.answer(by, removal(node)) {
             Response::Members(members) => {
@@ -79,7 +80,8 @@ pub(crate) fn remove(cluster: &mut Cluster, by: usize, node: NodeId) -> BTreeSet
 fn removing_two_members_in_turn_never_reduces_a_shards_replica_count() {
     let (mut cluster, groups) = sharded(5);
     for at in [3, 4] {
-        let (node, done) = (id(&cluster, at), &mut false);
+        let node = id(&cluster, at);
+        let done = &mut false;
         while !*done {
             let ask = cluster.ask(0, removal(node));
             cluster.run(|cluster| {
@@ -146,7 +148,8 @@ fn undraining_a_member_cancels_its_pending_removal() {
 #[test]
 fn a_dead_member_is_removed_without_waiting_for_a_drain() {
     let (mut cluster, _) = sharded(4);
-    let (dead, other) = (id(&cluster, 3), id(&cluster, 2));
+    let dead = id(&cluster, 3);
+    let other = id(&cluster, 2);
     cluster.kill(3);
     assert_eq!(remove(&mut cluster, 0, dead), BTreeSet::new(), "the first answer is yes");
     // Now the others are too few.

@@ -34,7 +34,8 @@ fn change(cluster: &mut Cluster, old: usize, since: Time) -> Duration {
 #[test]
 fn quiescent_groups_send_only_node_heartbeats() {
     let (mut cluster, ..) = resting();
-    let (mut frames, end) = (0, cluster.now + Duration::from_secs(5));
+    let mut frames = 0;
+    let end = cluster.now + Duration::from_secs(5);
     cluster.run(|cluster| {
         for (_, event) in &cluster.outgoing {
             let Event::Frame { frame, .. } = event else { continue };

@@ -70,7 +70,8 @@ fn a_re_added_empty_replica_does_not_help_elect_a_stale_leader() {
     let leader = (0..4).find(|at| leads(&cluster, *at)).unwrap();
     let spare = (0..4).find(|at| holds(&cluster, *at).is_none()).unwrap();
     let others: Vec<usize> = (0..4).filter(|at| ![leader, spare].contains(at)).collect();
-    let (late, remote_lease) = (others[0], others[1]);
+    let late = others[0];
+    let remote_lease = others[1];
 
     // One hears nothing while another goes, something is written without both, and the other comes back.
     cluster.cut = Some(late);

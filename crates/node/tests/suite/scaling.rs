@@ -61,7 +61,9 @@ pub(crate) fn grow(cluster: &mut Cluster, count: usize, learner: bool) {
 }
 
 pub(crate) fn create(cluster: &mut Cluster, at: usize, shards: usize, replicas: usize) -> Response {
-    let (name, service, partition) = ("orders".into(), ServiceKind::Etcd, Partition::default());
+    let name = "orders".into();
+    let service = ServiceKind::Etcd;
+    let partition = Partition::default();
     let new =
         NewKeyspace { name, service, shards, replicas: Some(replicas), partition, protocol: None };
     cluster.answer(at, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))))
@@ -222,7 +224,8 @@ fn a_replacement_voter_that_dies_is_replaced_in_turn() {
 fn without_a_standby_a_dead_voter_stays_and_a_learner_is_not_promoted() {
     let mut cluster = cluster_of(3);
     grow(&mut cluster, 4, true);
-    let (dead, learner) = (id(&cluster, 2), id(&cluster, 3));
+    let dead = id(&cluster, 2);
+    let learner = id(&cluster, 3);
     cluster.kill(2);
     wait(&mut cluster, (REPLACE_AFTER + REMOVE_AFTER) * 2);
     assert!(matches!(steps(&cluster)[..], [RepairStep::Dead { .. }]), "{:?}", steps(&cluster));
@@ -254,8 +257,8 @@ fn automatic_repair_pauses_while_half_of_the_members_are_silent() {
 #[test]
 fn an_offline_member_keeps_its_vote_and_its_shards() {
     let mut cluster = cluster_of(6);
-    let (node, before) =
-        (id(&cluster, 0), metadata(&cluster).keyspaces().shards().cloned().collect::<Vec<_>>());
+    let node = id(&cluster, 0);
+    let before = metadata(&cluster).keyspaces().shards().cloned().collect::<Vec<_>>();
     let offline = |on| plain(Body::ChangeKeyspaces(KeyspaceChange::Offline { node, on }));
     assert!(matches!(cluster.answer(1, offline(true)), Response::Keyspaces(_)));
     cluster.kill(0);
@@ -274,7 +277,8 @@ fn drain_moves_are_scheduled_before_balancing_moves() {
     let mut cluster = cluster_of(4);
     let change = |change| plain(Body::ChangeKeyspaces(change));
     // Nothing is balanced during maintenance, so the plan after it has both kinds of moves.
-    let (node, drained) = (id(&cluster, 1), id(&cluster, 3));
+    let node = id(&cluster, 1);
+    let drained = id(&cluster, 3);
     cluster.answer(0, change(KeyspaceChange::Offline { node, on: true }));
     grow(&mut cluster, 6, false);
     cluster.notes.clear();

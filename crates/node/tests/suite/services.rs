@@ -55,8 +55,10 @@ fn sum(response: &Response) -> i64 {
 fn a_counter_is_replicated_and_watched() {
     let (mut cluster, _) = created();
     assert_eq!((add(&mut cluster, 0, 5), add(&mut cluster, 1, -2)), (5, 3));
-    let (key, keyspace) = (WatchKey(1), KeyspaceId::named(VISITS));
-    let (caller, from) = (Caller::Anonymous, Some(Revision(2)));
+    let key = WatchKey(1);
+    let keyspace = KeyspaceId::named(VISITS);
+    let caller = Caller::Anonymous;
+    let from = Some(Revision(2));
     let open = WatchOpen {
         caller,
         keyspace,
@@ -130,7 +132,9 @@ fn a_counter_gets_write_deduplication_and_the_revocation_fence() {
 
 #[test]
 fn a_data_model_without_routing_is_limited_to_one_shard() {
-    let (name, service, partition) = (VISITS.into(), ServiceKind::Counter, Partition::default());
+    let name = VISITS.into();
+    let service = ServiceKind::Counter;
+    let partition = Partition::default();
     let new = NewKeyspace { name, service, shards: 2, replicas: None, partition, protocol: None };
     let response =
         Cluster::new().answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));

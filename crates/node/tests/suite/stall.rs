@@ -133,12 +133,16 @@ fn clients_of_a_follower_whose_disk_hangs_are_served() {
 fn shard_leadership_is_not_transferred_to_a_node_whose_disk_hangs() {
     let (mut cluster, _) = settled();
     let partition = Partition { delimiter: b'/', depth: 0 };
-    let (name, shards, replicas, protocol) = ("orders".into(), 3, None, None);
+    let name = "orders".into();
+    let shards = 3;
+    let replicas = None;
+    let protocol = None;
     let new =
         NewKeyspace { name, service: ServiceKind::Etcd, shards, replicas, partition, protocol };
     let create = plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new)));
     let Response::Keyspaces(all) = cluster.answer(0, create) else { panic!("it is made") };
-    let (group, wanted) = (all[0].shards[0].group, all[0].shards[0].leader);
+    let group = all[0].shards[0].group;
+    let wanted = all[0].shards[0].leader;
     let ill = cluster.nodes.iter().position(|it| it.as_ref().unwrap().me == wanted).unwrap();
     cluster.run(|cluster| cluster.nodes[ill].as_ref().unwrap().lane.leads(group));
     cluster.kill(ill);
@@ -187,7 +191,8 @@ fn followers_of_a_group_that_was_idle_are_not_reported_as_lagging() {
 #[test]
 fn writes_go_on_when_a_follower_needs_a_checkpoint_from_a_disk_that_hangs() {
     let (mut cluster, leader) = settled();
-    let (behind, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let behind = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     cluster.kill(behind);
     wait(&mut cluster, Duration::from_secs(2));
     for _ in 0..40 {

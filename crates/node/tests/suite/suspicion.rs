@@ -40,17 +40,17 @@ impl Timed {
         cluster.run(Cluster::led);
         cluster.put(0, "a", "first");
         let leader = cluster.leader();
-        let (events, last_arrival, frozen_until) = Default::default();
-        let (prng, departures) = (Prng::new(1), 0);
+        let prng = Prng::new(1);
+        let departures = 0;
         let mut timed = Self {
             cluster,
             delay,
             sync,
             prng,
-            events,
+            events: Default::default(),
             departures,
-            last_arrival,
-            frozen_until,
+            last_arrival: Default::default(),
+            frozen_until: Default::default(),
             leader,
         };
         timed.keep_writing(ms(5000));
@@ -252,7 +252,8 @@ fn nodes_that_pause_together_do_not_suspect_each_other() {
 #[test]
 fn one_follower_cannot_depose_a_leader_that_the_other_hears() {
     let mut timed = Timed::near();
-    let (leader, deaf) = (timed.node(timed.leader).me, timed.followers()[0]);
+    let leader = timed.node(timed.leader).me;
+    let deaf = timed.followers()[0];
     let term = timed.node(deaf).lane.term();
     timed.last_arrival.insert((leader, deaf), timed.cluster.now + ms(700));
     timed.keep_writing(ms(3000));

@@ -44,7 +44,8 @@ struct Run {
 
 impl Run {
     fn new(seed: u64) -> Self {
-        let (mut cluster, mut prng) = (Cluster::new(), Prng::new(seed));
+        let mut cluster = Cluster::new();
+        let mut prng = Prng::new(seed);
         cluster.put(0, "first", "v");
         let new = NewKeyspace {
             name: ORDERS.into(),
@@ -65,12 +66,11 @@ impl Run {
         else {
             panic!("{granted:?}")
         };
-        let (off, acknowledged) = Default::default();
         Self {
             cluster,
             prng,
-            off,
-            acknowledged,
+            off: Default::default(),
+            acknowledged: Default::default(),
             lease,
             leased: 0,
             unleased: 0,
@@ -131,7 +131,8 @@ impl Run {
 
     fn drain(&mut self) {
         let members = self.members();
-        let (node, on) = (self.prng.pick(&members).unwrap().id, self.prng.below(2) == 0);
+        let node = self.prng.pick(&members).unwrap().id;
+        let on = self.prng.below(2) == 0;
         let at = self.any();
         let drain = KeyspaceChange::Drain { node, on };
         self.cluster.answer_or_gone(at, plain(Body::ChangeKeyspaces(drain)));
@@ -183,7 +184,8 @@ impl Run {
 
     /// One at a time is off, and only where the others are enough.
     fn crash(&mut self) {
-        let (members, at) = (self.members(), self.any());
+        let members = self.members();
+        let at = self.any();
         let nodes = || self.cluster.nodes.iter().flatten();
         let dying = self.cluster.nodes[at].as_ref().unwrap().me;
         let stays = |id| id != dying && nodes().any(|node| node.me == id);
@@ -341,7 +343,8 @@ fn in_orders(command: Command) -> Request {
 #[ignore = "long"]
 fn no_write_is_lost_under_random_membership_changes_and_crashes() {
     let first = std::env::var("FIRST").map_or(0, |it| it.parse().unwrap());
-    let (mut changes, mut stuck) = (0, 0);
+    let mut changes = 0;
+    let mut stuck = 0;
     for seed in first..first + SEEDS {
         let run = std::panic::catch_unwind(|| Run::new(seed).go());
         assert!(run.is_ok(), "seed {seed}");

@@ -31,7 +31,9 @@ fn old_cluster() -> Cluster {
         let options = options(name, seed);
         BootOptions { repair: RepairPolicy { voters: Some(3), ..options.repair }, ..options }
     });
-    let (name, service, partition) = ("counter".into(), ServiceKind::Counter, Partition::default());
+    let name = "counter".into();
+    let service = ServiceKind::Counter;
+    let partition = Partition::default();
     let new =
         NewKeyspace { name, service, shards: 1, replicas: Some(3), partition, protocol: None };
     cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));

@@ -222,7 +222,8 @@ fn a_sweep_pauses_between_slices_unless_a_client_waits_for_it() {
     (0..100).for_each(|_| _ = revision(&cluster.put(0, "k", "v")));
     let leader = cluster.leader();
     assert_eq!(result(&cluster.answer(leader, compact(50, false))), Ok(()));
-    let (begun, next) = (cluster.now, cluster.nodes[leader].as_ref().unwrap().lane.deadline());
+    let begun = cluster.now;
+    let next = cluster.nodes[leader].as_ref().unwrap().lane.deadline();
     assert!(next > Some(begun) && next <= Some(begun + SWEEP_PAUSE), "{next:?} at {begun:?}");
     assert_eq!(result(&cluster.answer(leader, compact(100, true))), Ok(()));
     assert!(cluster.now < begun + SWEEP_PAUSE);

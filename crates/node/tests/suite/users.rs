@@ -82,7 +82,8 @@ fn live(cluster: &mut Cluster, time: Duration) {
 #[test]
 fn every_node_allows_only_what_the_roles_of_the_caller_permit() {
     let mut cluster = secured();
-    let (ann, root) = (user("ann"), user("root"));
+    let ann = user("ann");
+    let root = user("root");
     for at in 0..3 {
         assert!(is_done(&cluster.answer(at, of(&ann, put("a1", "x")))));
         assert!(is_done(&cluster.answer(at, of(&root, put("b1", "x")))));
@@ -114,7 +115,8 @@ fn a_transaction_needs_the_rights_to_both_branches() {
         TxnOp::DeleteRange(DeleteRange { range, want_previous: false })
     };
     for (success, failure, may) in [("a1", "a2", true), ("a1", "b1", false), ("b1", "a1", false)] {
-        let (success, failure) = (vec![delete(success)], vec![delete(failure)]);
+        let success = vec![delete(success)];
+        let failure = vec![delete(failure)];
         let txn = Command::Txn(Txn { compare: Vec::new(), success, failure });
         let answer = cluster.answer(0, of(&user("ann"), about(KEYSPACE, Body::Write(txn.into()))));
         assert_eq!(is_done(&answer), may, "{answer:?}");
@@ -178,7 +180,9 @@ fn a_repeated_role_revocation_returns_role_not_granted() {
 fn watch(cluster: &mut Cluster, at: usize, key: u64, caller: &Caller) {
     let range = KeyRange::One(Bytes::from_static(b"a1"));
     let filter = WatchFilter { range, no_put: false, no_delete: false, want_previous: false };
-    let (caller, keyspace, filter) = (caller.clone(), KEYSPACE, Filter::Etcd(filter));
+    let caller = caller.clone();
+    let keyspace = KEYSPACE;
+    let filter = Filter::Etcd(filter);
     let open = WatchOpen { caller, keyspace, shard: None, filter, from: None, credit: 9 };
     cluster.step(at, Event::Watch { key: WatchKey(key), open });
 }
@@ -291,7 +295,8 @@ fn a_paused_node_rejects_weak_reads_until_it_reconfirms_permissions() {
 #[test]
 fn using_or_revoking_a_lease_needs_permission_on_all_its_keys() {
     let mut cluster = secured();
-    let (ann, root) = (user("ann"), user("root"));
+    let ann = user("ann");
+    let root = user("root");
     let write = |command: Command| about(KEYSPACE, Body::Write(command.into()));
     let hang = |key: &'static str, lease| {
         let value = Some(Bytes::from_static(b"v"));
@@ -316,7 +321,8 @@ fn using_or_revoking_a_lease_needs_permission_on_all_its_keys() {
 #[test]
 fn concurrent_lease_requests_share_one_key_lookup_but_are_authorized_separately() {
     let mut cluster = secured();
-    let (ann, root) = (user("ann"), user("root"));
+    let ann = user("ann");
+    let root = user("root");
     let write = |command: Command| about(KEYSPACE, Body::Write(command.into()));
     let hang = |key: &str| write(Command::Put(Put { lease: Some(7), ..pair(key, "v") }));
     let add = UsersChange::AddUser { name: "bob".into(), password: None };
@@ -407,7 +413,8 @@ fn intrusions(member: base::NodeId) -> Vec<Request> {
 }
 
 fn keyspace(name: &str) -> NewKeyspace {
-    let (service, partition) = (ServiceKind::Etcd, Partition::default());
+    let service = ServiceKind::Etcd;
+    let partition = Partition::default();
     NewKeyspace {
         name: name.into(),
         service,

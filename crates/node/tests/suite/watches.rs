@@ -121,15 +121,19 @@ fn a_lone_watch_is_not_starved_by_a_large_cohort() {
 fn each_watch_gets_every_event_once_while_others_open_and_close() {
     let mut cluster = Cluster::new();
     let mut prng = Prng::new(7);
-    let (mut open_now, mut opened) = (BTreeMap::<u64, (usize, u64, u32)>::new(), 0);
+    let mut open_now = BTreeMap::<u64, (usize, u64, u32)>::new();
+    let mut opened = 0;
     let ranges = [one("a"), one("b"), all(), one("never")];
     let names = ["a", "b"];
-    let (mut written, mut newest) = (Vec::new(), put_at(&mut cluster, "x"));
+    let mut written = Vec::new();
+    let mut newest = put_at(&mut cluster, "x");
     for _ in 0..600 {
         match prng.below(5) {
             0 => {
-                let (kind, back) = (prng.below(4) as usize, prng.below(4));
-                let (from, credit) = (newest + 2 - back.min(newest), prng.below(3) as u32);
+                let kind = prng.below(4) as usize;
+                let back = prng.below(4);
+                let from = newest + 2 - back.min(newest);
+                let credit = prng.below(3) as u32;
                 let key = WatchKey(opened);
                 let open = open(ranges[kind].clone(), Some(from), credit);
                 cluster.step(0, Event::Watch { key, open });
@@ -288,7 +292,9 @@ fn a_write_costs_nothing_for_the_watches_of_other_keys() {
 #[test]
 fn a_compaction_drops_no_events_of_a_watch_that_was_caught_up() {
     let mut cluster = Cluster::new();
-    let (busy, idle, late) = (WatchKey(1), WatchKey(2), WatchKey(3));
+    let busy = WatchKey(1);
+    let idle = WatchKey(2);
+    let late = WatchKey(3);
     let first = put_at(&mut cluster, "k") + 1;
     cluster.step(0, Event::Watch { key: busy, open: open(one("k"), None, 0) });
     cluster.step(0, Event::Watch { key: idle, open: open(one("rare"), None, 0) });
@@ -307,14 +313,17 @@ fn a_compaction_drops_no_events_of_a_watch_that_was_caught_up() {
 #[ignore = "long"]
 fn watches_that_do_not_read_keep_a_bounded_backlog_and_then_read_history() {
     let mut cluster = Cluster::new();
-    let (slow, gone, fast) = (WatchKey(1), WatchKey(2), WatchKey(3));
+    let slow = WatchKey(1);
+    let gone = WatchKey(2);
+    let fast = WatchKey(3);
     cluster.step(0, Event::Watch { key: slow, open: open(one("k"), None, 0) });
     cluster.step(0, Event::Watch { key: gone, open: open(all(), None, 0) });
     cluster.step(0, Event::Watch { key: fast, open: open(one("k"), None, PLENTY) });
     // The cursor of `slow` now stands in compacted history, but it has missed nothing there.
     let newest = (0..3).map(|_| put_at(&mut cluster, "0")).max().unwrap();
     compact(&mut cluster, 0, newest);
-    let (value, mut written) = ("v".repeat(1 << 20), Vec::new());
+    let value = "v".repeat(1 << 20);
+    let mut written = Vec::new();
     for _ in 0..36 {
         written.push(revision(&cluster.answer(0, put("k", &value))).0);
         let kept = cluster.status(0).queues.watch_backlog_bytes;
@@ -332,8 +341,10 @@ fn watches_that_do_not_read_keep_a_bounded_backlog_and_then_read_history() {
 #[test]
 fn a_watch_that_is_closed_before_its_events_leaves_no_timer() {
     let mut cluster = Cluster::new();
-    let (key, from) = (WatchKey(1), put_at(&mut cluster, "k"));
-    let (now, lane) = (cluster.now, &mut cluster.nodes[0].as_mut().unwrap().lane);
+    let key = WatchKey(1);
+    let from = put_at(&mut cluster, "k");
+    let now = cluster.now;
+    let lane = &mut cluster.nodes[0].as_mut().unwrap().lane;
     let watch = Event::Watch { key, open: open(all(), Some(from), PLENTY) };
     for event in [watch, Event::Unwatch { key }, Event::TurnEnd, Event::Timeout, Event::TurnEnd] {
         lane.step(now, event, &mut Vec::new());

@@ -65,10 +65,13 @@ impl Head {
         if let Some((what, got)) = take_newer(&mut reader)? {
             return Err(BackupError::OtherVersion { what, got });
         }
-        let (cluster, keyspace, index) =
-            (ClusterId(reader.u64()?), KeyspaceId(reader.u64()?), Index(reader.u64()?));
+        let cluster = ClusterId(reader.u64()?);
+        let keyspace = KeyspaceId(reader.u64()?);
+        let index = Index(reader.u64()?);
         let place = Place { index, ballot: Ballot::new(reader.u64()?, NodeId(reader.u64()?)) };
-        let (log_time, revision, keys) = (reader.u64()?, Revision(reader.u64()?), reader.u64()?);
+        let log_time = reader.u64()?;
+        let revision = Revision(reader.u64()?);
+        let keys = reader.u64()?;
         let [flags, service, protocol, _] = reader.u32()?.to_le_bytes();
         if crc32c(bytes.get(..CRC_AT).unwrap_or_default()) != reader.u32()? {
             return Err(BackupError::Damaged { what: "head" });

@@ -165,7 +165,8 @@ impl Reading {
     }
 
     fn totals(&self, mut reader: Reader) -> Result<Totals, BackupError> {
-        let (chunks, bytes) = (reader.u64()?, reader.u64()?);
+        let chunks = reader.u64()?;
+        let bytes = reader.u64()?;
         let id = chunk_id(&mut reader)?;
         let good = self.contents.as_ref().is_some_and(|contents| {
             let count = contents.chunks.len() as u64;

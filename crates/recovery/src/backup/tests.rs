@@ -47,7 +47,8 @@ fn written(snapshot: Snapshot) -> Vec<u8> {
             break size;
         }
     };
-    let (mut file, mut sum) = (Vec::new(), Sha256::new());
+    let mut file = Vec::new();
+    let mut sum = Sha256::new();
     while let Some(part) = writing.next_part() {
         sum.update(&part);
         file.extend_from_slice(&part);
@@ -58,7 +59,9 @@ fn written(snapshot: Snapshot) -> Vec<u8> {
 }
 
 fn read(file: &[u8]) -> Result<Vec<Found>, BackupError> {
-    let (mut reading, mut found, mut rest) = (Reading::new(), Vec::new(), file);
+    let mut reading = Reading::new();
+    let mut found = Vec::new();
+    let mut rest = file;
     while reading.wants() > 0 || !rest.is_empty() {
         // All that is left is too much at the end only.
         let wants = if reading.wants() > 0 { reading.wants() } else { rest.len() };
@@ -80,7 +83,8 @@ fn a_backup_round_trips_and_ends_with_a_checksum_like_an_etcd_snapshot() {
         assert_eq!((head.cluster, head.keyspace), (ClusterId(7), KEYSPACE));
         assert_eq!((head.place, head.log_time, head.keys), (snapshot.place(), keys, keys));
         assert_eq!(head.revision, snapshot.revision());
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         for chunk in &found[1..found.len() - 1] {
             let Found::Chunk(chunk) = chunk else { panic!("{chunk:?}") };
             assert_eq!(Some(chunk), snapshot.next_chunk().as_ref());
@@ -119,8 +123,10 @@ fn missing_repeated_or_swapped_chunks_are_detected() {
     let length = |at: usize| 36 + u32::from_le_bytes(file[at..at + 4].try_into().unwrap()) as usize;
     let first = 112..112 + length(112);
     let second = first.end..first.end + length(first.end);
-    let (head, end) = (&file[..112], &file[second.end..]);
-    let (one, two) = (&file[first], &file[second]);
+    let head = &file[..112];
+    let end = &file[second.end..];
+    let one = &file[first];
+    let two = &file[second];
     assert_eq!([head, one, two, end].concat(), file);
     let damaged = Err(BackupError::Damaged { what: "list of chunks" });
     for chunks in [&[one][..], &[two], &[two, one], &[one, two, two], &[]] {

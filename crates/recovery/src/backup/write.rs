@@ -50,15 +50,19 @@ impl Writing {
     /// The backup of this state of a keyspace, made in `cluster`.
     #[must_use]
     pub fn new(cluster: ClusterId, keyspace: KeyspaceId, snapshot: Snapshot) -> Self {
-        let (place, log_time) = (snapshot.place(), snapshot.log_time());
-        let (revision, keys) = (snapshot.revision(), snapshot.keys());
-        let (service, protocol, partial) =
-            (snapshot.service(), snapshot.protocol(), snapshot.is_partial());
+        let place = snapshot.place();
+        let log_time = snapshot.log_time();
+        let revision = snapshot.revision();
+        let keys = snapshot.keys();
+        let service = snapshot.service();
+        let protocol = snapshot.protocol();
+        let partial = snapshot.is_partial();
         let head =
             Head { cluster, keyspace, service, protocol, place, log_time, revision, keys, partial };
         let ahead = Some(snapshot.clone());
         let contents = contents(&head);
-        let (ahead_bytes, written) = (HEAD_BYTES as u64, 0);
+        let ahead_bytes = HEAD_BYTES as u64;
+        let written = 0;
         Self { ahead, ahead_bytes, snapshot, head, contents, written, stage: WriteStage::Head }
     }
 }

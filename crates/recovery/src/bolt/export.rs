@@ -137,8 +137,10 @@ fn buckets(data: &Data, index: Index, users: &Users) -> VecDeque<(&'static str, 
 }
 
 fn versions(data: &Data) -> Elements {
-    let (mut versions, newest) = (data.by_revision(), data.store.revision());
-    let (mut last, mut place) = (REVISION_EMPTY, 0);
+    let mut versions = data.by_revision();
+    let newest = data.store.revision();
+    let mut last = REVISION_EMPTY;
+    let mut place = 0;
     Box::new(from_fn(move || {
         let Some(StoredVersion { kv, deleted }) = versions.next() else {
             // etcdutl takes the last key for the revision. An empty value is how it marks one without changes.

@@ -124,8 +124,8 @@ impl EtcdDatabase {
                 modified.0
             )));
         }
-        let (create, version) =
-            (Revision(create_revision.cast_unsigned()), version.cast_unsigned());
+        let create = Revision(create_revision.cast_unsigned());
+        let version = version.cast_unsigned();
         let kv = KeyValue { key, create, modified, version, lease, value, extension: Bytes::new() };
         self.versions.push(StoredVersion { kv, deleted });
         Ok(())
@@ -133,7 +133,8 @@ impl EtcdDatabase {
 
     /// Takes its users and roles.
     pub fn take_users(&mut self) -> Result<Users, BoltError> {
-        let (users, roles) = (core::mem::take(&mut self.users), core::mem::take(&mut self.roles));
+        let users = core::mem::take(&mut self.users);
+        let roles = core::mem::take(&mut self.roles);
         from_records(users, roles, self.is_auth_enabled)
     }
 

@@ -87,17 +87,21 @@ impl<'a> Database<'a> {
         flags: u32,
         visit: &mut dyn FnMut(Bytes, Bytes) -> Result<(), BoltError>,
     ) -> Result<(), BoltError> {
-        let (mut waiting, mut last) = (Vec::from([root]), None);
+        let mut waiting = Vec::from([root]);
+        let mut last = None;
         while let Some(subtree) = waiting.pop() {
             let node = match subtree {
                 Subtree::Page(id) => self.node(id)?,
                 Subtree::Inline(node) => node,
             };
             let mut reader = Reader::new(node.clone());
-            let (_, kind, count, _) = (reader.u64()?, reader.u16()?, reader.u16()?, reader.u32()?);
+            let _ = reader.u64()?;
+            let kind = reader.u16()?;
+            let count = reader.u16()?;
+            let _ = reader.u32()?;
             check(kind == LEAF || kind == BRANCH, "the kind of a page")?;
-            let (siblings, mut used) =
-                (waiting.len(), HEAD_BYTES + usize::from(count) * ELEMENT_BYTES);
+            let siblings = waiting.len();
+            let mut used = HEAD_BYTES + usize::from(count) * ELEMENT_BYTES;
             for at in (HEAD_BYTES..).step_by(ELEMENT_BYTES).take(count.into()) {
                 if kind == BRANCH {
                     reader.take(8)?;
@@ -127,7 +131,9 @@ impl<'a> Database<'a> {
         check((2..pages).contains(&id), "the number of a page")?;
         let first = (self.read_at)(id * page_bytes, page_bytes as usize).ok_or(BoltError::Short)?;
         let mut head = Reader::new(first.clone());
-        let (own, _, further) = (head.u64()?, head.u32()?, head.u32()? as usize);
+        let own = head.u64()?;
+        let _ = head.u32()?;
+        let further = head.u32()? as usize;
         check(further as u64 * page_bytes < NODE_BYTES_MAX, "the size of a page")?;
         let visited = self.is_visited.get_mut(id as usize..=id as usize + further);
         let visited = visited.filter(|all| own == id && !all.contains(&true));
@@ -143,12 +149,17 @@ impl Meta {
     fn read(read_at: ReadAt<'_>, page: u64) -> Result<Self, BoltError> {
         let bytes = read_at(page + HEAD_BYTES as u64, META_BYTES + 8).ok_or(BoltError::Short)?;
         let mut reader = Reader::new(bytes);
-        let (fields, sum) = (reader.take(META_BYTES)?, reader.u64()?);
+        let fields = reader.take(META_BYTES)?;
+        let sum = reader.u64()?;
         let is_intact = checksum(&fields) == sum;
         let mut reader = Reader::new(fields);
-        let (magic, version, page_bytes, _) =
-            (reader.u32()?, reader.u32()?, reader.u32()?, reader.u32()?);
-        let (root, _, _) = (reader.u64()?, reader.u64()?, reader.u64()?);
+        let magic = reader.u32()?;
+        let version = reader.u32()?;
+        let page_bytes = reader.u32()?;
+        let _ = reader.u32()?;
+        let root = reader.u64()?;
+        let _ = reader.u64()?;
+        let _ = reader.u64()?;
         let is_known =
             (magic, version) == (MAGIC, VERSION) && (512..=1 << 20).contains(&page_bytes);
         check(is_intact && is_known, "a meta page")?;

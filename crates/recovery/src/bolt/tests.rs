@@ -11,7 +11,8 @@ use metadata::users::{Access, Permission, Scope, Users, UsersChange};
 use model::contract::DataModel;
 
 fn data(writes: u64, value_bytes_max: u64) -> Data {
-    let (mut data, mut prng) = (Data::default(), Prng::new(writes));
+    let mut data = Data::default();
+    let mut prng = Prng::new(writes);
     let mut apply = |command| {
         let mut meter = data.meter();
         drop(data.apply(&command, 0, &|| false, &mut meter));
@@ -98,7 +99,8 @@ fn a_truncated_file_is_refused() {
 #[test]
 fn a_corrupted_file_is_rejected_or_yields_a_valid_state() {
     let good = file(&data(200, 300));
-    let (mut prng, mut refused) = (Prng::new(1), 0);
+    let mut prng = Prng::new(1);
+    let mut refused = 0;
     for _ in 0..4_000 {
         let mut file = good.clone();
         for _ in 0..prng.between(1, 3) {

@@ -28,7 +28,8 @@ pub(super) fn user_records(users: &Users) -> Vec<Element> {
 
 pub(super) fn role_records(users: &Users) -> Vec<Element> {
     let permission = |(Scope { keyspace, key, range_end }, access): (&Scope, &Access)| {
-        let (key, range_end) = (key.clone(), range_end.clone());
+        let key = key.clone();
+        let range_end = range_end.clone();
         let permission = authpb::Permission { perm_type: *access as i32, key, range_end };
         (*keyspace == KeyspaceId::DEFAULT).then_some(permission)
     };

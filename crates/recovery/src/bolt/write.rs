@@ -37,7 +37,10 @@ pub(super) struct PageWriter {
 
 impl PageWriter {
     pub(super) fn new() -> Self {
-        let (out, leaf, levels, buckets) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let out = Vec::new();
+        let leaf = Vec::new();
+        let levels = Vec::new();
+        let buckets = Vec::new();
         Self { out, next_page: FREE_LIST_PAGE + 1, leaf, leaf_bytes: HEAD_BYTES, levels, buckets }
     }
 
@@ -104,7 +107,8 @@ impl PageWriter {
     }
 
     fn add_branch(&mut self, level: usize, children: &[(Vec<u8>, u64)]) {
-        let (mut body, mut offset) = (Vec::new(), children.len() * ELEMENT_BYTES);
+        let mut body = Vec::new();
+        let mut offset = children.len() * ELEMENT_BYTES;
         for (key, page) in children {
             body.put_u32((offset - body.len()) as u32);
             body.put_u32(key.len() as u32);
@@ -117,8 +121,8 @@ impl PageWriter {
     }
 
     fn write_leaf(&mut self, flags: u32, elements: &[Element]) -> u64 {
-        let (mut body, mut offset) =
-            (Vec::with_capacity(LEAF_BYTES), elements.len() * ELEMENT_BYTES);
+        let mut body = Vec::with_capacity(LEAF_BYTES);
+        let mut offset = elements.len() * ELEMENT_BYTES;
         for (key, value) in elements {
             let fields =
                 [flags, (offset - body.len()) as u32, key.len() as u32, value.len() as u32];
@@ -134,7 +138,8 @@ impl PageWriter {
 
     /// Returns the number of its first page.
     fn write_node(&mut self, kind: u16, count: usize, body: &[u8]) -> u64 {
-        let (id, pages) = (self.next_page, (HEAD_BYTES + body.len()).div_ceil(PAGE_BYTES));
+        let id = self.next_page;
+        let pages = (HEAD_BYTES + body.len()).div_ceil(PAGE_BYTES);
         let end = self.out.len() + pages * PAGE_BYTES;
         self.out.put_u64(id);
         self.out.put_u16(kind);

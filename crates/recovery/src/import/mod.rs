@@ -121,7 +121,8 @@ impl Importer {
     pub fn begin(disk: &mut dyn Disk, options: &ImportOptions) -> Result<Self, ImportError> {
         let bootstrap = Bootstrap::new(&options.token, options.protocol, &options.members)?
             .with_quorums(&options.quorums)?;
-        let (node, cluster) = (bootstrap.named(&options.name)?.id, bootstrap.cluster());
+        let node = bootstrap.named(&options.name)?.id;
+        let cluster = bootstrap.cluster();
         if !disk.list()?.is_empty() {
             return Err(ImportError::NotEmpty);
         }
@@ -155,7 +156,8 @@ impl Importer {
             }
             _ => {
                 let keyspaces = self.metadata.keyspaces();
-                let (keyspace, shard) = (keyspaces.of_shard(group), keyspaces.shard(group));
+                let keyspace = keyspaces.of_shard(group);
+                let shard = keyspaces.shard(group);
                 let (keyspace, shard) =
                     keyspace.zip(shard).ok_or(ImportError::Keyspace(head.keyspace))?;
                 let voters = Voters::majority(shard.nodes.iter().copied());
@@ -168,8 +170,11 @@ impl Importer {
         }
         self.states.insert(group);
         let (ballot, promise) = Protocol::bootstrap(protocol);
-        let (index, log_time, chunks) = (head.place.index, head.log_time, Vec::new());
-        let (service, protocol) = (head.service.map_or(0, |it| it as u8), protocol as u8);
+        let index = head.place.index;
+        let log_time = head.log_time;
+        let chunks = Vec::new();
+        let service = head.service.map_or(0, |it| it as u8);
+        let protocol = protocol as u8;
         let contents =
             Contents { group, index, ballot, log_time, chunks, service, protocol, members };
         let here = self.metadata.keyspaces().shard(group);
@@ -348,12 +353,15 @@ impl Importer {
 
     /// Writes the metadata group's first checkpoint, with the imported keyspaces and users.
     fn write_metadata_checkpoint(&mut self, disk: &mut dyn Disk) -> Result<(), ImportError> {
-        let (group, protocol) = (GroupId::METADATA, self.bootstrap.protocol);
+        let group = GroupId::METADATA;
+        let protocol = self.bootstrap.protocol;
         let (ballot, promise) = Protocol::bootstrap(protocol);
         let mut chunk = Some(self.metadata.encode());
         let chunks = write_chunks(disk, &self.owner, group, || chunk.take())?;
-        let (index, log_time) = (self.metadata.applied(), 0);
-        let (protocol, members) = (protocol as u8, Bytes::new());
+        let index = self.metadata.applied();
+        let log_time = 0;
+        let protocol = protocol as u8;
+        let members = Bytes::new();
         let contents =
             Contents { group, index, ballot, log_time, chunks, service: 0, protocol, members };
         disk.sync(checkpoint::write_manifest(&self.owner, SLOT, &contents))?;
@@ -369,11 +377,13 @@ pub(crate) fn write_chunks(
     group: GroupId,
     next_chunk: impl FnMut() -> Option<Bytes>,
 ) -> Result<Vec<Chunk>, DiskError> {
-    let (mut all, mut listed) = (core::iter::from_fn(next_chunk).fuse(), Vec::new());
+    let mut all = core::iter::from_fn(next_chunk).fuse();
+    let mut listed = Vec::new();
     loop {
         let mut files = Vec::new();
         for chunk in all.by_ref().take(CHUNKS_PER_SYNC) {
-            let (id, bytes) = (content_id(&chunk), u32::try_from(chunk.len()).unwrap_or(u32::MAX));
+            let id = content_id(&chunk);
+            let bytes = u32::try_from(chunk.len()).unwrap_or(u32::MAX);
             listed.push(Chunk { id, bytes });
             if let DiskOp::Replace { file, content } =
                 checkpoint::write_chunk(owner, group, SLOT, id, &chunk)
@@ -400,7 +410,10 @@ pub(crate) fn begin_log(
     let held = groups.iter().map(|(contents, ..)| (contents.group, contents.index)).collect();
     let mut wal = recover(disk, &options, &held)?.wal;
     for (Contents { group, index, ballot, .. }, incarnation, promise) in groups {
-        let (group, incarnation, index, ballot) = (*group, *incarnation, *index, *ballot);
+        let group = *group;
+        let incarnation = *incarnation;
+        let index = *index;
+        let ballot = *ballot;
         let record = |kind, body| Record { group, incarnation, era: FIRST_ERA, kind, body };
         wal.append(record(RecordKind::Vote { ballot }, promise.clone()));
         wal.append(record(RecordKind::Restore { index, ballot, keep: false }, Bytes::new()));

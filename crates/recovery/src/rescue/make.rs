@@ -36,7 +36,9 @@ pub fn make(
     let best = BestCopies::of(survivors)?;
     let mut prng = Prng::new(options.seed);
     let mut draw = || prng.next().max(1);
-    let (cluster, node, incarnation) = (ClusterId(draw()), NodeId(draw()), Incarnation(draw()));
+    let cluster = ClusterId(draw());
+    let node = NodeId(draw());
+    let incarnation = Incarnation(draw());
     let owner = Owner { cluster, node, incarnation };
     let me = Member::new(node, options.member.name.clone(), options.member.peer_urls.clone());
     let protocol = best.protocol;
@@ -105,7 +107,8 @@ fn write_state(
     }
     let mut source = machine.freeze();
     let chunks = write_chunks(disk, owner, group, || source.next_chunk())?;
-    let (ballot, members) = (Ballot::ZERO, Bytes::new());
+    let ballot = Ballot::ZERO;
+    let members = Bytes::new();
     let service = machine.kind().map_or(0, |it| it as u8);
     Ok(Contents { group, index, ballot, log_time, chunks, service, protocol, members })
 }

@@ -53,6 +53,7 @@ pub fn look(disk: &mut dyn Disk, segment_bytes: u64) -> Result<Survivor, RescueE
     let StoredGroups { groups, damage } =
         read_groups(&mut disk, known.owner, protocol, segment_bytes).map_err(unreadable)?;
     let copy = |(group, (state, stable))| (group, GroupCopy::new(group, protocol, state, stable));
-    let (cluster, copies) = (known.owner.cluster, groups.into_iter().map(copy).collect());
+    let cluster = known.owner.cluster;
+    let copies = groups.into_iter().map(copy).collect();
     Ok(Survivor { name: known.name, cluster, protocol, copies, damage })
 }

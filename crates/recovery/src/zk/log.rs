@@ -71,8 +71,10 @@ impl ZooKeeperDatabase {
     }
 
     fn on_transaction(&mut self, mut input: File<'_>) -> Result<(), ZkError> {
-        let (session, _xid, zxid, time) =
-            (input.long()?, input.int()?, input.long()?, input.long()?);
+        let session = input.long()?;
+        let _xid = input.int()?;
+        let zxid = input.long()?;
+        let time = input.long()?;
         if zxid <= self.zxid {
             return Ok(());
         }
@@ -91,14 +93,18 @@ impl ZooKeeperDatabase {
             CREATE | CREATE2 | CREATE_CONTAINER | CREATE_TTL => self.create(header, kind, input)?,
             DELETE | DELETE_CONTAINER => self.delete(&jute::path(input)?, header.zxid),
             SET_DATA | RECONFIG => {
-                let (path, data, version) = (jute::path(input)?, input.buffer()?, input.int()?);
+                let path = jute::path(input)?;
+                let data = input.buffer()?;
+                let version = input.int()?;
                 if let Some(Znode { data: old, stat, .. }) = self.znodes.get_mut(&path) {
                     (*old, stat.version) = (data, version);
                     (stat.mzxid, stat.mtime) = (header.zxid, header.time);
                 }
             }
             SET_ACL => {
-                let (path, acl, version) = (jute::path(input)?, jute::acl(input)?, input.int()?);
+                let path = jute::path(input)?;
+                let acl = jute::acl(input)?;
+                let version = input.int()?;
                 if let Some(znode) = self.znodes.get_mut(&path) {
                     (znode.acl, znode.stat.aversion) = (Some(acl), version);
                 }
@@ -130,7 +136,9 @@ impl ZooKeeperDatabase {
 
     fn create(&mut self, header: Header, kind: i32, input: &mut File<'_>) -> Result<(), ZkError> {
         let Header { session, zxid, time } = header;
-        let (path, data, acl) = (jute::path(input)?, input.buffer()?, Some(jute::acl(input)?));
+        let path = jute::path(input)?;
+        let data = input.buffer()?;
+        let acl = Some(jute::acl(input)?);
         let is_ephemeral = matches!(kind, CREATE | CREATE2) && input.boolean()?;
         let created = input.int()?;
         let ephemeral_owner = match kind {
@@ -175,7 +183,8 @@ impl ZooKeeperDatabase {
 
 /// The transaction of the next record. [`ZkError::Short`] means that it is incomplete, and that nothing follows.
 fn record<'a>(input: &mut File<'a>) -> Result<File<'a>, ZkError> {
-    let (checksum, length) = (input.long()?, input.int()?);
+    let checksum = input.long()?;
+    let length = input.int()?;
     let length = usize::try_from(length).map_err(|_| ZkError::Damaged("a length"))?;
     if is_blank(input.0.get(length..).unwrap_or_default()) {
         // A damaged length that reaches over the later records looks the same, but its transaction is complete.

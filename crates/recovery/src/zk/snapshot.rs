@@ -22,7 +22,8 @@ impl ZooKeeperDatabase {
     /// # Errors
     /// The file is truncated or damaged.
     pub fn read_snapshot(zxid: i64, file: &[u8]) -> Result<Self, ZkError> {
-        let (mut input, mut database) = (Input(file), Self { zxid, ..Self::default() });
+        let mut input = Input(file);
+        let mut database = Self { zxid, ..Self::default() };
         jute::header(&mut input, *b"ZKSN")?;
         let sessions = input.list(|it| Ok((it.long()?, it.int()?)))?;
         database.sessions.extend(sessions.into_iter().map(|(id, _timeout)| id));
@@ -35,8 +36,11 @@ impl ZooKeeperDatabase {
                 check(ahead.long()? == adler2::adler32_slice(covered).into(), "its checksum")?;
                 return Ok(database);
             }
-            let (path, data, acl) = (jute::path(&mut input)?, input.buffer()?, input.long()?);
-            let (acl, stat) = (acls.get(&acl).cloned(), stat(&mut input)?);
+            let path = jute::path(&mut input)?;
+            let data = input.buffer()?;
+            let acl = input.long()?;
+            let acl = acls.get(&acl).cloned();
+            let stat = stat(&mut input)?;
             database.insert(path, Znode { data, acl, stat });
         }
     }

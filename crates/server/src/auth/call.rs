@@ -168,7 +168,9 @@ impl Call {
         from: Option<Revision>,
         credit: u32,
     ) -> Authenticated<WatchOpen> {
-        let (caller, keyspace, shard) = (self.caller.clone(), self.keyspace, self.shard);
+        let caller = self.caller.clone();
+        let keyspace = self.keyspace;
+        let shard = self.shard;
         Authenticated(WatchOpen { caller, keyspace, shard, filter, from, credit })
     }
 
@@ -211,7 +213,8 @@ mod tests {
 
     #[test]
     fn write_number_header_is_optional_and_rejected_if_malformed() {
-        let (plain, mut headers) = (Call::of_node(KeyspaceId::DEFAULT), HeaderMap::new());
+        let plain = Call::of_node(KeyspaceId::DEFAULT);
+        let mut headers = HeaderMap::new();
         assert_eq!(plain.clone().numbered(&headers), Ok(plain.clone()));
         let numbered = Call { number: Some(Number { client: 7, sequence: 3 }), ..plain.clone() };
         numbered.echo_number(&mut headers);

@@ -221,7 +221,8 @@ impl Dispatcher {
     ) -> Result<(Response, Option<Served>), RequestError> {
         let id = RequestId(self.number());
         let (sender, responded) = oneshot::channel();
-        let (request, responder) = (request.into_inner().into(), Responder::Caller(sender));
+        let request = request.into_inner().into();
+        let responder = Responder::Caller(sender);
         let item = InboxItem::Request { id, request, bytes, responder, queued: clock::now() };
         if self.inbox.push_request(item).is_err() {
             record.iter_mut().for_each(|it| it.end(Err(&Status::TOO_MANY_REQUESTS.text)));

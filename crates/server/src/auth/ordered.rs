@@ -29,9 +29,12 @@ pub(crate) struct OrderedConnection {
 
 impl OrderedConnection {
     pub(crate) fn open(dispatcher: &Dispatcher, call: &Call) -> Self {
-        let (id, (sender, outputs)) = (ConnectionId(dispatcher.number()), unbounded_channel());
+        let id = ConnectionId(dispatcher.number());
+        let (sender, outputs) = unbounded_channel();
         dispatcher.inbox.push(InboxItem::Client { id, keyspace: call.keyspace, outputs: sender });
-        let (dispatcher, inputs, audits) = (dispatcher.clone(), Vec::new(), VecDeque::new());
+        let dispatcher = dispatcher.clone();
+        let inputs = Vec::new();
+        let audits = VecDeque::new();
         Self { dispatcher, id, outputs, inputs, bytes: 0, audits, taken: 0 }
     }
 

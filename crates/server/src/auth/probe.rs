@@ -100,7 +100,8 @@ impl Probe {
 
     /// This node's metrics in Prometheus's text format, with these of ZooKeeper's, unless it is stopping.
     pub(crate) async fn metrics(&self, zookeeper: &[Figure]) -> Option<String> {
-        let (status, load) = (self.node_status().await.ok()?, self.load().await);
+        let status = self.node_status().await.ok()?;
+        let load = self.load().await;
         Some(
             self.dispatcher
                 .metrics()
@@ -122,7 +123,8 @@ impl Probe {
 
     /// Performs a linearizable read of a range that every shard of the keyspace may hold.
     pub(crate) async fn read(&self) -> Result<(), String> {
-        let (key, range_end) = ("health".into(), "healti".into());
+        let key = "health".into();
+        let range_end = "healti".into();
         let range = RangeRequest { key, range_end, count_only: true, ..Default::default() };
         let range = etcd_api::range(range).map_err(|why| why.text)?;
         let read = self.dispatcher.kv(&Call::of_node(self.keyspace), range).await;

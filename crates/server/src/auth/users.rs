@@ -21,7 +21,8 @@ const PAUSES_MAX: u32 = 30;
 
 /// Creates the user `root` with this password in a new cluster. Returns once the cluster has, or ever had, users.
 pub(crate) async fn create_root(dispatcher: &Dispatcher, password: String) {
-    let (mut hash, mut waited) = (None, false);
+    let mut hash = None;
+    let mut waited = false;
     loop {
         let status = Body::Read(StateQuery::Users(UsersQuery::Status));
         let known = request_as_node(dispatcher, status, Consistency::EVENTUAL).await;

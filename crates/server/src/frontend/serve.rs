@@ -130,7 +130,9 @@ pub(crate) async fn serve(
         };
         let slots = slots.clone();
         listen::accept(listener, move |socket, from| {
-            let (endpoint, shared, slots) = (endpoint.clone(), shared.clone(), slots.clone());
+            let endpoint = endpoint.clone();
+            let shared = shared.clone();
+            let slots = slots.clone();
             drop(task::spawn(serve_connection(socket, from, endpoint, shared, slots)));
         })
     });
@@ -221,7 +223,8 @@ fn client_socket(
 
 /// The JSON gateway of a connection. Its calls arrive over a connection in memory, as gRPC calls of the same client.
 fn gateway(from: SocketAddr, client: &Origin, shared: &ServiceContext) -> Arc<Gateway> {
-    let (client, shared) = (client.clone(), ServiceContext { serves_grpc: true, ..shared.clone() });
+    let client = client.clone();
+    let shared = ServiceContext { serves_grpc: true, ..shared.clone() };
     Gateway::new(move |stream| {
         let stream = client_socket(Either::Right(stream), WireProtocol::Http2, &shared);
         task::spawn(http2(stream, from, (client.clone(), None), shared.clone()));

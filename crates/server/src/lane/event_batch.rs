@@ -65,9 +65,18 @@ mod tests {
 
     #[test]
     fn batch_is_charged_only_for_values_that_it_does_not_share() {
-        let (create, modified, value) = (Revision(2), Revision(2), vec![0; 5000].into());
-        let (key, extension) = Default::default();
-        let kv = etcd::KeyValue { key, create, modified, version: 1, lease: 0, value, extension };
+        let create = Revision(2);
+        let modified = Revision(2);
+        let value = vec![0; 5000].into();
+        let kv = etcd::KeyValue {
+            key: Default::default(),
+            create,
+            modified,
+            version: 1,
+            lease: 0,
+            value,
+            extension: Default::default(),
+        };
         let own_bytes = |change: Change| {
             EventBatch::new([Changes { revision: modified, changes: [change].into() }].into())
                 .own_bytes
@@ -82,7 +91,8 @@ mod tests {
         let changes = |revision| -> Arc<[Changes]> {
             vec![Changes { revision: Revision(revision), changes: Vec::new().into() }].into()
         };
-        let (one, other) = (changes(7), changes(7));
+        let one = changes(7);
+        let other = changes(7);
         let mut newest = LastBatch::default();
         let pages = [&one, &one, &other].map(|it| newest.of(Arc::clone(it)));
         assert!(Arc::ptr_eq(&pages[0], &pages[1]));

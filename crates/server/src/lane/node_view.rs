@@ -31,7 +31,8 @@ pub(crate) struct NodeView {
 impl NodeView {
     pub(crate) fn new(cluster: ClusterId, me: NodeId) -> Self {
         // Clients take term 0 to mean an uninitialized member.
-        let (term, revision) = (AtomicU64::new(1), AtomicU64::new(0));
+        let term = AtomicU64::new(1);
+        let revision = AtomicU64::new(0);
         Self {
             cluster,
             me,

@@ -94,7 +94,8 @@ impl CallMeters {
         let meter = |name: &CallName| {
             FAILURES.into_iter().for_each(|code| drop(families.handled(*name, code)));
             let started = families.started.get_or_create(&labels(*name)).clone();
-            let (succeeded, families) = (families.handled(*name, OK), Arc::clone(&families));
+            let succeeded = families.handled(*name, OK);
+            let families = Arc::clone(&families);
             Arc::new(CallMeter {
                 name: *name,
                 families,

@@ -27,8 +27,8 @@ impl Events {
     pub(crate) fn note(&self, note: &Note) {
         if let Note::MemberRemoved { node, name } = note {
             // Readers look up the names of current members themselves.
-            let (id, mut kept) =
-                (node.to_string(), self.0.lock().unwrap_or_else(PoisonError::into_inner));
+            let id = node.to_string();
+            let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
             let named = kept.iter_mut().flatten().filter(|event| event.text.contains(&id));
             named.for_each(|event| event.text = event.text.replace(&id, name));
         }
@@ -81,8 +81,11 @@ impl Failovers {
         if kept.len() == Self::KEPT {
             kept.pop_front();
         }
-        let (at_ms, group, from, to, cause) =
-            (clock::wall_ms(), group.0, from.0, to.0, name_cause(cause).into());
+        let at_ms = clock::wall_ms();
+        let group = group.0;
+        let from = from.0;
+        let to = to.0;
+        let cause = name_cause(cause).into();
         kept.push_back(FailoverRecord {
             at_ms,
             group,
@@ -288,7 +291,8 @@ mod tests {
         }
         events.note(&Note::Dropped { from: NodeId(2), why: "nobody asks about that" });
         let why = Reason::Dead { node: NodeId(2) };
-        let (from, to) = (vec![NodeId(2)], vec![NodeId(3)]);
+        let from = vec![NodeId(2)];
+        let to = vec![NodeId(3)];
         events.note(&Note::Assigned { group: GroupId(5), from, to, leader: NodeId(3), why });
         let all = events.newest(usize::MAX);
         assert_eq!((all.len(), all[0].text.as_str()), (KEPT + 1, "n3 leads g1 in term 2"));

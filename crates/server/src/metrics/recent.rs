@@ -17,7 +17,8 @@ pub(crate) struct RecentLoad {
 impl RecentLoad {
     /// Ends the present second. `bytes` is the size of the node's replicas.
     pub(crate) fn end_second(&self, second: u64, bytes: u64) {
-        let (requests, syncs) = (self.requests.take(), self.syncs.take());
+        let requests = self.requests.take();
+        let syncs = self.syncs.take();
         let errors = self.errors.swap(0, Ordering::Relaxed);
         let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
         if samples.len() > SECONDS_KEPT {

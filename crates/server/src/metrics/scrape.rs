@@ -79,7 +79,8 @@ impl Scrape {
     }
 
     fn add_cluster_version(&mut self, status: VersionStatus) {
-        let (cluster, newest) = (status.cluster.0.into(), status.supported.newest.0.into());
+        let cluster = status.cluster.0.into();
+        let newest = status.supported.newest.0.into();
         let behind = status.members_behind as u64;
         self.numbers([
             ("trimaran_cluster_version", "The version of the formats in use", cluster),
@@ -97,7 +98,8 @@ impl Scrape {
             ("trimaran_disk_bytes", "Bytes of the disk that has the data", disk.size),
             ("trimaran_disk_free_bytes", "Free bytes of that disk", disk.free),
         ]);
-        let (started, clock) = (ConstGauge::new(process.started), ConstGauge::new(process.clock));
+        let started = ConstGauge::new(process.started);
+        let clock = ConstGauge::new(process.clock);
         self.0.register("process_start_time_seconds", "Unix time of the process's start", started);
         self.0.register(
             "process_cpu_seconds",

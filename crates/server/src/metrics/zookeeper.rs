@@ -66,7 +66,8 @@ impl ZooKeeperMeters {
 
     /// The counters, with those of the first `clients_max` connections.
     pub(crate) fn report(&self, clients_max: usize) -> Report {
-        let (clients, uptime) = (lock(&self.clients), clock::now().since(self.started));
+        let clients = lock(&self.clients);
+        let uptime = clock::now().since(self.started);
         let mut report = Report { traffic: clients.closed, uptime, ..Report::default() };
         for stats in clients.open.values().map(|it| lock(it)) {
             report.traffic.add(&stats.contribution);

@@ -121,8 +121,10 @@ fn read_etcd(
     let members = database.members;
     refuse_split(path, members, selection)?;
     progress(Stage::Writing);
-    let (hash, index, bytes, had_users) =
-        (database.hash, database.applied, database.bytes, database.is_auth_enabled());
+    let hash = database.hash;
+    let index = database.applied;
+    let bytes = database.bytes;
+    let had_users = database.is_auth_enabled();
     let corrupt = "etcd had raised the alarm CORRUPT: its members held different data.";
     let mut remarks: Vec<_> =
         database.is_reported_corrupt.then(|| corrupt.to_owned()).into_iter().collect();
@@ -133,7 +135,8 @@ fn read_etcd(
     remarks.extend((orphans > 0).then(|| {
         format!("{orphans} keys name a lease that does not exist. They never expire, as in etcd.")
     }));
-    let (revision, keys) = (machine.store.revision().0, machine.store.keys());
+    let revision = machine.store.revision().0;
+    let keys = machine.store.keys();
     let part = BackupPart {
         keyspace: DEFAULT.into(),
         number: 0,
@@ -198,8 +201,8 @@ pub fn restore(
     let directory = NewDirectory::begin(&config.data_dir).map_err(BackupFault::Server)?;
     let disk = &mut RealDisk::of(directory.directory());
     let (importer, backup, had_users) = if is_zookeeper(path) {
-        let (log_dir, checks_digest) =
-            (selection.log_dir.unwrap_or(path), !selection.skip_hash_check);
+        let log_dir = selection.log_dir.unwrap_or(path);
+        let checks_digest = !selection.skip_hash_check;
         let (mut backup, data) = zookeeper_files::read(path, log_dir, checks_digest, progress)?;
         refuse_split(path, backup.members, selection)?;
         backup.remarks.extend(quota_remark(config, data.summary().bytes));
@@ -305,7 +308,9 @@ fn read(
 ) -> Result<Backup, BackupFault> {
     let mut file = BackupFile::open(path)?;
     let total = path.metadata().map_or(0, |it| it.len());
-    let (mut parts, mut partial, mut shards) = (Vec::new(), false, Vec::new());
+    let mut parts = Vec::new();
+    let mut partial = false;
+    let mut shards = Vec::new();
     while let Some(head) = file.head()? {
         each(&Found::Head(head))?;
         partial |= head.partial;
@@ -328,10 +333,11 @@ fn read(
                 Some(shard) => (shard.keyspace.clone(), shard.number),
                 None => (DEFAULT.to_owned(), 0),
             };
-            let (Head { revision, place, keys, partial, .. }, [a, b, c, d, ..]) =
-                (head, totals.sum);
-            let (hash, revision, index) =
-                (u32::from_be_bytes([a, b, c, d]), revision.0, place.index.0);
+            let Head { revision, place, keys, partial, .. } = head;
+            let [a, b, c, d, ..] = totals.sum;
+            let hash = u32::from_be_bytes([a, b, c, d]);
+            let revision = revision.0;
+            let index = place.index.0;
             parts.push(BackupPart {
                 keyspace,
                 number,
@@ -369,7 +375,8 @@ impl BackupFile {
     fn open(path: &Path) -> Result<Self, BackupFault> {
         let fault = |why| BackupFault::File { path: path.into(), why };
         let file = BufReader::with_capacity(1 << 20, File::open(path).map_err(fault)?);
-        let (reading, missing) = (Reading::new(), Vec::new());
+        let reading = Reading::new();
+        let missing = Vec::new();
         Ok(Self { path: path.into(), file, reading, size: 0, multi_part: false, count: 0, missing })
     }
 

@@ -81,7 +81,8 @@ fn read_file(
     if checks_hash {
         check_hash(path, &file, size, progress)?;
     }
-    let (mut done, mut failure) = (0, None);
+    let mut done = 0;
+    let mut failure = None;
     let mut read_at = |offset, length| {
         let mut bytes = vec![0; length];
         done += length as u64;
@@ -109,7 +110,8 @@ fn check_hash(
              try: --skip-hash-check for a copy of member/snap/db",
         ));
     }
-    let (covered, mut stored) = (size - SHA256_BYTES as u64, [0; SHA256_BYTES]);
+    let covered = size - SHA256_BYTES as u64;
+    let mut stored = [0; SHA256_BYTES];
     let computed =
         file.read_exact_at(&mut stored, covered).and_then(|()| hash_of(file, covered, progress));
     match computed.map_err(|why| BackupFault::File { path: path.into(), why })? == stored {

@@ -100,7 +100,9 @@ pub(super) fn hash_of(
     total: u64,
     progress: Progress<'_>,
 ) -> io::Result<[u8; SHA256_BYTES]> {
-    let (mut sum, mut buffer, mut done) = (Sha256::new(), vec![0; 1 << 20], 0);
+    let mut sum = Sha256::new();
+    let mut buffer = vec![0; 1 << 20];
+    let mut done = 0;
     while done < total {
         buffer.truncate(usize::try_from(total - done).unwrap_or(usize::MAX));
         std::os::unix::fs::FileExt::read_exact_at(file, &mut buffer, done)?;

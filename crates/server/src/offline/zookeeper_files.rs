@@ -35,8 +35,10 @@ pub(super) fn read(
 ) -> Result<(Backup, zookeeper::Data), BackupFault> {
     let Files { database, bytes, mut remarks } = read_files(path, log_dir, progress)?;
     let is_checked = checks_digest && database.check_digest().map_err(|why| unfit(path, why))?;
-    let (last, members) = (database.zxid, database.members());
-    let (sessions, ephemerals) = (database.sessions(), database.ephemerals());
+    let last = database.zxid;
+    let members = database.members();
+    let sessions = database.sessions();
+    let ephemerals = database.ephemerals();
     progress(Stage::Writing);
     let data = database.into_data().map_err(|why| unfit(path, why))?;
     let checked = if is_checked { ", and the tree matches its digest" } else { "" };
@@ -60,7 +62,8 @@ pub(super) fn read(
         bytes,
         partial: false,
     };
-    let (parts, missing) = (vec![part], Vec::new());
+    let parts = vec![part];
+    let missing = Vec::new();
     Ok((Backup { parts, missing, partial: false, size: bytes, members, remarks }, data))
 }
 

@@ -47,7 +47,8 @@ pub(crate) fn holder(path: &Path) -> Option<String> {
     // 1: FLOCK  ADVISORY  WRITE 4711 fe:00:5554183 0 EOF
     let process = locks.lines().find_map(|line| {
         let mut words = line.split_whitespace().skip(4);
-        let (process, file) = (words.next()?, words.next()?);
+        let process = words.next()?;
+        let file = words.next()?;
         file.ends_with(&inode_suffix).then(|| format!("process {process}"))
     });
     Some(process.unwrap_or_else(|| "another process".into()))

@@ -70,7 +70,8 @@ impl DiskSampler {
     ) -> DiskUsage {
         let mut sampled = self.last.subscribe();
         if let Ok(running) = Arc::clone(&self.running).try_lock_owned() {
-            let (data_dir, last) = (self.data_dir.clone(), self.last.clone());
+            let data_dir = self.data_dir.clone();
+            let last = self.last.clone();
             // If no thread can be started, the previous sample is reported.
             let _ = thread::Builder::new().name("disk-usage".into()).spawn(move || {
                 let usage = read(&data_dir);
@@ -166,7 +167,8 @@ mod tests {
     #[test]
     #[cfg(target_os = "linux")]
     fn process_and_disk_statistics_are_plausible() {
-        let (process, disk) = (process(crate::os::memory::limit()), disk_usage(".".as_ref()));
+        let process = process(crate::os::memory::limit());
+        let disk = disk_usage(".".as_ref());
         assert!((1..disk.size).contains(&disk.free), "{disk:?}");
         assert!(process.memory > 0 && process.descriptors >= 3, "{process:?}");
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();

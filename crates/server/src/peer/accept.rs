@@ -294,7 +294,8 @@ mod tests {
     #[tokio::test]
     async fn peer_connection_from_a_different_incarnation_is_rejected() {
         let options = PeerOptions { silence: Duration::from_secs(60), tls: PeerTls::default() };
-        let (inbox, counted) = (Arc::new(Inbox::new()), LiveMetrics::default());
+        let inbox = Arc::new(Inbox::new());
+        let counted = LiveMetrics::default();
         let peers = PeerConnections::new(identity(CALLEE), options, Vec::new(), &inbox, &counted).0;
         let remote = peers.get_or_add_unknown(CALLER).unwrap();
         let address = serve(peers).await;

@@ -52,7 +52,9 @@ pub(crate) async fn dial(peers: Arc<PeerConnections>, mut new_peers: NewPeers, s
     let mut prng = Prng::new(seed);
     while let Some(remote) = new_peers.recv().await {
         for class in Class::ALL {
-            let (peers, remote, prng) = (Arc::clone(&peers), Arc::clone(&remote), prng.fork());
+            let peers = Arc::clone(&peers);
+            let remote = Arc::clone(&remote);
+            let prng = prng.fork();
             task::spawn(async move {
                 tokio::select! {
                     () = maintain_connection(&peers, class, &remote, prng) => {}
@@ -70,7 +72,9 @@ async fn maintain_connection(
     remote: &RemoteNode,
     mut prng: Prng,
 ) {
-    let (mut pause, mut last_failure, mut refusals) = (PAUSE_MIN, String::new(), 0_u32);
+    let mut pause = PAUSE_MIN;
+    let mut last_failure = String::new();
+    let mut refusals = 0_u32;
     loop {
         let began = Instant::now();
         let opened = open(peers, class, remote).await;
@@ -110,7 +114,8 @@ async fn open(
     class: Class,
     remote: &RemoteNode,
 ) -> Result<Stream, HandshakeError> {
-    let (mut attempts, mut begun) = (FuturesUnordered::new(), 0);
+    let mut attempts = FuturesUnordered::new();
+    let mut begun = 0;
     loop {
         if attempts.len() < ATTEMPTS_MAX {
             attempts.push(attempt(peers, class, remote, begun));

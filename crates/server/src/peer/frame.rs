@@ -133,7 +133,8 @@ mod tests {
 
     /// The bytes written to a connection that accepts `capacity` bytes per call and blocks on every second call.
     fn written(frames: &[Bytes], capacity: usize) -> Vec<u8> {
-        let (mut queue, mut bytes) = (FrameQueue::default(), Vec::new());
+        let mut queue = FrameQueue::default();
+        let mut bytes = Vec::new();
         frames.iter().cloned().for_each(|frame| queue.push(frame));
         loop {
             let mut full = false;

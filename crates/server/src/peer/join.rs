@@ -100,7 +100,8 @@ pub async fn join_by_peer_urls(config: &ServerConfig) -> Result<Joining, ServerE
         let attempt =
             async |target| (target, timeout(ATTEMPT_TIMEOUT, ask(&tls, target, &request)).await);
         let mut attempts: FuturesUnordered<_> = targets.iter().map(attempt).collect();
-        let (mut failures, mut limit) = (Vec::new(), JOIN_TIMEOUT);
+        let mut failures = Vec::new();
+        let mut limit = JOIN_TIMEOUT;
         while let Some((target, outcome)) = attempts.next().await {
             match outcome.unwrap_or(Err(HandshakeError::Slow)) {
                 Ok(Admission { joining, .. }) => {
@@ -269,6 +270,7 @@ fn admit(
         ..Default::default()
     };
     let members = members.into_iter().map(to_wire).collect();
-    let (protocol, cluster_version) = (protocol.name().into(), version.0.into());
+    let protocol = protocol.name().into();
+    let cluster_version = version.0.into();
     Ok(JoinResponse { id, protocol, members, cluster_version, ..JoinResponse::default() })
 }

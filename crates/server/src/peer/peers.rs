@@ -124,7 +124,8 @@ impl RemoteNode {
         // A member that has not started has no name yet, and keeps its connections when it gets one.
         let name = urls.first().filter(|_| name.is_empty()).cloned().unwrap_or(name);
         let urls = urls.iter().map(|url| Target::new(url)).collect();
-        let (orders, retired) = (watch::Sender::new(Connections::Keep), watch::Sender::new(false));
+        let orders = watch::Sender::new(Connections::Keep);
+        let retired = watch::Sender::new(false);
         let incarnation = watch::Sender::new(None);
         Self { id, name, urls, unresolved, link, outbound, received, orders, incarnation, retired }
     }
@@ -171,7 +172,9 @@ impl PeerConnections {
         counted: &LiveMetrics,
     ) -> (Self, NewPeers) {
         let (new_peers, dialled) = mpsc::unbounded_channel();
-        let (inbox, counted, remotes) = (Arc::clone(inbox), counted.clone(), RwLock::default());
+        let inbox = Arc::clone(inbox);
+        let counted = counted.clone();
+        let remotes = RwLock::default();
         let all = Self {
             identity,
             options,

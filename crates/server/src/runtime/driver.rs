@@ -254,7 +254,9 @@ impl Driver {
                 info!(%peer, ?silent_for, "a suspected peer is alive: its failure timeout is raised");
             }
             Note::Assigned { group, from, to, leader, why } => {
-                let (from, to, why) = (list(from), list(to), describe_reason(*why));
+                let from = list(from);
+                let to = list(to);
+                let why = describe_reason(*why);
                 info!(%group, from, to, %leader, why, "reassigned a shard");
             }
             Note::Dropped { from, why } => debug!(%from, why, "dropped a message"),

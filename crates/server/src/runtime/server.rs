@@ -154,7 +154,8 @@ impl Server {
             .enable_all()
             .build()
             .map_err(ServerError::Threads)?;
-        let (watch_handle, keepalive) = (watch_runtime.handle().clone(), config.keepalive);
+        let watch_handle = watch_runtime.handle().clone();
+        let keepalive = config.keepalive;
         let trusted_proxies = config.trusted_proxies.as_slice().into();
         let options = ServeOptions {
             guard: Arc::new(config.completed_guard()),
@@ -188,8 +189,9 @@ impl Server {
         let (ready, is_ready) = watch::channel(false);
         let (left, has_left) = watch::channel(false);
         let (breakdown, ended) = mpsc::unbounded_channel();
-        let (inbox, peers, node_view) =
-            (Arc::clone(inbox), Arc::clone(peers), Arc::clone(node_view));
+        let inbox = Arc::clone(inbox);
+        let peers = Arc::clone(peers);
+        let node_view = Arc::clone(node_view);
         let metrics = Arc::clone(metrics);
         let (work, work_thread) = work_thread::start(
             disk.new_handle(),
@@ -390,7 +392,8 @@ fn open_sockets(
     let calls = PeerAcceptor::new(Arc::clone(peers), Some((probe, reporter)));
     let calls = Arc::new(calls.with_token(token.unwrap_or_default()));
     for bound in listeners.peer {
-        let (calls, (listener, listen)) = (Arc::clone(&calls), bound.register()?);
+        let calls = Arc::clone(&calls);
+        let (listener, listen) = bound.register()?;
         task::spawn(listen::accept(listener, move |connection, from| {
             let calls = Arc::clone(&calls);
             task::spawn(async move { calls.serve(connection, listen.secure, from).await });

@@ -134,9 +134,11 @@ impl LoopTimes {
         } else {
             Bytes::new()
         };
-        let (is_write, keyspace, from) =
-            (matches!(request.body, Body::Write(_)), request.keyspace, request.from);
-        let (taken, busy_before) = (self.turn_began, self.busy);
+        let is_write = matches!(request.body, Body::Write(_));
+        let keyspace = request.keyspace;
+        let from = request.from;
+        let taken = self.turn_began;
+        let busy_before = self.busy;
         Some(RequestTimes {
             is_write,
             kind,

@@ -35,10 +35,8 @@ fn serve(mut disk: RealDisk, waiting: &Receiver<Job>, inbox: &Inbox, metrics: &M
         while let Some(mut job) = jobs.pop_front() {
             match job.next_op() {
                 Some(op) => {
-                    let (writes, begun) = (
-                        matches!(op, DiskOp::Replace { .. } | DiskOp::CreateAll { .. }),
-                        Instant::now(),
-                    );
+                    let writes = matches!(op, DiskOp::Replace { .. } | DiskOp::CreateAll { .. });
+                    let begun = Instant::now();
                     let done = disk.perform(op);
                     if writes {
                         metrics.wrote_checkpoint_file(begun.elapsed());

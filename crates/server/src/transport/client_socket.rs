@@ -94,7 +94,8 @@ impl AsyncRead for ClientSocket {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let (this, before) = (&mut *self, buffer.filled().len());
+        let this = &mut *self;
+        let before = buffer.filled().len();
         // The rewriter may hold back all that was read, and an empty read would mean the end.
         while buffer.filled().len() == before {
             if this.authority.as_mut().is_some_and(|authority| authority.give(buffer)) {

@@ -70,7 +70,8 @@ impl Tally {
 
 impl EvictOldest {
     pub(crate) fn new(max: usize) -> Self {
-        let (grace, waiting_max) = (Duration::ZERO, 0);
+        let grace = Duration::ZERO;
+        let waiting_max = 0;
         Self { max, grace, waiting_max, running: Mutex::default(), left: Notify::new() }
     }
 

@@ -110,7 +110,8 @@ mod tests {
 
     #[test]
     fn caller_headers_are_trusted_only_from_listed_proxies() {
-        let (own, named) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
+        let own = IpAddr::from([10, 0, 0, 1]);
+        let named = IpAddr::from([10, 0, 0, 2]);
         let claims = [(CALLER_NAME, "YW5u"), (CALLER_ADDRESS, "10.0.0.2"), (VIA, "7")];
         let caller = |listed: &str, claims: &[(&str, &str)]| {
             let plain = Origin::plain(own, KeyspaceId::DEFAULT);

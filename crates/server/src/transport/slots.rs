@@ -78,7 +78,8 @@ struct TakenSlots {
 impl ClientSlots {
     /// Takes a slot if this address may have another one.
     fn take(&self, from: IpAddr) -> bool {
-        let (from, mut taken) = (Network::from(from), self.lock());
+        let from = Network::from(from);
+        let mut taken = self.lock();
         let own = taken.by_address.get(&from).copied().unwrap_or_default();
         let may_use_reserve = own < RESERVE_PER_ADDRESS;
         if taken.all >= if may_use_reserve { self.max } else { self.max - self.max / 8 } {
@@ -90,7 +91,8 @@ impl ClientSlots {
     }
 
     fn release(&self, from: IpAddr) {
-        let (from, mut taken) = (Network::from(from), self.lock());
+        let from = Network::from(from);
+        let mut taken = self.lock();
         taken.all -= 1;
         if let Some(own @ 2..) = taken.by_address.remove(&from) {
             taken.by_address.insert(from, own - 1);
@@ -133,7 +135,8 @@ impl ConnectionSlots {
             self.refuse();
             return None;
         }
-        let (counted, _open) = (self.counted.clone(), self.open.clone());
+        let counted = self.counted.clone();
+        let _open = self.open.clone();
         counted.connections.inc();
         Some(ConnectionSlot { counted, from, of: Arc::clone(&self.clients), _open })
     }

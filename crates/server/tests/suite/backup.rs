@@ -37,7 +37,8 @@ fn backup_stream_reports_remaining_bytes_and_ends_with_its_sha256() {
     fill(&world, 5);
     let file = world.run(async {
         let mut blobs = begin(&world).await.unwrap();
-        let (mut file, mut left) = (Vec::new(), None);
+        let mut file = Vec::new();
+        let mut left = None;
         while let Some(part) = blobs.message().await.unwrap() {
             assert!(part.blob.len() <= 32 << 10 && part.version == "3.7.0");
             match left {
@@ -55,7 +56,8 @@ fn backup_stream_reports_remaining_bytes_and_ends_with_its_sha256() {
     let mut expected = Sha256::new();
     expected.update(before);
     assert_eq!(sum, &expected.finalize()[..]);
-    let (mut reading, mut rest) = (Reading::new(), Bytes::from(file));
+    let mut reading = Reading::new();
+    let mut rest = Bytes::from(file);
     let mut found = Vec::new();
     while reading.wants() > 0 {
         found.extend(reading.take(&rest.split_to(reading.wants())).unwrap());

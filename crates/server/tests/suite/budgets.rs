@@ -112,7 +112,8 @@ fn calls_without_a_body_block_no_response() {
 fn thousands_of_unread_responses_do_not_block_other_connections() {
     let world = filled("many-unread");
     world.run(async {
-        let (mut lazy, mut unread) = (connect_with_window(&world, 0).await, Vec::new());
+        let mut lazy = connect_with_window(&world, 0).await;
+        let mut unread = Vec::new();
         let success =
             vec![wire::RequestOp { request: Some(Operation::RequestRange(range("a0"))) }; 30];
         let read = frame(&wire::TxnRequest { success, ..Default::default() });
@@ -153,7 +154,8 @@ fn unread_responses_of_one_user_do_not_block_another_at_the_same_address() {
     let _unread = world.run(async {
         let mut client = connect(&world).await;
         prepare(&mut client).await;
-        let (few, root) = (token(&mut client, "few").await, token(&mut client, "root").await);
+        let few = token(&mut client, "few").await;
+        let root = token(&mut client, "root").await;
         let unread = leave_unread(&world, &[("token", &few)]).await;
         let read = send(&mut client, head(TXN, &[("token", &root)]), read_all()).await;
         assert_served(&outcome(read).await, 4 * MIB);
@@ -176,7 +178,8 @@ fn unread_responses_do_not_block_other_connections_without_auth() {
 fn a_caller_without_a_user_is_refused_before_a_large_message_takes_memory() {
     let world = World::new("stranger", 1);
     world.ready();
-    let (zeros, mut bomb) = (vec![0; MIB], Vec::new());
+    let zeros = vec![0; MIB];
+    let mut bomb = Vec::new();
     let mut gzip = flate2::bufread::GzEncoder::new(&*zeros, flate2::Compression::best());
     assert!(gzip.read_to_end(&mut bomb).unwrap() < 2000);
     world.run(async {
@@ -221,7 +224,8 @@ fn small_responses_are_charged_until_they_are_written() {
     let world = World::new("small-unread", 1);
     world.ready();
     let unread = world.run(async {
-        let (mut client, mut unread) = (connect_with_window(&world, 0).await, Vec::new());
+        let mut client = connect_with_window(&world, 0).await;
+        let mut unread = Vec::new();
         for _ in 0..100 {
             unread
                 .push(send(&mut client, head(RANGE, &[]), frame(&range("k"))).await.await.unwrap());
@@ -245,7 +249,8 @@ fn watches_are_refused_beyond_the_share_of_their_connection() {
     world.run(async {
         let (response, mut requests) =
             begin(&mut connect(&world).await, head(WATCH, &[]), Bytes::new());
-        let (mut responses, mut read) = (response.await.unwrap().into_body(), BytesMut::new());
+        let mut responses = response.await.unwrap().into_body();
+        let mut read = BytesMut::new();
         let mut ask = async |request: Bytes| {
             requests.send_data(request, false).unwrap();
             next::<wire::WatchResponse>(&mut responses, &mut read).await
@@ -274,7 +279,8 @@ fn a_stream_whose_waiting_events_exceed_its_share_ends_and_can_be_resumed() {
         |n| wire::RequestOp { request: Some(Operation::RequestPut(put(&format!("a{n}"), "v"))) };
     let txn = wire::TxnRequest { success: (0..100).map(operation).collect(), ..Default::default() };
     let from_the_start = |n| {
-        let (key, range_end) = ("a1".into(), format!("b{n}").into());
+        let key = "a1".into();
+        let range_end = format!("b{n}").into();
         let create =
             wire::WatchCreateRequest { key, range_end, start_revision: 1, ..Default::default() };
         frame(&wire::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) })
@@ -286,7 +292,8 @@ fn a_stream_whose_waiting_events_exceed_its_share_ends_and_can_be_resumed() {
         }
         // Watches of large keys take most of the connection's share.
         let (response, mut large) = begin(&mut client, head(WATCH, &[]), Bytes::new());
-        let (mut responses, mut read) = (response.await.unwrap().into_body(), BytesMut::new());
+        let mut responses = response.await.unwrap().into_body();
+        let mut read = BytesMut::new();
         loop {
             large.send_data(frame(&create(&"k".repeat(MIB))), false).unwrap();
             if next::<wire::WatchResponse>(&mut responses, &mut read).await.canceled {
@@ -349,7 +356,8 @@ fn long_lists_are_refused_before_they_are_decoded() {
     let many = |tag: u8| nested(tag, Vec::new()).repeat(70_000);
     // The decoder refuses this comparison, so any other error shows that it did not run.
     let malformed = nested(1, vec![0xff]);
-    let (operations, entries) = ("too many operations in txn request", "more than 1024 entries");
+    let operations = "too many operations in txn request";
+    let entries = "more than 1024 entries";
     let cases = [
         (TXN, [many(1), malformed.clone()].concat(), operations),
         (TXN, [nested(3, nested(4, many(2))), malformed].concat(), operations),

@@ -29,7 +29,8 @@ fn raw_put(stream: u8, authority: &[u8], key: &str) -> Vec<u8> {
     let head = |length: usize, kind: u8, flags: u8| {
         [&[0, 0, u8::try_from(length).unwrap(), kind, flags], &[0, 0, 0, stream][..]].concat()
     };
-    let (path, kind) = (text(PUT), text("application/grpc"));
+    let path = text(PUT);
+    let kind = text("application/grpc");
     let headers = [b"\x83\x86\x04", &path[..], authority, b"\x0f\x10", &kind].concat();
     let message = frame(&put(key, "v"));
     [head(headers.len(), 1, 4), headers, head(message.len(), 0, 1), message.to_vec()].concat()
@@ -112,10 +113,12 @@ async fn watch_and_put(client: &mut SendRequest<Bytes>, key: &str) {
     let (watching, mut asks) = client.send_request(head, false).unwrap();
     asks.send_data(frame(&create(key)), false).unwrap();
     let writing = send(client, request(PUT).body(()).unwrap(), frame(&put(key, "v"))).await;
-    let (mut told, mut read) = (watching.await.unwrap().into_body(), BytesMut::new());
+    let mut told = watching.await.unwrap().into_body();
+    let mut read = BytesMut::new();
     let created: wire::WatchResponse = next(&mut told, &mut read).await;
     let written = wire::PutResponse::decode(&outcome(writing).await.body[5..]).unwrap();
-    let (created, written) = (created.header.unwrap(), written.header.unwrap());
+    let created = created.header.unwrap();
+    let written = written.header.unwrap();
     assert!(created.revision < written.revision, "{key}: the watch missed the put behind it");
     let told: wire::WatchResponse = next(&mut told, &mut read).await;
     assert_eq!(told.events[0].kv.as_ref().unwrap().mod_revision, written.revision);

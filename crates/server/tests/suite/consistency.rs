@@ -32,7 +32,8 @@ fn a_session_reads_its_writes_through_every_node_and_over_shards() {
             ..Default::default()
         };
         KeyspacesClient::new(world.channel(0)).create(new).await.unwrap();
-        let (mut nodes, mut token) = ([0, 1, 2].map(|node| world.kv(node)), String::new());
+        let mut nodes = [0, 1, 2].map(|node| world.kv(node));
+        let mut token = String::new();
         for (count, node) in (1..=60).zip((0..3).cycle()) {
             let write =
                 with(&[(KEYSPACE, "many"), (SESSION, &token)], put(&format!("k{count}"), "v"));
@@ -89,8 +90,8 @@ fn bad_levels_and_tokens_are_refused_with_their_reason() {
     world.run(async {
         let token =
             told(&kv.put(with(&[(SESSION, "")], put("k", "v"))).await.unwrap(), SESSION).unwrap();
-        let (future, other_cluster) =
-            (format!("{token}ffff"), format!("1{}", &token[token.find('.').unwrap()..]));
+        let future = format!("{token}ffff");
+        let other_cluster = format!("1{}", &token[token.find('.').unwrap()..]);
         for (metadata, serializable, reason) in [
             (vec![(CONSISTENCY, "strong")], false, "unknown consistency level"),
             (vec![(CONSISTENCY, "bounded=0ms")], false, "no smaller staleness can be proven"),

@@ -151,7 +151,8 @@ fn register_web(consul: &Consul) {
 #[test]
 fn service_node_address_and_reverse_lookups_return_their_records() {
     let world = world("dns-names", 1, None);
-    let (consul, dns) = (world.consul(0), Dns::of(&world, 0));
+    let consul = world.consul(0);
+    let dns = Dns::of(&world, 0);
     register_web(&consul);
     register(
         &consul,
@@ -199,7 +200,8 @@ fn service_node_address_and_reverse_lookups_return_their_records() {
 #[test]
 fn a_name_without_healthy_instances_or_outside_the_domain_gets_an_error() {
     let world = world("dns-errors", 1, None);
-    let (consul, dns) = (world.consul(0), Dns::of(&world, 0));
+    let consul = world.consul(0);
+    let dns = Dns::of(&world, 0);
     assert_eq!(
         dns.ask("consul.service.consul", TYPE::A).code,
         RCODE::NameError,
@@ -235,7 +237,8 @@ fn a_name_without_healthy_instances_or_outside_the_domain_gets_an_error() {
 #[test]
 fn an_instance_comes_first_in_proportion_to_its_weight() {
     let world = world("dns-weights", 1, None);
-    let (consul, dns) = (world.consul(0), Dns::of(&world, 0));
+    let consul = world.consul(0);
+    let dns = Dns::of(&world, 0);
     for (node, weight) in [(("a", "10.0.0.1"), 4), (("b", "10.0.0.2"), 1)] {
         register(
             &consul,
@@ -259,7 +262,8 @@ fn an_instance_comes_first_in_proportion_to_its_weight() {
 #[test]
 fn udp_response_is_marked_truncated_and_tcp_returns_all_records() {
     let world = world("dns-truncation", 1, None);
-    let (consul, dns) = (world.consul(0), Dns::of(&world, 0));
+    let consul = world.consul(0);
+    let dns = Dns::of(&world, 0);
     for n in 0..100 {
         let tags = if n < 10 { json!(["few"]) } else { json!([]) };
         let service = json!({"ID": format!("web-{n}"), "Address": format!("10.0.1.{n}"), "Port": 80, "Tags": tags});
@@ -303,7 +307,8 @@ fn udp_response_is_marked_truncated_and_tcp_returns_all_records() {
 #[ignore = "long"]
 fn dns_token_filters_answers_even_without_a_leader() {
     let mut world = world("dns-token", 3, Some(SECRET));
-    let (consul, dns) = (world.consul(0), Dns::of(&world, 0));
+    let consul = world.consul(0);
+    let dns = Dns::of(&world, 0);
     register_web(&consul);
     register(&consul, ("a", "10.0.0.1"), "db", json!({}), "passing");
     let becomes = |name, code| eventually(name, || dns.ask(name, TYPE::A).code == code);
@@ -336,7 +341,8 @@ fn dns_token_filters_answers_even_without_a_leader() {
 #[test]
 fn the_next_answer_shows_each_change_of_an_instance_a_node_or_a_policy() {
     let world = world("dns-changes", 1, Some(SECRET));
-    let (consul, dns) = (world.consul(0), Dns::of(&world, 0));
+    let consul = world.consul(0);
+    let dns = Dns::of(&world, 0);
     let management = consul.ok("PUT", "acl/bootstrap", "")["SecretID"].as_str().unwrap().to_owned();
     let root = consul.with("x-consul-token", &management);
     let policy = |service: &str| {
@@ -366,7 +372,8 @@ fn the_next_answer_shows_each_change_of_an_instance_a_node_or_a_policy() {
 #[test]
 fn with_users_and_without_acls_queries_are_refused() {
     let world = world("dns-users", 1, None);
-    let (consul, dns) = (world.consul(0), Dns::of(&world, 0));
+    let consul = world.consul(0);
+    let dns = Dns::of(&world, 0);
     register_web(&consul);
     assert_eq!(dns.ask("web.service.consul", TYPE::A).code, RCODE::NoError);
     world.run(async { crate::rights::prepare(&mut connect_to(consul.address).await).await });
@@ -377,7 +384,8 @@ fn with_users_and_without_acls_queries_are_refused() {
 #[test]
 fn malformed_packet_gets_an_error_or_is_dropped() {
     let world = world("dns-bad", 1, None);
-    let (consul, dns) = (world.consul(0), Dns::of(&world, 0));
+    let consul = world.consul(0);
+    let dns = Dns::of(&world, 0);
     register_web(&consul);
     let good = query("web.service.consul", TYPE::A);
     let changed = |at: usize, byte| [&good[..at], &[byte], &good[at + 1..]].concat();
@@ -414,7 +422,8 @@ fn malformed_packet_gets_an_error_or_is_dropped() {
 #[test]
 fn mutated_queries_get_bounded_well_formed_responses() {
     let world = world("dns-fuzz", 1, None);
-    let (consul, dns) = (world.consul(0), Dns::of(&world, 0));
+    let consul = world.consul(0);
+    let dns = Dns::of(&world, 0);
     register_web(&consul);
     // Texts that are no DNS names must not spoil a response.
     let long = "n".repeat(70);
@@ -428,7 +437,8 @@ fn mutated_queries_get_bounded_well_formed_responses() {
         "consul",
     ];
     let kinds = [TYPE::A, TYPE::SRV, TYPE::PTR, TYPE::NS, TYPE::SOA];
-    let (mut prng, mut codes) = (Prng::new(1), BTreeSet::new());
+    let mut prng = Prng::new(1);
+    let mut codes = BTreeSet::new();
     let mut below = |bound: usize| prng.below(bound as u64) as usize;
     for round in 0..5000_u16 {
         let mut packet = query(names[below(names.len())], kinds[below(kinds.len())]);
@@ -436,7 +446,8 @@ fn mutated_queries_get_bounded_well_formed_responses() {
             packet = with_edns(packet, below(5000) as u16, 0);
         }
         for _ in 0..below(4) {
-            let (at, byte) = (below(packet.len()), [0, 1, 63, 0xc0, below(256) as u8][below(5)]);
+            let at = below(packet.len());
+            let byte = [0, 1, 63, 0xc0, below(256) as u8][below(5)];
             match below(6) {
                 0 => packet.truncate(at.max(12)),
                 1 => packet.insert(at, byte),

@@ -163,7 +163,8 @@ fn random_operations_match_the_memory_disk() {
     let mut ops = vec![create("a", 5_000), create("b", 5_000), create("c", 5_000)];
     for _ in 0..200 {
         let file = ["a", "b", "c"][prng.below(3) as usize];
-        let (offset, length) = (prng.below(5_000), prng.below(3_000) as usize);
+        let offset = prng.below(5_000);
+        let length = prng.below(3_000) as usize;
         let bytes = vec![prng.next() as u8; length];
         let to = ["a", "b", "c"][prng.below(3) as usize];
         let op = match prng.below(9) {

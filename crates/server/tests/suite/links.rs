@@ -68,7 +68,8 @@ fn number(world: &World, name: &str) -> f64 {
 fn keepalive_removes_the_watch_of_a_vanished_client() {
     let mut world = World::new("gone", 1);
     world.nodes[0].kill();
-    let (interval, timeout) = (Duration::from_millis(200), Duration::from_millis(500));
+    let interval = Duration::from_millis(200);
+    let timeout = Duration::from_millis(500);
     world.nodes[0].config.keepalive = Keepalive { interval, timeout, ..Keepalive::default() };
     world.nodes[0].start();
     world.ready();

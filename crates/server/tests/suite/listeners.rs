@@ -44,10 +44,8 @@ fn wildcard_address_listens_on_ipv4_and_ipv6() {
     let listeners = config.listen_client.iter_mut().chain(&mut config.listen_peer);
     let port = |listen: &Listen| listen.address.tcp().unwrap().port();
     listeners.for_each(|it| *it = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port(it))).into());
-    let (client, peer) = (
-        config.listen_client[0].address.tcp().unwrap(),
-        config.listen_peer[0].address.tcp().unwrap(),
-    );
+    let client = config.listen_client[0].address.tcp().unwrap();
+    let peer = config.listen_peer[0].address.tcp().unwrap();
     world.nodes[0].start();
     world.ready();
     let hosts: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
@@ -84,7 +82,8 @@ fn health_and_metrics_work_over_http2_and_the_metrics_port_rejects_grpc() {
                 assert!(page.0 == status && page.1.contains(text), "{path}: {page:?}");
             }
         }
-        let (mut client, head) = (connect(metrics).await, crate::world::http2::request(PUT));
+        let mut client = connect(metrics).await;
+        let head = crate::world::http2::request(PUT);
         let (response, mut stream) = client.send_request(head.body(()).unwrap(), false).unwrap();
         let _ = stream.send_data(frame(&put("k", "changed")), true);
         assert!(response.await.is_err());

@@ -122,11 +122,14 @@ fn lock_waiter_acquires_the_lock_after_a_leader_crash() {
 fn lock_is_mutually_exclusive_across_nodes() {
     let world = World::new("lock-crowd", 3);
     world.ready();
-    let (held, turns) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+    let held = Arc::new(AtomicBool::new(false));
+    let turns = Arc::new(AtomicUsize::new(0));
     world.run(async {
         let mut crowd = JoinSet::new();
         for node in 0..9 {
-            let (at, held, turns) = (world.at(node % 3, "default"), held.clone(), turns.clone());
+            let at = world.at(node % 3, "default");
+            let held = held.clone();
+            let turns = turns.clone();
             crowd.spawn(async move {
                 let lease = at.lease().await;
                 for round in 0..10 {

@@ -185,7 +185,8 @@ fn the_parts_of_a_range_stream_add_up_to_the_range() {
         let mut kv = world.kv(0).max_decoding_message_size(8 << 20);
         let request = wire::RangeRequest { range_end: "l".into(), limit: 35, ..range("k") };
         let mut parts = kv.range_stream(request.clone()).await.unwrap().into_inner();
-        let (mut sum, mut count) = (wire::RangeResponse::default(), 0);
+        let mut sum = wire::RangeResponse::default();
+        let mut count = 0;
         while let Some(part) = parts.message().await.unwrap() {
             prost::Message::merge(
                 &mut sum,

@@ -36,7 +36,8 @@ impl Watch {
         let (requests, receiver) = mpsc::channel(4);
         let opened = WatchClient::new(channel).watch(ReceiverStream::new(receiver)).await;
         let mut watch = Self { requests, responses: opened.unwrap().into_inner() };
-        let (key, range_end) = ("k".into(), "l".into());
+        let key = "k".into();
+        let range_end = "l".into();
         let create =
             wire::WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
         let created = watch.ask(RequestUnion::CreateRequest(create)).await;
@@ -151,7 +152,8 @@ async fn cutter(target: SocketAddr, marker: Arc<Mutex<Option<&'static [u8]>>>) -
 
 #[test]
 fn after_a_lost_response_proxy_retries_put_and_observe_but_not_lease_grant() {
-    let (mut world, marker) = (World::new("proxy-once", 1), Arc::default());
+    let mut world = World::new("proxy-once", 1);
+    let marker = Arc::default();
     world.ready();
     let url = world.run(cutter(
         world.nodes[0].config.listen_client[0].address.tcp().unwrap(),
@@ -233,7 +235,8 @@ fn proxy_applies_its_default_keyspace_and_consistency_level() {
     world.ready();
     let create = CreateKeyspaceRequest { name: "orders".into(), shards: 3, ..Default::default() };
     world.run(KeyspacesClient::new(world.channel(0)).create(create)).unwrap();
-    let (keyspace, consistency) = (Some("orders".into()), "session".parse().unwrap());
+    let keyspace = Some("orders".into());
+    let consistency = "session".parse().unwrap();
     let front = world.proxy(&Config { keyspace, consistency, ..world.proxy_config() });
     world.run(async {
         let channel = front.channel().await;
@@ -266,8 +269,12 @@ fn unreachable_or_looping_upstreams_give_a_clear_error() {
         let own = listen().await;
         assert!(matches!(Proxy::new(&Config::new(url(&own)), own), Err(ConfigError::Loop(_))));
 
-        let (one, other, lonely) = (listen().await, listen().await, listen().await);
-        let (to_one, to_other, gone) = (url(&one), url(&other), url(&listen().await));
+        let one = listen().await;
+        let other = listen().await;
+        let lonely = listen().await;
+        let to_one = url(&one);
+        let to_other = url(&other);
+        let gone = url(&listen().await);
         Front::start(&Config::new(to_one), other);
         for (front, why) in [
             (Front::start(&Config::new(to_other), one), "leads back to this proxy"),

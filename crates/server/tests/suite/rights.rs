@@ -75,7 +75,8 @@ async fn done(client: &mut SendRequest<Bytes>, call: &str, message: &impl Messag
 
 pub(crate) async fn prepare(client: &mut SendRequest<Bytes>) {
     for name in ["none", "few", "root"] {
-        let (name, password) = (name.into(), "pw".into());
+        let name = name.into();
+        let password = "pw".into();
         let user = wire::AuthUserAddRequest { name, password, ..Default::default() };
         done(client, "UserAdd", &user).await;
     }
@@ -398,7 +399,8 @@ fn published_bypasses_of_authorization_are_refused() {
         nested(Operation::RequestPut(wire::PutRequest { prev_kv, lease, ..put(key, "x") }))
     };
     let watch = |range_end: &'static str| {
-        let (key, range_end) = ("a".into(), range_end.into());
+        let key = "a".into();
+        let range_end = range_end.into();
         let create = wire::WatchCreateRequest { key, range_end, ..Default::default() };
         frame(&wire::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) })
     };
@@ -496,7 +498,8 @@ fn a_cached_reply_goes_only_to_its_user() {
     world.run(async {
         let mut client = connect(&world).await;
         prepare(&mut client).await;
-        let (root, none) = (token(&mut client, "root").await, token(&mut client, "none").await);
+        let root = token(&mut client, "root").await;
+        let none = token(&mut client, "none").await;
         let only = |request| wire::TxnRequest {
             success: vec![wire::RequestOp { request: Some(request) }],
             ..Default::default()
@@ -547,7 +550,8 @@ fn concurrent_role_deletions_all_succeed() {
 /// A watch outlives its token, so only this ends it.
 #[test]
 fn a_watch_ends_when_its_user_loses_the_right_or_is_deleted() {
-    let (name, role) = (String::from("few"), String::from("few"));
+    let name = String::from("few");
+    let role = String::from("few");
     let revoke = frame(&wire::AuthUserRevokeRoleRequest { name: name.clone(), role });
     let delete = frame(&wire::AuthUserDeleteRequest { name });
     for (call, change) in [("UserRevokeRole", revoke), ("UserDelete", delete)] {
@@ -556,11 +560,13 @@ fn a_watch_ends_when_its_user_loses_the_right_or_is_deleted() {
         world.run(async {
             let mut client = connect(&world).await;
             prepare(&mut client).await;
-            let (few, root) = (token(&mut client, "few").await, token(&mut client, "root").await);
+            let few = token(&mut client, "few").await;
+            let root = token(&mut client, "root").await;
             let head = |path: &str, token| request(path).header("token", token).body(()).unwrap();
             let watch = head("/etcdserverpb.Watch/Watch", &few);
             let watch = send(&mut client, watch, frame(&create("a"))).await;
-            let (mut watch, mut read) = (watch.await.unwrap().into_body(), BytesMut::new());
+            let mut watch = watch.await.unwrap().into_body();
+            let mut read = BytesMut::new();
             assert!(!next::<wire::WatchResponse>(&mut watch, &mut read).await.canceled);
             let change_path = format!("/etcdserverpb.Auth/{call}");
             let write = frame(&put("a", "secret"));
@@ -581,13 +587,15 @@ fn proxy_shares_a_watch_per_caller_and_cancels_it_on_role_revocation() {
     world.run(async {
         let mut client = connect_to(front.0).await;
         prepare(&mut client).await;
-        let (few, root) = (token(&mut client, "few").await, token(&mut client, "root").await);
+        let few = token(&mut client, "few").await;
+        let root = token(&mut client, "root").await;
         let mut watches = Vec::new();
         for token in [&root, &few, &few] {
             let head =
                 request("/etcdserverpb.Watch/Watch").header("token", token).body(()).unwrap();
             let watch = send(&mut client, head, frame(&create("a"))).await;
-            let (mut watch, mut read) = (watch.await.unwrap().into_body(), BytesMut::new());
+            let mut watch = watch.await.unwrap().into_body();
+            let mut read = BytesMut::new();
             assert!(!next::<wire::WatchResponse>(&mut watch, &mut read).await.canceled);
             watches.push((token == &few, watch, read));
         }

@@ -145,7 +145,9 @@ fn forged_member_removed_notices_do_not_remove_a_member() {
         NodeId(named.unwrap().id)
     };
     let cluster = ClusterId(members.header.unwrap().cluster_id);
-    let (node, to, incarnation) = (id("n1"), id("n3"), Incarnation(1));
+    let node = id("n1");
+    let to = id("n3");
+    let incarnation = Incarnation(1);
     let hello = Hello { cluster, node, incarnation, to, class: Class::Urgent };
     let mut line =
         TcpStream::connect(world.nodes[2].config.listen_peer[0].address.tcp().unwrap()).unwrap();
@@ -209,7 +211,9 @@ fn peer_port_accepts_only_member_certificates_or_allowed_names() {
                 NodeId(list.members.iter().find(|member| member.name == name).unwrap().id)
             };
             let cluster = ClusterId(list.header.as_ref().unwrap().cluster_id);
-            let (node, to, incarnation) = (id("n2"), id("n1"), Incarnation(1));
+            let node = id("n2");
+            let to = id("n1");
+            let incarnation = Incarnation(1);
             let known = Hello { cluster, node, incarnation, to, class: Class::Checkpoints };
             let unknown = Hello { node: NodeId(4711), ..known };
             for hello in [known, unknown] {

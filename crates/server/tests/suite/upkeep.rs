@@ -31,7 +31,8 @@ fn look(id: i64) -> wire::LeaseTimeToLiveRequest {
 #[test]
 fn lease_is_granted_listed_and_revoked_with_its_keys() {
     let world = ready("lease");
-    let (mut kv, mut leases) = (world.kv(0), LeaseClient::new(world.channel(0)));
+    let mut kv = world.kv(0);
+    let mut leases = LeaseClient::new(world.channel(0));
     world.run(async {
         let lease = leases.lease_grant(grant(0, 3600)).await.unwrap().into_inner();
         assert!(lease.id > 0 && lease.ttl == 3600 && lease.error.is_empty());
@@ -119,7 +120,8 @@ fn compacted_revisions_cannot_be_read_or_compacted_again() {
 #[test]
 fn nospace_alarm_rejects_puts_until_it_is_disarmed() {
     let world = ready("alarm");
-    let (mut kv, mut upkeep) = (world.kv(0), MaintenanceClient::new(world.channel(0)));
+    let mut kv = world.kv(0);
+    let mut upkeep = MaintenanceClient::new(world.channel(0));
     let ask = |action| wire::AlarmRequest { action, member_id: 5, alarm: 1 };
     let full = wire::AlarmMember { member_id: 5, alarm: 1 };
     world.run(async {

@@ -145,7 +145,8 @@ fn the_subject_of_a_certificate_is_an_identity_in_acls() {
     let runtime = Runtime::new().unwrap();
     let [mut ann, mut bob] = ["ann", "bob"].map(|name| {
         let own = options(name, Purpose::Client, Role::Client { verify: true });
-        let (security, url) = (Security::new(own).unwrap(), format!("https://{address}"));
+        let security = Security::new(own).unwrap();
+        let url = format!("https://{address}");
         let stream = runtime.block_on(tls::dial(Some(&security), &url)).unwrap();
         let mut client = Client(Blocking(stream, &runtime));
         client.0.write_all(&Session::default().request(0)).unwrap();

@@ -102,7 +102,8 @@ fn cut(timeline: &[TimelineEvent], most: usize) -> (Vec<&TimelineEvent>, Option<
         events.truncate(most);
     }
     let note = || {
-        let (all, left) = (timeline.len(), left.join(", "));
+        let all = timeline.len();
+        let left = left.join(", ");
         format!("This run has {all} events, too many for a page. Left out: {left}.")
     };
     let note = (!left.is_empty()).then(note);
@@ -110,7 +111,8 @@ fn cut(timeline: &[TimelineEvent], most: usize) -> (Vec<&TimelineEvent>, Option<
 }
 
 fn data(reports: &[Report], window: Window) -> String {
-    let (mut events, mut left) = (Vec::new(), Vec::new());
+    let mut events = Vec::new();
+    let mut left = Vec::new();
     for (band, report) in reports.iter().enumerate() {
         let (kept, cut) = cut(&report.timeline, EVENTS_MAX / reports.len());
         events.extend(kept.into_iter().map(|event| (band, event)));
@@ -163,7 +165,8 @@ fn names(reports: &[Report]) -> String {
     let names = EventKind::ALL.iter().map(|kind| quoted(words::kind(*kind, one))).collect();
     let band = |report: &Report| {
         let protocol = report.params.protocol;
-        let (title, term) = (quoted(words::title(protocol)), quoted(term_word(protocol)));
+        let title = quoted(words::title(protocol));
+        let term = quoted(term_word(protocol));
         format!("{{\"title\":{title},\"term\":{term}}}")
     };
     let row = |row: &words::Row| {

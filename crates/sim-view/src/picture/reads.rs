@@ -97,8 +97,10 @@ fn cuts(out: &mut String, report: &Report, x: impl Fn(Time) -> f64, base: impl F
     let all = || report.timeline.iter().filter(|it| it.kind == EventKind::Cut);
     for (cut, node) in all().filter_map(|it| Some((it, it.node?))) {
         let mended = all().find(|it| it.node.is_none() && it.term == cut.term && it.at >= cut.at);
-        let (left, right) = (x(cut.at), x(mended.map_or(Time(u64::MAX), |it| it.at)));
-        let (top, width) = (base(node) - ROW + 14.0, right - left);
+        let left = x(cut.at);
+        let right = x(mended.map_or(Time(u64::MAX), |it| it.at));
+        let top = base(node) - ROW + 14.0;
+        let width = right - left;
         let area =
             format!("x=\"{left:.0}\" y=\"{top}\" width=\"{width:.0}\" height=\"{}\"", ROW - 4.0);
         put(out, format_args!("<rect {area} fill=\"#8a8a8a\" fill-opacity=\".18\"/>"));

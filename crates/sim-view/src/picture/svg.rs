@@ -112,9 +112,11 @@ pub fn svg(reports: &[Report], window: Window) -> String {
 }
 
 fn params(out: &mut String, scale: &Scale, report: &Report) {
-    let (window, protocol) = (scale.window, report.params.protocol);
+    let window = scale.window;
+    let protocol = report.params.protocol;
     if scale.bands > 1 {
-        let (y, title) = (scale.top() + 6.0, words::title(protocol));
+        let y = scale.top() + 6.0;
+        let title = words::title(protocol);
         put(out, format_args!("<text class=\"b h\" x=\"12\" y=\"{y}\">{title}</text>"));
     }
     leads(out, scale, &report.timeline, term_word(protocol));
@@ -157,7 +159,8 @@ fn syncs_and_writes(out: &mut String, scale: &Scale, events: &[&TimelineEvent]) 
         let width = (scale.x(end) - x - 2.0).max(1.0);
         let (y, height, fill) = if event.kind == EventKind::Sync {
             if width > 30.0 {
-                let (x, y) = (x + 3.0, top + 13.0);
+                let x = x + 3.0;
+                let y = top + 13.0;
                 put(out, format_args!("<text x=\"{x:.1}\" y=\"{y}\">sync</text>"));
             }
             (top, 18, "#8a8a8a66")
@@ -187,7 +190,8 @@ fn caption(out: &mut String, scale: &Scale, event: &TimelineEvent) {
         _ => return,
     };
     let Some(node) = event.node else { return };
-    let (x, y) = (scale.x(event.at.max(scale.window.from)), scale.y(node) + 38.0);
+    let x = scale.x(event.at.max(scale.window.from));
+    let y = scale.y(node) + 38.0;
     put(out, format_args!("<text class=\"b t\" x=\"{:.1}\" y=\"{y}\">{word}</text>", x - 4.0));
 }
 
@@ -247,8 +251,10 @@ fn leads(out: &mut String, scale: &Scale, timeline: &[TimelineEvent], word: &str
         if end < scale.window.from || lead.from > scale.window.to {
             continue;
         }
-        let (x, y) = (scale.x(lead.from.max(scale.window.from)), scale.y(lead.node));
-        let (width, term) = ((scale.x(end) - x).max(2.0), lead.term);
+        let x = scale.x(lead.from.max(scale.window.from));
+        let y = scale.y(lead.node);
+        let width = (scale.x(end) - x).max(2.0);
+        let term = lead.term;
         let tint = TINTS.get(term as usize % TINTS.len()).copied().unwrap_or("#56b4e9");
         put(
             out,
@@ -288,7 +294,8 @@ fn arrow(
     (from, to): (usize, usize),
     named: bool,
 ) {
-    let (x, y) = (scale.x(event.at), scale.y(from));
+    let x = scale.x(event.at);
+    let y = scale.y(from);
     let (mut end_x, mut end_y) = match event.end {
         Some(end) => (scale.x(end), scale.y(to)),
         None => (x + 16.0, scale.y(to)),
@@ -313,7 +320,8 @@ fn arrow(
     } else {
         let turn = (end_y - y).atan2(end_x - x);
         let wing = |by: f64| (end_x + 8.0 * (turn + by).cos(), end_y + 8.0 * (turn + by).sin());
-        let ((ax, ay), (bx, by)) = (wing(2.75), wing(-2.75));
+        let (ax, ay) = wing(2.75);
+        let (bx, by) = wing(-2.75);
         put(
             out,
             format_args!(
@@ -324,7 +332,8 @@ fn arrow(
     // What is longer than its arrow would lie across its neighbours.
     let word = words::first(&event.content);
     if named && CHAR_WIDTH * word.len() as f64 <= (end_x - x).hypot(end_y - y) {
-        let (at_x, at_y) = (x.midpoint(end_x), y.midpoint(end_y));
+        let at_x = x.midpoint(end_x);
+        let at_y = y.midpoint(end_y);
         let turn = (end_y - y).atan2(end_x - x).to_degrees();
         put(
             out,
@@ -337,7 +346,8 @@ fn arrow(
 }
 
 fn mark(out: &mut String, scale: &Scale, event: &TimelineEvent, node: usize) {
-    let (x, y) = (scale.x(event.at), scale.y(node));
+    let x = scale.x(event.at);
+    let y = scale.y(node);
     let end = event.end.map_or(x + 14.0, |end| scale.x(end));
     let title = escaped(&event.content);
     let good = if event.lost { "#d55e00" } else { "#009e73" };

@@ -110,7 +110,9 @@ pub fn check(history: &[SessionCall]) -> Option<Violation> {
             _ if age_ms.is_some_and(is_older) => "data older than the age that it was told",
             _ => return None,
         };
-        let (node, at, seen) = (name(call.node), call.began.time, &call.seen);
+        let node = name(call.node);
+        let at = call.began.time;
+        let seen = &call.seen;
         let what = format!(
             "a read ({asked}) at {node} at {at} got {what}: {level}, age {age_ms:?} ms, {staleness:?} behind, {seen:?}"
         );

@@ -43,7 +43,8 @@ impl ExpectedContents {
     /// Checks the sum of a counter keyspace, to which each write added one.
     #[must_use]
     pub fn check_count(&self, sum: i64) -> Option<Violation> {
-        let (least, unknown) = (self.acknowledged.len() as i64, self.unknown.len() as i64);
+        let least = self.acknowledged.len() as i64;
+        let unknown = self.unknown.len() as i64;
         let fits = (least..=least + unknown).contains(&sum);
         let what = format!("counted {sum}, acknowledged {least}, and of {unknown} it is unknown");
         (!fits).then(|| Violation::new("deleted", what))
@@ -59,7 +60,8 @@ pub fn leftovers(
 ) -> Option<Violation> {
     let of = |what: &str, groups: &BTreeSet<GroupId>| {
         let dead: Vec<&GroupId> = groups.difference(living).collect();
-        let (count, first) = (dead.len(), dead.first()?);
+        let count = dead.len();
+        let first = dead.first()?;
         Some(format!("{}: {what} {count} deleted shards, {first} first", name(node)))
     };
     let checkpoints = of("there are checkpoints of", &held.checkpoints);

@@ -51,7 +51,8 @@ impl RecoveryTimes {
     pub fn late(&self, transfer: u64) -> Option<Violation> {
         let max = u64::from(COMMIT_ELECTIONS_MAX) * 1_000 + transfer;
         let what = || {
-            let (whole, part) = (max / 1_000, max % 1_000);
+            let whole = max / 1_000;
+            let part = max % 1_000;
             format!("the first commit took more than {whole}.{part:03} election timeouts")
         };
         let late = self.commit.is_none_or(|commit| commit > max);
@@ -152,7 +153,8 @@ mod tests {
     #[test]
     fn late_first_commit_after_recovery_is_detected() {
         let after = |millis| {
-            let (after, election) = (Duration::from_millis(millis), Duration::from_millis(100));
+            let after = Duration::from_millis(millis);
+            let election = Duration::from_millis(100);
             RecoveryTimes {
                 commit: Some(RecoveryTimes::thousandths(after, election)),
                 ..RecoveryTimes::default()

@@ -51,8 +51,12 @@ impl ProgressChecker {
     /// Nothing was seen yet.
     #[must_use]
     pub fn new(limits: ProgressDeadlines, voters: Voters) -> Self {
-        let (healthy, joined, committed) = (Vec::new(), BTreeMap::new(), Index::ZERO);
-        let (led, wrote, transfer) = (Time::ZERO, Time::ZERO, Duration::ZERO);
+        let healthy = Vec::new();
+        let joined = BTreeMap::new();
+        let committed = Index::ZERO;
+        let led = Time::ZERO;
+        let wrote = Time::ZERO;
+        let transfer = Duration::ZERO;
         Self {
             limits,
             voters,
@@ -79,7 +83,8 @@ impl ProgressChecker {
             // excuses one election, however often it happens.
             let most =
                 most + self.transfer + self.changed.since(last.max(since)).min(self.limits.lead);
-            let (took, healthy) = (now.since(last.max(since)), now.since(since));
+            let took = now.since(last.max(since));
+            let healthy = now.since(since);
             let who = who.join(", ");
             let describe = || {
                 format!(

@@ -369,7 +369,8 @@ impl RandomFaults {
     /// Two random nodes, distinct unless there is only one.
     fn pair(&mut self, world: &World) -> (usize, usize) {
         let nodes = world.size() as u64;
-        let (one, off) = (self.prng.below(nodes), self.prng.below((nodes - 1).max(1)));
+        let one = self.prng.below(nodes);
+        let off = self.prng.below((nodes - 1).max(1));
         (one as usize, ((one + 1 + off) % nodes) as usize)
     }
 
@@ -450,7 +451,8 @@ impl RandomFaults {
         let mut links = Links::default();
         let one_way = self.prng.chance(1, 3);
         for (one, other) in (0..world.size()).flat_map(|it| (0..it).map(move |other| (it, other))) {
-            let (there, back) = (self.prng.chance(1, 2), self.prng.chance(1, 2));
+            let there = self.prng.chance(1, 2);
+            let back = self.prng.chance(1, 2);
             let back = if one_way { back } else { there };
             links = if there { links.and(one, other) } else { links };
             links = if back { links.and(other, one) } else { links };

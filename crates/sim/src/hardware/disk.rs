@@ -103,8 +103,9 @@ impl SimDisk {
     /// An empty disk.
     #[must_use]
     pub fn new(params: DiskParams) -> Self {
-        let (memory, switched, crash_losses) =
-            (MemoryDisk::new(), BTreeMap::new(), CrashLosses::default());
+        let memory = MemoryDisk::new();
+        let switched = BTreeMap::new();
+        let crash_losses = CrashLosses::default();
         Self { memory, params, switched, left: None, disk_fault: None, misread: None, crash_losses }
     }
 
@@ -219,7 +220,8 @@ impl SimDisk {
                 return Some(format!("{file} (what belongs to {other})"));
             }
         }
-        let (at, bit) = (prng.below(bytes.max(1)), prng.below(8));
+        let at = prng.below(bytes.max(1));
+        let bit = prng.below(8);
         self.memory.rot(&file, at, 1 << bit).then_some(file)
     }
 
@@ -233,8 +235,8 @@ impl SimDisk {
     /// The groups of which it holds something.
     #[must_use]
     pub fn held(&self) -> StoredGroups {
-        let (checkpoints, floor) =
-            (self.memory.groups_with_checkpoints(), self.memory.groups_in_log_start(0));
+        let checkpoints = self.memory.groups_with_checkpoints();
+        let floor = self.memory.groups_in_log_start(0);
         StoredGroups { checkpoints, floor }
     }
 

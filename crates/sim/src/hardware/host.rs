@@ -332,7 +332,8 @@ fn disk(params: &Params, node: usize) -> DiskParams {
 }
 
 fn quorums(params: &Params) -> QuorumSpec {
-    let (claim, commit) = (params.voters.least(Quorum::Claim), params.voters.least(Quorum::Commit));
+    let claim = params.voters.least(Quorum::Claim);
+    let commit = params.voters.least(Quorum::Commit);
     let votes = params.voters.votes().iter().enumerate();
     let votes = votes.map(|(node, (_, weight))| (format!("n{node}"), *weight)).collect();
     QuorumSpec { claim: Some(claim), commit: Some(commit), votes }

@@ -124,7 +124,9 @@ impl SimNetwork {
     /// A network without partitions.
     #[must_use]
     pub fn new(params: NetParams, hold: Duration, prng: Prng) -> Self {
-        let (cuts, last, ended) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let cuts = BTreeMap::new();
+        let last = BTreeMap::new();
+        let ended = BTreeMap::new();
         Self { params, prng, hold, cuts, last, ended }
     }
 
@@ -164,7 +166,8 @@ impl SimNetwork {
         }
         let mut bytes = frame.to_vec();
         for _ in 0..self.prng.between(1, 3) {
-            let (at, bit) = (self.prng.below(bytes.len().max(1) as u64), self.prng.below(8));
+            let at = self.prng.below(bytes.len().max(1) as u64);
+            let bit = self.prng.below(8);
             bytes.get_mut(at as usize).into_iter().for_each(|byte| *byte ^= 1 << bit);
         }
         Some(bytes.into())

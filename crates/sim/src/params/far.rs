@@ -72,7 +72,9 @@ impl Params {
         let trip = one_of(&mut prng, &[usual, usual, self.heartbeat * 2]);
         let narrow = if self.load.large > 0 { 12_500_000 } else { 1_000_000 };
         let rate = one_of(&mut prng, &[narrow, 12_500_000, 125_000_000]);
-        let (queue_bytes, late, timeout) = (32 << 20, self.net.loss, self.election * 5);
+        let queue_bytes = 32 << 20;
+        let late = self.net.loss;
+        let timeout = self.election * 5;
         self.tcp = Some(TcpParams { trip, rate, queue_bytes, late, timeout, unit: self.election });
         self.net = NetParams { loss: 0, twice: 0, reorder: 0, ..self.net.clone() };
         self.faults.hang_ups = one_of(&mut prng, &[0, 1_000]);

@@ -96,7 +96,8 @@ impl Trace {
 #[must_use]
 pub fn brief(text: &str) -> String {
     let mut short = String::with_capacity(text.len().min(1 << 10));
-    let (mut last, mut run) = ('\0', 0);
+    let mut last = '\0';
+    let mut run = 0;
     for character in text.chars() {
         run = if character == last { run + 1 } else { 0 };
         last = character;

@@ -232,7 +232,8 @@ fn finish(driver: &mut Driver) {
 /// Requires the nodes to converge without new requests: they must detect lost messages without a later write. The
 /// deadline includes transfer time.
 fn await_convergence(driver: &mut Driver) {
-    let (election, begun) = (driver.world.params.election_budget(), driver.world.now());
+    let election = driver.world.params.election_budget();
+    let begun = driver.world.now();
     let limit = election * live::CONVERGENCE_ELECTIONS_MAX + driver.world.transfer_time();
     let states =
         |world: &World| (0..world.size()).map(|node| world.states(node)).collect::<Vec<_>>();

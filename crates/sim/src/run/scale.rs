@@ -57,7 +57,9 @@ pub fn idle_costs(nodes: usize, shards: usize) -> Result<IdleCosts, String> {
     if !world.is_whole() {
         return Err("the members have not found their roles".into());
     }
-    let (name, service, partition) = (NAME.into(), ServiceKind::Etcd, Partition::default());
+    let name = NAME.into();
+    let service = ServiceKind::Etcd;
+    let partition = Partition::default();
     let new = NewKeyspace { name, service, shards, replicas: None, partition, protocol: None };
     call(&mut world, 0, generate::of_cluster(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
     for (node, keyspace) in
@@ -102,7 +104,8 @@ fn rest(world: &mut World, time: Duration) {
 }
 
 fn call(world: &mut World, node: usize, request: Request) -> Option<Response> {
-    let (asked, end) = (world.request(node, request)?, world.now() + REST * 2);
+    let asked = world.request(node, request)?;
+    let end = world.now() + REST * 2;
     while world.step(end) {
         for observed in core::mem::take(&mut world.observed) {
             if let Observed::Response { id, response, .. } = observed

@@ -210,8 +210,10 @@ impl fmt::Display for NotShrunk {
 impl fmt::Display for Shrunk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { report, steps, before, runs } = self;
-        let (nodes, count) = (report.params.nodes, steps.len());
-        let (seed, left) = (report.seed, if count == 1 { "step is" } else { "steps are" });
+        let nodes = report.params.nodes;
+        let count = steps.len();
+        let seed = report.seed;
+        let left = if count == 1 { "step is" } else { "steps are" };
         writeln!(f, "seed {seed}: of {before} steps {count} {left} left after {runs} runs")?;
         writeln!(f, "A cluster of {nodes} nodes; only these steps happen.")?;
         for step in steps {
@@ -238,7 +240,9 @@ mod tests {
     /// Writes one after the other, all of them acknowledged; those that are not
     /// `kept` are in no log.
     fn violations_of(writes: &[(&'static str, bool)]) -> Vec<Violation> {
-        let (mut ops, mut lines, mut revision) = (Vec::<Op>::new(), Vec::new(), 1);
+        let mut ops = Vec::<Op>::new();
+        let mut lines = Vec::new();
+        let mut revision = 1;
         for (place, (value, kept)) in writes.iter().enumerate() {
             let at = 10 * (place as u64 + 1);
             revision += u64::from(*kept);

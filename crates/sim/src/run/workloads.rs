@@ -34,7 +34,8 @@ pub(super) fn create(
     mut prng: Prng,
     world: &mut World,
 ) -> Vec<Box<dyn Workload>> {
-    let (params, scripted) = (world.params.clone(), script.is_some());
+    let params = world.params.clone();
+    let scripted = script.is_some();
     let mut etcd = EtcdWorkload::new(&mut prng, scripted, world);
     let faults = RandomFaults::new(prng.fork(), scripted || scenario.is_some(), world);
     let operator = Operator::new(prng.fork(), scripted, world);

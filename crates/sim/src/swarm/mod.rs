@@ -135,7 +135,8 @@ pub fn swarm_while(
     let self_test = SelfTest::run_both();
     let before = Marks::now();
     let all = seeds.end.saturating_sub(seeds.start);
-    let (next, done) = (AtomicU64::new(seeds.start), AtomicU64::new(0));
+    let next = AtomicU64::new(seeds.start);
+    let done = AtomicU64::new(0);
     let goes_on = AtomicBool::new(true);
     let sum = Mutex::new(SwarmReport {
         seeds: seeds.clone(),

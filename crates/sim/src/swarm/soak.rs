@@ -83,7 +83,8 @@ impl Soak {
     /// The totals that so many seeds should have and do not.
     fn lacking(&self) -> Vec<String> {
         let lacks = |(what, names, wanted): &(&str, &[&str], u64)| {
-            let (is, wanted) = (count(&self.swarm.counts, names), self.share(*wanted));
+            let is = count(&self.swarm.counts, names);
+            let wanted = self.share(*wanted);
             (is < wanted).then(|| format!("{what}: {is} of {wanted}"))
         };
         TOTALS.iter().filter_map(lacks).collect()
@@ -105,7 +106,8 @@ impl Soak {
     pub fn line(&self, commit: &str) -> String {
         let Self { swarm, cpu, .. } = self;
         let counts = swarm.counts;
-        let (from, to) = (swarm.seeds.start, swarm.seeds.end);
+        let from = swarm.seeds.start;
+        let to = swarm.seeds.end;
         let result = if self.passed() { "passed" } else { "FAILED" };
         format!(
             "{commit} version={VERSION} seeds={from}..{to} operations={} faults={} steps={} simulated_s={} cpu_s={} \
@@ -130,7 +132,9 @@ impl fmt::Display for Soak {
         let Self { swarm, cpu, wall, jobs } = self;
         let counts = &swarm.counts;
         let mut row = |what: &str, text: String| writeln!(f, "{what:<34} {text}");
-        let (from, to, seeds) = (swarm.seeds.start, swarm.seeds.end, self.seeds());
+        let from = swarm.seeds.start;
+        let to = swarm.seeds.end;
+        let seeds = self.seeds();
         row("seeds", format!("{seeds}, {from}..{to}, of trimaran {VERSION}"))?;
         row("operations checked", format!("{}", counts.operations()))?;
         let each = counts.operations() / seeds.max(1);
@@ -144,7 +148,8 @@ impl fmt::Display for Soak {
             row(&format!("  {kind}"), often.to_string())?;
         }
         for (what, names, wanted) in TOTALS {
-            let (is, wanted) = (count(counts, names), self.share(*wanted));
+            let is = count(counts, names);
+            let wanted = self.share(*wanted);
             let short = if is < wanted { "  TOO FEW" } else { "" };
             row(what, format!("{is} (expected: at least {wanted}){short}"))?;
         }
@@ -159,7 +164,8 @@ impl fmt::Display for Soak {
             }
         }
         row("simulated time", format!("{} s", counts.millis / 1_000))?;
-        let (operations, steps) = (self.rate(counts.operations()), self.rate(counts.steps));
+        let operations = self.rate(counts.operations());
+        let steps = self.rate(counts.steps);
         row(
             "CPU time",
             format!("{:.1} s, {jobs} runs at a time for {:.1?}", cpu.as_secs_f64(), wall),
@@ -264,7 +270,8 @@ mod tests {
     #[test]
     fn progress_line_shows_the_rate_and_remaining_time() {
         let counts = Counts { ok: 5_000, ..Counts::default() };
-        let (seed, ending) = (7, SeedOutcome::Passed);
+        let seed = 7;
+        let ending = SeedOutcome::Passed;
         let now = Progress { seed, ending, done: 50, all: 200, failed: 0, counts };
         let seconds = Duration::from_secs;
         let text = progress(&now, seconds(10), None);

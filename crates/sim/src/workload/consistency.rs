@@ -136,8 +136,16 @@ impl ConsistencyWorkload {
         ];
         let menu =
             levels.map(Consistency::only).into_iter().chain(Consistency::list(&list)).collect();
-        let (groups, tokens, pending, history) = Default::default();
-        Self { prng, is_scenario, menu, groups, tokens, pending, history, last_reads: None }
+        Self {
+            prng,
+            is_scenario,
+            menu,
+            groups: Default::default(),
+            tokens: Default::default(),
+            pending: Default::default(),
+            history: Default::default(),
+            last_reads: None,
+        }
     }
 
     fn schedule_next(&mut self, session: usize, world: &mut World) {
@@ -209,7 +217,8 @@ impl ConsistencyWorkload {
             }
             1..=10 => {
                 let place = self.record(session, node, Access::Write(key), world);
-                let (name, value) = (key.to_string().into(), Some(place.to_string().into()));
+                let name = key.to_string().into();
+                let value = Some(place.to_string().into());
                 let put = Put { key: name, value, lease: Some(0), want_previous: true };
                 (Asked::Call(place, key..key + 1), request(Body::Write(Command::Put(put).into())))
             }
@@ -254,7 +263,8 @@ impl ConsistencyWorkload {
 
     /// Adds a call to the history and returns its place.
     fn record(&mut self, session: usize, node: usize, access: Access, world: &mut World) -> usize {
-        let (began, seen) = (world.at(), Vec::new());
+        let began = world.at();
+        let seen = Vec::new();
         self.history.push(SessionCall { session, node, began, ended: None, access, seen });
         self.history.len() - 1
     }

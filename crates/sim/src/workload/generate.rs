@@ -191,7 +191,8 @@ fn delete(prng: &mut Prng, keys: u64) -> DeleteRange {
 
 /// Compare and set, in the ways in which recipes use it.
 fn txn(prng: &mut Prng, keys: u64, value: &str) -> Txn {
-    let (one, two) = (key(prng, keys), key(prng, keys));
+    let one = key(prng, keys);
+    let two = key(prng, keys);
     let compare = vec![compare(prng, one.clone(), value)];
     let mut success = vec![TxnOp::Put(put(prng, one.clone(), value))];
     if two != one {
@@ -229,7 +230,8 @@ fn nested(prng: &mut Prng, keys: u64, value: &str) -> Txn {
     let beside = Bytes::from_static(b"k-beside");
     let beside = put(prng, beside, &format!("{value}-"));
     let compare = vec![compare(prng, one, value)];
-    let (success, failure) = (vec![TxnOp::Put(beside), TxnOp::Txn(inner.clone())], vec![]);
+    let success = vec![TxnOp::Put(beside), TxnOp::Txn(inner.clone())];
+    let failure = vec![];
     let deeper = Txn { compare, success, failure };
     Txn { compare: inner.compare, success: vec![TxnOp::Txn(deeper)], failure: inner.failure }
 }

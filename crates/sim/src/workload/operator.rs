@@ -61,7 +61,9 @@ impl Workload for Operator {
 impl Operator {
     /// Creates the operator and schedules its first action. A `scripted` one acts only as signals say.
     pub(crate) fn new(prng: Prng, scripted: bool, world: &mut World) -> Self {
-        let (leader, newest, waiting) = (None, Revision::ZERO, BTreeMap::new());
+        let leader = None;
+        let newest = Revision::ZERO;
+        let waiting = BTreeMap::new();
         let mut operator = Self { prng, stopped: scripted, leader, newest, waiting };
         operator.schedule_next(world);
         operator

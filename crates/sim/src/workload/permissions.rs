@@ -140,9 +140,23 @@ impl PermissionWorkload {
     /// Creates the workload and schedules its first requests.
     pub(crate) fn new(prng: Prng, world: &mut World) -> Self {
         (0..ACTORS).for_each(|actor| world.set_timer(world.params.election, ActorDue(actor)));
-        let (permission, pending, intrusions, secured) = Default::default();
-        let (stage, role, last, stopped, served) = (AdminStep::Begin, 0, 0, false, None);
-        Self { prng, stage, role, permission, secured, last, pending, intrusions, stopped, served }
+        let stage = AdminStep::Begin;
+        let role = 0;
+        let last = 0;
+        let stopped = false;
+        let served = None;
+        Self {
+            prng,
+            stage,
+            role,
+            permission: Default::default(),
+            secured: Default::default(),
+            last,
+            pending: Default::default(),
+            intrusions: Default::default(),
+            stopped,
+            served,
+        }
     }
 
     fn on_response(&mut self, id: RequestId, response: &Response, world: &mut World) {
@@ -161,7 +175,8 @@ impl PermissionWorkload {
     /// Reports the node that has not served the user by the deadline.
     fn late(&self, world: &World) -> Option<Violation> {
         let node = self.served.filter(|node| *node < world.size())?;
-        let (node, stage) = (name(node), self.stage);
+        let node = name(node);
+        let stage = self.stage;
         let what = format!(
             "{node} does not serve a user within {ELECTIONS_MAX} election timeouts, at {stage:?}{}",
             world.shards()
@@ -234,7 +249,8 @@ impl PermissionWorkload {
                 change(UsersChange::AddRole(self.role()))
             }
             AdminStep::GrantPermission => {
-                let (key, range_end) = (Bytes::from_static(b"0"), Bytes::from_static(b"a"));
+                let key = Bytes::from_static(b"0");
+                let range_end = Bytes::from_static(b"a");
                 let scope = Scope { keyspace: keyspace(), key, range_end };
                 let permission = Permission { scope, access: Access::ReadWrite };
                 change(UsersChange::GrantPermission { role: self.role(), permission })
@@ -317,7 +333,8 @@ impl PermissionWorkload {
             }
             _ => {
                 // Which branch is taken is not known when the caller's rights are looked at.
-                let (own, other) = (vec![TxnOp::Put(own)], vec![TxnOp::Put(put("other".into()))]);
+                let own = vec![TxnOp::Put(own)];
+                let other = vec![TxnOp::Put(put("other".into()))];
                 let txn = Txn { compare: Vec::new(), success: own, failure: other };
                 (PermissionRequest::Forbidden, write(Command::Txn(txn)))
             }

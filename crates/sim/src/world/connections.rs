@@ -47,7 +47,9 @@ impl World {
 
     /// Sends a frame, or drops it if its connection is closed or full.
     pub(super) fn send_over(&mut self, route: FrameRoute, frame: Bytes) {
-        let (from, to, sent) = (route.from, route.to, route.sent);
+        let from = route.from;
+        let to = route.to;
+        let sent = route.sent;
         self.counts.frames += 1;
         let tcp_frame =
             TcpFrame { route, frame: frame.clone(), frame_events: FrameEvents::default() };
@@ -71,7 +73,8 @@ impl World {
 
     /// A link takes what it can.
     fn pump(&mut self, route: (usize, usize)) {
-        let (now, slow) = (self.now, self.net.late(route.0, route.1));
+        let now = self.now;
+        let slow = self.net.late(route.0, route.1);
         let (left, again) = self.tcp().pump(now, route, slow);
         for (at, TcpFrame { route, frame, .. }) in left {
             let frame_events =
@@ -91,8 +94,9 @@ impl World {
     /// Delivers an arriving frame, or schedules its retransmission.
     pub(super) fn on_tcp_frame(&mut self, tcp_frame: TcpFrame) {
         let FrameRoute { from, to, class, connection: number, .. } = tcp_frame.route;
-        let (now, frame_events, pause) =
-            (self.now, tcp_frame.frame_events, self.tcp().trip(from, to));
+        let now = self.now;
+        let frame_events = tcp_frame.frame_events;
+        let pause = self.tcp().trip(from, to);
         let passes = (self.net.passes(now, from, to), self.net.passes(now, to, from));
         let dead = !self.tcp().arrives(&tcp_frame.route);
         let (read, stalls) = self.tcp().on_arrival(tcp_frame, passes);
@@ -102,7 +106,8 @@ impl World {
         }
         if stalls {
             self.counts.held += 1;
-            let (key, pause) = ((from, to, class), pause + self.tcp().resend_after());
+            let key = (from, to, class);
+            let pause = pause + self.tcp().resend_after();
             self.queue(
                 pause,
                 WorldEvent::TcpEvent(TcpEvent::Resend { key, number, since: now, pause }),
@@ -131,7 +136,8 @@ impl World {
 
     /// The kernel sends again what was not acknowledged, and gives up after a while.
     fn on_resend(&mut self, key: ConnectionKey, number: u64, since: Time, pause: Duration) {
-        let (now, (from, to, _)) = (self.now, key);
+        let now = self.now;
+        let (from, to, _) = key;
         if !self.tcp().is_current(key, number) {
             return;
         }
@@ -203,7 +209,8 @@ impl World {
     }
 
     fn on_dial(&mut self, key: ConnectionKey, call: u64) {
-        let (now, (from, to, class)) = (self.now, key);
+        let now = self.now;
+        let (from, to, class) = key;
         if !self.tcp().is_dialling(key, call) || self.host(from).lane.is_none() {
             return;
         }
@@ -220,7 +227,8 @@ impl World {
     }
 
     fn on_opened(&mut self, key: ConnectionKey, call: u64) {
-        let (now, (from, to, _)) = (self.now, key);
+        let now = self.now;
+        let (from, to, _) = key;
         if !self.tcp().is_dialling(key, call) || self.host(from).lane.is_none() {
             return;
         }
@@ -269,7 +277,8 @@ impl World {
     }
 
     fn on_standby_handshake(&mut self, route: (usize, usize), attempt: u64) {
-        let (now, (from, to)) = (self.now, route);
+        let now = self.now;
+        let (from, to) = route;
         if !self.tcp().is_dialling_standby(route, attempt) {
             return;
         }
@@ -329,14 +338,16 @@ impl World {
     /// Connections over which nothing arrives are closed soon.
     pub(super) fn close_dead(&mut self, which: impl Fn(ConnectionKey) -> bool) {
         for key in self.tcp().dead().into_iter().filter(|key| which(*key)) {
-            let (wait, number) = (self.tcp().trip(key.0, key.1), self.tcp().number(key));
+            let wait = self.tcp().trip(key.0, key.1);
+            let number = self.tcp().number(key);
             self.queue(wait, WorldEvent::TcpEvent(TcpEvent::Closed { key, number }));
         }
     }
 
     /// Packets get through everywhere: what was lost is sent again soon.
     pub(super) fn resume_all(&mut self) {
-        let (since, pause) = (self.now, self.tcp().resend_after());
+        let since = self.now;
+        let pause = self.tcp().resend_after();
         for key in self.tcp().stalled() {
             let number = self.tcp().number(key);
             self.queue(pause, WorldEvent::TcpEvent(TcpEvent::Resend { key, number, since, pause }));

@@ -20,7 +20,8 @@ impl World {
     /// A node starts on what its disk holds. With a limit it crashes again
     /// after so many disk operations, if it needs as many.
     pub(crate) fn start(&mut self, node: usize, limit: Option<u64>) {
-        let (now, seed) = (self.now, self.prng.next());
+        let now = self.now;
+        let seed = self.prng.next();
         let host = self.host_mut(node);
         if host.lane.is_some() || host.wiped {
             return;
@@ -103,7 +104,8 @@ impl World {
     pub(crate) fn pause(&mut self, node: usize, span: Duration) {
         self.record_step(|| ScriptAction::Intervention(Intervention::Pause { node, span }));
         self.counts.pauses += 1;
-        let (now, until) = (self.now, self.now + span);
+        let now = self.now;
+        let until = self.now + span;
         self.timeline.add(|| TimelineEvent {
             end: Some(until),
             ..TimelineEvent::new(
@@ -145,7 +147,8 @@ impl World {
         self.record_step(|| {
             ScriptAction::Intervention(Intervention::DegradeDisk { node, disk_fault, span })
         });
-        let (now, until) = (self.now, self.now + span);
+        let now = self.now;
+        let until = self.now + span;
         let (count, content) = match disk_fault {
             DiskFault::Slow => (&mut self.counts.slow_disks, "its disk is slow"),
             DiskFault::Hung => (&mut self.counts.hung_disks, "its disk hangs"),
@@ -218,7 +221,8 @@ impl World {
 
     /// A new node starts on an empty machine, let in under this id.
     pub(crate) fn join(&mut self, node: usize, id: NodeId, members: &[Member]) {
-        let (now, cluster) = (self.now, self.host(0).cluster);
+        let now = self.now;
+        let cluster = self.host(0).cluster;
         self.host_mut(node).join(now, (cluster, id), members);
         self.trace.add(now, Traced::Join, &[node as u64, id.0], || {
             format!("join  {} as {id}", name(node))

@@ -41,7 +41,8 @@ impl World {
         self.counts.rollbacks += 1;
         self.record_event(EventKind::Disk, node, || "its disk goes back to an older copy".into());
         self.crash_now(node, Crash::Kill);
-        let (host, (disk, checkpoints)) = (self.host_mut(node), *copy);
+        let host = self.host_mut(node);
+        let (disk, checkpoints) = *copy;
         host.disk.restore(disk);
         host.checkpoints = checkpoints;
         host.checkpoints.rolled_back = true;

@@ -252,7 +252,8 @@ impl fmt::Display for Intervention {
             Self::Mend { .. } => f.write_str("a cut is mended"),
             Self::HangUp { one, other, class, notified } => {
                 let which = class.map_or("all".into(), |class| format!("{class:?}"));
-                let (one, other) = (name(*one), name(*other));
+                let one = name(*one);
+                let other = name(*other);
                 write!(f, "connections of {one} and {other} end ({which}), noticed by {notified:?}")
             }
             Self::Fill { node, .. } => write!(f, "the disk of {} is full", name(*node)),

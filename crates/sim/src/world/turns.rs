@@ -151,7 +151,8 @@ impl World {
 
     fn begin(&mut self, node: usize, process: u64, op: DiskOp, issuer: DiskIssuer) {
         self.counts.disk_ops += 1;
-        let (now, mut prng) = (self.now, self.prng.fork());
+        let now = self.now;
+        let mut prng = self.prng.fork();
         let host = self.host_mut(node);
         let reads = matches!(op, DiskOp::Read { .. });
         let begun = host.disk.begin(op, now, &mut prng);

@@ -69,8 +69,12 @@ struct HistoryBuilder {
 
 impl HistoryBuilder {
     fn op(&mut self, what: Operation, from: u64, to: u64, answer: Response) {
-        let (complete, outcome) = (Some(at(to)), Outcome::Ok(answer));
-        let (client, node, process, applied_then) = (0, 0, None, self.log.len());
+        let complete = Some(at(to));
+        let outcome = Outcome::Ok(answer);
+        let client = 0;
+        let node = 0;
+        let process = None;
+        let applied_then = self.log.len();
         let invoke = at(from);
         self.ops.push(Op { client, node, process, what, invoke, complete, applied_then, outcome });
     }
@@ -144,7 +148,8 @@ const LOST: usize = 13;
 
 fn good() -> Evidence {
     let mut scribe = HistoryBuilder::default();
-    let (k, all) = (KeyRange::One("k".into()), KeyRange::From("\0".into()));
+    let k = KeyRange::One("k".into());
+    let all = KeyRange::From("\0".into());
     let strict = Consistency::LINEARIZABLE;
     scribe.write(None, 10, Command::Put(put("k", "a")));
     scribe.write(None, 30, Command::Put(put("k", "b")));

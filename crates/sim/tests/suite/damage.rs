@@ -267,7 +267,8 @@ fn swap(it: &mut Evidence, prng: &mut Prng) -> bool {
         places.windows(2).filter(|two| two[0] + 1 == two[1]).map(|two| two[0]).collect();
     let Some(place) = prng.pick(&pairs).copied() else { return false };
     it.log.swap(place, place + 1);
-    let (one, two) = (it.log[place].clone(), it.log[place + 1].clone());
+    let one = it.log[place].clone();
+    let two = it.log[place + 1].clone();
     (it.log[place].at, it.log[place].entry.log_time) = (two.at, two.entry.log_time);
     (it.log[place + 1].at, it.log[place + 1].entry.log_time) = (one.at, one.entry.log_time);
     true
@@ -415,11 +416,14 @@ fn checkers_detect_mutations_of_a_valid_history() {
             report.evidence.expect("it was asked for")
         })
         .collect();
-    let (mut prng, mut out, mut missed) = (Prng::new(1), std::io::stdout(), Vec::new());
+    let mut prng = Prng::new(1);
+    let mut out = std::io::stdout();
+    let mut missed = Vec::new();
     writeln!(out, "damage that was seen, of {} tries each", TRIES * SEEDS.len() as u64)
         .expect("room");
     for EventKind { name, damage, unseen } in kinds() {
-        let (mut tried, mut seen) = (0, 0);
+        let mut tried = 0;
+        let mut seen = 0;
         for good in &runs {
             for _ in 0..TRIES {
                 let mut bad = good.clone();

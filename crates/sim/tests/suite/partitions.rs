@@ -49,9 +49,12 @@ fn shape(name: &str, nodes: usize) -> Totals {
     let text = scenario::text(name).expect("a named scenario");
     let mut scenario = Scenario::parse(text).expect("a scenario that can be read");
     scenario.name = name.into();
-    let (nodes, scenario, protocol) = (Some(nodes), Some(scenario), protocol());
+    let nodes = Some(nodes);
+    let scenario = Some(scenario);
+    let protocol = protocol();
     let options = Options { nodes, scenario, protocol, ..Options::default() };
-    let (range, sum) = (seeds(), Mutex::new(Totals::default()));
+    let range = seeds();
+    let sum = Mutex::new(Totals::default());
     let next = AtomicU64::new(range.start);
     let work = || {
         loop {
@@ -84,7 +87,8 @@ fn elections(percent: u64) -> String {
 #[ignore = "long"]
 fn partial_partitions_settle_on_a_stable_leader() {
     let mut out = std::io::stdout();
-    let (count, mut failed) = (seeds().count(), 0);
+    let count = seeds().count();
+    let mut failed = 0;
     let head = "| shape | nodes | seeds that settled | median | worst | terms with a leader |";
     writeln!(out, "\n{head}\n|---|---|---|---|---|---|").expect("a place to write to");
     for (name, sizes) in SHAPES {

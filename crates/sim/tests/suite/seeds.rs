@@ -81,7 +81,8 @@ fn cluster_makes_progress_when_the_leaders_disk_hangs() {
     let text = scenario::text("hung-disk").expect("a named scenario");
     let scenario = Some(Scenario::parse(text).expect("a scenario that can be read"));
     for (seed, nodes) in (0..6).zip([3, 5].into_iter().cycle()) {
-        let (scenario, nodes) = (scenario.clone(), Some(nodes));
+        let scenario = scenario.clone();
+        let nodes = Some(nodes);
         let report = run(Options { seed, scenario, nodes, ..Options::default() });
         assert!(report.passed() && report.counts.hung_disks == 1, "{report}");
     }
@@ -145,7 +146,9 @@ fn clients_of_some_runs_pipeline_on_connections_that_outlive_a_request() {
 #[ignore = "long"]
 fn a_recorded_script_gives_the_clients_the_same_outcomes() {
     let keep = Capture { steps: true, evidence: true, ..Capture::default() };
-    let (time, nodes, theme) = (Some(Duration::from_secs(1)), Some(3), Some(Theme::Mixed));
+    let time = Some(Duration::from_secs(1));
+    let nodes = Some(3);
+    let theme = Some(Theme::Mixed);
     for (seed, network) in (110..122).zip(Network::ALL.iter().copied().map(Some).cycle()) {
         let first = run(Options { seed, network, time, nodes, theme, keep, ..Options::default() });
         let second = run_script(seed, first.params.clone(), keep, first.steps.clone());

@@ -79,8 +79,8 @@ fn is_signed_by(certificate: &CertificateDer<'_>, issuer: &CertificateDer<'_>) -
     else {
         return false;
     };
-    let (key, signature) =
-        (&issuer.public_key().subject_public_key.data, &signed.signature_value.data);
+    let key = &issuer.public_key().subject_public_key.data;
+    let signature = &signed.signature_value.data;
     signed.issuer().as_raw() == issuer.subject().as_raw()
         && algorithms()
             .all

@@ -38,7 +38,8 @@ pub struct Options {
 impl Default for Options {
     /// A client that trusts the system's CAs.
     fn default() -> Self {
-        let (files, rules) = (Files::default(), Rules::default());
+        let files = Files::default();
+        let rules = Rules::default();
         Self { files, rules, role: Role::Client { verify: true } }
     }
 }

@@ -178,7 +178,9 @@ impl Security {
             let state = self.state();
             (state.contents.clone(), state.list_failures)
         };
-        let (mut contents, mut loaded, mut errors) = (before.clone(), None, Vec::new());
+        let mut contents = before.clone();
+        let mut loaded = None;
+        let mut errors = Vec::new();
         let mut list_failures = 0;
         for part in FilePart::ALL {
             let reloaded = self.options.files.read_part(part, contents.clone()).and_then(|next| {

@@ -164,7 +164,8 @@ impl Target {
         if !is_due {
             return;
         }
-        let (address, lookups) = (self.address().to_owned(), Arc::clone(&self.lookups));
+        let address = self.address().to_owned();
+        let lookups = Arc::clone(&self.lookups);
         let look_up = move || {
             let answer = address.to_socket_addrs().map(interleave);
             if answer.is_ok() && began.elapsed() > LOOKUP_SLOW {
@@ -197,7 +198,8 @@ impl Lookups {
 
 /// Lets IPv6 and IPv4 alternate, beginning with the resolver's first choice (RFC 8305, section 4).
 fn interleave(addresses: impl Iterator<Item = SocketAddr>) -> Vec<SocketAddr> {
-    let (mut v4, mut v6) = (0.., 0..);
+    let mut v4 = 0..;
+    let mut v6 = 0..;
     let rank = |it: SocketAddr| (if it.is_ipv4() { v4.next() } else { v6.next() }, it);
     let mut ranked: Vec<(Option<u32>, SocketAddr)> = addresses.map(rank).collect();
     ranked.sort_by_key(|(rank, _)| *rank);
@@ -206,7 +208,8 @@ fn interleave(addresses: impl Iterator<Item = SocketAddr>) -> Vec<SocketAddr> {
 
 /// Starts the next attempt after a delay, or as soon as one fails, and returns the first connection.
 async fn race(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
-    let (mut waiting, mut attempts) = (addresses.iter().copied(), JoinSet::new());
+    let mut waiting = addresses.iter().copied();
+    let mut attempts = JoinSet::new();
     let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
     loop {
         if let Some(address) = waiting.next() {

@@ -124,9 +124,11 @@ async fn a_client_that_offers_both_versions_of_http_gets_http2() {
 #[tokio::test]
 async fn mutual_tls_exposes_each_peers_common_name() {
     let home = Home::new("good");
-    let (a, b) = (home.node("a", LOCAL, YEAR), home.node("b", LOCAL, YEAR));
+    let a = home.node("a", LOCAL, YEAR);
+    let b = home.node("b", LOCAL, YEAR);
     let (near, far) = meet(&security(&a), &security(&b), LOCAL).await;
-    let (near, far) = (near.unwrap(), far.unwrap());
+    let near = near.unwrap();
+    let far = far.unwrap();
     let name = |stream: &Stream| stream.peer().unwrap().certificate().unwrap().common_name;
     assert_eq!((name(&near).as_deref(), name(&far).as_deref()), (Some("b"), Some("a")));
     assert!(far.peer().unwrap().covers(LOCAL) && !far.peer().unwrap().covers("127.0.0.2"));
@@ -158,10 +160,12 @@ async fn bad_certificate_is_explained_on_both_sides() {
     ] {
         let bad = security(bad);
         let (near, far) = meet(&bad, &strict, LOCAL).await;
-        let (near, far) = (near.unwrap_err(), far.unwrap_err());
+        let near = near.unwrap_err();
+        let far = far.unwrap_err();
         assert!(near.contains(there) && far.contains(here), "dials: {near}\naccepts: {far}");
         let (near, far) = meet(&strict, &bad, LOCAL).await;
-        let (near, far) = (near.unwrap_err(), far.unwrap_err());
+        let near = near.unwrap_err();
+        let far = far.unwrap_err();
         assert!(near.contains(here) && far.contains(there), "dials: {near}\naccepts: {far}");
     }
     let elsewhere = home.node("elsewhere", "10.0.0.1", YEAR);
@@ -222,7 +226,8 @@ async fn reload_applies_new_files_and_closes_only_revoked_connections() {
     };
     let list = revoke("other", None);
     fs::write(home.dir.join("crl.pem"), &list).unwrap();
-    let (good, bad) = (home.node("good", LOCAL, YEAR), home.node("bad", LOCAL, YEAR));
+    let good = home.node("good", LOCAL, YEAR);
+    let bad = home.node("bad", LOCAL, YEAR);
     let server = security(&server);
     tokio::spawn(Arc::clone(&server).keep_fresh());
     let good = meet(&security(&good), &server, LOCAL).await.1.unwrap();
@@ -273,7 +278,8 @@ fn certificate_and_key_file_errors_state_the_cause() {
 #[tokio::test]
 async fn nonblocking_writes_deliver_all_bytes_under_backpressure() {
     let home = Home::new("one-way");
-    let (a, b) = (home.node("a", LOCAL, YEAR), home.node("b", LOCAL, YEAR));
+    let a = home.node("a", LOCAL, YEAR);
+    let b = home.node("b", LOCAL, YEAR);
     let (near, far) = meet(&security(&a), &security(&b), LOCAL).await;
     let (mut receiving, sending) = near.unwrap().one_way();
     let mut far = far.unwrap();
@@ -334,7 +340,8 @@ async fn directly_trusted_certificate_is_checked_for_dates_purpose_and_revocatio
     let home = Home::new("itself");
     let expired = home.node("expired", LOCAL, Days { from: -9, until: -2 });
     let early = home.node("early", LOCAL, Days { from: 2, until: 9 });
-    let (good, revoked) = (home.node("good", LOCAL, YEAR), home.node("revoked", LOCAL, YEAR));
+    let good = home.node("good", LOCAL, YEAR);
+    let revoked = home.node("revoked", LOCAL, YEAR);
     home.write("client", &home.authority.issue("client", Purpose::Client, YEAR).unwrap());
     let client = home.options("client", Role::Peer);
     let read = |name| fs::read_to_string(home.dir.join(format!("{name}.crt"))).unwrap();
@@ -360,7 +367,8 @@ async fn directly_trusted_certificate_is_checked_for_dates_purpose_and_revocatio
 #[tokio::test]
 async fn a_revocation_closes_a_connection_whose_chain_no_longer_verifies() {
     let home = Home::new("gone");
-    let (mut server, client) = (home.node("server", LOCAL, YEAR), home.node("client", LOCAL, YEAR));
+    let mut server = home.node("server", LOCAL, YEAR);
+    let client = home.node("client", LOCAL, YEAR);
     server.files.revoked = Some(home.dir.join("crl.pem"));
     fs::write(home.dir.join("crl.pem"), home.authority.revoke_nothing().unwrap()).unwrap();
     let server = security(&server);
@@ -378,8 +386,8 @@ async fn a_revocation_closes_a_connection_whose_chain_no_longer_verifies() {
 fn intermediate(home: &Home, parent: &Issued, name: &str, subject: &str) -> (Issued, Options) {
     let parent_key = rcgen::KeyPair::from_pem(&parent.key).unwrap();
     let issuer = rcgen::Issuer::from_ca_cert_pem(&parent.certificate, parent_key).unwrap();
-    let (mut params, key) =
-        (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().unwrap());
+    let mut params = rcgen::CertificateParams::default();
+    let key = rcgen::KeyPair::generate().unwrap();
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     params.distinguished_name.push(rcgen::DnType::CommonName, subject);
     let certificate = params.signed_by(&key, &issuer).unwrap().pem();
@@ -399,7 +407,8 @@ async fn revoking_a_trusted_intermediate_ca_stops_all_that_it_has_signed() {
     let (successor, mut good) = intermediate(&home, &root, "good", "issuing");
     let trusted = [&below, &revoked, &successor, &root].map(|it| it.certificate.as_str());
     fs::write(home.dir.join("ca.crt"), trusted.concat()).unwrap();
-    let (root, list) = (Authority::load(&root).unwrap(), home.dir.join("crl.pem"));
+    let root = Authority::load(&root).unwrap();
+    let list = home.dir.join("crl.pem");
     fs::write(&list, root.revoke_nothing().unwrap()).unwrap();
     good.files.revoked = Some(list.clone());
     let good = security(&good);
@@ -430,7 +439,8 @@ async fn a_certificate_without_extended_key_usage_is_for_every_purpose() {
 #[tokio::test]
 async fn directly_trusted_certificate_is_rejected_without_its_private_key() {
     let home = Home::new("stolen");
-    let (node, _) = (home.node("node", LOCAL, YEAR), home.node("thief", LOCAL, YEAR));
+    let node = home.node("node", LOCAL, YEAR);
+    let _ = home.node("thief", LOCAL, YEAR);
     let trusted = CertificateDer::from_pem_file(home.dir.join("node.crt")).unwrap();
     fs::copy(home.dir.join("node.crt"), home.dir.join("ca.crt")).unwrap();
     let node = security(&node);

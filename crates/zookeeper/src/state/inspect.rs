@@ -30,7 +30,8 @@ impl Data {
         let name = from.split(|byte| *byte == b'/').next().unwrap_or_default();
         let rest = self.znodes.iter_from(&[&start.bytes()[..], name].concat().into());
         let rest = rest.map(|it| &it.path).skip_while(|it| it.is_root());
-        let (mut children, mut bytes) = (Vec::new(), 0);
+        let mut children = Vec::new();
+        let mut bytes = 0;
         for child in rest.take_while(|it| it.parts().0 == start.parts().0) {
             let name = child.name();
             if children.len() == CHILDREN_MAX || bytes >= PAGE_BYTES_MAX {
@@ -51,7 +52,8 @@ impl Data {
         caller: &[Identity],
     ) -> Outcome {
         let may_read = |path: &Path| self.find(path, caller, READ).is_ok();
-        let (mut sessions, mut bytes) = (Vec::new(), 0);
+        let mut sessions = Vec::new();
+        let mut bytes = 0;
         for &Session { id, timeout_ms, .. } in self.sessions.iter_from(&from) {
             if sessions.len() as u64 == sessions_max {
                 return Outcome::SessionPage { sessions, next: Some(id) };

@@ -120,15 +120,14 @@ impl Default for Data {
 
 impl Data {
     fn empty(zxid: Revision) -> Self {
-        let (znodes, timers, sessions, ended) = Default::default();
         Self {
             zxid,
-            znodes,
-            timers,
-            sessions,
+            znodes: Default::default(),
+            timers: Default::default(),
+            sessions: Default::default(),
             sessions_digest: 0,
             sources: Sources::default(),
-            ended,
+            ended: Default::default(),
             history: History::after(zxid),
         }
     }
@@ -231,7 +230,8 @@ impl Data {
                 source,
             }
         };
-        let (id, timeout_ms) = (session.id, session.timeout_ms);
+        let id = session.id;
+        let timeout_ms = session.timeout_ms;
         self.set_session(id, Some(session));
         self.record(Event::Detached { id }, &"/".into());
         Ok(Outcome::Connected { id, timeout_ms })
@@ -270,7 +270,8 @@ impl Data {
 
     /// Deletes the ephemeral znodes of ended sessions. They take turns, so a large one delays no other.
     fn delete_ephemerals(&mut self, log_time: u64) -> Outcome {
-        let (end, mut last) = (self.history.bytes() + TRANSACTION_BYTES_MAX, i64::MIN);
+        let end = self.history.bytes() + TRANSACTION_BYTES_MAX;
+        let mut last = i64::MIN;
         for _ in 0..EPHEMERALS_PER_ENTRY_MAX {
             let next = self.ended.range((Excluded(last), Unbounded)).next().or(self.ended.first());
             let Some(&id) = next.filter(|_| self.history.bytes() <= end) else { break };

@@ -41,8 +41,9 @@ impl Checkpoint for Data {
     type Partial = Partial;
 
     fn freeze(&self) -> Self {
-        let (znodes, timers, sessions) =
-            (self.znodes.clone(), self.timers.clone(), self.sessions.clone());
+        let znodes = self.znodes.clone();
+        let timers = self.timers.clone();
+        let sessions = self.sessions.clone();
         Self {
             znodes,
             timers,
@@ -115,7 +116,8 @@ impl Partial {
     }
 
     fn add_znode(&mut self, read: &Znode) -> Result<(), SnapshotError> {
-        let (Self(data, last), path) = (self, read.path.detached());
+        let Self(data, last) = self;
+        let path = read.path.detached();
         refuse_if(last.as_ref().is_some_and(|(last, _)| *last >= path), "a znode is out of order")?;
         let has_parent = path.is_root() || data.znodes.get(&path.parent()).is_some();
         refuse_if(!path.is_legal() || !has_parent, "a znode has an illegal path or no parent")?;

@@ -165,7 +165,8 @@ impl Data {
         self.check_quota(path, 1, data.map_or(0, <[u8]>::len))?;
 
         let mut new = Znode { mode, ..Znode::new(path, acls, Some(&parent.acls)) }.with_data(data);
-        let (zxid, stat) = (self.next_zxid(), &mut new.stat);
+        let zxid = self.next_zxid();
+        let stat = &mut new.stat;
         (stat.czxid, stat.mzxid, stat.pzxid) = (zxid, zxid, zxid);
         (stat.ctime, stat.mtime) = (context.time_ms, context.time_ms);
         stat.ephemeral_owner = if mode == Mode::Ephemeral { context.session.id } else { 0 };
@@ -199,7 +200,8 @@ impl Data {
     }
 
     fn update(&mut self, new: Znode, event: Event) -> Outcome {
-        let (path, stat) = (new.path.clone(), new.stat);
+        let path = new.path.clone();
+        let stat = new.stat;
         self.znodes.set(&path, Some(new));
         self.record(event, &path);
         Outcome::Stat { stat }
@@ -241,7 +243,8 @@ mod tests {
 
     #[test]
     fn versions_wrap_around_and_sequence_numbers_fail_on_overflow() {
-        let (mut data, root) = (Data::default(), Path::from("/"));
+        let mut data = Data::default();
+        let root = Path::from("/");
         let secret = Bytes::new();
         data.execute(
             &Command::Connect { id: 0, secret, timeout_ms: 1, seen: 0, source: 0 },
@@ -254,7 +257,8 @@ mod tests {
         data.znodes.set(&root, Some(old));
         let acls: Acls = [Acl::world(permission::ALL)].into();
         let create = |is_sequential| {
-            let (path, acls) = ("/n".into(), acls.clone());
+            let path = "/n".into();
+            let acls = acls.clone();
             Op::Create { path, data: None, acls, mode: Mode::Persistent, is_sequential }
         };
         let session = Attachment { id: 1, owner: Revision(1) };

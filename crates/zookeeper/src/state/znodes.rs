@@ -114,7 +114,9 @@ impl Item for Indexed {
 impl Znode {
     /// A znode without data. `like` is an ACL that it shares if the two are equal.
     pub(super) fn new(path: &Path, acls: &[Acl], like: Option<&Acls>) -> Self {
-        let (path, acls, stat) = (path.detached(), own_acls(acls, like), Stat::default());
+        let path = path.detached();
+        let acls = own_acls(acls, like);
+        let stat = Stat::default();
         Self {
             path,
             data: None,

@@ -64,12 +64,14 @@ impl Tree {
     }
 
     fn apply(&mut self, command: &Command) -> Response {
-        let (index, body) = (self.machine.applied().next(), self.machine.encode_own(command));
+        let index = self.machine.applied().next();
+        let body = self.machine.encode_own(command);
         self.machine.apply(index, 0, &body, &|| true).unwrap().unwrap().unwrap()
     }
 
     fn write(&mut self, ops: Vec<Op>) -> Response {
-        let (session, credentials) = (self.session, self.credentials.clone().into());
+        let session = self.session;
+        let credentials = self.credentials.clone().into();
         self.apply(&Command::Write { session, credentials, time_ms: 7, transactions: vec![ops] })
     }
 
@@ -86,7 +88,8 @@ impl Tree {
     }
 
     fn restored(&self) -> Machine {
-        let (mut frozen, mut restore) = (Frozen::of(&self.machine), Restore::new(KeyspaceId(2)));
+        let mut frozen = Frozen::of(&self.machine);
+        let mut restore = Restore::new(KeyspaceId(2));
         while let Some(chunk) = frozen.next_chunk() {
             restore.add(&chunk).unwrap();
         }
@@ -97,7 +100,8 @@ impl Tree {
 #[test]
 fn an_operation_fails_with_the_first_error_in_zookeepers_order() {
     let mut tree = Tree::new();
-    let (open, closed) = (Acl::world(ALL), Acl::world(READ));
+    let open = Acl::world(ALL);
+    let closed = Acl::world(READ);
     tree.write(vec![create("/a"), create("/a/b"), create_with("/e", Mode::Ephemeral, open)]);
     tree.write(vec![create_with("/closed", Mode::Persistent, closed)]);
     for (op, code) in [
@@ -123,7 +127,8 @@ fn an_operation_fails_with_the_first_error_in_zookeepers_order() {
 fn failed_multi_changes_nothing_and_only_creates_advance_sequence_numbers() {
     let mut tree = Tree::new();
     tree.write(vec![create("/q"), create("/q/n-"), delete("/q/n-0000000000", 0)]);
-    let (hash, next) = (tree.machine.hash(), tree.machine.revision().next());
+    let hash = tree.machine.hash();
+    let next = tree.machine.revision().next();
     let failed = tree.write(vec![create("/q/n-"), delete("/x", -1), create("/y")]);
     assert_eq!(
         failed.replies[0].outcomes,
@@ -227,9 +232,12 @@ fn each_watch_kind_gets_its_events_except_for_unreadable_znodes() {
         ),
         (watch(WatchKind::Recursive), "Created /a/b,Data /a,Deleted /a/b,Deleted /a"),
     ] {
-        let (mut tree, mut watches, mut events) = (Tree::new(), Watches::default(), Vec::new());
+        let mut tree = Tree::new();
+        let mut watches = Watches::default();
+        let mut events = Vec::new();
         tree.write(vec![create("/a")]);
-        let (query, from) = (tree.query(read), tree.machine.revision().next());
+        let query = tree.query(read);
+        let from = tree.machine.revision().next();
         watches.on_read(ConnectionId(1), &query, &mut tree.machine.query(&query));
         let secret = create_with("/a/secret", Mode::Persistent, Acl::world(ALL - READ));
         tree.write(vec![
@@ -283,7 +291,8 @@ fn the_changes_of_one_zxid_are_bounded_in_bytes() {
         (0..4).for_each(|_| assert_eq!(tree.write(vec![large(mode); 1000]).failure(), None));
         let mut command = Command::Close { session: tree.session };
         while tree.machine.summary().keys > 4 {
-            let (index, from) = (tree.machine.applied().next(), tree.machine.revision().next());
+            let index = tree.machine.applied().next();
+            let from = tree.machine.revision().next();
             let body = tree.machine.encode_own(&std::mem::replace(&mut command, Command::Clean));
             tree.machine.apply(index, 1000, &body, &|| true).unwrap().unwrap();
             let bytes: u64 = tree.machine.changes_since(from).unwrap().map(|it| it.bytes()).sum();

@@ -25,7 +25,8 @@ pub(super) struct Fixture {
 impl Fixture {
     /// A session that has received these settings.
     pub(super) fn new(settings: &[(u16, u32)]) -> Self {
-        let (session, input) = (Session::new("localhost:2379", None), Input::new());
+        let session = Session::new("localhost:2379", None);
+        let input = Input::new();
         let mut fixture = Self { session, input, ended: Vec::new(), began: 0 };
         assert_eq!(fixture.receive(&self::settings(settings)), Ok(()));
         let sent_frames = fixture.sent_frames();

@@ -9,9 +9,11 @@ fn frames(random: &mut Prng) -> Vec<u8> {
     let stream = |random: &mut Prng| u32::try_from(random.below(12)).unwrap();
     let mut all = Vec::new();
     for _ in 0..random.below(12) {
-        let (at, by) = (stream(random), u32::try_from(random.below(1 << 31)).unwrap());
+        let at = stream(random);
+        let by = u32::try_from(random.below(1 << 31)).unwrap();
         let noise: Vec<u8> = (0..random.below(40)).map(|_| random.below(256) as u8).collect();
-        let (kind, flags) = (random.below(11) as u8, random.below(256) as u8);
+        let kind = random.below(11) as u8;
+        let flags = random.below(256) as u8;
         all.extend(match random.below(8) {
             0 => settings(&[(random.below(7) as u16, by)]),
             1 => window(at, by >> random.below(32)),
@@ -27,7 +29,9 @@ fn frames(random: &mut Prng) -> Vec<u8> {
 
 #[test]
 fn random_frames_never_cause_a_panic() {
-    let (mut taken, mut refused, mut answered) = (0, 0, 0);
+    let mut taken = 0;
+    let mut refused = 0;
+    let mut answered = 0;
     for seed in 0..3000 {
         let mut random = Prng::new(seed);
         let mut fixture = Fixture::new(&[(4, u32::try_from(random.below(20)).unwrap())]);

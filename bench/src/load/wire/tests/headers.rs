@@ -34,7 +34,8 @@ fn read(requests: &mut Requests, server: &mut Decoder<'_>, method: Method) -> us
 
 #[test]
 fn fields_are_sent_as_literals_once() {
-    let (mut requests, mut server) = (Requests::new("localhost:2379", None), Decoder::new());
+    let mut requests = Requests::new("localhost:2379", None);
+    let mut server = Decoder::new();
     for round in 0..3 {
         for method in [ALL, [Method::Txn, Method::Put, Method::Status, Method::Range]].concat() {
             let length = read(&mut requests, &mut server, method);
@@ -59,7 +60,8 @@ fn keyspace_header_is_sent_last_and_then_indexed() {
 #[test]
 fn server_without_an_hpack_table_gets_only_literals() {
     for known in [0, 3] {
-        let (mut requests, mut server) = (Requests::new("localhost:2379", None), Decoder::new());
+        let mut requests = Requests::new("localhost:2379", None);
+        let mut server = Decoder::new();
         for method in ALL.into_iter().take(known) {
             let _ = read(&mut requests, &mut server, method);
         }

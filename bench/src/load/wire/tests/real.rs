@@ -34,7 +34,8 @@ async fn echo(request: Request<h2::RecvStream>, mut respond: SendResponse<Bytes>
     assert_eq!(headers["te"], "trailers");
     assert_eq!(headers["content-type"], "application/grpc");
     let path = Bytes::copy_from_slice(request.uri().path().as_bytes());
-    let (mut stream, mut body) = (request.into_body(), BytesMut::from(path.as_ref()));
+    let mut stream = request.into_body();
+    let mut body = BytesMut::from(path.as_ref());
     while let Some(Ok(piece)) = stream.data().await {
         stream.flow_control().release_capacity(piece.len()).expect("what advance");
         body.extend_from_slice(&piece);
@@ -78,7 +79,8 @@ async fn run(address: &str, count: u64, size: usize) {
     let mut connection = Connection::dial(address, None).await.expect("a server");
     let body = |key: u64| Bytes::from(key.to_be_bytes().repeat(size.div_ceil(8)));
     let of = |key: u64| CALLS[usize::try_from(key % 3).unwrap()];
-    let (mut begun, mut ended) = (0, 0);
+    let mut begun = 0;
+    let mut ended = 0;
     poll_fn(|cx| {
         let received = connection.receive(cx, |_, info, response| {
             let wanted = [of(info.key).1.as_bytes(), &body(info.key)].concat();

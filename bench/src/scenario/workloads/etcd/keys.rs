@@ -83,7 +83,8 @@ pub(super) fn gets_of_one_client(flags: &Flags, side: &mut Side) -> Result<Sampl
 }
 
 async fn measure_puts(side: &Side, clients: &Clients) -> Result<(Timing, f64)> {
-    let (value, newest) = (value(clients.plan.val_size, false), Cell::new(0));
+    let value = value(clients.plan.val_size, false);
+    let newest = Cell::new(0);
     measure_writes(side, clients, 200, async |Turn { channel, number, .. }| {
         let before = newest.get();
         let revision = channel.put(&put(scattered(number, clients.plan.keys), &value)).await?;
@@ -107,7 +108,8 @@ async fn measure_gets(clients: &Clients) -> Result<Timing> {
 
 pub(super) fn transactions(flags: &Flags, side: &mut Side) -> Result<Sample> {
     with_clients(flags, side, "--clients 16 --conns 16", async |clients| {
-        let (value, keys) = (value(clients.plan.val_size, false), clients.plan.keys);
+        let value = value(clients.plan.val_size, false);
+        let keys = clients.plan.keys;
         let write = async |Turn { channel, number, .. }: Turn<'_>| {
             // Consecutive numbers are scattered to different keys, which a transaction requires.
             let numbers = number * PUTS_PER_TXN..(number + 1) * PUTS_PER_TXN;

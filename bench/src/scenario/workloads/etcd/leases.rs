@@ -41,7 +41,8 @@ pub(super) fn keep_alives(flags: &Flags, side: &mut Side) -> Result<Sample> {
 /// Each client takes the lock of the Lock service, makes a put, and releases the lock.
 pub(super) fn contended_lock(flags: &Flags, side: &mut Side) -> Result<Sample> {
     with_clients(flags, side, &format!("--clients {CONTENDERS} --conns 16"), async |clients| {
-        let (leases, is_held) = (Leases::grant(clients).await?, Cell::new(false));
+        let leases = Leases::grant(clients).await?;
+        let is_held = Cell::new(false);
         let write = put(0, &value(clients.plan.val_size, false));
         let hold = async |turn: Turn<'_>| {
             let lock = LockRequest { name: "lock".into(), lease: leases.of(turn)? };

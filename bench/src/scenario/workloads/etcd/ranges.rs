@@ -38,7 +38,8 @@ fn lists(flags: &Flags, side: &Side, limit: i64, how: &str) -> Result<Sample> {
         clients.fill().await?;
         let keys: Vec<_> = (0..clients.plan.keys).map(key).collect();
         let list = async |Turn { channel, .. }: Turn<'_>| {
-            let (mut request, mut expected) = (RangeRequest { limit, ..all_keys() }, keys.iter());
+            let mut request = RangeRequest { limit, ..all_keys() };
+            let mut expected = keys.iter();
             loop {
                 let page = channel.call(&request).await?;
                 let is_right = page.kvs.iter().all(|it| {
@@ -106,7 +107,8 @@ pub(super) fn compaction(flags: &Flags, side: &mut Side) -> Result<Sample> {
         for _ in 0..VERSIONS {
             clients.fill().await?;
         }
-        let (channel, keys) = (clients.channel()?, clients.plan.keys);
+        let channel = clients.channel()?;
+        let keys = clients.plan.keys;
         let revision = check_count(channel, keys).await?;
         sleep(SETTLE).await;
         let request = CompactionRequest { revision, physical: true };

@@ -26,7 +26,8 @@ pub(super) fn swaps(flags: &Flags, side: &mut Side) -> Result<Sample> {
     with_clients(flags, side, "", async |clients| {
         let mut events = Events::open(&clients.plan, &[prefix(PREFIX)]).await?;
         let value = value(clients.plan.val_size, false);
-        let (known, written) = (RefCell::new(BTreeMap::new()), RefCell::new(Vec::new()));
+        let known = RefCell::new(BTreeMap::new());
+        let written = RefCell::new(Vec::new());
         let swap = async |Turn { channel, client, .. }: Turn<'_>| {
             let seen = known.borrow().get(&client).copied().unwrap_or(0);
             let response = channel.call(&compare_and_swap(client, seen, &value)).await?;
@@ -64,7 +65,8 @@ pub(super) fn many_prefixes(flags: &Flags, side: &mut Side) -> Result<Sample> {
 }
 
 pub(super) fn one_key(flags: &Flags, side: &mut Side) -> Result<Sample> {
-    let (watch, watches) = (watch_of(0, 0), flags.keys(100)?);
+    let watch = watch_of(0, 0);
+    let watches = flags.keys(100)?;
     let all = vec![watch; watches as usize];
     let timing = put_and_receive(flags, side, &all, |_| key(0), all.len())?;
     Ok(Sample::latency(
@@ -125,7 +127,8 @@ pub(super) fn history_of_keys(flags: &Flags, side: &mut Side) -> Result<Sample> 
 /// Returns the revision and the key's number of each put, in order.
 fn write_history(flags: &Flags, side: &Side) -> Result<Vec<(i64, u64)>> {
     with_clients(flags, side, "", async |clients: &Clients| {
-        let (value, history) = (value(clients.plan.val_size, false), RefCell::new(Vec::new()));
+        let value = value(clients.plan.val_size, false);
+        let history = RefCell::new(Vec::new());
         let write = async |Turn { channel, number, .. }: Turn<'_>| {
             let revision = channel.put(&put(number % HISTORY_KEYS, &value)).await?;
             history.borrow_mut().push((revision, number % HISTORY_KEYS));

@@ -116,7 +116,8 @@ pub(super) fn bootstrap(request: &Request) -> Checked<Call> {
 }
 
 pub(super) fn set_token(request: &Request) -> Checked<Call> {
-    let (fields, is_update) = (request.fields()?, !request.name.is_empty());
+    let fields = request.fields()?;
+    let is_update = !request.name.is_empty();
     fields.refuse(
         &["Roles", "TemplatedPolicies", "Rules"],
         "ACL roles, templates and legacy rules",
@@ -186,7 +187,8 @@ pub(super) fn delete_token(request: &Request) -> Checked<Call> {
 
 pub(super) fn set_policy(request: &Request) -> Checked<Call> {
     let fields = request.fields()?;
-    let (name, text) = (fields.text("Name")?, fields.text("Rules")?);
+    let name = fields.text("Name")?;
+    let text = fields.text("Rules")?;
     if !(1..=128).contains(&name.len())
         || !name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it))
     {

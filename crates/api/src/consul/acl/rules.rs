@@ -26,7 +26,8 @@ const DEPTH_MAX: usize = 3;
 
 /// The rules, or what is wrong with them.
 pub(super) fn parse(text: &str) -> Result<Vec<Rule>, String> {
-    let (mut rules, mut bytes) = (Vec::new(), 0);
+    let mut rules = Vec::new();
+    let mut bytes = 0;
     read(text, &mut |path, value| {
         // Each value of a block gets a copy of the block's name.
         bytes += path.get(1).map_or(0, String::len);
@@ -67,7 +68,9 @@ fn rule(path: &[String], value: &str) -> Result<Option<Rule>, String> {
 /// repeated in both.
 fn read(mut text: &str, add: &mut Add) -> Result<(), String> {
     // The words so far, and for each open block how many of them lead to it.
-    let (mut path, mut blocks, mut expects_value) = (Vec::new(), Vec::new(), false);
+    let mut path = Vec::new();
+    let mut blocks = Vec::new();
+    let mut expects_value = false;
     loop {
         text = skip_blanks(text);
         let own = blocks.last().copied().unwrap_or(0);

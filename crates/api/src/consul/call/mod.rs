@@ -138,7 +138,8 @@ impl Cluster {
 impl Default for Settings {
     /// Consul's defaults.
     fn default() -> Self {
-        let (datacenter, domain) = ("dc1".into(), "consul".into());
+        let datacenter = "dc1".into();
+        let domain = "consul".into();
         Self {
             datacenter,
             domain,

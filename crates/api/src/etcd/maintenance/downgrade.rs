@@ -22,7 +22,8 @@ pub fn downgrade(request: &wire::DowngradeRequest) -> Status {
 /// (major, minor) of "3.4" or "3.4.1".
 fn minor(version: &str) -> Option<(u32, u32)> {
     let mut numbers = version.split('.').map(number);
-    let (major, minor) = (numbers.next()??, numbers.next()??);
+    let major = numbers.next()??;
+    let minor = numbers.next()??;
     let patch = numbers.next();
     (patch != Some(None) && numbers.next().is_none()).then_some((major, minor))
 }

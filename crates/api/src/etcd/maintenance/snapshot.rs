@@ -80,7 +80,8 @@ mod tests {
             let mut expected = Sha256::new();
             expected.update(&file);
             assert_eq!((&sum.blob[..], sum.remaining_bytes), (&expected.finalize()[..], 0));
-            let (mut whole, mut left) = (Vec::new(), size);
+            let mut whole = Vec::new();
+            let mut left = size;
             for response in &responses {
                 assert!((1..=BLOB_BYTES_MAX).contains(&response.blob.len()));
                 left -= response.blob.len();

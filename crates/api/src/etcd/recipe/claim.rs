@@ -91,7 +91,9 @@ impl Claim {
     pub(super) fn new(name: &[u8], value: &[u8], lease: i64, lost: Status) -> Result<Self, Status> {
         check_size(&[name, value])?;
         let [name, value] = [name, value].map(Bytes::copy_from_slice);
-        let (own, step, request) = (lease == 0, ClaimStep::Lease, LastRequest::default());
+        let own = lease == 0;
+        let step = ClaimStep::Lease;
+        let request = LastRequest::default();
         Ok(Self { name, value, lease, own, lost, position: None, step, request })
     }
 
@@ -202,7 +204,9 @@ impl Claim {
     }
 
     fn won(&self, position: QueuePosition, revision: Revision) -> Next<Won> {
-        let (name, created, lease) = (self.name.clone(), position.created, self.lease);
+        let name = self.name.clone();
+        let created = position.created;
+        let lease = self.lease;
         Next::End(Ok(Won { name, key: self.key(), created, lease, revision }))
     }
 

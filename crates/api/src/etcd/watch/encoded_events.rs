@@ -30,7 +30,8 @@ impl EncodedEvents {
     #[must_use]
     pub fn new(changes: &[Changes]) -> Self {
         let non_empty = changes.iter().filter(|changes| !changes.changes.is_empty());
-        let (mut bytes, mut ends) = (Vec::new(), Vec::new());
+        let mut bytes = Vec::new();
+        let mut ends = Vec::new();
         for Changes { revision, changes } in non_empty {
             let events = changes.iter().map(event);
             events.for_each(|event| encoding::message::encode(EVENTS, &event, &mut bytes));

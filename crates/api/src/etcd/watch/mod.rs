@@ -223,8 +223,9 @@ impl WatchStream {
         self.pending_progress = None;
         let key = new_key();
         let watch = StreamWatch::new(key, &create, from);
-        let (no_put, no_delete, want_previous) =
-            (watch.no_put, watch.no_delete, watch.want_previous);
+        let no_put = watch.no_put;
+        let no_delete = watch.no_delete;
+        let want_previous = watch.want_previous;
         self.bytes += watch.bytes;
         self.watches.insert(id, watch);
         self.ids.insert(key, id);

@@ -30,9 +30,12 @@ impl Handshake {
         settings: &Settings,
         peer: &Peer,
     ) -> Result<Self, Code> {
-        let (_version, seen, asked, id) =
-            (input.int()?, input.long()?, input.int()?, input.long()?);
-        let (sent, accepts_read_only) = (input.string()?, input.boolean().ok());
+        let _version = input.int()?;
+        let seen = input.long()?;
+        let asked = input.int()?;
+        let id = input.long()?;
+        let sent = input.string()?;
+        let accepts_read_only = input.boolean().ok();
         let asked = Duration::from_millis(asked.try_into().unwrap_or(0));
         let timeout = asked.max(settings.session_timeout_min).min(settings.session_timeout_max);
         let timeout_ms = timeout.as_millis().min(i32::MAX as u128) as u64;

@@ -41,7 +41,9 @@ impl Identities {
         settings: &Settings,
         input: &mut Input,
     ) -> Result<Option<Login>, Code> {
-        let (_kind, scheme, secret) = (input.int()?, input.string()?, input.string()?);
+        let _kind = input.int()?;
+        let scheme = input.string()?;
+        let secret = input.string()?;
         match &scheme[..] {
             b"digest" => {
                 self.add(settings, auth::digest(&secret))?;
@@ -93,7 +95,8 @@ impl Identities {
         // Hashes are compared, so that the time of the comparison tells nothing.
         let is_super =
             supers.iter().any(|it| content_id(it.as_bytes()) == content_id(&identity.id));
-        let (mut all, length) = (self.all.to_vec(), identity.id.len());
+        let mut all = self.all.to_vec();
+        let length = identity.id.len();
         let new = [
             is_super.then_some(Identity { scheme: Scheme::Super, id: Bytes::new() }),
             Some(identity),

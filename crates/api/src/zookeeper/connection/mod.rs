@@ -109,7 +109,8 @@ impl Connection {
         frame: Bytes,
         time_ms: i64,
     ) -> Result<(Step, Option<Login>), Disconnect> {
-        let (mut input, mut login) = (Input(frame), None);
+        let mut input = Input(frame);
+        let mut login = None;
         if let Phase::New(peer) = &self.phase {
             let handshake = Handshake::decode(&mut input, &self.settings, peer)
                 .map_err(|_| Disconnect("the connect request is malformed"))?;
@@ -149,7 +150,8 @@ impl Connection {
     }
 
     fn set_watches(&mut self, xid: i32, mut list: WatchList) -> (Step, Expected) {
-        let (reads, is_last) = (list.take_part(), list.is_empty());
+        let reads = list.take_part();
+        let is_last = list.is_empty();
         self.watches = (!is_last).then_some((xid, list));
         (self.read(reads), Expected::Watches { is_last })
     }
@@ -177,7 +179,8 @@ impl Connection {
         input: &mut Input,
         time_ms: i64,
     ) -> Result<(Step, Expected), Code> {
-        let (credentials, mut acl_bytes) = (&self.identities.all[..], 0);
+        let credentials = &self.identities.all[..];
+        let mut acl_bytes = 0;
         let mut op = |input: &mut Input, part| {
             let mut decoder = Decoder { input, credentials, acl_bytes, is_multi: opcode == MULTI };
             decoder.op(part).inspect(|_| acl_bytes = decoder.acl_bytes)
@@ -239,8 +242,8 @@ impl Connection {
     }
 
     fn write(&self, ops: Vec<Op>, time_ms: i64) -> Result<Step, Code> {
-        let (session, credentials) =
-            (self.session().ok_or(Code::NotReadOnly)?, self.identities.all.clone());
+        let session = self.session().ok_or(Code::NotReadOnly)?;
+        let credentials = self.identities.all.clone();
         Ok(Step::Write(Command::Write {
             session,
             credentials,

@@ -21,10 +21,12 @@ pub(super) struct WatchList {
 impl WatchList {
     /// Checks the whole request, so that a malformed one sets no watch.
     pub(super) fn decode(input: &mut Input, opcode: i32) -> Result<Self, Code> {
-        let (since, mut lists) = (input.long()?, VecDeque::new());
+        let since = input.long()?;
+        let mut lists = VecDeque::new();
         let kinds = [Data, Exists, Children, Persistent, Recursive];
         for kind in kinds.into_iter().take(if opcode == SET_WATCHES2 { 5 } else { 3 }) {
-            let (count, paths) = (input.int()?, Input(input.0.clone()));
+            let count = input.int()?;
+            let paths = Input(input.0.clone());
             (0..count).try_for_each(|_| input.buffer().map(drop))?;
             lists.extend((count > 0).then_some((kind, count, paths)));
         }
@@ -40,7 +42,8 @@ impl WatchList {
         while reads.len() < PART_WATCHES_MAX
             && let Some((kind, count, paths)) = self.lists.front_mut()
         {
-            let (kind, since) = (*kind, self.since);
+            let kind = *kind;
+            let since = self.since;
             reads.extend(paths.path().map(|path| Read::Watch { path, kind, since }));
             *count -= 1;
             if *count == 0 {

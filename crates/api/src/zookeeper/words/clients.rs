@@ -73,7 +73,8 @@ impl ClientStats {
     /// The counters of a connection that is opened at this Unix time.
     #[must_use]
     pub fn new(from: SocketAddr, opened_ms: u64) -> Self {
-        let (traffic, pending) = (Traffic::default(), VecDeque::new());
+        let traffic = Traffic::default();
+        let pending = VecDeque::new();
         let report =
             ClientReport { from, opened_ms, session: None, outstanding: 0, traffic, last: None };
         Self { report, contribution: traffic, pending, is_new: true }
@@ -95,7 +96,8 @@ impl ClientStats {
     /// Counts the response to the oldest request; `None` if that was refused.
     pub fn on_response(&mut self, response: Option<&Response>, now: Time) {
         let Some((operation, xid, begun)) = self.pending.pop_front() else { return };
-        let (latency, reply) = (now.since(begun), response.and_then(|it| it.replies.last()));
+        let latency = now.since(begun);
+        let reply = response.and_then(|it| it.replies.last());
         self.count(&Traffic {
             received: 0,
             sent: 1,

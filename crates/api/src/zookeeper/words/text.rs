@@ -58,7 +58,8 @@ fn conf(settings: &Settings, port: u16) -> String {
 
 fn srvr(report: &Report, (mode, keyspace): (&str, KeyspaceReport), clients: &str) -> String {
     let Report { traffic, connections, outstanding, .. } = report;
-    let ([min, mean, max], KeyspaceReport { zxid, znodes, .. }) = (traffic.latencies(), keyspace);
+    let [min, mean, max] = traffic.latencies();
+    let KeyspaceReport { zxid, znodes, .. } = keyspace;
     format!(
         "Zookeeper version: {VERSION}\n{clients}Latency min/avg/max: {}/{}/{}\nReceived: {}\nSent: {}\n\
          Connections: {connections}\nOutstanding: {outstanding}\nZxid: {zxid:#x}\nMode: {mode}\nNode count: {znodes}\n",
@@ -83,7 +84,8 @@ fn mntr(report: &Report, mode: &str) -> String {
 fn clients(report: &Report, has_sessions: bool) -> String {
     let line = |it: &ClientReport| {
         let ClientReport { from, outstanding, traffic, .. } = it;
-        let (received, sent) = (traffic.received, traffic.sent);
+        let received = traffic.received;
+        let sent = traffic.sent;
         let session = session_of(it).filter(|_| has_sessions).unwrap_or_default();
         format!(" /{from}[1](queued={outstanding},recved={received},sent={sent}{session})\n")
     };
@@ -92,9 +94,12 @@ fn clients(report: &Report, has_sessions: bool) -> String {
 }
 
 fn session_of(client: &ClientReport) -> Option<String> {
-    let ((id, timeout_ms), opened_ms) = (client.session?, client.opened_ms);
+    let (id, timeout_ms) = client.session?;
+    let opened_ms = client.opened_ms;
     let [min, mean, max] = client.traffic.latencies().map(|it| it.as_millis());
-    let (zxid, at, latency) = (u64::MAX, Time::ZERO, Default::default());
+    let zxid = u64::MAX;
+    let at = Time::ZERO;
+    let latency = Default::default();
     let none = LastResponse { operation: "NA", xid: -1, zxid, at, latency };
     let LastResponse { operation, xid, zxid, at, latency } = client.last.unwrap_or(none);
     Some(format!(
@@ -127,7 +132,8 @@ fn watches(report: &WatchReport, by_session: bool) -> String {
         pairs = pairs.into_iter().map(|(path, id)| (id, path)).collect();
         pairs.sort();
     }
-    let (mut text, mut last) = (String::new(), None);
+    let mut text = String::new();
+    let mut last = None;
     for (heading, item) in &pairs {
         if last.replace(heading) != Some(heading) {
             text += &format!("{heading}\n");

@@ -37,7 +37,8 @@ fn a_failed_transaction_reports_every_error_and_leaves_no_trace() {
 #[test]
 fn a_session_lives_twice_its_ttl_and_its_lock_delay_survives_a_restart() {
     let mut agent = Agent::new();
-    let (first, second) = (agent.session(r#"{"ttl":"10.0s","lockdelay":5}"#), agent.session(""));
+    let first = agent.session(r#"{"ttl":"10.0s","lockdelay":5}"#);
+    let second = agent.session("");
     assert_eq!(agent.put(&format!("kv/lock?acquire={first}"), ""), true);
     assert_eq!(agent.put("kv/lock", "a plain write keeps the lock"), true);
     agent.wait(19_999);
@@ -116,7 +117,8 @@ fn check_turns_critical_only_when_a_second_runner_confirms_the_failure() {
         (1..=3).find(|it| check(agent).turn_of(*it, &[1, 2, 3]) == turn).unwrap()
     };
     let fails_at = |agent: &mut Agent, member| {
-        let (probe, node) = (check(agent).probe().unwrap().fingerprint(), check(agent).node);
+        let probe = check(agent).probe().unwrap().fingerprint();
+        let node = check(agent).node;
         let reports = vec![Report {
             node,
             id: "c".into(),
@@ -129,7 +131,8 @@ fn check_turns_critical_only_when_a_second_runner_confirms_the_failure() {
     };
     let first = having(&agent, Some(Turn::First));
     assert_eq!(fails_at(&mut agent, first), Health::Passing);
-    let (second, third) = (having(&agent, Some(Turn::Second)), having(&agent, None));
+    let second = having(&agent, Some(Turn::Second));
+    let third = having(&agent, None);
     assert_eq!(fails_at(&mut agent, third), Health::Passing);
     assert_eq!(fails_at(&mut agent, second), Health::Critical);
 }

@@ -37,7 +37,8 @@ fn text_of(reply: &Reply) -> String {
 
 impl Agent {
     fn new() -> Self {
-        let (host, random) = (Host::at([10, 0, 0, 1].into(), false), || IDS.replace(IDS.get() + 1));
+        let host = Host::at([10, 0, 0, 1].into(), false);
+        let random = || IDS.replace(IDS.get() + 1);
         let context = Context {
             settings: Default::default(),
             host,
@@ -53,7 +54,8 @@ impl Agent {
     }
 
     fn apply(&mut self, command: &Command) -> Response {
-        let (index, body) = (Index(self.machine.applied().0 + 1), self.machine.encode_own(command));
+        let index = Index(self.machine.applied().0 + 1);
+        let body = self.machine.encode_own(command);
         self.machine.apply(index, self.now_ms, &body, &|| true).unwrap().unwrap().unwrap()
     }
 
@@ -124,7 +126,8 @@ impl Agent {
 
     /// Goes on from a checkpoint.
     fn restart(&mut self) {
-        let (mut frozen, mut restore) = (Frozen::of(&self.machine), Restore::new(KeyspaceId(2)));
+        let mut frozen = Frozen::of(&self.machine);
+        let mut restore = Restore::new(KeyspaceId(2));
         while let Some(chunk) = frozen.next_chunk() {
             restore.add(&chunk).unwrap();
         }

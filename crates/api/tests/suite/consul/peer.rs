@@ -7,8 +7,8 @@ use serde_json::{Value as Json, json};
 fn an_agent_tags_ip_addresses_by_their_family() {
     let mut agent = Agent::new();
     agent.put("agent/service/register", r#"{"Name":"a","Address":"::1","Port":1}"#);
-    let (found, endpoint) =
-        (agent.get("catalog/service/a"), json!({ "Address": "::1", "Port": 1 }));
+    let found = agent.get("catalog/service/a");
+    let endpoint = json!({ "Address": "::1", "Port": 1 });
     assert_eq!(
         found[0]["ServiceTaggedAddresses"],
         json!({ "lan_ipv6": endpoint, "wan_ipv6": endpoint })

@@ -97,7 +97,9 @@ fn draw(prng: &mut Prng) -> (&'static str, String, String) {
 
 #[test]
 fn whenever_a_result_changes_its_index_rises_and_its_watch_fires() {
-    let (mut prng, mut agent, mut changes) = (Prng::new(1), Agent::new(), [0; READS.len()]);
+    let mut prng = Prng::new(1);
+    let mut agent = Agent::new();
+    let mut changes = [0; READS.len()];
     let parse = |path: &&str| match agent.route("GET", path, "") {
         Ok(Call::Read { query, render, .. }) => (query, render),
         _ => panic!("{path} is no read"),
@@ -109,7 +111,8 @@ fn whenever_a_result_changes_its_index_rises_and_its_watch_fires() {
     };
     let mut before = look(&agent);
     for step in 0..1500 {
-        let (from, (method, path, body)) = (agent.machine.revision().next(), draw(&mut prng));
+        let from = agent.machine.revision().next();
+        let (method, path, body) = draw(&mut prng);
         agent.call(method, &path, &body);
         agent.wait(prng.below(1000));
         agent.machine.validate();
@@ -135,7 +138,8 @@ fn whenever_a_result_changes_its_index_rises_and_its_watch_fires() {
 
 #[test]
 fn mutated_requests_get_a_response_and_leave_the_state_consistent() {
-    let (mut prng, mut agent) = (Prng::new(2), Agent::new());
+    let mut prng = Prng::new(2);
+    let mut agent = Agent::new();
     let pieces = [
         "",
         "null",

@@ -37,7 +37,8 @@ pub(crate) async fn endpoints(
     let responses = join_all(members.iter().map(|member| reach(context, member))).await;
     for (member, response) in members.iter().zip(responses) {
         if let Some(Err(Some(url))) = response {
-            let (name, id) = (&member.name, member.id);
+            let name = &member.name;
+            let id = member.id;
             return Err(Failure::error(format!(
                 "member {name} ({id:x}) cannot be queried: from here, {url} leads to another member\n  \
                  try: start {name} with --advertise-client-urls that are valid on every machine"

@@ -28,7 +28,8 @@ where
     T: Send + 'static,
 {
     let queries = members.iter().map(|member| {
-        let (reaching, query) = (reach(context, member), query.clone());
+        let reaching = reach(context, member);
+        let query = query.clone();
         async move { query(reaching.await.ok()?).await }
     });
     join_all(queries).await.into_iter().map(Option::flatten).collect()
@@ -40,7 +41,8 @@ pub(in crate::command) fn reach(
     context: &ClientContext,
     member: &Member,
 ) -> impl Future<Output = Result<Reached, Option<String>>> + Send + 'static {
-    let (id, time_limit) = (member.id, context.timeouts.dial);
+    let id = member.id;
+    let time_limit = context.timeouts.dial;
     let client = |url: &String| Some((url.clone(), context.of(url).ok()?));
     let clients: Vec<(String, Client)> = member.client_urls.iter().filter_map(client).collect();
     async move {

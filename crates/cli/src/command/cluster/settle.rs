@@ -44,7 +44,8 @@ pub(crate) async fn settle(
     out: Out<'_>,
     progress: impl Fn(&ClusterStatus) -> Result<Progress, Failure>,
 ) -> Result<(), Failure> {
-    let (mut printed, mut since) = (String::new(), Some(Instant::now()));
+    let mut printed = String::new();
+    let mut since = Some(Instant::now());
     loop {
         let cluster_status = cluster_status(context).await?;
         let Progress { line, done } = progress(&cluster_status)?;

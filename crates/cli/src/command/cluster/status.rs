@@ -68,7 +68,8 @@ pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHeal
         }
     }));
     let (responses, clusters) = tokio::join!(responses, clusters(context, &members));
-    let (mut nodes, mut protocol) = (Vec::with_capacity(members.len()), None);
+    let mut nodes = Vec::with_capacity(members.len());
+    let mut protocol = None;
     for (member, response) in members.into_iter().zip(responses) {
         let mut node = NodeHealth { member, status: None, misrouted_url: None, replica: None };
         match response {
@@ -121,7 +122,8 @@ async fn clusters(context: &ClientContext, members: &[Member]) -> BTreeMap<u64, 
         context.endpoints.iter().chain(advertised.filter(|url| is_local || !is_loopback(url)));
     let urls: BTreeMap<&str, &String> = urls.map(|url| (address_of(url), url)).collect();
     let ids = urls.values().map(|url| {
-        let (client, time_limit) = (context.of(url).ok(), context.timeouts.dial);
+        let client = context.of(url).ok();
+        let time_limit = context.timeouts.dial;
         async move {
             timeout(time_limit, client?.send(StatusRequest {})).await.ok()?.ok()?.response.header
         }
@@ -141,13 +143,15 @@ async fn clusters(context: &ClientContext, members: &[Member]) -> BTreeMap<u64, 
 /// other endpoints: from their lists, and from which member answers at each.
 async fn members(context: &ClientContext) -> Result<(Vec<Member>, u64), Failure> {
     let list = context.client.send(MemberListRequest { linearizable: false }).await?;
-    let (mut members, source) = (list.members, list.header.map_or(0, |header| header.member_id));
+    let mut members = list.members;
+    let source = list.header.map_or(0, |header| header.member_id);
     let lacks_url = |member: &Member| !member.name.is_empty() && member.client_urls.is_empty();
     if !members.iter().any(lacks_url) {
         return Ok((members, source));
     }
     let lists = context.endpoints.iter().map(|endpoint| {
-        let (client, time_limit) = (context.of(endpoint).ok(), context.timeouts.dial);
+        let client = context.of(endpoint).ok();
+        let time_limit = context.timeouts.dial;
         async move {
             timeout(time_limit, client?.send(MemberListRequest { linearizable: false }))
                 .await

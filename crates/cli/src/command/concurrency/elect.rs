@@ -45,7 +45,8 @@ async fn campaign(
 }
 
 async fn listen(name: &OsStr, context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
-    let (printer, mut stop) = (context.printer()?, Stop::listen()?);
+    let printer = context.printer()?;
+    let mut stop = Stop::listen()?;
     let mut leaders = context.client.leaders(name.as_bytes());
     loop {
         let leader = tokio::select! {

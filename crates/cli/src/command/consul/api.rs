@@ -116,7 +116,9 @@ impl<'a> Api<'a> {
         is_read: bool,
     ) -> Result<Bytes, Failure> {
         let endpoints = &self.context.endpoints;
-        let (mut tried, mut not_served, mut unavailable) = (Vec::new(), None, None);
+        let mut tried = Vec::new();
+        let mut not_served = None;
+        let mut unavailable = None;
         for endpoint in endpoints.iter().cycle().skip(self.current).take(endpoints.len()) {
             match self.attempt(endpoint, &method, path, body.clone()).await {
                 Ok(body) => return Ok(body),

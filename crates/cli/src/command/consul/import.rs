@@ -99,8 +99,10 @@ pub(in crate::command) async fn run(
             listed(&left.iter().collect::<Vec<_>>())
         )));
     }
-    let (all, replaced) = (pairs.len(), existing.len());
-    let (new, equal) = (differences.len() - replaced, all - differences.len());
+    let all = pairs.len();
+    let replaced = existing.len();
+    let new = differences.len() - replaced;
+    let equal = all - differences.len();
     write(
         out,
         format!(
@@ -114,7 +116,8 @@ async fn compare<'a>(
     pairs: &'a [Pair],
     stage: &'static str,
 ) -> Result<Vec<Difference<'a>>, Failure> {
-    let (mut differences, mut progress) = (Vec::new(), progress(stage, pairs.len()));
+    let mut differences = Vec::new();
+    let mut progress = progress(stage, pairs.len());
     for batch in batches(pairs, |it| it.key.len() + it.value.len()) {
         let reads =
             batch.iter().map(|it| json!({ "KV": { "Verb": "get-or-empty", "Key": it.key } }));
@@ -190,7 +193,8 @@ fn listed(differences: &[&Difference<'_>]) -> String {
 
 /// Takes the number of further keys that are done, and reports once a second.
 fn progress(stage: &'static str, total: usize) -> impl FnMut(usize) {
-    let (mut done, mut reported_at) = (0, Instant::now());
+    let mut done = 0;
+    let mut reported_at = Instant::now();
     move |count| {
         done += count;
         if reported_at.elapsed() >= PROGRESS_INTERVAL {

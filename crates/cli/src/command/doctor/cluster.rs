@@ -45,7 +45,8 @@ async fn obstacles(context: &ClientContext, health: &ClusterHealth) -> BTreeMap<
     let unreachable = health.nodes.iter().filter(|node| node.status.is_none());
     let members: Vec<Member> = unreachable.map(|node| node.member.clone()).collect();
     let probes = members.iter().map(|member| {
-        let (url, security) = (member.client_urls.first().cloned(), context.security());
+        let url = member.client_urls.first().cloned();
+        let security = context.security();
         let time_limit = context.timeouts.dial;
         async move { obstacle(security.as_deref(), &url?, time_limit).await }
     });

@@ -70,7 +70,8 @@ fn measure(dir: &Path) -> io::Result<Vec<Duration>> {
         file.write_all_at(&[0; WRITE.len()], at * WRITE.len() as u64)?;
     }
     file.sync_all()?;
-    let (begun, mut syncs) = (Instant::now(), Vec::new());
+    let begun = Instant::now();
+    let mut syncs = Vec::new();
     for at in 0..SYNCS {
         let one = Instant::now();
         file.write_all_at(&WRITE, at * WRITE.len() as u64)?;

@@ -162,7 +162,8 @@ async fn remove(
     let keys =
         cluster_status.keyspace(&args.name).map_or(0, |keyspace| cluster_status.keys(keyspace));
     if keys > 0 && !args.force {
-        let (name, them) = (&args.name, if keys == 1 { "it" } else { "them" });
+        let name = &args.name;
+        let them = if keys == 1 { "it" } else { "them" };
         let keys = if keys == 1 { "1 key".to_owned() } else { format!("{keys} keys") };
         return Err(Failure::error(format!(
             "{name} has {keys}\n  try: --force to delete {them} permanently"
@@ -288,7 +289,8 @@ pub(super) async fn node(
 
 /// The progress of draining a member.
 fn drained(name: &str, id: u64, cluster_status: &ClusterStatus) -> Result<Progress, Failure> {
-    let (line, done) = (shards_left(name, id, cluster_status), cluster_status.shards_at(id) == 0);
+    let line = shards_left(name, id, cluster_status);
+    let done = cluster_status.shards_at(id) == 0;
     let stays = cluster_status.members.iter().any(|member| member.id == id);
     if stays && !cluster_status.drained.contains(&id) {
         return Err(Failure::error(format!("cancelled: {name} was undrained")));

@@ -75,7 +75,8 @@ pub(super) fn describe_plan(
         handovers += planned.handovers.len();
         for ((name, shard), new) in shards.iter().zip(&planned.shards) {
             let to: Vec<u64> = new.replicas.iter().map(|id| id.0).collect();
-            let (old, new) = (names(cluster_status, &shard.nodes), names(cluster_status, &to));
+            let old = names(cluster_status, &shard.nodes);
+            let new = names(cluster_status, &to);
             if old != new {
                 let _ = writeln!(text, "{name}: {old} -> {new}");
             }

@@ -31,7 +31,8 @@ async fn each_shard(
     let delete = if range_end.is_empty() { delete } else { delete.up_to(range_end) };
     let done = delete.each_shard().await?;
     write(out, print::deletions(context.format, &done))?;
-    let (failed, all) = (done.shards.iter().filter(|it| it.is_err()).count(), done.shards.len());
+    let failed = done.shards.iter().filter(|it| it.is_err()).count();
+    let all = done.shards.len();
     if failed == 0 {
         return Ok(());
     }

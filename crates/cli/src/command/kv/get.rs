@@ -15,7 +15,8 @@ pub(crate) async fn run(
     context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    let (request, levels) = (request(args)?, consistency::parse(&args.consistency)?);
+    let request = request(args)?;
+    let levels = consistency::parse(&args.consistency)?;
     let printer = context.printer()?;
     if args.keys_only && args.count_only {
         return Err(Failure::arguments(

@@ -16,7 +16,8 @@ pub(crate) async fn run(
     out: Out<'_>,
     stdin: Stdin,
 ) -> Result<(), Failure> {
-    let (request, printer) = (request(args, stdin)?, context.printer()?);
+    let request = request(args, stdin)?;
+    let printer = context.printer()?;
     let response = context.client.send(request).await?;
     write(out, printer.put(&response))
 }

@@ -22,7 +22,8 @@ pub(crate) fn merge(
 ) -> Result<Option<SessionToken>, Failure> {
     let failed = |why| Failure::io(&format!("use the session file {}", path.display()), &why);
     let file = File::options().read(true).write(true).create(true).truncate(false).open(path);
-    let (file, mut bytes) = (file.map_err(failed)?, Vec::new());
+    let file = file.map_err(failed)?;
+    let mut bytes = Vec::new();
     file.lock().and_then(|()| (&file).take(BYTES_MAX).read_to_end(&mut bytes)).map_err(failed)?;
     let old = String::from_utf8_lossy(&bytes);
     if !old.trim().is_empty() {

@@ -37,13 +37,16 @@ pub(crate) async fn run(
         .await
         .map(|known| known.members)
         .unwrap_or_default();
-    let (clients, shares) = (clients(args, context)?, Arc::new(Shares::default()));
+    let clients = clients(args, context)?;
+    let shares = Arc::new(Shares::default());
     let BenchArgs { keys, val_size, .. } = *args;
     let put = |shares: Arc<Shares>| {
-        let (clients, value) = (Arc::clone(&clients), bytes::Bytes::from(vec![b'x'; val_size]));
+        let clients = Arc::clone(&clients);
+        let value = bytes::Bytes::from(vec![b'x'; val_size]);
         move |number: u64| {
-            let (client, value, shares) =
-                (pick(&clients, number), value.clone(), Arc::clone(&shares));
+            let client = pick(&clients, number);
+            let value = value.clone();
+            let shares = Arc::clone(&shares);
             let request = PutRequest { key: key(number % keys), value, ..PutRequest::default() };
             async move { client.send(request).await.map(|put| shares.add(put.header.as_ref(), None)) }
         }
@@ -58,7 +61,8 @@ pub(crate) async fn run(
             let levels = if serializable { Consistency::EVENTUAL } else { consistency };
             let shares = Arc::clone(&shares);
             let get = move |number: u64| {
-                let (client, shares) = (pick(&clients, number), Arc::clone(&shares));
+                let client = pick(&clients, number);
+                let shares = Arc::clone(&shares);
                 let request = RangeRequest { key: key(number % keys), ..RangeRequest::default() };
                 async move {
                     let (response, served) =
@@ -95,7 +99,8 @@ where
 {
     let writers = args.clients.min(args.keys);
     let write = |first: u64| {
-        let (put, keys) = (put.clone(), args.keys);
+        let put = put.clone();
+        let keys = args.keys;
         task::spawn(async move {
             for number in (first..keys).step_by(usize::try_from(writers).unwrap_or(usize::MAX)) {
                 put(number).await?;

@@ -24,7 +24,8 @@ pub(crate) async fn run(
     let (rate, clients) = load(&args.load)?;
     refuse_if_taken(args, context).await?;
     let load = Workload { clients, rate: Some(rate), time: Duration::from_secs(args.seconds) };
-    let (client, prefix) = (context.client.clone().plain(), args.prefix.clone());
+    let client = context.client.clone().plain();
+    let prefix = args.prefix.clone();
     let put = move |number| {
         let put = client.put(format!("{prefix}{number:016x}"), [b'x'; VALUE_BYTES]);
         async move { put.await.map(drop) }
@@ -60,7 +61,8 @@ async fn refuse_if_taken(args: &CheckPerfArgs, context: &ClientContext) -> Resul
 /// The report in etcdctl's wording, and whether the check passed.
 fn judge(stats: &LoadStats, rate: u64, seconds: u64) -> (String, bool) {
     let per_second = stats.took.len() as f64 / seconds.max(1) as f64;
-    let (slowest, spread) = (stats.took.max() as f64 / 1e9, stats.took.stdev() / 1e9);
+    let slowest = stats.took.max() as f64 / 1e9;
+    let spread = stats.took.stdev() / 1e9;
     let mut out = String::new();
     let mut passed = stats.failed.is_empty();
     if !passed {

@@ -66,11 +66,14 @@ impl Workload {
     where
         F: Future<Output = Result<(), client::Error>> + Send,
     {
-        let (began, next) = (Instant::now(), Arc::new(AtomicU64::new(0)));
+        let began = Instant::now();
+        let next = Arc::new(AtomicU64::new(0));
         // A histogram takes megabytes. With one for each client, allocating them would delay the first requests.
         let stats = Arc::new(Mutex::new(LoadStats::default()));
         let client = |_| {
-            let (request, next, stats) = (request.clone(), Arc::clone(&next), Arc::clone(&stats));
+            let request = request.clone();
+            let next = Arc::clone(&next);
+            let stats = Arc::clone(&stats);
             task::spawn(async move {
                 while let Some((number, due)) = self.next(began, &next) {
                     let start = wait_until(due).await;
@@ -97,7 +100,8 @@ impl Workload {
             return goes_on.then(|| (next.fetch_add(1, Ordering::Relaxed), now));
         };
         let number = next.fetch_add(1, Ordering::Relaxed);
-        let (seconds, rest) = (number / rate, number % rate);
+        let seconds = number / rate;
+        let rest = number % rate;
         let due = Duration::from_secs(seconds) + Duration::from_secs(rest).div_f64(rate as f64);
         (due < self.time).then(|| (number, began + due))
     }

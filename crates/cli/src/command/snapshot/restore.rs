@@ -56,9 +56,11 @@ pub(in crate::command) fn run(
         log_dir,
     };
     let restored = backup::restore(path, selection, &config, &mut progress()).map_err(failure)?;
-    let (contents, directory) =
-        (print::restored(&restored.backup.parts), config.data_dir.display());
-    let (name, cluster, count) = (&config.name, restored.cluster, config.initial_cluster.len());
+    let contents = print::restored(&restored.backup.parts);
+    let directory = config.data_dir.display();
+    let name = &config.name;
+    let cluster = restored.cluster;
+    let count = config.initial_cluster.len();
     write(out, format!("Restored {contents} to {directory}, of member {name} (1 of {count}) in the new cluster {cluster}
 "))?;
     advise(&restored, count, args, path);

@@ -182,20 +182,18 @@ impl<'a> Saving<'a> {
             .map_err(|why| Failure::io(&format!("write {}", path.display()), &why))?;
         // A file system without locks can still hold a backup.
         let _ = file.try_lock();
-        let (partial, partial_list, count, members, silent) = Default::default();
-        let (missing, last_error, unreachable) = Default::default();
         Ok(Self {
             context,
             path,
             file,
-            partial,
-            missing,
-            last_error,
-            partial_list,
-            count,
-            members,
-            silent,
-            unreachable,
+            partial: Default::default(),
+            missing: Default::default(),
+            last_error: Default::default(),
+            partial_list: Default::default(),
+            count: Default::default(),
+            members: Default::default(),
+            silent: Default::default(),
+            unreachable: Default::default(),
         })
     }
 
@@ -245,7 +243,8 @@ impl<'a> Saving<'a> {
             self.shard(shard, alone).await?;
         }
         if only.is_some() && self.missing.len() == shards.len() {
-            let (names, why) = (super::shard_names(&shards), &self.last_error);
+            let names = super::shard_names(&shards);
+            let why = &self.last_error;
             return Err(Failure::error(format!(
                 "nothing was saved: no member provided {names} ({why})\n  try: trimaran status"
             )));
@@ -336,7 +335,9 @@ impl<'a> Saving<'a> {
         mut snapshot: Snapshot,
         what: &str,
     ) -> Result<Result<Option<Head>, client::Error>, Failure> {
-        let (mut received, mut reported_at, mut head) = (0, Instant::now(), None);
+        let mut received = 0;
+        let mut reported_at = Instant::now();
+        let mut head = None;
         while let Some(next) = snapshot.next().await.transpose() {
             let next = match next {
                 Ok(next) => next,
@@ -349,7 +350,8 @@ impl<'a> Saving<'a> {
             received += next.bytes.len() as u64;
             if reported_at.elapsed() >= PROGRESS_INTERVAL {
                 reported_at = Instant::now();
-                let (done, all) = (size(received), size(received + next.remaining));
+                let done = size(received);
+                let all = size(received + next.remaining);
                 note!("{what}: {done} of {all}");
             }
         }

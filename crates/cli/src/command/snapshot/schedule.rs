@@ -103,7 +103,8 @@ async fn back_up(args: &ScheduleArgs, context: &ClientContext) -> Result<String,
 }
 
 fn name(now: OffsetDateTime, extension: &str) -> String {
-    let ((year, month, day), (hour, minute, second)) = (now.to_calendar_date(), now.to_hms());
+    let (year, month, day) = now.to_calendar_date();
+    let (hour, minute, second) = now.to_hms();
     format!(
         "backup-{year:04}{:02}{day:02}T{hour:02}{minute:02}{second:02}Z.{extension}",
         u8::from(month)

@@ -58,7 +58,8 @@ fn random_password() -> Result<String, Failure> {
 /// The server flags that name these files.
 pub(crate) fn flags(dir: &Path, node: &str) -> [(&'static str, String); 8] {
     let file = |name: String| dir.join(name).display().to_string();
-    let (certificate, key) = (file(format!("{node}.crt")), file(format!("{node}.key")));
+    let certificate = file(format!("{node}.crt"));
+    let key = file(format!("{node}.key"));
     let authority = file("ca.crt".into());
     [
         ("cert-file", certificate.clone()),

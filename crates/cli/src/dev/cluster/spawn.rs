@@ -76,10 +76,8 @@ fn words(home: &ClusterDir, state: &DevState, node: &DevNode) -> Vec<String> {
         true => ("join", plan::endpoints(&others)),
     };
     let (heartbeat, election) = state.times;
-    let (client, peer) = (
-        format!("{}://{}", node.scheme(), node.client()),
-        format!("{}://{}", node.scheme(), node.peer()),
-    );
+    let client = format!("{}://{}", node.scheme(), node.client());
+    let peer = format!("{}://{}", node.scheme(), node.peer());
     let host = if state.relayed { BEHIND_RELAY } else { Ipv4Addr::LOCALHOST };
     let listen = |port: u16| format!("{}://{host}:{port}", node.scheme());
     let own = [

@@ -142,7 +142,8 @@ impl ClusterDir {
 
     /// Refuses to give a new node the data or the log of something else: `dev rm` would delete them.
     pub(crate) fn check_unused(&self, node: &DevNode) -> Result<(), Failure> {
-        let (data, log) = (self.data(node), self.log(node));
+        let data = self.data(node);
+        let log = self.log(node);
         if server::config::has_node(&data) {
             return Err(Self::occupied(&data));
         }

@@ -46,7 +46,8 @@ pub(super) async fn report_recovery(loss: Loss<'_>, out: Out<'_>) -> Result<(), 
     let QuorumSizes { elect, commit } = QuorumSizes::of(loss.size, &loss.state.more);
     let needed = if loss.before.as_ref().is_some_and(lives) { commit } else { elect.max(commit) };
     if side.len() < needed {
-        let (left, size) = (side.len(), loss.size);
+        let left = side.len();
+        let size = loss.size;
         let (are, remedy) = if left < loss.left.len() {
             ("connected", "`heal`")
         } else {
@@ -61,7 +62,8 @@ pub(super) async fn report_recovery(loss: Loss<'_>, out: Out<'_>) -> Result<(), 
         );
     }
     let probes: Vec<Probe> = side.iter().map(|node| Probe::new(node, TIMEOUT)).collect();
-    let (own, at) = (probes.clone(), loss.at);
+    let own = probes.clone();
+    let at = loss.at;
     let writes = task::spawn(async move {
         let tries: Vec<_> = own.iter().map(|probe| || writes(probe.clone())).collect();
         first_write(&tries, at).await

@@ -29,7 +29,8 @@ where
             biased;
             took = receiver.recv() => return took,
             _ = ticks.tick() => for begin in tries {
-                let (write, sender) = (begin(), sender.clone());
+                let write = begin();
+                let sender = sender.clone();
                 under_way.spawn(async move {
                     if write.await {
                         let _ = sender.try_send(at.elapsed());

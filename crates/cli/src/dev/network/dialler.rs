@@ -38,7 +38,9 @@ impl Diallers {
             if last.0 > accepted && last.1.contains_key(&from) {
                 break;
             }
-            let (began, state, port) = (Instant::now(), Arc::clone(state), self.port);
+            let began = Instant::now();
+            let state = Arc::clone(state);
+            let port = self.port;
             *last = (began, tokio::task::spawn_blocking(move || scan(&state, port)).await.ok()?);
         }
         last.1.get(&from)?.clone()

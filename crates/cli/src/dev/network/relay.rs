@@ -130,8 +130,8 @@ async fn serve(mut outside: TcpStream, port: u16, mut route: Route) -> io::Resul
     let mut inside = timeout(CONNECT_TIMEOUT, connect(port, &mut route)).await?;
     outside.set_nodelay(true)?;
     inside.set_nodelay(true)?;
-    let ((from_outside, mut to_outside), (from_node, mut to_node)) =
-        (outside.split(), inside.split());
+    let (from_outside, mut to_outside) = outside.split();
+    let (from_node, mut to_node) = inside.split();
     let inbound = async {
         let _ = route.forward(from_outside, &mut to_node).await;
         let _ = to_node.shutdown().await;

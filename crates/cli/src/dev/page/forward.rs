@@ -37,7 +37,8 @@ pub(super) async fn to_node(
 /// A running node on the largest side of the partition, with the least delay.
 fn best_node(home: &ClusterDir) -> Option<DevNode> {
     let state = home.load_existing().ok()?;
-    let (nodes, faults) = (running(&state), &state.faults);
+    let nodes = running(&state);
+    let faults = &state.faults;
     let rank = |node: &&DevNode| {
         let side = nodes.iter().filter(|other| !faults.separates(&node.name, &other.name)).count();
         (Reverse(side), faults.slow.get(&node.name))

@@ -97,7 +97,8 @@ async fn accept(listener: tokio::net::TcpListener, controls: Arc<Controls>) {
             sleep(LOOK).await;
             continue;
         };
-        let (_, controls) = (socket.set_nodelay(true), Arc::clone(&controls));
+        let _ = socket.set_nodelay(true);
+        let controls = Arc::clone(&controls);
         let service = service_fn(move |request| respond(request, Arc::clone(&controls)));
         let connection =
             Builder::new().timer(TokioTimer::new()).serve_connection(TokioIo::new(socket), service);

@@ -137,7 +137,8 @@ impl CertStore {
     }
 
     fn authority(&self) -> Result<Authority, Failure> {
-        let (certificate, key) = (self.file(AUTHORITY, "crt"), self.file(AUTHORITY, "key"));
+        let certificate = self.file(AUTHORITY, "crt");
+        let key = self.file(AUTHORITY, "key");
         if !certificate.exists() {
             return Err(Failure::error(format!(
                 "there is no certificate authority in {}\n  try: `trimaran certs init`, or --dir with its directory",

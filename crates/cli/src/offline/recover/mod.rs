@@ -35,7 +35,8 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
         args.raise,
     );
     keep(into, &report)?;
-    let (dir, steps) = (into.display(), next_steps(&args, into));
+    let dir = into.display();
+    let steps = next_steps(&args, into);
     write(
         &mut stdout(),
         format!("\nCreated cluster {} in {dir}. Start it:\n  {steps}\n", made.cluster),

@@ -80,7 +80,8 @@ fn draw(
         }
         bar(out, change, plan, member, y);
     }
-    let (from, to) = (top, top + ROW * change.nodes.len() as f64);
+    let from = top;
+    let to = top + ROW * change.nodes.len() as f64;
     let x = BARS + SHARE;
     put(out, format_args!("<path class=\"h\" d=\"M{x} {from}V{to}\"/>"));
 }
@@ -97,7 +98,9 @@ fn mark(
     let holds = shard.replicas.contains(&node);
     let held = before.is_none_or(|before| before.replicas.contains(&node));
     if holds && shard.leader == Some(node) {
-        let (left, top, side) = (x - half, y - half, 2.0 * half);
+        let left = x - half;
+        let top = y - half;
+        let side = 2.0 * half;
         put(
             out,
             format_args!(
@@ -112,7 +115,10 @@ fn mark(
         put(out, format_args!("<circle class=\"n\" cx=\"{x:.1}\" cy=\"{y}\" r=\"{ring:.1}\"/>"));
     }
     if !holds && before.is_some() && held {
-        let (left, right, top, bottom) = (x - half, x + half, y - half, y + half);
+        let left = x - half;
+        let right = x + half;
+        let top = y - half;
+        let bottom = y + half;
         put(
             out,
             format_args!(
@@ -135,7 +141,8 @@ fn bar(out: &mut String, change: &RingChange, plan: &Plan, member: &RingMember, 
     let share = all as f64 * f64::from(member.node.weight) / whole.max(1.0);
     let load = load(plan, &member.node);
     let long = |count: usize| (SHARE * count as f64 / share.max(f64::MIN_POSITIVE)).min(240.0);
-    let (top, height) = (y - 6.0, 12.0);
+    let top = y - 6.0;
+    let height = 12.0;
     for (class, width) in [("f", long(load.replicas)), ("l", long(load.leads))] {
         put(
             out,

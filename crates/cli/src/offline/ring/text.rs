@@ -57,7 +57,8 @@ fn moves(change: &RingChange, after: &Plan) -> String {
         let all = change.nodes.iter().filter(|it| if comes { it.comes } else { !it.node.stays });
         all.map(|it| it.spec.name.as_str()).collect::<Vec<_>>().join(", ")
     };
-    let (come, go) = (named(true), named(false));
+    let come = named(true);
+    let go = named(false);
     let who = match (come.as_str(), go.as_str()) {
         (come, "") => format!("{come} joins"),
         ("", go) => format!("{go} leaves"),
@@ -114,8 +115,9 @@ fn nodes(out: &mut String, change: &RingChange) {
             Some(new) if of(&new) != of(&old) => format!("{} → {}", of(&old), of(&new)),
             _ => of(&old).to_string(),
         };
-        let (spec, replicas, leads) =
-            (&member.spec, both(|load| load.replicas), both(|load| load.leads));
+        let spec = &member.spec;
+        let replicas = both(|load| load.replicas);
+        let leads = both(|load| load.leads);
         line(
             out,
             &format!(

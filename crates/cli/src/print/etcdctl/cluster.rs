@@ -214,7 +214,8 @@ pub(crate) fn health(format: Format, all: &[EndpointHealth]) -> Vec<u8> {
         Format::Lines(Lines::Simple) => {
             let well = all.iter().filter(|health| health.error.is_none());
             let line = |health: &EndpointHealth| {
-                let (endpoint, took) = (&health.endpoint, go::duration(health.took));
+                let endpoint = &health.endpoint;
+                let took = go::duration(health.took);
                 format!("{endpoint} is healthy: successfully committed proposal: took = {took}\n")
             };
             well.map(line).collect::<String>().into_bytes()
@@ -292,7 +293,8 @@ mod tests {
     #[test]
     fn endpoint_status_prints_the_protocol_last_and_only_if_requested() {
         let printed = |format, protocol: Option<&str>| {
-            let (endpoint, response) = ("h:1".into(), StatusResponse::default());
+            let endpoint = "h:1".into();
+            let response = StatusResponse::default();
             let one = [EndpointStatus { endpoint, response, protocol: protocol.map(String::from) }];
             String::from_utf8_lossy(&statuses(format, &one)).into_owned()
         };

@@ -16,7 +16,8 @@ pub(crate) fn duration(time: Duration) -> String {
 
 fn seconds(nanos: u128) -> String {
     const SECOND: u128 = 1_000_000_000;
-    let (minutes, rest) = (nanos / (60 * SECOND), nanos % (60 * SECOND));
+    let minutes = nanos / (60 * SECOND);
+    let rest = nanos % (60 * SECOND);
     let seconds = format!("{}s", parts(rest, SECOND));
     match (minutes / 60, minutes % 60) {
         (0, 0) => seconds,

@@ -75,7 +75,8 @@ pub(crate) fn user(format: Lines, name: &str, response: &AuthUserGetResponse) ->
             format!("User: {name}\nRoles:{roles}\n").into_bytes()
         }
         format => {
-            let (header, names) = (response.header, response.roles.clone());
+            let header = response.header;
+            let names = response.roles.clone();
             NameList { name: "roles", field: "Role", header, names }.lines(format)
         }
     }
@@ -89,7 +90,8 @@ pub(crate) fn role(format: Lines, name: &str, response: &AuthRoleGetResponse) ->
             let lines = |without: Type| -> String {
                 perm.iter().filter(|it| it.perm_type() != without).map(line).collect()
             };
-            let (read, write) = (lines(Type::Write), lines(Type::Read));
+            let read = lines(Type::Write);
+            let write = lines(Type::Read);
             format!("Role {name}\nKV Read:\n{read}KV Write:\n{write}").into_bytes()
         }
         Lines::Json => {

@@ -131,8 +131,8 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
     if let Some(text) = settings.of(&args.protocol, "protocol") {
         config.protocol = Some(protocol(&text)?);
     }
-    let (thresholds, votes) =
-        (settings.of(&args.quorums, "quorums"), settings.of(&args.votes, "votes"));
+    let thresholds = settings.of(&args.quorums, "quorums");
+    let votes = settings.of(&args.votes, "votes");
     config.quorums = quorums::read(thresholds.as_deref(), votes.as_deref())?;
     config.heartbeat =
         settings.milliseconds(&args.heartbeat_interval, "heartbeat-interval", config.heartbeat)?;
@@ -348,7 +348,8 @@ fn exposure(flag: &str, listen: &Listen, asks: bool) -> Option<String> {
     let address =
         listen.address.tcp().filter(|it| !(it.ip().is_loopback() || listen.secure && asks))?;
     let (plain, secure) = zookeeper::schemes(flag);
-    let (port, scheme) = (address.port(), if listen.secure { secure } else { plain });
+    let port = address.port();
+    let scheme = if listen.secure { secure } else { plain };
     let name = if flag == keyspaces::LISTEN { "KEYSPACE=" } else { "" };
     Some(format!(
         "--{flag}: {scheme}://{address} can be reached from other machines without authentication over TLS: anyone \
@@ -451,7 +452,8 @@ fn is_existing(state: &str) -> Result<bool, String> {
 }
 
 fn check_times(config: &ServerConfig) -> Result<(), String> {
-    let (heartbeat, election) = (config.heartbeat, config.election);
+    let heartbeat = config.heartbeat;
+    let election = config.election;
     if heartbeat.is_zero() {
         return Err("--heartbeat-interval must be at least 1".to_owned());
     }
@@ -518,8 +520,8 @@ mod tests {
 
     #[test]
     fn zookeeper_listeners_follow_the_rules_of_client_listeners() {
-        let (local, linearizable) =
-            ("--listen-zookeeper-urls", "--listen-zookeeper-linearizable-urls");
+        let local = "--listen-zookeeper-urls";
+        let linearizable = "--listen-zookeeper-linearizable-urls";
         let config = resolved(&[local, "tcp://localhost:1,tcp://127.0.0.1:1"], &[]);
         assert_eq!(config.map(|it| it.zookeeper.listen.len()), Ok(1));
         for (flags, part) in [
@@ -539,7 +541,8 @@ mod tests {
     #[test]
     fn consul_and_dns_listeners_are_off_by_default_and_closed_beyond_loopback() {
         assert_eq!(resolved(&[], &[]).map(|it| it.consul), Ok(Default::default()));
-        let (http, dns) = ("--listen-consul-urls", "--listen-dns-urls");
+        let http = "--listen-consul-urls";
+        let dns = "--listen-dns-urls";
         let config = resolved(&[dns, "dns://localhost:1,dns://127.0.0.1:1"], &[]);
         assert_eq!(config.map(|it| it.consul.listen_dns.len()), Ok(1));
         assert!(resolved(&[dns, "dns://0.0.0.0:1", "--root-password-file", "f"], &[]).is_ok());
@@ -633,8 +636,8 @@ mod tests {
         let interval = |flags: &[&str], variables: &[(&str, &str)]| {
             resolved(flags, variables).map(|config| config.progress_notices)
         };
-        let (new, old) =
-            ("--watch-progress-notify-interval", "--experimental-watch-progress-notify-interval");
+        let new = "--watch-progress-notify-interval";
+        let old = "--experimental-watch-progress-notify-interval";
         let old_variable = "ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL";
         assert_eq!(interval(&[new, "5s"], &[]), Ok(Duration::from_secs(5)));
         assert_eq!(interval(&[old, "7s"], &[]), Ok(Duration::from_secs(7)));
@@ -647,7 +650,8 @@ mod tests {
 
     #[test]
     fn non_loopback_plaintext_listener_needs_the_insecure_flag() {
-        let (client, peer) = ("--listen-client-urls", "--listen-peer-urls");
+        let client = "--listen-client-urls";
+        let peer = "--listen-peer-urls";
         let all = ["--advertise-client-urls", "http://10.0.0.1:2379"];
         for [flag, url] in [[client, "http://0.0.0.0:2379"], [peer, "http://10.0.0.1:2380"]] {
             let flags = [&all[..], &[flag, url]].concat();

@@ -80,7 +80,8 @@ impl<'a> Settings<'a> {
         args: &'a ServerArgs,
         environment: &'a dyn Environment,
     ) -> Result<Self, String> {
-        let (program, given) = (Program::current(), &args.etcd.0);
+        let program = Program::current();
+        let given = &args.etcd.0;
         let plain = Self { program, environment, given, file: None, zoo_cfg: ZooCfg::default() };
         let file =
             plain.of(&args.config_file, "config-file").map(|path| file::read(&path)).transpose()?;

@@ -37,7 +37,9 @@ fn token_kind(text: &str, simple_ttl: Duration) -> Result<TokenKind, String> {
         Some("jwt") => {}
         _ => return Err(format!("--auth-token is {text:?}; expected simple or jwt,…")),
     }
-    let (mut private_key, mut public_key, mut method) = (None, None, String::new());
+    let mut private_key = None;
+    let mut public_key = None;
+    let mut method = String::new();
     let mut ttl = Duration::from_secs(300);
     for part in parts {
         match part.split_once('=') {
@@ -62,7 +64,8 @@ fn token_kind(text: &str, simple_ttl: Duration) -> Result<TokenKind, String> {
 
 fn audit(args: &UsersArgs, settings: &Settings<'_>) -> Result<Option<AuditConfig>, String> {
     let also = settings.text(&args.audit_also, "audit-also", "");
-    let (mut reads, mut writes) = (false, false);
+    let mut reads = false;
+    let mut writes = false;
     for kind in also.split(',').filter(|kind| !kind.is_empty()) {
         match kind {
             "reads" => reads = true,
@@ -90,8 +93,10 @@ mod tests {
         let minute = Duration::from_secs(60);
         assert_eq!(token_kind("simple", minute), Ok(TokenKind::Simple(minute)));
         let jwt = token_kind("jwt,pub-key=a,priv-key=b,sign-method=RS512,ttl=10m", minute);
-        let (private_key, public_key) = (Some("b".into()), Some("a".into()));
-        let (method, ttl) = ("RS512".into(), minute * 10);
+        let private_key = Some("b".into());
+        let public_key = Some("a".into());
+        let method = "RS512".into();
+        let ttl = minute * 10;
         assert_eq!(jwt, Ok(TokenKind::Jwt { method, private_key, public_key, ttl }));
         for wrong in ["jwt", "jwt,x=y,sign-method=RS512", "oauth"] {
             assert!(token_kind(wrong, minute).is_err(), "{wrong}");

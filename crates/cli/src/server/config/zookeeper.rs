@@ -87,7 +87,8 @@ fn resolve_timeouts(
     args: &ZooKeeperArgs,
     settings: &Settings<'_>,
 ) -> Result<(), String> {
-    let (min, max) = (&args.zookeeper_min_session_timeout, &args.zookeeper_max_session_timeout);
+    let min = &args.zookeeper_min_session_timeout;
+    let max = &args.zookeeper_max_session_timeout;
     let min = settings.milliseconds(min, TIMEOUT_MIN, shared.session_timeout_min)?;
     let max = settings.milliseconds(max, TIMEOUT_MAX, shared.session_timeout_max)?;
     if min < SESSION_TIMEOUT_MIN || max < min || SESSION_TIMEOUT_MAX < max {

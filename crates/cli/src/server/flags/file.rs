@@ -50,7 +50,8 @@ fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     };
     let command = ServerArgs::command();
     let known: Vec<&str> = command.get_arguments().filter_map(clap::Arg::get_long).collect();
-    let (mut values, mut errors) = (BTreeMap::new(), Vec::new());
+    let mut values = BTreeMap::new();
+    let mut errors = Vec::new();
     let entries = entries_of(top).into_iter().flat_map(|(key, value)| match value {
         Yaml::Hash(section) => {
             let section = entries_of(section).into_iter();

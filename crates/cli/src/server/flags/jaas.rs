@@ -62,7 +62,8 @@ fn tokens(text: &str) -> Option<Vec<Token>> {
 
 /// The string up to the closing `quote`, and the text after that.
 fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
-    let (mut string, mut chars) = (String::new(), text.chars());
+    let mut string = String::new();
+    let mut chars = text.chars();
     loop {
         match chars.next()? {
             '\\' => string.push(chars.next()?),

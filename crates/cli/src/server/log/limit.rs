@@ -60,7 +60,8 @@ mod tests {
 
     #[test]
     fn a_flood_is_limited_and_suppressed_lines_are_counted() {
-        let (limit, start) = (Limit::default(), Instant::now());
+        let limit = Limit::default();
+        let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let admit = |seconds| limit.admit(Identifier(&Here), at(seconds));
         for _ in 0..BURST {

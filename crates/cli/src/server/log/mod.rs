@@ -58,10 +58,8 @@ pub(super) fn start(level: &str, outputs: &[String], format: Option<&str>) -> Re
         log.sinks.push(sink.map_err(|why| Failure::io(&format!("log to {output}"), &why))?);
     }
     let writer = LineWriterFactory { sinks: log.sinks.clone(), limit: Limit::default() };
-    let (registry, lines) = (
-        tracing_subscriber::registry().with(targets),
-        tracing_subscriber::fmt::layer().with_writer(writer),
-    );
+    let registry = tracing_subscriber::registry().with(targets);
+    let lines = tracing_subscriber::fmt::layer().with_writer(writer);
     match is_text {
         true => registry.with(lines.with_ansi(is_terminal).compact()).init(),
         false => registry.with(lines.event_format(JsonLines)).init(),
@@ -182,7 +180,8 @@ where
         let mut fields = EventFields::default();
         event.record(&mut fields);
         let EventFields { message, rest } = fields;
-        let (caller, message) = (Value::from(about.target()), Value::from(message));
+        let caller = Value::from(about.target());
+        let message = Value::from(message);
         write!(writer, r#"{{"level":"{level}","ts":"{time}","caller":{caller},"msg":{message}"#)?;
         for (name, value) in rest {
             write!(writer, ",{}:{value}", Value::from(name))?;

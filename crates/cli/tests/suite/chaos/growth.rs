@@ -43,7 +43,9 @@ struct Fleet {
 #[ignore = "long"]
 fn a_cluster_grows_loses_a_zone_repairs_itself_and_shrinks() {
     let count = std::env::var("TRIMARAN_SOAK_NODES").map_or(9, |it| it.parse().expect("a number"));
-    let (dir, voters, begun) = (directory("growth"), if count > 9 { 7 } else { 3 }, Instant::now());
+    let dir = directory("growth");
+    let voters = if count > 9 { 7 } else { 3 };
+    let begun = Instant::now();
     std::fs::create_dir_all(&dir).expect("a directory");
     let mut fleet = Fleet { dir, voters, servers: BTreeMap::new(), shared: Arc::default() };
     (0..3).for_each(|number| fleet.start(number));
@@ -89,7 +91,8 @@ fn a_cluster_grows_loses_a_zone_repairs_itself_and_shrinks() {
 impl Fleet {
     /// Starts a node. All but the first join that one.
     fn start(&mut self, number: usize) {
-        let (name, [client, peer, zookeeper, consul]) = (format!("n{number}"), ports());
+        let name = format!("n{number}");
+        let [client, peer, zookeeper, consul] = ports();
         let endpoint = format!("127.0.0.1:{client}");
         let mut server = command();
         server.args(["server", "--name", &name, "--data-dir", text(&self.dir.join(&name))]);

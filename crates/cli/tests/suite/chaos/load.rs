@@ -38,7 +38,8 @@ impl Shared {
     /// Waits until clients get on with every store.
     pub(crate) fn go_on(&self) {
         for (done, name) in self.done.iter().zip(STORES) {
-            let (enough, what) = (done.load(Ordering::Relaxed) + 200, format!("{name} is served"));
+            let enough = done.load(Ordering::Relaxed) + 200;
+            let what = format!("{name} is served");
             wait_until(&what, || done.load(Ordering::Relaxed) >= enough);
         }
     }
@@ -70,7 +71,8 @@ impl Load {
     pub(crate) fn start(shared: &Arc<Shared>) -> Self {
         let runtime = Runtime::new().expect("a runtime");
         let start = |number: usize| {
-            let (shared, runtime) = (Arc::clone(shared), runtime.handle().clone());
+            let shared = Arc::clone(shared);
+            let runtime = runtime.handle().clone();
             thread::spawn(move || {
                 let kind = number % STORES.len();
                 count(number, kind, &mut *stores::open(&runtime)[kind], &shared);
@@ -115,7 +117,8 @@ fn count(number: usize, kind: usize, store: &mut dyn Store, shared: &Shared) {
     let mut known = [Known::default(); KEYS];
     // The last acknowledged number of every key that was ever used.
     let mut acknowledged = BTreeMap::<String, u64>::new();
-    let (mut steps, mut turns) = (0usize.., number / STORES.len()..);
+    let mut steps = 0usize..;
+    let mut turns = number / STORES.len()..;
     let mut connect = |store: &mut dyn Store| {
         store.connect(&shared.targets(), turns.next().expect("it has no end"));
     };

@@ -30,7 +30,8 @@ fn cluster_under_load_survives_maintenance_and_random_faults() {
     let minutes = std::env::var("TRIMARAN_SOAK_CHAOS").ok();
     let minutes = minutes.map(|it| it.parse::<u64>().expect("minutes"));
     let seed = std::env::var("TRIMARAN_SOAK_SEED").map_or(7, |it| it.parse().expect("a number"));
-    let (begun, length) = (Instant::now(), Duration::from_secs(60 * minutes.unwrap_or_default()));
+    let begun = Instant::now();
+    let length = Duration::from_secs(60 * minutes.unwrap_or_default());
     let mut life = Life::begin(seed);
     let load = Load::start(&life.shared);
     life.live(&load, ORDERLY, begun + length / 6);
@@ -53,7 +54,8 @@ struct Life {
 impl Life {
     fn begin(seed: u64) -> Self {
         let cluster = Cluster::up_with("chaos", 5, &["--with", "replace-after=10s"]);
-        let (shared, faults) = (Arc::new(Shared::default()), BTreeMap::new());
+        let shared = Arc::new(Shared::default());
+        let faults = BTreeMap::new();
         let life = Self { cluster, shared, dice: seed, faults };
         life.tell_clients();
         life.output(&["keyspace", "create", NAME, "--shards", "12"]);

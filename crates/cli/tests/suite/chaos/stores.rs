@@ -54,7 +54,8 @@ impl Store for Etcd {
     }
 
     fn write(&mut self, name: &str, value: &str) -> Option<()> {
-        let (key, value) = (name.to_owned().into(), value.to_owned().into());
+        let key = name.to_owned().into();
+        let value = value.to_owned().into();
         let put = self.client.as_ref()?.send(PutRequest { key, value, ..Default::default() });
         self.runtime.block_on(put).ok().map(drop)
     }

@@ -78,7 +78,8 @@ fn every_known_difference_from_etcd_is_documented() {
 fn compare(name: &str, nodes: usize, text: &str) {
     let programs = Programs::find();
     let examples = script::parse(text);
-    let (programs, examples) = (&programs, &examples);
+    let programs = &programs;
+    let examples = &examples;
     let output = |pair: Pair| {
         let server = Server::start(programs, pair, name, nodes);
         play(programs, pair, &server, examples)

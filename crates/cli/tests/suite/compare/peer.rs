@@ -55,7 +55,8 @@ pub(crate) struct Node {
 
 impl Server {
     pub(crate) fn start(programs: &Programs, pair: Pair, name: &str, nodes: usize) -> Self {
-        let (verbs, server) = (pair.our_verbs, pair.our_server);
+        let verbs = pair.our_verbs;
+        let server = pair.our_server;
         let name = format!("compare-{name}-{verbs}-{server}");
         let (held, endpoints) = if pair.our_server {
             let cluster = Cluster::up_with(&name, nodes, ETCDS_TIMES);
@@ -123,7 +124,8 @@ fn members(endpoints: &[String]) -> (Vec<Node>, u64) {
 }
 
 async fn ask(endpoints: &[String]) -> Option<(Vec<Node>, u64)> {
-    let (mut nodes, mut cluster_id) = (Vec::new(), 0);
+    let mut nodes = Vec::new();
+    let mut cluster_id = 0;
     for endpoint in endpoints {
         let client = Client::new([endpoint]).ok()?;
         let status = client.send(StatusRequest {}).await.ok()?.response;

@@ -44,7 +44,8 @@ impl Asker<'_> {
     fn one(&mut self, example: &Example, mask: &mut Mask) -> Heard {
         let mut child = self.start(&example.words, mask);
         let mut stdin = child.stdin.take().expect("its stdin is a pipe");
-        let (out, err) = (lines(child.stdout.take()), lines(child.stderr.take()));
+        let out = lines(child.stdout.take());
+        let err = lines(child.stderr.take());
         let mut output = Vec::new();
         for line in &example.input {
             // Whoever does not read hangs up, which is not what is compared.
@@ -53,9 +54,11 @@ impl Asker<'_> {
         for words in &example.meanwhile {
             let mut other = self.start(words, mask);
             drop(other.stdin.take());
-            let (out, err) = (lines(other.stdout.take()), lines(other.stderr.take()));
+            let out = lines(other.stdout.take());
+            let err = lines(other.stderr.take());
             let _ = other.wait();
-            let (out, err) = (rest(&out), rest(&err));
+            let out = rest(&out);
+            let err = rest(&err);
             assert!(err.is_empty(), "{words:?}: {out:?} {err:?}");
         }
         let code = match example.lines() {

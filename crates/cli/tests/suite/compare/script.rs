@@ -56,7 +56,9 @@ fn example(mut line: &str) -> Example {
 
 fn split(line: &str) -> Vec<String> {
     let mut words = Vec::new();
-    let (mut word, mut begun, mut quoted) = (String::new(), false, false);
+    let mut word = String::new();
+    let mut begun = false;
+    let mut quoted = false;
     for sign in line.chars() {
         match sign {
             '\'' => (quoted, begun) = (!quoted, true),

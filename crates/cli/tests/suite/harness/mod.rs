@@ -197,7 +197,8 @@ pub(crate) fn lives(pid: i32) -> bool {
     let Some((_, fields)) = stat.rsplit_once(')') else { return false };
     let fields: Vec<&str> = fields.split_ascii_whitespace().collect();
     // A zombie whose other threads still end holds its files and ports until they have.
-    let (state, threads) = (fields.first().copied(), fields.get(17).copied());
+    let state = fields.first().copied();
+    let threads = fields.get(17).copied();
     !matches!((state, threads), (Some("X"), _) | (Some("Z"), Some("0" | "1")))
 }
 

@@ -202,7 +202,8 @@ impl Link {
             connections: BTreeSet::new(),
         };
         let link = Arc::new(Self { state: Mutex::new(state), packets, bytes: AtomicU64::new(0) });
-        let (own, to) = (Arc::clone(&link), Arc::clone(to));
+        let own = Arc::clone(&link);
+        let to = Arc::clone(to);
         thread::spawn(move || own.deliver(&due, &to));
         link
     }

@@ -108,8 +108,10 @@ fn catch_up(name: &str, make: Make, megabytes: usize, rate: u32) {
     let mut members = Members::up(make, Shape::default());
     let done = scenes::catch_up(&mut members, megabytes, rate);
     let share = |bytes: f64| bytes / done.lacked as f64;
-    let (took, received) = (done.took.as_secs_f64(), done.received as f64);
-    let (time, bytes) = (share(took * 1e6), share(received));
+    let took = done.took.as_secs_f64();
+    let received = done.received as f64;
+    let time = share(took * 1e6);
+    let bytes = share(received);
     let text =
         format!("{took:.1} s, {time:.2} times the time and {bytes:.2} times the bytes needed");
     tell(&members, name, text);

@@ -58,7 +58,8 @@ pub(crate) struct Load {
 impl Load {
     pub(crate) fn start(runtime: &Runtime, plan: &Plan) -> Self {
         let start = Instant::now();
-        let (begun, done) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(Vec::new())));
+        let begun = Arc::new(AtomicUsize::new(0));
+        let done = Arc::new(Mutex::new(Vec::new()));
         let task = begin(plan.clone(), start, Arc::clone(&begun), Arc::clone(&done));
         Self { begun, done, task: runtime.spawn(task) }
     }
@@ -93,7 +94,9 @@ async fn begin(plan: Plan, start: Instant, begun: Arc<AtomicUsize>, done: Arc<Mu
         let due = start + Duration::from_secs(1) * (number as u32) / plan.rate;
         tokio::time::sleep_until(due.into()).await;
         begun.fetch_add(1, Ordering::Relaxed);
-        let (client, ask, done) = (client.clone(), plan.ask, Arc::clone(&done));
+        let client = client.clone();
+        let ask = plan.ask;
+        let done = Arc::clone(&done);
         under_way.spawn(async move {
             let failed = request(&client, ask, number).await.err();
             let ended = Done { begun: due - start, ended: start.elapsed(), failed };
@@ -169,7 +172,8 @@ impl Results {
 
 impl fmt::Display for Results {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (failures, ms) = (self.failures(), |took: Duration| took.as_millis());
+        let failures = self.failures();
+        let ms = |took: Duration| took.as_millis();
         write!(
             f,
             "{} requests, {} failed, none ended well for {} ms, p50 {} p99 {} max {} ms",

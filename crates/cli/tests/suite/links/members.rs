@@ -105,7 +105,8 @@ impl Members {
             File::options().create(true).append(true).open(log).expect("a log can be written");
         let at = |member, port| format!("http://{}:{port}", Network::address(member));
         let all = (1..=MEMBERS).map(|member| format!("n{member}={}", at(member, 2380)));
-        let (clients, peers) = (at(member, 2379), at(member, 2380));
+        let clients = at(member, 2379);
+        let peers = at(member, 2380);
         without_our_words(Network::at(member))
             .args(disk.words())
             .arg(self.make.program())

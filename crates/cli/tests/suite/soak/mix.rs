@@ -130,7 +130,8 @@ fn put(number: u64, lease: i64) -> PutRequest {
 }
 
 async fn read(client: &Client, number: u64) -> Result<(), Error> {
-    let (key, range_end) = ("key/".into(), "key0".into());
+    let key = "key/".into();
+    let range_end = "key0".into();
     let serializable = number.is_multiple_of(2);
     let request =
         RangeRequest { key, range_end, limit: 20, serializable, ..RangeRequest::default() };
@@ -138,7 +139,8 @@ async fn read(client: &Client, number: u64) -> Result<(), Error> {
 }
 
 async fn watch(client: &Client) -> Result<(), Error> {
-    let (key, range_end) = ("key/".into(), "key0".into());
+    let key = "key/".into();
+    let range_end = "key0".into();
     let mut watch = client.send_watch(WatchCreateRequest { key, range_end, ..Default::default() });
     for _ in 0..50 {
         match timeout(Duration::from_secs(2), watch.next()).await {

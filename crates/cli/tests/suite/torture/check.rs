@@ -82,7 +82,8 @@ fn gaps_of<'a>(
 ) -> Option<(&'a (i64, String), &'a Option<String>)> {
     // What it must be told: all of its prefix, without what compaction excused.
     let mut due: BTreeSet<(i64, &str)> = BTreeSet::new();
-    let (mut next, mut told) = (None::<i64>, BTreeSet::new());
+    let mut next = None::<i64>;
+    let mut told = BTreeSet::new();
     let mut reached = 0;
     let mut owed = |from: i64, upto: i64| {
         let range = truth.range((from, String::new())..(upto, String::new()));
@@ -148,7 +149,8 @@ fn lost(history: &History, truth: &Truth, faults: &mut Vec<String>) {
 /// Has every change a cause, and no value two?
 fn unexplained(history: &History, truth: &Truth, faults: &mut Vec<String>) {
     let mut values: BTreeMap<(&str, &str), Outcome> = BTreeMap::new();
-    let (mut deletions, mut unknown) = (BTreeSet::new(), BTreeMap::<&str, usize>::new());
+    let mut deletions = BTreeSet::new();
+    let mut unknown = BTreeMap::<&str, usize>::new();
     for write in &history.writes {
         match (&write.value, write.outcome) {
             (Some(value), outcome) => drop(values.insert((&write.key, value), outcome)),
@@ -200,7 +202,8 @@ fn stale(history: &History, faults: &mut Vec<String>) {
     begins.sort_unstable();
     let mut ends = begins.clone();
     ends.sort_unstable_by_key(|call| call.1);
-    let (mut ends, mut newest) = (ends.into_iter().peekable(), 0);
+    let mut ends = ends.into_iter().peekable();
+    let mut newest = 0;
     for (begun, _, revision, is_write) in begins {
         while let Some(ended) = ends.next_if(|call| call.1 < *begun) {
             newest = newest.max(ended.2);

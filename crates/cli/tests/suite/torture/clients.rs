@@ -103,7 +103,8 @@ fn revision(header: Option<&client::wire::ResponseHeader>) -> i64 {
 }
 
 fn put(key: &str, value: &str) -> PutRequest {
-    let (key, value) = (key.to_owned().into(), value.to_owned().into());
+    let key = key.to_owned().into();
+    let value = value.to_owned().into();
     PutRequest { key, value, ..PutRequest::default() }
 }
 
@@ -120,7 +121,8 @@ pub(crate) async fn write(world: Shared, number: usize, mut prng: Prng) {
             let request = DeleteRangeRequest { key: key.clone().into(), ..Default::default() };
             match client.send(request).await {
                 Ok(answer) if answer.deleted == 0 => {
-                    let (ended, revision) = (world.notes.now(), revision(answer.header.as_ref()));
+                    let ended = world.notes.now();
+                    let revision = revision(answer.header.as_ref());
                     let read = Read { key, begun, ended, linearizable: true, revision, held: None };
                     world.notes.with(|history| history.reads.push(read));
                 }
@@ -165,7 +167,8 @@ pub(crate) async fn load(world: Shared) {
 pub(crate) async fn count(world: Shared, number: usize) {
     let client = world.client(number);
     let key = format!("{COUNTERS}{number}");
-    let (mut at, mut counted) = (0i64, 0u64);
+    let mut at = 0i64;
+    let mut counted = 0u64;
     for attempt in 0u64.. {
         if world.stopped() {
             return;
@@ -213,8 +216,10 @@ async fn look(world: &World, client: &Client, key: &str, linearizable: bool) -> 
     let answer = client.send(request).await.ok()?;
     let kv = answer.kvs.first();
     let held = kv.map(|kv| (String::from_utf8_lossy(&kv.value).into_owned(), kv.mod_revision));
-    let (ended, revision) = (world.notes.now(), revision(answer.header.as_ref()));
-    let (key, seen) = (key.to_owned(), held.clone());
+    let ended = world.notes.now();
+    let revision = revision(answer.header.as_ref());
+    let key = key.to_owned();
+    let seen = held.clone();
     let read = Read { key, begun, ended, linearizable, revision, held: seen };
     // A node that has applied nothing yet has no state to speak of.
     if revision > 1 {

@@ -52,7 +52,8 @@ impl Nodes {
 
     pub(crate) fn start(&mut self, at: usize) {
         let url = |port: u16| format!("http://127.0.0.1:{port}");
-        let (client, peer) = (url(self.port(2 * at)), url(self.port(2 * at + 1)));
+        let client = url(self.port(2 * at));
+        let peer = url(self.port(2 * at + 1));
         let member = |at: usize| format!("n{at}={}", url(self.port(2 * at + 1)));
         let all = (0..NODES).map(member).collect::<Vec<_>>().join(",");
         let log = self.dir.join(format!("n{at}.log"));

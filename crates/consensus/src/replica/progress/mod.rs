@@ -98,7 +98,8 @@ impl Progress {
     /// Creates the state for an unknown follower. Probing starts at `next`, just past the end of the leader's log.
     #[must_use]
     pub fn new(next: Index, now: Time) -> Self {
-        let (mode, matched) = (ReplicationMode::Probe { sent: None }, Index::ZERO);
+        let mode = ReplicationMode::Probe { sent: None };
+        let matched = Index::ZERO;
         let acks = QuorumAcks { matched, heard: now, round: 0 };
         Self {
             matched,

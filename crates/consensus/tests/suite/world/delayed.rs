@@ -26,8 +26,10 @@ pub struct Delayed {
 
 impl Delayed {
     pub fn new(world: World, delay: Duration, jitter: Duration) -> Self {
-        let (tick, prng) = (world.now + TIMING.heartbeat, Prng::new(7));
-        let (flights, last) = (BTreeMap::new(), BTreeMap::new());
+        let tick = world.now + TIMING.heartbeat;
+        let prng = Prng::new(7);
+        let flights = BTreeMap::new();
+        let last = BTreeMap::new();
         Self { world, delay, jitter, sent: 0, prng, flights, last, tick }
     }
 

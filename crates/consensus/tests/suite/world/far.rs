@@ -58,7 +58,8 @@ impl Far {
         world.elect(1);
         (1..=3).for_each(|id| world.slow_disk(id, true));
         let tick = world.now;
-        let (lines, syncs) = (BTreeMap::new(), BTreeMap::new());
+        let lines = BTreeMap::new();
+        let syncs = BTreeMap::new();
         Self { world, links, sync, lines, syncs, tick }
     }
 
@@ -72,7 +73,8 @@ impl Far {
     /// that is told.
     pub fn reconnect(&mut self, from: u64, to: u64) {
         for bulk in [false, true] {
-            let (from, peer) = (NodeId(from), NodeId(to));
+            let from = NodeId(from);
+            let peer = NodeId(to);
             let line = self.lines.entry((from, peer, bulk)).or_default();
             (line.messages, line.busy, line.full) = (VecDeque::new(), self.world.now, false);
             self.world.node(from.0).full.retain(|full| *full != peer);

@@ -175,7 +175,8 @@ impl World {
         if let Input::Durable(lsn) = &input {
             node.durable = node.durable.max(*lsn);
         }
-        let (lsn, full) = (node.lsn, node.full.clone());
+        let lsn = node.lsn;
+        let full = node.full.clone();
         let mut out = Outbox { lsn, full, ..Outbox::default() };
         replica.step(now, input, &mut out);
         node.take(out, seen, &mut self.net);
@@ -189,7 +190,8 @@ impl World {
     }
 
     pub fn propose(&mut self, id: u64, body: &str) -> Vec<Output> {
-        let (ask, body) = (self.ask(), body.as_bytes().to_vec().into());
+        let ask = self.ask();
+        let body = body.as_bytes().to_vec().into();
         self.turn(id, Input::Propose { id: ask, kind: EntryKind::Command, body })
     }
 
@@ -319,7 +321,8 @@ impl World {
     }
 
     pub fn restart(&mut self, id: u64) {
-        let (kind, lives) = (self.kind, self.lives);
+        let kind = self.kind;
+        let lives = self.lives;
         self.lives += 1;
         let node = self.node(id);
         let seed = node.setup.seed.wrapping_add(lives);

@@ -37,7 +37,8 @@ pub struct Run {
 impl Run {
     /// What chance makes of three nodes.
     pub fn new(kind: ProtocolKind, seed: u64) -> Self {
-        let (mut world, mut prng) = (World::new(kind, NODES, seed), Prng::new(seed));
+        let mut world = World::new(kind, NODES, seed);
+        let mut prng = Prng::new(seed);
         let mut run = Self::default();
         for step in 0..STEPS {
             match prng.below(20) {
@@ -70,7 +71,8 @@ impl Run {
     fn propose(&mut self, world: &mut World, step: usize) {
         for id in 1..=NODES {
             let body = format!("{id} at {step}");
-            let (ask, delivered) = (world.ask(), committed_entries(world, id));
+            let ask = world.ask();
+            let delivered = committed_entries(world, id);
             let bytes = body.clone().into_bytes().into();
             world.turn(id, Input::Propose { id: ask, kind: EntryKind::Command, body: bytes });
             let accepted = world.node(id).responses.iter().find_map(|answer| match answer {

@@ -26,7 +26,9 @@ impl Timed {
     /// Goes on from a world that was arranged by hand.
     pub fn new(mut world: World, syncs: &[Duration], delay: Duration) -> Self {
         world.nodes.values_mut().for_each(|node| node.slow_disk = true);
-        let (syncing, messages, tick) = (BTreeMap::new(), VecDeque::new(), world.now);
+        let syncing = BTreeMap::new();
+        let messages = VecDeque::new();
+        let tick = world.now;
         let syncs = (1..).zip(syncs.iter().copied()).collect();
         let mut timed = Self { world, syncs, delay, syncing, messages, tick };
         timed.end_turn();
@@ -40,7 +42,8 @@ impl Timed {
 
     /// Messages leave, and disks that have something to do begin.
     fn end_turn(&mut self) {
-        let (now, delay) = (self.world.now, self.delay);
+        let now = self.world.now;
+        let delay = self.delay;
         self.messages.extend(self.world.net.drain(..).map(|flight| (now + delay, flight)));
         for (id, node) in &self.world.nodes {
             if node.waits() && !self.syncing.contains_key(&id.0) {

@@ -59,7 +59,8 @@ pub(super) fn without_roles(cluster: &ClusterFacts) -> Found {
     if idle.is_empty() {
         return Some(Vec::new());
     }
-    let (names, many) = (idle.join(", "), if idle.len() == 1 { "has" } else { "have" });
+    let names = idle.join(", ");
+    let many = if idle.len() == 1 { "has" } else { "have" };
     let problem = format!("{names} {many} no role and no permissions");
     let impact = "a grant may be missing, or the user may be obsolete";
     let remedy = "trimaran user grant-role NAME ROLE, or: trimaran user delete NAME";

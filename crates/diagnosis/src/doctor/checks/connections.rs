@@ -10,7 +10,8 @@ pub(super) fn dns(cluster: &ClusterFacts) -> Found {
     let mut found = Vec::new();
     for (node, metrics) in cluster.with_metrics() {
         for peer in &metrics.unresolved {
-            let (name, peer) = (node.name(), cluster.name(*peer));
+            let name = node.name();
+            let peer = cluster.name(*peer);
             let problem =
                 format!("{name} cannot reach {peer}: the DNS lookup of its peer URL fails");
             let impact = format!("the log of {name} has the name and the error");

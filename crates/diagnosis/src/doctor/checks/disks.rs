@@ -31,10 +31,8 @@ pub(super) fn syncs(cluster: &ClusterFacts) -> Found {
         let severity =
             if seconds >= HALTING_SECONDS { Severity::Warning } else { Severity::Notice };
         let name = node.name();
-        let (problem, impact) = (
-            format!("the p99 sync latency of {name} is above {:.0} ms", seconds * 1e3),
-            "every write waits for the disks of a majority",
-        );
+        let problem = format!("the p99 sync latency of {name} is above {:.0} ms", seconds * 1e3);
+        let impact = "every write waits for the disks of a majority";
         let remedy = format!("give it a dedicated disk, and measure it on {name}: {MEASURE}");
         (seconds >= SLOW_SECONDS).then(|| Finding::new(severity, problem, impact, remedy))
     });

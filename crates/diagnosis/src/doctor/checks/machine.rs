@@ -65,7 +65,8 @@ impl MachineFacts {
 
     /// A summary of the sync latency.
     pub fn sync_summary(&self) -> Option<String> {
-        let (half, most) = (short(self.sync(50)?), short(self.sync(99)?));
+        let half = short(self.sync(50)?);
+        let most = short(self.sync(99)?);
         Some(format!("sync latency is {half} (p50), {most} (p99)"))
     }
 }
@@ -77,8 +78,8 @@ fn one(finding: Option<Finding>) -> Found {
 pub(super) fn directory(machine: &MachineFacts) -> Found {
     let dir = &machine.dir;
     one(machine.trouble.as_ref().map(|trouble| {
-        let (problem, impact) =
-            (format!("cannot write to {dir}: {trouble}"), "a node cannot start there");
+        let problem = format!("cannot write to {dir}: {trouble}");
+        let impact = "a node cannot start there";
         let remedy = format!(
             "choose another directory, or create it: sudo install -d -m 700 -o \"$USER\" {dir}"
         );
@@ -133,7 +134,8 @@ pub(super) fn syncs(machine: &MachineFacts) -> Found {
 }
 
 pub(super) fn space(machine: &MachineFacts) -> Found {
-    let (space, MachineFacts { segment, quota, .. }) = (machine.space?, machine);
+    let space = machine.space?;
+    let MachineFacts { segment, quota, .. } = machine;
     let problem = format!("{} has {} available", machine.dir, size(space));
     if space < SEGMENTS * segment {
         let impact = format!("the log alone needs {}", size(SEGMENTS * segment));
@@ -160,7 +162,8 @@ pub(super) fn files(machine: &MachineFacts) -> Found {
 }
 
 pub(super) fn memory(machine: &MachineFacts) -> Found {
-    let (memory, quota) = (machine.memory?, machine.quota);
+    let memory = machine.memory?;
+    let quota = machine.quota;
     one((memory < needed_for(quota)).then(|| {
         let problem = format!("only {} of memory is available", size(memory));
         let impact = format!("a full quota of {} needs {}", size(quota), size(needed_for(quota)));
@@ -175,10 +178,8 @@ pub(super) fn memory(machine: &MachineFacts) -> Found {
 pub(super) fn cpus(machine: &MachineFacts) -> Found {
     let cpus = machine.cpus?;
     one((cpus < CPUS).then(|| {
-        let (problem, impact) = (
-            "only one CPU is available",
-            "client requests, log writes and replication compete for it",
-        );
+        let problem = "only one CPU is available";
+        let impact = "client requests, log writes and replication compete for it";
         Finding::new(Severity::Notice, problem, impact, "give the node at least two CPUs")
     }))
 }

@@ -18,9 +18,12 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
         (_, spare) => format!("only {spare} more can be lost"),
     };
     let finding = |node: &NodeHealth| {
-        let (name, argument, id) = (node.name(), node.argument(), node.member.id);
+        let name = node.name();
+        let argument = node.argument();
+        let id = node.member.id;
         if node.member.name.is_empty() {
-            let (problem, endpoint) = (format!("{name} has never started"), cluster.endpoint());
+            let problem = format!("{name} has never started");
+            let endpoint = cluster.endpoint();
             let remedy =
                 format!("start it with --join {endpoint}, or: trimaran member remove {id:x}");
             return Finding::new(Severity::Critical, problem, impact.clone(), remedy);

@@ -203,7 +203,8 @@ pub(super) fn quota(cluster: &ClusterFacts) -> Found {
 pub(super) fn memory(cluster: &ClusterFacts) -> Found {
     let mut findings = Vec::new();
     for (node, status) in cluster.responding() {
-        let (id, name) = (node.member.id, node.name());
+        let id = node.member.id;
+        let name = node.name();
         let limit = cluster.metrics.get(&id)?.memory_limit? as u64;
         let shards = cluster.health.cluster_status.as_ref().map_or(0, |it| it.bytes_at(id));
         let needed = |bytes: i64| {
@@ -217,7 +218,8 @@ pub(super) fn memory(cluster: &ClusterFacts) -> Found {
         } else {
             Severity::Notice
         };
-        let (limit_text, needed) = (size(limit), size(needed(status.db_size_quota)));
+        let limit_text = size(limit);
+        let needed = size(needed(status.db_size_quota));
         let problem =
             format!("{name} may use {limit_text} of memory, and needs {needed} at its quota");
         let remedy = match quota_for(limit).saturating_sub(shards) {
@@ -250,7 +252,8 @@ pub(super) fn history(cluster: &ClusterFacts) -> Found {
     if history <= most {
         return Some(Vec::new());
     }
-    let (amount, now) = (size(history), format!("trimaran compaction {}", cluster.revision()));
+    let amount = size(history);
+    let now = format!("trimaran compaction {}", cluster.revision());
     let (problem, impact, remedy) = match auto_compacts {
         true => (
             format!("{amount} of history: compaction does not keep up"),

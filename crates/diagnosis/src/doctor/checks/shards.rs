@@ -31,8 +31,8 @@ pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
             Finding::new(Severity::Critical, problem, "writes to it block", remedy)
         });
         let leaderless = (leaderless > 0).then(|| {
-            let (problem, impact) =
-                (format!("no leader for {}", part(leaderless)), "writes to it block");
+            let problem = format!("no leader for {}", part(leaderless));
+            let impact = "writes to it block";
             Finding::new(
                 Severity::Critical,
                 problem,
@@ -70,7 +70,8 @@ pub(super) fn copies(cluster: &ClusterFacts) -> Found {
     let eligible = eligible(cluster).len();
     let gone = cluster.unreachable().count();
     let finding = |keyspace: &Keyspace| {
-        let (name, wanted) = (&keyspace.name, copies_of(keyspace)?);
+        let name = &keyspace.name;
+        let wanted = copies_of(keyspace)?;
         let served = cluster.health.keyspaces.iter().find(|it| it.name == *name)?;
         if served.under_replicated > 0 && wanted > eligible {
             let problem =
@@ -117,7 +118,8 @@ pub(super) fn hosts(cluster: &ClusterFacts) -> Found {
     };
     let finding = |keyspace: &Keyspace| {
         let mut bad = keyspace.shards.iter().enumerate().filter(|(_, shard)| is_colocated(shard));
-        let ((number, shard), name) = (bad.next()?, &keyspace.name);
+        let (number, shard) = bad.next()?;
+        let name = &keyspace.name;
         let problem = match bad.count() {
             0 => format!("shard {number} of {name} has several replicas on one machine"),
             more => format!("{} shards of {name} have several replicas on one machine", more + 1),

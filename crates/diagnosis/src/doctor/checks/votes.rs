@@ -9,7 +9,8 @@ const NEAR: u64 = 1000;
 
 /// One voter, or an even number of them.
 pub(super) fn count(cluster: &ClusterFacts) -> Found {
-    let (votes, join) = (cluster.voters().count(), cluster.join());
+    let votes = cluster.voters().count();
+    let join = cluster.join();
     let found = match votes {
         1 if cluster.is_for_development() => None,
         1 => Some(Finding::new(

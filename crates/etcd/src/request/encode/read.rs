@@ -56,7 +56,8 @@ pub(super) fn query(reader: &mut Reader) -> Read<Query> {
             Query::Lease(LeaseQuery { id, renew: read_flags(reader, 1, "lease flags")? != 0 })
         }
         kind::LEASE_KEYS => {
-            let (id, ttl_s) = (i64::take(reader)?, reader.varint()?);
+            let id = i64::take(reader)?;
+            let ttl_s = reader.varint()?;
             Query::LeaseKeys(id, LeaseStatus { ttl_s, remaining_ms: reader.varint()? })
         }
         kind::LEASES => Query::Leases,

@@ -81,7 +81,8 @@ fn state_machine_matches_the_naive_model() {
     let steps = vec(step, 1..50);
     let halfway = any::<prop::sample::Index>();
     proptest!(ProptestConfig::with_cases(1500), |(steps in steps, halfway in halfway)| {
-        let (mut machine, mut naive) = (Machine::new(KeyspaceId(0)), Naive::new());
+        let mut machine = Machine::new(KeyspaceId(0));
+        let mut naive = Naive::new();
         let mut unswept = machine.clone();
         let halfway = halfway.index(steps.len());
         let mut kept = None;
@@ -226,12 +227,14 @@ proptest! {
         from in 0u64..10,
         sizes in vec(0usize..5, 1..5),
     ) {
-        let (mut machine, mut naive) = (Machine::new(KeyspaceId(0)), Naive::new());
+        let mut machine = Machine::new(KeyspaceId(0));
+        let mut naive = Naive::new();
         for command in &commands {
             apply(&mut machine, command);
             naive.apply(command, log_time_at(machine.applied()));
         }
-        let (mut seen, mut next) = (Vec::new(), Revision(from));
+        let mut seen = Vec::new();
+        let mut next = Revision(from);
         if let Some(oldest) = naive.compacted.filter(|oldest| next < *oldest) {
             prop_assert_eq!(machine.changes(&filter, next, 1), Err(NotRetained { oldest }));
             next = oldest;

@@ -282,7 +282,8 @@ impl Naive {
                 let doomed: Vec<_> =
                     doomed.into_iter().filter(|kv| inside(&delete.range, &kv.key)).collect();
                 for kv in &doomed {
-                    let (key, modified) = (kv.key.clone(), self.revision.next());
+                    let key = kv.key.clone();
+                    let modified = self.revision.next();
                     let gone = KeyValue { key, modified, ..nothing() };
                     let previous = Some(kv.clone().into());
                     let change = Change { kv: gone.into(), deleted: true, previous };

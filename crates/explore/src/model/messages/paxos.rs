@@ -82,7 +82,8 @@ fn incomplete(
     let mut open = disk.log.iter().filter(|slot| slot.accepted < ballot);
     let silent = open
         .find(|slot| within(slot.entry.index) && !seen.iter().any(|it| it.entry == slot.entry))?;
-    let (index, accepted) = (silent.entry.index, silent.accepted);
+    let index = silent.entry.index;
+    let accepted = silent.accepted;
     Some(format!("{id} promises {ballot} and does not tell {index}, accepted under {accepted}"))
 }
 

@@ -226,7 +226,8 @@ fn parse(header: Bytes) -> Result<HeaderFields, CodecError> {
         KIND_RESTORE => RecordKind::Restore { index, ballot, keep: flags & FLAG_KEEP != 0 },
         KIND_CUT => RecordKind::Cut { index },
         KIND_SLOT => {
-            let (accepted, inherited) = (ballot, flags & FLAG_INHERITED != 0);
+            let accepted = ballot;
+            let inherited = flags & FLAG_INHERITED != 0;
             if inherited && body_bytes < ORIGIN_BYTES {
                 return Err(CodecError::Invalid { what: "body length", got: body_bytes as u64 });
             }
@@ -274,7 +275,9 @@ mod tests {
     use proptest::prelude::*;
 
     fn seal() -> Seal {
-        let (cluster, node, incarnation) = (ClusterId(1), NodeId(2), Incarnation(3));
+        let cluster = ClusterId(1);
+        let node = NodeId(2);
+        let incarnation = Incarnation(3);
         Seal::new(&Owner { cluster, node, incarnation }, 4, 5)
     }
 
@@ -342,7 +345,8 @@ mod tests {
             let got = 200;
             assert_eq!(with_good_crc(bytes, HEADER_WORDS), DecodedRecord::Unknown { what, got });
         }
-        let (what, got) = ("header length", 15);
+        let what = "header length";
+        let got = 15;
         assert_eq!(with_good_crc(whole, 15), DecodedRecord::Unknown { what, got });
     }
 

@@ -25,8 +25,11 @@ pub(crate) fn options() -> Options {
 }
 
 pub(crate) fn entry(group: u64, index: u64, cut: bool, body: &[u8]) -> Record {
-    let (index, ballot) = (Index(index), Ballot::new(5, NodeId(3)));
-    let (entry_kind, log_time, distance) = (1, 8, 0);
+    let index = Index(index);
+    let ballot = Ballot::new(5, NodeId(3));
+    let entry_kind = 1;
+    let log_time = 8;
+    let distance = 0;
     Record {
         group: GroupId(group),
         incarnation: Incarnation(1),
@@ -157,7 +160,9 @@ fn model_of(group: GroupId, records: &[Record]) -> GroupRecovered {
             bound = bound.min(index);
         }
         if let RecordKind::Entry { index, ballot, entry_kind, log_time, cut, .. } = record.kind {
-            let (era, body, lsn) = (record.era, record.body.clone(), *lsn);
+            let era = record.era;
+            let body = record.body.clone();
+            let lsn = *lsn;
             let accepted = under(index, ballot);
             if log_start < Some(index) && index < bound {
                 let entry =
@@ -171,7 +176,8 @@ fn model_of(group: GroupId, records: &[Record]) -> GroupRecovered {
         {
             committed =
                 committed.max(if distance == 0 { 0 } else { index.0 - u64::from(distance) });
-            let (era, lsn) = (record.era, *lsn);
+            let era = record.era;
+            let lsn = *lsn;
             let body = record.body.slice(if inherited { ORIGIN_BYTES } else { 0 }..);
             let ballot = if inherited { Ballot::new(4, NodeId(3)) } else { accepted };
             let accepted = under(index, accepted);
@@ -182,8 +188,10 @@ fn model_of(group: GroupId, records: &[Record]) -> GroupRecovered {
             }
         }
     }
-    let (incarnation, era) = (newest.incarnation, newest.era);
-    let (released, below) = (Index(0), None);
+    let incarnation = newest.incarnation;
+    let era = newest.era;
+    let released = Index(0);
+    let below = None;
     let committed = Index(committed);
     GroupRecovered { incarnation, era, vote, base, released, below, committed, entries }
 }

@@ -36,7 +36,8 @@ impl Planner {
         (id, group, nodes): RequestedMove,
         steps: &mut Vec<PlannerStep>,
     ) {
-        let (now, host) = (view.now, view.host);
+        let now = view.now;
+        let host = view.host;
         let mut unheard = nodes.iter().copied().filter(|node| !host.reaches(now, *node)).peekable();
         let is_away = |node: &NodeId| {
             !host.peers.has(*node)
@@ -97,7 +98,8 @@ impl Planner {
     /// serve a deleted keyspace of the same name.
     fn planning(view: &PlannerView<'_>, it: &Unplaced) -> Result<Option<Planning>, KeyspaceError> {
         let Unplaced { id, new, until } = it;
-        let (now, keyspaces) = (view.now, view.metadata.keyspaces());
+        let now = view.now;
+        let keyspaces = view.metadata.keyspaces();
         match keyspaces.free_id(&new.name) {
             Err(KeyspaceError::Deleted(_)) if now < *until => return Ok(None),
             // This node may not have applied a deletion yet: the metadata log decides whether the keyspace exists.
@@ -129,7 +131,8 @@ impl Planner {
             return Ok(None);
         }
         let placed = |shard: &Shard| {
-            let (replicas, leader) = (shard.nodes.clone(), Some(shard.leader));
+            let replicas = shard.nodes.clone();
+            let leader = Some(shard.leader);
             Placed { replicas, leader }
         };
         let there = keyspaces.shards().map(placed).collect();

@@ -67,8 +67,8 @@ impl Planner {
     pub(super) fn track_liveness(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
         let Some(log) = view.led_log() else { return self.liveness = Liveness::Following };
         let started = || view.metadata.all().filter(|member| member.has_started());
-        let (members, silent) =
-            (started().count(), started().filter(|it| !view.is_reachable(it.id)).count());
+        let members = started().count();
+        let silent = started().filter(|it| !view.is_reachable(it.id)).count();
         let mut report = |step| steps.push(PlannerStep::Note(Note::Repair(step)));
         self.liveness = match (core::mem::take(&mut self.liveness), 2 * silent >= members) {
             // A new leader needs a moment to hear the members that it did not monitor before.

@@ -95,8 +95,14 @@ pub(crate) const DUTIES: [fn(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerSte
 
 impl Planner {
     pub(crate) fn new(policy: RepairPolicy) -> Self {
-        let (liveness, placement, moves, unplaced, removals) = Default::default();
-        Self { policy, liveness, placement, moves, unplaced, removals }
+        Self {
+            policy,
+            liveness: Default::default(),
+            placement: Default::default(),
+            moves: Default::default(),
+            unplaced: Default::default(),
+            removals: Default::default(),
+        }
     }
 }
 

@@ -128,7 +128,8 @@ impl Planner {
                 continue;
             }
             let leader = leader.or(to.first().copied()).unwrap_or_default();
-            let (from, nodes) = (shard.nodes.clone(), to.clone());
+            let from = shard.nodes.clone();
+            let nodes = to.clone();
             steps.push(PlannerStep::Note(Note::Assigned { group, from, to, leader, why }));
             assigned.push(Change::Assign { group, nodes, leader });
         }
@@ -140,7 +141,9 @@ impl Planner {
     /// Transfers shard leadership to the preferred leaders, to spread the load. The transfer is delayed, because the
     /// target may have just restarted or be about to stop.
     pub(super) fn balance_leaders(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
-        let (now, me, patience) = (view.now, view.host.own.me, view.host.election_timeout());
+        let now = view.now;
+        let me = view.host.own.me;
+        let patience = view.host.election_timeout();
         if now < self.placement.next_leader_check || view.leaving {
             return;
         }
@@ -203,7 +206,8 @@ impl Planner {
         view: &PlannerView<'_>,
         steps: &mut Vec<PlannerStep>,
     ) {
-        let (node, keyspaces) = (view.host.own.me, view.metadata.keyspaces());
+        let node = view.host.own.me;
+        let keyspaces = view.metadata.keyspaces();
         let Some(until) = keyspaces.deletion_to_confirm(node) else { return };
         let (confirmed, again) = self.placement.cleared;
         let here =
@@ -295,7 +299,8 @@ fn by_replicas(keyspaces: &Keyspaces) -> Vec<(usize, Vec<(GroupId, Placed)>)> {
     let mut all: BTreeMap<usize, Vec<(GroupId, Placed)>> = BTreeMap::new();
     for keyspace in keyspaces.all() {
         let placed = |shard: &Shard| {
-            let (replicas, leader) = (shard.nodes.clone(), Some(shard.leader));
+            let replicas = shard.nodes.clone();
+            let leader = Some(shard.leader);
             (shard.group, Placed { replicas, leader })
         };
         all.entry(keyspace.replicas).or_default().extend(keyspace.shards.iter().map(placed));

@@ -99,7 +99,8 @@ impl Planner {
 
 fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
     let Removal { node, until, drained, .. } = *removal;
-    let (metadata, keyspaces) = (view.metadata, view.metadata.keyspaces());
+    let metadata = view.metadata;
+    let keyspaces = view.metadata.keyspaces();
     // The local metadata may be stale, so the metadata leader decides.
     if !metadata.has(node) || !keyspaces.has_holder(node) {
         return RemovalStep::Propose(Change::Remove { node, dead: false });

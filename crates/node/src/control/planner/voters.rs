@@ -88,7 +88,8 @@ impl VoterSelection<'_> {
             ));
         }
         let to = self.successor(Some(from)).filter(|it| !is_drained(it))?;
-        let (before, after) = (self.in_zone_of(from, Some(from)), self.in_zone_of(to, Some(from)));
+        let before = self.in_zone_of(from, Some(from));
+        let after = self.in_zone_of(to, Some(from));
         let why = match is_drained(from) {
             true => Reason::Drained { node: from.id },
             false if after < before && !to.site.zone.is_empty() => Reason::Zones,

@@ -79,12 +79,14 @@ impl LogOpener {
         let (mut recovered, owner) = self.recover(disk, owner, &held)?;
         let healing = lost::marked(disk).map_err(BootError::Disk)?;
         let retained = |found: &GroupRecovered| {
-            let (incarnation, promise) = (found.incarnation, found.vote.clone());
+            let incarnation = found.incarnation;
+            let promise = found.vote.clone();
             RetainedVote { incarnation, promise }
         };
         let retained_votes =
             recovered.groups.iter().map(|(group, found)| (*group, retained(found))).collect();
-        let (mut stables, mut skipped) = (BTreeMap::new(), Vec::new());
+        let mut stables = BTreeMap::new();
+        let mut skipped = Vec::new();
         for (group, state) in states {
             let found = recovered.groups.remove(group);
             state.stored.on_log_opened(found.as_ref().map_or(state.place.index, base_of));
@@ -154,7 +156,8 @@ fn stable(
     durable: Lsn,
     healing: bool,
 ) -> Result<Stable, BootError> {
-    let (base, base_log_time) = (state.place, state.log_time);
+    let base = state.place;
+    let base_log_time = state.log_time;
     let empty = Stable { base, base_log_time, durable, ..Stable::default() };
     let Some(mut found) = found else {
         // A new log does not reach back to the older checkpoint. It must record that, or it would appear complete if
@@ -188,7 +191,9 @@ fn stable(
         }
         let kind = EntryKind::from_u8(entry.entry_kind)
             .ok_or_else(|| bad(index, "its kind is unknown; a newer version wrote it"))?;
-        let (ballot, log_time, body) = (entry.ballot, entry.log_time, entry.body);
+        let ballot = entry.ballot;
+        let log_time = entry.log_time;
+        let body = entry.body;
         entries.push(Entry { index, ballot, kind, log_time, body });
     }
     let committed = found.committed;

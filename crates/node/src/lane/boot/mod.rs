@@ -183,7 +183,8 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     let owner = Owner { cluster, node: me, incarnation };
     let mut states = restore_all(disk, &owner)?;
     let has_peers = bootstrap.members.len() > 1;
-    let (segment_bytes, must_exist) = (options.segment_bytes, known.is_some() && !rejoins);
+    let segment_bytes = options.segment_bytes;
+    let must_exist = known.is_some() && !rejoins;
     let log =
         LogOpener { protocol, segment_bytes, must_exist, has_peers, skips_damaged_groups: false };
     let found = log.open(disk, owner, &mut states)?;
@@ -378,8 +379,10 @@ fn assemble(
         // the log.
         let named = group > GroupId::DEFAULT || bootstrap.joined.is_some();
         let voters = if named { Voters::majority([]) } else { bootstrap.voters.clone() };
-        let (stable, first) = (stables.remove(&group).unwrap_or_default(), Members::new(voters));
-        let (healing, retained) = (healing.is_some(), retained_votes.remove(&group));
+        let stable = stables.remove(&group).unwrap_or_default();
+        let first = Members::new(voters);
+        let healing = healing.is_some();
+        let retained = retained_votes.remove(&group);
         let retained = retained.unwrap_or_else(|| factory.no_retained_vote());
         let new = NewReplica { group, state, stable, first, non_voting, healing, retained };
         let replica = factory.replica(new, &mut prng, now);
@@ -387,7 +390,8 @@ fn assemble(
     }
     let eligibility =
         if non_voting { Eligibility::non_voting(owner.incarnation) } else { Eligibility::Voter };
-    let (name, client_urls) = (options.name.clone(), options.client_urls.clone());
+    let name = options.name.clone();
+    let client_urls = options.client_urls.clone();
     let own = LocalNode {
         me: owner.node,
         name,

@@ -37,7 +37,8 @@ fn same_quorums(is: &Bootstrap, given: Option<&QuorumSpec>) -> Result<(), BootEr
     if is.voters == given.voters {
         return Ok(());
     }
-    let (is, given) = (is.voters.to_string(), given.voters.to_string());
+    let is = is.voters.to_string();
+    let given = given.voters.to_string();
     Err(BootError::Quorums { is, given })
 }
 

@@ -76,7 +76,8 @@ pub(crate) fn begin_frame() -> Vec<u8> {
 
 /// Appends a message to a frame.
 pub(crate) fn put_envelope(frame: &mut Vec<u8>, envelope: &GroupMessage) {
-    let (kind, length_at) = (frame.len(), frame.len() + 1);
+    let kind = frame.len();
+    let length_at = frame.len() + 1;
     frame.extend_from_slice(&[0; 5]); // kind and length, known at the end
     frame.put_varint(envelope.group.0);
     frame.put_varint(envelope.era.0);
@@ -220,7 +221,8 @@ fn put_leader_query(
 }
 
 fn take_leader_query(body: &mut Reader) -> Result<PeerMessage, CodecError> {
-    let (call_id, auth_revision) = (take_call_id(body)?, body.varint()?);
+    let call_id = take_call_id(body)?;
+    let auth_revision = body.varint()?;
     let query = Box::new(Query::take(body)?);
     Ok(PeerMessage::LeaderQuery { call_id, auth_revision, query })
 }
@@ -240,7 +242,8 @@ fn put_quiescence_query(
 }
 
 fn take_quiescence_query(body: &mut Reader) -> Result<PeerMessage, CodecError> {
-    let (call_id, mut groups) = (take_call_id(body)?, Vec::new());
+    let call_id = take_call_id(body)?;
+    let mut groups = Vec::new();
     while body.left() > 0 {
         groups.push((GroupId(body.varint()?), (take_ballot(body)?, Index(body.varint()?))));
     }
@@ -332,8 +335,10 @@ fn put_position(frame: &mut Vec<u8>, position: &LogReport) -> u8 {
 }
 
 fn take_position(body: &mut Reader) -> Result<LogReport, CodecError> {
-    let (ctx, term) = (body.u64()?, body.u64()?);
-    let (non_voting, leads) = (body.u8()? != 0, body.u8()? != 0);
+    let ctx = body.u64()?;
+    let term = body.u64()?;
+    let non_voting = body.u8()? != 0;
+    let leads = body.u8()? != 0;
     Ok(LogReport { ctx, term, non_voting, leads, last: Index(body.u64()?) })
 }
 
@@ -375,7 +380,8 @@ fn put_stamp(frame: &mut Vec<u8>, Stamp { process, sent, echo }: Stamp) -> u8 {
 
 fn take_stamp(body: &mut Reader) -> Result<Stamp, CodecError> {
     let time = |micros: u64| Time(micros.saturating_mul(MICROSECOND));
-    let (process, sent) = (body.u64()?, time(body.varint()?));
+    let process = body.u64()?;
+    let sent = time(body.varint()?);
     let echo = if body.left() == 0 {
         None
     } else {
@@ -423,7 +429,8 @@ pub(crate) fn decode_frame(frame: Bytes) -> Result<Vec<GroupMessage>, CodecError
         let kind = reader.u8()?;
         let length = reader.u32()? as usize;
         let mut body = Reader::new(reader.take(length)?);
-        let (group, era) = (GroupId(body.varint()?), Era(body.varint()?));
+        let group = GroupId(body.varint()?);
+        let era = Era(body.varint()?);
         let incarnation = Incarnation(body.u64()?);
         if let Some(message) = take_message(kind, &mut body)? {
             envelopes.push(GroupMessage { group, era, incarnation, message });
@@ -437,7 +444,8 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
     Ok(Some(match kind {
         KIND_MESSAGE => PeerMessage::ProtocolMessage(ProtocolMessage::decode(body.rest())?),
         KIND_FORWARD => {
-            let (call_id, ballot) = (take_call_id(body)?, take_ballot(body)?);
+            let call_id = take_call_id(body)?;
+            let ballot = take_ballot(body)?;
             let body = body.rest();
             if body.len() > ENTRY_BYTES_MAX {
                 return Err(CodecError::Invalid { what: "entry length", got: body.len() as u64 });
@@ -500,14 +508,16 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
         KIND_REMOVAL_NOTICE if body.left() == 0 => PeerMessage::RemovalNotice { nonce: 0 },
         KIND_REMOVAL_NOTICE => PeerMessage::RemovalNotice { nonce: body.u64()? },
         KIND_REMOTE_REQUEST => {
-            let (call_id, process) = (take_call_id(body)?, body.u64()?);
+            let call_id = take_call_id(body)?;
+            let process = body.u64()?;
             PeerMessage::RemoteRequest { call_id, process, body: body.rest() }
         }
         KIND_REMOTE_RESPONSE => {
             PeerMessage::RemoteResponse { call_id: take_call_id(body)?, body: body.rest() }
         }
         KIND_RESPONSE_PART => {
-            let ((call_id, part), is_last) = (take_part_id(body)?, body.u8()? != 0);
+            let (call_id, part) = take_part_id(body)?;
+            let is_last = body.u8()? != 0;
             PeerMessage::ResponsePart { call_id, part, is_last, body: body.rest() }
         }
         KIND_RESPONSE_PART_REQUEST => {
@@ -541,7 +551,8 @@ mod tests {
         let place = Some((Index(9), Ballot::new(3, NodeId(2))));
         let call_id = CallId { process: 77, number: 4 };
         let id = ChunkId([9; 32]);
-        let (ballot, body) = (Ballot::new(3, NodeId(2)), Bytes::from_static(b"put"));
+        let ballot = Ballot::new(3, NodeId(2));
+        let body = Bytes::from_static(b"put");
         let last = Place { ballot, index: Index(400) };
         let silence = Some(Duration::from_millis(300));
         let heartbeat =

@@ -117,7 +117,8 @@ impl Feed {
         let Some(state) = replica.and_then(|it| it.state.service()) else {
             if !self.is_polling && !self.has_failed {
                 self.is_polling = true;
-                let (filter, from) = (self.subscriptions.filter(), Some(self.known.next()));
+                let filter = self.subscriptions.filter();
+                let from = Some(self.known.next());
                 let poll = Poll { node: host.own.me, filter, from, mode: PollMode::Wait };
                 let request = Request::of_node(self.group, Body::Poll(Box::new(poll)));
                 subrequests.submit_to(
@@ -147,7 +148,8 @@ impl Feed {
             self.has_failed = true;
             return Ok(());
         };
-        let (known, revision) = (self.known, polled.revision);
+        let known = self.known;
+        let revision = polled.revision;
         self.index = self.index.max(served.index);
         let (changes, next) = polled.changes.inspect_err(|_| self.known = known.max(revision))?;
         self.changes.extend(changes.into_iter().filter(|change| change.revision() > known));

@@ -63,9 +63,15 @@ struct PendingMerge {
 impl Router {
     /// `process` identifies this process to other nodes.
     pub(crate) fn new(process: u64) -> Self {
-        let (references, merges, last_merge) = Default::default();
-        let (remote, quiescent) = (RemoteCalls::new(process), QuiescentReads::new(process));
-        Self { remote, references, quiescent, merges, last_merge }
+        let remote = RemoteCalls::new(process);
+        let quiescent = QuiescentReads::new(process);
+        Self {
+            remote,
+            references: Default::default(),
+            quiescent,
+            merges: Default::default(),
+            last_merge: Default::default(),
+        }
     }
 
     /// Returns the request if this node is to execute it now, and `None` if the router has taken it over.
@@ -163,10 +169,12 @@ impl Router {
         let bytes = size_of::<PendingMerge>() + groups.len() * size_of::<QuiescentRead>();
         host.requests.admit(now, (id, request), GroupId::METADATA, bytes)?;
         self.last_merge += 1;
-        let (number, left) = (self.last_merge, groups.len());
+        let number = self.last_merge;
+        let left = groups.len();
         let part =
             |first| Request { body: Body::Read(merge.part(first).into()), ..request.clone() };
-        let (first, mut part) = (part(true), Box::new(part(false)));
+        let first = part(true);
+        let mut part = Box::new(part(false));
         self.merges
             .insert(number, PendingMerge { id, left, part: part.clone(), served: None, merge });
         let mut groups = groups.into_iter();

@@ -128,7 +128,9 @@ impl Parts {
             }
             (*part, *body) = (wanted, rest.split_to(rest.len().min(PART_BYTES_MAX)));
         }
-        let (part, body, is_last) = (*part, body.clone(), rest.is_empty() && snapshot.is_none());
+        let part = *part;
+        let body = body.clone();
+        let is_last = rest.is_empty() && snapshot.is_none();
         if is_last {
             self.sending.remove(&call);
         }
@@ -205,7 +207,8 @@ mod tests {
 
     #[test]
     fn the_parts_of_two_executions_are_not_mixed_and_a_repeated_part_counts_once() {
-        let (mut sender, mut receiver) = (Parts::default(), Parts::default());
+        let mut sender = Parts::default();
+        let mut receiver = Parts::default();
         let response = |byte| Bytes::from(vec![byte; 2 * PART_BYTES_MAX + 1]);
         let first = sender.send(CALL, (1, Time(9)), response(1), None);
         let Received::More(old) = receive(&mut receiver, first) else { panic!() };
@@ -223,7 +226,8 @@ mod tests {
 
     #[test]
     fn unfetched_responses_are_bounded_in_bytes_and_expire() {
-        let (mut parts, response) = (Parts::default(), Bytes::from(vec![0; PARTED_BYTES_MAX / 64]));
+        let mut parts = Parts::default();
+        let response = Bytes::from(vec![0; PARTED_BYTES_MAX / 64]);
         let mut send =
             |node| parts.send((NodeId(node), CALL.1), (1, Time(9)), response.clone(), None);
         assert_eq!((0..100).filter_map(&mut send).count(), 64);

@@ -101,7 +101,8 @@ impl RemoteCall {
     }
 
     fn send(&self, host: &mut ReplicaHost, to: NodeId, call_id: CallId) {
-        let (process, body) = (self.process, self.body.clone());
+        let process = self.process;
+        let body = self.body.clone();
         let message = PeerMessage::RemoteRequest { call_id, process, body };
         host.outgoing.send(host.factory.sender(self.group), to, message);
     }
@@ -145,8 +146,13 @@ impl RemoteCall {
 
 impl RemoteCalls {
     pub(super) fn new(process: u64) -> Self {
-        let (sent, executing, taken, parts) = Default::default();
-        Self { last: CallId { process, number: 0 }, sent, executing, taken, parts }
+        Self {
+            last: CallId { process, number: 0 },
+            sent: Default::default(),
+            executing: Default::default(),
+            taken: Default::default(),
+            parts: Default::default(),
+        }
     }
 
     /// The accounted bytes of the responses that are on their way in parts.
@@ -172,7 +178,6 @@ impl RemoteCalls {
             return Err(BadRequest::TooLarge.into());
         }
         host.requests.admit(now, (id, request), group, body.len())?;
-        let (to, process, earlier, declined) = Default::default();
         let idempotent = is_idempotent(group, request);
         let call = RemoteCall {
             id,
@@ -190,10 +195,10 @@ impl RemoteCalls {
             } else {
                 0
             },
-            to,
-            process,
-            earlier,
-            declined,
+            to: Default::default(),
+            process: Default::default(),
+            earlier: Default::default(),
+            declined: Default::default(),
         };
         self.start(host, now, call);
         Ok(())

@@ -33,7 +33,8 @@ impl FailoverTimer {
         if self.0.is_some() || new == log.lead {
             return;
         }
-        let (now, links) = (turn.now, turn.connectivity);
+        let now = turn.now;
+        let links = turn.connectivity;
         let is_silent = links.has_missed_heartbeats(now, leader);
         let (cause, began) = match links.heard(leader).filter(|_| leader != log.me) {
             Some(heard) if is_silent || !links.reaches(now, leader) => {
@@ -63,7 +64,8 @@ impl FailoverTimer {
         if log.lead.ballot > ballot {
             let [detected, elected, outage] =
                 [detected, log.lead_since, turn.now].map(|at| at.since(began));
-            let (group, term) = (log.sender.group, log.term());
+            let group = log.sender.group;
+            let term = log.term();
             let failover = Failover { group, term, from, to, cause, detected, elected, outage };
             turn.out.push(Action::Note(Note::Failover(failover)));
         }

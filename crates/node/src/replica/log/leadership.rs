@@ -29,10 +29,13 @@ impl LeadershipPolicy {
     /// What the coordinator needs to know about this replica.
     pub(in crate::replica) fn own(&self, group_time: Time, log: &ReplicatedLog) -> LocalStatus {
         let protocol = log.protocol();
-        let (status, heard, last) = (protocol.status(), protocol.heard(), protocol.last());
+        let status = protocol.status();
+        let heard = protocol.heard();
+        let last = protocol.last();
         let candidate = protocol.is_candidate(|node| self.coordinator.is_there(group_time, node));
-        let (ballot, leader, is_promise_large) =
-            (status.ballot, status.leader, protocol.is_promise_large());
+        let ballot = status.ballot;
+        let leader = status.leader;
+        let is_promise_large = protocol.is_promise_large();
         LocalStatus { ballot, leader, candidate, is_promise_large, heard, last }
     }
 

@@ -154,7 +154,8 @@ impl ReplicatedLog {
         mut on_entry: impl FnMut(usize),
     ) {
         self.has_output = false;
-        let (Sender { group, era, .. }, incarnation) = (self.sender, self.retained.incarnation);
+        let Sender { group, era, .. } = self.sender;
+        let incarnation = self.retained.incarnation;
         for write in self.outbox.writes.drain(..) {
             match &write {
                 Write::Entry { entry, .. } | Write::Slot { entry, .. } => {
@@ -211,7 +212,8 @@ impl ReplicatedLog {
     /// The position of a response that shows the state at `index`.
     #[inline]
     pub(crate) fn served(&self, index: Index, freshness: Freshness) -> Served {
-        let (group, term) = (self.sender.group, self.term());
+        let group = self.sender.group;
+        let term = self.term();
         Served { group, index, term, freshness, other_shards: Vec::new() }
     }
 
@@ -269,7 +271,8 @@ fn record_of(write: Write) -> (RecordKind, Bytes) {
     match write {
         Write::Entry { entry, cut, committed } => {
             let Entry { index, ballot, kind, log_time, body } = entry;
-            let (entry_kind, distance) = (kind as u8, slot::distance(index, committed));
+            let entry_kind = kind as u8;
+            let distance = slot::distance(index, committed);
             (RecordKind::Entry { index, ballot, entry_kind, log_time, distance, cut }, body)
         }
         Write::Slot { entry, accepted, committed } => {
@@ -283,7 +286,8 @@ fn record_of(write: Write) -> (RecordKind, Bytes) {
         Write::Vote { ballot, body } => (RecordKind::Vote { ballot }, body),
         Write::Cut { from } => (RecordKind::Cut { index: from }, Bytes::new()),
         Write::Restore { place, keep } => {
-            let (index, ballot) = (place.index, place.ballot);
+            let index = place.index;
+            let ballot = place.ballot;
             (RecordKind::Restore { index, ballot, keep }, Bytes::new())
         }
     }

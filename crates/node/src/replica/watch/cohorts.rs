@@ -113,7 +113,8 @@ impl Cohorts {
 
     fn create(&mut self, cursor: WatchCursor, feeds: &Feeds) -> CohortId {
         self.last += 1;
-        let (id, (feed, next)) = (self.last, cursor);
+        let id = self.last;
+        let (feed, next) = cursor;
         self.all.insert(id, Cohort { feed, next, members: BTreeSet::new(), page: None });
         base::invariant!(I111, self.cursors.insert(cursor, id).is_none());
         self.schedule(id, feeds);

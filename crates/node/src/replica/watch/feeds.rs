@@ -82,8 +82,15 @@ impl Feeds {
         self.last += 1;
         let filter = Arc::new(filter);
         self.ids.insert(Arc::clone(&filter), self.last);
-        let (backlog, quiet) = Default::default();
-        self.all.insert(self.last, Feed { filter, state: FeedState::Behind, backlog, quiet });
+        self.all.insert(
+            self.last,
+            Feed {
+                filter,
+                state: FeedState::Behind,
+                backlog: Default::default(),
+                quiet: Default::default(),
+            },
+        );
         self.last
     }
 
@@ -258,7 +265,10 @@ pub(super) fn page(
 ) -> Page<Events> {
     let start = backlog.partition_point(|change| change.borrow().revision() < revisions.start);
     let changes = || backlog.range(start..).map(Borrow::<Change>::borrow);
-    let (mut next, mut last, mut count, mut bytes) = (revisions.end, None, 0, 0);
+    let mut next = revisions.end;
+    let mut last = None;
+    let mut count = 0;
+    let mut bytes = 0;
     for change in changes() {
         let revision = change.revision();
         count += usize::from(last.replace(revision) != Some(revision));

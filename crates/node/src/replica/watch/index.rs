@@ -64,7 +64,8 @@ impl<Id: Copy + Ord> RangeIndex<Id> {
     }
 
     pub(super) fn insert(&mut self, range: &KeyRange, id: Id) {
-        let (start, end) = (range.start().clone(), RangeEnd::of(range));
+        let start = range.start().clone();
+        let end = RangeEnd::of(range);
         let end_max = end.clone();
         let node = IndexNode { start, id, end, end_max, height: 1, left: None, right: None };
         insert(&mut self.root, Box::new(node));
@@ -195,9 +196,12 @@ mod tests {
     #[test]
     fn the_index_finds_the_same_ranges_as_a_linear_scan() {
         let mut prng = Prng::new(3);
-        let (mut index, mut all) = (RangeIndex::default(), BTreeMap::<u64, KeyRange>::new());
+        let mut index = RangeIndex::default();
+        let mut all = BTreeMap::<u64, KeyRange>::new();
         for _ in 0..4000 {
-            let (id, start, end) = (prng.below(300), key(prng.below(60)), key(prng.below(60)));
+            let id = prng.below(300);
+            let start = key(prng.below(60));
+            let end = key(prng.below(60));
             if let Some(range) = all.remove(&id) {
                 index.remove(&range, id);
             } else {
@@ -209,7 +213,8 @@ mod tests {
                 index.insert(&range, id);
                 all.insert(id, range);
             }
-            let (probe, mut found) = (key(prng.below(62)), Vec::new());
+            let probe = key(prng.below(62));
+            let mut found = Vec::new();
             index.find(&probe, &mut |id| found.push(id));
             found.sort_unstable();
             let wanted = all.iter().filter(|(_, range)| range.contains(&probe));

@@ -55,7 +55,8 @@ mod tests {
 
     /// The work done in this period by a caller that always uses its full budget.
     fn done(limiter: &mut RateLimiter, from: u64, nanos: u64) -> usize {
-        let (mut now, mut done) = (from, 0);
+        let mut now = from;
+        let mut done = 0;
         while now <= from + nanos {
             let budget = limiter.budget(Time(now));
             limiter.spend(Time(now), budget);

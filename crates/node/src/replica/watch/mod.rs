@@ -192,7 +192,8 @@ impl Watches {
 
     /// Takes the new changes of the state for the watches of their keys. Must be called after each applied entry.
     pub(crate) fn on_changed(&mut self, state: &State) {
-        let (from, newest) = (self.feeds.seen.next(), state.revision());
+        let from = self.feeds.seen.next();
+        let newest = state.revision();
         if from <= newest && (self.feeds.any_waits() || !self.polls.is_empty()) {
             let mut matched = Vec::new();
             let read = state.each_change(from, |change| {
@@ -333,7 +334,8 @@ impl Watches {
     ) {
         let Some((feed, _)) = self.cohorts.cursor(cohort) else { return };
         // History from another node may be ahead of the changes that have come from it.
-        let (cursor, revision) = ((feed, page.next), self.feeds.seen.max(page.next.prev()));
+        let cursor = (feed, page.next);
+        let revision = self.feeds.seen.max(page.next.prev());
         while let Some(key) = (*work > 0).then(|| self.cohorts.pop(cohort)).flatten() {
             *work -= 1;
             let Some(watch) = self.open.get_mut(&key) else { continue };

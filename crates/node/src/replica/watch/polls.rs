@@ -122,7 +122,8 @@ impl Polls {
         state: Option<&State>,
         (is_fed, wait_max): (bool, Duration),
     ) -> Vec<Answer> {
-        let (mut nodes, mut answers) = (core::mem::take(&mut self.nodes), Vec::new());
+        let mut nodes = core::mem::take(&mut self.nodes);
+        let mut answers = Vec::new();
         for Subscriber { from, since, waiting } in nodes.values_mut() {
             let Some(mut poll) = waiting.take() else { continue };
             let waited = now.since(*since);

@@ -166,7 +166,9 @@ impl Relay {
     /// Stops waiting to open the watches for which no holder has answered. One with a start revision needs nothing from
     /// a holder to be open, and goes on waiting for its events. Returns those that are refused.
     pub(crate) fn expire(&mut self, now: Time, out: &mut Vec<Action>) -> Vec<WatchKey> {
-        let (mut refused, revision, term) = (Vec::new(), self.watches.feeds.seen, self.term);
+        let mut refused = Vec::new();
+        let revision = self.watches.feeds.seen;
+        let term = self.term;
         for (&key, joining) in &mut self.joining {
             if joining.deadline.take_if(|it| *it <= now).is_some() {
                 let event = match joining.start.from {
@@ -187,7 +189,8 @@ impl Relay {
         if self.is_paused || self.len() == 0 {
             return polls;
         }
-        let (node, last_number) = (context.me, &mut *context.last_number);
+        let node = context.me;
+        let last_number = &mut *context.last_number;
         let mut add = |filter: &Filter, from, mode| {
             *last_number += 1;
             polls.push((*last_number, Poll { node, filter: filter.clone(), from, mode }));
@@ -260,7 +263,8 @@ impl Relay {
                 if !changes.is_empty() {
                     base::sometimes!(WatchRelayed);
                 }
-                let (watches, mut matched) = (&mut self.watches, Vec::new());
+                let watches = &mut self.watches;
+                let mut matched = Vec::new();
                 changes.into_iter().for_each(|it| watches.on_change(it, bytes_max, &mut matched));
                 watches.feeds.advance(next);
                 watches.feeds.shrink_to(bytes_max, &watches.cohorts);

@@ -82,7 +82,8 @@ impl WritePath {
                 Err(why) => self.outcomes.push(WriteOutcome { owner, result: Err(why.into()) }),
             },
             Some(leader) => {
-                let (ballot, applied) = (log.lead.ballot, machine.applied());
+                let ballot = log.lead.ballot;
+                let applied = machine.applied();
                 let call_id = self.pending.forward(owner, (leader, ballot), body.clone(), applied);
                 log.send(turn, leader, PeerMessage::Forward { call_id, ballot, body });
             }
@@ -231,7 +232,8 @@ impl WritePath {
         // An entry of a former leader decides nothing: Multi-Paxos may still commit an older one after it.
         let ballot = state.place.ballot;
         if ballot == log.lead.ballot {
-            let (applied, until) = (state.machine.applied(), group_time + log.unknown_timeout());
+            let applied = state.machine.applied();
+            let until = group_time + log.unknown_timeout();
             let entry = |index| log.protocol().entry(index);
             self.pending.on_begun(ballot, applied, entry, until, &mut self.outcomes);
         }

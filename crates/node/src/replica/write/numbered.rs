@@ -47,7 +47,8 @@ impl Numbered {
         while let Some(entry) = entry(self.read.next()) {
             self.read = entry.index;
             if let Some((client, sequence)) = number(entry) {
-                let (index, ballot) = (entry.index, entry.ballot);
+                let index = entry.index;
+                let ballot = entry.ballot;
                 self.clients.insert(client, InLog { sequence, index, ballot });
                 self.order.push_back((index, client));
             }

@@ -290,7 +290,8 @@ impl Writes {
         let over = |it: &Forwarded| it.ballot < ballot && it.until.is_none();
         let sent = self.forwarded.values().filter(|it| over(it));
         let Some(first) = sent.map(|it| it.since).min() else { return };
-        let (mut known, mut bodies) = (applied, BTreeSet::new());
+        let mut known = applied;
+        let mut bodies = BTreeSet::new();
         while known > first
             && let Some(entry) = entry(known)
         {

@@ -50,7 +50,8 @@ impl Links {
     /// A frame enters a connection. Says whether that can take no more now.
     pub(crate) fn send(&mut self, now: Time, name: Name, to: NodeId, frame: Event) -> bool {
         let Event::Frame { frame: body, .. } = &frame else { unreachable!("frames are sent") };
-        let (leaves, most) = (self.takes(body.len()), self.takes(ROOM[0]));
+        let leaves = self.takes(body.len());
+        let most = self.takes(ROOM[0]);
         let line = self.lines.entry(name).or_default();
         line.to = Some(to);
         line.busy = line.busy.max(now) + leaves;

@@ -477,7 +477,8 @@ impl Cluster {
     fn perform(&mut self, at: usize, op: DiskOp) -> DiskDone {
         let disk = &mut self.disks[at];
         if self.sick.as_mut().is_some_and(|sick| sick(at, &op, disk)) {
-            let (what, why) = (format!("{op:?}"), "input/output error".into());
+            let what = format!("{op:?}");
+            let why = "input/output error".into();
             return DiskDone::Failed(DiskError { what, why, full: false });
         }
         disk.perform(op)
@@ -520,7 +521,8 @@ impl Cluster {
             let Some(node) = node else { return format!("\n{at} is off") };
             let group = |group| {
                 let lane = &node.lane;
-                let (applied, leads) = (lane.applied(group), lane.leads(group));
+                let applied = lane.applied(group);
+                let leads = lane.leads(group);
                 let members = lane.members(group).map(ToString::to_string);
                 let status = lane.protocol_status(group);
                 format!("applied {applied:?} leads {leads} members {members:?} {status:?}")
@@ -619,7 +621,8 @@ pub(crate) const fn plain(body: Body) -> Request {
 
 /// The write of a pair.
 pub(crate) fn pair(key: &str, value: &str) -> Put {
-    let (key, value) = (key.to_owned().into(), Some(value.to_owned().into()));
+    let key = key.to_owned().into();
+    let value = Some(value.to_owned().into());
     Put { key, value, lease: Some(0), want_previous: false }
 }
 

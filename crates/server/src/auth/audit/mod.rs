@@ -132,7 +132,8 @@ impl Audit {
         });
         let file = file.transpose()?;
         let (audit, written) = Self::new(policy, authenticator, all);
-        let (lost, waiting_bytes) = (Arc::clone(&audit.lost), Arc::clone(&audit.waiting_bytes));
+        let lost = Arc::clone(&audit.lost);
+        let waiting_bytes = Arc::clone(&audit.waiting_bytes);
         let lines = written.into_iter().inspect(move |line| {
             waiting_bytes.fetch_sub(line.len(), Ordering::Relaxed);
         });
@@ -151,8 +152,17 @@ impl Audit {
     ) -> (Self, Receiver<String>) {
         let (lines, written) = channel();
         let lost = Arc::new(Lost { unreported: AtomicU64::new(0), all });
-        let (waiting_bytes, budget) = Default::default();
-        (Self { policy, authenticator, lines, waiting_bytes, lost, budget }, written)
+        (
+            Self {
+                policy,
+                authenticator,
+                lines,
+                waiting_bytes: Default::default(),
+                lost,
+                budget: Default::default(),
+            },
+            written,
+        )
     }
 
     /// The lease that a request revokes, if its line needs the lease's keys. A stranger must not be able to make the
@@ -200,7 +210,9 @@ impl Audit {
                 Some(shorten(&String::from_utf8_lossy(name)))
             }
         };
-        let (mut ranges, mut leases, mut is_for_root) = (BTreeMap::new(), BTreeSet::new(), false);
+        let mut ranges = BTreeMap::new();
+        let mut leases = BTreeSet::new();
+        let mut is_for_root = false;
         each(&mut |need| match need {
             Need::Keys(range, access) => {
                 *ranges.entry(range.into_owned()).or_insert(false) |= access.write
@@ -243,7 +255,8 @@ impl Audit {
 
     /// Logs a login attempt.
     pub(crate) fn login(&self, user: &str, from: IpAddr, result: Result<(), &str>) {
-        let (user, operation) = (Some(truncate(user.as_bytes())), "login".to_owned());
+        let user = Some(truncate(user.as_bytes()));
+        let operation = "login".to_owned();
         let record = AuditRecord {
             user,
             from: Some(from),
@@ -528,7 +541,8 @@ impl LogFile {
 
     fn is_moved(&self) -> bool {
         let which = |metadata: std::fs::Metadata| (metadata.dev(), metadata.ino());
-        let (there, own) = (std::fs::metadata(&self.path), self.file.metadata());
+        let there = std::fs::metadata(&self.path);
+        let own = self.file.metadata();
         there.map(which).ok() != own.map(which).ok()
     }
 }
@@ -604,7 +618,8 @@ mod tests {
     fn audit_file_is_reopened_after_rotation() {
         let dir = std::env::temp_dir().join(format!("trimaran-audit-{}", std::process::id()));
         std::fs::create_dir(&dir).unwrap();
-        let (path, moved) = (dir.join("log"), dir.join("log.1"));
+        let path = dir.join("log");
+        let moved = dir.join("log.1");
         let mut file = LogFile::open(path.clone()).unwrap();
         file.write_all(b"old\n").unwrap();
         std::fs::rename(&path, &moved).unwrap();
@@ -621,7 +636,8 @@ mod tests {
         let record = |range| {
             let filter =
                 WatchFilter { range, no_put: false, no_delete: false, want_previous: false };
-            let (caller, keyspace) = (Caller::Anonymous, KeyspaceId::DEFAULT);
+            let caller = Caller::Anonymous;
+            let keyspace = KeyspaceId::DEFAULT;
             let filter = Filter::Etcd(filter);
             let open = WatchOpen { caller, keyspace, shard: None, filter, from: None, credit: 1 };
             let record = audit

@@ -38,8 +38,8 @@ impl JwtKeys {
             .map_err(|_| format!("sign-method {method} is not supported; use one of {METHODS}"))?;
         if algorithm.family() == AlgorithmFamily::Hmac {
             let secret = secret(method, private)?;
-            let (sign, verify) =
-                (EncodingKey::from_secret(&secret), DecodingKey::from_secret(&secret));
+            let sign = EncodingKey::from_secret(&secret);
+            let verify = DecodingKey::from_secret(&secret);
             return Ok(Self { sign: Some(sign), verify, algorithm });
         }
         let pair = private.map(|path| key_pair(method, algorithm, path)).transpose()?;

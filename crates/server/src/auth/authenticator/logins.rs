@@ -87,15 +87,14 @@ impl Logins {
     pub(crate) fn new(cost: u32, threads: Handle) -> Self {
         let running = Arc::new(Semaphore::new(HASHES_AT_ONCE));
         let waiting = Semaphore::new(WAITING_MAX);
-        let (queues, failures, remembered) = Default::default();
         Self {
             cost,
             threads,
             running,
             waiting,
-            queues,
-            failures,
-            remembered,
+            queues: Default::default(),
+            failures: Default::default(),
+            remembered: Default::default(),
             salt: clock::random(),
         }
     }
@@ -105,7 +104,8 @@ impl Logins {
         if password.len() > PASSWORD_BYTES_MAX {
             return Err(Status::PASSWORD_TOO_LONG);
         }
-        let (cost, runs) = (self.cost, self.run().await?);
+        let cost = self.cost;
+        let runs = self.run().await?;
         let hash = self.run_blocking(runs, move || bcrypt::hash(password, cost)).await?;
         hash.map(Bytes::from).map_err(|why| broken(&why))
     }
@@ -157,7 +157,8 @@ impl Logins {
     }
 
     async fn verify(&self, password: String, hash: Option<Bytes>) -> Result<bool, Status> {
-        let (cost, runs) = (self.cost, self.run().await?);
+        let cost = self.cost;
+        let runs = self.run().await?;
         let same = move || match hash {
             Some(hash) => bcrypt::verify(password, &String::from_utf8_lossy(&hash)),
             // Spend the same time, so that timing does not reveal which users exist.
@@ -266,10 +267,11 @@ mod tests {
         let hash = logins.hash("s3cret \u{1f511}".into()).await.expect("a hash");
         let attempts = std::cell::Cell::new(0_u16);
         let check = |name: &'static str, password: &str, hash: Option<&Bytes>| {
-            let (password, hash) = (password.to_owned(), hash.cloned());
+            let password = password.to_owned();
+            let hash = hash.cloned();
             // Each attempt comes from another address of one IPv6 network.
-            let (logins, from) =
-                (&logins, [0x2001, 0xdb8, 0, 0, 0, 0, 0, attempts.replace(attempts.get() + 1)]);
+            let logins = &logins;
+            let from = [0x2001, 0xdb8, 0, 0, 0, 0, 0, attempts.replace(attempts.get() + 1)];
             async move { logins.check((name, from.into()), password, (hash, Memory::Forget)).await }
         };
         assert_eq!(check("ann", "s3cret \u{1f511}", Some(&hash)).await, Ok(()));
@@ -293,8 +295,8 @@ mod tests {
     #[tokio::test]
     async fn cached_password_skips_hashing_and_an_abandoned_guess_counts() {
         let logins = Logins::new(4, Handle::current());
-        let (old, new) =
-            (logins.hash("right".into()).await.ok(), logins.hash("new".into()).await.ok());
+        let old = logins.hash("right".into()).await.ok();
+        let new = logins.hash("new".into()).await.ok();
         let from = IpAddr::from([10, 0, 0, 1]);
         let check = |password: &str, hash: &Option<Bytes>| {
             logins.check(("ann", from), password.into(), (hash.clone(), Memory::Remember))

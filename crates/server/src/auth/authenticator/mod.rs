@@ -188,7 +188,8 @@ impl Authenticator {
         let claims = self.verify(text).ok_or(Status::INVALID_TOKEN)?;
         let left_ms = self.time_left_ms(&claims, moment).ok_or(Status::INVALID_TOKEN)?;
         let expires_ms = now.saturating_add(left_ms);
-        let (name, revision) = (Bytes::from(claims.username), claims.revision);
+        let name = Bytes::from(claims.username);
+        let revision = claims.revision;
         let caller = Caller::User { name: name.clone(), since: revision };
         let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
         if state.tokens.len() >= TOKENS_MAX {
@@ -336,7 +337,8 @@ mod tests {
     }
 
     fn later(minutes: u64) -> impl Fn() -> Moment {
-        let (now, ms) = (Moment::now(), minutes * 60_000);
+        let now = Moment::now();
+        let ms = minutes * 60_000;
         move || Moment { wall_ms: now.wall_ms + ms, uptime_ms: now.uptime_ms + ms }
     }
 
@@ -344,7 +346,8 @@ mod tests {
 
     #[test]
     fn simple_token_is_rejected_if_foreign_expired_or_modified() {
-        let (here, elsewhere) = (authenticator(1, HOUR), authenticator(2, HOUR));
+        let here = authenticator(1, HOUR);
+        let elsewhere = authenticator(2, HOUR);
         let token = here.token("ann", 7).expect("a token");
         let ann = Ok(Caller::User { name: "ann".into(), since: 7 });
         for _ in 0..2 {
@@ -371,8 +374,8 @@ mod tests {
     #[test]
     fn jwt_is_rejected_by_another_cluster_with_the_same_keys() {
         let [here, elsewhere] = [1, 2].map(|cluster| {
-            let (sign, verify) =
-                (Some(EncodingKey::from_secret(b"k")), DecodingKey::from_secret(b"k"));
+            let sign = Some(EncodingKey::from_secret(b"k"));
+            let verify = DecodingKey::from_secret(b"k");
             let keys = Keys::Jwt {
                 keys: JwtKeys { sign, verify, algorithm: Algorithm::HS256 },
                 ttl: HOUR,

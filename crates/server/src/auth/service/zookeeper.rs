@@ -61,7 +61,8 @@ pub(crate) async fn publish_members(dispatcher: &Dispatcher) -> Option<()> {
 /// The figures of this node, and its first `clients_max` connections.
 pub(crate) async fn report(dispatcher: &Dispatcher, clients_max: usize) -> Report {
     let keyspace = timeout(REPORT_TIMEOUT, keyspace_report(dispatcher)).await.ok().flatten();
-    let (watches, files) = (watches(dispatcher, 0).await, (files_open(), files_max()));
+    let watches = watches(dispatcher, 0).await;
+    let files = (files_open(), files_max());
     Report { keyspace, watches, files, ..dispatcher.metrics().zookeeper.report(clients_max) }
 }
 
@@ -102,7 +103,8 @@ pub(crate) async fn watches(dispatcher: &Dispatcher, bytes_max: usize) -> WatchR
 /// The first sessions and their first ephemeral znodes, whatever their ACLs say. Only root may see them.
 pub(crate) async fn sessions(dispatcher: &Dispatcher, most: usize) -> Option<Vec<SessionSummary>> {
     let credentials = [Identity { scheme: Scheme::Super, id: Default::default() }].into();
-    let (sessions_max, paths_max) = (most as u64, most as u64);
+    let sessions_max = most as u64;
+    let paths_max = most as u64;
     match read(dispatcher, Query::Sessions { from: 0, sessions_max, paths_max, credentials })
         .await?
     {

@@ -65,7 +65,8 @@ impl KeyspacesService {
     ) -> KeyspacesResult {
         let call = call_of(&request)?;
         let wire::ReplicateRequest { name, replicas } = request.into_inner();
-        let (keyspace, replicas) = (KeyspaceId::named(&name), replicas as usize);
+        let keyspace = KeyspaceId::named(&name);
+        let replicas = replicas as usize;
         self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::Replicate { keyspace, replicas }))
             .await
     }
@@ -85,7 +86,8 @@ impl KeyspacesService {
     pub(crate) async fn place(&self, request: Request<wire::PlaceRequest>) -> KeyspacesResult {
         let call = call_of(&request)?;
         let wire::PlaceRequest { group, members } = request.into_inner();
-        let (group, nodes) = (GroupId(group), members.into_iter().map(NodeId).collect());
+        let group = GroupId(group);
+        let nodes = members.into_iter().map(NodeId).collect();
         self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::Place { group, nodes })).await
     }
 

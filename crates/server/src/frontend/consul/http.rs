@@ -175,7 +175,8 @@ impl ConsulService {
     }
 
     async fn read_body(&self, mut body: RequestBody, charge: &mut Charge) -> Result<Bytes, Reply> {
-        let (mut all, mut bytes) = (BytesMut::new(), 0);
+        let mut all = BytesMut::new();
+        let mut bytes = 0;
         while bytes < DISCARDED_BYTES_MAX
             && let Some(piece) = body.next_piece().await
         {

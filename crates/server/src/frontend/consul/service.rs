@@ -52,10 +52,17 @@ impl ConsulService {
         dispatcher: &Dispatcher,
         budgets: Arc<Budgets>,
     ) -> Self {
-        let (is_prepared, preparing, own_address) = Default::default();
-        let (keyspace, settings) =
-            (ConsulKeyspace::new(dispatcher.clone()), Arc::new(config.settings.clone()));
-        Self { keyspace, config, settings, budgets, is_prepared, preparing, own_address }
+        let keyspace = ConsulKeyspace::new(dispatcher.clone());
+        let settings = Arc::new(config.settings.clone());
+        Self {
+            keyspace,
+            config,
+            settings,
+            budgets,
+            is_prepared: Default::default(),
+            preparing: Default::default(),
+            own_address: Default::default(),
+        }
     }
 
     pub(super) const fn dispatcher(&self) -> &Dispatcher {
@@ -135,10 +142,8 @@ impl ConsulService {
     }
 
     async fn find_own_address(&self) -> Option<IpAddr> {
-        let (me, cluster) = (
-            self.dispatcher().header().member_id.0,
-            self.keyspace.cluster(Consistency::EVENTUAL).await.ok()?,
-        );
+        let me = self.dispatcher().header().member_id.0;
+        let cluster = self.keyspace.cluster(Consistency::EVENTUAL).await.ok()?;
         let host = cluster.members.into_iter().find(|it| it.id == me)?.host;
         let found = timeout(RESOLVE_TIMEOUT, lookup_host((host, 0))).await.ok()?.ok()?;
         let address = found.map(|it| it.ip()).min()?;

@@ -61,7 +61,8 @@ impl Dashboard {
         call: Option<Call>,
     ) -> Response<Bytes> {
         let endpoint = self.endpoints.iter().find(|(name, _)| KeyspaceId::named(name) == keyspace);
-        let (mut user, mut is_confirmed) = (None, true);
+        let mut user = None;
+        let mut is_confirmed = true;
         if let Some(call) = call
             && let Caller::User { name, .. } = call.caller().clone()
         {

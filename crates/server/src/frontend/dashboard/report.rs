@@ -28,7 +28,8 @@ impl Reporter for NodeReporter {
 }
 
 pub(super) async fn report(probe: &Probe, hash_revision: u64) -> Option<MemberReport> {
-    let (dispatcher, status) = (&probe.dispatcher, probe.node_status().await.ok()?);
+    let dispatcher = &probe.dispatcher;
+    let status = probe.node_status().await.ok()?;
     let header = dispatcher.header_in(status.term).at(status.state.revision);
     let held = probe.replicas().await.into_iter().map(keyspaces::held_to_wire).collect();
     let has_revision = (1..=status.state.revision.0).contains(&hash_revision);

@@ -93,8 +93,8 @@ impl Surveyor {
     }
 
     async fn own_knowledge(&self) -> Result<Survey, String> {
-        let ((_, members), (keyspaces, drained)) =
-            (self.probe.members().await?, self.probe.placement().await?);
+        let (_, members) = self.probe.members().await?;
+        let (keyspaces, drained) = self.probe.placement().await?;
         let mut members: Vec<_> = members.into_iter().map(cluster::to_wire).collect();
         sort_members(&mut members);
         let model = |it: &Keyspace| (it.name.clone(), format!("{:?}", it.service).to_lowercase());

@@ -101,7 +101,8 @@ impl ClusterService {
     /// Clients replace their endpoints with these client URLs, so they must lead to the keyspace of the call's
     /// listener. A member without such a listener has none.
     fn for_listener(&self, call: &Call, members: Vec<event::Member>) -> Vec<wire::Member> {
-        let (keyspace, me) = (call.listener(), self.dispatcher.header().member_id);
+        let keyspace = call.listener();
+        let me = self.dispatcher.header().member_id;
         let member = |member: event::Member| {
             // This node may not have published a new listener yet, and a client without any endpoint is lost.
             let is_own = member.id == me && keyspace != KeyspaceId::DEFAULT;

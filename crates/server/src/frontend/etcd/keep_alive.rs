@@ -40,7 +40,8 @@ pub(crate) fn serve(
     share: Arc<Share>,
     requests: MessageStream,
 ) -> http::Response<Body> {
-    let (requests, renewals) = (Some(requests), FuturesOrdered::new());
+    let requests = Some(requests);
+    let renewals = FuturesOrdered::new();
     let body = KeepAliveBody { dispatcher, call, share, requests, renewals, failure: None };
     trailers::head().map(|()| Body::new(body))
 }
@@ -68,7 +69,8 @@ impl KeepAliveBody {
                 self.requests = None;
                 return;
             };
-            let (dispatcher, call) = (Arc::clone(&self.dispatcher), self.call.clone());
+            let dispatcher = Arc::clone(&self.dispatcher);
+            let call = self.call.clone();
             let charge = self.share.calls.try_charge(CALL_BYTES);
             self.renewals.push_back(Box::pin(async move {
                 let _charge = charge.map_err(refusal)?;

@@ -49,7 +49,8 @@ impl LeaseService {
     ) -> Result<Response<wire::LeaseRevokeResponse>, Status> {
         let call = call_of(&request)?;
         let request = request.into_inner();
-        let (id, ask) = (request.id, etcd_api::revoke(request));
+        let id = request.id;
+        let ask = etcd_api::revoke(request);
         let (response, header) = self.dispatcher.kv(&call, ask).await?;
         if response.result == Err(KvError::LeaseNotFound) {
             check_not_elsewhere(&self.dispatcher, &call, id).await?;

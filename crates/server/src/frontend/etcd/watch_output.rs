@@ -116,7 +116,8 @@ mod tests {
     #[test]
     fn small_responses_are_coalesced_and_large_events_are_not_copied() {
         let mut outgoing = WatchOutput::default();
-        let (small, large) = (Bytes::from(vec![1; 20]), Bytes::from(vec![2; 5000]));
+        let small = Bytes::from(vec![1; 20]);
+        let large = Bytes::from(vec![2; 5000]);
         let all = [(1, &small), (2, &small), (3, &large), (4, &large), (5, &small)];
         let all = all.map(|(id, events)| response(id, events));
         let mut pieces = Vec::new();

@@ -33,7 +33,8 @@ struct Input {
 impl MessageStream {
     /// `charge` follows the size of the buffer.
     pub(crate) fn new(source: RecvStream, rules: MessageRules, charge: Charge) -> Self {
-        let (source, buffer) = (Some(source), Vec::new());
+        let source = Some(source);
+        let buffer = Vec::new();
         let input = Input { source, rules, buffer, taken: 0, charge, error: None, service: None };
         Self(Arc::new(Mutex::new(input)))
     }

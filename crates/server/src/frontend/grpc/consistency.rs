@@ -29,9 +29,10 @@ impl ConsistencyMetadata {
         cluster: impl FnOnce() -> ClusterId,
         keyspace: KeyspaceId,
     ) -> Result<Option<Box<Self>>, Status> {
-        let (lists, tokens) = (headers.get_all(CONSISTENCY), headers.get_all(SESSION));
-        let (has_levels, has_session) =
-            (lists.iter().next().is_some(), tokens.iter().next().is_some());
+        let lists = headers.get_all(CONSISTENCY);
+        let tokens = headers.get_all(SESSION);
+        let has_levels = lists.iter().next().is_some();
+        let has_session = tokens.iter().next().is_some();
         if !has_levels && !has_session {
             return Ok(None);
         }

@@ -115,7 +115,8 @@ pub(super) async fn report(
 ) -> (StatusCode, String) {
     let excluded: Vec<_> = values(query, "exclude").collect();
     let checks: Vec<_> = checks.iter().filter(|check| check.applies(probe)).collect();
-    let (mut report, mut healthy) = (String::new(), true);
+    let mut report = String::new();
+    let mut healthy = true;
     // Run concurrently, so that a check that waits for a leader does not use up the others' time.
     let until = Instant::now() + PROBE_TIMEOUT;
     let outcomes =

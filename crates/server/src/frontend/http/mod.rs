@@ -144,7 +144,8 @@ impl HttpRoutes {
             Route::View => (false, true),
             Route::Cluster | Route::Dev => (false, false),
         };
-        let ((origin, shares, _), dispatcher) = (client, self.dispatcher.clone());
+        let (origin, shares, _) = client;
+        let dispatcher = self.dispatcher.clone();
         let call = self.identify(origin, &parts);
         // Every page asks for its session before its user has logged in.
         if let Some(why) =
@@ -195,7 +196,8 @@ impl HttpRoutes {
             ),
             message_bytes_max: charged.message_bytes_max,
             too_large: share.clone().err().map(|why| {
-                let (dispatcher, uri) = (self.dispatcher.clone(), parts.uri.clone());
+                let dispatcher = self.dispatcher.clone();
+                let uri = parts.uri.clone();
                 let from = origin.caller_address(&parts.headers);
                 Arc::new(move || {
                     dispatcher.gate.audit_stranger(uri.path(), from, &why);

@@ -151,7 +151,8 @@ async fn long_polls_and_probes_do_not_evict_each_other() {
         socket
     };
     let slots = (files_max() / 16).clamp(4, 1024);
-    let (mut polls, mut probes) = (vec![long_poll().await], Vec::new());
+    let mut polls = vec![long_poll().await];
+    let mut probes = Vec::new();
     for _ in 0..=slots {
         let mut probe = begin(node.client, "/version", None).await;
         assert!(receive(&mut probe).await.contains("200 OK"));

@@ -275,7 +275,8 @@ impl Connection {
         if self.probes_only {
             return self.http2.abrupt_shutdown(Reason::REFUSED_STREAM);
         }
-        let (path, headers) = (parts.uri.path(), &parts.headers);
+        let path = parts.uri.path();
+        let headers = &parts.headers;
         let method = Method::of(path);
         let hot = method.and_then(|method| self.shared.hot_meters.get(method as usize));
         let mut counted =
@@ -339,8 +340,8 @@ impl Connection {
 
     /// Serves a request that is not gRPC. Probes use the budgets of strangers, so no long poll can crowd them out.
     fn route_http(&mut self, parts: Parts, body: RecvStream, respond: SendResponse<Bytes>) {
-        let (request, client) =
-            (HttpRequest::of(&parts), (&self.client, &mut self.shares, self.gateway.as_ref()));
+        let request = HttpRequest::of(&parts);
+        let client = (&self.client, &mut self.shares, self.gateway.as_ref());
         let (share, response) = self.shared.http.route(client, parts, RequestBody::of_http2(body));
         let is_known = share.is_some();
         if is_known && self.probes_only {
@@ -352,8 +353,8 @@ impl Connection {
     }
 
     fn relay_for(&self, share: Arc<Share>, respond: SendResponse<Bytes>) -> Relay {
-        let (routes, dispatcher) =
-            (self.shared.routes.clone(), Arc::clone(&self.shared.dispatcher));
+        let routes = self.shared.routes.clone();
+        let dispatcher = Arc::clone(&self.shared.dispatcher);
         Relay { routes, dispatcher, share, respond }
     }
 

@@ -153,7 +153,8 @@ impl Relay {
         let demands = Demands::of(&parts, deadline);
         if kind == "bidi_stream" {
             let messages = MessageStream::new(body, rules, input);
-            let (dispatcher, share) = (Arc::clone(&self.dispatcher), Arc::clone(&self.share));
+            let dispatcher = Arc::clone(&self.dispatcher);
+            let share = Arc::clone(&self.share);
             let requests = messages.clone();
             let response = pin!(async {
                 // No other call streams its requests.
@@ -226,7 +227,8 @@ impl Relay {
         let sent = async {
             // tonic reports its errors in a trailers-only response.
             let (parts, mut body) = response.into_parts();
-            let (ends, code) = (body.is_end_stream(), trailers::code(&parts.headers));
+            let ends = body.is_end_stream();
+            let code = trailers::code(&parts.headers);
             let mut stream = self.respond.send_response(Response::from_parts(parts, ()), ends)?;
             if ends {
                 return Ok(code);

@@ -52,11 +52,9 @@ impl UnaryResponse {
             })) => {
                 return Ok(match method {
                     Method::RangeStream => {
-                        let (header, more, count) = (
-                            Some(header.at(scan.revision()).wire()),
-                            scan.more(),
-                            signed(scan.count()),
-                        );
+                        let header = Some(header.at(scan.revision()).wire());
+                        let more = scan.more();
+                        let count = signed(scan.count());
                         Self::Parts(
                             Some(scan),
                             wire::RangeResponse { header, more, count, kvs: Vec::new() },
@@ -136,8 +134,11 @@ impl UnaryResponse {
     /// Sends the response until it is complete or cancelled.
     pub(super) async fn deliver(self, mut unary: UnaryCall) {
         let share = Arc::clone(&unary.share);
-        let (bytes, deadline, method) = (self.bytes(), unary.call.deadline, unary.method);
-        let (unencoded, charged) = (self.unencoded_bytes(), unary.charge.bytes());
+        let bytes = self.bytes();
+        let deadline = unary.call.deadline;
+        let method = unary.method;
+        let unencoded = self.unencoded_bytes();
+        let charged = unary.charge.bytes();
         let reserve = async {
             if let Some(reserved) = share.responses.try_take(bytes + unencoded) {
                 return Ok(reserved);
@@ -281,7 +282,8 @@ async fn send_scan(
     // Protobuf allows a message to be encoded in parts; these are in field order.
     let header = Some(header.at(scan.revision()).wire());
     let first = wire::RangeResponse { header, ..Default::default() };
-    let (more, count) = (scan.more(), signed(scan.count()));
+    let more = scan.more();
+    let count = signed(scan.count());
     let last = wire::RangeResponse { more, count, ..Default::default() };
     let mut bytes = first.encoded_len() + last.encoded_len();
     let mut measured = scan.clone();
@@ -320,9 +322,11 @@ async fn send_parts(
     mut last: wire::RangeResponse,
     reserved: Arc<Reservation>,
 ) -> Result<(), h2::Error> {
-    let (mut stream, mut pairs) = (unary.begin()?, std::mem::take(&mut last.kvs).into_iter());
+    let mut stream = unary.begin()?;
+    let mut pairs = std::mem::take(&mut last.kvs).into_iter();
     let mut next_kvs = move || {
-        let (mut kvs, mut bytes) = (Vec::new(), 0);
+        let mut kvs = Vec::new();
+        let mut bytes = 0;
         while bytes < PART_BYTES as usize
             && let Some(kv) = pairs.next()
         {

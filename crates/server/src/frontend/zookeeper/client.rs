@@ -141,7 +141,8 @@ impl<'a> Client<'a> {
 
     async fn run(&mut self, stream: &mut Stream) -> Result<Infallible, Disconnect> {
         let (mut reader, mut writer) = tokio::io::split(stream);
-        let (mut connect_timeout, mut is_flushed) = (pin!(sleep(CONNECT_TIMEOUT)), true);
+        let mut connect_timeout = pin!(sleep(CONNECT_TIMEOUT));
+        let mut is_flushed = true;
         loop {
             while let Some(login) = self.take_frames()? {
                 self.log_in(login, &mut reader).await?;
@@ -292,7 +293,8 @@ impl<'a> Client<'a> {
         } else {
             0
         };
-        let ([requests, output], unread) = (&mut self.charges, self.input.len());
+        let [requests, output] = &mut self.charges;
+        let unread = self.input.len();
         output.try_resize(self.output.len()).map_err(|_| OVER_BUDGET)?;
         if requests.try_resize(self.request_bytes + wanted.max(unread)).is_err() {
             // Its own responses will make room.

@@ -50,9 +50,12 @@ pub(super) fn serve(
     }
     let service = Arc::new(Service::new(dispatcher.clone(), settings, Arc::clone(budgets)));
     for (listener, port) in listeners {
-        let (service, slots) = (Arc::clone(&service), slots.clone());
+        let service = Arc::clone(&service);
+        let slots = slots.clone();
         tasks.spawn(listen::accept(listener, move |socket, from| {
-            let (service, slots, port) = (Arc::clone(&service), slots.clone(), port.clone());
+            let service = Arc::clone(&service);
+            let slots = slots.clone();
+            let port = port.clone();
             task::spawn(async move {
                 tokio::select! {
                     _ = serve_connection(socket, from, &port, (&service, &slots)) => {}
@@ -80,8 +83,8 @@ async fn serve_connection(
     tune_client(&socket).ok()?;
     let number = socket.local_addr().map_or(0, |it| it.port());
     let begin = async {
-        let (mut stream, mut prefix) =
-            (tls::accept(port.security.as_deref(), socket).await?, [0; 4]);
+        let mut stream = tls::accept(port.security.as_deref(), socket).await?;
+        let mut prefix = [0; 4];
         stream.read_exact(&mut prefix).await.map(|_| (stream, prefix))
     };
     let begun = slots.silent.run(from.ip(), timeout(HANDSHAKE_TIMEOUT, begin)).await?.ok()?;

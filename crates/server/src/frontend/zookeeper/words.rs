@@ -24,7 +24,8 @@ pub(super) async fn answer(
     (origin, port): (&Origin, u16),
     service: &Service,
 ) -> Option<()> {
-    let (dispatcher, settings) = (&service.dispatcher, &service.settings);
+    let dispatcher = &service.dispatcher;
+    let settings = &service.settings;
     let text = if !settings.answers(word) || matches!(word, "ruok" | "envi") {
         answer_word(word, settings, &Report::default())
     } else if is_restricted_word(word) && !is_root(dispatcher, origin, word).await {

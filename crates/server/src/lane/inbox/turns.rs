@@ -44,7 +44,8 @@ impl Inbox {
         let Some(Driven { event_loop, batch }) = &mut *driven else { return };
         self.take(batch);
         let outcome = event_loop.turn(batch);
-        let (deadline, under_load) = (event_loop.deadline(), event_loop.is_under_load());
+        let deadline = event_loop.deadline();
+        let under_load = event_loop.is_under_load();
         drop(driven);
         drop(panic_guard);
         self.release_loop(outcome, deadline, under_load);

@@ -82,7 +82,8 @@ impl Budgets {
     pub(crate) fn new(metrics: &LiveMetrics, request_bytes: usize) -> Self {
         let set = |callers, message_bytes_max, cap: Limit| {
             let budget = |name, total: usize, connection: usize| {
-                let (total, connection) = (total.min(cap.total), connection.min(cap.connection));
+                let total = total.min(cap.total);
+                let connection = connection.min(cap.connection);
                 Budget::new(Limit { total, connection }, metrics.budget(name, callers, total))
             };
             BudgetSet {

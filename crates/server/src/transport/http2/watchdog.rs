@@ -23,9 +23,14 @@ pub(crate) struct Watchdog {
 
 impl Watchdog {
     pub(crate) fn new() -> Self {
-        let (newer, older) = Default::default();
         let timer = Box::pin(sleep(THROUGHPUT_PERIOD));
-        Self { newer, older, since: Instant::now(), timer, period: None }
+        Self {
+            newer: Default::default(),
+            older: Default::default(),
+            since: Instant::now(),
+            timer,
+            period: None,
+        }
     }
 
     /// The token that a small response holds until it is written.
@@ -78,7 +83,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn unread_small_response_times_out_its_connection() {
-        let (budgets, traffic) = (Budgets::new(&LiveMetrics::default(), 1 << 20), Arc::default());
+        let budgets = Budgets::new(&LiveMetrics::default(), 1 << 20);
+        let traffic = Arc::default();
         let shares = Shares::new(budgets.into(), Arc::clone(&traffic));
         let mut watchdog = Watchdog::new();
         let [taken, unread] = [(); 2].map(|()| watchdog.token());

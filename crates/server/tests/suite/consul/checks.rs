@@ -36,10 +36,11 @@ fn each_kind_of_check_gets_its_status_from_a_real_target() {
     let world = World::with_consul("consul-probes", 1, |config| {
         config.trusted_proxies = vec!["127.0.0.1".into()]
     });
-    let (consul, http) =
-        (world.consul(0), |status| format!("http://{}/", target(Arc::new(AtomicU16::new(status)))));
+    let consul = world.consul(0);
+    let http = |status| format!("http://{}/", target(Arc::new(AtomicU16::new(status))));
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (silent, own) = (silent.local_addr().unwrap(), consul.address);
+    let silent = silent.local_addr().unwrap();
+    let own = consul.address;
     let cases = [
         (json!({ "HTTP": http(200) }), "passing", "200 OK"),
         (json!({ "HTTP": http(429) }), "warning", "429"),
@@ -77,7 +78,8 @@ fn each_kind_of_check_gets_its_status_from_a_real_target() {
 #[ignore = "long"]
 fn checks_are_spread_over_the_nodes_and_move_when_one_dies() {
     let mut world = World::with_consul("consul-runners", 3, |_| {});
-    let (consul, status) = (world.consul(0), Arc::new(AtomicU16::new(200)));
+    let consul = world.consul(0);
+    let status = Arc::new(AtomicU16::new(200));
     let url = format!("http://{}/", target(Arc::clone(&status)));
     (0..40).for_each(|at| {
         register(&consul, &format!("c{at}"), json!({ "HTTP": url, "OutputMaxSize": 64 }))

@@ -26,7 +26,8 @@ fn leader(world: &World) -> usize {
 fn blocking_queries_sessions_and_services_outlive_the_leader() {
     let mut world = World::with_consul("consul-failover", 3, |_| {});
     let old = leader(&world);
-    let (first, other) = (world.consul(old), world.consul((old + 1) % 3));
+    let first = world.consul(old);
+    let other = world.consul((old + 1) % 3);
     first.ok(
         "PUT",
         "agent/service/register",
@@ -108,7 +109,8 @@ fn with_auth_only_root_enables_the_consul_api_and_acl_tokens_work_only_there() {
     let _ = fs::remove_dir_all(&home);
     fs::create_dir_all(&home).unwrap();
     fs::write(home.join("password"), "secret").unwrap();
-    let (file, users) = (Some(home.join("audit")), Vec::new());
+    let file = Some(home.join("audit"));
+    let users = Vec::new();
     let audit = AuditConfig { file, reads: false, writes: true, prefix: Vec::new(), users };
     let world = World::with_consul("consul-users", 1, |config| {
         (config.root_password, config.audit) = (Some(home.join("password")), Some(audit.clone()));
@@ -206,7 +208,8 @@ fn the_dashboard_counts_instances_by_health_and_obeys_the_acls() {
     register("Slow", "web", "warning");
     register("sick", "", "critical");
 
-    let (list, web) = ("services?search=RUI=", "service?name=d2Vi"); // `EB` and `web`
+    let list = "services?search=RUI=";
+    let web = "service?name=d2Vi"; // `EB` and `web`
     let counts = json!({ "passing": 49, "warning": 1, "critical": 1 });
     assert_eq!(view(list)["services"], json!([{ "name": "web", "counts": counts }]));
     let first = view(web);

@@ -72,10 +72,8 @@ impl Consul {
 
     /// `path` follows `/v1/` unless it begins with a slash.
     pub(crate) fn send(&self, method: &str, path: &str, body: &str) -> Sent {
-        let (mut socket, prefix) = (
-            TcpStream::connect(self.address).unwrap(),
-            if path.starts_with('/') { "" } else { "/v1/" },
-        );
+        let mut socket = TcpStream::connect(self.address).unwrap();
+        let prefix = if path.starts_with('/') { "" } else { "/v1/" };
         socket.set_read_timeout(Some(LONG)).unwrap();
         let head = format!(
             "host: localhost\r\nconnection: close\r\ncontent-length: {}\r\n{}",

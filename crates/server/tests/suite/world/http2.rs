@@ -79,7 +79,8 @@ pub(crate) async fn outcome(response: ResponseFuture) -> Outcome {
         body.extend_from_slice(&piece);
     }
     let trailers = stream.trailers().await.unwrap().unwrap_or(parts.headers);
-    let (code, text) = (header(&trailers, "grpc-status"), header(&trailers, "grpc-message"));
+    let code = header(&trailers, "grpc-status");
+    let text = header(&trailers, "grpc-message");
     Outcome { http: parts.status, code: code.parse().unwrap(), text, body: body.freeze() }
 }
 

@@ -59,8 +59,8 @@ pub(crate) fn any_ports() -> Listeners {
 /// The same; whether peers speak TLS, and the ports that `adjust` adds.
 fn any_ports_and(secure: bool, adjust: impl Fn(&mut ServerConfig)) -> Listeners {
     let address = SocketAddr::from(([127, 0, 0, 1], 0));
-    let (listen_client, listen_peer) =
-        (vec![address.into()], vec![Listen { secure, ..address.into() }]);
+    let listen_client = vec![address.into()];
+    let listen_peer = vec![Listen { secure, ..address.into() }];
     let mut config = ServerConfig { listen_client, listen_peer, ..ServerConfig::new("", "") };
     adjust(&mut config);
     Listeners::bind(&config).expect("ports")

@@ -39,7 +39,8 @@ impl Front {
 
     /// The whole HTTP/1 response.
     pub(crate) async fn page(self, path: &str) -> String {
-        let (mut socket, mut page) = (TcpStream::connect(self.0).await.unwrap(), String::new());
+        let mut socket = TcpStream::connect(self.0).await.unwrap();
+        let mut page = String::new();
         let request = format!("GET {path} HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n");
         socket.write_all(request.as_bytes()).await.unwrap();
         socket.read_to_string(&mut page).await.unwrap();
@@ -48,7 +49,8 @@ impl Front {
 
     /// The values of a metric, one for each label.
     pub(crate) async fn metric(self, name: &str) -> Vec<u64> {
-        let (page, name) = (self.page("/metrics").await, format!("trimaran_proxy_{name}"));
+        let page = self.page("/metrics").await;
+        let name = format!("trimaran_proxy_{name}");
         let lines = page.lines().filter(|line| line.split([' ', '{']).next() == Some(&name));
         lines.map(|line| line.rsplit(' ').next().unwrap().parse().unwrap()).collect()
     }

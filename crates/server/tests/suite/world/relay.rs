@@ -29,7 +29,8 @@ impl Relay {
                 let forgotten = forgotten.subscribe();
                 tokio::spawn(async move {
                     let Ok(far) = TcpStream::connect(target).await else { return };
-                    let ((from, back), (answers, to)) = (near.into_split(), far.into_split());
+                    let (from, back) = near.into_split();
+                    let (answers, to) = far.into_split();
                     tokio::join!(carry(from, to, &forgotten), carry(answers, back, &forgotten));
                 });
             }

@@ -15,7 +15,8 @@ use std::path::PathBuf;
 /// A free port for clients that send no pings.
 pub(crate) fn listener() -> ZooKeeperConfig {
     let listen: Vec<Listen> = vec![SocketAddr::from(([127, 0, 0, 1], 0)).into()];
-    let (session_timeout_min, session_timeout_max) = (10 * LONG, 10 * LONG);
+    let session_timeout_min = 10 * LONG;
+    let session_timeout_max = 10 * LONG;
     let settings =
         ZooKeeperSettings { session_timeout_min, session_timeout_max, ..Default::default() };
     ZooKeeperConfig { listen, settings, ..ZooKeeperConfig::default() }
@@ -49,7 +50,8 @@ fn start(name: &str) -> (Server, SocketAddr) {
 #[test]
 fn a_long_pipeline_is_answered_in_order_beside_clients_that_misbehave() {
     let (_server, address) = start("pipeline");
-    let (mut client, mut deaf) = (Client::connect(address), Client::connect(address));
+    let mut client = Client::connect(address);
+    let mut deaf = Client::connect(address);
     assert_eq!(client.error_of(1, &create("/large", &[7; 1_000_000])), 0);
     (0..100).for_each(|xid| deaf.send(xid, 4, &get("/large", false)));
     for first in [
@@ -121,7 +123,8 @@ fn wrong_session_password_or_future_zxid_is_rejected() {
 #[test]
 fn set_watches_restores_megabytes_of_watches() {
     let (_server, address) = start("watches");
-    let (mut watcher, mut writer) = (Client::connect(address), Client::connect(address));
+    let mut watcher = Client::connect(address);
+    let mut writer = Client::connect(address);
     let paths: Vec<String> = (0..60_000).map(|number| format!("/{number:040}")).collect();
     for part in paths.chunks(20_000) {
         assert_eq!(watcher.error_of(101, &exist_watches(part)), 0);
@@ -135,7 +138,8 @@ fn set_watches_restores_megabytes_of_watches() {
 #[test]
 fn closing_a_large_session_deletes_all_its_ephemeral_znodes() {
     let (_server, address) = start("ephemerals");
-    let (mut owner, mut watcher) = (Client::connect(address), Client::connect(address));
+    let mut owner = Client::connect(address);
+    let mut watcher = Client::connect(address);
     let one = [int(CREATE), vec![0], int(-1), create_with("/", b"", ["world", "anyone"], 3)];
     let multi = [one.concat().repeat(4000), int(-1), vec![1], int(-1)].concat();
     (0..3).for_each(|_| assert_eq!(owner.error_of(14, &multi), 0));

@@ -119,7 +119,8 @@ fn four_letter_words_and_metrics_describe_clients_until_auth_is_enabled() {
     let port = listen(&mut world)[0];
     let metrics = world.get_page("/metrics").1;
     assert!(metrics.contains("\nnum_alive_connections 0.0\n") && !metrics.contains("znode_count"));
-    let (mut first, mut second) = (Client::connect(port), Client::connect(port));
+    let mut first = Client::connect(port);
+    let mut second = Client::connect(port);
     create(&mut first, "/lock", WORLD, EPHEMERAL);
     assert_eq!(first.error_of(4, &get("/lock", true)), 0);
     for path in ["/", "/lock"] {
@@ -138,7 +139,8 @@ fn four_letter_words_and_metrics_describe_clients_until_auth_is_enabled() {
     assert!(word(port, "stat").contains(&from.to_string()));
     assert!(!word(port, "dirs").ends_with("logdir_size: 0\n"));
 
-    let (mntr, metrics) = (word(port, "mntr"), world.get_page("/metrics").1);
+    let mntr = word(port, "mntr");
+    let metrics = world.get_page("/metrics").1;
     let counts = [
         ("znode_count", 5),
         ("ephemerals_count", 1),
@@ -209,8 +211,8 @@ fn dashboard_shows_world_readable_znodes_to_users_and_all_to_root() {
     assert_eq!(view(&world, "znode?path=%", "").0, 400);
     let listed = &view(&world, "sessions", "").1["sessions"][0];
     assert_eq!((&listed["ephemerals"], &listed["timeout_ms"]), (&json!(2), &json!(600_000)));
-    let (session, secret) =
-        (format!("session?id={}", listed["id"].as_str().unwrap()), at("znode", "/app/secret"));
+    let session = format!("session?id={}", listed["id"].as_str().unwrap());
+    let secret = at("znode", "/app/secret");
     let sees_only_the_open_znode = |token: &str| {
         assert_eq!(view(&world, &at("znode", "/app/open"), token).1["data"], encoded("data"));
         assert_eq!(view(&world, &secret, token).0, 403);

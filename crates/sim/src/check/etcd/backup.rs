@@ -27,7 +27,8 @@ pub fn restore(mut snapshot: Snapshot, keyspace: KeyspaceId) -> Result<(Index, u
     }
     let machine = restore.finish().map_err(|why| wrong(why.to_string()))?;
     machine.validate();
-    let (got, place) = (machine.applied(), snapshot.place().index);
+    let got = machine.applied();
+    let place = snapshot.place().index;
     if got == place {
         Ok((got, machine.hash()))
     } else {

@@ -46,14 +46,17 @@ pub(crate) fn replay(lines: &[AppliedEntry]) -> Replay {
 
 /// A request that was asked and answered then.
 pub(crate) fn op(what: Operation, from: u64, to: u64, answer: Response) -> Op {
-    let (complete, outcome) = (Some(at(to)), Outcome::Ok(answer));
-    let (invoke, applied_then) = (at(from), usize::MAX);
+    let complete = Some(at(to));
+    let outcome = Outcome::Ok(answer);
+    let invoke = at(from);
+    let applied_then = usize::MAX;
     Op { client: 0, node: 0, process: None, what, invoke, complete, applied_then, outcome }
 }
 
 /// A request with an unknown outcome.
 pub(crate) fn unknown(what: Operation, from: u64) -> Op {
-    let (invoke, outcome) = (at(from), Outcome::Unknown);
+    let invoke = at(from);
+    let outcome = Outcome::Unknown;
     Op { client: 0, node: 0, process: None, what, invoke, complete: None, applied_then: 0, outcome }
 }
 

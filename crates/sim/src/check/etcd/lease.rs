@@ -29,7 +29,8 @@ struct LeaseTerm {
 /// Checks that no lease expired early. `fast` is the highest clock rate, in thousandths.
 #[must_use]
 pub fn check(ops: &[Op], replay: &Replay, fast: u64) -> Vec<Violation> {
-    let (renewed, terms) = (renewals(ops), terms(ops, replay));
+    let renewed = renewals(ops);
+    let terms = terms(ops, replay);
     let early = |term: &LeaseTerm| {
         let (end, _) = term.end.filter(|(_, expired)| *expired)?;
         // A response that arrives after the id was granted again may refer to the new lease.
@@ -72,7 +73,8 @@ pub const LATE_ELECTIONS_MAX: u32 = 2;
 /// Checks that no lease expired too late.
 #[must_use]
 pub fn late(ops: &[Op], replay: &Replay, late: &ExpiryBounds) -> Vec<Violation> {
-    let (renewed, wanted) = (renewals(ops), wanted(ops));
+    let renewed = renewals(ops);
+    let wanted = wanted(ops);
     let too_long = |term: &LeaseTerm| {
         let (end, _) = term.end?;
         let renewals = renewed.get(&term.id).into_iter().flatten();
@@ -163,7 +165,8 @@ fn wanted(ops: &[Op]) -> BTreeSet<i64> {
 fn terms(ops: &[Op], replay: &Replay) -> Vec<LeaseTerm> {
     let mut terms: Vec<LeaseTerm> = Vec::new();
     for (before, after) in replay.steps.iter().zip(replay.steps.iter().skip(1)) {
-        let (old, new) = (&before.unversioned.leases, &after.unversioned.leases);
+        let old = &before.unversioned.leases;
+        let new = &after.unversioned.leases;
         let Some(AppliedCommand { asked, command, .. }) =
             after.done.as_ref().filter(|_| old != new)
         else {

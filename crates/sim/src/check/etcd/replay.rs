@@ -89,13 +89,15 @@ impl Replay {
                         None
                     }
                     Ok((envelope, Payload::Command(command))) => {
-                        let (asked, number) = (asked(envelope.wall_ms), envelope.sequence);
+                        let asked = asked(envelope.wall_ms);
+                        let number = envelope.sequence;
                         let reply = model.apply(number, entry.log_time, &command).ok();
                         reply.map(|reply| AppliedCommand { asked, number, command, reply })
                     }
                 },
             };
-            let (revision, unversioned) = (model.revision(), model.unversioned());
+            let revision = model.revision();
+            let unversioned = model.unversioned();
             let opens = entry.kind == EntryKind::Open;
             steps.push(ReplayStep {
                 at: *at,

@@ -204,7 +204,8 @@ mod tests {
 
     #[test]
     fn partially_delivered_revision_is_detected() {
-        let (range, from) = (crate::workload::generate::everything(), Some(Revision(3)));
+        let range = crate::workload::generate::everything();
+        let from = Some(Revision(3));
         let mut watch_history =
             WatchHistory { want_previous: false, ..WatchHistory::new(0, range, from) };
         watch_history.batches = vec![batch(3, &["a"])];

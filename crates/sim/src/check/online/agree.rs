@@ -25,7 +25,8 @@ impl AgreementChecker {
     ) -> Option<Violation> {
         let (other_hash, other) = *self.hashes.entry((group, applied)).or_insert((hash, node));
         let what = || {
-            let (node, other) = (name(node), name(other));
+            let node = name(node);
+            let other = name(other);
             format!("{group} at {applied}: {node} holds {hash:x} and {other} held {other_hash:x}")
         };
         (other_hash != hash).then(|| Violation::new("agree", what()))
@@ -41,7 +42,8 @@ impl AgreementChecker {
         let (other_hash, other) = *self.checkpoints.entry((group, index)).or_insert((hash, node));
         self.compared += u64::from(other != node);
         let what = || {
-            let (node, other) = (name(node), name(other));
+            let node = name(node);
+            let other = name(other);
             format!("{group}: the checkpoint of {index} at {node} is not that of {other}")
         };
         (other_hash != hash).then(|| Violation::new("agree", what()))
@@ -57,7 +59,9 @@ impl AgreementChecker {
     ) -> Option<Violation> {
         let known = *self.leaders.entry((group, term)).or_insert(leader);
         let what = || {
-            let (known, node, leader) = (name(known), name(node), name(leader));
+            let known = name(known);
+            let node = name(node);
+            let leader = name(leader);
             format!("{group} term {term}: {known} leads, and {node} says that {leader} does")
         };
         (known != leader).then(|| Violation::new("agree", what()))

@@ -73,7 +73,8 @@ impl RetransmissionChecker {
         let LinkTraffic { once, again, largest, .. } = *account;
         let free = AGAIN_BYTES_FREE + largest + once * AGAIN_PERCENT_MAX / 100;
         (again > free).then(|| {
-            let (from, to) = (name(route.0), name(route.1));
+            let from = name(route.0);
+            let to = name(route.1);
             let what = format!(
                 "{from} sent {to} {again} bytes of entries again that were on their way or there, and {once} once"
             );

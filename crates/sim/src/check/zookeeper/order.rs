@@ -15,7 +15,8 @@ pub(super) fn check_writes(history: &History, log: &Log) -> Result<(), String> {
         .for_each(|it| logged.entry(it.session.owner).or_default().push_back(it));
     for connection in &history.connections {
         let Some(session) = connection.session else { continue };
-        let (logged, mut seen) = (logged.entry(session.owner).or_default(), Revision::ZERO);
+        let logged = logged.entry(session.owner).or_default();
+        let mut seen = Revision::ZERO;
         for call in &connection.calls {
             if let Asked::Write(ops) = &call.asked {
                 let taken = take_write(logged, call, ops, history.disk_was_full)?;
@@ -58,7 +59,8 @@ pub(super) fn check_zxids(history: &History, log: &Log) -> Result<(), String> {
     let last = log.changes.last().map_or(Revision::ZERO, |it| it.zxid);
     let mut seen_by: BTreeMap<usize, Revision> = BTreeMap::new();
     for connection in &history.connections {
-        let (seen, mut notified) = (seen_by.entry(connection.client).or_default(), Revision::ZERO);
+        let seen = seen_by.entry(connection.client).or_default();
+        let mut notified = Revision::ZERO;
         for call in &connection.calls {
             notified = call.events.last().map_or(notified, |it| it.zxid);
             let Some(reply) = &call.reply else { continue };

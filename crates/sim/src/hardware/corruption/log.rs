@@ -66,7 +66,8 @@ pub(super) fn corrupt(disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
 /// description.
 pub(super) fn lose_tail(disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
     let memory = disk.memory();
-    let (position, mut pieces) = (memory.durable_position(0)?, memory.pieces(0));
+    let position = memory.durable_position(0)?;
+    let mut pieces = memory.pieces(0);
     let file = pieces.last()?.file.clone();
     pieces.retain(|it| it.file == file && it.lsn <= position);
     let LogExtent { begin, lsn, .. } = *prng.pick(&pieces)?;
@@ -117,7 +118,8 @@ mod tests {
     use super::*;
 
     fn piece(lsn: u64, durable: u64, begin: usize) -> LogExtent {
-        let (lsn, durable) = (base::Lsn(lsn), base::Lsn(durable));
+        let lsn = base::Lsn(lsn);
+        let durable = base::Lsn(durable);
         LogExtent { file: "log".into(), begin, end: begin + 100, lsn, durable }
     }
 

@@ -236,7 +236,8 @@ mod tests {
     }
 
     fn write(disk: &mut SimDisk, slot: &str) {
-        let (file, content) = (format!("state-0-{slot}.manifest"), "some bytes".into());
+        let file = format!("state-0-{slot}.manifest");
+        let content = "some bytes".into();
         disk.begin(DiskOp::Replace { file, content }, Time(1), &mut Prng::new(2));
     }
 
@@ -266,7 +267,9 @@ mod tests {
     /// Both went bad. The node is healed, and makes a checkpoint: over one of them.
     #[test]
     fn a_checkpoint_repairs_only_its_own_slot() {
-        let (mut disk, mut prng, mut known) = (disk(), Prng::new(1), Checkpoints::default());
+        let mut disk = disk();
+        let mut prng = Prng::new(1);
+        let mut known = Checkpoints::default();
         for (slot, index) in [("a", 4), ("b", 5)] {
             write(&mut disk, slot);
             known.on_current(G0, Index(index), true, &disk);
@@ -298,7 +301,8 @@ mod tests {
     #[test]
     fn only_known_checkpoints_are_corrupted() {
         let mut prng = Prng::new(1);
-        let (mut disk, mut known) = (disk(), Checkpoints::default());
+        let mut disk = disk();
+        let mut known = Checkpoints::default();
         write(&mut disk, "a");
         known.on_current(G0, Index(5), true, &disk);
         let mut other = (known.clone(), disk.clone());

@@ -186,7 +186,8 @@ impl Tcp {
         }
         let connections =
             (0..nodes * nodes * Class::COUNT).map(|_| TcpConnection::default()).collect();
-        let (peer_status, standby) = (BTreeMap::new(), BTreeMap::new());
+        let peer_status = BTreeMap::new();
+        let standby = BTreeMap::new();
         Self { params, prng, nodes, links, connections, peer_status, standby, attempts: 0 }
     }
 
@@ -426,7 +427,9 @@ impl Tcp {
     /// A new connection is open.
     pub(crate) fn open(&mut self, key: ConnectionKey) {
         let connection = self.connection_mut(key);
-        let (number, last, call) = (connection.number + 1, connection.last, connection.call);
+        let number = connection.number + 1;
+        let last = connection.last;
+        let call = connection.call;
         *connection = TcpConnection { number, last, call, open: true, ..TcpConnection::default() };
     }
 
@@ -501,7 +504,8 @@ mod tests {
     fn tcp() -> Tcp {
         let second = Duration::from_secs(1);
         let trip = Duration::from_millis(100);
-        let (rate, queue_bytes) = (1_000_000, 2 << 20);
+        let rate = 1_000_000;
+        let queue_bytes = 2 << 20;
         let params = TcpParams { trip, rate, queue_bytes, late: 0, timeout: second, unit: second };
         let mut tcp = Tcp::new(params, 2, Prng::new(1));
         [BULK, URGENT].into_iter().for_each(|key| tcp.open(key));
@@ -515,7 +519,8 @@ mod tests {
 
     /// Everything that waits is sent; when each frame arrives.
     fn drain(tcp: &mut Tcp) -> Vec<(Class, Duration)> {
-        let (mut now, mut all) = (Time::ZERO, Vec::new());
+        let mut now = Time::ZERO;
+        let mut all = Vec::new();
         loop {
             let (left, again) = tcp.pump(now, ROUTE, Duration::ZERO);
             all.extend(left.into_iter().map(|(at, it)| (it.route.class, at.since(Time::ZERO))));

@@ -23,7 +23,10 @@ pub(super) fn message(message: &Message) -> (EventKind, u64, String) {
             (EventKind::Vote, format!("promise: I have accepted nothing from {} on", from.0))
         }
         Content::Promise { from, upto, last, slots, .. } => {
-            let (count, from, upto, last) = (slots.len(), from.0, upto.0, last.0);
+            let count = slots.len();
+            let from = from.0;
+            let upto = upto.0;
+            let last = last.0;
             (EventKind::Vote, format!("promise: {count} accepted from {from} to {upto} of {last}"))
         }
         Content::Nack => (EventKind::Other, "nack: I have promised a higher ballot".into()),
@@ -48,7 +51,8 @@ pub(super) fn message(message: &Message) -> (EventKind, u64, String) {
             (EventKind::Heartbeat, format!("learn: chosen up to {}", commit.0))
         }
         Content::LearnResponse { held, matched, .. } => {
-            let (held, matched) = (held.0, matched.0);
+            let held = held.0;
+            let matched = matched.0;
             (
                 EventKind::Heartbeat,
                 format!("learn reply: I hold up to {held}, on disk up to {matched}"),

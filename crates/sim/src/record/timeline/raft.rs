@@ -24,7 +24,8 @@ pub(super) fn message(message: &Message) -> (EventKind, u64, String) {
         ),
         Content::Append { prev, commit, entries } => {
             let what = which(entries);
-            let (index, round) = (prev.index.0, prev.ballot.round);
+            let index = prev.index.0;
+            let round = prev.ballot.round;
             (
                 EventKind::Append,
                 format!("AppendEntries: {what} behind {index} (term {round}), commit {}", commit.0),
@@ -62,7 +63,8 @@ pub(super) fn message(message: &Message) -> (EventKind, u64, String) {
             (EventKind::Vote, format!("Pull: what do you have behind {}?", near.index.0))
         }
         Content::Pulled { prev, entries, .. } => {
-            let (count, index) = (entries.len(), prev.index.0);
+            let count = entries.len();
+            let index = prev.index.0;
             (EventKind::Append, format!("Pull reply: {count} entries behind {index}"))
         }
         Content::TermOver => (EventKind::Other, "TermOver: mine is newer".into()),

@@ -17,7 +17,8 @@ pub(super) fn message(message: &Message) -> (EventKind, u64, String) {
             (EventKind::Vote, "NEWEPOCH: leadership transfer".into())
         }
         Content::AckEpoch { history } => {
-            let (epoch, last) = (history.accepted.round, ends(history.last));
+            let epoch = history.accepted.round;
+            let last = ends(history.last);
             (EventKind::Vote, format!("ACKEPOCH: my log {last}, accepted in epoch {epoch}"))
         }
         Content::Pull { near } => {

@@ -123,7 +123,8 @@ impl Caller {
     }
 
     fn act_randomly(&mut self, history: &mut History, world: &mut World) {
-        let (now, key) = (world.now(), self.prng.below(KEYS));
+        let now = world.now();
+        let key = self.prng.below(KEYS);
         match self.prng.below(200) {
             0 | 1 => self.silent_until = now + self.prng.span(self.ttl, self.ttl * 3),
             2..=5 => self.abandon_session(now, history),
@@ -166,7 +167,8 @@ impl Caller {
         }
         let new = || Service { id: world.number(), is_registered: false, passes_until: Time::ZERO };
         let Service { id: service, is_registered, .. } = *self.service.get_or_insert_with(new);
-        let (ttl, warns) = (self.ttl * 2, self.prng.chance(1, 8));
+        let ttl = self.ttl * 2;
+        let warns = self.prng.chance(1, 8);
         self.outbox.push(if is_registered {
             Asked::Heartbeat { service, ttl, warns }
         } else {
@@ -227,7 +229,8 @@ impl Caller {
         world: &mut World,
     ) {
         self.maybe_give_up(history, world);
-        let (now, is_ok) = (world.now(), reply.status == 200);
+        let now = world.now();
+        let is_ok = reply.status == 200;
         match asked {
             Asked::Create(terms) => {
                 let id = String::from_utf8_lossy(&reply.body).split('"').nth(3).map(String::from);

@@ -122,9 +122,17 @@ impl ConsulWorkload {
         world.set_timer(world.params.election, AdminDue);
         let new = |index| (Caller::new(index, prng.fork(), &world.params), Poller::default());
         let callers = (0..CALLERS).map(new).collect();
-        let (frontend, history, pending) = Default::default();
         let remains = vec![Read::Sessions(None), Read::Checks];
-        Self { prng, callers, frontend, history, group: None, pending, remains, needs_quota: false }
+        Self {
+            prng,
+            callers,
+            frontend: Default::default(),
+            history: Default::default(),
+            group: None,
+            pending: Default::default(),
+            remains,
+            needs_quota: false,
+        }
     }
 
     fn on_caller_timer(&mut self, index: usize, world: &mut World) {
@@ -194,7 +202,8 @@ impl ConsulWorkload {
     /// Brings the history up to date, and replays the log for it.
     fn replay(&mut self, world: &World) -> Result<Log, String> {
         self.history.waits = self.frontend.waits();
-        let (known, wait) = (Revision::ZERO, Duration::ZERO);
+        let known = Revision::ZERO;
+        let wait = Duration::ZERO;
         let read =
             |resource| match (Asked::Get { resource, known, is_stale: false, wait }).route(0, 0) {
                 Ok(Call::Read { query, render, .. }) => Ok((query, render)),

@@ -138,10 +138,11 @@ impl Asked {
     fn body(&self) -> String {
         match self {
             Self::Create(Terms { name, ttl, service, lock_delay, deletes_keys }) => {
-                let (ttl, delay) = (ttl.as_nanos(), lock_delay.as_nanos());
+                let ttl = ttl.as_nanos();
+                let delay = lock_delay.as_nanos();
                 let checks = service.map(|it| format!(r#"{{"ID":"{}"}}"#, check_of(it)));
-                let (checks, behavior) =
-                    (checks.unwrap_or_default(), if *deletes_keys { "delete" } else { "release" });
+                let checks = checks.unwrap_or_default();
+                let behavior = if *deletes_keys { "delete" } else { "release" };
                 let times = format!(r#""TTL":"{ttl}ns","LockDelay":"{delay}ns""#);
                 format!(
                     r#"{{"Name":"{name}",{times},"Behavior":"{behavior}","ServiceChecks":[{checks}]}}"#

@@ -187,7 +187,8 @@ impl ClientModel {
 
     fn next_lease_request(&mut self, common: &mut SharedClientState) -> Operation {
         let Some(held) = &mut self.held else {
-            let (id, ttl_s) = (0, common.prng.between(1, TTL_S_MAX));
+            let id = 0;
+            let ttl_s = common.prng.between(1, TTL_S_MAX);
             return Operation::Write(Command::LeaseGrant(LeaseGrant { id, ttl_s }), None);
         };
         let id = held.id;

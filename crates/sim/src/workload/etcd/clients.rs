@@ -184,7 +184,8 @@ impl SimClients {
         history: &mut History,
     ) -> Option<RequestId> {
         let value = self.common.value() + &"-".repeat(5_000);
-        let (key, lease) = ("k0".into(), Some(0));
+        let key = "k0".into();
+        let lease = Some(0);
         let put = Put { key, value: Some(value.into()), lease, want_previous: false };
         self.send_unrecorded(
             NO_CLIENT,
@@ -317,8 +318,9 @@ impl SimClients {
     ) -> Option<RequestId> {
         let index = history.ops.len();
         let asked = wire::translate_request(&mut self.codec, &what, replay::tag(index));
-        let (invoke, process, outcome) =
-            (world.at(), Some(world.host(node).process), Outcome::Unknown);
+        let invoke = world.at();
+        let process = Some(world.host(node).process);
+        let outcome = Outcome::Unknown;
         let op = |what| Op {
             client,
             node,

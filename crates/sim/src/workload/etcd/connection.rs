@@ -67,7 +67,8 @@ mod tests {
 
     #[test]
     fn connection_keeps_its_node_until_that_node_goes_down() {
-        let (mut connection, mut prng) = (Connection::new(Some(2)), Prng::new(1));
+        let mut connection = Connection::new(Some(2));
+        let mut prng = Prng::new(1);
         assert_eq!(connection.connect(&[1], &mut prng), Some(1));
         connection.close(0);
         assert_eq!(connection.connect(&[0, 2], &mut prng), Some(1));

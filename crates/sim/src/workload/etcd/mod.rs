@@ -117,7 +117,8 @@ impl Workload for EtcdWorkload {
 
     /// Requires that every node acknowledges a write, and that all agree, in time.
     fn recover(&mut self, driver: &mut Driver) {
-        let (election, begun) = (driver.world.params.election_budget(), driver.world.now());
+        let election = driver.world.params.election_budget();
+        let begun = driver.world.now();
         let transfer = driver.world.transfer_time();
         let limit = election * live::ELECTIONS_MAX + transfer;
         let mut probes = vec![WriteProbe::default(); driver.world.size()];
@@ -200,19 +201,17 @@ impl EtcdWorkload {
             clients.separate_values();
         }
         let watchers = Watchers::new(prng.fork(), world, &mut history);
-        let (stability, failover_delay, completed, filler) = Default::default();
-        let (newest, last_election, recovered) = Default::default();
         Self {
             clients,
             watchers,
             history,
-            stability,
-            failover_delay,
-            completed,
-            filler,
-            newest,
-            last_election,
-            recovered,
+            stability: Default::default(),
+            failover_delay: Default::default(),
+            completed: Default::default(),
+            filler: Default::default(),
+            newest: Default::default(),
+            last_election: Default::default(),
+            recovered: Default::default(),
         }
     }
 
@@ -268,14 +267,16 @@ impl EtcdWorkload {
     /// Watches the retained history on every node. Returns the watch histories that must then be complete.
     fn watch_everything(&mut self, driver: &mut Driver) -> Vec<usize> {
         let params = &driver.world.params;
-        let (election, limit) = (params.election, params.election_budget() * live::ELECTIONS_MAX);
+        let election = params.election;
+        let limit = params.election_budget() * live::ELECTIONS_MAX;
         if params.has_users() {
             // A node rejects watches until it has confirmed the users' permissions.
             let end = driver.world.now() + limit;
             driver
                 .run_until(self, end, |_, world| knows_permissions(world, world.now() + election));
         }
-        let (Self { watchers, history, .. }, world) = (&mut *self, &mut driver.world);
+        let Self { watchers, history, .. } = &mut *self;
+        let world = &mut driver.world;
         let replay = Replay::new(world.invariants.logs.of(GroupId::DEFAULT));
         let compacted = replay.ok().and_then(|replay| replay.end().compacted);
         let from = compacted.unwrap_or_default().max(Revision(2));

@@ -39,7 +39,8 @@ impl StabilityCheck {
     /// Requires stability within so many election timeouts after `cut`.
     pub(crate) fn new(cut: Time, elections: u32, world: &mut World) -> Self {
         world.set_timer_at(cut, ProbesDue);
-        let (election, asked) = (world.params.election, BTreeMap::new());
+        let election = world.params.election;
+        let asked = BTreeMap::new();
         Self { cut, election, elections, asked, first: None, last: None, led: None, over: false }
     }
 

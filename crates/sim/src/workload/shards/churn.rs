@@ -140,9 +140,16 @@ impl Workload for ChurnWorkload {
 impl ChurnWorkload {
     /// Creates tenants without keyspaces and schedules their first requests.
     pub(crate) fn new(prng: Prng, world: &mut World) -> Self {
-        let (tenants, pending, abandoned, living) = Default::default();
-        let mut churn =
-            Self { prng, last: 0, tenants, pending, abandoned, final_check: None, living };
+        let tenants = Default::default();
+        let mut churn = Self {
+            prng,
+            last: 0,
+            tenants,
+            pending: Default::default(),
+            abandoned: Default::default(),
+            final_check: None,
+            living: Default::default(),
+        };
         for tenant in 0..TENANTS {
             world.set_timer(world.params.election, ActorDue(tenant));
             let new = churn.tenant(tenant);
@@ -164,7 +171,8 @@ impl ChurnWorkload {
     /// A new tenant with a unique name.
     fn tenant(&mut self, at: usize) -> Tenant {
         self.last += 1;
-        let (name, contents) = (format!("{PREFIX}{}", self.last), ExpectedContents::default());
+        let name = format!("{PREFIX}{}", self.last);
+        let contents = ExpectedContents::default();
         let service = if at == 0 { ServiceKind::Etcd } else { ServiceKind::Counter };
         Tenant { name, service, shards: None, requests: 0, contents, may_appear: false }
     }

@@ -199,7 +199,8 @@ impl ShardWorkload {
         let shards = self.seen.iter().flat_map(|it| &it.shards);
         let wanted =
             shards.map(|it| format!("\n  {} wants {:?}, moving {}", it.group, it.nodes, it.moving));
-        let (wanted, there) = (wanted.collect::<String>(), world.shards());
+        let wanted = wanted.collect::<String>();
+        let there = world.shards();
         let what = format!("{what} within {ELECTIONS_MAX} election timeouts{wanted}{there}");
         Some(Violation::new("shards", what))
     }
@@ -250,7 +251,8 @@ impl ShardWorkload {
             ));
         }
         self.last_key += 1;
-        let (key, lease) = (self.last_key, self.lease.filter(|_| self.prng.chance(1, 4)));
+        let key = self.last_key;
+        let lease = self.lease.filter(|_| self.prng.chance(1, 4));
         if lease.is_some() {
             self.leased.insert(key);
         }

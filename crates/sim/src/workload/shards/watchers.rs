@@ -116,8 +116,13 @@ impl ShardWatchWorkload {
     /// Creates the workload. Its watchers begin when another workload has created the keyspace.
     pub(crate) fn new(prng: Prng, world: &mut World) -> Self {
         world.set_timer(world.params.election, RoundDue);
-        let (watchers, ended, writes) = Default::default();
-        Self { prng, watchers, ended, writes, is_stopped: false }
+        Self {
+            prng,
+            watchers: Default::default(),
+            ended: Default::default(),
+            writes: Default::default(),
+            is_stopped: false,
+        }
     }
 
     fn write(&mut self, world: &mut World) {
@@ -174,8 +179,10 @@ impl Watcher {
         let WatchHistory { no_put, no_delete, want_previous, .. } = self.history;
         let filter =
             WatchFilter { range: self.history.range.clone(), no_put, no_delete, want_previous };
-        let (key, credit) = (WatchKey(world.number()), prng.between(1, 4) as u32);
-        let (caller, from) = (world.default_caller(), self.history.resume());
+        let key = WatchKey(world.number());
+        let credit = prng.between(1, 4) as u32;
+        let caller = world.default_caller();
+        let from = self.history.resume();
         let open =
             WatchOpen { caller, keyspace: id(), shard: None, filter: filter.into(), from, credit };
         world.deliver(node, Event::Watch { key, open });
@@ -199,7 +206,8 @@ impl Watcher {
         event: &WatchEvent,
         world: &mut World,
     ) -> Option<(GroupId, WatchHistory)> {
-        let ((node, _), history) = (self.open?, &mut self.history);
+        let (node, _) = self.open?;
+        let history = &mut self.history;
         match event {
             WatchEvent::Opened { revision } => {
                 history.from = history.from.or(Some(revision.next()))

@@ -117,7 +117,8 @@ fn rank(names: &[Bytes], session: i64, now: Time) -> Stage {
     let names = names.iter().filter_map(|it| str::from_utf8(it).ok()?.split_once('-'));
     let mut queue: Vec<(&str, &str)> = names.collect();
     queue.sort_by_key(|(_, number)| *number);
-    let (id, mut before) = (session.to_string(), None);
+    let id = session.to_string();
+    let mut before = None;
     for (owner, number) in queue {
         let path = Path::from(format!("{PARENT}/{owner}-{number}"));
         if owner == id {

@@ -31,7 +31,8 @@ fn poll(known: u64, (sent, answered): (u64, u64), index: u64, content: u64) -> P
 }
 
 fn wait(known: u64, after: u64, woken_by: Option<u64>) -> Wait {
-    let (known, after) = (Revision(known), Revision(after));
+    let known = Revision(known);
+    let after = Revision(after);
     Wait { resource: 0, known, after, woken_by: woken_by.map(Revision) }
 }
 

@@ -26,7 +26,8 @@ fn change(zxid: u64, event: Event, path: &'static str) -> Change {
 
 fn call(asked: Asked, zxid: u64, outcome: Outcome) -> Call {
     let reply = Some(Reply { zxid: Revision(zxid), outcomes: vec![outcome] });
-    let (sent, answered) = (Time(zxid), Some(Time(zxid)));
+    let sent = Time(zxid);
+    let answered = Some(Time(zxid));
     Call { asked, sent, newest: Revision::ZERO, events: Vec::new(), answered, reply }
 }
 
@@ -57,7 +58,8 @@ fn children(zxid: u64, count: usize) -> Call {
 }
 
 fn connection(session: Attachment, calls: Vec<Call>) -> ConnectionHistory {
-    let (client, events) = (session.id as usize, Vec::new());
+    let client = session.id as usize;
+    let events = Vec::new();
     ConnectionHistory { client, session: Some(session), calls, events, trusted_until: Time(6) }
 }
 

@@ -61,7 +61,8 @@ fn scenario(name: &str) -> Option<Scenario> {
 impl<'a> RunId<'a> {
     fn read(text: &'a str) -> Option<Self> {
         let mut words = text.split('/');
-        let (protocol, about) = (ProtocolKind::named(words.next()?)?, words.next()?);
+        let protocol = ProtocolKind::named(words.next()?)?;
+        let about = words.next()?;
         Some(Self { protocol, about, seed: words.next()?.parse().ok()? })
     }
 

@@ -71,7 +71,8 @@ async fn under(lock: &Lock, mut command: Command, stop: &mut Stop) -> Result<(),
     let job = Job::start(&mut command)?;
     let first = job.first();
     let mut ended = tokio::task::spawn_blocking(move || job::reap_all(first));
-    let (lease, mut aborted) = (lock.lease(), None);
+    let lease = lock.lease();
+    let mut aborted = None;
     let abort = async {
         let why = tokio::select! {
             () = lock.lost() => "the lock was lost",

@@ -55,7 +55,8 @@ impl CompareParts {
 
     fn text(&self, target: &str) -> String {
         let value = self.value.as_deref().unwrap_or_default();
-        let (key, value) = (print::quoted(&self.key), print::quoted(value));
+        let key = print::quoted(&self.key);
+        let value = print::quoted(value);
         format!("{target}({key}) {} {value}", self.sign)
     }
 }

@@ -28,7 +28,8 @@ pub(crate) async fn run(
     if matches!(stdin, Stdin::Taken) {
         return Err(Failure::arguments("txn reads stdin, so it cannot run at this prompt"));
     }
-    let (printer, levels) = (context.printer()?, consistency::parse(&args.consistency)?);
+    let printer = context.printer()?;
+    let levels = consistency::parse(&args.consistency)?;
     let request = read(&mut std::io::stdin().lock(), out, args.interactive)?;
     let (response, served) =
         context.client.send(AtLevel { request, consistency: levels.consistency }).await?;

@@ -33,7 +33,8 @@ pub(super) async fn run(
     out: Out<'_>,
 ) -> Result<(), Failure> {
     let printer = context.printer()?;
-    let (mut lines, (updates, mut receiver)) = (lines(), mpsc::channel(16));
+    let mut lines = lines();
+    let (updates, mut receiver) = mpsc::channel(16);
     let progress = broadcast::Sender::new(16);
     if !first.words.is_empty() {
         start(first, context, &progress, &updates).await?;

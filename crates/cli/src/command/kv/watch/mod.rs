@@ -49,8 +49,10 @@ async fn each_shard(
     context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    let (printer, file) = (context.printer()?, args.resume_file.as_deref());
-    let (request, token) = (request(args, &ProcessEnv)?, file.map_or(Ok(None), resume_file::read)?);
+    let printer = context.printer()?;
+    let file = args.resume_file.as_deref();
+    let request = request(args, &ProcessEnv)?;
+    let token = file.map_or(Ok(None), resume_file::read)?;
     let mut watch = context.client.send_watch_each_shard(request, token).await?;
     loop {
         file.map_or(Ok(()), |file| resume_file::write(file, watch.token()))?;

@@ -49,11 +49,13 @@ struct Runner {
 }
 
 pub(super) async fn run(service: Arc<ConsulService>) {
-    let ((verdicts, mut results), (has_checks, is_needed)) =
-        (mpsc::channel(8 * REPORTS_MAX), watch::channel(false));
-    let (member, limits) =
-        (service.dispatcher().header().member_id.0, Limits::new(&service.config));
-    let (index, assigned, mut tasks) = (Revision::ZERO, HashMap::new(), JoinSet::new());
+    let (verdicts, mut results) = mpsc::channel(8 * REPORTS_MAX);
+    let (has_checks, is_needed) = watch::channel(false);
+    let member = service.dispatcher().header().member_id.0;
+    let limits = Limits::new(&service.config);
+    let index = Revision::ZERO;
+    let assigned = HashMap::new();
+    let mut tasks = JoinSet::new();
     tasks.spawn(stay_listed(Arc::clone(&service), is_needed));
     let mut runner =
         Runner { service, member, index, assigned, tasks, limits, verdicts, has_checks };
@@ -83,7 +85,8 @@ pub(super) async fn run(service: Arc<ConsulService>) {
 
 /// Keeps this member among the runners while there are checks.
 async fn stay_listed(service: Arc<ConsulService>, mut is_needed: watch::Receiver<bool>) {
-    let (keyspace, mut timer) = (&service.keyspace, None);
+    let keyspace = &service.keyspace;
+    let mut timer = None;
     while is_needed.wait_for(|it| *it).await.is_ok() {
         let attempt = async {
             let renewed = match timer {
@@ -120,7 +123,8 @@ impl Runner {
             let Some((probe, turn)) = row.check().and_then(|it| it.probe().zip(own(it))) else {
                 continue;
             };
-            let (fingerprint, confirms) = (probe.fingerprint(), turn == Turn::Second);
+            let fingerprint = probe.fingerprint();
+            let confirms = turn == Turn::Second;
             let is_same = before.get(&row.key).is_some_and(|it| {
                 (it.fingerprint, it.turn == Turn::Second) == (fingerprint, confirms)
             });
@@ -129,8 +133,9 @@ impl Runner {
                 .flatten()
                 .map(|it| it.task)
                 .unwrap_or_else(|| {
-                    let (key, probe, slots) =
-                        (row.key.clone(), probe.clone(), self.limits.of(probe.author));
+                    let key = row.key.clone();
+                    let slots = self.limits.of(probe.author);
+                    let probe = probe.clone();
                     self.tasks.spawn(
                         Monitor { key, probe, confirms, slots, verdicts: self.verdicts.clone() }
                             .run(),

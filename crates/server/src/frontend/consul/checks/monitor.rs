@@ -102,7 +102,8 @@ impl Slots {
 impl Monitor {
     pub(super) async fn run(self) {
         let Self { key, probe, confirms, slots, verdicts } = self;
-        let (fingerprint, mut streak) = (probe.fingerprint(), Streak::default());
+        let fingerprint = probe.fingerprint();
+        let mut streak = Streak::default();
         if confirms {
             streak = Streak { fails: true, length: probe.failures_before_critical };
         } else {

@@ -53,10 +53,8 @@ impl Prober {
 
     /// The status and the output, which is never empty.
     pub(super) async fn attempt(&self, probe: &Probe, permits: Permits) -> (Health, String) {
-        let (attempt, limit) = (
-            Attempt { prober: self, probe, permits },
-            Duration::from_millis(probe.timeout_ms).min(TIMEOUT_MAX),
-        );
+        let attempt = Attempt { prober: self, probe, permits };
+        let limit = Duration::from_millis(probe.timeout_ms).min(TIMEOUT_MAX);
         let (title, result) = match &probe.target {
             ProbeTarget::Http { url, method, headers, body } => {
                 let method = if method.is_empty() { "GET" } else { method };
@@ -148,7 +146,8 @@ impl Attempt<'_> {
     ) -> Fallible<Stream> {
         let host = uri.host().ok_or("the address has no host")?.trim_matches(['[', ']']).to_owned();
         let port = uri.port_u16().or(default_port).ok_or("the address has no port")?;
-        let (name, permits) = (host.clone(), Arc::clone(&self.permits));
+        let name = host.clone();
+        let permits = Arc::clone(&self.permits);
         let addresses = match host.parse() {
             Ok(address) => vec![address],
             Err(_) => {
@@ -326,8 +325,8 @@ pub(super) mod tests {
     fn health_check_targets_are_restricted_by_the_registering_address() {
         let prober =
             Prober::new(vec!["10.9.0.0/16".parse().unwrap(), "127.0.0.0/8".parse().unwrap()]);
-        let (remote, local) =
-            (tcp_probe("10.0.0.1"), Probe { is_author_local: true, ..tcp_probe("10.0.0.2") });
+        let remote = tcp_probe("10.0.0.1");
+        let local = Probe { is_author_local: true, ..tcp_probe("10.0.0.2") };
         let reach = |probe, target: &str| {
             prober.reach(probe, target.parse().unwrap()).ok().map(|it| it.to_string())
         };

@@ -84,10 +84,18 @@ impl RecentInstances {
 impl Catalog {
     /// An empty `secret` is that of the anonymous token.
     pub(super) fn new(dispatcher: &Dispatcher, secret: String) -> Self {
-        let (keyspace, reads) =
-            (ConsulKeyspace::new(dispatcher.clone()), Semaphore::new(READS_MAX));
-        let (exists, caller, nodes, large, recent) = Default::default();
-        Self { keyspace, secret, reads, exists, caller, nodes, large, recent }
+        let keyspace = ConsulKeyspace::new(dispatcher.clone());
+        let reads = Semaphore::new(READS_MAX);
+        Self {
+            keyspace,
+            secret,
+            reads,
+            exists: Default::default(),
+            caller: Default::default(),
+            nodes: Default::default(),
+            large: Default::default(),
+            recent: Default::default(),
+        }
     }
 
     /// Reads this node's current state, unless the last response was large and is recent.

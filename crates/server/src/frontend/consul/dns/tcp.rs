@@ -24,7 +24,9 @@ const CONNECTIONS_MAX: usize = 1024;
 pub(super) async fn serve(listener: Listener, resolver: Arc<Resolver>, slots: ConnectionSlots) {
     let open = Arc::new(EvictOldest::new(CONNECTIONS_MAX));
     let take = move |socket, from: std::net::SocketAddr| {
-        let (resolver, slots, open) = (Arc::clone(&resolver), slots.clone(), Arc::clone(&open));
+        let resolver = Arc::clone(&resolver);
+        let slots = slots.clone();
+        let open = Arc::clone(&open);
         task::spawn(async move {
             tokio::select! {
                 _ = open.run(from.ip(), serve_connection(socket, from.ip(), &resolver, &slots)) => {}

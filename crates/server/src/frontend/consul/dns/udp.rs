@@ -27,14 +27,15 @@ const FORGED_PORTS: [u16; 6] = [0, 7, 13, 17, 19, 37];
 
 /// Answers the queries that arrive on a socket.
 pub(super) async fn serve(socket: UdpSocket, resolver: Arc<Resolver>) {
-    let (resolver, metrics) = (&*resolver, resolver.metrics());
+    let resolver = &*resolver;
+    let metrics = resolver.metrics();
     let respond = |mut packet: Vec<u8>, from: SocketAddr| async move {
         let response =
             resolver.respond(&mut packet, from.ip().to_canonical(), Transport::Udp).await;
         response.map(|response| (response.len().saturating_sub(packet.len()), response, from))
     };
-    let (mut in_flight, mut limit) =
-        (FuturesUnordered::new(), AmplificationLimit::new(Instant::now()));
+    let mut in_flight = FuturesUnordered::new();
+    let mut limit = AmplificationLimit::new(Instant::now());
     // One more byte shows that a packet is too large.
     let mut buffer = [0; DATAGRAM_BYTES_MAX + 1];
     loop {
@@ -102,7 +103,8 @@ mod tests {
 
     #[test]
     fn amplification_is_limited_per_address_and_window() {
-        let (start, victim) = (Instant::now(), IpAddr::from([192, 0, 2, 1]));
+        let start = Instant::now();
+        let victim = IpAddr::from([192, 0, 2, 1]);
         let mut limit = AmplificationLimit::new(start);
         let mut admitted = |now, to| (0..2000).filter(|_| limit.admit(now, to, 1024)).count();
         assert_eq!([admitted(start, victim), admitted(start + WINDOW / 2, victim)], [1024, 0]);

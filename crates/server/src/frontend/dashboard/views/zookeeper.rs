@@ -18,7 +18,8 @@ const EPHEMERALS_SHOWN_MAX: u64 = 1000;
 
 /// A page of the children of `path`, from the name `from` on; `null` if there is no such znode.
 pub(super) async fn children(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
-    let (path, from) = (Path::from(request.bytes("path")?), request.bytes("from")?);
+    let path = Path::from(request.bytes("path")?);
+    let from = request.bytes("from")?;
     let reads =
         vec![Read::Exists { path: path.clone(), watch: false }, Read::ChildPage { path, from }];
     let outcomes = read(request, |credentials| Query::Read { session: None, credentials, reads });

@@ -88,7 +88,8 @@ async fn observe(
     mut observer: Observer,
     responses: &mpsc::Sender<Observed>,
 ) -> Status {
-    let (mut next, mut seen) = (observer.begin(), Vec::new());
+    let mut next = observer.begin();
+    let mut seen = Vec::new();
     loop {
         let result = match runner.perform(next).await {
             Ok(result) => result,

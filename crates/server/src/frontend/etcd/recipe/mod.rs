@@ -50,10 +50,13 @@ impl RecipeRunner {
         dispatcher: &Dispatcher,
         request: &Request<M>,
     ) -> Result<Self, tonic::Status> {
-        let (call, bytes) = (call_of(request)?, request.get_ref().encoded_len());
+        let call = call_of(request)?;
+        let bytes = request.get_ref().encoded_len();
         let (events, updates) = WatchQueue::new(None);
-        let (dispatcher, header) = (dispatcher.clone(), dispatcher.header());
-        let (open, taken) = (Vec::new(), None);
+        let header = dispatcher.header();
+        let dispatcher = dispatcher.clone();
+        let open = Vec::new();
+        let taken = None;
         Ok(Self { dispatcher, call, bytes, header, open, taken, events, updates })
     }
 
@@ -161,7 +164,8 @@ pub(super) async fn claim(
 type Claimed = Result<(Won, Header), Status>;
 
 async fn queue(mut runner: RecipeRunner, mut claim: Claim, mut outcome: oneshot::Sender<Claimed>) {
-    let (dispatcher, mut next) = (runner.dispatcher.clone(), claim.begin());
+    let dispatcher = runner.dispatcher.clone();
+    let mut next = claim.begin();
     loop {
         // Never cancel a request: its response determines what must be undone.
         let must_finish = matches!(next, Next::Send(_) | Next::End(_));

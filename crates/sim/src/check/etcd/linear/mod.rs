@@ -34,7 +34,8 @@ pub struct Housekeeping {
 /// Checks the requests against the log.
 #[must_use]
 pub fn check(ops: &[Op], replay: &Replay, rules: Housekeeping) -> Vec<Violation> {
-    let (places, numbered) = (BTreeMap::new(), BTreeMap::new());
+    let places = BTreeMap::new();
+    let numbered = BTreeMap::new();
     let mut check_all = LinearChecker { ops, replay, rules, places, numbered, found: Vec::new() };
     check_all.log();
     check_all.answers();

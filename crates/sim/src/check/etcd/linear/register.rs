@@ -112,7 +112,8 @@ fn ending(
     });
     let acts: Vec<(usize, RegisterOp)> = acts.collect();
     let mut todo: Vec<State> = states.iter().copied().collect();
-    let (mut after, mut seen) = (BTreeSet::new(), states);
+    let mut after = BTreeSet::new();
+    let mut seen = states;
     while let Some((there, taken)) = todo.pop() {
         if taken.has(ending) {
             after.insert((there, taken.without(ending)));

@@ -98,7 +98,8 @@ fn write(codec: &mut Codec, command: &Command) -> Result<kv::KvRequest, Status> 
             kv::txn(codec.transmit(requests::txn(it, false)), kv::RequestLimits::DEFAULT)
         }
         Command::Compact(it) => {
-            let (revision, physical) = (signed(it.revision.0), it.physical);
+            let revision = signed(it.revision.0);
+            let physical = it.physical;
             kv::compact(codec.transmit(wire::CompactionRequest { revision, physical }))
         }
         Command::LeaseGrant(it) => {
@@ -252,7 +253,8 @@ fn change(change: &AlarmChange) -> wire::AlarmRequest {
         AlarmKind::NoSpace => AlarmType::Nospace,
         AlarmKind::Corrupt => AlarmType::Corrupt,
     };
-    let (action, alarm) = (action.into(), alarm.into());
+    let action = action.into();
+    let alarm = alarm.into();
     wire::AlarmRequest { action, alarm, member_id: change.alarm.member }
 }
 

@@ -70,7 +70,8 @@ pub(super) fn txn(response: wire::TxnResponse, from: Header) -> Read<Response> {
 type Seen = Vec<(bool, Revision)>;
 
 fn inner(response: wire::TxnResponse, seen: &mut Seen) -> Read<TxnResult> {
-    let (succeeded, responses) = (response.succeeded, response.responses);
+    let succeeded = response.succeeded;
+    let responses = response.responses;
     let results = responses.into_iter().map(|it| operation(it, seen)).collect::<Read<_>>()?;
     Ok(TxnResult { succeeded, results })
 }

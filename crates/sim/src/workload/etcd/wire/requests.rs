@@ -87,7 +87,8 @@ fn compare(compare: &Compare) -> wire::Compare {
         CompareWith::Value(it) => (CompareTarget::Value, TargetUnion::Value(it.clone())),
         CompareWith::Lease(it) => (CompareTarget::Lease, TargetUnion::Lease(*it)),
     };
-    let (result, target) = (how.into(), target.into());
+    let result = how.into();
+    let target = target.into();
     wire::Compare { result, target, key, range_end, target_union: Some(with) }
 }
 

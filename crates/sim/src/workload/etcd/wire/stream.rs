@@ -145,7 +145,8 @@ impl WatchClient {
         responses: Vec<Response>,
         mut kept: impl Iterator<Item = &'a Change>,
     ) -> Read<Vec<WatchMessage>> {
-        let (mut messages, mut parts) = (Vec::new(), Vec::new());
+        let mut messages = Vec::new();
+        let mut parts = Vec::new();
         for response in responses {
             let bytes = codec.bytes(&response);
             let mut response = wire::WatchResponse::decode(bytes).map_err(|why| why.to_string())?;

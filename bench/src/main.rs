@@ -7,7 +7,7 @@ mod scenario;
 use clap::{Parser, Subcommand};
 use harness::setup::Setup;
 use scenario::{
-    balance, cost, failover, links, protocols, relay, replace, restart, scale, watch, workloads,
+    balance, cost, failover, isolation, links, protocols, replace, restart, scale, watch, workloads,
 };
 use std::process::ExitCode;
 
@@ -26,12 +26,14 @@ enum Command {
     Workloads(workloads::Args),
     /// Measure the write outage after the leader is killed or frozen
     Failover(failover::Args),
+    /// Measure the latency of an etcd client beside the costliest requests of ZooKeeper and Consul
+    Isolation(isolation::Args),
     /// Measure the effect of slow links and disks (needs root)
     Links(links::Args),
     /// Measure the cost of many watchers of the same keys
     Watch(watch::Args),
     /// Compare event latency at a member without the shard and at members with it
-    Relay(relay::Args),
+    Relay(watch::relay::Args),
     /// Measure the memory, the start and the disk writes of a large store
     Restart(restart::Args),
     /// Count system calls, syncs, bytes and instructions per operation
@@ -55,9 +57,10 @@ fn main() -> ExitCode {
     xtask::exit_code(match &command {
         Command::Workloads(args) => workloads::run(&setup, args),
         Command::Failover(args) => failover::run(&setup, args),
+        Command::Isolation(args) => isolation::run(&setup, args),
         Command::Links(args) => links::run(&setup, args),
         Command::Watch(args) => watch::run(&setup, args),
-        Command::Relay(args) => relay::run(&setup, args),
+        Command::Relay(args) => watch::relay::run(&setup, args),
         Command::Restart(args) => restart::run(&setup, args),
         Command::Cost(args) => cost::run(&setup, args),
         Command::Protocols(args) => protocols::run(&setup, args),

@@ -3,9 +3,10 @@
 pub(crate) mod balance;
 pub(crate) mod cost;
 pub(crate) mod failover;
+pub(crate) mod isolation;
 pub(crate) mod links;
 pub(crate) mod protocols;
-pub(crate) mod relay;
+
 pub(crate) mod replace;
 pub(crate) mod restart;
 pub(crate) mod scale;

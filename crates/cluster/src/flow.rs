@@ -70,7 +70,7 @@ impl FlowNetwork {
                 }
                 let mut tried = alloc::vec![0; self.from.len()];
                 loop {
-                    let sent = self.augment(from, to, u32::MAX, (&costs, &levels), &mut tried);
+                    let sent = self.augment(from, to, u32::MAX, &costs, &levels, &mut tried);
                     if sent == 0 {
                         break;
                     }
@@ -146,20 +146,21 @@ impl FlowNetwork {
         at: usize,
         to: usize,
         most: u32,
-        known: (&[i32], &[usize]),
+        costs: &[i32],
+        levels: &[usize],
         tried: &mut [usize],
     ) -> u32 {
         if at == to {
             return most;
         }
-        let (costs, levels) = known;
+
         while let Some(number) =
             tried.get(at).and_then(|tried| self.from.get(at)?.get(*tried)).copied()
         {
             let Some(edge) = self.edges.get(number).copied() else { return 0 };
             let nearer = levels.get(edge.to).copied() == levels.get(at).map(|levels| levels + 1);
             if edge.capacity > 0 && nearer && is_cheapest(costs, at, edge) {
-                let sent = self.augment(edge.to, to, most.min(edge.capacity), known, tried);
+                let sent = self.augment(edge.to, to, most.min(edge.capacity), costs, levels, tried);
                 if sent > 0 {
                     self.shift(number, sent);
                     return sent;

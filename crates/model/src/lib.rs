@@ -24,7 +24,7 @@ mod summary;
 pub mod tree;
 
 pub use base::consistency::Consistency;
-pub use request::envelope::{ClientId, Envelope};
+pub use request::envelope::{ClientId, Envelope, WriteNumber};
 pub use request::error::{
     BadRequest, Forbidden, RequestError, SeveralShards, Unavailable, UnknownOutcome,
 };

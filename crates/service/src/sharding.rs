@@ -62,11 +62,14 @@ impl References {
     pub fn missing(
         &self,
         shards: &Shards,
-        shard: (usize, GroupId),
+        shard: usize,
+        group: GroupId,
         command: &Command,
     ) -> Option<MissingReferences> {
         match command {
-            Command::Etcd(command) => self.0.missing(shards, shard, command).map(MissingReferences),
+            Command::Etcd(command) => {
+                self.0.missing(shards, shard, group, command).map(MissingReferences)
+            }
             Command::Counter(_) | Command::ZooKeeper(_) | Command::Consul(_) => None,
         }
     }

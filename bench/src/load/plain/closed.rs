@@ -9,8 +9,11 @@ use crate::load::plan::{Plan, share};
 use crate::load::request::workload::KEY_STRIDE;
 use crate::load::run::block_on;
 use crate::load::stats::report::Report;
+use futures_util::future::join_all;
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 use tokio::task::JoinSet;
 use xtask::Result;
@@ -40,6 +43,34 @@ pub(crate) fn measure(plan: &Plan, call: &Call) -> Result<Report> {
         }
         window.measure(plan, join(tasks)).await
     })
+}
+
+/// How the requests of [`flood`] have ended.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Outcomes {
+    pub(crate) served: u64,
+    pub(crate) failed: u64,
+}
+
+/// Sends `call` on each of the plan's connections until `is_over`. After a failed request it opens a new connection.
+pub(crate) fn flood(plan: &Plan, call: &Call, is_over: &AtomicBool) -> Result<Outcomes> {
+    let outcomes = Cell::new(Outcomes::default());
+    let client = async |address: &String| -> Result {
+        let mut connection = Connection::open(address, call).await?;
+        while !is_over.load(Ordering::Relaxed) {
+            connection.call(call, next_serial() % plan.keys).await?;
+            outcomes.update(|it| Outcomes { served: it.served + 1, ..it });
+        }
+        Ok(())
+    };
+    let addresses = plan.endpoints.iter().cycle().take(plan.conns());
+    let clients = addresses.map(async |address| {
+        while client(address).await.is_err() && !is_over.load(Ordering::Relaxed) {
+            outcomes.update(|it| Outcomes { failed: it.failed + 1, ..it });
+        }
+    });
+    block_on(async { Ok(join_all(clients).await) })?;
+    Ok(outcomes.get())
 }
 
 /// Each connection reads its own key, and writes it on the condition that it still has the index that was read.

@@ -85,6 +85,15 @@ pub(crate) fn register(instances: u64) -> Call {
     })
 }
 
+/// Any request. `body` makes its body from the number.
+pub(crate) fn custom(
+    method: &'static str,
+    target: &'static str,
+    body: impl Fn(u64) -> String + Send + Sync + 'static,
+) -> Call {
+    call(0, move |number, out| out.extend(request(method, target, &body(number))))
+}
+
 fn call(size_min: usize, encode: impl Fn(u64, &mut Vec<u8>) + Send + Sync + 'static) -> Call {
     Call { transport: Transport::Tcp, encode: Arc::new(encode), parse, size_min }
 }

@@ -1,6 +1,6 @@
 //! Load for the protocols without HTTP/2: ZooKeeper's, and Consul's HTTP/1.1 and DNS.
 //!
-//! The first failed request ends a run with an error. It may use `gap`, `plan`, `request`, `run`, `stats` and `worker`.
+//! The first failed request ends a measurement with an error. It may use `gap`, `plan`, `request`, `run`, `stats` and `worker`.
 
 pub(crate) mod blocking;
 pub(crate) mod call;

@@ -17,6 +17,7 @@ const SET_DATA: i32 = 5;
 const GET_CHILDREN: i32 = 8;
 const SYNC: i32 = 9;
 const MULTI: i32 = 14;
+const MULTI_READ: i32 = 22;
 const ANY_VERSION: i32 = -1;
 const ALL_PERMISSIONS: i32 = 31;
 
@@ -77,14 +78,39 @@ pub(crate) fn set_batch(size: usize) -> Call {
     batch(SET_DATA, &set_body(size, ANY_VERSION), 0, size_min)
 }
 
+/// A `multi` that sets the first `count` znodes to no data.
+pub(crate) fn set_many(count: u64) -> Call {
+    let set = |key| [buffer(&path_of(key)), int(0), int(ANY_VERSION)].concat();
+    fixed_multi(MULTI, SET_DATA, (0..count).map(set))
+}
+
+/// A `multiRead` that gets the znode of `key` so many times.
+pub(crate) fn get_repeatedly(key: u64, times: usize) -> Call {
+    let get = [buffer(&path_of(key)), vec![0]].concat();
+    fixed_multi(MULTI_READ, GET_DATA, std::iter::repeat_n(get, times))
+}
+
+fn path_of(key: u64) -> Vec<u8> {
+    [&b"/k"[..], &digits(key)].concat()
+}
+
+fn fixed_multi(kind: i32, operation: i32, bodies: impl Iterator<Item = Vec<u8>>) -> Call {
+    let parts = bodies.flat_map(|body| [multi_header(operation, false), body]);
+    let body: Vec<u8> = parts.chain([multi_header(-1, true)]).flatten().collect();
+    let template = request(kind, &body);
+    call(0, move |_, out| _ = append(&template, out))
+}
+
+fn multi_header(operation: i32, is_last: bool) -> Vec<u8> {
+    [int(operation), vec![is_last.into()], int(-1)].concat()
+}
+
 /// A `multi` that repeats `body`, which begins with a path that has a parent of `parent_bytes`.
 fn batch(operation: i32, body: &[u8], parent_bytes: usize, size_min: usize) -> Call {
-    let header =
-        |operation, is_last: bool| [int(operation), vec![is_last.into()], int(-1)].concat();
-    let one = [&header(operation, false), body].concat();
+    let one = [&multi_header(operation, false), body].concat();
     let stride = one.len();
     let first = DIGITS_IN_REQUEST + MULTI_HEADER_BYTES + parent_bytes;
-    let template = request(MULTI, &[one.repeat(BATCH as usize), header(-1, true)].concat());
+    let template = request(MULTI, &[one.repeat(BATCH as usize), multi_header(-1, true)].concat());
     call(size_min, move |number, out| {
         let start = append(&template, out);
         for (key, at) in

@@ -21,7 +21,8 @@ pub(super) fn node_vertices(
     net: &mut FlowNetwork,
     sink: usize,
     nodes: &[Node],
-    (all, shards): (usize, usize),
+    all: usize,
+    shards: usize,
     excess: Excess,
 ) -> BTreeMap<NodeId, usize> {
     let minimum_load = minimum_load(nodes, all, shards).into_iter();

@@ -28,7 +28,7 @@ fn attempt(
     let mut net = FlowNetwork::default();
     let source = net.add_vertex();
     let sink = net.add_vertex();
-    let vertices = node_vertices(&mut net, sink, nodes, (shards.len(), shards.len()), excess);
+    let vertices = node_vertices(&mut net, sink, nodes, shards.len(), shards.len(), excess);
     let mut edges = Vec::new();
     for (number, (shard, held)) in shards.iter().zip(held).enumerate() {
         let from = net.add_vertex();

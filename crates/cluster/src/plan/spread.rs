@@ -59,8 +59,9 @@ impl Attempt<'_> {
         let mut net = FlowNetwork::default();
         let source = net.add_vertex();
         let sink = net.add_vertex();
-        let all = (self.shards.len() * self.replicas, self.shards.len());
-        let vertices = node_vertices(&mut net, sink, self.nodes, all, self.excess);
+        let shards = self.shards.len();
+        let all = shards * self.replicas;
+        let vertices = node_vertices(&mut net, sink, self.nodes, all, shards, self.excess);
         let mut edges = Vec::new();
         for (shard, order) in self.shards.iter().zip(order) {
             let from = net.add_vertex();
@@ -79,7 +80,7 @@ impl Attempt<'_> {
             }
             edges.push(candidates);
         }
-        if net.min_cost_max_flow(source, sink).amount < count(all.0) {
+        if net.min_cost_max_flow(source, sink).amount < count(all) {
             return None;
         }
         let held = |(shard, edges): (&Placed, Vec<(usize, NodeId)>)| {

@@ -55,7 +55,8 @@ impl Log {
     /// Everything up to `base` is committed.
     #[must_use]
     pub fn recovered(
-        (base, log_time): (Place, u64),
+        base: Place,
+        log_time: u64,
         members: Members,
         stale: Option<Index>,
         entries: Vec<Entry>,

@@ -165,7 +165,9 @@ impl LatestMembers<'_> {
     pub(crate) fn changed(
         self,
         change: Change,
-        (commit, last, serves): (Index, Index, bool),
+        commit: Index,
+        last: Index,
+        serves: bool,
         fitness: impl Fn(NodeId) -> Fitness,
     ) -> Result<Members, ChangeError> {
         if !serves || self.since > commit {

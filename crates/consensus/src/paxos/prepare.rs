@@ -173,7 +173,7 @@ impl Paxos {
         let peers = promises
             .into_iter()
             .map(|(peer, promise)| (peer, PeerProgress::new(promise, opening.index, now)));
-        self.role = Role::Leader(Leader::new(peers.collect(), (opening, true), log_time, now));
+        self.role = Role::Leader(Leader::new(peers.collect(), opening, true, log_time, now));
         self.append(now, EntryKind::Open, self.core.opening_body.clone(), out);
     }
 }

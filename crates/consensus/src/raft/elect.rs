@@ -321,7 +321,7 @@ impl Raft {
         let opening = Place { ballot: Ballot::new(self.core.state.term, self.core.me), index };
         let peers = self.core.peers().into_iter().map(|peer| (peer, Progress::new(index, now)));
         let log_time = self.core.log.log_time();
-        self.role = Role::Leader(Leader::new(peers.collect(), (opening, true), log_time, now));
+        self.role = Role::Leader(Leader::new(peers.collect(), opening, true, log_time, now));
         self.append(now, EntryKind::Open, self.core.opening_body.clone(), out);
     }
 

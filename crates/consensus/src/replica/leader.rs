@@ -55,7 +55,8 @@ impl<P: PeerState> Leader<P> {
     /// A leader that begins `now`, at the log time `log_time`.
     pub(crate) fn new(
         peers: PeerMap<P>,
-        (opening, established): (Place, bool),
+        opening: Place,
+        established: bool,
         log_time: u64,
         now: Time,
     ) -> Self {
@@ -113,7 +114,7 @@ impl<P: PeerState> Leader<P> {
         let log = &core.log;
         let own = |id| Fitness { live: id == core.me, matched: last };
         let fitness = |id| self.peers.fitness(id, now, core.timing).unwrap_or_else(|| own(id));
-        core.named().changed(change, (log.commit(), last, self.serves(log)), fitness)
+        core.named().changed(change, log.commit(), last, self.serves(log), fitness)
     }
 
     /// Updates `peers` after a membership change.

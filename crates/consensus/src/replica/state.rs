@@ -87,7 +87,7 @@ impl<S: ProtocolState> Core<S> {
     pub(crate) fn new(setup: Setup, stable: Stable, state: S, promise_unwritten: bool) -> Self {
         let Setup { me, members, timing, retention, seed, non_voting } = setup;
         let Stable { base, base_log_time, stale, entries, committed, durable, .. } = stable;
-        let mut log = Log::recovered((base, base_log_time), members, stale, entries);
+        let mut log = Log::recovered(base, base_log_time, members, stale, entries);
         log.recover_commit(committed);
         Self {
             me,

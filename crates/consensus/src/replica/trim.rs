@@ -36,7 +36,8 @@ impl Trim {
     /// up to a size limit. Only a leader has `followers`.
     pub(crate) fn on_checkpoint<T: AsRef<Progress>>(
         &mut self,
-        (now, timing): (Time, Timing),
+        now: Time,
+        timing: Timing,
         upto: Index,
         followers: Option<&PeerMap<T>>,
         log: &mut Log,
@@ -50,14 +51,15 @@ impl Trim {
             sometimes!(PinAbandoned);
             log.forget(self.evictable);
         }
-        self.forget((now, timing), followers, log);
+        self.forget(now, timing, followers, log);
     }
 
     /// Evicts unneeded entries and, above the size limit, those that are probably unneeded. Call it only in a step
     /// that commits nothing, so that the caller has taken all committed entries.
     pub(crate) fn forget<T: AsRef<Progress>>(
         &self,
-        (now, timing): (Time, Timing),
+        now: Time,
+        timing: Timing,
         followers: Option<&PeerMap<T>>,
         log: &mut Log,
     ) {

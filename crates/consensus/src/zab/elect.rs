@@ -336,7 +336,7 @@ impl Zab {
         let history = core.log.last();
         let peer = |id| (id, Progress::new(history.index.next(), now).into());
         let peers = core.peers().into_iter().map(peer).collect();
-        let mut leader = Leader::new(peers, (history, false), core.log.log_time(), now);
+        let mut leader = Leader::new(peers, history, false, core.log.log_time(), now);
         for (from, history) in joined {
             leader.join(ResponseOrigin { from, at: now, non_voting: false }, history, core, out);
             // The promise may be old.

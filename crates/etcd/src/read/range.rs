@@ -116,11 +116,9 @@ fn sorts_before_the_cut(query: &RangeQuery) -> bool {
 }
 
 fn passes(query: &RangeQuery, kv: &Fields<'_>) -> bool {
+    let within =
+        |(low, high), revision: Revision| revision.0 >= low && (high == 0 || revision.0 <= high);
     within(query.modified, kv.modified) && within(query.create, kv.create)
-}
-
-const fn within((low, high): (u64, u64), revision: Revision) -> bool {
-    (low == 0 || revision.0 >= low) && (high == 0 || revision.0 <= high)
 }
 
 /// Ties stay in key order, in either direction.

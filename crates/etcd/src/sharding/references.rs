@@ -62,7 +62,8 @@ impl References {
     pub fn missing(
         &self,
         shards: &Shards,
-        (own, group): (usize, GroupId),
+        own: usize,
+        group: GroupId,
         command: &Command,
     ) -> Option<MissingReferences> {
         let leases = command.leases().into_iter().map(|id| (id, shards.of_session(id)));

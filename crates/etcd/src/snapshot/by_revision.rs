@@ -85,7 +85,8 @@ impl Data {
     /// The versions are no history that commands could have made.
     pub fn from_versions(
         versions: &[StoredVersion],
-        (revision, compacted): (Revision, Option<Revision>),
+        revision: Revision,
+        compacted: Option<Revision>,
         mut leases: Sessions,
     ) -> Result<(Self, u64), SnapshotError> {
         let by_key = sorted_by_key(versions);
@@ -200,9 +201,13 @@ mod tests {
             let kept: Vec<_> = data.by_revision().collect();
             assert!(kept.is_sorted_by_key(|it| it.kv.modified));
             for versions in [all, kept] {
-                let revisions = (data.revision(), Some(revision));
-                let (built, _) =
-                    Data::from_versions(&versions, revisions, Sessions::default()).unwrap();
+                let (built, _) = Data::from_versions(
+                    &versions,
+                    data.revision(),
+                    Some(revision),
+                    Sessions::default(),
+                )
+                .unwrap();
                 built.validate();
                 assert_eq!(built.hash(), data.hash(), "seed {seed}");
             }

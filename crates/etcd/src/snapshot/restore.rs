@@ -1,11 +1,11 @@
 //! Rebuilds the state from untrusted chunks.
 
-use super::values::WaitingVersions;
+use super::values::{RestoredVersion, WaitingVersions};
 use super::version::{self, VersionKey};
 use crate::apply::state::Data;
 use crate::request::AlarmChange;
 use crate::store::Contradiction;
-use crate::store::pair::Pair;
+
 use crate::store::restore::StoreRestore;
 use alloc::borrow::ToOwned;
 use alloc::vec::Vec;
@@ -76,11 +76,14 @@ impl PartialData {
             }
         }
         let (version, reference) = version::read(reader, flags)?;
-        let ready = self.waiting.hold((is_first, version.pair(&self.key)), reference);
+        let ready = self
+            .waiting
+            .hold(RestoredVersion { is_first, pair: version.pair(&self.key) }, reference);
         ready.map_or(Ok(()), |version| self.store_version(version))
     }
 
-    fn store_version(&mut self, (is_first, version): (bool, Pair)) -> Checked {
+    fn store_version(&mut self, restored: RestoredVersion) -> Checked {
+        let RestoredVersion { is_first, pair: version } = restored;
         if is_first {
             self.attach_to_lease()?;
             self.store.begin(version.key())?;

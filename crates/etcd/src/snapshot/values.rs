@@ -117,11 +117,19 @@ impl ValueWriter {
     }
 }
 
+/// A version of a key, as it is read from a snapshot.
+#[derive(Debug)]
+pub(super) struct RestoredVersion {
+    /// Whether it is the oldest version of its key.
+    pub(super) is_first: bool,
+    pub(super) pair: Pair,
+}
+
 /// The restored versions from the first large one on. They wait here until the values have arrived.
 #[derive(Debug, Default)]
 pub(super) struct WaitingVersions {
     /// Each with whether it is the first of its key.
-    versions: Vec<(bool, Pair)>,
+    versions: Vec<RestoredVersion>,
     /// For each large one: its place in `versions`, and its reference until the value has arrived.
     large: Vec<(usize, Option<ValueReference>)>,
 }
@@ -130,9 +138,9 @@ impl WaitingVersions {
     /// Takes a version, or returns it if it need not wait.
     pub(super) fn hold(
         &mut self,
-        version: (bool, Pair),
+        version: RestoredVersion,
         reference: Option<ValueReference>,
-    ) -> Option<(bool, Pair)> {
+    ) -> Option<RestoredVersion> {
         if reference.is_some() {
             self.large.push((self.versions.len(), reference));
         }
@@ -164,14 +172,14 @@ impl WaitingVersions {
         key: &[u8],
         revision: Revision,
     ) -> Option<(&mut Pair, Option<ValueReference>)> {
-        let name = |at: usize| self.versions.get(at).map(|(_, pair)| (pair.key(), pair.modified()));
+        let name = |at: usize| self.versions.get(at).map(|it| (it.pair.key(), it.pair.modified()));
         let place = self.large.binary_search_by(|(at, _)| name(*at).cmp(&Some((key, revision))));
         let (at, reference) = self.large.get_mut(place.ok()?)?;
-        Some((&mut self.versions.get_mut(*at)?.1, reference.take()))
+        Some((&mut self.versions.get_mut(*at)?.pair, reference.take()))
     }
 
     /// All versions, in order.
-    pub(super) fn finish(self) -> Result<Vec<(bool, Pair)>, SnapshotError> {
+    pub(super) fn finish(self) -> Result<Vec<RestoredVersion>, SnapshotError> {
         let lacks_value = self.large.iter().any(|(_, reference)| reference.is_some());
         refuse_if(lacks_value, "a value is missing").map(|()| self.versions)
     }

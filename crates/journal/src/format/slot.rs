@@ -50,7 +50,7 @@ impl SlotRecord {
 
 /// Returns the record kind that accepts the entries `first..=last` again.
 #[must_use]
-pub fn again((first, last): (Index, Index), accepted: Ballot, committed: Index) -> RecordKind {
+pub fn again(first: Index, last: Index, accepted: Ballot, committed: Index) -> RecordKind {
     RecordKind::Again { first, last, accepted, distance: distance(last, committed) }
 }
 

@@ -96,7 +96,7 @@ impl GroupRecovered {
     }
 
     /// Updates the accepted ballot of a range of entries. Skipped entries need none.
-    fn accept_again(&mut self, (first, last): (Index, Index), accepted: Ballot) {
+    fn accept_again(&mut self, first: Index, last: Index, accepted: Ballot) {
         if first <= last {
             self.entries.range_mut(first..=last).for_each(|(_, entry)| entry.accepted = accepted);
         }
@@ -227,7 +227,7 @@ impl Replay {
                 state.put(index, entry, self.checkpointed.get(&group));
             }
             RecordKind::Again { first, last, accepted, .. } => {
-                state.accept_again((first, last), accepted);
+                state.accept_again(first, last, accepted);
             }
             RecordKind::Vote { ballot } => state.vote = Some((ballot, own_copy(&body))),
             RecordKind::Restore { index, ballot, keep } => state.restore(index, ballot, keep),

@@ -90,7 +90,8 @@ impl Maintenance {
         &mut self,
         options: &Options,
         segment_index: &mut SegmentIndex,
-        (number, needed): (u64, u64),
+        number: u64,
+        needed: u64,
         durable: Lsn,
     ) -> Option<Vec<DiskOp>> {
         let lacks = self.next.is_none_or(|size| size < needed);

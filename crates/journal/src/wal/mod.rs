@@ -252,8 +252,9 @@ impl Wal {
         if self.failed.is_some() || self.maintenance.is_busy() || self.is_opening() {
             return None;
         }
-        let next = (self.segment.number + 1, self.next_segment_needs());
-        self.maintenance.begin(&self.options, &mut self.segment_index, next, self.durable)
+        let number = self.segment.number + 1;
+        let needed = self.next_segment_needs();
+        self.maintenance.begin(&self.options, &mut self.segment_index, number, needed, self.durable)
     }
 
     /// Handles the result of a maintenance task. An error stops the log, unless the disk was full: then the caller

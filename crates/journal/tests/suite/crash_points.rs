@@ -392,7 +392,7 @@ impl Life {
             4 => entry(group, *newest + prng.below(5), false, &body),
             6 if prng.chance(1, 3) => {
                 let first = prng.below(*newest + 1);
-                again(group, (first, first + prng.below(4)), prng.between(4, 9), 0)
+                again(group, first, first + prng.below(4), prng.between(4, 9), 0)
             }
             6 => slot(group, *newest + prng.below(5), prng.between(4, 6), 0, &body),
             5 if prng.chance(1, 2) => {

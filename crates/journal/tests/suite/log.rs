@@ -90,7 +90,7 @@ fn reaccept_record_updates_the_ballot_of_a_slot_range() {
     for index in 1..=4 {
         wal.append(slot(1, index, 4, 0, b"once"));
     }
-    wal.append(again(1, (2, 4), 7, 1));
+    wal.append(again(1, 2, 4, 7, 1));
     wal.append(slot(1, 4, 9, 0, b"new"));
     drain(&mut wal, &mut disk, Time(1));
     let groups = start(&mut disk).groups;

@@ -28,7 +28,7 @@ impl Metadata {
             Change::Assign { group, nodes, leader } => {
                 let Self { keyspaces, members, .. } = self;
                 let holds = |node| members.get(&node).is_some_and(|it| it.role != Role::Learner);
-                keyspaces.assign(index, (group, &nodes, leader), holds);
+                keyspaces.assign(index, group, &nodes, leader, holds);
                 None
             }
             Change::Settled { group, assigned } => {

@@ -147,7 +147,9 @@ impl Keyspaces {
     pub(super) fn assign(
         &mut self,
         index: Index,
-        (group, nodes, leader): (GroupId, &[NodeId], NodeId),
+        group: GroupId,
+        nodes: &[NodeId],
+        leader: NodeId,
         is_member: impl Fn(NodeId) -> bool,
     ) {
         let fit = nodes.contains(&leader) && nodes.iter().all(|node| is_member(*node));
@@ -212,7 +214,7 @@ impl Keyspaces {
             return Err(KeyspaceError::Moving);
         }
         let leader = nodes.iter().find(|node| **node == shard.leader).or(nodes.first()).copied();
-        self.assign(index, (group, nodes, leader.unwrap_or_default()), |_| true);
+        self.assign(index, group, nodes, leader.unwrap_or_default(), |_| true);
         Ok(())
     }
 
@@ -459,7 +461,7 @@ pub(super) mod tests {
     }
 
     pub(in super::super) fn assign(all: &mut Keyspaces, index: u64, to: &[u64]) {
-        all.assign(Index(index), (GROUP, &nodes(to), NodeId(1)), |_| true);
+        all.assign(Index(index), GROUP, &nodes(to), NodeId(1), |_| true);
     }
 
     #[test]

@@ -107,7 +107,8 @@ impl Metadata {
     pub(super) fn move_vote(
         &mut self,
         index: Index,
-        (from, to): (Option<NodeId>, Option<NodeId>),
+        from: Option<NodeId>,
+        to: Option<NodeId>,
         after: Index,
     ) {
         let fits = match (from, to) {

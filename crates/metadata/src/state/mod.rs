@@ -211,7 +211,7 @@ impl Metadata {
                 return None;
             }
             Change::Vote { from, to, after } => {
-                self.move_vote(index, (from, to), after);
+                self.move_vote(index, from, to, after);
                 return None;
             }
             Change::Replace { old, new } => {

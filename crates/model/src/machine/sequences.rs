@@ -15,7 +15,7 @@
 use crate::codec::{Codec, Read};
 use crate::contract::Response;
 use crate::digest::digest;
-use crate::request::envelope::ClientId;
+use crate::request::envelope::{ClientId, WriteNumber};
 use crate::request::error::BadRequest;
 use crate::tree::{Item, Tree};
 use alloc::sync::Arc;
@@ -135,7 +135,7 @@ impl<R: Response> Sequences<R> {
     /// The cached response if the number repeats the client's last one, and `None` if it is the next one.
     pub(super) fn check(
         &self,
-        (client, sequence): (ClientId, u64),
+        WriteNumber { client, sequence }: WriteNumber,
         user_since: u64,
     ) -> Result<Option<&R>, BadRequest> {
         let last = self.clients.get(&client);
@@ -155,7 +155,7 @@ impl<R: Response> Sequences<R> {
     /// Records a newly applied command and its response.
     pub(super) fn record(
         &mut self,
-        (client, sequence): (ClientId, u64),
+        WriteNumber { client, sequence }: WriteNumber,
         user_since: u64,
         index: Index,
         response: &R,
@@ -372,20 +372,24 @@ mod tests {
         ClientId { user: 0, id }
     }
 
+    fn number(client: ClientId, sequence: u64) -> WriteNumber {
+        WriteNumber { client, sequence }
+    }
+
     #[test]
     fn sequence_numbers_must_start_at_one_and_have_no_gaps() {
         let mut sequences = Sequences::new();
         for wrong in [0, 2, 9, u64::MAX] {
-            assert_eq!(sequences.check((client(7), wrong), 0), Err(SequenceGap));
+            assert_eq!(sequences.check(number(client(7), wrong), 0), Err(SequenceGap));
         }
         for sequence in 1..=3 {
-            assert_eq!(sequences.check((client(7), sequence), 0), Ok(None));
-            sequences.record((client(7), sequence), 0, Index(sequence), &small(sequence));
+            assert_eq!(sequences.check(number(client(7), sequence), 0), Ok(None));
+            sequences.record(number(client(7), sequence), 0, Index(sequence), &small(sequence));
         }
-        assert_eq!(sequences.check((client(7), 3), 0), Ok(Some(&small(3))));
-        assert_eq!(sequences.check((client(7), 2), 0), Err(SequenceOld));
-        assert_eq!(sequences.check((client(7), 5), 0), Err(SequenceGap));
-        assert_eq!(sequences.check((client(8), 1), 0), Ok(None), "another client");
+        assert_eq!(sequences.check(number(client(7), 3), 0), Ok(Some(&small(3))));
+        assert_eq!(sequences.check(number(client(7), 2), 0), Err(SequenceOld));
+        assert_eq!(sequences.check(number(client(7), 5), 0), Err(SequenceGap));
+        assert_eq!(sequences.check(number(client(8), 1), 0), Ok(None), "another client");
         sequences.validate();
     }
 
@@ -393,21 +397,22 @@ mod tests {
     fn the_least_recently_active_client_is_evicted() {
         let mut sequences = Sequences::new();
         let clients = SEQUENCES_MAX as u64;
-        (1..=clients).for_each(|it| sequences.record((client(it), 1), 0, Index(it), &small(it)));
-        sequences.record((client(1), 2), 0, Index(clients + 1), &small(1));
-        sequences.record((client(clients + 1), 1), 0, Index(clients + 2), &small(1));
+        (1..=clients)
+            .for_each(|it| sequences.record(number(client(it), 1), 0, Index(it), &small(it)));
+        sequences.record(number(client(1), 2), 0, Index(clients + 1), &small(1));
+        sequences.record(number(client(clients + 1), 1), 0, Index(clients + 2), &small(1));
         sequences.validate();
-        assert_eq!(sequences.check((client(2), 1), 0), Ok(None), "forgotten");
-        assert_eq!(sequences.check((client(2), 2), 0), Err(SequenceGap), "it must not go on");
-        assert_eq!(sequences.check((client(1), 2), 0), Ok(Some(&small(1))), "it wrote again");
-        assert_eq!(sequences.check((client(3), 1), 0), Ok(Some(&small(3))));
+        assert_eq!(sequences.check(number(client(2), 1), 0), Ok(None), "forgotten");
+        assert_eq!(sequences.check(number(client(2), 2), 0), Err(SequenceGap), "it must not go on");
+        assert_eq!(sequences.check(number(client(1), 2), 0), Ok(Some(&small(1))), "it wrote again");
+        assert_eq!(sequences.check(number(client(3), 1), 0), Ok(Some(&small(3))));
     }
 
     #[test]
     fn a_large_response_is_not_cached_and_its_retry_is_rejected() {
         let mut sequences = Sequences::new();
-        sequences.record((client(1), 1), 0, Index(1), &Stub(1, SEQUENCE_REPLY_BYTES_MAX + 1));
-        assert_eq!(sequences.check((client(1), 1), 0), Err(SequenceOld));
+        sequences.record(number(client(1), 1), 0, Index(1), &Stub(1, SEQUENCE_REPLY_BYTES_MAX + 1));
+        assert_eq!(sequences.check(number(client(1), 1), 0), Err(SequenceOld));
         assert!(sequences.bytes_held() < 1000);
         sequences.validate();
     }
@@ -418,13 +423,16 @@ mod tests {
         for (count, flood) in [(2 * SEQUENCES_MAX as u64, small(1)), (1_300, large)] {
             let mut sequences = Sequences::new();
             let quiet = ClientId { user: 1, id: 7 };
-            sequences.record((quiet, 1), 0, Index(1), &small(9));
+            sequences.record(number(quiet, 1), 0, Index(1), &small(9));
             for id in 2..count {
-                sequences.record((ClientId { user: 2, id }, 1), 0, Index(id), &flood);
+                sequences.record(number(ClientId { user: 2, id }, 1), 0, Index(id), &flood);
             }
             sequences.validate();
-            assert_eq!(sequences.check((quiet, 1), 0), Ok(Some(&small(9))));
-            assert_eq!(sequences.check((ClientId { user: 2, id: 2 }, 2), 0), Err(SequenceGap));
+            assert_eq!(sequences.check(number(quiet, 1), 0), Ok(Some(&small(9))));
+            assert_eq!(
+                sequences.check(number(ClientId { user: 2, id: 2 }, 2), 0),
+                Err(SequenceGap)
+            );
             assert!(sequences.share(2).bytes <= SEQUENCE_BYTES_PER_USER_MAX);
         }
     }

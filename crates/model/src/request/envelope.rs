@@ -35,17 +35,26 @@ pub struct Envelope {
     pub session_keys: Option<u64>,
 }
 
+/// Identifies a numbered write among those of its group.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct WriteNumber {
+    /// The client that numbers its writes.
+    pub client: ClientId,
+    /// Counts that client's writes from 1.
+    pub sequence: u64,
+}
+
 impl Envelope {
     /// The `auth_revision` of commands that a node proposes on its own behalf.
     pub const OF_NODE: u64 = u64::MAX;
 
     /// The client and sequence number of a numbered write.
     #[must_use]
-    pub fn number(&self) -> Option<(ClientId, u64)> {
+    pub fn number(&self) -> Option<WriteNumber> {
         let (id, sequence) = self.sequence?;
         let is_user = base::mutant!(SequenceNumbersShared, !self.caller.is_empty(), false);
         let user = if is_user { hash64(&self.caller).max(1) } else { 0 };
-        Some((ClientId { user, id }, sequence))
+        Some(WriteNumber { client: ClientId { user, id }, sequence })
     }
 }
 

@@ -99,7 +99,8 @@ impl ControlPlane {
         &mut self,
         host: &mut ReplicaHost,
         now: Time,
-        (id, request): (RequestId, &Request),
+        id: RequestId,
+        request: &Request,
         change: MemberChange,
         out: &mut Vec<Action>,
     ) -> ExecuteResult {
@@ -113,14 +114,14 @@ impl ControlPlane {
             MemberChange::Update { node, peer_urls } => Change::Move { node, peer_urls },
             MemberChange::RaiseVersion(version) => Change::RaiseVersion(version),
             MemberChange::Remove(node) => {
-                host.requests.admit(now, (id, request), GroupId::METADATA, 0)?;
+                host.requests.admit(now, id, request, GroupId::METADATA, 0)?;
                 self.plan(host, now, out, |planner, view, steps| {
-                    planner.remove_member(view, (id, node), steps);
+                    planner.remove_member(view, id, node, steps);
                 });
                 return Ok(None);
             }
         };
-        write_metadata(host, now, (id, request), &change, out)
+        write_metadata(host, now, id, request, &change, out)
     }
 
     /// Starts a change of the keyspaces or of their placement.
@@ -128,7 +129,8 @@ impl ControlPlane {
         &mut self,
         host: &mut ReplicaHost,
         now: Time,
-        (id, request): (RequestId, &Request),
+        id: RequestId,
+        request: &Request,
         change: KeyspaceChange,
         out: &mut Vec<Action>,
     ) -> ExecuteResult {
@@ -142,21 +144,21 @@ impl ControlPlane {
             KeyspaceChange::SetQuota { keyspace, quota } => Change::SetQuota { keyspace, quota },
             KeyspaceChange::Place { group, mut nodes } => {
                 nodes.sort_unstable();
-                host.requests.admit(now, (id, request), GroupId::METADATA, 0)?;
+                host.requests.admit(now, id, request, GroupId::METADATA, 0)?;
                 self.plan(host, now, out, |planner, view, steps| {
                     planner.move_shard(view, (id, group, nodes), steps);
                 });
                 return Ok(None);
             }
             KeyspaceChange::Create(new) => {
-                host.requests.admit(now, (id, request), GroupId::METADATA, 0)?;
+                host.requests.admit(now, id, request, GroupId::METADATA, 0)?;
                 self.plan(host, now, out, |planner, view, steps| {
-                    planner.create_keyspace(view, (id, new), steps);
+                    planner.create_keyspace(view, id, new, steps);
                 });
                 return Ok(None);
             }
         };
-        write_metadata(host, now, (id, request), &change, out)
+        write_metadata(host, now, id, request, &change, out)
     }
 
     /// A background job has placed the shards of a new keyspace.
@@ -164,11 +166,12 @@ impl ControlPlane {
         &mut self,
         host: &mut ReplicaHost,
         now: Time,
-        request: (RequestId, NewKeyspace),
+        id: RequestId,
+        new: NewKeyspace,
         placed: Result<Vec<Placed>, PlanError>,
         out: &mut Vec<Action>,
     ) {
-        let step = planner::keyspaces::planned(request, placed, host.factory.protocol);
+        let step = planner::keyspaces::planned(id, new, placed, host.factory.protocol);
         run_step(host, now, step, out);
     }
 

@@ -150,7 +150,7 @@ impl JobScheduler {
             Outcome::Healed => control.repair.on_repaired(host, now, out),
             Outcome::Cleared(groups) => control.shards.on_cleared(host, groups),
             Outcome::Planned { id, new, placed } => {
-                control.on_planned(host, now, (id, new), placed, out)
+                control.on_planned(host, now, id, new, placed, out)
             }
             Outcome::Balanced(changes) => control.on_balanced(host, now, changes, out),
             Outcome::Nothing => {}

@@ -59,7 +59,8 @@ impl Checkpoint {
     /// any. `contents` gives the new log position and has no chunks yet.
     pub(crate) fn new(
         owner: Owner,
-        (slot, older): (Slot, Option<Vec<Chunk>>),
+        slot: Slot,
+        older: Option<Vec<Chunk>>,
         contents: Contents,
         source: Source,
     ) -> Self {
@@ -252,7 +253,7 @@ mod tests {
             members: Bytes::new(),
         };
         let source = GroupMachine::new(GROUP, ServiceKind::Etcd).freeze();
-        let mut job = Job::checkpoint(Checkpoint::new(OWNER, (Slot::A, older), contents, source));
+        let mut job = Job::checkpoint(Checkpoint::new(OWNER, Slot::A, older, contents, source));
         while let Some(op) = job.next_op() {
             job.on_done(disk.perform(op));
         }
@@ -273,9 +274,10 @@ mod tests {
         let before = files(&mut disk);
         let contents = kept.contents;
         let source = GroupMachine::new(GROUP, ServiceKind::Etcd).freeze();
-        let place = (kept.slot, Some(contents.chunks.clone()));
+        let older = Some(contents.chunks.clone());
         let cancelled = Arc::default();
-        let job = Checkpoint::new(OWNER, place, contents, source).unless(Arc::clone(&cancelled));
+        let job = Checkpoint::new(OWNER, kept.slot, older, contents, source)
+            .unless(Arc::clone(&cancelled));
         let mut job = Job::checkpoint(job);
         let chunk = job.next_op().expect("a chunk");
         job.on_done(disk.perform(chunk));
@@ -315,7 +317,7 @@ mod tests {
         let contents = Contents { chunks, ..kept.contents };
         let source = GroupMachine::new(GROUP, ServiceKind::Etcd).freeze();
         let mut job =
-            Job::checkpoint(Checkpoint::new(OWNER, (kept.slot, Some(older)), contents, source));
+            Job::checkpoint(Checkpoint::new(OWNER, kept.slot, Some(older), contents, source));
         while let Some(op) = job.next_op() {
             job.on_done(disk.perform(op));
         }

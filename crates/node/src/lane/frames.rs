@@ -6,8 +6,9 @@ use crate::control::shards::is_stale_sender;
 use crate::event::{Action, Class, Note};
 use crate::host::groups::Selection;
 use crate::peer::wire;
-use crate::peer::wire::{GroupMessage, PeerMessage};
+use crate::peer::wire::{GroupMessage, PeerCall, PeerMessage};
 use crate::pipeline::router::quiescent;
+use crate::pipeline::router::remote::IncomingCall;
 use crate::replica::rollback::Rollback;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
@@ -58,6 +59,7 @@ impl Lane {
     ) -> Result<(), &'static str> {
         let Self { host, router, control, detector, subrequests, .. } = self;
         let GroupMessage { group, incarnation, message, .. } = envelope;
+        let call = |id| PeerCall { peer: from, id };
         match message {
             PeerMessage::Heartbeat { node, groups } => {
                 control.replacements.on_heartbeat(now, from, incarnation);
@@ -84,24 +86,24 @@ impl Lane {
                 }
             }
             PeerMessage::RemoteRequest { call_id, process, body } => {
-                let call = (from, call_id);
-                router.remote.on_call(host, subrequests, now, call, (group, process), &body)?;
+                let incoming = IncomingCall { call: call(call_id), group, process, body };
+                router.remote.on_call(host, subrequests, now, incoming)?;
                 self.run_subrequests(now, out);
             }
             PeerMessage::RemoteResponse { call_id, body } => {
                 router.remote.on_response(host, now, from, call_id, body)?;
             }
             PeerMessage::ResponsePart { call_id, part, is_last, body } => {
-                router.remote.on_part(host, now, (from, call_id), (part, is_last), &body)?;
+                router.remote.on_part(host, now, call(call_id), part, is_last, &body)?;
             }
             PeerMessage::ResponsePartRequest { call_id, part } => {
-                router.remote.on_part_request(host, (from, call_id), group, part);
+                router.remote.on_part_request(host, call(call_id), group, part);
             }
             PeerMessage::QuiescenceQuery { call_id, groups } => {
-                quiescent::on_query(host, (from, call_id), &groups);
+                quiescent::on_query(host, from, call_id, &groups);
             }
             PeerMessage::QuiescenceResponse { call_id, groups } => {
-                router.on_quiescence_response(host, subrequests, now, (from, call_id), groups);
+                router.on_quiescence_response(host, subrequests, now, from, call_id, groups);
                 self.run_subrequests(now, out);
             }
             PeerMessage::LeadersQuery { groups } => host.on_leaders_query(now, from, &groups),

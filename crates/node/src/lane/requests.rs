@@ -72,21 +72,23 @@ impl Lane {
         let Self { host, control, router, subrequests, watches, .. } = self;
         // The rest of the request is still needed, so a body without data takes the place of the real one.
         let body = core::mem::replace(&mut request.body, Body::Status);
-        let admitted = (id, &*request);
+        let request = &*request;
         if matches!(body, Body::Read(StateQuery::Service(_))) {
             host.count(now, request, Load { reads: 1, ..Load::default() });
         }
-        let Some(body) = router.read_quiescent(host, now, admitted, (group, body))? else {
+        let Some(body) = router.read_quiescent(host, now, id, request, group, body)? else {
             return Ok(None);
         };
         match body {
-            Body::Write(command) => execute::write(host, now, admitted, command, out),
-            Body::Fence(auth_revision) => execute::fence(host, now, admitted, auth_revision, out),
-            Body::Poll(poll) => watches.poll(host, now, admitted, *poll),
-            Body::Read(StateQuery::Service(query)) if query.session().is_some() => {
-                execute::query_leader(host, now, admitted, group, query, out)
+            Body::Write(command) => execute::write(host, now, id, request, command, out),
+            Body::Fence(auth_revision) => {
+                execute::fence(host, now, id, request, auth_revision, out)
             }
-            Body::Read(query) => execute::read(host, now, admitted, group, query, out),
+            Body::Poll(poll) => watches.poll(host, now, id, request, *poll),
+            Body::Read(StateQuery::Service(query)) if query.session().is_some() => {
+                execute::query_leader(host, now, id, request, group, query, out)
+            }
+            Body::Read(query) => execute::read(host, now, id, request, group, query, out),
             Body::Status => {
                 let group = router::first_local_shard(host, request.keyspace)?;
                 execute::status(
@@ -97,27 +99,25 @@ impl Lane {
                     control.repair.divergence(),
                 )
             }
-            Body::KeyspaceStatus => execute::keyspace_status(host, now, admitted),
+            Body::KeyspaceStatus => execute::keyspace_status(host, now, id, request),
             Body::Shards => Ok(Some(execute::shards(host, now))),
             Body::Load => Ok(Some(Response::Load(host.keyspace_loads(now)))),
             Body::Watches { bytes_max } => {
                 Ok(Some(Response::Watches(self.clients.report(request.keyspace, bytes_max))))
             }
-            Body::MoveLeader(to) => execute::move_leader(host, now, admitted, to, out),
+            Body::MoveLeader(to) => execute::move_leader(host, now, id, request, to, out),
             Body::ChangeKeyspaces(change) => {
-                control.change_keyspaces(host, now, admitted, change, out)
+                control.change_keyspaces(host, now, id, request, change, out)
             }
-            Body::ChangeMembers(change) => control.change_members(host, now, admitted, change, out),
+            Body::ChangeMembers(change) => {
+                control.change_members(host, now, id, request, change, out)
+            }
             Body::ChangeUsers(change) => {
-                host.requests.admit(now, admitted, group, size_of::<Response>())?;
+                host.requests.admit(now, id, request, group, size_of::<Response>())?;
                 let write = subrequests.register(Continuation::UsersChanged(id));
-                if let Err(why) = execute::write_metadata(
-                    host,
-                    now,
-                    (write, request),
-                    &Change::Users(change),
-                    out,
-                ) {
+                if let Err(why) =
+                    execute::write_metadata(host, now, write, request, &Change::Users(change), out)
+                {
                     host.requests.reject(write, why);
                 }
                 Ok(None)
@@ -189,26 +189,24 @@ impl Lane {
     ) {
         let Self { host, authorizer, router, revocations, subrequests, watches, .. } = self;
         match continuation {
-            Continuation::Peer { to, group, call_id } => {
-                router.remote.respond(host, now, (to, call_id), group, (served.as_ref(), response));
+            Continuation::Peer { call, group } => {
+                router.remote.respond(host, now, call, group, served.as_ref(), response);
             }
-            Continuation::Part(number) => router.gather(host, number, (served, response)),
-            Continuation::Reference { id, request, missing } => {
-                let response = (served, response);
-                router.references.on_response(host, subrequests, id, request, missing, response);
+            Continuation::Part(number) => router.gather(host, number, served, response),
+            Continuation::Reference(write) => {
+                router.references.on_response(host, subrequests, write, served, response);
             }
             Continuation::Verification(group) => {
                 references::on_verified(subrequests, group, &response)
             }
             Continuation::UsersChanged(client) => {
-                revocations.on_users_changed(host, subrequests, client, (served, response));
+                revocations.on_users_changed(host, subrequests, client, served, response);
             }
             Continuation::Fence(number, group) => {
                 revocations.on_fence(host, number, group, &response)
             }
-            Continuation::SessionKeys(keyspace, session) => {
-                let response = (served, response);
-                authorizer.on_session_keys(host, subrequests, now, (keyspace, session), response);
+            Continuation::SessionKeys(session) => {
+                authorizer.on_session_keys(host, subrequests, now, session, served, response);
             }
             Continuation::Route { id, request } => match response {
                 Response::Keyspaces(all) if all.iter().any(|it| it.id == request.keyspace) => {
@@ -224,7 +222,7 @@ impl Lane {
                 _ => watches.open(host, authorizer, now, key, open, out),
             },
             Continuation::Poll(group, number) => {
-                watches.on_polled(host, (group, number), (served, response), out);
+                watches.on_polled(host, group, number, served, response, out);
             }
             Continuation::Client(id) => {
                 self.with_clients(now, out, |it, cx| it.on_response(cx, id, served, response));
@@ -234,7 +232,7 @@ impl Lane {
             }
             Continuation::Feed(keyspace, number) => {
                 self.with_clients(now, out, |it, cx| {
-                    it.on_polled(cx, (keyspace, number), served, response)
+                    it.on_polled(cx, keyspace, number, served, response)
                 });
             }
             Continuation::Ignore => {}

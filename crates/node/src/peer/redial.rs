@@ -66,7 +66,8 @@ impl RedialState {
         &mut self,
         now: Time,
         heard: bool,
-        (heartbeat, heartbeat_ttl): (Duration, Duration),
+        heartbeat: Duration,
+        heartbeat_ttl: Duration,
     ) -> Option<Connections> {
         if heard && self.hears {
             self.patience = PATIENCE_MIN;
@@ -137,7 +138,7 @@ impl Redial {
             if peer.stage == RedialStage::Open && *credit < TICKS_PER_DIAL {
                 continue;
             }
-            let connections = peer.tick(now, heard, (*heartbeat, *heartbeat_ttl));
+            let connections = peer.tick(now, heard, *heartbeat, *heartbeat_ttl);
             if connections == Some(Connections::DialBeside) {
                 *credit -= TICKS_PER_DIAL;
             }

@@ -10,7 +10,7 @@
 use crate::event::{Action, RequestError, Response, Served, WatchOpen};
 use crate::host::ReplicaHost;
 use crate::pipeline::acl_guard;
-use crate::pipeline::subrequests::{Continuation, Subrequests};
+use crate::pipeline::subrequests::{Continuation, KeyspaceSession, Subrequests};
 use crate::replica::Replica;
 use crate::replica::log::pending_changes::pending_changes;
 use crate::request::forwarding::encode_request;
@@ -46,7 +46,7 @@ pub(crate) struct Authorizer {
     waiting: VecDeque<WaitingRequest>,
     /// The sessions whose keys are being read. Requests share these reads: a list of keys for each renewal would let a
     /// few kilobytes of requests take any amount of memory.
-    lookups: BTreeMap<(KeyspaceId, i64), SessionLookup>,
+    lookups: BTreeMap<KeyspaceSession, SessionLookup>,
 }
 
 /// The admitted requests that depend on the keys of one session.
@@ -91,7 +91,7 @@ impl Authorizer {
         };
         let bytes = size_of::<Request>()
             + encode_request(&request, now, request.shown).map_or(0, |it| it.len());
-        host.requests.admit(now, (id, &request), GroupId::METADATA, bytes)?;
+        host.requests.admit(now, id, &request, GroupId::METADATA, bytes)?;
         self.waiting.push_back(WaitingRequest { id, request, since });
         request_confirmation(host, now);
         Ok(None)
@@ -192,16 +192,15 @@ impl Authorizer {
         host: &mut ReplicaHost,
         subrequests: &mut Subrequests,
         now: Time,
-        (keyspace, session): (KeyspaceId, i64),
-        (served, response): (Option<Served>, Response),
+        session: KeyspaceSession,
+        served: Option<Served>,
+        response: Response,
     ) {
-        let Some(SessionLookup { query, current, next }) =
-            self.lookups.remove(&(keyspace, session))
-        else {
+        let Some(SessionLookup { query, current, next }) = self.lookups.remove(&session) else {
             return;
         };
         if !next.is_empty() {
-            self.start_lookup(subrequests, (keyspace, session), query.clone(), next);
+            self.start_lookup(subrequests, session, query.clone(), next);
         }
         let keys = if let Response::Service(response) = &response {
             response.session_keys()
@@ -219,7 +218,8 @@ impl Authorizer {
         for mut check in current {
             let access = check.granted.sessions.pop().map_or(Access::WRITE, |(_, access)| access);
             let Request { caller, body, session_keys, .. } = &mut *check.request;
-            let allow = |users| self.rights.allow_keys(users, caller, keyspace, (keys, access));
+            let allow =
+                |users| self.rights.allow_keys(users, caller, session.keyspace, keys, access);
             let allowed = checked.entry((caller.clone(), access.read, access.write));
             if !*allowed.or_insert_with(|| host.users().is_some_and(allow)) {
                 host.requests.fail(check.id, Forbidden::Denied);
@@ -228,7 +228,9 @@ impl Authorizer {
             let ends_session =
                 matches!(body, Body::Write(command) if command.ended_session().is_some());
             // With several shards, no single one has all keys of the session.
-            if ends_session && host.keyspace(keyspace).is_none_or(|it| it.spread().count == 1) {
+            if ends_session
+                && host.keyspace(session.keyspace).is_none_or(|it| it.spread().count == 1)
+            {
                 *session_keys = Some(*fingerprint.get_or_insert_with(|| fingerprint_keys(keys)));
             }
             let id = check.id;
@@ -261,13 +263,15 @@ impl Authorizer {
             .ok_or(Forbidden::Denied)?;
         host.requests.admit(
             now,
-            (check.id, &check.request),
+            check.id,
+            &check.request,
             GroupId::METADATA,
             size_of::<Request>(),
         )?;
-        match self.lookups.get_mut(&(keyspace, session)) {
+        let session = KeyspaceSession { keyspace, id: session };
+        match self.lookups.get_mut(&session) {
             Some(running) => running.next.push(check),
-            None => self.start_lookup(subrequests, (keyspace, session), query, Vec::from([check])),
+            None => self.start_lookup(subrequests, session, query, Vec::from([check])),
         }
         Ok(())
     }
@@ -276,14 +280,13 @@ impl Authorizer {
     fn start_lookup(
         &mut self,
         subrequests: &mut Subrequests,
-        (keyspace, session): (KeyspaceId, i64),
+        session: KeyspaceSession,
         query: Query,
         current: Vec<SessionCheck>,
     ) {
-        let read = Request::new(Caller::Node, keyspace, Body::Read(query.clone().into()));
-        self.lookups
-            .insert((keyspace, session), SessionLookup { query, current, next: Vec::new() });
-        subrequests.submit(read, Continuation::SessionKeys(keyspace, session));
+        let read = Request::new(Caller::Node, session.keyspace, Body::Read(query.clone().into()));
+        self.lookups.insert(session, SessionLookup { query, current, next: Vec::new() });
+        subrequests.submit(read, Continuation::SessionKeys(session));
     }
 
     /// Checks that the caller of a watch may read its keys.
@@ -299,10 +302,11 @@ impl Authorizer {
     pub(crate) fn authorize_need(
         &mut self,
         users: &Users,
-        who: (&Caller, KeyspaceId),
+        caller: &Caller,
+        keyspace: KeyspaceId,
         need: Need,
     ) -> Result<(), RequestError> {
-        self.rights.of_need(users, who, need)
+        self.rights.of_need(users, caller, keyspace, need)
     }
 
     /// Passes changed authentication settings to the driver.

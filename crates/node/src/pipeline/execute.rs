@@ -36,7 +36,8 @@ pub(crate) type ExecuteResult = Result<Option<Response>, RequestError>;
 pub(crate) fn write(
     host: &mut ReplicaHost,
     now: Time,
-    (id, request): (RequestId, &Request),
+    id: RequestId,
+    request: &Request,
     mut command: Command,
     out: &mut Vec<Action>,
 ) -> ExecuteResult {
@@ -68,7 +69,8 @@ pub(crate) fn write(
                 check_disk_space(turn, replica, &body, command.needs_no_space())?;
                 turn.requests.admit(
                     now,
-                    (id, request),
+                    id,
+                    request,
                     group,
                     body.len() + command.copied_bytes(),
                 )?;
@@ -90,7 +92,7 @@ pub(crate) fn write(
             Ok(state.map(|it| Response::Service(it.no_space())))
         }
         Admission::Refused(refusal) => {
-            write_small(host, now, (id, request), encode_refusal(&request.envelope(), refusal), out)
+            write_small(host, now, id, request, encode_refusal(&request.envelope(), refusal), out)
         }
     }
 }
@@ -99,25 +101,27 @@ pub(crate) fn write(
 pub(crate) fn fence(
     host: &mut ReplicaHost,
     now: Time,
-    (id, request): (RequestId, &Request),
+    id: RequestId,
+    request: &Request,
     auth_revision: u64,
     out: &mut Vec<Action>,
 ) -> ExecuteResult {
-    write_small(host, now, (id, request), encode_fence(&request.envelope(), auth_revision), out)
+    write_small(host, now, id, request, encode_fence(&request.envelope(), auth_revision), out)
 }
 
 /// Starts the write of an entry that stores nothing, and so may use the reserve of a full disk.
 fn write_small(
     host: &mut ReplicaHost,
     now: Time,
-    (id, request): (RequestId, &Request),
+    id: RequestId,
+    request: &Request,
     body: Bytes,
     out: &mut Vec<Action>,
 ) -> ExecuteResult {
     let group = GroupId(request.keyspace.0);
     let started = host.with_replica(now, out, group, |replica, turn| {
         check_disk_space(turn, replica, &body, true)?;
-        turn.requests.admit(now, (id, request), group, body.len())?;
+        turn.requests.admit(now, id, request, group, body.len())?;
         replica.write(turn, WriteOrigin::Client(id), body);
         Ok(None)
     });
@@ -146,12 +150,13 @@ fn check_disk_space(
 pub(crate) fn write_metadata(
     host: &mut ReplicaHost,
     now: Time,
-    (id, request): (RequestId, &Request),
+    id: RequestId,
+    request: &Request,
     change: &Change,
     out: &mut Vec<Action>,
 ) -> ExecuteResult {
     let body = change.encode_for(&request.caller);
-    host.requests.admit(now, (id, request), GroupId::METADATA, body.len())?;
+    host.requests.admit(now, id, request, GroupId::METADATA, body.len())?;
     host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
         replica.write(turn, WriteOrigin::Client(id), body);
     });
@@ -162,7 +167,8 @@ pub(crate) fn write_metadata(
 pub(crate) fn read(
     host: &mut ReplicaHost,
     now: Time,
-    (id, request): (RequestId, &Request),
+    id: RequestId,
+    request: &Request,
     group: GroupId,
     query: StateQuery,
     out: &mut Vec<Action>,
@@ -187,7 +193,7 @@ pub(crate) fn read(
         return Ok(Some(response));
     }
     if request.consistency != Consistency::LINEARIZABLE {
-        return read_weakly(host, now, (id, request), group, query, out);
+        return read_weakly(host, now, id, request, group, query, out);
     }
     if matches!(query, StateQuery::Snapshot { partial: true })
         && let Some(snapshot) = replica.snapshot_without_leader(now, host.requests.timeout())
@@ -195,7 +201,7 @@ pub(crate) fn read(
         check_fence(request, replica)?;
         return Ok(Some(Response::Snapshot(snapshot)));
     }
-    host.requests.admit(now, (id, request), group, size_of::<StateQuery>())?;
+    host.requests.admit(now, id, request, group, size_of::<StateQuery>())?;
     if let Some(Replica { reads, log, .. }) = host.wake(now, group) {
         reads.read(log, ReadOrigin::Client(id), query);
     }
@@ -206,7 +212,8 @@ pub(crate) fn read(
 fn read_weakly(
     host: &mut ReplicaHost,
     now: Time,
-    (id, request): (RequestId, &Request),
+    id: RequestId,
+    request: &Request,
     group: GroupId,
     query: StateQuery,
     out: &mut Vec<Action>,
@@ -224,7 +231,7 @@ fn read_weakly(
         let response = read_locally(&mut host.budget, request, replica, &query)?;
         host.requests.respond(id, Some(served), response);
     } else {
-        host.requests.admit(now, (id, request), group, size_of::<WeakRead>())?;
+        host.requests.admit(now, id, request, group, size_of::<WeakRead>())?;
         let left = request.deadline.since(now).min(host.requests.timeout());
         host.with_replica(now, out, group, |Replica { reads, log, state, .. }, turn| {
             let read = WeakRead::new(query, consistency, start, turn.group_time, left);
@@ -304,7 +311,8 @@ fn read_locally(
 pub(crate) fn query_leader(
     host: &mut ReplicaHost,
     now: Time,
-    (id, request): (RequestId, &Request),
+    id: RequestId,
+    request: &Request,
     group: GroupId,
     query: Query,
     out: &mut Vec<Action>,
@@ -312,7 +320,7 @@ pub(crate) fn query_leader(
     if host.groups.get(group).and_then(|it| it.machine().kind()) != Some(query.service()) {
         return Err(BadRequest::NoSuchKeyspace.into());
     }
-    host.requests.admit(now, (id, request), group, size_of::<Query>())?;
+    host.requests.admit(now, id, request, group, size_of::<Query>())?;
     host.with_replica(now, out, group, |Replica { reads, log, state, .. }, turn| {
         reads.query_leader(turn, log, state, id, query);
     });
@@ -323,7 +331,8 @@ pub(crate) fn query_leader(
 pub(crate) fn move_leader(
     host: &mut ReplicaHost,
     now: Time,
-    (id, request): (RequestId, &Request),
+    id: RequestId,
+    request: &Request,
     to: NodeId,
     out: &mut Vec<Action>,
 ) -> ExecuteResult {
@@ -336,7 +345,7 @@ pub(crate) fn move_leader(
     if !host.peers.has(to) {
         return Err(BadRequest::BadTransferee.into());
     }
-    host.requests.admit(now, (id, request), GroupId::DEFAULT, size_of::<NodeId>())?;
+    host.requests.admit(now, id, request, GroupId::DEFAULT, size_of::<NodeId>())?;
     host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
         replica.transfer_leadership(turn, Some(to));
     });
@@ -402,12 +411,13 @@ pub(crate) fn status(
 pub(crate) fn keyspace_status(
     host: &mut ReplicaHost,
     now: Time,
-    (id, request): (RequestId, &Request),
+    id: RequestId,
+    request: &Request,
 ) -> ExecuteResult {
     if let Some(status) = host.keyspace_status(now, request.keyspace)? {
         return Ok(Some(status.into()));
     }
-    host.requests.admit(now, (id, request), GroupId::METADATA, size_of::<RequestId>())?;
+    host.requests.admit(now, id, request, GroupId::METADATA, size_of::<RequestId>())?;
     host.await_status(now, id, request.keyspace);
     Ok(None)
 }

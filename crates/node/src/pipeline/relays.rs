@@ -97,7 +97,8 @@ impl Relays {
         &mut self,
         subrequests: &mut Subrequests,
         now: Time,
-        (me, served): (NodeId, &dyn Fn(GroupId) -> Index),
+        me: NodeId,
+        served: &dyn Fn(GroupId) -> Index,
         out: &mut Vec<Action>,
     ) -> Vec<WatchKey> {
         let mut ended = Vec::new();

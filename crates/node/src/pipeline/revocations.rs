@@ -38,7 +38,8 @@ impl Revocations {
         host: &mut ReplicaHost,
         subrequests: &mut Subrequests,
         client: RequestId,
-        (served, response): (Option<Served>, Response),
+        served: Option<Served>,
+        response: Response,
     ) {
         let revision = host.users().map_or(0, Users::fence);
         let fenced = mutant!(RevokedBeforeFence, self.fenced, u64::MAX);

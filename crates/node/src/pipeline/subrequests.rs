@@ -3,26 +3,41 @@
 //! A component queues a request here, with a [`Continuation`] that says who gets the response. The lane runs it
 //! through the same pipeline as a client's request before the current event ends.
 
-use crate::peer::wire::CallId;
+use crate::peer::wire::PeerCall;
 use crate::request::{Request, WatchOpen};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
-use base::{GroupId, KeyspaceId, NodeId, RequestId, WatchKey};
+use base::{GroupId, KeyspaceId, RequestId, WatchKey};
 use model::session::ConnectionId;
 use service::sharding::MissingReferences;
 
 /// Set in the id of every subrequest, and in no id of a client's request.
 const SUBREQUEST: u64 = 1 << 63;
 
+/// A write that waits for references to other shards.
+#[derive(Debug)]
+pub(crate) struct ReferringWrite {
+    pub(crate) id: RequestId,
+    pub(crate) request: Box<Request>,
+    pub(crate) missing: MissingReferences,
+}
+
+/// A session of a keyspace.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct KeyspaceSession {
+    pub(crate) keyspace: KeyspaceId,
+    pub(crate) id: i64,
+}
+
 /// What happens with the response to a subrequest.
 #[derive(Debug)]
 pub(crate) enum Continuation {
     /// It goes to the node that forwarded the request.
-    Peer { to: NodeId, group: GroupId, call_id: CallId },
+    Peer { call: PeerCall, group: GroupId },
     /// It is one part of a range over several shards.
     Part(u64),
     /// A write continues that waits for references to other shards.
-    Reference { id: RequestId, request: Box<Request>, missing: MissingReferences },
+    Reference(ReferringWrite),
     /// This shard has verified some of its references.
     Verification(GroupId),
     /// The users have changed as this request wanted; the fences come next.
@@ -30,7 +45,7 @@ pub(crate) enum Continuation {
     /// A shard has applied the fence of a revocation, or has failed to.
     Fence(u64, GroupId),
     /// Authorizations continue with the keys of this session.
-    SessionKeys(KeyspaceId, i64),
+    SessionKeys(KeyspaceSession),
     /// The metadata is now current, so a request for an unknown keyspace is routed again.
     Route { id: RequestId, request: Box<Request> },
     /// The same for a watch.

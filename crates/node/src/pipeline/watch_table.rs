@@ -12,7 +12,7 @@ use crate::pipeline::router::shard_of_watch;
 use crate::pipeline::subrequests::Subrequests;
 use crate::replica::Replica;
 use crate::replica::watch::Watches;
-use crate::replica::watch::polls::{Answer, read_history};
+use crate::replica::watch::polls::{Answer, PollConditions, read_history};
 use crate::replica::watch::relay::Relay;
 use crate::request::admission::Requests;
 use crate::request::poll::{Poll, PollMode};
@@ -23,7 +23,6 @@ use base::consistency::Freshness;
 use base::limits::WATCHES_MAX;
 use base::{GroupId, RequestId, Time, WatchKey, mutant};
 use core::ops::Bound;
-use core::time::Duration;
 use metadata::users::Users;
 use model::contract::{Filter as _, NotRetained};
 use model::{BadRequest, Forbidden, Unavailable};
@@ -232,7 +231,8 @@ impl WatchTable {
         &mut self,
         host: &mut ReplicaHost,
         now: Time,
-        (id, request): (RequestId, &Request),
+        id: RequestId,
+        request: &Request,
         poll: Poll,
     ) -> ExecuteResult {
         let group = GroupId(request.keyspace.0);
@@ -244,9 +244,9 @@ impl WatchTable {
             return Ok(Some(Response::Changes(Box::new(response))));
         }
         let bytes = size_of::<Poll>() + 2 * poll.filter.keys().start().len();
-        host.requests.admit(now, (id, request), group, bytes)?;
+        host.requests.admit(now, id, request, group, bytes)?;
         self.watched.insert(group);
-        let replaced = replica.watches.add_poll(now, (id, poll), state);
+        let replaced = replica.watches.add_poll(now, id, poll, state);
         let answers = replica.watches.polls.answer(now, Some(state), conditions);
         respond(&mut host.requests, replica, replaced.into_iter().chain(answers));
         Ok(None)
@@ -256,8 +256,10 @@ impl WatchTable {
     pub(crate) fn on_polled(
         &mut self,
         host: &ReplicaHost,
-        (group, number): (GroupId, u64),
-        (served, response): (Option<Served>, Response),
+        group: GroupId,
+        number: u64,
+        served: Option<Served>,
+        response: Response,
         out: &mut Vec<Action>,
     ) {
         let bytes_max = self.relays.backlog_share();
@@ -351,7 +353,7 @@ impl WatchTable {
             let term = self.close(host, now, key).unwrap_or(NO_TERM);
             out.push(Action::Watch { key, term, event: WatchEvent::Error(why) });
         }
-        let conditions = (true, host.requests.timeout());
+        let conditions = PollConditions { is_fed: true, wait_max: host.requests.timeout() };
         host.for_replicas(Selection::Touched, now, out, |replica, turn| {
             let Replica { watches, state, log, .. } = replica;
             let Some(service) = state.service() else { return };
@@ -364,7 +366,7 @@ impl WatchTable {
             }
         });
         let served = |group| host.shown(group).unwrap_or_default();
-        for closed in self.relays.end_turn(subrequests, now, (host.own.me, &served), out) {
+        for closed in self.relays.end_turn(subrequests, now, host.own.me, &served, out) {
             self.all.remove(&closed);
         }
     }
@@ -419,9 +421,12 @@ fn relayed_service(host: &ReplicaHost, group: GroupId, open: &WatchOpen) -> Opti
 
 /// Whether the local replica of a group can expect more entries, and how long a poll may wait for them. A replica that
 /// is cut off from its group has no leader, so it sends polls to the others.
-fn poll_conditions(host: &ReplicaHost, group: GroupId) -> (bool, Duration) {
+fn poll_conditions(host: &ReplicaHost, group: GroupId) -> PollConditions {
     let is_led = host.groups.get(group).is_some_and(|it| it.log.leader().is_some());
-    (is_led && host.can_serve(group), host.requests.timeout() / 2)
+    PollConditions {
+        is_fed: is_led && host.can_serve(group),
+        wait_max: host.requests.timeout() / 2,
+    }
 }
 
 fn respond(requests: &mut Requests, replica: &Replica, answers: impl IntoIterator<Item = Answer>) {

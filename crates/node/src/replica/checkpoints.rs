@@ -107,8 +107,10 @@ impl Checkpointer {
             // With flexible quorums the members cannot change.
             members: if members.is_majority() { members.encode() } else { Bytes::new() },
         };
-        let target = (self.stored.next_slot(), self.stored.next_in_place_of());
-        let job = job::Checkpoint::new(turn.own.owner, target, contents, state.machine.freeze());
+        let slot = self.stored.next_slot();
+        let older = self.stored.next_in_place_of();
+        let job =
+            job::Checkpoint::new(turn.own.owner, slot, older, contents, state.machine.freeze());
         turn.out.push(Action::Job(Job::checkpoint(job.unless(self.stored.begin()))));
         true
     }

@@ -4,7 +4,7 @@ use super::Replica;
 use super::rollback::Rollback;
 use crate::disk::fetch::Fetch;
 use crate::event::{Action, Class, Note};
-use crate::peer::wire::PeerMessage;
+use crate::peer::wire::{PeerCall, PeerMessage};
 use crate::replica::read::pending::ReadOrigin;
 use crate::replica::turn::TurnContext;
 use base::{Incarnation, NodeId};
@@ -57,13 +57,20 @@ impl Replica {
                 }
             }
             PeerMessage::Forward { call_id, ballot, body } => {
-                writes.on_forward(turn, log, &state.machine, (from, call_id), ballot, &body);
+                writes.on_forward(
+                    turn,
+                    log,
+                    &state.machine,
+                    PeerCall { peer: from, id: call_id },
+                    ballot,
+                    &body,
+                );
             }
             PeerMessage::Forwarded { call_id, place } => {
-                writes.on_forwarded(log, applied, (from, call_id), place);
+                writes.on_forwarded(log, applied, from, call_id, place);
             }
             PeerMessage::NotProposed { call_id, why } => {
-                writes.on_not_proposed(turn.group_time, log, (from, call_id), why);
+                writes.on_not_proposed(turn.group_time, log, from, call_id, why);
             }
             PeerMessage::LeaderQuery { call_id, auth_revision, query } => {
                 let origin = ReadOrigin::Peer(from, call_id, auth_revision);

@@ -295,13 +295,7 @@ impl Replica {
         for WriteOutcome { owner, result } in core::mem::take(&mut writes.outcomes) {
             match (owner, result) {
                 (WriteOrigin::Client(id), Ok((index, response))) => {
-                    writes.respond(
-                        turn,
-                        log,
-                        state,
-                        (id, index),
-                        response.unwrap_or(Response::Done),
-                    );
+                    writes.respond(turn, log, state, id, index, response.unwrap_or(Response::Done));
                 }
                 (WriteOrigin::Client(id), Err(why)) => writes.fail(turn, id, why),
                 (WriteOrigin::Housekeeping, result) => {

@@ -84,7 +84,8 @@ impl Requests {
     pub(crate) fn admit(
         &mut self,
         now: Time,
-        (id, request): (RequestId, &Request),
+        id: RequestId,
+        request: &Request,
         group: GroupId,
         bytes: usize,
     ) -> Result<(), RequestError> {
@@ -269,19 +270,19 @@ mod tests {
         let mut requests = Requests::new(SECOND);
         let half = REQUEST_BYTES_IN_FLIGHT_MAX / 2 + 1;
         let mut admit =
-            |id, bytes| requests.admit(Time::ZERO, (RequestId(id), &REQUEST), GroupId(1), bytes);
+            |id, bytes| requests.admit(Time::ZERO, RequestId(id), &REQUEST, GroupId(1), bytes);
         assert_eq!(admit(1, half), Ok(()));
         assert_eq!(admit(2, half), Err(RequestError::Unavailable(Unavailable::TooManyRequests)));
         assert!(requests.finish(RequestId(1)));
         assert!(!requests.finish(RequestId(1)));
-        assert_eq!(requests.admit(Time::ZERO, (RequestId(3), &REQUEST), GroupId(1), half), Ok(()));
+        assert_eq!(requests.admit(Time::ZERO, RequestId(3), &REQUEST, GroupId(1), half), Ok(()));
     }
 
     #[test]
     fn only_unfinished_requests_expire() {
         let mut requests = Requests::new(SECOND);
         for id in 1..=3 {
-            requests.admit(Time(id), (RequestId(id), &REQUEST), GroupId(1), 10).unwrap();
+            requests.admit(Time(id), RequestId(id), &REQUEST, GroupId(1), 10).unwrap();
         }
         requests.finish(RequestId(2));
         assert_eq!(requests.deadline(), Some(Time(1) + SECOND));
@@ -293,7 +294,7 @@ mod tests {
     #[test]
     fn an_abandoned_request_counts_toward_the_limits_until_it_expires() {
         let mut requests = Requests::new(SECOND);
-        requests.admit(Time(1), (RequestId(1), &REQUEST), GroupId(1), 10).unwrap();
+        requests.admit(Time(1), RequestId(1), &REQUEST, GroupId(1), 10).unwrap();
         requests.abandon(RequestId(1));
         assert_eq!((requests.has(RequestId(1)), requests.pending()), (false, (1, 10)));
         assert_eq!(requests.expired(Time(1) + SECOND), [(GroupId(1), RequestId(1))]);

@@ -13,7 +13,7 @@ use consensus::entry::{Entry, EntryKind};
 use metadata::state::change::Change;
 use metadata::state::{LocalNode, Metadata};
 use model::machine::entry;
-use model::{BadRequest, ClientId, Metered, Summary, Version};
+use model::{BadRequest, Metered, Summary, Version, WriteNumber};
 use service::{ServiceKind, State};
 
 /// The state machine of one group.
@@ -181,7 +181,7 @@ impl GroupMachine {
     }
 
     /// The client and sequence number of a command, if it is numbered.
-    pub(crate) fn number(&self, body: &Bytes) -> Option<(ClientId, u64)> {
+    pub(crate) fn number(&self, body: &Bytes) -> Option<WriteNumber> {
         self.service_interface().and_then(|_| entry::envelope(body).ok()?.number())
     }
 

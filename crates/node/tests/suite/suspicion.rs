@@ -7,6 +7,7 @@ use base::{GroupId, NodeId, Time};
 use node::event::{Event, FailoverCause, Note};
 use node::lane::boot::{BootOptions, Booted, Timing};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 /// The defaults of a server.
@@ -20,7 +21,7 @@ const fn ms(count: u64) -> Duration {
 struct Timed {
     cluster: Cluster,
     /// The least and the most time of a frame on its way. Frames keep their order.
-    delay: (Duration, Duration),
+    delay: Range<Duration>,
     sync: Duration,
     prng: Prng,
     /// The events on their way, by their arrival and then in the order of their departure.
@@ -34,7 +35,7 @@ struct Timed {
 
 impl Timed {
     /// A cluster that has written for five seconds under these conditions.
-    fn new(delay: (Duration, Duration), sync: Duration) -> Self {
+    fn new(delay: Range<Duration>, sync: Duration) -> Self {
         let mut cluster =
             Cluster::started(|name, seed| BootOptions { timing: TIMING, ..options(name, seed) });
         cluster.run(Cluster::led);
@@ -59,7 +60,7 @@ impl Timed {
     }
 
     fn near() -> Self {
-        Self::new((ms(1) / 10, ms(1)), ms(2))
+        Self::new(ms(1) / 10..ms(1), ms(2))
     }
 
     fn node(&self, at: usize) -> &Booted {
@@ -81,7 +82,7 @@ impl Timed {
             let arrival = match &event {
                 Event::Frame { from, .. } => {
                     let last = self.last_arrival.entry((*from, at)).or_default();
-                    *last = (now + self.prng.span(self.delay.0, self.delay.1)).max(*last);
+                    *last = (now + self.prng.span(self.delay.start, self.delay.end)).max(*last);
                     *last
                 }
                 Event::Disk(_) => now + self.sync,
@@ -210,7 +211,7 @@ fn after_a_false_alarm_the_same_pause_is_tolerated_for_a_while() {
 #[test]
 fn far_links_and_slow_disks_keep_the_whole_election_timeout() {
     for (delay, sync) in [(ms(50), ms(2)), (ms(1), ms(100)), (ms(150), ms(400))] {
-        let mut timed = Timed::new((delay, delay + ms(1)), sync);
+        let mut timed = Timed::new(delay..delay + ms(1), sync);
         timed.freeze(timed.leader, ms(500));
         timed.wait(ms(3000));
         timed.assert_undisturbed();
@@ -221,7 +222,7 @@ fn far_links_and_slow_disks_keep_the_whole_election_timeout() {
 #[ignore = "long"]
 fn links_with_jitter_cause_no_suspicion() {
     for most in [20, 100, 250, 400].map(ms) {
-        let mut timed = Timed::new((ms(1), most), ms(2));
+        let mut timed = Timed::new(ms(1)..most, ms(2));
         timed.keep_writing(ms(60_000));
         timed.assert_undisturbed();
     }

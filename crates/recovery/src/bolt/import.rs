@@ -148,7 +148,7 @@ impl EtcdDatabase {
     pub fn into_machine(self, with_history: bool) -> Result<(Machine, u64), BoltError> {
         let compacted = if with_history { self.compacted } else { Some(self.revision) };
         let (data, orphans) =
-            Data::from_versions(&self.versions, (self.revision, compacted), self.leases)
+            Data::from_versions(&self.versions, self.revision, compacted, self.leases)
                 .map_err(|why| BoltError::History(why.to_string()))?;
         if data.bytes_held() > STATE_BYTES_MAX {
             return Err(BoltError::TooLarge(format!(

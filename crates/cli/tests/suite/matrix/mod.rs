@@ -4,6 +4,7 @@
 //! The matrix of `node` has the rows that need faults at exact moments.
 
 mod driver;
+mod guard;
 mod health;
 mod serving;
 mod site;
@@ -21,6 +22,8 @@ type Row = (&'static str, fn(&Site));
 const ROWS: &[Row] = rows![
     serving::every_way_in_writes_reads_watches_locks_and_is_healthy,
     serving::a_progress_request_is_answered_for_watches_in_several_shards,
+    guard::no_way_in_serves_the_page_of_another_site,
+    guard::a_consul_caller_without_rights_is_refused_first_and_learns_no_key,
     health::the_keyspaces_of_zookeeper_and_consul_grow_with_the_cluster,
     health::without_a_quorum_zookeeper_closes_a_connect_and_is_not_writable,
     health::without_a_quorum_consul_knows_no_leader_and_no_member_is_ready,
@@ -38,7 +41,7 @@ fn run(name: &str, history: History, rows: &[Row]) {
 
 #[test]
 fn a_founded_cluster_serves() {
-    run("matrix-quick", History::Founded, &ROWS[..2]);
+    run("matrix-quick", History::Founded, &ROWS[..4]);
 }
 
 #[test]

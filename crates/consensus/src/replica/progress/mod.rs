@@ -31,10 +31,10 @@ pub struct Progress {
     unheard: bool,
     /// Schedules probes for lost messages.
     probe_timer: ProbeTimer,
-    /// The index that those probes named, and how many of them were not rejected.
-    loss_probes: (Index, u8),
+    /// Those probes, as far as they were not rejected.
+    loss_probes: LossProbes,
     /// The same for probes sent before `ReplicationMode::Probe` was last entered. Their responses may still be in flight.
-    earlier_loss_probes: (Index, u8),
+    earlier_loss_probes: LossProbes,
     /// The index after which entries were last resent to fill a gap.
     refilled: Option<Index>,
     lag: Lag,
@@ -111,8 +111,8 @@ impl Progress {
             non_voting: false,
             unheard: true,
             probe_timer: ProbeTimer::default(),
-            loss_probes: (Index::ZERO, 0),
-            earlier_loss_probes: (Index::ZERO, 0),
+            loss_probes: LossProbes::default(),
+            earlier_loss_probes: LossProbes::default(),
             refilled: None,
             lag: Lag::NONE,
         }
@@ -263,8 +263,7 @@ impl Progress {
     /// follower rejects if anything was lost.
     pub fn to_verify(&mut self) -> Option<Index> {
         let end = self.unanswered().filter(|_| self.probe_timer.take_due())?;
-        let (before, times) = self.loss_probes;
-        self.loss_probes = (end, if before == end { times.saturating_add(1) } else { 1 });
+        self.loss_probes.on_sent(end);
         Some(end)
     }
 
@@ -356,7 +355,7 @@ impl Progress {
     /// Every message that was already on its way reports the same gap. Once it is being filled, only the response to a
     /// later probe shows that the new copies were lost too.
     pub fn on_gap(&mut self, tried: Index, matched: Index) {
-        let answers_probe = matches!(self.loss_probes, (end, 1..) if end == tried);
+        let answers_probe = self.loss_probes.awaits(tried);
         let is_new = self.refilled != Some(matched) || answers_probe;
         if self.is_current_rejection(tried) && is_new {
             self.probe(matched.next());
@@ -379,11 +378,11 @@ impl Progress {
 
     /// Whether a rejection of `tried` refers to an outstanding message.
     fn is_current_rejection(&mut self, tried: Index) -> bool {
-        if take_answer(&mut self.earlier_loss_probes, tried) {
+        if self.earlier_loss_probes.take_answer(tried) {
             // What was sent since may end there as well, and is answered after this.
             return false;
         }
-        take_answer(&mut self.loss_probes, tried);
+        self.loss_probes.take_answer(tried);
         // Ignore a rejection of acknowledged entries, which would cause endless probing.
         tried > self.matched
             && match &self.mode {
@@ -435,7 +434,7 @@ impl Progress {
             self.commit_sent = Index::ZERO;
         } else if self.unanswered().is_some() {
             self.probe(self.next);
-            self.earlier_loss_probes = (Index::ZERO, 0);
+            self.earlier_loss_probes = LossProbes::default();
         }
     }
 
@@ -505,12 +504,29 @@ impl Inflights {
     }
 }
 
-/// Consumes one outstanding probe for `tried`, and returns whether there was one.
-fn take_answer(loss_probes: &mut (Index, u8), tried: Index) -> bool {
-    let (end, times) = loss_probes;
-    let is_one = *end == tried && *times > 0;
-    *times -= u8::from(is_one);
-    is_one
+/// Outstanding probes that all named the same index.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Default, Debug)]
+struct LossProbes {
+    end: Index,
+    count: u8,
+}
+
+impl LossProbes {
+    fn on_sent(&mut self, end: Index) {
+        let count = if self.end == end { self.count.saturating_add(1) } else { 1 };
+        *self = Self { end, count };
+    }
+
+    fn awaits(self, tried: Index) -> bool {
+        self.end == tried && self.count > 0
+    }
+
+    /// Consumes one probe for `tried`, and returns whether there was one.
+    fn take_answer(&mut self, tried: Index) -> bool {
+        let is_awaited = self.awaits(tried);
+        self.count -= u8::from(is_awaited);
+        is_awaited
+    }
 }
 
 /// Takes out what ends at `upto` or before.

@@ -100,7 +100,7 @@ fn state_machine_matches_the_naive_model() {
             });
             let log_time = log_time_at(machine.applied().next());
             let wanted = match sequence {
-                Some(sequence) => naive.apply_numbered(command, log_time, sequence),
+                Some((client, sequence)) => naive.apply_numbered(command, log_time, client, sequence),
                 None => Ok(naive.apply(command, log_time)),
             };
             let response = apply_numbered(&mut machine, command, sequence);

@@ -68,7 +68,8 @@ impl Naive {
         &mut self,
         command: &Command,
         log_time: u64,
-        (client, sequence): (u64, u64),
+        client: u64,
+        sequence: u64,
     ) -> Result<Response, RequestError> {
         let last = self.last_write.get(&client).map_or(0, |last_write| last_write.0);
         Ok(match sequence {

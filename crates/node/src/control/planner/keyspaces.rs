@@ -66,7 +66,8 @@ impl Planner {
     pub(crate) fn create_keyspace(
         &mut self,
         view: &PlannerView<'_>,
-        (id, new): (RequestId, NewKeyspace),
+        id: RequestId,
+        new: NewKeyspace,
         steps: &mut Vec<PlannerStep>,
     ) {
         self.place_keyspace(view, Unplaced { id, new, until: view.wait_until() }, steps);
@@ -143,7 +144,8 @@ impl Planner {
 
 /// Turns a finished placement into the change that creates the keyspace. `protocol` is the default protocol.
 pub(crate) fn planned(
-    (id, new): (RequestId, NewKeyspace),
+    id: RequestId,
+    new: NewKeyspace,
     placed: Result<Vec<Placed>, PlanError>,
     protocol: ProtocolKind,
 ) -> PlannerStep {

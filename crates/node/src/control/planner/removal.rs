@@ -47,7 +47,8 @@ impl Planner {
     pub(crate) fn remove_member(
         &mut self,
         view: &PlannerView<'_>,
-        (id, node): (RequestId, NodeId),
+        id: RequestId,
+        node: NodeId,
         steps: &mut Vec<PlannerStep>,
     ) {
         let removal =

@@ -91,8 +91,8 @@ impl LogOpener {
             let found = recovered.groups.remove(group);
             state.stored.on_log_opened(found.as_ref().map_or(state.place.index, base_of));
             let durable = recovered.wal.durable();
-            let from = (state.protocol.unwrap_or(self.protocol), *group);
-            match stable(from, found, state, durable, healing.is_some()) {
+            let protocol = state.protocol.unwrap_or(self.protocol);
+            match stable(protocol, *group, found, state, durable, healing.is_some()) {
                 Ok(stable) => _ = stables.insert(*group, stable),
                 Err(why) if self.skips_damaged_groups && is_damage(&why) => {
                     skipped.push(brief(&why.to_string()).into());
@@ -150,7 +150,8 @@ fn base_of(found: &GroupRecovered) -> Index {
 
 /// Converts a group's log after its checkpoint into the protocol's stable state.
 fn stable(
-    (kind, group): (ProtocolKind, GroupId),
+    kind: ProtocolKind,
+    group: GroupId,
     found: Option<GroupRecovered>,
     state: &Restored,
     durable: Lsn,

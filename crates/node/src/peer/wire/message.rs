@@ -262,6 +262,13 @@ pub(crate) struct Acknowledged {
     pub(crate) is_repairable: bool,
 }
 
+/// A call, and the node at its other end.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct PeerCall {
+    pub(crate) peer: NodeId,
+    pub(crate) id: CallId,
+}
+
 /// Identifies a forwarded command, uniquely across restarts of the forwarding node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct CallId {

@@ -21,7 +21,9 @@ use consensus::repair::LogReport;
 use core::time::Duration;
 pub(crate) use leaders::LeaderReport;
 use leaders::take_all;
-pub(crate) use message::{Acknowledged, CallId, GroupMessage, NotProposed, PartId, PeerMessage};
+pub(crate) use message::{
+    Acknowledged, CallId, GroupMessage, NotProposed, PartId, PeerCall, PeerMessage,
+};
 use metadata::codec::{put_members, put_strings, take_members, take_strings};
 use model::codec::Codec;
 use service::Query;
@@ -111,7 +113,7 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
             put_byte(frame, *why as u8, KIND_NOT_PROPOSED)
         }
         PeerMessage::LeaderQuery { call_id, auth_revision, query } => {
-            put_leader_query(frame, (*call_id, *auth_revision), query)
+            put_leader_query(frame, *call_id, *auth_revision, query)
         }
         PeerMessage::LeaderResponse { call_id, status } => {
             put_call_id(frame, *call_id);
@@ -180,10 +182,10 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
             put_bytes(frame, body, KIND_REMOTE_RESPONSE)
         }
         PeerMessage::ResponsePart { call_id, part, is_last, body } => {
-            put_response_part(frame, (*call_id, *part), *is_last, body)
+            put_response_part(frame, *call_id, *part, *is_last, body)
         }
         PeerMessage::ResponsePartRequest { call_id, part } => {
-            put_part_id(frame, (*call_id, *part), KIND_RESPONSE_PART_REQUEST)
+            put_part_id(frame, *call_id, *part, KIND_RESPONSE_PART_REQUEST)
         }
     }
 }
@@ -209,11 +211,7 @@ fn take_obstacle(body: &mut Reader) -> Result<ReplacementObstacle, CodecError> {
     }
 }
 
-fn put_leader_query(
-    frame: &mut Vec<u8>,
-    (call_id, auth_revision): (CallId, u64),
-    query: &Query,
-) -> u8 {
+fn put_leader_query(frame: &mut Vec<u8>, call_id: CallId, auth_revision: u64, query: &Query) -> u8 {
     put_call_id(frame, call_id);
     frame.put_varint(auth_revision);
     query.put(frame);
@@ -269,13 +267,19 @@ fn put_remote_request(frame: &mut Vec<u8>, call_id: CallId, process: u64, body: 
     put_bytes(frame, body, KIND_REMOTE_REQUEST)
 }
 
-fn put_response_part(frame: &mut Vec<u8>, id: (CallId, PartId), is_last: bool, body: &[u8]) -> u8 {
-    let kind = put_part_id(frame, id, KIND_RESPONSE_PART);
+fn put_response_part(
+    frame: &mut Vec<u8>,
+    call_id: CallId,
+    part: PartId,
+    is_last: bool,
+    body: &[u8],
+) -> u8 {
+    let kind = put_part_id(frame, call_id, part, KIND_RESPONSE_PART);
     frame.put_u8(u8::from(is_last));
     put_bytes(frame, body, kind)
 }
 
-fn put_part_id(frame: &mut Vec<u8>, (call_id, part): (CallId, PartId), kind: u8) -> u8 {
+fn put_part_id(frame: &mut Vec<u8>, call_id: CallId, part: PartId, kind: u8) -> u8 {
     put_call_id(frame, call_id);
     frame.put_u64(part.response);
     frame.put_varint(part.number);

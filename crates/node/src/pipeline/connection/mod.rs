@@ -225,7 +225,7 @@ impl Clients {
         }
         let is_local = feed.is_some_and(|feed| cx.host.can_serve(feed.group));
         let oldest = client.queue.oldest_mut();
-        if oldest.is_some_and(|it| rights::deny_reads((cx.host, cx.authorizer), it, why)) {
+        if oldest.is_some_and(|it| rights::deny_reads(cx.host, cx.authorizer, it, why)) {
             return client.queue.repeat();
         }
         match client.queue.fail(cx.now, why, is_local) {
@@ -260,7 +260,8 @@ impl Clients {
     pub(crate) fn on_polled(
         &mut self,
         cx: &mut Context<'_>,
-        (keyspace, number): (KeyspaceId, u64),
+        keyspace: KeyspaceId,
+        number: u64,
         served: Option<Served>,
         response: Response,
     ) {
@@ -304,7 +305,7 @@ impl Clients {
                 Notice::Detached => Err(CloseReason::Detached),
                 Notice::Event if *unsent > most => Err(CloseReason::EventsLost),
                 Notice::Event => {
-                    rights::may_see((cx.host, cx.authorizer), cx.now, (caller, keyspace), key)
+                    rights::may_see(cx.host, cx.authorizer, cx.now, caller, keyspace, key)
                 }
             };
             match is_sent {

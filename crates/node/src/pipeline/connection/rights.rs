@@ -16,14 +16,16 @@ const DENIED: RequestError = RequestError::Forbidden(Forbidden::Denied);
 
 /// Whether a caller may learn of a change of `key`. Fails if the caller must log in again, or if this node cannot know.
 pub(super) fn may_see(
-    (host, authorizer): (&ReplicaHost, &mut Authorizer),
+    host: &ReplicaHost,
+    authorizer: &mut Authorizer,
     now: Time,
-    (caller, keyspace): (&Caller, KeyspaceId),
+    caller: &Caller,
+    keyspace: KeyspaceId,
     key: &KeyRange,
 ) -> Result<bool, CloseReason> {
     let users = host.users().filter(|it| !it.enabled() || users_are_fresh(host, now));
     let need = Need::Keys(Cow::Borrowed(key), Access::READ);
-    match users.map(|users| authorizer.authorize_need(users, (caller, keyspace), need)) {
+    match users.map(|users| authorizer.authorize_need(users, caller, keyspace, need)) {
         Some(Ok(())) => Ok(true),
         Some(Err(DENIED)) => Ok(false),
         _ => Err(CloseReason::RightsChanged),
@@ -32,7 +34,8 @@ pub(super) fn may_see(
 
 /// If a query was denied, makes the forbidden ones of its reads fail alone. Returns whether it is worth another attempt.
 pub(super) fn deny_reads(
-    (host, authorizer): (&ReplicaHost, &mut Authorizer),
+    host: &ReplicaHost,
+    authorizer: &mut Authorizer,
     request: &mut Request,
     why: RequestError,
 ) -> bool {
@@ -41,6 +44,5 @@ pub(super) fn deny_reads(
     else {
         return false;
     };
-    query
-        .deny_reads(&mut |need| authorizer.authorize_need(users, (caller, *keyspace), need).is_ok())
+    query.deny_reads(&mut |need| authorizer.authorize_need(users, caller, *keyspace, need).is_ok())
 }

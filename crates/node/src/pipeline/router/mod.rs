@@ -9,13 +9,13 @@
 mod parts;
 pub(crate) mod quiescent;
 pub(crate) mod references;
-mod remote;
+pub(crate) mod remote;
 
 use crate::event::{Consistency, Load, RequestError, Response, Served, WatchOpen};
 use crate::host::ReplicaHost;
 use crate::peer::wire::CallId;
 use crate::pipeline::execute;
-use crate::pipeline::subrequests::{Continuation, Subrequests};
+use crate::pipeline::subrequests::{Continuation, ReferringWrite, Subrequests};
 use crate::replica::Replica;
 use crate::replica::read::pending::ReadOrigin;
 use crate::request::forwarding::is_about_replica;
@@ -130,14 +130,19 @@ impl Router {
             Route::One(shard) => {
                 let group = keyspace.group(shard).ok_or(BadRequest::NoSuchKeyspace)?;
                 let request = request.of_shard(group);
-                if let Some(missing) = self.references.missing(&spread, (shard, group), &request) {
+                if let Some(missing) = self.references.missing(&spread, shard, group, &request) {
                     host.requests.admit(
                         now,
-                        (id, &request),
+                        id,
+                        &request,
                         GroupId::METADATA,
                         size_of::<Request>(),
                     )?;
-                    references::resolve_next(host, subrequests, id, request, missing);
+                    references::resolve_next(
+                        host,
+                        subrequests,
+                        ReferringWrite { id, request, missing },
+                    );
                 } else if host.can_serve(group) {
                     return Ok(Some(request));
                 } else {
@@ -167,7 +172,7 @@ impl Router {
         };
         let merge = Merge::new(query.clone()).ok_or(BadRequest::NoSuchKeyspace)?;
         let bytes = size_of::<PendingMerge>() + groups.len() * size_of::<QuiescentRead>();
-        host.requests.admit(now, (id, request), GroupId::METADATA, bytes)?;
+        host.requests.admit(now, id, request, GroupId::METADATA, bytes)?;
         self.last_merge += 1;
         let number = self.last_merge;
         let left = groups.len();
@@ -190,9 +195,11 @@ impl Router {
                 && let Some(position) = QuiescentRead::position(host, group)
             {
                 self.quiescent.add(group, position, ReadWaiter::Merge(number));
-            } else if is_local && let Some(response) = execute::read_if_fresh(host, now, &part) {
+            } else if is_local
+                && let Some((served, response)) = execute::read_if_fresh(host, now, &part)
+            {
                 host.count(now, &part, Load { reads: 1, ..Load::default() });
-                self.gather(host, number, response);
+                self.gather(host, number, served, response);
             } else {
                 subrequests.submit_to(group, (*part).clone(), Continuation::Part(number));
             }
@@ -205,13 +212,15 @@ impl Router {
         &mut self,
         host: &mut ReplicaHost,
         now: Time,
-        (id, request): (RequestId, &Request),
-        (group, body): (GroupId, Body),
+        id: RequestId,
+        request: &Request,
+        group: GroupId,
+        body: Body,
     ) -> Result<Option<Body>, RequestError> {
         let applies = is_plain_read(&body) && request.consistency == Consistency::LINEARIZABLE;
         match (applies.then(|| QuiescentRead::position(host, group)).flatten(), body) {
             (Some(position), Body::Read(query)) => {
-                host.requests.admit(now, (id, request), group, size_of::<StateQuery>())?;
+                host.requests.admit(now, id, request, group, size_of::<StateQuery>())?;
                 self.quiescent.add(group, position, ReadWaiter::Request(id, Box::new(query)));
                 Ok(None)
             }
@@ -225,10 +234,11 @@ impl Router {
         host: &mut ReplicaHost,
         subrequests: &mut Subrequests,
         now: Time,
-        call: (NodeId, CallId),
+        from: NodeId,
+        call_id: CallId,
         groups: Vec<GroupId>,
     ) {
-        for (read, is_confirmed) in self.quiescent.on_response(host, call, groups) {
+        for (read, is_confirmed) in self.quiescent.on_response(host, from, call_id, groups) {
             if is_confirmed && host.budget.allows(read.group, WorkKind::Reads) {
                 self.serve_confirmed(host, now, &read);
             } else {
@@ -269,10 +279,10 @@ impl Router {
                 if let Some(PendingMerge { part, .. }) = self.merges.get_mut(number)
                     && let Body::Read(query) = &part.body
                 {
-                    let response = serve(part.auth_revision.unwrap_or_default(), query);
+                    let (served, response) = serve(part.auth_revision.unwrap_or_default(), query);
                     part.keyspace = KeyspaceId(read.group.0);
                     host.count(now, part, Load { reads: 1, ..Load::default() });
-                    self.gather(host, *number, response);
+                    self.gather(host, *number, served, response);
                 }
             }
         }
@@ -308,7 +318,8 @@ impl Router {
         &mut self,
         host: &mut ReplicaHost,
         number: u64,
-        (served, part): (Option<Served>, Response),
+        served: Option<Served>,
+        part: Response,
     ) {
         let Entry::Occupied(mut entry) = self.merges.entry(number) else { return };
         let Response::Service(part) = part else {

@@ -3,7 +3,7 @@
 //! The receiver requests each part when it has the one before, so a large response does not fill the connection that
 //! it shares with the entries of the logs.
 
-use crate::peer::wire::{CallId, PartId, PeerMessage};
+use crate::peer::wire::{CallId, PartId, PeerCall, PeerMessage};
 use crate::request::snapshot::Snapshot;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -26,9 +26,6 @@ const SNAPSHOT_BYTES: usize = PARTED_BYTES_MAX / 8;
 
 const _: () =
     assert!(PART_BYTES_MAX < PROTOCOL_MESSAGE_BYTES_MAX + ENTRY_BYTES_MAX, "a frame has room");
-
-/// A call, and the node at its other end.
-pub(super) type PeerCall = (NodeId, CallId);
 
 /// The responses that are on their way in parts.
 #[derive(Debug, Default)]
@@ -100,7 +97,8 @@ impl Parts {
     pub(super) fn send(
         &mut self,
         call: PeerCall,
-        (response, deadline): (u64, Time),
+        response: u64,
+        deadline: Time,
         mut rest: Bytes,
         snapshot: Option<Snapshot>,
     ) -> Option<PeerMessage> {
@@ -134,7 +132,7 @@ impl Parts {
         if is_last {
             self.sending.remove(&call);
         }
-        Some(PeerMessage::ResponsePart { call_id: call.1, part, is_last, body })
+        Some(PeerMessage::ResponsePart { call_id: call.id, part, is_last, body })
     }
 
     /// Drops the responses whose receivers have stopped asking.
@@ -146,19 +144,21 @@ impl Parts {
     /// Adds a part to its response. A first part replaces what has come of another response.
     pub(super) fn receive(
         &mut self,
-        (from, call_id): PeerCall,
-        (part, is_last): (PartId, bool),
+        call: PeerCall,
+        part: PartId,
+        is_last: bool,
         body: &[u8],
     ) -> Received {
         if part.number == 0
-            && self.receiving.get(&call_id).is_none_or(|it| it.next.response != part.response)
+            && self.receiving.get(&call.id).is_none_or(|it| it.next.response != part.response)
         {
-            self.receiving.insert(call_id, Receiving { from, next: part, bytes: Vec::new() });
+            self.receiving
+                .insert(call.id, Receiving { from: call.peer, next: part, bytes: Vec::new() });
         }
-        if self.wanted((from, call_id)) != Some(part) {
+        if self.wanted(call) != Some(part) {
             return Received::Ignored;
         }
-        let Some(mut receiving) = self.receiving.remove(&call_id) else { return Received::Ignored };
+        let Some(mut receiving) = self.receiving.remove(&call.id) else { return Received::Ignored };
         let bytes = receiving.bytes.len() + body.len();
         if self.receiving_bytes() + bytes > PARTED_BYTES_MAX {
             return Received::Dropped { is_alone: bytes > PARTED_BYTES_MAX };
@@ -168,13 +168,13 @@ impl Parts {
             return Received::Whole(receiving.bytes.into());
         }
         let next = PartId { number: part.number + 1, ..part };
-        self.receiving.insert(call_id, Receiving { next, ..receiving });
+        self.receiving.insert(call.id, Receiving { next, ..receiving });
         Received::More(next)
     }
 
     /// The next part, if this node has begun to send its response.
-    pub(super) fn wanted(&self, (from, call_id): PeerCall) -> Option<PartId> {
-        self.receiving.get(&call_id).filter(|it| it.from == from).map(|it| it.next)
+    pub(super) fn wanted(&self, call: PeerCall) -> Option<PartId> {
+        self.receiving.get(&call.id).filter(|it| it.from == call.peer).map(|it| it.next)
     }
 }
 
@@ -196,13 +196,13 @@ fn next_chunks(snapshot: &mut Option<Snapshot>) -> Bytes {
 mod tests {
     use super::*;
 
-    const CALL: PeerCall = (NodeId(1), CallId { process: 7, number: 1 });
+    const CALL: PeerCall = PeerCall { peer: NodeId(1), id: CallId { process: 7, number: 1 } };
 
     fn receive(parts: &mut Parts, message: Option<PeerMessage>) -> Received {
         let Some(PeerMessage::ResponsePart { part, is_last, body, .. }) = message else {
             panic!("{message:?}")
         };
-        parts.receive(CALL, (part, is_last), &body)
+        parts.receive(CALL, part, is_last, &body)
     }
 
     #[test]
@@ -210,10 +210,10 @@ mod tests {
         let mut sender = Parts::default();
         let mut receiver = Parts::default();
         let response = |byte| Bytes::from(vec![byte; 2 * PART_BYTES_MAX + 1]);
-        let first = sender.send(CALL, (1, Time(9)), response(1), None);
+        let first = sender.send(CALL, 1, Time(9), response(1), None);
         let Received::More(old) = receive(&mut receiver, first) else { panic!() };
         // The request comes again, and the first part of the new response is lost.
-        sender.send(CALL, (2, Time(9)), response(2), None);
+        sender.send(CALL, 2, Time(9), response(2), None);
         let Received::More(next) = receive(&mut receiver, sender.part(CALL, old)) else { panic!() };
         let Received::More(last) = receive(&mut receiver, sender.part(CALL, next)) else {
             panic!()
@@ -228,8 +228,9 @@ mod tests {
     fn unfetched_responses_are_bounded_in_bytes_and_expire() {
         let mut parts = Parts::default();
         let response = Bytes::from(vec![0; PARTED_BYTES_MAX / 64]);
-        let mut send =
-            |node| parts.send((NodeId(node), CALL.1), (1, Time(9)), response.clone(), None);
+        let mut send = |node| {
+            parts.send(PeerCall { peer: NodeId(node), ..CALL }, 1, Time(9), response.clone(), None)
+        };
         assert_eq!((0..100).filter_map(&mut send).count(), 64);
         parts.expire(Time(9), |_| true);
         assert_eq!(parts.bytes(), 0);

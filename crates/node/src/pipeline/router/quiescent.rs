@@ -124,7 +124,8 @@ impl QuiescentReads {
     pub(super) fn on_response(
         &mut self,
         host: &ReplicaHost,
-        (from, call_id): (NodeId, CallId),
+        from: NodeId,
+        call_id: CallId,
         groups: Vec<GroupId>,
     ) -> Vec<(QuiescentRead, bool)> {
         let Some(mut round) = self.rounds.remove(&call_id) else { return Vec::new() };
@@ -158,7 +159,8 @@ impl QuiescentReads {
 /// Answers another node's query.
 pub(crate) fn on_query(
     host: &mut ReplicaHost,
-    (from, call_id): (NodeId, CallId),
+    from: NodeId,
+    call_id: CallId,
     groups: &[(GroupId, (Ballot, Index))],
 ) {
     let is_there = |(group, position): &&(GroupId, (Ballot, Index))| {

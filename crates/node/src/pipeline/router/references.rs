@@ -2,10 +2,10 @@
 
 use crate::event::{Response, Served};
 use crate::host::ReplicaHost;
-use crate::pipeline::subrequests::{Continuation, Subrequests};
+use crate::pipeline::subrequests::{Continuation, ReferringWrite, Subrequests};
 use crate::request::{Body, Request};
-use alloc::boxed::Box;
-use base::{GroupId, RequestId, Time};
+
+use base::{GroupId, Time};
 use core::time::Duration;
 use model::{BadRequest, Shards};
 use service::sharding::{self, MissingReferences, ReferenceStep, References};
@@ -25,11 +25,12 @@ impl ReferenceResolver {
     pub(super) fn missing(
         &self,
         spread: &Shards,
-        shard: (usize, GroupId),
+        shard: usize,
+        group: GroupId,
         request: &Request,
     ) -> Option<MissingReferences> {
         let Body::Write(command) = &request.body else { return None };
-        self.known.missing(spread, shard, command)
+        self.known.missing(spread, shard, group, command)
     }
 
     /// Continues a waiting write: the other shard has answered, or the write's shard has stored the reference.
@@ -37,24 +38,20 @@ impl ReferenceResolver {
         &mut self,
         host: &mut ReplicaHost,
         subrequests: &mut Subrequests,
-        id: RequestId,
-        request: Box<Request>,
-        mut missing: MissingReferences,
-        (served, response): (Option<Served>, Response),
+        mut write: ReferringWrite,
+        served: Option<Served>,
+        response: Response,
     ) {
+        let id = write.id;
         let Response::Service(response) = response else {
             return host.requests.complete(id, served, response);
         };
-        match missing.on_response(&mut self.known, response) {
-            ReferenceStep::Next => resolve_next(host, subrequests, id, request, missing),
+        match write.missing.on_response(&mut self.known, response) {
+            ReferenceStep::Next => resolve_next(host, subrequests, write),
             ReferenceStep::Write(command) => {
-                let group = request.group();
-                let write = step_of(&request, group, Body::Write(command));
-                subrequests.submit_to(
-                    group,
-                    write,
-                    Continuation::Reference { id, request, missing },
-                );
+                let group = write.request.group();
+                let step = step_of(&write.request, group, Body::Write(command));
+                subrequests.submit_to(group, step, Continuation::Reference(write));
             }
             ReferenceStep::Rejected(response) => {
                 host.requests.complete(id, served, Response::Service(response))
@@ -106,21 +103,20 @@ fn step_of(write: &Request, group: GroupId, body: Body) -> Request {
 pub(super) fn resolve_next(
     host: &mut ReplicaHost,
     subrequests: &mut Subrequests,
-    id: RequestId,
-    request: Box<Request>,
-    missing: MissingReferences,
+    write: ReferringWrite,
 ) {
-    let group = request.group();
-    let Some((shard, query)) = missing.next() else {
+    let id = write.id;
+    let group = write.request.group();
+    let Some((shard, query)) = write.missing.next() else {
         if host.requests.finish(id) {
-            subrequests.resume(id, request, Some(group));
+            subrequests.resume(id, write.request, Some(group));
         }
         return;
     };
     match host.metadata().and_then(|it| it.keyspaces().of_shard(group)?.group(shard)) {
         Some(other) => {
-            let read = step_of(&request, other, Body::Read(query.into()));
-            subrequests.submit_to(other, read, Continuation::Reference { id, request, missing });
+            let read = step_of(&write.request, other, Body::Read(query.into()));
+            subrequests.submit_to(other, read, Continuation::Reference(write));
         }
         None => host.requests.fail(id, BadRequest::NoSuchKeyspace),
     }

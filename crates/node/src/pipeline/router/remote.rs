@@ -1,11 +1,11 @@
 //! Forwards requests to nodes that hold their shard, and accepts the requests that other nodes forward.
 
-use super::parts::{PART_BYTES_MAX, PARTED_BYTES_MAX, Parts, PeerCall, Received};
+use super::parts::{PART_BYTES_MAX, PARTED_BYTES_MAX, Parts, Received};
 use crate::event::{Body, RequestError, Response, Served};
 use crate::host::ReplicaHost;
 use crate::host::leaders::RemoteLead;
 use crate::peer::duplicates::ReceivedCalls;
-use crate::peer::wire::{CallId, PartId, PeerMessage};
+use crate::peer::wire::{CallId, PartId, PeerCall, PeerMessage};
 use crate::pipeline::subrequests::{Continuation, Subrequests};
 use crate::replica::Replica;
 use crate::request::Request;
@@ -26,6 +26,15 @@ use model::{BadRequest, Unavailable, UnknownOutcome};
 /// A poll may take this many request timeouts. On a narrow link its response needs more than one, and a new poll would
 /// only queue the same changes behind it.
 const POLL_TIMEOUTS_MAX: u32 = 16;
+
+/// A request that another node has forwarded.
+pub(crate) struct IncomingCall {
+    pub(crate) call: PeerCall,
+    pub(crate) group: GroupId,
+    /// The process of this node for which the sender meant it.
+    pub(crate) process: u64,
+    pub(crate) body: Bytes,
+}
 
 /// The calls between this node and others that have no response yet.
 #[derive(Debug)]
@@ -177,7 +186,7 @@ impl RemoteCalls {
         if body.len() > FORWARDED_BYTES_MAX {
             return Err(BadRequest::TooLarge.into());
         }
-        host.requests.admit(now, (id, request), group, body.len())?;
+        host.requests.admit(now, id, request, group, body.len())?;
         let idempotent = is_idempotent(group, request);
         let call = RemoteCall {
             id,
@@ -216,8 +225,9 @@ impl RemoteCalls {
         for (call_id, call) in self.sent.iter_mut().filter(|(_, call)| call.to == Some(peer)) {
             // The peer executes a numbered write again, also if its refusal of the first copy is on the way.
             call.is_uncertain |= call.is_write && call.idempotent;
-            match self.parts.wanted((peer, *call_id)) {
-                Some(part) => request_part(host, (peer, *call_id), call.group, part),
+            let peer_call = PeerCall { peer, id: *call_id };
+            match self.parts.wanted(peer_call) {
+                Some(part) => request_part(host, peer_call, call.group, part),
                 None => call.send(host, peer, *call_id),
             }
         }
@@ -294,16 +304,18 @@ impl RemoteCalls {
         &mut self,
         host: &mut ReplicaHost,
         now: Time,
-        (from, call_id): PeerCall,
-        part: (PartId, bool),
+        peer_call: PeerCall,
+        part: PartId,
+        is_last: bool,
         body: &Bytes,
     ) -> Result<(), &'static str> {
+        let PeerCall { peer: from, id: call_id } = peer_call;
         let Some(call) = self.sent.get(&call_id).filter(|it| it.was_sent_to(from)) else {
             return Ok(());
         };
-        match self.parts.receive((from, call_id), part, body) {
+        match self.parts.receive(peer_call, part, is_last, body) {
             Received::Ignored => {}
-            Received::More(part) => request_part(host, (from, call_id), call.group, part),
+            Received::More(part) => request_part(host, peer_call, call.group, part),
             Received::Whole(body) => return self.on_response(host, now, from, call_id, body),
             Received::Dropped { is_alone } => {
                 host.requests.fail(call.id, no_room(call.is_write, is_alone));
@@ -326,8 +338,8 @@ impl RemoteCalls {
             return;
         }
         let message = self.parts.part(call, part);
-        let lost = || error_message(call.1, UnknownOutcome::OutcomeLost.into());
-        host.outgoing.send(host.factory.sender(group), call.0, message.unwrap_or_else(lost));
+        let lost = || error_message(call.id, UnknownOutcome::OutcomeLost.into());
+        host.outgoing.send(host.factory.sender(group), call.peer, message.unwrap_or_else(lost));
     }
 
     /// The link to a peer is down. Idempotent calls go to another node; the outcome of the others is unknown.
@@ -359,7 +371,7 @@ impl RemoteCalls {
             {
                 call.extensions -= 1;
                 host.requests.extend(now, call.id);
-                request_part(host, (to, *call_id), call.group, PartId::PROBE);
+                request_part(host, PeerCall { peer: to, id: *call_id }, call.group, PartId::PROBE);
             }
         }
     }
@@ -380,31 +392,30 @@ impl RemoteCalls {
         });
     }
 
-    /// Handles a call from another node, which meant it for `process`. Fails if it cannot be decoded.
+    /// Handles a call from another node. Fails if it cannot be decoded.
     pub(crate) fn on_call(
         &mut self,
         host: &mut ReplicaHost,
         subrequests: &mut Subrequests,
         now: Time,
-        (from, call_id): (NodeId, CallId),
-        (group, process): (GroupId, u64),
-        body: &Bytes,
+        incoming: IncomingCall,
     ) -> Result<(), &'static str> {
+        let IncomingCall { call, group, process, body } = incoming;
         let mut request =
-            decode_request(body, now).map_err(|_| "remote request cannot be decoded")?;
+            decode_request(&body, now).map_err(|_| "remote request cannot be decoded")?;
         let is_write = matches!(request.body, Body::Write(_));
-        if self.executing.insert((from, call_id), is_write).is_some() {
+        if self.executing.insert(call, is_write).is_some() {
             base::sometimes!(RemoteRequestTwice);
             return Ok(());
         }
         let meant = base::mutant!(RequestToOldProcessExecuted, process == self.last.process, true);
-        if !(is_idempotent(group, &request) || meant && self.taken.take(from, call_id)) {
+        if !(is_idempotent(group, &request) || meant && self.taken.take(call.peer, call.id)) {
             // It was answered before, or an earlier process may have executed it.
             let unknown = Response::Error(RequestError::Unknown(UnknownOutcome::OutcomeLost));
-            self.respond(host, now, (from, call_id), group, (None, unknown));
+            self.respond(host, now, call, group, None, unknown);
             return Ok(());
         }
-        let id = subrequests.register(Continuation::Peer { to: from, group, call_id });
+        let id = subrequests.register(Continuation::Peer { call, group });
         // A call is never forwarded twice: its sender chooses the next node.
         if takes(host, now, group, &request) {
             // The sender has shown nothing since it started, and does not know what it has shown before. Like a
@@ -429,32 +440,33 @@ impl RemoteCalls {
         now: Time,
         call: PeerCall,
         group: GroupId,
-        (served, response): (Option<&Served>, Response),
+        served: Option<&Served>,
+        response: Response,
     ) {
         let is_write = self.executing.remove(&call) == Some(true);
         let bytes = if let Response::Service(it) = &response { it.bytes() as usize } else { 0 };
         if !self.parts.has_room(bytes, is_write) {
-            let message = error_message(call.1, no_room(is_write, bytes > PARTED_BYTES_MAX));
-            return host.outgoing.send(host.factory.sender(group), call.0, message);
+            let message = error_message(call.id, no_room(is_write, bytes > PARTED_BYTES_MAX));
+            return host.outgoing.send(host.factory.sender(group), call.peer, message);
         }
         let body = encode_response(served, &response);
         let timeouts = if matches!(response, Response::Changes(_)) { POLL_TIMEOUTS_MAX } else { 1 };
         let snapshot = if let Response::Snapshot(it) = response { Some(it) } else { None };
         let message = if body.len() <= PART_BYTES_MAX && snapshot.is_none() {
-            PeerMessage::RemoteResponse { call_id: call.1, body }
+            PeerMessage::RemoteResponse { call_id: call.id, body }
         } else {
             let why = no_room(is_write, body.len() > PARTED_BYTES_MAX);
-            let transfer = (host.prng.next(), now + host.requests.timeout() * timeouts);
-            let first = self.parts.send(call, transfer, body, snapshot);
-            first.unwrap_or_else(|| error_message(call.1, why))
+            let deadline = now + host.requests.timeout() * timeouts;
+            let first = self.parts.send(call, host.prng.next(), deadline, body, snapshot);
+            first.unwrap_or_else(|| error_message(call.id, why))
         };
-        host.outgoing.send(host.factory.sender(group), call.0, message);
+        host.outgoing.send(host.factory.sender(group), call.peer, message);
     }
 }
 
-fn request_part(host: &mut ReplicaHost, (to, call_id): PeerCall, group: GroupId, part: PartId) {
-    let message = PeerMessage::ResponsePartRequest { call_id, part };
-    host.outgoing.send(host.factory.sender(group), to, message);
+fn request_part(host: &mut ReplicaHost, call: PeerCall, group: GroupId, part: PartId) {
+    let message = PeerMessage::ResponsePartRequest { call_id: call.id, part };
+    host.outgoing.send(host.factory.sender(group), call.peer, message);
 }
 
 fn error_message(call_id: CallId, why: RequestError) -> PeerMessage {

@@ -281,7 +281,7 @@ fn record_of(write: Write) -> (RecordKind, Bytes) {
             SlotRecord { index, ballot, accepted, entry_kind, log_time, committed, body }.record()
         }
         Write::Again { first, last, accepted, committed } => {
-            (slot::again((first, last), accepted, committed), Bytes::new())
+            (slot::again(first, last, accepted, committed), Bytes::new())
         }
         Write::Vote { ballot, body } => (RecordKind::Vote { ballot }, body),
         Write::Cut { from } => (RecordKind::Cut { index: from }, Bytes::new()),

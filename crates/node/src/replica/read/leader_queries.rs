@@ -35,7 +35,8 @@ impl LeaderQueries {
     /// Notes a query that is sent to the leader; its answer has this id.
     pub(crate) fn send(
         &mut self,
-        (id, auth_revision): (RequestId, u64),
+        id: RequestId,
+        auth_revision: u64,
         query: Query,
         to: NodeId,
     ) -> CallId {

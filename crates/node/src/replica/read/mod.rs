@@ -323,7 +323,7 @@ impl ReadPath {
                 self.serve_as_leader(turn, log, state, ReadOrigin::Client(id), &query)
             ),
             Some(leader) => {
-                let call_id = self.leader_queries.send((id, auth_revision), query.clone(), leader);
+                let call_id = self.leader_queries.send(id, auth_revision, query.clone(), leader);
                 let query = Box::new(query);
                 log.send(turn, leader, PeerMessage::LeaderQuery { call_id, auth_revision, query });
             }
@@ -365,7 +365,7 @@ impl ReadPath {
     ) {
         match (self.leader_queries.on_response(call_id), status) {
             (Some((id, query)), Some(status)) => {
-                self.complete(turn, log, state, (id, &query), status)
+                self.complete(turn, log, state, id, &query, status)
             }
             (Some((id, query)), None) => self.leader_queries.park(id, query),
             (None, _) => {}
@@ -386,7 +386,7 @@ impl ReadPath {
         };
         match (state.sessions.answer(request, table, turn.group_time), origin) {
             (SessionOutcome::Status(status), ReadOrigin::Client(id)) => {
-                self.complete(turn, log, state, (id, query), status)
+                self.complete(turn, log, state, id, query, status)
             }
             (SessionOutcome::Status(status), ReadOrigin::Peer(from, call_id, _)) => {
                 log.send(turn, from, PeerMessage::LeaderResponse { call_id, status: Some(status) });
@@ -420,7 +420,8 @@ impl ReadPath {
         turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
         state: &AppliedState,
-        (id, query): (RequestId, &Query),
+        id: RequestId,
+        query: &Query,
         status: SessionStatus,
     ) {
         match query.with_session(status, state.machine.revision()) {

@@ -172,7 +172,8 @@ impl Watches {
     pub(crate) fn add_poll(
         &mut self,
         now: Time,
-        (id, poll): (RequestId, Poll),
+        id: RequestId,
+        poll: Poll,
         state: &State,
     ) -> Option<Answer> {
         self.on_changed(state);
@@ -254,7 +255,7 @@ impl Watches {
         let history = &mut |_, filter: &Filter, from| {
             Some(state.changes(filter, from, WATCH_BATCH_REVISIONS_MAX))
         };
-        self.fill_from(now, history, (state.revision(), term), out)
+        self.fill_from(now, history, state.revision(), term, out)
     }
 
     /// The same with any history, whose newest revision is `revision`.
@@ -262,7 +263,8 @@ impl Watches {
         &mut self,
         now: Time,
         history: ReadHistory<'_>,
-        (revision, term): (Revision, u64),
+        revision: Revision,
+        term: u64,
         out: &mut Vec<Action>,
     ) -> Vec<WatchKey> {
         let budget = self.limiter.budget(now);
@@ -281,7 +283,7 @@ impl Watches {
                 history(cohort, filter, from)
             });
             match page {
-                Some(page) => self.on_page(cohort, page, (revision, term), &mut work, out),
+                Some(page) => self.on_page(cohort, page, revision, term, &mut work, out),
                 None => work -= 1,
             }
         }
@@ -296,7 +298,8 @@ impl Watches {
         &mut self,
         cohort: CohortId,
         page: HistoryPage,
-        (revision, term): (Revision, u64),
+        revision: Revision,
+        term: u64,
         work: &mut usize,
         out: &mut Vec<Action>,
     ) {
@@ -434,7 +437,7 @@ mod tests {
             Some(if from < oldest { Err(NotRetained { oldest }) } else { Ok(page) })
         };
         let mut out = Vec::new();
-        watches.fill_from(Time(1_000_000_000), history, (newest, 1), &mut out);
+        watches.fill_from(Time(1_000_000_000), history, newest, 1, &mut out);
         let event = |action| match action {
             Action::Watch { event, .. } => event,
             other => panic!("{other:?}"),

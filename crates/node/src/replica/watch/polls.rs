@@ -23,6 +23,14 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// The response to a poll; `None` sends the poll to another replica.
 pub(crate) type Answer = (RequestId, Option<PollResponse>);
 
+/// What decides how long a poll waits.
+#[derive(Clone, Copy)]
+pub(crate) struct PollConditions {
+    /// More entries can be expected. Otherwise a poll that the replica cannot answer does not wait.
+    pub(crate) is_fed: bool,
+    pub(crate) wait_max: Duration,
+}
+
 /// The nodes that follow the changes of one group.
 #[derive(Debug, Default)]
 pub(crate) struct Polls {
@@ -114,13 +122,12 @@ impl Polls {
         }
     }
 
-    /// Takes the polls that need not wait any longer, at the end of a turn. None waits longer than `wait_max`, and one
-    /// that the replica cannot answer does not wait unless more entries can be expected (`is_fed`).
+    /// Takes the polls that need not wait any longer, at the end of a turn.
     pub(crate) fn answer(
         &mut self,
         now: Time,
         state: Option<&State>,
-        (is_fed, wait_max): (bool, Duration),
+        PollConditions { is_fed, wait_max }: PollConditions,
     ) -> Vec<Answer> {
         let mut nodes = core::mem::take(&mut self.nodes);
         let mut answers = Vec::new();

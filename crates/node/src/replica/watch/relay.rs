@@ -317,15 +317,15 @@ impl Relay {
     /// Notifies as many watches as the turn's budget allows. Returns those that ended.
     pub(crate) fn fill(&mut self, now: Time, out: &mut Vec<Action>) -> Vec<WatchKey> {
         let Self { watches, behind, pages, .. } = self;
-        let position = (watches.feeds.seen, self.term);
+        let revision = watches.feeds.seen;
         for (cohort, page) in pages.drain(..) {
-            watches.on_page(cohort, page, position, &mut { WORK_PER_TURN }, out);
+            watches.on_page(cohort, page, revision, self.term, &mut { WORK_PER_TURN }, out);
         }
         let history = &mut |cohort, _: &Filter, _| {
             behind.push_back(cohort);
             None
         };
-        let ended = watches.fill_from(now, history, position, out);
+        let ended = watches.fill_from(now, history, revision, self.term, out);
         // Watches that open and close while no holder answers leave their cohorts here.
         if behind.len() > 2 * watches.open.len() {
             behind.retain(|cohort| watches.cohorts.cursor(*cohort).is_some());

@@ -8,7 +8,7 @@ use super::log::pending_changes::reason_to_reject;
 use super::state::AppliedState;
 use crate::event::{RequestError, Response};
 use crate::peer::duplicates::{Delivery, Duplicates};
-use crate::peer::wire::{CallId, NotProposed, PeerMessage};
+use crate::peer::wire::{CallId, NotProposed, PeerCall, PeerMessage};
 use crate::replica::turn::TurnContext;
 use crate::replica::write::numbered::Numbered;
 use crate::replica::write::pending::{WriteOrigin, WriteOutcome, Writes};
@@ -84,7 +84,7 @@ impl WritePath {
             Some(leader) => {
                 let ballot = log.lead.ballot;
                 let applied = machine.applied();
-                let call_id = self.pending.forward(owner, (leader, ballot), body.clone(), applied);
+                let call_id = self.pending.forward(owner, leader, ballot, body.clone(), applied);
                 log.send(turn, leader, PeerMessage::Forward { call_id, ballot, body });
             }
             None => self.pending.park(owner, body),
@@ -138,10 +138,11 @@ impl WritePath {
         turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
         machine: &GroupMachine,
-        (from, call_id): (NodeId, CallId),
+        call: PeerCall,
         ballot: Ballot,
         body: &Bytes,
     ) {
+        let PeerCall { peer: from, id: call_id } = call;
         let message = match self.duplicates.take(ballot, from, call_id) {
             Delivery::Before => return log.send(turn, from, self.duplicates.answer(from, call_id)),
             Delivery::Perhaps => PeerMessage::Forwarded { call_id, place: None },
@@ -184,7 +185,8 @@ impl WritePath {
         &mut self,
         log: &mut ReplicatedLog,
         applied: Index,
-        (from, call_id): (NodeId, CallId),
+        from: NodeId,
+        call_id: CallId,
         place: Option<(Index, Ballot)>,
     ) {
         self.outcomes.extend(self.pending.on_forwarded(from, call_id, place, applied, log.lead));
@@ -196,7 +198,8 @@ impl WritePath {
         &mut self,
         group_time: Time,
         log: &mut ReplicatedLog,
-        (from, call_id): (NodeId, CallId),
+        from: NodeId,
+        call_id: CallId,
         why: NotProposed,
     ) {
         let after = if log.leader() == Some(from) {
@@ -240,9 +243,9 @@ impl WritePath {
     }
 
     pub(super) fn on_timeout(&mut self, turn: &TurnContext<'_>, log: &ReplicatedLog) {
-        let times = (turn.group_time, turn.group_time + log.unknown_timeout());
+        let again = turn.group_time + log.unknown_timeout();
         let is_heard = |node| turn.connectivity.hears(turn.now, node);
-        self.pending.on_timeout(times, is_heard, &mut self.outcomes);
+        self.pending.on_timeout(turn.group_time, again, is_heard, &mut self.outcomes);
     }
 
     /// Writes the next command that the node itself needs in the log. Only one is in flight at a time.
@@ -292,7 +295,8 @@ impl WritePath {
         turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
         state: &AppliedState,
-        (id, index): (RequestId, Index),
+        id: RequestId,
+        index: Index,
         response: Response,
     ) {
         if self.wait_for_sweep.remove(&id) && !state.is_swept() {

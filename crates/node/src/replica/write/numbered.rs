@@ -7,7 +7,7 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use base::{Ballot, Index};
 use consensus::entry::Entry;
-use model::ClientId;
+use model::{ClientId, WriteNumber};
 
 /// The newest numbered write of each client in the part of the log that is not applied.
 #[derive(Debug, Default)]
@@ -33,11 +33,11 @@ impl Numbered {
     /// `number` extracts an entry's client and sequence number.
     pub(crate) fn find<'a>(
         &mut self,
-        (client, sequence): (ClientId, u64),
+        WriteNumber { client, sequence }: WriteNumber,
         led: Ballot,
         applied: Index,
         entry: impl Fn(Index) -> Option<&'a Entry>,
-        number: impl Fn(&Entry) -> Option<(ClientId, u64)>,
+        number: impl Fn(&Entry) -> Option<WriteNumber>,
     ) -> Option<(Index, Ballot)> {
         if self.led != led {
             // Another leader may have replaced what was read.
@@ -46,7 +46,7 @@ impl Numbered {
         self.forget(applied);
         while let Some(entry) = entry(self.read.next()) {
             self.read = entry.index;
-            if let Some((client, sequence)) = number(entry) {
+            if let Some(WriteNumber { client, sequence }) = number(entry) {
                 let index = entry.index;
                 let ballot = entry.ballot;
                 self.clients.insert(client, InLog { sequence, index, ballot });
@@ -92,21 +92,20 @@ mod tests {
 
     fn find(
         numbered: &mut Numbered,
-        (id, sequence): (u64, u64),
+        id: u64,
+        sequence: u64,
         led: Ballot,
         applied: u64,
         log: &[Entry],
     ) -> Option<u64> {
+        let number = |id, sequence| WriteNumber { client: ClientId { user: 0, id }, sequence };
         let at = |index| log.iter().find(|entry| entry.index == index);
         let read = |entry: &Entry| match &entry.body[..] {
             [0, _] => None,
-            [id, sequence] => {
-                Some((ClientId { user: 0, id: u64::from(*id) }, u64::from(*sequence)))
-            }
+            [id, sequence] => Some(number(u64::from(*id), u64::from(*sequence))),
             _ => None,
         };
-        let found =
-            numbered.find((ClientId { user: 0, id }, sequence), led, Index(applied), at, read);
+        let found = numbered.find(number(id, sequence), led, Index(applied), at, read);
         found.map(|(index, ballot)| {
             assert_eq!(ballot, BEFORE);
             index.0
@@ -117,21 +116,21 @@ mod tests {
     fn a_write_is_found_until_it_is_applied() {
         let mut numbered = Numbered::default();
         let log = log(&[(7, 1), (0, 0), (8, 1), (7, 2)]);
-        assert_eq!(find(&mut numbered, (7, 1), LED, 0, &log[..3]), Some(1));
-        assert_eq!(find(&mut numbered, (7, 2), LED, 0, &log[..3]), None);
-        assert_eq!(find(&mut numbered, (7, 2), LED, 1, &log), Some(4));
-        assert_eq!(find(&mut numbered, (8, 1), LED, 2, &log), Some(3));
-        assert_eq!(find(&mut numbered, (8, 1), LED, 3, &log), None);
-        assert_eq!(find(&mut numbered, (7, 2), LED, 4, &log), None);
+        assert_eq!(find(&mut numbered, 7, 1, LED, 0, &log[..3]), Some(1));
+        assert_eq!(find(&mut numbered, 7, 2, LED, 0, &log[..3]), None);
+        assert_eq!(find(&mut numbered, 7, 2, LED, 1, &log), Some(4));
+        assert_eq!(find(&mut numbered, 8, 1, LED, 2, &log), Some(3));
+        assert_eq!(find(&mut numbered, 8, 1, LED, 3, &log), None);
+        assert_eq!(find(&mut numbered, 7, 2, LED, 4, &log), None);
         assert!(numbered.clients.is_empty() && numbered.order.is_empty());
     }
 
     #[test]
     fn the_log_is_scanned_again_under_a_new_ballot() {
         let mut numbered = Numbered::default();
-        assert_eq!(find(&mut numbered, (7, 1), BEFORE, 0, &log(&[(7, 1), (8, 1)])), Some(1));
+        assert_eq!(find(&mut numbered, 7, 1, BEFORE, 0, &log(&[(7, 1), (8, 1)])), Some(1));
         let replaced = log(&[(8, 1), (7, 2)]);
-        assert_eq!(find(&mut numbered, (7, 1), LED, 0, &replaced), None);
-        assert_eq!(find(&mut numbered, (8, 1), LED, 0, &replaced), Some(1));
+        assert_eq!(find(&mut numbered, 7, 1, LED, 0, &replaced), None);
+        assert_eq!(find(&mut numbered, 8, 1, LED, 0, &replaced), Some(1));
     }
 }

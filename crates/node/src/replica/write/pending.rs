@@ -119,7 +119,8 @@ impl Writes {
     pub(crate) fn forward(
         &mut self,
         owner: WriteOrigin,
-        (to, ballot): (NodeId, Ballot),
+        to: NodeId,
+        ballot: Ballot,
         body: Bytes,
         since: Index,
     ) -> CallId {
@@ -347,7 +348,8 @@ impl Writes {
     /// still heard.
     pub(crate) fn on_timeout(
         &mut self,
-        (group_time, again): (Time, Time),
+        group_time: Time,
+        again: Time,
         heard: impl Fn(NodeId) -> bool,
         outcomes: &mut Vec<WriteOutcome>,
     ) {
@@ -429,9 +431,6 @@ mod tests {
     const BALLOT: Ballot = Ballot::new(3, LEADER);
     const CLIENT: WriteOrigin = WriteOrigin::Client(RequestId(7));
     /// The current time and the time of the next check.
-    const FOUR: (Time, Time) = (Time(4), Time(9));
-    const FIVE: (Time, Time) = (Time(5), Time(9));
-    const LATER: (Time, Time) = (Time(9), Time(13));
 
     fn applied(writes: &mut Writes, index: u64, ballot: Ballot) -> Vec<WriteOutcome> {
         let mut outcomes = Vec::new();
@@ -441,7 +440,6 @@ mod tests {
 
     const BODY: Bytes = Bytes::from_static(b"put");
     /// The leader and its successor.
-    const LED: (NodeId, Ballot) = (LEADER, BALLOT);
     const LEAD: Lead = Lead { ballot: BALLOT, leader: Some(LEADER) };
     const NEXT: Ballot = Ballot::new(4, NodeId(2));
 
@@ -471,7 +469,7 @@ mod tests {
         assert_eq!(applied(&mut writes, 5, NEXT), []);
         assert_eq!(writes.unpark(), [(CLIENT, BODY)]);
         // Likewise if the leader reports the position afterwards.
-        let id = writes.forward(CLIENT, LED, BODY, Index(5));
+        let id = writes.forward(CLIENT, LEADER, BALLOT, BODY, Index(5));
         assert_eq!(applied(&mut writes, 6, NEXT), []);
         let place = Some((Index(6), BALLOT));
         assert_eq!(writes.on_forwarded(LEADER, id, place, Index(6), LEAD), None);
@@ -481,7 +479,7 @@ mod tests {
     #[test]
     fn a_forwarded_write_completes_if_its_position_arrives_after_it_is_applied() {
         let mut writes = Writes::new(1);
-        let id = writes.forward(CLIENT, LED, BODY, Index(3));
+        let id = writes.forward(CLIENT, LEADER, BALLOT, BODY, Index(3));
         assert_eq!(applied(&mut writes, 4, BALLOT), []);
         let place = Some((Index(4), BALLOT));
         let outcome = writes.on_forwarded(LEADER, id, place, Index(4), LEAD);
@@ -508,8 +506,8 @@ mod tests {
     #[test]
     fn a_forwarded_write_missing_from_the_log_at_a_leader_change_is_retried() {
         let mut writes = Writes::new(1);
-        let id = writes.forward(CLIENT, LED, BODY, Index(3));
-        writes.forward(WriteOrigin::Housekeeping, LED, BODY, Index(3));
+        let id = writes.forward(CLIENT, LEADER, BALLOT, BODY, Index(3));
+        writes.forward(WriteOrigin::Housekeeping, LEADER, BALLOT, BODY, Index(3));
         let mut outcomes = Vec::new();
         writes.on_lost(LEADER, &mut outcomes);
         assert_eq!((outcomes, writes.deadline()), (Vec::new(), None), "it is not known yet");
@@ -538,7 +536,7 @@ mod tests {
         let outcomes =
             |base, bodies: &[&'static [u8]], end: fn(&mut Writes, &mut Vec<WriteOutcome>)| {
                 let mut writes = Writes::new(1);
-                let id = writes.forward(CLIENT, LED, BODY, Index(3));
+                let id = writes.forward(CLIENT, LEADER, BALLOT, BODY, Index(3));
                 assert_eq!(begin(&mut writes, base, bodies), []);
                 assert_eq!((writes.deadline(), writes.any_parked()), (Some(Time(5)), false));
                 let mut outcomes = Vec::new();
@@ -550,17 +548,27 @@ mod tests {
             };
         let same: &[&[u8]] = &[b"put", b""];
         assert_eq!(
-            outcomes(3, same, |writes, outcomes| writes.on_timeout(FOUR, |_| false, outcomes)),
+            outcomes(3, same, |writes, outcomes| writes.on_timeout(
+                Time(4),
+                Time(9),
+                |_| false,
+                outcomes
+            )),
             []
         );
         assert_eq!(
-            outcomes(3, same, |writes, outcomes| writes.on_timeout(FIVE, |_| false, outcomes)),
+            outcomes(3, same, |writes, outcomes| writes.on_timeout(
+                Time(5),
+                Time(9),
+                |_| false,
+                outcomes
+            )),
             lost
         );
         let forgotten: &[&[u8]] = &[b""];
         let late = outcomes(4, forgotten, |writes, outcomes| {
-            writes.on_timeout(FIVE, |node| node == LEADER, outcomes);
-            writes.on_timeout(LATER, |node| node == LEADER, outcomes);
+            writes.on_timeout(Time(5), Time(9), |node| node == LEADER, outcomes);
+            writes.on_timeout(Time(9), Time(13), |node| node == LEADER, outcomes);
             assert_eq!(writes.deadline(), Some(Time(13)));
         });
         assert_eq!(late, [], "its node is heard");
@@ -574,17 +582,17 @@ mod tests {
     #[test]
     fn a_not_leader_rejection_is_retried_after_a_delay_or_a_leader_change() {
         let mut writes = Writes::new(1);
-        let id = writes.forward(CLIENT, LED, BODY, Index(3));
+        let id = writes.forward(CLIENT, LEADER, BALLOT, BODY, Index(3));
         let why = NotProposed::NotLeader;
         assert_eq!(writes.on_not_proposed(NodeId(3), id, why, Time(5)), None, "was not asked");
         assert_eq!(writes.deadline(), None);
         assert_eq!(writes.on_not_proposed(LEADER, id, why, Time(5)), None);
         assert_eq!((writes.deadline(), writes.any_parked()), (Some(Time(5)), false));
         let mut outcomes = Vec::new();
-        writes.on_timeout((Time(5), Time(9)), |_| false, &mut outcomes);
+        writes.on_timeout(Time(5), Time(9), |_| false, &mut outcomes);
         assert_eq!((outcomes, writes.unpark()), (Vec::new(), VecDeque::from([(CLIENT, BODY)])));
 
-        let id = writes.forward(CLIENT, LED, BODY, Index(3));
+        let id = writes.forward(CLIENT, LEADER, BALLOT, BODY, Index(3));
         assert_eq!(writes.on_not_proposed(LEADER, id, why, Time(9)), None);
         writes.on_lead();
         assert_eq!(writes.unpark(), [(CLIENT, BODY)], "the next leader is asked at once");
@@ -597,7 +605,7 @@ mod tests {
             (NotProposed::Busy, RequestError::Unavailable(Unavailable::TooManyRequests)),
             (NotProposed::NoSpace, RequestError::Unavailable(Unavailable::NoSpace)),
         ] {
-            let id = writes.forward(CLIENT, LED, BODY, Index(3));
+            let id = writes.forward(CLIENT, LEADER, BALLOT, BODY, Index(3));
             let outcome = writes.on_not_proposed(LEADER, id, why, Time(5));
             assert_eq!(outcome, Some(WriteOutcome { owner: CLIENT, result: Err(rejected) }));
         }
@@ -609,9 +617,9 @@ mod tests {
         let mut writes = Writes::new(1);
         writes.park(CLIENT, Bytes::new());
         writes.place(WriteOrigin::Client(RequestId(8)), Index(1), BALLOT, BODY);
-        let id = writes.forward(WriteOrigin::Client(RequestId(9)), LED, BODY, Index(3));
+        let id = writes.forward(WriteOrigin::Client(RequestId(9)), LEADER, BALLOT, BODY, Index(3));
         assert_eq!(writes.on_not_proposed(LEADER, id, NotProposed::NotLeader, Time(5)), None);
-        writes.forward(WriteOrigin::Client(RequestId(10)), LED, BODY, Index(3));
+        writes.forward(WriteOrigin::Client(RequestId(10)), LEADER, BALLOT, BODY, Index(3));
         let requests: BTreeSet<RequestId> = (7..=10).map(RequestId).collect();
         assert_eq!(writes.forget(&requests), BTreeSet::from([RequestId(7), RequestId(9)]));
         assert!(!writes.any_parked());

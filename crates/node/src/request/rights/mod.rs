@@ -116,7 +116,8 @@ impl Rights {
     pub(crate) fn of_need(
         &mut self,
         users: &Users,
-        (caller, keyspace): (&Caller, KeyspaceId),
+        caller: &Caller,
+        keyspace: KeyspaceId,
         need: Need,
     ) -> Result<(), RequestError> {
         let granted = self.check(users, caller, keyspace, |check| check(need))?;
@@ -166,7 +167,8 @@ impl Rights {
         users: &Users,
         caller: &Caller,
         keyspace: KeyspaceId,
-        (keys, access): (&[Bytes], Access),
+        keys: &[Bytes],
+        access: Access,
     ) -> bool {
         let all = |need: &mut dyn FnMut(Need)| {
             keys.iter()

@@ -366,7 +366,7 @@ impl Cluster {
                 }
                 Action::Send { to, frame, class } => {
                     self.traffic.iter_mut().for_each(|all| all.push(frame.clone()));
-                    self.send((at, to, class), Event::Frame { from: me, frame });
+                    self.send(at, to, class, Event::Frame { from: me, frame });
                 }
                 Action::Connect { peer, connections } => self.connect(at, peer, connections),
                 Action::Respond { id, served, response } => {
@@ -416,7 +416,7 @@ impl Cluster {
         self.judge_rounds(at);
     }
 
-    fn send(&mut self, (at, to, class): (usize, NodeId, Class), frame: Event) {
+    fn send(&mut self, at: usize, to: NodeId, class: Class, frame: Event) {
         let unknown = !self.peers[at].contains(&to);
         let cut = |it: &usize| unknown || self.cut == Some(*it) || self.cut == Some(at);
         let Some(other) = self.position(to).filter(|it| !cut(it)) else { return };

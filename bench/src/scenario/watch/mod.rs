@@ -3,6 +3,8 @@
 //! Open-loop puts run alone and then with the watchers, which connect first to the leader and then to a follower. The
 //! watchers run in a low-priority process. They cannot keep up; the question is whether anything worse happens.
 
+pub(crate) mod relay;
+
 use crate::harness::cluster::{Cluster, Node, System, memory, peak_memory};
 use crate::harness::results::{CPU, P50, P99};
 use crate::harness::setup::Setup;

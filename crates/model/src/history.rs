@@ -99,7 +99,8 @@ impl<C: Change> History<C> {
                 next = change.revision();
                 break;
             }
-            (visited, last) = (visited + 1, Some(change.revision()));
+            visited = visited + 1;
+            last = Some(change.revision());
             if wants(change) {
                 bytes += change.bytes();
                 events.push(change.clone());

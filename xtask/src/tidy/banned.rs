@@ -1,6 +1,7 @@
-//! Rejects the names and features that neither the compiler nor clippy can ban crate by crate.
+//! Rejects the names, patterns and features that neither the compiler nor clippy can ban crate by crate.
 
 use super::metadata::Package;
+use super::tokens::Token;
 use super::tree::RepoTree;
 use super::{Diagnostic, IMPURE_CRATES};
 
@@ -31,8 +32,38 @@ pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
             };
             report(token.line, format!("`{}` is banned here: {reason}", token.text));
         }
+        for (at, token) in file.code.tokens.iter().enumerate() {
+            if let Some(remedy) = file.code.tokens.get(at..).and_then(packed_tuple) {
+                report(token.line, remedy.into());
+            }
+        }
     }
     found
+}
+
+/// The remedy if these tokens begin with a tuple that is only made to be taken apart.
+fn packed_tuple(tokens: &[Token]) -> Option<&'static str> {
+    let (first, rest) = tokens.split_first()?;
+    let (separator, rest) = skip_group(rest)?.split_first()?;
+    let next = skip_group(rest)?.first()?;
+    match [first, separator, next].map(|it| it.text.as_str()) {
+        ["let", "=", ";"] => Some("bind one value in a statement"),
+        ["(" | ",", ":", "," | ")"] => {
+            Some("take a named struct or several parameters, not a tuple")
+        }
+        _ => None,
+    }
+}
+
+/// What follows the parentheses with which these tokens begin.
+fn skip_group(tokens: &[Token]) -> Option<&[Token]> {
+    tokens.first().filter(|it| it.text == "(")?;
+    let mut depth = 0;
+    let end = tokens.iter().position(|token| {
+        depth += i32::from(token.text == "(") - i32::from(token.text == ")");
+        depth == 0
+    });
+    tokens.get(end? + 1..)
 }
 
 /// No manifest may compile the deliberate bugs in.
@@ -59,6 +90,10 @@ mod tests {
             ("crates/server/src/a.rs", "fn a() { println!() }", 1),
             ("interop/rust/src/lib.rs", "use std::fs;", 0),
             ("xtask/src/a.rs", "fn a() { println!() }", 0),
+            ("xtask/src/a.rs", "fn a() { let (b, c) = (d(), e); }", 1),
+            ("xtask/src/a.rs", "fn a() { let (b, c) = (d).split(); }", 0),
+            ("xtask/src/a.rs", "fn a(b: B, (c, d): (C, D)) {}", 1),
+            ("xtask/src/a.rs", "fn a(b: (C, D)) { e(|(f, g): (F, G)| f) }", 0),
         ] {
             assert_eq!(check(&tree(&[(path, text)])).len(), count, "{path}: {text}");
         }

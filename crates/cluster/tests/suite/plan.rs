@@ -132,7 +132,8 @@ fn a_plan_copies_as_few_replicas_as_an_exhaustive_search() {
         for _ in 0..3 {
             let mut nodes = equal(nodes);
             for node in &mut nodes {
-                (node.weight, node.domain) = (prng.between(1, 3) as u32, prng.below(4) as u32);
+                node.weight = prng.between(1, 3) as u32;
+                node.domain = prng.below(4) as u32;
             }
             let one = plan(&nodes, &new(shards), 3).unwrap();
             check(&nodes, &new(shards), 3, &one);

@@ -52,7 +52,8 @@ impl ElectionBackoff {
 
     /// The write of a promise has started.
     pub(crate) const fn on_written(&mut self, now: Time) {
-        (self.written, self.is_promise_large) = (Some(now), false);
+        self.written = Some(now);
+        self.is_promise_large = false;
     }
 
     /// Called when the promise is durable. Returns extra time for the peers' writes, estimated from this one.
@@ -68,7 +69,10 @@ impl ElectionBackoff {
 
     /// A leader is known. The election is over, so a vote that is still being written no longer extends it.
     pub(crate) const fn on_leader(&mut self) {
-        (self.failures, self.written, self.grace, self.refusals) = (0, None, None, 0);
+        self.failures = 0;
+        self.written = None;
+        self.grace = None;
+        self.refusals = 0;
     }
 
     /// Counts the refusal of a candidate that lacks much of this log. Returns false if there were too many: this

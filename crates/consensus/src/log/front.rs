@@ -92,7 +92,8 @@ impl Log {
         } else {
             self.reset_to(place, log_time, members);
         }
-        (self.commit, self.unreported_commit) = (place.index, None);
+        self.commit = place.index;
+        self.unreported_commit = None;
         self.write_restore(keep, out)
     }
 
@@ -106,7 +107,8 @@ impl Log {
     ) -> Lsn {
         invariant!(I136, place.index > self.commit, "{place:?}, committed up to {}", self.commit);
         self.reset_to(place, log_time, members);
-        (self.commit, self.unreported_commit) = (place.index, None);
+        self.commit = place.index;
+        self.unreported_commit = None;
         self.write_restore(true, out)
     }
 
@@ -142,7 +144,8 @@ impl Log {
         {
             self.runs.insert(0, (front.index, front.ballot));
         }
-        (self.base, self.base_log_time) = (place, log_time);
+        self.base = place;
+        self.base_log_time = log_time;
         self.refresh_last();
     }
 
@@ -152,9 +155,11 @@ impl Log {
         self.entries.clear();
         self.runs.clear();
         self.writes.clear();
-        (self.uncommitted_bytes, self.held_bytes) = (0, 0);
+        self.uncommitted_bytes = 0;
+        self.held_bytes = 0;
         self.durable = self.durable.min(place.index);
-        (self.base, self.base_log_time) = (place, log_time);
+        self.base = place;
+        self.base_log_time = log_time;
         self.refresh_last();
     }
 }

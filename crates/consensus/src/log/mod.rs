@@ -302,7 +302,8 @@ impl Log {
     fn refresh_last(&mut self) {
         let end = self.entries.back().map(|entry| (entry.index, entry.log_time));
         let (index, log_time) = end.unwrap_or((self.base.index, self.base_log_time));
-        (self.last, self.log_time) = (self.place(index).unwrap_or(self.base), log_time);
+        self.last = self.place(index).unwrap_or(self.base);
+        self.log_time = log_time;
     }
 
     /// Every write up to `lsn` is durable.

@@ -86,7 +86,8 @@ impl SlotWindow {
     pub(super) fn accept_again(&mut self, index: Index, accepted: Ballot, lsn: Lsn) {
         let slot = self.offset(index).and_then(|offset| self.slots.get_mut(offset)?.as_mut());
         if let Some(slot) = slot {
-            (slot.accepted, slot.lsn) = (accepted, lsn);
+            slot.accepted = accepted;
+            slot.lsn = lsn;
         }
     }
 

@@ -131,8 +131,10 @@ impl Core {
     /// write would delay the vote that is about to be requested.
     pub(super) fn observe_term(&mut self, term: u64) {
         invariant!(I11, term > self.state.term, "{term} after {}", self.state.term);
-        (self.state.term, self.state.vote, self.state.led, self.promise_unwritten) =
-            (term, None, None, true);
+        self.state.term = term;
+        self.state.vote = None;
+        self.state.led = None;
+        self.promise_unwritten = true;
     }
 
     /// Writes down the term and the vote in it (Raft, figure 2: persistent state).
@@ -153,7 +155,9 @@ impl Core {
                 "two votes in {term}"
             );
         }
-        (self.state.term, self.state.vote, self.promise_unwritten) = (term, vote, false);
+        self.state.term = term;
+        self.state.vote = vote;
+        self.promise_unwritten = false;
         let vote = mutant!(VoteNotWritten, vote, None);
         let ballot = Ballot::new(term, vote.unwrap_or_default());
         self.promise_lsn = out.write(Write::Vote { ballot, body: vote_body(term, vote).into() });

@@ -115,7 +115,8 @@ pub(crate) trait Elect: Roles {
         match role {
             RoleView::Follower(follower) if gone || !up && follower.leader == Some(peer) => {
                 let soon = now + core.succession_delay(peer);
-                (follower.leader, follower.heard) = (None, None);
+                follower.leader = None;
+                follower.heard = None;
                 follower.deadline = follower.deadline.map(|deadline| deadline.min(soon));
                 follower.reads.refuse(None, out);
             }

@@ -74,7 +74,8 @@ pub(crate) trait Replica: Elect + Replicate + Restore {
         }
         let lead = Lead { ballot: self.core().state.ballot(), leader: self.serving() };
         if lead != self.core().lead {
-            (self.core_mut().lead, out.lead) = (lead, Some(lead));
+            self.core_mut().lead = lead;
+            out.lead = Some(lead);
         }
     }
 
@@ -135,7 +136,8 @@ pub(crate) trait Replica: Elect + Replicate + Restore {
             RoleView::Candidate(_) => {}
             RoleView::Leader(leader) => leader.timeless(now),
         }
-        (core.prng, core.backoff) = (Prng::new(seed), ElectionBackoff::default());
+        core.prng = Prng::new(seed);
+        core.backoff = ElectionBackoff::default();
         let zero = core::mem::take(&mut core.durable);
         core.promise_lsn = Lsn(core.promise_lsn.0.saturating_sub(zero.0));
         core.log.count_from(zero);

@@ -51,7 +51,8 @@ pub(crate) fn check_contiguous(stable: &Stable, round: u64) -> Result<(), OpenEr
         if !dense || entry.ballot < before.ballot || entry.log_time < log_time {
             return Err(OpenError::Entry(entry.index));
         }
-        (before, log_time) = (Place { ballot: entry.ballot, index: entry.index }, entry.log_time);
+        before = Place { ballot: entry.ballot, index: entry.index };
+        log_time = entry.log_time;
     }
     if before.ballot.round > round { Err(OpenError::Amnesia) } else { Ok(()) }
 }

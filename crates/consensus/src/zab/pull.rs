@@ -120,7 +120,8 @@ impl Zab {
             return out.drop_message(why);
         }
         sometimes!(HistoryPulled);
-        (goal.last, candidate.deadline) = (last, until);
+        goal.last = last;
+        candidate.deadline = until;
         let end = entries.last().map_or(prev, |it| Place { ballot: it.ballot, index: it.index });
         if end == prev && end != last {
             return out.drop_message("a history that does not go on");

@@ -500,7 +500,8 @@ impl Run {
     /// No more faults: within a bounded time everyone has everything.
     fn repair(&mut self) {
         self.check_matching();
-        (self.faults, self.cut) = (false, None);
+        self.faults = false;
+        self.cut = None;
         for id in 1..=self.world.nodes.len() as u64 {
             self.restart(id);
         }

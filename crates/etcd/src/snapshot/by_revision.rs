@@ -52,7 +52,8 @@ impl ByRevision {
             }
         }
         batch.sort_unstable_by_key(|it| core::cmp::Reverse(it.0));
-        (self.batch, self.is_last_batch) = (batch, end.is_none());
+        self.batch = batch;
+        self.is_last_batch = end.is_none();
     }
 }
 
@@ -102,7 +103,8 @@ impl Data {
             let mut lease = kv.lease;
             if lease != 0 && !deleted && kept.peek().is_none_or(|(next, _)| next.kv.key != kv.key) {
                 if !leases.holds(lease) {
-                    (lease, orphans) = (0, orphans + 1);
+                    lease = 0;
+                    orphans = orphans + 1;
                 }
                 leases.move_key(&kv.key, 0, lease);
             }
@@ -150,7 +152,8 @@ fn sub_revisions(
     for (version, slot) in versions.iter().zip(&mut all) {
         if slot.is_some() && version.kv.modified >= compacted {
             if version.kv.modified != revision {
-                (revision, count) = (version.kv.modified, 0);
+                revision = version.kv.modified;
+                count = 0;
             }
             *slot = Some(count);
             count += 1;

@@ -69,7 +69,8 @@ impl ValueWriter {
             && small_chunks <= SMALL_VALUES_KEPT_MAX;
         if keeps {
             base::sometimes!(ValuesKept);
-            (self.garbage_bytes, self.small_chunks) = (garbage_bytes, small_chunks);
+            self.garbage_bytes = garbage_bytes;
+            self.small_chunks = small_chunks;
             self.stored.extend(needed);
         }
         keeps

@@ -301,7 +301,9 @@ impl Store {
         self.history.insert(RevisionRecord { revision, changes: Vec::new().into() });
         self.sampled.begin_at(revision, sums);
         self.floor = CompactedSums { live, live_bytes, written_before: written, written_bytes };
-        (self.revision, self.newest, self.compacted) = (revision, revision, Some(revision));
+        self.revision = revision;
+        self.newest = revision;
+        self.compacted = Some(revision);
         self.sweep.restart_revision();
     }
 

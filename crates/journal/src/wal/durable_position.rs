@@ -70,7 +70,8 @@ impl DurablePosition {
     pub(crate) fn write(&mut self, options: &Options) -> DiskOp {
         let [first, second] = OFFSETS;
         let offset = if self.second { second } else { first } as u64;
-        (self.stored, self.second) = (self.stored.max(self.wanted), !self.second);
+        self.stored = self.stored.max(self.wanted);
+        self.second = !self.second;
         let parts = vec![encode(options, self.stored).into()];
         DiskOp::Write { file: file_name(options.lane), offset, parts }
     }

@@ -158,7 +158,9 @@ impl Maintenance {
     pub(crate) fn roll_back(&mut self) {
         match self.task.take() {
             Some(MaintenanceTask::Prepare { next, spare, .. }) => {
-                (self.next, self.spare, self.disk_full) = (next, spare, true);
+                self.next = next;
+                self.spare = spare;
+                self.disk_full = true;
             }
             Some(MaintenanceTask::Raise(_)) => {}
             Some(MaintenanceTask::Remove | MaintenanceTask::Position) | None => {

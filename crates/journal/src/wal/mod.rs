@@ -380,7 +380,8 @@ impl Wal {
         // A batch without data shows that writes have paused.
         let has_paused = batch.last_data.is_none();
         if is_first || has_paused || now.since(self.position_moved) >= POSITION_INTERVAL {
-            (self.maintenance.position.wanted, self.position_moved) = (watermark.last_data, now);
+            self.maintenance.position.wanted = watermark.last_data;
+            self.position_moved = now;
         }
     }
 

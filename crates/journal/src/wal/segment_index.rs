@@ -174,7 +174,8 @@ impl SegmentIndex {
             |live: &LiveSegment| RetiredSegment { number: live.head.number, size: live.head.size };
         let gone = self.segments.iter().filter(below).map(retired).collect();
         self.segments.retain(|live| live.head.number >= log_start.number);
-        (self.log_start, self.settled) = (log_start, false);
+        self.log_start = log_start;
+        self.settled = false;
         self.forget_deleted();
         gone
     }

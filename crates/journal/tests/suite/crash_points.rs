@@ -243,7 +243,8 @@ impl Life {
     }
 
     fn restart(&mut self) {
-        (self.fore, self.flying) = (None, None);
+        self.fore = None;
+        self.flying = None;
         self.back.clear();
         let found = recover(&mut self.recorder, &options(true), &BTreeMap::new()).unwrap();
         self.wal = found.wal;

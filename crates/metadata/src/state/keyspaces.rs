@@ -133,8 +133,10 @@ impl Keyspaces {
         }
         let mut keyspace = keyspace;
         for shard in &mut keyspace.shards {
-            (shard.group, shard.made) = (self.next, index);
-            (shard.assigned, shard.settled) = (index, index);
+            shard.group = self.next;
+            shard.made = index;
+            shard.assigned = index;
+            shard.settled = index;
             shard.hold(index);
             self.next = self.next.next();
         }
@@ -167,7 +169,8 @@ impl Keyspaces {
             self.shard_mut(group).filter(|it| fit && has_room(it) && keeps_enough(it))
         {
             if shard.nodes != nodes {
-                (shard.moving, shard.assigned) = (true, index);
+                shard.moving = true;
+                shard.assigned = index;
                 shard.nodes = nodes.to_vec();
             }
             shard.leader = leader;
@@ -224,7 +227,8 @@ impl Keyspaces {
         if let Some(shard) = self.shard_mut(group)
             && base::mutant!(StaleReportEndsMove, shard.assigned == assigned, true)
         {
-            (shard.moving, shard.settled) = (false, index);
+            shard.moving = false;
+            shard.settled = index;
             let nodes = &shard.nodes;
             shard.holders.retain(|holder| nodes.contains(&holder.node));
         }
@@ -267,9 +271,12 @@ impl Keyspaces {
         self.drained.clear();
         self.tombstones = Tombstones::default();
         for shard in self.all.values_mut().flat_map(|keyspace| &mut keyspace.shards) {
-            (shard.nodes, shard.leader) = (Vec::from([node]), node);
+            shard.nodes = Vec::from([node]);
+            shard.leader = node;
             shard.holders = Vec::from([Holder { node, since: index }]);
-            (shard.assigned, shard.settled, shard.moving) = (index, index, false);
+            shard.assigned = index;
+            shard.settled = index;
+            shard.moving = false;
         }
     }
 

@@ -128,7 +128,8 @@ impl Metadata {
 
     fn set_role(&mut self, index: Index, node: NodeId, role: Role) {
         if let Some(member) = self.members.get_mut(&node) {
-            (member.role, self.roles_changed) = (role, index);
+            member.role = role;
+            self.roles_changed = index;
         }
     }
 

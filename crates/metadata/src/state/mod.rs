@@ -207,7 +207,8 @@ impl Metadata {
             }
             Change::Describe { node, name, site } => {
                 let member = self.members.get_mut(&node)?;
-                (member.name, member.site) = (name, site);
+                member.name = name;
+                member.site = site;
                 return None;
             }
             Change::Vote { from, to, after } => {

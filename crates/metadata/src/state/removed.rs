@@ -28,7 +28,8 @@ impl Keyspaces {
         self.tombstones.on_cleared(node, Index(u64::MAX));
         for shard in self.all.values_mut().flat_map(|keyspace| &mut keyspace.shards) {
             if shard.since(node).is_some() {
-                (shard.moving, shard.assigned) = (true, index);
+                shard.moving = true;
+                shard.assigned = index;
                 shard.nodes.retain(|it| *it != node);
             }
             if shard.leader == node {

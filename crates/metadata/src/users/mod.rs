@@ -417,7 +417,8 @@ impl Users {
         }
         let root = self.users.get(ROOT).ok_or(UsersError::NoRoot)?;
         root.roles.contains(ROOT).then_some(()).ok_or(UsersError::RootWithoutRole)?;
-        (self.enabled, self.secret) = (true, secret);
+        self.enabled = true;
+        self.secret = secret;
         Ok(Effect::Revokes)
     }
 

@@ -112,7 +112,8 @@ impl<T: Item> Tree<T> {
     }
 
     /// The weight of the items between the bounds; zero if they are crossed.
-    pub fn weight_of(&self, (from, to): (Bound<&T::Key>, Bound<&T::Key>)) -> u64 {
+    pub fn weight_of(&self, range: (Bound<&T::Key>, Bound<&T::Key>)) -> u64 {
+        let (from, to) = range;
         let start = match from {
             Bound::Unbounded => 0,
             Bound::Included(key) => self.root.weight_before(key, false),

@@ -144,7 +144,8 @@ impl StoredCheckpoints {
 
     /// Records a fetched checkpoint. Older ones are useless, because the log between them and it is missing.
     pub(crate) fn on_installed(&mut self, kept: StoredCheckpoint) {
-        (self.newest, self.older) = (Some(kept), None);
+        self.newest = Some(kept);
+        self.older = None;
         self.damaged.clear();
         self.lacks_fallback = true;
         self.since = 0;

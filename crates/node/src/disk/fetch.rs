@@ -201,7 +201,8 @@ impl Fetch {
             return None;
         }
         if let Some(next) = self.next_of_stage() {
-            (self.since, self.checks) = (now, 0);
+            self.since = now;
+            self.checks = 0;
             return Some(next);
         }
         let due = self.deadline(patience).is_some_and(|due| due <= now);

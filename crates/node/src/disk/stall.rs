@@ -95,7 +95,8 @@ impl Stall {
         if !(late && was_late) || self.since.is_some() {
             return None;
         }
-        (self.since, self.last) = (self.begun, Some(wait));
+        self.since = self.begun;
+        self.last = Some(wait);
         Some(wait)
     }
 

@@ -36,7 +36,8 @@ impl LoadCounter {
         let window = now.millis_since(Time::ZERO) / WINDOW_MS;
         if window != self.window {
             self.at_previous = self.before(window);
-            (self.window, self.at_window) = (window, self.total);
+            self.window = window;
+            self.at_window = self.total;
         }
         self.total = self.total.combine(load, u64::saturating_add);
     }
@@ -117,7 +118,8 @@ impl LoadMeter {
         for (number, group) in groups.enumerate() {
             if let Some(leader) = replicas.get(group).filter(|it| it.log.leads()) {
                 let state = leader.machine().summary();
-                (load.keys, load.bytes) = (load.keys + state.keys, load.bytes + state.bytes);
+                load.keys = load.keys + state.keys;
+                load.bytes = load.bytes + state.bytes;
                 load.quota += quotas.quota_of(replicas, group);
                 load.alarmed += u64::from(state.is_read_only());
             }

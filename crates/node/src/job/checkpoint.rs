@@ -208,7 +208,8 @@ impl Checkpoint {
         if !error.full || self.full.is_some() {
             return Some(error);
         }
-        (self.stage, self.full) = (CheckpointStage::List, Some(error));
+        self.stage = CheckpointStage::List;
+        self.full = Some(error);
         None
     }
 

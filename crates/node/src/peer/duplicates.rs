@@ -51,7 +51,8 @@ impl Duplicates {
     pub(crate) fn lead(&mut self, ballot: Ballot) {
         if self.ballot != ballot {
             self.ballot = ballot;
-            (self.taken, self.answers) = (ReceivedCalls::default(), VecDeque::new());
+            self.taken = ReceivedCalls::default();
+            self.answers = VecDeque::new();
         }
     }
 

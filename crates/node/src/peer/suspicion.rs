@@ -316,7 +316,8 @@ mod tests {
     #[test]
     fn a_few_slow_samples_do_not_change_the_timeout() {
         let mut observer = Observer::near();
-        (observer.round_trip, observer.sync) = (ms(500), ms(500));
+        observer.round_trip = ms(500);
+        observer.sync = ms(500);
         observer.steady(SAMPLES / 2);
         assert_eq!(observer.timeout(), ms(300));
     }

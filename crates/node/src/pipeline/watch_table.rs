@@ -404,7 +404,8 @@ impl WatchTable {
         }
         if watches.next().is_none() {
             // Changes that were made during this round start another one.
-            (self.checked, self.checking) = (revision, None);
+            self.checked = revision;
+            self.checking = None;
         }
         unauthorized
     }

@@ -212,7 +212,8 @@ impl Replica {
 
     fn on_leader_change(&mut self, turn: &mut TurnContext<'_>, lead: Lead) {
         self.failover.on_leader_change(turn, &self.log, lead);
-        (self.log.lead, self.log.lead_since) = (lead, turn.now);
+        self.log.lead = lead;
+        self.log.lead_since = turn.now;
         self.writes.on_leader_change(&self.log);
         let group = self.log.sender.group;
         let term = self.log.term();
@@ -432,7 +433,8 @@ impl Replica {
 
     /// Makes this replica an ordinary voter: the node has established that it has lost no vote.
     pub(crate) fn regain_vote(&mut self, turn: &mut TurnContext<'_>) {
-        (self.non_voting, self.healing) = (false, None);
+        self.non_voting = false;
+        self.healing = None;
         self.step(turn, Input::RegainVote);
     }
 

@@ -133,7 +133,8 @@ impl Quiescence {
         let Some(since) = self.since.take() else { return };
         let silent = heard.map_or(Duration::ZERO, |heard| now.since(heard.max(since)));
         self.paused += now.since(since).saturating_sub(silent);
-        (self.idle_at, self.idle) = (None, false);
+        self.idle_at = None;
+        self.idle = false;
         self.others.clear();
     }
 }

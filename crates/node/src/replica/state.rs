@@ -66,7 +66,8 @@ impl AppliedState {
             // Only a measurement from after the refusal may clear its alarm.
             self.space = None;
         }
-        (self.place, self.log_time) = (entry.place(self.place.ballot), entry.log_time);
+        self.place = entry.place(self.place.ballot);
+        self.log_time = entry.log_time;
         self.timeline.push(entry, self.place.ballot);
         if let Some((table, log_time)) = session_table(&self.machine) {
             self.sessions.on_applied(table, log_time, group_time);
@@ -90,7 +91,8 @@ impl AppliedState {
         if self.machine.kind() != old.kind() {
             self.policy = self.machine.kind().map(|it| Policy::new(it, self.limits));
         }
-        (self.place, self.log_time) = (place, log_time);
+        self.place = place;
+        self.log_time = log_time;
         self.timeline = Timeline::starting_at(place);
         old
     }

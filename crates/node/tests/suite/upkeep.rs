@@ -206,7 +206,8 @@ fn auto_compaction_runs_early_when_history_would_exceed_the_quota() {
 fn a_put_that_keeps_its_value_does_not_overshoot_the_quota() {
     let mut cluster = Cluster::started(|name, seed| {
         let mut options = options(name, seed);
-        (options.quota, options.keep_history) = (Some(20_000), None);
+        options.quota = Some(20_000);
+        options.keep_history = None;
         options
     });
     assert_eq!(result(&cluster.put(0, "k", "v".repeat(12_000).leak())), Ok(()));

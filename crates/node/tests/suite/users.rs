@@ -460,7 +460,8 @@ fn wipe(cluster: &mut Cluster, at: usize) {
     live(cluster, Duration::from_secs(1));
     cluster.kill(at);
     live(cluster, Duration::from_secs(2));
-    (cluster.disks[at], cluster.cut) = (MemoryDisk::new(), Some(at));
+    cluster.disks[at] = MemoryDisk::new();
+    cluster.cut = Some(at);
     cluster.start(at);
 }
 

@@ -135,7 +135,8 @@ impl Progress {
             self.start_over(self.next);
         }
         self.non_voting = non_voting;
-        (self.heard, self.unheard) = (now, false);
+        self.heard = now;
+        self.unheard = false;
         if !non_voting {
             self.acks.heard = now;
         }
@@ -467,8 +468,8 @@ impl Progress {
         self.next = next.max(self.matched.next());
         self.mode = ReplicationMode::Probe { sent: None };
         self.commit_sent = Index::ZERO;
-        (self.probe_timer, self.earlier_loss_probes) =
-            (ProbeTimer::default(), core::mem::take(&mut self.loss_probes));
+        self.probe_timer = ProbeTimer::default();
+        self.earlier_loss_probes = core::mem::take(&mut self.loss_probes);
     }
 
     fn replicate(&mut self, next: Index) {

@@ -76,7 +76,9 @@ impl Far {
             let from = NodeId(from);
             let peer = NodeId(to);
             let line = self.lines.entry((from, peer, bulk)).or_default();
-            (line.messages, line.busy, line.full) = (VecDeque::new(), self.world.now, false);
+            line.messages = VecDeque::new();
+            line.busy = self.world.now;
+            line.full = false;
             self.world.node(from.0).full.retain(|full| *full != peer);
             self.turn(from.0, Input::Lost { peer, bulk });
         }

@@ -316,8 +316,10 @@ impl World {
         let writes = std::mem::take(&mut node.disk).into_iter().map(|(_, write)| write);
         // What a non-voting replica wrote never counted.
         node.lost.extend(writes.filter(|_| !node.setup.non_voting));
-        (node.lsn, node.durable) = (Lsn::ZERO, Lsn::ZERO);
-        (node.checkpoint, node.behind) = (Checkpoint::default(), Vec::new());
+        node.lsn = Lsn::ZERO;
+        node.durable = Lsn::ZERO;
+        node.checkpoint = Checkpoint::default();
+        node.behind = Vec::new();
     }
 
     pub fn restart(&mut self, id: u64) {
@@ -481,7 +483,8 @@ impl Node {
         }
         if self.gaps {
             let base = &self.checkpoint;
-            (stable.base, stable.base_log_time) = (base.place, base.log_time);
+            stable.base = base.place;
+            stable.base_log_time = base.log_time;
             (stable.entries, stable.accepted) =
                 slots.split_off(&base.place.index.next()).into_values().unzip();
         } else {
@@ -494,7 +497,8 @@ impl Node {
     /// right behind it; else it is void.
     fn begin(&self, stable: &mut Stable) {
         let Checkpoint { place, log_time, .. } = self.checkpoint;
-        (stable.base, stable.base_log_time) = (place, log_time);
+        stable.base = place;
+        stable.base_log_time = log_time;
         let first = stable.entries.first().map(|entry| entry.index);
         let at = stable.entries.iter().find(|entry| entry.index == place.index);
         if at.is_some_and(|entry| entry.ballot == place.ballot) {

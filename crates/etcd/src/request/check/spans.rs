@@ -89,7 +89,8 @@ impl<'a> SpanSet<'a> {
         if let Some((before, its)) = self.0.range(..=start).next_back()
             && its.admits(start)
         {
-            (start, end) = (before, its.later(end));
+            start = before;
+            end = its.later(end);
         }
         while let Some((next, its)) = self.0.range(start..).next()
             && end.admits(next)

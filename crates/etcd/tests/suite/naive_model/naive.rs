@@ -106,7 +106,8 @@ impl Naive {
 
     fn renew(&mut self, id: i64, log_time: u64) {
         if let Some(lease) = self.leases.get_mut(&id).filter(|lease| lease.ttl_ms > 0) {
-            (lease.since, lease.fixed) = (log_time, false);
+            lease.since = log_time;
+            lease.fixed = false;
         }
     }
 
@@ -135,7 +136,8 @@ impl Naive {
             Command::LeaseRenew { new_leader, ids } => {
                 let live = self.leases.values_mut().filter(|lease| lease.ttl_ms > 0);
                 for lease in live.filter(|lease| *new_leader && !lease.fixed) {
-                    (lease.since, lease.fixed) = (log_time, true);
+                    lease.since = log_time;
+                    lease.fixed = true;
                 }
                 ids.iter().for_each(|id| self.renew(*id, log_time));
                 Ok(OpResult::LeaseRenew)

@@ -133,7 +133,8 @@ impl Feed {
             return Ok(());
         }
         let read = state.each_change(self.known.next(), |change| self.changes.push_back(change));
-        (self.known, self.index) = (state.revision(), state.applied());
+        self.known = state.revision();
+        self.index = state.applied();
         read
     }
 

@@ -110,7 +110,8 @@ impl Clients {
             ClientInput::Ping => self.send(cx, id, ClientOutput::Pong),
             ClientInput::Credit(bytes) => {
                 let bytes = bytes.min(client.unsent);
-                (client.unsent, self.unsent) = (client.unsent - bytes, self.unsent - bytes);
+                client.unsent = client.unsent - bytes;
+                self.unsent = self.unsent - bytes;
             }
             ClientInput::Close => self.remove(id),
         }
@@ -347,7 +348,8 @@ impl Clients {
             self.connecting.remove(&id);
         }
         let bytes = output.bytes();
-        (client.unsent, self.unsent) = (client.unsent + bytes, self.unsent + bytes);
+        client.unsent = client.unsent + bytes;
+        self.unsent = self.unsent + bytes;
         if client.session.as_ref().is_none_or(|it| it.may_send(cx.now)) {
             cx.out.push(Action::Client { id, output });
         } else {

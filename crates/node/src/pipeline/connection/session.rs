@@ -65,7 +65,8 @@ impl SessionKeeper {
     /// The renewal to send, if one is due.
     pub(super) fn start_renewal(&mut self, now: Time) -> Option<Query> {
         (self.is_heard && self.renewing.is_none() && self.next <= now).then(|| {
-            (self.renewing, self.is_heard) = (Some(now), false);
+            self.renewing = Some(now);
+            self.is_heard = false;
             self.session.renewal.clone()
         })
     }
@@ -76,6 +77,8 @@ impl SessionKeeper {
     }
 
     pub(super) fn on_renewal_failed(&mut self, now: Time) {
-        (self.renewing, self.is_heard, self.next) = (None, true, now + RETRY_PAUSE);
+        self.renewing = None;
+        self.is_heard = true;
+        self.next = now + RETRY_PAUSE;
     }
 }

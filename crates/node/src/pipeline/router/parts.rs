@@ -124,7 +124,8 @@ impl Parts {
             if rest.is_empty() {
                 *rest = next_chunks(snapshot);
             }
-            (*part, *body) = (wanted, rest.split_to(rest.len().min(PART_BYTES_MAX)));
+            *part = wanted;
+            *body = rest.split_to(rest.len().min(PART_BYTES_MAX));
         }
         let part = *part;
         let body = body.clone();

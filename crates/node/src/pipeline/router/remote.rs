@@ -290,7 +290,8 @@ impl RemoteCalls {
         let Some(mut call) = self.sent.remove(&call_id) else { return Ok(()) };
         if response == Response::Error(RequestError::Unavailable(Unavailable::Elsewhere)) {
             // That node does not hold the shard. It has executed nothing, and never will under this id.
-            (call.to, call.earlier) = (None, Vec::new());
+            call.to = None;
+            call.earlier = Vec::new();
             call.declined.push(from);
             self.start(host, now, call);
         } else {

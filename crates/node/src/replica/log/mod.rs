@@ -97,7 +97,8 @@ impl ReplicatedLog {
             if let Input::ProtocolMessage { from, .. } = &input { Some(*from) } else { None };
         self.outbox.lsn = turn.wal.last_lsn();
         self.protocol.step(turn.group_time, input, &mut self.outbox);
-        (self.has_output, self.dirty) = (true, true);
+        self.has_output = true;
+        self.dirty = true;
         if let (Some(from), Some(why)) = (sender, self.outbox.dropped.take()) {
             turn.out.push(Action::Note(Note::Dropped { from, why }));
         }

@@ -190,7 +190,8 @@ impl Cohorts {
     ) -> Option<(BTreeSet<WatchKey>, CohortId)> {
         let cohort = self.all.get_mut(&id)?;
         let old = (cohort.feed, cohort.next);
-        (cohort.next, cohort.page) = (next, None);
+        cohort.next = next;
+        cohort.page = None;
         self.cursors.remove(&old);
         let cursor = (old.0, next);
         let other = self.cursors.get(&cursor).copied();

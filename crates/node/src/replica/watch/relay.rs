@@ -99,7 +99,8 @@ impl Relay {
             let relay = relay.get_or_insert_with(|| Self::new(&start));
             if !relay.has_begun {
                 // The watches that were up to date then need no history.
-                (relay.has_begun, relay.poll) = (true, None);
+                relay.has_begun = true;
+                relay.poll = None;
                 relay.watches.feeds.seen = local.feeds.seen;
             }
             relay.open(key, start, None);
@@ -250,7 +251,8 @@ impl Relay {
         }
         self.poll = None;
         if let Some(PollResponse { revision, .. }) = response.as_ref().filter(|_| !self.has_begun) {
-            (self.has_begun, self.watches.feeds.seen) = (true, *revision);
+            self.has_begun = true;
+            self.watches.feeds.seen = *revision;
             return self.on_current(number, *revision, out);
         }
         match response.filter(|it| continues(it, self.watches.feeds.seen.next())) {

@@ -73,7 +73,8 @@ impl Links {
     pub(crate) fn cut(&mut self, now: Time, from: usize, to: usize) {
         for ((a, b, _), line) in &mut self.lines {
             if (*a, *b) == (from, to) {
-                (line.busy, line.full) = (now, false);
+                line.busy = now;
+                line.full = false;
                 line.frames.clear();
             }
         }

@@ -108,7 +108,8 @@ impl Secret {
 
 impl AclPolicy {
     /// The greatest rule of this kind whose name is not above `name`.
-    fn floor(&self, kind: (Resource, bool), name: &[u8]) -> Option<&Rule> {
+    fn floor(&self, resource: Resource, is_prefix: bool, name: &[u8]) -> Option<&Rule> {
+        let kind = (resource, is_prefix);
         let end = self.rules.partition_point(|it| {
             ((it.resource, it.is_prefix), it.name.as_bytes()) <= (kind, name)
         });
@@ -116,13 +117,13 @@ impl AclPolicy {
     }
 
     fn exact(&self, resource: Resource, name: &str) -> Option<Match> {
-        let rule = self.floor((resource, false), name.as_bytes()).filter(|it| it.name == name)?;
+        let rule = self.floor(resource, false, name.as_bytes()).filter(|it| it.name == name)?;
         Some((usize::MAX, rule.grant))
     }
 
     fn longest_prefix(&self, resource: Resource, mut name: &[u8]) -> Option<Match> {
         loop {
-            let rule = self.floor((resource, true), name)?;
+            let rule = self.floor(resource, true, name)?;
             let shared = rule.name.bytes().zip(name).take_while(|(a, b)| a == *b).count();
             if shared == rule.name.len() {
                 return Some((shared, rule.grant));

@@ -4,7 +4,7 @@ use crate::key;
 use crate::request::{Action, Command, Op, Query, Read, Target, Verb};
 use crate::response::{Failure, Refusal, Response, sizes_of};
 pub use crate::state::Change;
-use crate::state::{Data, ROW_COST};
+use crate::state::{Data, ROW_COST, acl, growth, read, validate};
 use alloc::borrow::Cow;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -62,7 +62,7 @@ impl DataModel for Data {
     }
 
     fn evaluate(&self, query: &Query, meter: &mut Meter) -> Response {
-        self.table.answer(query, meter)
+        read::answer(&self.table, query, meter)
     }
 
     fn rejection(&self, _: &Command) -> Option<Response> {
@@ -74,7 +74,7 @@ impl DataModel for Data {
     }
 
     fn growth(&self, command: &Command) -> u64 {
-        self.table.growth(&command.action) as u64
+        growth::of_action(&self.table, &command.action) as u64
     }
 
     fn no_space(&self) -> Response {
@@ -95,11 +95,11 @@ impl DataModel for Data {
     }
 
     fn revision(&self) -> Revision {
-        self.table.revision
+        self.table.revision()
     }
 
     fn protection(&self) -> Protection {
-        self.table.protection()
+        acl::protection(&self.table)
     }
 
     fn summary(&self) -> Summary {
@@ -115,15 +115,15 @@ impl DataModel for Data {
     }
 
     fn validate(&self) {
-        self.table.validate();
+        validate::validate(&self.table);
     }
 
     fn sessions(&self) -> Option<&Sessions> {
-        Some(&self.table.timers)
+        Some(self.table.timers())
     }
 
     fn sessions_mut(&mut self) -> Option<&mut Sessions> {
-        Some(&mut self.table.timers)
+        Some(self.table.timers_mut())
     }
 
     fn opened_session(response: &Response) -> Option<i64> {

@@ -1,9 +1,10 @@
 //! The operations on pairs and their locks.
 
-use super::table::{Table, allow};
+use super::acl::allow;
+use super::table::Table;
 use crate::acl::{Resource, Rights};
 use crate::key;
-use crate::request::{Op, Verb};
+use crate::request::{Op, Target, Verb};
 use crate::response::Refusal;
 use crate::row::{Pair, Row, Value};
 use crate::uuid::Uuid;
@@ -16,117 +17,113 @@ use bytes::Bytes;
 /// The end of a session releases all its locks in one log entry.
 pub const LOCKS_PER_SESSION_MAX: u64 = 16_384;
 
-impl Table {
-    /// The pairs of [`Rights::readable_ranges`]. Rules that deny some of them have yet to be applied.
-    pub(super) fn readable_pairs(
-        &self,
-        rights: &Rights,
-        prefix: &str,
-    ) -> impl Iterator<Item = &Arc<Row>> + use<'_> {
-        rights.readable_ranges(prefix).into_iter().flat_map(|keys| {
-            let start = keys.start().clone();
-            self.scan(start).take_while(move |row| keys.contains(&row.key))
-        })
-    }
+/// The pairs of [`Rights::readable_ranges`]. Rules that deny some of them have yet to be applied.
+pub(super) fn readable<'a>(
+    table: &'a Table,
+    rights: &Rights,
+    prefix: &str,
+) -> impl Iterator<Item = &'a Arc<Row>> + use<'a> {
+    rights.readable_ranges(prefix).into_iter().flat_map(|keys| {
+        let start = keys.start().clone();
+        table.scan(start).take_while(move |row| keys.contains(&row.key))
+    })
+}
 
-    /// Changes nothing if it fails.
-    pub(super) fn on_pair(
-        &mut self,
-        rights: &Rights,
-        &Op { verb, index, .. }: &Op,
-        name: &str,
-        (value, flags, session): (&Bytes, u64, Option<Uuid>),
-    ) -> Result<Vec<Arc<Row>>, Refusal> {
-        allow(match verb {
-            Verb::GetTree => true,
-            Verb::DeleteTree => rights.writes_keys_below(name),
-            _ if verb.writes() => rights.writes(Resource::Key, name),
-            _ => rights.reads(Resource::Key, name),
-        })?;
-        let key = key::pair(name);
-        let old = self.get(&key).cloned();
-        let held = old.as_ref().and_then(|row| row.pair());
-        let (mut lock_index, mut holder) = held.map_or((0, None), |it| (it.lock_index, it.session));
-        let is_expected = old.as_ref().map_or(0, |row| row.modified.0) == index;
-        match verb {
-            Verb::Get | Verb::CheckIndex | Verb::CheckSession if old.is_none() => {
-                return Err(Refusal::Missing);
-            }
-            Verb::Cas | Verb::CheckIndex if !is_expected => return Err(Refusal::Stale),
-            Verb::DeleteCas if old.is_some() && !is_expected => return Err(Refusal::Stale),
-            Verb::CheckSession if holder != session => return Err(Refusal::NotHolder),
-            Verb::Unlock if holder.is_none() || holder != session => {
-                return Err(Refusal::NotHolder);
-            }
-            Verb::CheckNotExists if old.is_some() => return Err(Refusal::Exists),
-            Verb::GetOrEmpty if old.is_none() => {
-                let zero = Revision::ZERO;
-                let value = Value::Pair(Pair::default());
-                return Ok(Vec::from([Row { key, created: zero, modified: zero, value }.into()]));
-            }
-            Verb::GetTree => {
-                let may_read = |row: &&Arc<Row>| rights.reads(Resource::Key, row.pair_key());
-                return Ok(self.readable_pairs(rights, name).filter(may_read).cloned().collect());
-            }
-            Verb::DeleteTree => {
-                let rows: Vec<_> = self.scan(&key).cloned().collect();
-                self.unlimited(|table| rows.iter().for_each(|row| table.delete_pair(row)));
-            }
-            Verb::Delete | Verb::DeleteCas => old.iter().for_each(|row| self.delete_pair(row)),
-            Verb::Lock if holder.is_none() || holder != session => {
-                self.acquire(name, &key, holder, session)?;
-                lock_index += base::mutant!(LockIndexNotRaised, 1, 0);
-                holder = session;
-            }
-            Verb::Unlock => {
-                let released =
-                    holder.take().filter(|_| base::mutant!(ReleasedLockStaysLinked, true, false));
-                released.into_iter().for_each(|id| self.unlink(&key::held_by(id), &key));
-            }
-            _ => {}
+/// Changes nothing if it fails.
+pub(super) fn run(table: &mut Table, rights: &Rights, op: &Op) -> Result<Vec<Arc<Row>>, Refusal> {
+    let Op { verb, index, target: Target::Pair { key: ref name, ref value, flags, session } } = *op
+    else {
+        return Err(Refusal::Missing);
+    };
+    allow(match verb {
+        Verb::GetTree => true,
+        Verb::DeleteTree => rights.writes_keys_below(name),
+        _ if verb.writes() => rights.writes(Resource::Key, name),
+        _ => rights.reads(Resource::Key, name),
+    })?;
+    let key = key::pair(name);
+    let old = table.get(&key).cloned();
+    let held = old.as_ref().and_then(|row| row.pair());
+    let (mut lock_index, mut holder) = held.map_or((0, None), |it| (it.lock_index, it.session));
+    let is_expected = old.as_ref().map_or(0, |row| row.modified.0) == index;
+    match verb {
+        Verb::Get | Verb::CheckIndex | Verb::CheckSession if old.is_none() => {
+            return Err(Refusal::Missing);
         }
-        if verb.stores() {
-            // A copy, so that the row does not keep the log entry in memory.
-            let pair =
-                Pair { value: Bytes::copy_from_slice(value), flags, lock_index, session: holder };
-            self.set(key.clone(), Value::Pair(pair));
+        Verb::Cas | Verb::CheckIndex if !is_expected => return Err(Refusal::Stale),
+        Verb::DeleteCas if old.is_some() && !is_expected => return Err(Refusal::Stale),
+        Verb::CheckSession if holder != session => return Err(Refusal::NotHolder),
+        Verb::Unlock if holder.is_none() || holder != session => {
+            return Err(Refusal::NotHolder);
         }
-        Ok(self.cloned(&key))
+        Verb::CheckNotExists if old.is_some() => return Err(Refusal::Exists),
+        Verb::GetOrEmpty if old.is_none() => {
+            let zero = Revision::ZERO;
+            let value = Value::Pair(Pair::default());
+            return Ok(Vec::from([Row { key, created: zero, modified: zero, value }.into()]));
+        }
+        Verb::GetTree => {
+            let may_read = |row: &&Arc<Row>| rights.reads(Resource::Key, row.pair_key());
+            return Ok(readable(table, rights, name).filter(may_read).cloned().collect());
+        }
+        Verb::DeleteTree => {
+            let rows: Vec<_> = table.scan(&key).cloned().collect();
+            table.unlimited(|table| rows.iter().for_each(|row| delete(table, row)));
+        }
+        Verb::Delete | Verb::DeleteCas => old.iter().for_each(|row| delete(table, row)),
+        Verb::Lock if holder.is_none() || holder != session => {
+            acquire(table, name, &key, holder, session)?;
+            lock_index += base::mutant!(LockIndexNotRaised, 1, 0);
+            holder = session;
+        }
+        Verb::Unlock => {
+            let released =
+                holder.take().filter(|_| base::mutant!(ReleasedLockStaysLinked, true, false));
+            released.into_iter().for_each(|id| table.unlink(&key::held_by(id), &key));
+        }
+        _ => {}
     }
+    if verb.stores() {
+        // A copy, so that the row does not keep the log entry in memory.
+        let pair =
+            Pair { value: Bytes::copy_from_slice(value), flags, lock_index, session: holder };
+        table.set(key.clone(), Value::Pair(pair));
+    }
+    Ok(table.cloned(&key))
+}
 
-    fn acquire(
-        &mut self,
-        name: &str,
-        key: &Bytes,
-        holder: Option<Uuid>,
-        session: Option<Uuid>,
-    ) -> Result<(), Refusal> {
-        // The entry that removes a delay comes a little after its end.
-        if let Some(Value::Delay { timer }) =
-            self.get(&key::of(key::DELAYS, name)).map(|row| &row.value)
-            && base::mutant!(LockDelayIgnored, !self.timers.is_over(*timer, self.log_time), false)
-        {
-            base::sometimes!(LockDelayed);
-            return Err(Refusal::LockDelay);
-        }
-        let session = session.filter(|id| self.get(&key::of(key::SESSIONS, id)).is_some());
-        let held = key::held_by(session.ok_or(Refusal::UnknownSession)?);
-        if holder.is_some() {
-            return Err(Refusal::Locked);
-        }
-        if self.count(&held) >= LOCKS_PER_SESSION_MAX {
-            return Err(Refusal::Conflict(format!(
-                "a session can hold at most {LOCKS_PER_SESSION_MAX} locks"
-            )));
-        }
-        self.link(&held, key);
-        Ok(())
+fn acquire(
+    table: &mut Table,
+    name: &str,
+    key: &Bytes,
+    holder: Option<Uuid>,
+    session: Option<Uuid>,
+) -> Result<(), Refusal> {
+    // The entry that removes a delay comes a little after its end.
+    if let Some(Value::Delay { timer }) =
+        table.get(&key::of(key::DELAYS, name)).map(|row| &row.value)
+        && base::mutant!(LockDelayIgnored, !table.is_over(*timer), false)
+    {
+        base::sometimes!(LockDelayed);
+        return Err(Refusal::LockDelay);
     }
+    let session = session.filter(|id| table.get(&key::of(key::SESSIONS, id)).is_some());
+    let held = key::held_by(session.ok_or(Refusal::UnknownSession)?);
+    if holder.is_some() {
+        return Err(Refusal::Locked);
+    }
+    if table.count(&held) >= LOCKS_PER_SESSION_MAX {
+        return Err(Refusal::Conflict(format!(
+            "a session can hold at most {LOCKS_PER_SESSION_MAX} locks"
+        )));
+    }
+    table.link(&held, key);
+    Ok(())
+}
 
-    pub(super) fn delete_pair(&mut self, row: &Row) {
-        if let Some(id) = row.pair().and_then(|pair| pair.session) {
-            self.unlink(&key::held_by(id), &row.key);
-        }
-        self.bury(&row.key);
+fn delete(table: &mut Table, row: &Row) {
+    if let Some(id) = row.pair().and_then(|pair| pair.session) {
+        table.unlink(&key::held_by(id), &row.key);
     }
+    table.bury(&row.key);
 }

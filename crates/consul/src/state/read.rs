@@ -1,7 +1,9 @@
 //! Answers queries, and says which rows decide the index of each.
 
-use super::catalog::guard;
-use super::table::{Permit, Table, allow};
+use super::acl::{self, Permit, allow, guard};
+use super::catalog::ChangedNodes;
+use super::table::Table;
+use super::{pairs, txn};
 use crate::acl::{Resource, Rights};
 use crate::key::{self, Topic};
 use crate::request::{Query, Read};
@@ -17,7 +19,7 @@ const HIDDEN_INDEX: Revision = Revision(1);
 
 /// Which checks of a node or a service a list of instances has.
 #[derive(Clone, Copy, Debug)]
-enum Checks {
+enum ListedChecks {
     None,
     Worst,
     All,
@@ -56,177 +58,170 @@ impl Read {
     }
 }
 
-impl Table {
-    pub(crate) fn answer(&self, Query { token, read }: &Query, meter: &mut Meter) -> Response {
-        let permit = self.permit(*token);
-        let rights = permit.as_ref().map(Permit::rights);
-        let is_hidden = rights.as_ref().map_or(true, |it| hides_all(it, read));
-        // One pass is always allowed, and this is no more than a part of it.
-        let allowance = meter.allowance();
-        let mut index = match (&rights, read) {
-            _ if is_hidden => HIDDEN_INDEX,
-            (Ok(rights), Read::Pairs(prefix) | Read::Keys(prefix)) => {
-                meter.charge(rights.work_below(prefix));
-                let ranges = rights.readable_ranges(prefix);
-                ranges.iter().map(|keys| self.index(keys, meter)).max().unwrap_or(HIDDEN_INDEX)
-            }
-            _ => read.source().map_or(self.revision, |keys| self.index(&keys, meter)),
-        };
-        meter.restore(allowance);
-        if let Read::InstancesUnless(..) = read {
-            index = index.max(self.index(&KeyRange::One(Topic::Acl.key()), meter));
+pub(crate) fn answer(table: &Table, Query { token, read }: &Query, meter: &mut Meter) -> Response {
+    let permit = acl::permit(table, *token);
+    let rights = permit.as_ref().map(Permit::rights);
+    let is_hidden = rights.as_ref().map_or(true, |it| hides_all(it, read));
+    // One pass is always allowed, and this is no more than a part of it.
+    let allowance = meter.allowance();
+    let mut index = match (&rights, read) {
+        _ if is_hidden => HIDDEN_INDEX,
+        (Ok(rights), Read::Pairs(prefix) | Read::Keys(prefix)) => {
+            meter.charge(rights.work_below(prefix));
+            let ranges = rights.readable_ranges(prefix);
+            ranges.iter().map(|keys| table.index(keys, meter)).max().unwrap_or(HIDDEN_INDEX)
         }
-        let mut response = Response { revision: self.revision, index, ..Response::default() };
-        if !matches!(read, Read::Probes(known) if *known >= index)
-            && let Err(failures) = self.fill(&mut response, permit, read, meter)
-        {
-            (response.rows, response.failures) = (Vec::new(), failures);
-        }
-        response
+        _ => read.source().map_or(table.revision(), |keys| table.index(&keys, meter)),
+    };
+    meter.restore(allowance);
+    if let Read::InstancesUnless(..) = read {
+        index = index.max(table.index(&KeyRange::One(Topic::Acl.key()), meter));
     }
-
-    fn fill(
-        &self,
-        response: &mut Response,
-        permit: Result<Permit, Refusal>,
-        read: &Read,
-        meter: &mut Meter,
-    ) -> Result<(), Vec<Failure>> {
-        let permit = permit?;
-        let rights = permit.rights();
-        match read {
-            Read::Txn(ops) => {
-                let mut copy = self.clone();
-                copy.meter.clone_from(meter);
-                let rows = copy.transact(&permit, ops, true);
-                *meter = copy.meter;
-                response.rows = rows?;
-            }
-            Read::OwnToken | Read::Tokens(_) | Read::Policies if !self.has_acl() => {
-                return Err(Refusal::AclDisabled.into());
-            }
-            Read::Tokens(_) | Read::Policies if !rights.reads(Resource::Acl, "") => {
-                return Err(Refusal::Denied.into());
-            }
-            _ if hides_all(&rights, read) => response.is_filtered = true,
-            Read::InstancesUnless(_, known) if *known == response.index => {}
-            Read::OwnToken => {
-                charge_rows(&permit.0, meter)?;
-                response.rows.clone_from(&permit.0);
-            }
-            _ => {
-                response.rows = self.select(&rights, read, meter);
-                meter.charge(Meter::VISIT * response.rows.len() as u64);
-                // Its policies must not decide how many rows a caller can list.
-                let allowance = meter.allowance();
-                meter.charge(rights.work() * response.rows.len() as u64);
-                meter.restore(allowance);
-                // The runners must get their checks, whatever clients have registered. That is one pass at most.
-                if matches!(read, Read::Probes(_)) && matches!(rights, Rights::All) {
-                    return Ok(());
-                }
-                meter.check().map_err(Refusal::from)?;
-                response.is_filtered = restrict(&rights, read, &mut response.rows)?;
-                if matches!(read, Read::Keys(_)) {
-                    response.rows.iter_mut().for_each(|row| *row = Row::without_value(row));
-                }
-                charge_rows(&response.rows, meter)?;
-            }
-        }
-        Ok(())
+    let mut response = Response { revision: table.revision(), index, ..Response::default() };
+    if !matches!(read, Read::Probes(known) if *known >= index)
+        && let Err(failures) = fill(table, &mut response, permit, read, meter)
+    {
+        (response.rows, response.failures) = (Vec::new(), failures);
     }
+    response
+}
 
-    /// The rows share their memory with the state. There are at most a few more than the meter lets the caller visit.
-    fn select(&self, rights: &Rights, read: &Read, meter: &mut Meter) -> Vec<Arc<Row>> {
-        let rows_max = meter.visits_left();
-        let all = |prefix: &[u8]| self.scan(prefix).take(rows_max + 1).cloned().collect::<Vec<_>>();
-        let table = |name: &str| all(name.as_bytes());
-        match read {
-            Read::Pair(name) => self.cloned(&key::pair(name)),
-            Read::Pairs(prefix) | Read::Keys(prefix) => {
-                self.readable_pairs(rights, prefix).take(rows_max + 1).cloned().collect()
+fn fill(
+    table: &Table,
+    response: &mut Response,
+    permit: Result<Permit, Refusal>,
+    read: &Read,
+    meter: &mut Meter,
+) -> Result<(), Vec<Failure>> {
+    let permit = permit?;
+    let rights = permit.rights();
+    match read {
+        Read::Txn(ops) => {
+            let mut copy = table.clone();
+            copy.meter_mut().clone_from(meter);
+            let rows = txn::run(&mut copy, &mut ChangedNodes::default(), &permit, ops, true);
+            meter.clone_from(copy.meter_mut());
+            response.rows = rows?;
+        }
+        Read::OwnToken | Read::Tokens(_) | Read::Policies if !acl::is_enabled(table) => {
+            return Err(Refusal::AclDisabled.into());
+        }
+        Read::Tokens(_) | Read::Policies if !rights.reads(Resource::Acl, "") => {
+            return Err(Refusal::Denied.into());
+        }
+        _ if hides_all(&rights, read) => response.is_filtered = true,
+        Read::InstancesUnless(_, known) if *known == response.index => {}
+        Read::OwnToken => {
+            charge_rows(permit.rows(), meter)?;
+            response.rows = permit.rows().to_vec();
+        }
+        _ => {
+            response.rows = select(table, &rights, read, meter);
+            meter.charge(Meter::VISIT * response.rows.len() as u64);
+            // Its policies must not decide how many rows a caller can list.
+            let allowance = meter.allowance();
+            meter.charge(rights.work() * response.rows.len() as u64);
+            meter.restore(allowance);
+            // The runners must get their checks, whatever clients have registered. That is one pass at most.
+            if matches!(read, Read::Probes(_)) && matches!(rights, Rights::All) {
+                return Ok(());
             }
-            Read::Session(id) | Read::SessionToRenew(id) => {
-                self.cloned(&key::of(key::SESSIONS, id))
+            meter.check().map_err(Refusal::from)?;
+            response.is_filtered = restrict(&rights, read, &mut response.rows)?;
+            if matches!(read, Read::Keys(_)) {
+                response.rows.iter_mut().for_each(|row| *row = Row::without_value(row));
             }
-            Read::Sessions(Some(node)) => self.linked(key::sessions_of(node, "")),
-            Read::Sessions(None) => table(key::SESSIONS),
-            Read::Nodes => table(key::NODES),
-            Read::Services => [table(key::NODES), table(key::SERVICES)].concat(),
-            Read::Checks => [table(key::NODES), table(key::CHECKS)].concat(),
-            Read::Instances(name) => self.instances(name, Checks::All, Checks::All, meter),
-            Read::InstancesWithoutChecks(name) => {
-                self.instances(name, Checks::None, Checks::None, meter)
-            }
-            Read::InstancesWithOwnChecks(name) => {
-                self.instances(name, Checks::None, Checks::All, meter)
-            }
-            Read::InstancesUnless(name, _) => {
-                self.instances(name, Checks::Worst, Checks::Worst, meter)
-            }
-            Read::Node(name) | Read::Agent(name) => {
-                let on_node = |table| all(&key::on_node(table, name, ""));
-                [self.cloned(&key::node(name)), on_node(key::SERVICES), on_node(key::CHECKS)]
-                    .concat()
-            }
-            Read::Events => table(key::EVENTS),
-            Read::Tokens(Some(accessor)) => {
-                [table(key::POLICIES), self.cloned(&key::of(key::TOKENS, accessor))].concat()
-            }
-            Read::Tokens(None) => [table(key::POLICIES), table(key::TOKENS)].concat(),
-            Read::Policies => table(key::POLICIES),
-            Read::CheckToRenew { node, id } => self.cloned(&key::on_node(key::CHECKS, node, id)),
-            Read::Probes(_) => [table(key::RUNNERS), self.linked(key::PROBES)].concat(),
-            Read::Txn(_) | Read::OwnToken | Read::Permission(..) | Read::Renew(_) => Vec::new(),
+            charge_rows(&response.rows, meter)?;
         }
     }
+    Ok(())
+}
 
-    fn instances(
-        &self,
-        name: &str,
-        of_node: Checks,
-        of_service: Checks,
-        meter: &mut Meter,
-    ) -> Vec<Arc<Row>> {
-        let mut rows = Vec::new();
-        let mut node: Option<&Arc<Row>> = None;
-        let mut node_checks = Vec::new();
-        // The instances of a node follow each other.
-        for row in self.follow(key::instances(name)) {
-            let Some(service) = row.service() else { continue };
-            if node.and_then(|it| it.node()).is_none_or(|it| it.name != service.node) {
-                node = self.get(&key::node(&service.node));
-                node_checks = self.checks(&service.node, "", of_node, meter);
-            }
-            rows.extend(node.into_iter().chain([row]).chain(&node_checks).cloned());
-            rows.append(&mut self.checks(&service.node, &service.id, of_service, meter));
-            if rows.len() > meter.visits_left() {
-                break;
-            }
+/// The rows share their memory with the state. There are at most a few more than the meter lets the caller visit.
+fn select(table: &Table, rights: &Rights, read: &Read, meter: &mut Meter) -> Vec<Arc<Row>> {
+    let rows_max = meter.visits_left();
+    let all = |prefix: &[u8]| table.scan(prefix).take(rows_max + 1).cloned().collect::<Vec<_>>();
+    let every = |name: &str| all(name.as_bytes());
+    match read {
+        Read::Pair(name) => table.cloned(&key::pair(name)),
+        Read::Pairs(prefix) | Read::Keys(prefix) => {
+            pairs::readable(table, rights, prefix).take(rows_max + 1).cloned().collect()
         }
-        rows
+        Read::Session(id) | Read::SessionToRenew(id) => table.cloned(&key::of(key::SESSIONS, id)),
+        Read::Sessions(Some(node)) => table.linked(key::sessions_of(node, "")),
+        Read::Sessions(None) => every(key::SESSIONS),
+        Read::Nodes => every(key::NODES),
+        Read::Services => [every(key::NODES), every(key::SERVICES)].concat(),
+        Read::Checks => [every(key::NODES), every(key::CHECKS)].concat(),
+        Read::Instances(name) => {
+            instances(table, name, ListedChecks::All, ListedChecks::All, meter)
+        }
+        Read::InstancesWithoutChecks(name) => {
+            instances(table, name, ListedChecks::None, ListedChecks::None, meter)
+        }
+        Read::InstancesWithOwnChecks(name) => {
+            instances(table, name, ListedChecks::None, ListedChecks::All, meter)
+        }
+        Read::InstancesUnless(name, _) => {
+            instances(table, name, ListedChecks::Worst, ListedChecks::Worst, meter)
+        }
+        Read::Node(name) | Read::Agent(name) => {
+            let on_node = |kind| all(&key::on_node(kind, name, ""));
+            [table.cloned(&key::node(name)), on_node(key::SERVICES), on_node(key::CHECKS)].concat()
+        }
+        Read::Events => every(key::EVENTS),
+        Read::Tokens(Some(accessor)) => {
+            [every(key::POLICIES), table.cloned(&key::of(key::TOKENS, accessor))].concat()
+        }
+        Read::Tokens(None) => [every(key::POLICIES), every(key::TOKENS)].concat(),
+        Read::Policies => every(key::POLICIES),
+        Read::CheckToRenew { node, id } => table.cloned(&key::on_node(key::CHECKS, node, id)),
+        Read::Probes(_) => [every(key::RUNNERS), table.linked(key::PROBES)].concat(),
+        Read::Txn(_) | Read::OwnToken | Read::Permission(..) | Read::Renew(_) => Vec::new(),
     }
+}
 
-    /// Checks of a service, or with an empty id of the node itself.
-    fn checks(
-        &self,
-        node: &str,
-        service_id: &str,
-        wanted: Checks,
-        meter: &mut Meter,
-    ) -> Vec<Arc<Row>> {
-        let all = || self.follow(key::checks_of(node, service_id));
-        match wanted {
-            Checks::None => Vec::new(),
-            Checks::All => all().cloned().collect(),
-            Checks::Worst => {
-                let visited = all().inspect(|_| meter.visit(0));
-                visited
-                    .max_by_key(|row| row.check().map(|it| it.status))
-                    .into_iter()
-                    .cloned()
-                    .collect()
-            }
+fn instances(
+    table: &Table,
+    name: &str,
+    of_node: ListedChecks,
+    of_service: ListedChecks,
+    meter: &mut Meter,
+) -> Vec<Arc<Row>> {
+    let mut rows = Vec::new();
+    let mut node: Option<&Arc<Row>> = None;
+    let mut node_checks = Vec::new();
+    // The instances of a node follow each other.
+    for row in table.follow(key::instances(name)) {
+        let Some(service) = row.service() else { continue };
+        if node.and_then(|it| it.node()).is_none_or(|it| it.name != service.node) {
+            node = table.get(&key::node(&service.node));
+            node_checks = checks(table, &service.node, "", of_node, meter);
+        }
+        rows.extend(node.into_iter().chain([row]).chain(&node_checks).cloned());
+        rows.append(&mut checks(table, &service.node, &service.id, of_service, meter));
+        if rows.len() > meter.visits_left() {
+            break;
+        }
+    }
+    rows
+}
+
+/// Checks of a service, or with an empty id of the node itself.
+fn checks(
+    table: &Table,
+    node: &str,
+    service_id: &str,
+    wanted: ListedChecks,
+    meter: &mut Meter,
+) -> Vec<Arc<Row>> {
+    let all = || table.follow(key::checks_of(node, service_id));
+    match wanted {
+        ListedChecks::None => Vec::new(),
+        ListedChecks::All => all().cloned().collect(),
+        ListedChecks::Worst => {
+            let visited = all().inspect(|_| meter.visit(0));
+            visited.max_by_key(|row| row.check().map(|it| it.status)).into_iter().cloned().collect()
         }
     }
 }

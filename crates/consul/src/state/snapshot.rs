@@ -1,7 +1,7 @@
 //! Writes the state as chunks and reads it back: first the timers by id, then the rows by key.
 
 use super::Data;
-use super::table::Table;
+use super::table::{Counters, Table};
 use crate::row::{Row, Value};
 use alloc::vec::Vec;
 use base::checksum::hash64;
@@ -34,18 +34,18 @@ impl Checkpoint for Data {
     type Partial = Self;
 
     fn freeze(&self) -> Self {
-        Self { table: self.table.clone(), history: History::after(self.table.revision) }
+        Self { table: self.table.clone(), history: History::after(self.table.revision()) }
     }
 
     fn put_head(&self, out: &mut Vec<u8>) {
-        let Table { revision, floor, restored, last_timer, .. } = self.table;
+        let Counters { revision, floor, restored, last_timer } = self.table.counters();
         ((revision, floor), (restored, last_timer)).put(out);
     }
 
     fn next_chunk(&mut self, cursor: &mut Cursor) -> Option<Bytes> {
         if let Some(from) = cursor.timer {
             let (chunk, next) =
-                chunk::fill(TIMERS, self.table.timers.times_from(from), |out, time, _| {
+                chunk::fill(TIMERS, self.table.timers().times_from(from), |out, time, _| {
                     time.put(out);
                     hash64(&time.id.to_le_bytes())
                 });
@@ -55,20 +55,20 @@ impl Checkpoint for Data {
             }
         }
         let (chunk, next) =
-            chunk::fill(ROWS, self.table.rows.iter_from(cursor.key.as_ref()?), |out, slot, _| {
-                slot.row.put(out);
-                hash64(&slot.row.key)
+            chunk::fill(ROWS, self.table.rows_from(cursor.key.as_ref()?), |out, row, _| {
+                row.put(out);
+                hash64(&row.key)
             });
-        cursor.key = next.map(|slot| slot.row.key.clone());
+        cursor.key = next.map(|row| row.key.clone());
         chunk
     }
 
     fn take_head(head: &mut Reader, _: u64) -> Result<Self, SnapshotError> {
-        let mut table = Table::default();
-        ((table.revision, table.floor), (table.restored, table.last_timer)) = Codec::take(head)?;
-        let highest = table.revision.0.max(table.last_timer.cast_unsigned());
+        let ((revision, floor), (restored, last_timer)) = Codec::take(head)?;
+        let counters = Counters { revision, floor, restored, last_timer };
+        let highest = counters.revision.0.max(counters.last_timer.cast_unsigned());
         refuse_if(highest > i64::MAX as u64 / 4 * 3, "a counter is too high")?;
-        Ok(Self { history: History::after(table.revision), table })
+        Ok(Self { history: History::after(revision), table: Table::new(counters) })
     }
 
     fn add_chunk(
@@ -80,9 +80,10 @@ impl Checkpoint for Data {
             match kind {
                 TIMERS => {
                     let time = SessionTime::take(&mut items)?;
-                    let is_valid = time.ttl_ms > 0 && (1..=table.last_timer).contains(&time.id);
+                    let is_valid =
+                        time.ttl_ms > 0 && (1..=table.counters().last_timer).contains(&time.id);
                     refuse_if(
-                        !is_valid || !table.timers.restore(time),
+                        !is_valid || !table.timers_mut().restore(time),
                         "a timer is invalid or repeated",
                     )?;
                 }

@@ -1,11 +1,9 @@
 //! The ordered table: rows with their revisions, links between them, tombstones, topics and timers.
+//!
+//! It keeps the totals and charges the meter for every write. It does not know what sessions, services or tokens are.
 
-use crate::acl::Rights;
 use crate::key::{self, Topic};
-use crate::response::Refusal;
 use crate::row::{Row, Value};
-use alloc::collections::BTreeSet;
-use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::checksum::hash64;
@@ -29,32 +27,36 @@ const TOMBSTONE_BYTES_MAX: usize = 16 << 20;
 
 /// A row in the tree, with the hash and the length of its encoding.
 #[derive(Clone, Debug)]
-pub(super) struct Slot {
+struct Slot {
     /// That of the row, so that a search need not load the row.
     key: Bytes,
-    pub(super) row: Arc<Row>,
+    row: Arc<Row>,
     hash: u64,
     bytes: usize,
 }
 
-/// The rows and timers. A clone is cheap.
-#[derive(Clone, Debug)]
-pub(crate) struct Table {
-    pub(super) rows: Tree<Slot>,
+/// The part of the state that is neither a row nor a timer.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Counters {
     /// The revision before the running command, which writes the next one.
-    pub(crate) revision: Revision,
+    pub(super) revision: Revision,
     /// The index of a missing row: no dropped tombstone is newer.
     pub(super) floor: Revision,
     /// The revision at which writes were last lost. No index is lower.
     pub(super) restored: Revision,
-    pub(crate) timers: Sessions,
     pub(super) last_timer: i64,
+}
+
+/// The rows and timers. A clone is cheap.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Table {
+    rows: Tree<Slot>,
+    counters: Counters,
+    timers: Sessions,
     /// That of the running command. It is not part of the state.
-    pub(super) log_time: u64,
+    log_time: u64,
     /// The same.
-    pub(super) meter: Meter,
-    /// The nodes that the running command has changed in a way that all their services show.
-    pub(super) changed_nodes: BTreeSet<String>,
+    meter: Meter,
     /// The pairs and topics that the running command has written.
     changed: Vec<Bytes>,
     /// The sums over all slots.
@@ -62,25 +64,6 @@ pub(crate) struct Table {
     bytes: usize,
     /// The part of `bytes` that tombstones and their links take.
     tombstone_bytes: usize,
-}
-
-/// The caller's token and then its policies; nothing if the caller may do everything.
-#[derive(Default, Debug)]
-pub(super) struct Permit(pub(super) Vec<Arc<Row>>);
-
-impl Permit {
-    pub(super) fn rights(&self) -> Rights<'_> {
-        match self.0.first().and_then(|row| row.token()) {
-            Some(token) => {
-                Rights::Of(token, self.0.iter().filter_map(|row| row.policy()).collect())
-            }
-            None => Rights::All,
-        }
-    }
-}
-
-pub(super) const fn allow(is_allowed: bool) -> Result<(), Refusal> {
-    if is_allowed { Ok(()) } else { Err(Refusal::Denied) }
 }
 
 fn encode(row: &Row) -> Vec<u8> {
@@ -115,29 +98,59 @@ impl Item for Slot {
     }
 }
 
-impl Default for Table {
+impl Default for Counters {
     fn default() -> Self {
         // Clients take the index 0 for "do not block".
         let first = Revision(1);
-        Self {
-            rows: Tree::default(),
-            revision: first,
-            floor: first,
-            restored: first,
-            timers: Sessions::default(),
-            last_timer: 0,
-            log_time: 0,
-            meter: Meter::default(),
-            changed_nodes: BTreeSet::new(),
-            changed: Vec::new(),
-            hash: 0,
-            bytes: 0,
-            tombstone_bytes: 0,
-        }
+        Self { revision: first, floor: first, restored: first, last_timer: 0 }
     }
 }
 
 impl Table {
+    /// A table without rows and timers.
+    pub(super) fn new(counters: Counters) -> Self {
+        Self { counters, ..Self::default() }
+    }
+
+    pub(super) const fn counters(&self) -> Counters {
+        self.counters
+    }
+
+    pub(crate) const fn revision(&self) -> Revision {
+        self.counters.revision
+    }
+
+    pub(crate) const fn timers(&self) -> &Sessions {
+        &self.timers
+    }
+
+    pub(crate) const fn timers_mut(&mut self) -> &mut Sessions {
+        &mut self.timers
+    }
+
+    /// The meter of the running command.
+    pub(super) const fn meter_mut(&mut self) -> &mut Meter {
+        &mut self.meter
+    }
+
+    /// Begins a command, which [`Table::commit`] ends.
+    pub(super) fn begin(&mut self, log_time: u64, meter: &Meter) {
+        self.log_time = log_time;
+        self.meter.clone_from(meter);
+    }
+
+    /// Skips revisions. Every index rises, since any result may differ from what a client has.
+    pub(super) fn skip(&mut self, by: u64) {
+        let old = self.revision().0;
+        let revision = Revision(old.saturating_add(by).min(i64::MAX as u64 / 2).max(old));
+        self.counters = Counters { revision, floor: revision, restored: revision, ..self.counters };
+    }
+
+    /// All rows from this key on, with the tombstones.
+    pub(super) fn rows_from(&self, key: &[u8]) -> impl Iterator<Item = &Arc<Row>> + use<'_> {
+        self.rows.iter_from(key).map(|slot| &slot.row)
+    }
+
     pub(super) fn get(&self, key: &[u8]) -> Option<&Arc<Row>> {
         self.rows.get(key).map(|slot| &slot.row).filter(|row| row.value != Value::Deleted)
     }
@@ -172,16 +185,16 @@ impl Table {
 
     /// The index of a result that depends on these rows.
     pub(super) fn index(&self, keys: &KeyRange, meter: &mut Meter) -> Revision {
-        let rows = self.rows.iter_from(keys.start()).map(|slot| &slot.row);
+        let rows = self.rows_from(keys.start());
         let rows =
             rows.take_while(|row| keys.contains(&row.key)).inspect(|_| meter.charge(Meter::STEP));
         let newest = rows.map(|row| row.modified).max();
         // A tombstone is dropped only when the floor is at least its revision, so this never falls.
         newest
             .filter(|_| keys.is_one())
-            .unwrap_or(self.floor)
+            .unwrap_or(self.counters.floor)
             .max(newest.unwrap_or_default())
-            .max(self.restored)
+            .max(self.counters.restored)
     }
 
     /// Stores a row as it is, and returns the one before.
@@ -210,7 +223,7 @@ impl Table {
     /// Writes a row in the running command, unless it has this value. Returns whether it did.
     pub(super) fn set(&mut self, key: Bytes, value: Value) -> bool {
         self.meter.visit(key.len());
-        let modified = self.revision.next();
+        let modified = self.revision().next();
         let old = self.get(&key);
         if old.is_some_and(|old| {
             old.value == value && (value != Value::Topic || old.modified == modified)
@@ -248,7 +261,7 @@ impl Table {
     pub(super) fn bury(&mut self, key: &Bytes) {
         if self.get(key).is_some() {
             self.set(key.clone(), Value::Deleted);
-            self.link(&key::tombstones(self.revision.next().0), key);
+            self.link(&key::tombstones(self.revision().next().0), key);
         }
     }
 
@@ -269,11 +282,27 @@ impl Table {
         if ms == 0 {
             return 0;
         }
-        self.last_timer += 1;
-        let is_new = self.timers.grant(self.last_timer, ms, self.log_time);
-        invariant!(I192, is_new, "the timer {} exists", self.last_timer);
-        self.link(&key::timed_by(self.last_timer), key);
-        self.last_timer
+        self.counters.last_timer += 1;
+        let is_new = self.timers.grant(self.counters.last_timer, ms, self.log_time);
+        invariant!(I192, is_new, "the timer {} exists", self.counters.last_timer);
+        self.link(&key::timed_by(self.counters.last_timer), key);
+        self.counters.last_timer
+    }
+
+    /// Starts the time of a timer again, unless it is 0 or has ended.
+    pub(super) fn renew_timer(&mut self, timer: i64) {
+        self.timers.renew(timer, self.log_time);
+    }
+
+    /// Sets the ends of all timers for a new leader: see [`Sessions::fix`].
+    pub(super) fn fix_timers(&mut self) {
+        self.meter.charge(self.timers.work_of_scan());
+        self.timers.fix(self.log_time);
+    }
+
+    /// Whether the time of a timer has passed, at the running command.
+    pub(super) fn is_over(&self, timer: i64) -> bool {
+        self.timers.is_over(timer, self.log_time)
     }
 
     /// Ends a timer, which may be 0 or have ended, and returns its rows.
@@ -301,7 +330,7 @@ impl Table {
         if changed.is_empty() {
             return changed;
         }
-        self.revision = self.revision.next();
+        self.counters.revision = self.revision().next();
         if changed.iter().any(|key| self.get(key).is_none()) {
             self.drop_old_tombstones();
         }
@@ -319,7 +348,7 @@ impl Table {
                 self.remove(key);
             }
             self.remove(&link.key);
-            self.floor = self.floor.max(link.modified);
+            self.counters.floor = self.counters.floor.max(link.modified);
         }
     }
 
@@ -331,23 +360,25 @@ impl Table {
     pub(crate) fn summary(&self) -> Summary {
         let keys = [key::PAIRS, key::SERVICES].map(|table| self.count(table)).iter().sum();
         let bytes = self.bytes as u64 + self.timers.bytes_held();
-        Summary { revision: self.revision, keys, bytes, ..Summary::default() }
+        Summary { revision: self.revision(), keys, bytes, ..Summary::default() }
     }
 
     pub(crate) fn digest(&self) -> u64 {
-        let Self { revision, floor, restored, last_timer, hash, .. } = self;
+        let Counters { revision, floor, restored, last_timer } = self.counters;
         digest(&[
             revision.0,
             floor.0,
             restored.0,
             last_timer.cast_unsigned(),
-            *hash,
+            self.hash,
             self.timers.digest(),
         ])
     }
 
-    /// Stops the process unless the totals match the rows.
-    pub(super) fn validate_totals(&self) {
+    /// Stops the process unless the tree and the timers are intact, and the totals match the rows.
+    pub(super) fn validate(&self) {
+        self.rows.validate();
+        self.timers.validate(core::iter::empty());
         for Slot { key, row, hash, bytes } in self.rows.iter() {
             let encoded = encode(row);
             let is_right = *hash == hash64(&encoded) && *bytes == ROW_COST + encoded.len();

@@ -1,7 +1,8 @@
 //! Checks the invariants of the whole table: it derives the links and timers from the rows, and compares them with those
 //! that are stored.
 
-use super::table::Table;
+use super::table::{Counters, Table};
+use super::{acl, lookup};
 use crate::catalog::{Check, Health};
 use crate::key::{self, Topic};
 use crate::row::{Row, Value};
@@ -10,69 +11,61 @@ use alloc::vec::Vec;
 use base::invariant;
 use bytes::Bytes;
 
-impl Table {
-    /// Stops the process on a violation.
-    pub(crate) fn validate(&self) {
-        self.rows.validate();
-        self.timers.validate(core::iter::empty());
-        self.validate_totals();
-        let mut stored = BTreeSet::new();
-        let mut derived = BTreeSet::new();
-        let mut timers = BTreeSet::new();
-        for row in self.rows.iter().map(|slot| &*slot.row) {
-            invariant!(I190, self.has_dependencies(row), "{row:?}");
-            if let Value::Link(target) = &row.value {
-                invariant!(I191, row.key.ends_with(target), "{row:?}");
-                stored.insert(row.key.to_vec());
-            } else {
-                invariant!(
-                    I193,
-                    row.created <= row.modified && row.modified <= self.revision,
-                    "{row:?}"
-                );
-            }
-            let own = timers_of(&row.value).into_iter().filter(|timer| *timer != 0);
-            timers.extend(own.clone());
-            let prefixes = indexes_of(row).into_iter().chain(own.map(key::timed_by));
-            derived.extend(prefixes.map(|prefix| [&prefix[..], &row.key].concat()));
+/// Stops the process on a violation.
+pub(crate) fn validate(table: &Table) {
+    table.validate();
+    let Counters { revision, floor, restored, last_timer } = table.counters();
+    let mut stored = BTreeSet::new();
+    let mut derived = BTreeSet::new();
+    let mut timers = BTreeSet::new();
+    for row in table.rows_from(&[]) {
+        invariant!(I190, has_dependencies(table, row), "{row:?}");
+        if let Value::Link(target) = &row.value {
+            invariant!(I191, row.key.ends_with(target), "{row:?}");
+            stored.insert(row.key.to_vec());
+        } else {
+            invariant!(I193, row.created <= row.modified && row.modified <= revision, "{row:?}");
         }
-        let wrong = stored.symmetric_difference(&derived).next();
-        invariant!(I191, wrong.is_none(), "{:?}", wrong.map(|it| Bytes::copy_from_slice(it)));
-        invariant!(
-            I192,
-            self.timers.owned().map(|it| it.id).eq(timers.iter().copied()),
-            "{timers:?}"
-        );
-        invariant!(I192, timers.last().is_none_or(|last| *last <= self.last_timer));
-        invariant!(I193, self.restored <= self.floor && self.floor <= self.revision);
+        let own = timers_of(&row.value).into_iter().filter(|timer| *timer != 0);
+        timers.extend(own.clone());
+        let prefixes = indexes_of(row).into_iter().chain(own.map(key::timed_by));
+        derived.extend(prefixes.map(|prefix| [&prefix[..], &row.key].concat()));
     }
+    let wrong = stored.symmetric_difference(&derived).next();
+    invariant!(I191, wrong.is_none(), "{:?}", wrong.map(|it| Bytes::copy_from_slice(it)));
+    invariant!(
+        I192,
+        table.timers().owned().map(|it| it.id).eq(timers.iter().copied()),
+        "{timers:?}"
+    );
+    invariant!(I192, timers.last().is_none_or(|last| *last <= last_timer));
+    invariant!(I193, restored <= floor && floor <= revision);
+}
 
-    /// Whether all that a row cannot outlive exists.
-    fn has_dependencies(&self, row: &Row) -> bool {
-        let has = |key: Bytes| self.get(&key).is_some();
-        match &row.value {
-            Value::Pair(pair) => pair.session.is_none_or(|id| has(key::of(key::SESSIONS, id))),
-            Value::Node(node) => has(Topic::Node(&node.name).key()),
-            Value::Service(it) => has(key::node(&it.node)) && has(Topic::Service(&it.name).key()),
-            Value::Check(check) => has(key::node(&check.node)) && self.matches_service(check),
-            Value::Session(session) => {
-                let holds = |id| {
-                    self.check(&session.node, id).is_some_and(|it| it.status != Health::Critical)
-                };
-                has(key::node(&session.node)) && session.checks().all(holds)
-            }
-            Value::Token(_) | Value::Policy(_) => self.has_acl(),
-            _ => true,
+/// Whether all that a row cannot outlive exists.
+fn has_dependencies(table: &Table, row: &Row) -> bool {
+    let has = |key: Bytes| table.get(&key).is_some();
+    match &row.value {
+        Value::Pair(pair) => pair.session.is_none_or(|id| has(key::of(key::SESSIONS, id))),
+        Value::Node(node) => has(Topic::Node(&node.name).key()),
+        Value::Service(it) => has(key::node(&it.node)) && has(Topic::Service(&it.name).key()),
+        Value::Check(check) => has(key::node(&check.node)) && matches_service(table, check),
+        Value::Session(session) => {
+            let holds = |id| {
+                lookup::check(table, &session.node, id)
+                    .is_some_and(|it| it.status != Health::Critical)
+            };
+            has(key::node(&session.node)) && session.checks().all(holds)
         }
+        Value::Token(_) | Value::Policy(_) => acl::is_enabled(table),
+        _ => true,
     }
+}
 
-    fn matches_service(&self, check: &Check) -> bool {
-        let row = self.get(&key::on_node(key::SERVICES, &check.node, &check.service_id));
-        let matches = row
-            .and_then(|row| row.service())
-            .is_some_and(|it| it.name == check.service_name && it.tags == check.service_tags);
-        check.service_id.is_empty() || matches
-    }
+fn matches_service(table: &Table, check: &Check) -> bool {
+    let matches = lookup::service(table, &check.node, &check.service_id)
+        .is_some_and(|it| it.name == check.service_name && it.tags == check.service_tags);
+    check.service_id.is_empty() || matches
 }
 
 /// The timers that a value names; 0 is none.

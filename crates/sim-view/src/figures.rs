@@ -170,7 +170,7 @@ mod tests {
         TimelineEvent::new(kind, Time(at), Some(node), String::new())
     }
 
-    fn message(at: u64, end: u64, (from, to): (usize, usize)) -> TimelineEvent {
+    fn message(at: u64, end: u64, from: usize, to: usize) -> TimelineEvent {
         let group = Some(base::GroupId::DEFAULT);
         let end = Some(Time(end));
         TimelineEvent { to: Some(to), end, group, bytes: 10, ..event(EventKind::Append, at, from) }
@@ -184,12 +184,12 @@ mod tests {
     fn round_trips_per_write_count_only_the_fastest_majority() {
         let timeline = [
             event(EventKind::Lead, 1, 0),
-            message(5, 12, (0, 1)), // was under way before
+            message(5, 12, 0, 1), // was under way before
             write(10, 30, 0),
-            message(11, 20, (0, 1)),
-            message(11, 40, (0, 2)),
-            message(22, 29, (1, 0)),
-            message(31, 35, (0, 1)),
+            message(11, 20, 0, 1),
+            message(11, 40, 0, 2),
+            message(22, 29, 1, 0),
+            message(31, 35, 0, 1),
         ];
         let figures = Figures::of(&timeline, Time(100));
         assert_eq!((figures.trips, figures.writes), (Some(1), 1));

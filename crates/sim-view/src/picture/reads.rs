@@ -62,23 +62,23 @@ pub fn reads(report: &Report, kind: &str) -> String {
     );
     cuts(&mut out, report, x, base);
     for node in 0..report.params.nodes {
-        text(&mut out, "b", (12.0, base(node) - PLOT / 2.0 + 4.0), &name(node));
+        text(&mut out, "b", 12.0, base(node) - PLOT / 2.0 + 4.0, &name(node));
         for (y, label) in
             [(base(node), "current".into()), (base(node) - PLOT, format!("{top} s old"))]
         {
             let grey = "stroke=\"#8a8a8a\" stroke-opacity=\".35\"";
             put(&mut out, format_args!("<path d=\"M{LEFT} {y}H{:.0}\" {grey}/>", x(end)));
-            text(&mut out, "s", (48.0, y + 4.0), &label);
+            text(&mut out, "s", 48.0, y + 4.0, &label);
         }
     }
     for second in 0..=report.params.fault_time.as_secs() {
         let at = x(Time::ZERO + Duration::from_secs(second));
-        text(&mut out, "s", (at - 8.0, height - 12.0), &format!("{second} s"));
+        text(&mut out, "s", at - 8.0, height - 12.0, &format!("{second} s"));
     }
     let mut levels = Vec::new();
     for (call, (_, level)) in drawn {
         let rise = if level.is_some() { PLOT * seconds(call) / top } else { PLOT + 10.0 };
-        mark(&mut out, (x(call.began.time), base(call.node) - rise), level);
+        mark(&mut out, x(call.began.time), base(call.node) - rise, level);
         let word = level.map_or("error", Level::name);
         if levels.iter().all(|(known, _)| *known != word) {
             levels.push((word, level));
@@ -86,8 +86,8 @@ pub fn reads(report: &Report, kind: &str) -> String {
     }
     for (at, (word, level)) in levels.into_iter().rev().enumerate() {
         let left = WIDTH - 100.0 * (at + 1) as f64;
-        mark(&mut out, (left, 38.0), level);
-        text(&mut out, "", (left + 9.0, 42.0), word);
+        mark(&mut out, left, 38.0, level);
+        text(&mut out, "", left + 9.0, 42.0, word);
     }
     out + "</svg>\n"
 }
@@ -104,15 +104,15 @@ fn cuts(out: &mut String, report: &Report, x: impl Fn(Time) -> f64, base: impl F
         let area =
             format!("x=\"{left:.0}\" y=\"{top}\" width=\"{width:.0}\" height=\"{}\"", ROW - 4.0);
         put(out, format_args!("<rect {area} fill=\"#8a8a8a\" fill-opacity=\".18\"/>"));
-        text(out, "s", (left + 6.0, top + 38.0), "cut off");
+        text(out, "s", left + 6.0, top + 38.0, "cut off");
     }
 }
 
-fn text(out: &mut String, class: &str, (x, y): (f64, f64), words: &str) {
+fn text(out: &mut String, class: &str, x: f64, y: f64, words: &str) {
     put(out, format_args!("<text class=\"{class}\" x=\"{x:.0}\" y=\"{y:.0}\">{words}</text>"));
 }
 
-fn mark(out: &mut String, (x, y): (f64, f64), level: Option<Level>) {
+fn mark(out: &mut String, x: f64, y: f64, level: Option<Level>) {
     let (shape, colour) = symbol(level);
     put(out, format_args!("<path d=\"M{x:.0} {y:.0}{shape}\" stroke=\"{colour}\"/>"));
 }

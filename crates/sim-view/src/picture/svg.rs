@@ -132,7 +132,7 @@ fn params(out: &mut String, scale: &Scale, report: &Report) {
     for &event in &events {
         match (event.node, event.to) {
             (Some(from), Some(to)) if event.kind < EventKind::Lead => {
-                arrow(out, scale, event, (from, to), few || event.kind == EventKind::Vote);
+                arrow(out, scale, event, from, to, few || event.kind == EventKind::Vote);
             }
             _ if scale.nodes == 1 && matches!(event.kind, EventKind::Sync | EventKind::Call) => {}
             (Some(node), None) => mark(out, scale, event, node),
@@ -291,7 +291,8 @@ fn arrow(
     out: &mut String,
     scale: &Scale,
     event: &TimelineEvent,
-    (from, to): (usize, usize),
+    from: usize,
+    to: usize,
     named: bool,
 ) {
     let x = scale.x(event.at);

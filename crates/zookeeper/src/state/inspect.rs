@@ -48,7 +48,8 @@ impl Data {
     pub(super) fn session_page(
         &self,
         from: i64,
-        (sessions_max, mut paths_left): (u64, u64),
+        sessions_max: u64,
+        mut paths_left: u64,
         caller: &[Identity],
     ) -> Outcome {
         let may_read = |path: &Path| self.find(path, caller, READ).is_ok();

@@ -154,7 +154,7 @@ impl Data {
                 return Response { replies: transactions.iter().map(reply).collect() };
             }
             Command::Connect { id, secret, timeout_ms, seen, source } => {
-                self.connect((*id, secret, *source), *timeout_ms, *seen, log_time)
+                self.connect(*id, secret, *source, *timeout_ms, *seen, log_time)
             }
             Command::Close { session } => self.check_session(*session).map(|()| {
                 self.end_session(session.id, Event::Other);
@@ -198,7 +198,9 @@ impl Data {
 
     fn connect(
         &mut self,
-        (id, secret, source): (i64, &Bytes, u64),
+        id: i64,
+        secret: &Bytes,
+        source: u64,
         timeout_ms: u64,
         seen: i64,
         log_time: u64,

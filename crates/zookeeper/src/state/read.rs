@@ -26,7 +26,7 @@ impl Data {
             // Only the leader's timers can answer it.
             Query::Renew { .. } => Vec::from([Code::Unimplemented.into()]),
             Query::Sessions { from, sessions_max, paths_max, credentials } => {
-                let page = self.session_page(*from, (*sessions_max, *paths_max), credentials);
+                let page = self.session_page(*from, *sessions_max, *paths_max, credentials);
                 meter.charge(
                     page.bytes() as u64
                         + Meter::VISIT * self.znodes.ephemeral_count().min(*paths_max),

@@ -83,7 +83,7 @@ impl Data {
         let caller = context.credentials;
         match op {
             Op::Create { path, data, acls, mode, is_sequential } => {
-                self.create(context, (path, *is_sequential), data.as_deref(), acls, *mode)
+                self.create(context, path, *is_sequential, data.as_deref(), acls, *mode)
             }
             Op::Delete { path, version } => {
                 refuse_if(
@@ -145,7 +145,8 @@ impl Data {
     fn create(
         &mut self,
         context: &Context<'_>,
-        (path, is_sequential): (&Path, bool),
+        path: &Path,
+        is_sequential: bool,
         data: Option<&[u8]>,
         acls: &Acls,
         mode: Mode,

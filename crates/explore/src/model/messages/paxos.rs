@@ -4,6 +4,7 @@ use crate::model::class::MessageClass;
 use crate::model::disk::DurableState;
 use base::{Ballot, Index, NodeId};
 use consensus::message::paxos::{Accepted, Content, Message};
+use core::ops::RangeInclusive;
 
 /// The class of a message.
 #[must_use]
@@ -52,7 +53,7 @@ pub fn check_durability(
             Some(format!("{id} promises {ballot}, and its disk has {promised}"))
         }
         Content::Promise { from, upto, slots, .. } => {
-            incomplete(id, disk, *ballot, (*from, *upto), slots)
+            incomplete(id, disk, *ballot, *from..=*upto, slots)
         }
         // Only a sign of liveness; it acknowledges nothing.
         Content::LearnResponse { matched: Index::ZERO, .. } => None,
@@ -75,13 +76,13 @@ fn incomplete(
     id: NodeId,
     disk: &DurableState,
     ballot: Ballot,
-    (from, upto): (Index, Index),
+    reported: RangeInclusive<Index>,
     seen: &[Accepted],
 ) -> Option<String> {
-    let within = |index: Index| from <= index && index <= upto;
     let mut open = disk.log.iter().filter(|slot| slot.accepted < ballot);
-    let silent = open
-        .find(|slot| within(slot.entry.index) && !seen.iter().any(|it| it.entry == slot.entry))?;
+    let silent = open.find(|slot| {
+        reported.contains(&slot.entry.index) && !seen.iter().any(|it| it.entry == slot.entry)
+    })?;
     let index = silent.entry.index;
     let accepted = silent.accepted;
     Some(format!("{id} promises {ballot} and does not tell {index}, accepted under {accepted}"))

@@ -135,14 +135,9 @@ mod tests {
     use super::*;
     use base::Time;
 
-    fn call(
-        session: usize,
-        ms: u64,
-        access: Access,
-        (version, writer): (u64, Option<usize>),
-    ) -> SessionCall {
+    fn call(session: usize, ms: u64, access: Access, state: KeyState) -> SessionCall {
         let at = |ms| Timestamp { time: Time::ZERO + Duration::from_millis(ms), order: ms };
-        let seen = vec![KeyState { key: 7, version, writer }];
+        let seen = vec![state];
         SessionCall { session, node: 0, began: at(ms), ended: Some(at(ms + 1)), access, seen }
     }
 
@@ -153,8 +148,12 @@ mod tests {
         check(&history).map(|it| it.what)
     }
 
-    const OLD: (u64, Option<usize>) = (1, Some(0));
-    const NEW: (u64, Option<usize>) = (2, Some(1));
+    const fn key_at(version: u64, writer: Option<usize>) -> KeyState {
+        KeyState { key: 7, version, writer }
+    }
+
+    const OLD: KeyState = key_at(1, Some(0));
+    const NEW: KeyState = key_at(2, Some(1));
 
     fn read(asked: &str, level: &str, age_ms: Option<u32>) -> Access {
         Access::Read {
@@ -171,9 +170,15 @@ mod tests {
     fn valid_reads_pass_at_every_consistency_level() {
         for reads in [
             vec![call(1, 100, only("linearizable"), OLD), call(1, 200, only("linearizable"), NEW)],
-            vec![call(1, 200, only("session"), (0, None)), call(1, 300, only("session"), OLD)],
+            vec![
+                call(1, 200, only("session"), key_at(0, None)),
+                call(1, 300, only("session"), OLD),
+            ],
             vec![call(0, 151, only("bounded=50ms"), OLD)],
-            vec![call(0, 200, only("eventual"), NEW), call(0, 300, only("eventual"), (0, None))],
+            vec![
+                call(0, 200, only("eventual"), NEW),
+                call(0, 300, only("eventual"), key_at(0, None)),
+            ],
             vec![call(0, 200, read("session<1s,eventual", "eventual", Some(99)), OLD)],
         ] {
             assert_eq!(judge(&reads), None, "{reads:?}");
@@ -189,11 +194,11 @@ mod tests {
             (vec![call(0, 200, only("session"), OLD)], "less than its session had seen"),
             (after_new(only("session")), "less than its session had seen"),
             (vec![call(1, 152, only("bounded=50ms"), OLD)], "older than its bound"),
-            (vec![call(1, 60, only("bounded=50ms"), (0, None))], "older than its bound"),
+            (vec![call(1, 60, only("bounded=50ms"), key_at(0, None))], "older than its bound"),
             (vec![call(1, 200, read("eventual", "eventual", Some(98)), OLD)], "the age that"),
             (vec![call(1, 200, read("session", "eventual", None), NEW)], "did not accept"),
-            (vec![call(1, 200, only("eventual"), (2, Some(0)))], "never was"),
-            (vec![call(1, 200, only("eventual"), (3, None))], "never was"),
+            (vec![call(1, 200, only("eventual"), key_at(2, Some(0)))], "never was"),
+            (vec![call(1, 200, only("eventual"), key_at(3, None))], "never was"),
             (vec![call(1, 50, only("eventual"), NEW)], "never was"),
         ] {
             let found = judge(&reads);

@@ -169,13 +169,14 @@ mod tests {
     /// one is cut off, or its disk hangs, from the third second on.
     fn watch(seconds: u64, led: u64, wrote: u64, healthy: [bool; 3]) -> Option<Violation> {
         let voters = Voters::majority((0..3).map(voter));
-        watch_voters(voters, seconds, (led, wrote), healthy, Duration::ZERO)
+        watch_voters(voters, seconds, led, wrote, healthy, Duration::ZERO)
     }
 
     fn watch_voters(
         voters: Voters,
         seconds: u64,
-        (led, wrote): (u64, u64),
+        led: u64,
+        wrote: u64,
         healthy: [bool; 3],
         transfer: Duration,
     ) -> Option<Violation> {
@@ -237,7 +238,7 @@ mod tests {
         let voters = || Voters::majority((0..3).map(voter));
         let watch = |seconds| {
             let transfer = Duration::from_secs(12);
-            watch_voters(voters(), seconds, (10, 10), [true; 3], transfer)
+            watch_voters(voters(), seconds, 10, 10, [true; 3], transfer)
         };
         assert_eq!(watch(27), None);
         assert!(watch(60).is_some_and(|it| it.what.contains("nobody led for 18.0s")));
@@ -248,7 +249,7 @@ mod tests {
         let votes = || (0..3).map(|node| (voter(node), 1)).collect();
         let watch = |claim, commit, healthy| {
             let voters = Voters::weighted(votes(), Some(claim), Some(commit)).expect("quorums");
-            watch_voters(voters, 60, (2, 60), healthy, Duration::ZERO)
+            watch_voters(voters, 60, 2, 60, healthy, Duration::ZERO)
         };
         assert_eq!(watch(1, 3, [false, true, true]), None, "three commit, two are well");
         assert!(watch(2, 2, [false, true, true]).is_some(), "two are enough");

@@ -24,15 +24,15 @@ pub(crate) struct Figure8 {
 impl Figure8 {
     /// A new leader is cut off, with everything that is written at it.
     pub(crate) fn begin(first: usize, world: &mut World) -> Self {
-        Self { first, cut: world.cut(Cut::Isolate(first)), phase: Figure8Phase::Alone }
+        Self { first, cut: world.faults().cut(Cut::Isolate(first)), phase: Figure8Phase::Alone }
     }
 
     /// Handles a new leader and returns whether the last step is due.
     pub(crate) fn on_leader(&mut self, node: usize, world: &mut World) -> bool {
         match self.phase {
             Figure8Phase::Alone if node != self.first => {
-                world.mend(self.cut);
-                self.cut = world.cut(Cut::Isolate(node));
+                world.faults().mend(self.cut);
+                self.cut = world.faults().cut(Cut::Isolate(node));
                 self.phase = Figure8Phase::Back(node);
                 false
             }
@@ -43,12 +43,12 @@ impl Figure8 {
 
     /// The first leader falls again, the second one comes back.
     pub(crate) fn turn(&mut self, world: &mut World) {
-        world.mend(self.cut);
-        self.cut = world.cut(Cut::Isolate(self.first));
+        world.faults().mend(self.cut);
+        self.cut = world.faults().cut(Cut::Isolate(self.first));
     }
 
     /// Ends the partition.
     pub(crate) fn end(self, world: &mut World) {
-        world.mend(self.cut);
+        world.faults().mend(self.cut);
     }
 }

@@ -33,7 +33,7 @@ impl Workload for Playback {
     fn on_message(&mut self, message: &Message, world: &mut World) {
         if let Some(StepDue(action)) = message.get() {
             if let ScriptAction::Intervention(intervention) = action {
-                world.act(intervention);
+                world.faults().act(intervention);
             }
             world.signal(Signal::Perform(action.clone()));
         }

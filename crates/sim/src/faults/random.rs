@@ -56,8 +56,8 @@ impl Workload for RandomFaults {
         match message.get().copied() {
             Some(FaultTimer::Fault) => self.on_fault(world),
             Some(FaultTimer::Restart(node)) => self.on_restart(node, world),
-            Some(FaultTimer::Mend(cut)) => world.mend(cut),
-            Some(FaultTimer::Free(node)) => world.free(node),
+            Some(FaultTimer::Mend(cut)) => world.faults().mend(cut),
+            Some(FaultTimer::Free(node)) => world.faults().free(node),
             Some(FaultTimer::CrashInSync(node)) => self.crash_in_sync(node, world),
             Some(FaultTimer::Isolate(node)) => self.isolate(node, world),
             Some(FaultTimer::Figure8Turn) => self.figure8.iter_mut().for_each(|it| it.turn(world)),
@@ -134,7 +134,7 @@ impl RandomFaults {
         }
         if self.copied.is_none() && self.log_corruption.chance(self.params.log_corruption, 10_000) {
             let node = self.log_corruption.below(world.size() as u64) as usize;
-            if world.copy_disk(node) {
+            if world.faults().copy_disk(node) {
                 self.copied = Some(node);
                 world.set_timer(
                     self.log_corruption.span(Duration::ZERO, self.params.election * 4),
@@ -176,7 +176,7 @@ impl RandomFaults {
 
     /// Puts the copied disk back if that is safe now, or else tries again soon.
     fn on_roll_back(&mut self, world: &mut World) {
-        self.copied.take_if(|node| self.stopped || world.roll_back(*node));
+        self.copied.take_if(|node| self.stopped || world.faults().roll_back(*node));
         if self.copied.is_some() {
             world.set_timer(self.params.election / 50, FaultTimer::RollBack);
         }
@@ -188,10 +188,10 @@ impl RandomFaults {
             return;
         }
         if self.prng.chance(self.params.misreads, 10_000) {
-            world.misread(node, self.prng.below(24));
+            world.faults().misread(node, self.prng.below(24));
         }
         let limit = self.prng.chance(1, 5).then(|| self.prng.between(1, 12));
-        world.act(&Intervention::Start { node, limit });
+        world.faults().act(&Intervention::Start { node, limit });
         if !world.up().contains(&node) {
             self.on_node_down(node, world);
         }
@@ -200,15 +200,17 @@ impl RandomFaults {
     /// Schedules the restart of a crashed node, and may corrupt its disk first.
     fn on_node_down(&mut self, node: usize, world: &mut World) {
         if self.prng.chance(self.params.double_corruption, 10_000) {
-            world.corrupt(node, Corruption::Both);
+            world.faults().corrupt(node, Corruption::Both);
         } else if self.log_corruption.chance(self.params.log_corruption, 10_000) {
-            world.corrupt(
+            world.faults().corrupt(
                 node,
                 if self.log_corruption.chance(1, 2) { Corruption::Log } else { Corruption::Tail },
             );
         } else if self.prng.chance(self.params.corruption, 10_000) {
             let older = self.prng.chance(1, 4);
-            world.corrupt(node, if older { Corruption::Older } else { Corruption::Newest });
+            world
+                .faults()
+                .corrupt(node, if older { Corruption::Older } else { Corruption::Newest });
         }
         let most = if self.prng.chance(1, 3) { self.params.down / 50 } else { self.params.down };
         let wait = self.prng.span(Duration::from_millis(1), most);
@@ -241,7 +243,7 @@ impl RandomFaults {
     fn isolate(&mut self, node: usize, world: &mut World) {
         if !self.stopped {
             world.counts.isolations += 1;
-            let name = world.cut(Cut::Isolate(node));
+            let name = world.faults().cut(Cut::Isolate(node));
             if self.leader == Some(node) && self.prng.chance(self.params.write_bursts, 10_000) {
                 world.set_timer(self.params.election / 2, Signal::WriteBurst(node));
             }
@@ -253,14 +255,14 @@ impl RandomFaults {
     /// May schedule a crash for the moment when `node` has installed a checkpoint.
     fn on_behind(&mut self, node: usize, world: &mut World) {
         if !self.stopped && self.prng.chance(self.params.switch_crashes, 10_000) {
-            world.crash(node, self.power_or_kill(), Moment::InCheckpointSwitch);
+            world.faults().crash(node, self.power_or_kill(), Moment::InCheckpointSwitch);
         }
     }
 
     /// Destroys the disk of a node that followed while another was isolated, then isolates the leader. The next
     /// election must not lose the entries that the disk held.
     fn on_loss(&mut self, node: usize, world: &mut World) {
-        if !self.stopped && world.lose(node) {
+        if !self.stopped && world.faults().lose(node) {
             self.leader.into_iter().for_each(|leader| self.isolate(leader, world));
         }
     }
@@ -273,11 +275,11 @@ impl RandomFaults {
             up.into_iter().filter(|it| *it != node && Some(*it) != self.leader).collect();
         let plan = Some(node) != self.leader && self.prng.chance(2, 3);
         let Some(away) = self.prng.pick(&others).copied().filter(|_| plan) else {
-            world.lose(node);
+            world.faults().lose(node);
             return;
         };
         world.counts.isolations += 1;
-        let name = world.cut(Cut::Isolate(away));
+        let name = world.faults().cut(Cut::Isolate(away));
         world.set_timer(self.params.election, FaultTimer::Mend(name));
         world.set_timer(self.params.election * 9 / 10, FaultTimer::Loss(node));
     }
@@ -285,7 +287,7 @@ impl RandomFaults {
     /// A node crashes when it next writes, if enough others are up.
     fn crash_in_sync(&mut self, node: usize, world: &mut World) {
         if !self.stopped && world.up().len() * 2 > world.size() + 1 {
-            world.crash(node, self.power_or_kill(), Moment::InSync);
+            world.faults().crash(node, self.power_or_kill(), Moment::InSync);
         }
     }
 
@@ -318,14 +320,14 @@ impl RandomFaults {
     fn crash_all(&self, world: &mut World) {
         world.counts.blackouts += 1;
         for node in world.up() {
-            world.crash(node, Crash::Power, Moment::Now);
+            world.faults().crash(node, Crash::Power, Moment::Now);
         }
     }
 
     fn crash(&mut self, node: usize, world: &mut World) {
         let moments = [Moment::Now, Moment::InTurn, Moment::InSync, Moment::InSync];
         let moment = self.prng.pick(&moments).copied().unwrap_or(Moment::Now);
-        world.crash(node, self.power_or_kill(), moment);
+        world.faults().crash(node, self.power_or_kill(), moment);
     }
 
     fn power_or_kill(&mut self) -> Crash {
@@ -338,7 +340,7 @@ impl RandomFaults {
         world.counts.total_partitions += 1;
         let calm = self.prng.span(self.params.election, self.params.election * 3);
         for node in 0..world.size() {
-            let name = world.cut(Cut::Isolate(node));
+            let name = world.faults().cut(Cut::Isolate(node));
             world.set_timer(calm, FaultTimer::Mend(name));
         }
         for _ in 0..self.prng.below(world.size() as u64) {
@@ -348,7 +350,7 @@ impl RandomFaults {
         if self.prng.chance(1, 2) {
             let (one, other) = self.pair(world);
             for cut in [Cut::OneWay(one, other), Cut::OneWay(other, one)] {
-                let name = world.cut(cut);
+                let name = world.faults().cut(cut);
                 world.set_timer(calm * 2, FaultTimer::Mend(name));
             }
         }
@@ -361,7 +363,7 @@ impl RandomFaults {
         let up = world.up().into_iter().filter(|node| all || Some(*node) == one);
         let span = self.params.election * 2;
         for node in up {
-            world.fill(node, self.prng.below(24 << 10));
+            world.faults().fill(node, self.prng.below(24 << 10));
             world.set_timer(self.prng.span(span / 2, span * 3), FaultTimer::Free(node));
         }
     }
@@ -376,7 +378,7 @@ impl RandomFaults {
 
     fn pause(&mut self, world: &mut World) {
         if let Some(node) = self.prng.pick(&world.up()).copied() {
-            world.pause(node, self.prng.span(Duration::ZERO, self.params.pause));
+            world.faults().pause(node, self.prng.span(Duration::ZERO, self.params.pause));
         }
     }
 
@@ -386,7 +388,7 @@ impl RandomFaults {
         let leader = self.leader.filter(|_| self.prng.chance(1, 2));
         if let Some(node) = leader.or(any) {
             let disk_fault = if self.prng.chance(1, 2) { DiskFault::Slow } else { DiskFault::Hung };
-            world.degrade_disk(
+            world.faults().degrade_disk(
                 node,
                 disk_fault,
                 self.prng.span(self.params.election, self.params.cut * 2),
@@ -397,10 +399,10 @@ impl RandomFaults {
     /// Breaks connections between two nodes, possibly without notifying either end.
     fn hang_up(&mut self, world: &mut World) {
         world.counts.hang_ups += 1;
-        let pair = self.pair(world);
+        let (one, other) = self.pair(world);
         let class = self.prng.pick(&Class::ALL).copied().filter(|_| self.prng.chance(1, 2));
         let notified = self.prng.pick(NotifiedEnds::ALL).copied().unwrap_or(NotifiedEnds::Both);
-        world.hang_up_between(pair, class, notified);
+        world.faults().hang_up(one, other, class, notified);
     }
 
     /// A clock jumps, by a little or by an hour.
@@ -408,7 +410,7 @@ impl RandomFaults {
         if let Some(node) = self.prng.pick(&world.up()).copied() {
             let far = self.prng.chance(1, 4);
             let most = if far { Duration::from_secs(3_600) } else { self.params.election * 4 };
-            world.jump(node, self.prng.span(Duration::ZERO, most));
+            world.faults().jump(node, self.prng.span(Duration::ZERO, most));
         }
     }
 
@@ -442,7 +444,7 @@ impl RandomFaults {
                 Cut::OneWay(one, other)
             }
         };
-        let name = world.cut(cut);
+        let name = world.faults().cut(cut);
         world.set_timer(self.prng.span(Duration::ZERO, self.params.cut), FaultTimer::Mend(name));
     }
 

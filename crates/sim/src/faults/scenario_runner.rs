@@ -49,19 +49,19 @@ impl ScenarioRunner {
             ScenarioCommand::Kill(selector) => self.crash(&selector, Crash::Kill, world),
             ScenarioCommand::Power(selector) => self.crash(&selector, Crash::Power, world),
             ScenarioCommand::Start(selector) => self.each(&selector, world, |node, world| {
-                world.act(&Intervention::Start { node, limit: None });
+                world.faults().act(&Intervention::Start { node, limit: None });
             }),
             ScenarioCommand::Pause(selector, span) => {
-                self.each(&selector, world, |node, world| world.pause(node, span))
+                self.each(&selector, world, |node, world| world.faults().pause(node, span))
             }
             ScenarioCommand::Slow(selector, span) => self.each(&selector, world, |node, world| {
-                world.degrade_disk(node, DiskFault::Slow, span)
+                world.faults().degrade_disk(node, DiskFault::Slow, span)
             }),
             ScenarioCommand::Hang(selector, span) => self.each(&selector, world, |node, world| {
-                world.degrade_disk(node, DiskFault::Hung, span)
+                world.faults().degrade_disk(node, DiskFault::Hung, span)
             }),
             ScenarioCommand::Jump(selector, span) => {
-                self.each(&selector, world, |node, world| world.jump(node, span))
+                self.each(&selector, world, |node, world| world.faults().jump(node, span))
             }
             ScenarioCommand::Isolate(selector) => self.isolate(&selector, world),
             ScenarioCommand::Between(one, other) => {
@@ -71,16 +71,16 @@ impl ScenarioRunner {
             ScenarioCommand::OneWay(from, to) => self.one_way(&from, &to, world),
             ScenarioCommand::Mend(selector) => self.mend(selector.as_ref(), world),
             ScenarioCommand::Fill(selector) => {
-                self.each(&selector, world, |node, world| world.fill(node, 4 << 10))
+                self.each(&selector, world, |node, world| world.faults().fill(node, 4 << 10))
             }
             ScenarioCommand::Free(selector) => {
-                self.each(&selector, world, |node, world| world.free(node))
+                self.each(&selector, world, |node, world| world.faults().free(node))
             }
             ScenarioCommand::Lose(selector) => self.each(&selector, world, |node, world| {
-                world.lose(node);
+                world.faults().lose(node);
             }),
             ScenarioCommand::Leave(selector) => {
-                self.each(&selector, world, |node, world| world.leave(node))
+                self.each(&selector, world, |node, world| world.faults().leave(node))
             }
             ScenarioCommand::Move(selector) => {
                 let from =
@@ -113,13 +113,13 @@ impl ScenarioRunner {
     }
 
     fn crash(&self, selector: &NodeSelector, crash: Crash, world: &mut World) {
-        self.each(selector, world, |node, world| world.crash(node, crash, Moment::Now));
+        self.each(selector, world, |node, world| world.faults().crash(node, crash, Moment::Now));
     }
 
     fn isolate(&mut self, selector: &NodeSelector, world: &mut World) {
         for node in self.nodes(selector, world) {
             world.counts.isolations += 1;
-            let name = world.cut(Cut::Isolate(node));
+            let name = world.faults().cut(Cut::Isolate(node));
             self.cuts.push((name, vec![node]));
         }
     }
@@ -128,7 +128,7 @@ impl ScenarioRunner {
         for from in self.nodes(from, world) {
             for to in self.nodes(to, world).into_iter().filter(|to| *to != from) {
                 world.counts.cuts += 1;
-                let name = world.cut(Cut::OneWay(from, to));
+                let name = world.faults().cut(Cut::OneWay(from, to));
                 self.cuts.push((name, vec![from, to]));
             }
         }
@@ -143,7 +143,7 @@ impl ScenarioRunner {
         self.cuts.retain(|(name, cut)| {
             let over = ends(cut);
             if over {
-                world.mend(*name);
+                world.faults().mend(*name);
             }
             !over
         });

@@ -192,12 +192,7 @@ impl Host {
     }
 
     /// Configures the host to start as the new member `me`.
-    pub(crate) fn join(
-        &mut self,
-        now: Time,
-        (cluster, me): (ClusterId, NodeId),
-        members: &[Member],
-    ) {
+    pub(crate) fn join(&mut self, now: Time, cluster: ClusterId, me: NodeId, members: &[Member]) {
         let protocol = self.options.protocol.unwrap_or_default();
         let members = members.to_vec();
         self.options.joining = Some(Joining { cluster, me, protocol, members });
@@ -258,7 +253,7 @@ impl Host {
 
     /// Visits the states that changed since the last call. The metadata group changes rarely and its hash is not
     /// cached, so it is hashed only when its applied index moves.
-    pub(crate) fn new_states(&mut self, mut visit: impl FnMut(GroupId, (Index, u64))) {
+    pub(crate) fn new_states(&mut self, mut visit: impl FnMut(GroupId, Index, u64)) {
         let Some(lane) = &self.lane else { return };
         for group in groups(lane) {
             let shown = self.shown.get(&group).copied();
@@ -267,9 +262,9 @@ impl Host {
                 continue;
             }
             let state = lane.state_hash(group);
-            if let Some(state) = state.filter(|_| state != shown) {
+            if let Some(state @ (index, hash)) = state.filter(|_| state != shown) {
                 self.shown.insert(group, state);
-                visit(group, state);
+                visit(group, index, hash);
             }
         }
     }

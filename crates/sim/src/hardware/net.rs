@@ -4,6 +4,7 @@
 //! unless a frame is drawn to overtake.
 
 use crate::params::NetParams;
+use crate::record::Link;
 use crate::record::counts::Counts;
 use base::Time;
 use base::prng::Prng;
@@ -66,7 +67,7 @@ impl Cut {
             Self::Links(links) => links.has(from, to),
             Self::Flap(a, b, turn) => {
                 let turns = u128::from(now.0) / turn.as_nanos().max(1);
-                joins((a, b), (from, to)) && turns % 2 == 1
+                joins(a, b, Link { from, to }) && turns % 2 == 1
             }
             Self::Slow(..) => false,
         }
@@ -74,7 +75,7 @@ impl Cut {
 
     fn delays(self, from: usize, to: usize) -> Option<Duration> {
         match self {
-            Self::Slow(a, b, late) if joins((a, b), (from, to)) => Some(late),
+            Self::Slow(a, b, late) if joins(a, b, Link { from, to }) => Some(late),
             _ => None,
         }
     }
@@ -90,8 +91,8 @@ impl Cut {
     }
 }
 
-fn joins(pair: (usize, usize), link: (usize, usize)) -> bool {
-    pair == link || (pair.1, pair.0) == link
+fn joins(a: usize, b: usize, Link { from, to }: Link) -> bool {
+    (a, b) == (from, to) || (b, a) == (from, to)
 }
 
 /// The metadata of a frame in flight.
@@ -115,7 +116,7 @@ pub struct SimNetwork {
     /// How long a frame may be held back by a cut.
     hold: Duration,
     cuts: BTreeMap<u64, Cut>,
-    last: BTreeMap<(usize, usize, Class), Time>,
+    last: BTreeMap<(Link, Class), Time>,
     /// When a connection ended last: what was on its way then is lost.
     ended: BTreeMap<(usize, usize, Class), Time>,
 }
@@ -131,24 +132,19 @@ impl SimNetwork {
     }
 
     /// When a frame that is sent now arrives: never, once or twice.
-    pub fn send(
-        &mut self,
-        now: Time,
-        (from, to, class): (usize, usize, Class),
-        counts: &mut Counts,
-    ) -> Vec<Time> {
+    pub fn send(&mut self, now: Time, link: Link, class: Class, counts: &mut Counts) -> Vec<Time> {
         counts.frames += 1;
-        if !self.passes(now, from, to) {
+        if !self.passes(now, link.from, link.to) {
             return self.stopped(now, counts);
         }
         if self.prng.chance(self.params.loss, 10_000) {
             counts.lost += 1;
             return Vec::new();
         }
-        let mut arrivals = vec![self.arrival(now, (from, to, class), counts)];
+        let mut arrivals = vec![self.arrival(now, link, class, counts)];
         if self.prng.chance(self.params.twice, 10_000) {
             counts.twice += 1;
-            arrivals.push(self.arrival(now, (from, to, class), counts));
+            arrivals.push(self.arrival(now, link, class, counts));
         }
         arrivals
     }
@@ -221,14 +217,14 @@ impl SimNetwork {
         self.cuts.values().filter_map(|cut| cut.delays(from, to)).max()
     }
 
-    fn arrival(&mut self, now: Time, link: (usize, usize, Class), counts: &mut Counts) -> Time {
-        let late = self.late(link.0, link.1);
+    fn arrival(&mut self, now: Time, link: Link, class: Class, counts: &mut Counts) -> Time {
+        let late = self.late(link.from, link.to);
         let delay = late + self.prng.span(self.params.delay_min, self.params.delay_max);
         if self.prng.chance(self.params.reorder, 10_000) {
             counts.reordered += 1;
             return now + delay * u32::try_from(self.prng.below(8)).unwrap_or(1);
         }
-        let last = self.last.entry(link).or_default();
+        let last = self.last.entry((link, class)).or_default();
         *last = (*last + Duration::from_nanos(1)).max(now + delay);
         *last
     }
@@ -269,8 +265,10 @@ mod tests {
         net.cut(2, Cut::Slow(0, 1, MS * 100));
         let mut counts = Counts::default();
         let mut arrives = |from, to| {
-            let link = (from, to, Class::Urgent);
-            net.send(Time::ZERO, link, &mut counts).first().copied().expect("it arrives")
+            net.send(Time::ZERO, Link { from, to }, Class::Urgent, &mut counts)
+                .first()
+                .copied()
+                .expect("it arrives")
         };
         assert!(arrives(1, 0) >= Time::ZERO + MS * 51);
         assert_eq!(arrives(1, 2), Time::ZERO + MS);

@@ -29,6 +29,15 @@ impl fmt::Display for Violation {
     }
 }
 
+/// The direction from one node to another.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Link {
+    /// The sender.
+    pub from: usize,
+    /// The receiver.
+    pub to: usize,
+}
+
 /// A node's display name, numbered from 1.
 #[must_use]
 pub fn name(node: usize) -> String {

@@ -164,14 +164,14 @@ fn play(seed: u64, mut params: Params, mut prng: Prng, plan: RunPlan) -> Report 
         params,
         counts: world.counts,
         marks: Marks::now().since(&before),
-        trace: world.trace.hash(),
-        steps: world.script.unwrap_or_default(),
+        trace: world.recorder.trace.hash(),
+        steps: world.recorder.script.unwrap_or_default(),
         settled: findings.settled,
-        timeline: world.timeline.into_events(),
+        timeline: world.recorder.timeline.into_events(),
         progress: findings.recovery,
         evidence: findings.evidence.filter(|_| plan.keep.evidence),
         session_calls: findings.session_calls,
-        trace_lines: world.trace.into_lines(),
+        trace_lines: world.recorder.trace.into_lines(),
         violations: world.violations,
     }
 }
@@ -211,8 +211,8 @@ fn finish(driver: &mut Driver) {
         return;
     }
     // The clients still have their connections, sessions and locks.
-    driver.world.validate();
-    driver.world.heal();
+    driver.world.hosts.validate();
+    driver.world.faults().heal();
     driver.for_each(|workload, driver| workload.drain(driver));
     await_convergence(driver);
     driver.for_each(|workload, driver| workload.recover(driver));
@@ -226,7 +226,7 @@ fn finish(driver: &mut Driver) {
             workload.check_history(driver);
         }
     });
-    driver.world.validate();
+    driver.world.hosts.validate();
 }
 
 /// Requires the nodes to converge without new requests: they must detect lost messages without a later write. The
@@ -236,7 +236,7 @@ fn await_convergence(driver: &mut Driver) {
     let begun = driver.world.now();
     let limit = election * live::CONVERGENCE_ELECTIONS_MAX + driver.world.transfer_time();
     let states =
-        |world: &World| (0..world.size()).map(|node| world.states(node)).collect::<Vec<_>>();
+        |world: &World| (0..world.size()).map(|node| world.hosts.states(node)).collect::<Vec<_>>();
     let agree = |states: Vec<live::States>| {
         states.iter().all(|it| Some(it) == states.first() && it.iter().all(|it| it.1.is_some()))
     };

@@ -54,7 +54,7 @@ pub fn idle_costs(nodes: usize, shards: usize) -> Result<IdleCosts, String> {
         }
     }
     rest(&mut world, REST + params.heartbeat * u32::try_from(nodes).unwrap_or(u32::MAX));
-    if !world.is_whole() {
+    if !world.hosts.is_whole(&world.params) {
         return Err("the members have not found their roles".into());
     }
     let name = NAME.into();

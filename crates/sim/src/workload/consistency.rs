@@ -76,7 +76,7 @@ impl Workload for ConsistencyWorkload {
         match observed {
             Observed::Response { id, response, served, .. } => {
                 let Some(Sent { node, actor, kind, .. }) = self.pending.take(*id) else { return };
-                if !self.on_response(actor, &kind, (served.as_ref(), response), world) {
+                if !self.on_response(actor, &kind, served.as_ref(), response, world) {
                     let what =
                         format!("{}, asked for {kind:?}: {served:?}, {response:?}", name(node));
                     world.violations.push(Violation::new("consistency", what));
@@ -180,9 +180,9 @@ impl ConsistencyWorkload {
             } else {
                 self.prng.span(election / 10, election)
             };
-            request.deadline = local(world.now(), world.host(node)) + timeout;
+            request.deadline = local(world.now(), world.hosts.at(node)) + timeout;
         }
-        if !self.pending.send(session, node, (asked, request), world) {
+        if !self.pending.send(session, node, asked, request, world) {
             self.schedule_next(session, world);
         }
     }
@@ -274,7 +274,8 @@ impl ConsistencyWorkload {
         &mut self,
         session: usize,
         asked: &Asked,
-        (served, response): (Option<&Served>, &Response),
+        served: Option<&Served>,
+        response: &Response,
         world: &mut World,
     ) -> bool {
         let is_transient = matches!(

@@ -84,7 +84,7 @@ impl Workload for MembershipWorkload {
         let is_done = |it: &Self, world: &World| {
             it.stage == ReplacementStage::Idle
                 && world.unreplaced().is_none()
-                && (!world.params.changes_members() || world.is_whole())
+                && (!world.params.changes_members() || world.hosts.is_whole(&world.params))
         };
         while driver.world.violations.is_empty() {
             if !driver.run_until(self, end, is_done) {
@@ -129,7 +129,7 @@ impl MembershipWorkload {
             }
             ReplacementStage::Empty { node } => format!("no member can be added on {}", name(node)),
         };
-        let there = world.shards();
+        let there = world.hosts.shards();
         let what = format!("{what} within {ELECTIONS_MAX} election timeouts{there}");
         Violation::new("members", what)
     }
@@ -147,7 +147,7 @@ impl MembershipWorkload {
         let up = world.up();
         if self.stage == ReplacementStage::Idle && up.len() == world.size() && up.len() > 2 {
             let node = self.prng.below(up.len() as u64) as usize;
-            self.stage = ReplacementStage::Removing { node, id: world.id(node) };
+            self.stage = ReplacementStage::Removing { node, id: world.hosts.at(node).id };
             world.invariants.voters.on_removal_requested();
         }
         let request = match self.stage {

@@ -47,7 +47,7 @@ impl Workload for Operator {
             Observed::Leads { node } => self.leader = Some(*node),
             Observed::Left { node } if !self.stopped => {
                 world.counts.stops += 1;
-                world.crash(*node, Crash::Kill, Moment::Now);
+                world.faults().crash(*node, Crash::Kill, Moment::Now);
             }
             _ => {}
         }
@@ -87,10 +87,10 @@ impl Operator {
         if let Response::Snapshot(snapshot) = answer {
             world.violations.extend(backup::lacks(snapshot, acknowledged));
             match backup::restore(snapshot.clone(), KEYSPACE) {
-                Ok(state) => {
+                Ok((index, hash)) => {
                     world.counts.backups += 1;
                     let agreement = &mut world.invariants.agreement;
-                    world.violations.extend(agreement.state(node, GroupId::DEFAULT, state));
+                    world.violations.extend(agreement.state(node, GroupId::DEFAULT, index, hash));
                 }
                 Err(violation) => world.violations.push(violation),
             }
@@ -112,7 +112,7 @@ impl Operator {
         match *intervention {
             Intervention::Move { node, to } => {
                 world.counts.moves += 1;
-                let to = world.id(to);
+                let to = world.hosts.at(to).id;
                 world.record_step(|| ScriptAction::Intervention(intervention.clone()));
                 self.send(node, generate::of_cluster(Body::MoveLeader(to)), world);
             }
@@ -138,7 +138,7 @@ impl Operator {
     fn ask_to_leave(&mut self, world: &mut World) {
         let up = world.up();
         if let Some(node) = self.prng.pick(&up).filter(|_| up.len() * 2 > world.size() + 1) {
-            world.leave(*node);
+            world.faults().leave(*node);
         }
     }
 

@@ -39,7 +39,8 @@ impl<T> Pending<T> {
         &mut self,
         actor: usize,
         node: usize,
-        (kind, request): (T, Request),
+        kind: T,
+        request: Request,
         world: &mut World,
     ) -> bool {
         let Some(id) = world.request(node, request) else { return false };

@@ -165,7 +165,7 @@ impl PermissionWorkload {
             world.violations.extend(permissions::check_anonymous(node, response));
         }
         let Some(Sent { node, actor, at, kind }) = self.pending.take(id) else { return };
-        if let Some(found) = self.check_response((node, at), kind, response, world) {
+        if let Some(found) = self.check_response(node, at, kind, response, world) {
             let what = format!("{}, asked for {kind:?}: {}", name(node), found.what);
             world.violations.push(Violation::new("permissions", what));
         }
@@ -179,7 +179,7 @@ impl PermissionWorkload {
         let stage = self.stage;
         let what = format!(
             "{node} does not serve a user within {ELECTIONS_MAX} election timeouts, at {stage:?}{}",
-            world.shards()
+            world.hosts.shards()
         );
         Some(Violation::new("permissions", what))
     }
@@ -202,7 +202,7 @@ impl PermissionWorkload {
             }
             _ => self.next(),
         };
-        if !self.pending.send(actor, node, (asked, request), world) {
+        if !self.pending.send(actor, node, asked, request, world) {
             self.schedule_next(actor, world);
         }
     }
@@ -271,7 +271,7 @@ impl PermissionWorkload {
         let read = |query| generate::of_cluster(Body::Read(query));
         let change = |change| generate::of_cluster(Body::ChangeUsers(change));
         let snapshot = || Body::Read(StateQuery::Snapshot { partial: false });
-        let other = world.id(self.prng.below(world.size() as u64) as usize);
+        let other = world.hosts.at(self.prng.below(world.size() as u64) as usize).id;
         let request = match self.prng.below(12) {
             0 => change(UsersChange::Disable),
             1 => change(UsersChange::GrantRole { user: NAME.into(), role: ROOT.into() }),
@@ -344,7 +344,8 @@ impl PermissionWorkload {
 
     fn check_response(
         &mut self,
-        (node, at): (usize, Time),
+        node: usize,
+        at: Time,
         asked: PermissionRequest,
         answer: &Response,
         world: &mut World,

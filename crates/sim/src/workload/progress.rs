@@ -54,13 +54,13 @@ fn sample(world: &World) -> ClusterSample {
     let healthy = |host: &Host| runs(host) && votes(host) && !host.disk.is_degraded(world.now());
     let all = || (0..world.size()).flat_map(|one| (0..world.size()).map(move |it| (one, it)));
     let passes = |one, other| {
-        let carries = world.tcp.as_ref().is_none_or(|tcp| tcp.carries(one, other));
-        carries && world.net.passes(world.now(), one, other)
+        let carries = world.network.tcp.as_ref().is_none_or(|tcp| tcp.carries(one, other));
+        carries && world.network.net.passes(world.now(), one, other)
     };
     let joined = all().filter(|(one, other)| one != other && passes(*one, *other));
     let leads = |host: &Host| host.lane.as_ref().is_some_and(|it| it.leads(GroupId::DEFAULT));
     let leads = world.hosts.iter().enumerate().filter(|(_, host)| leads(host));
-    let late = all().filter_map(|(one, other)| world.net.late_max(one, other)).max();
+    let late = all().filter_map(|(one, other)| world.network.net.late_max(one, other)).max();
     ClusterSample {
         runs: world.hosts.iter().map(runs).collect(),
         healthy: world.hosts.iter().map(healthy).collect(),
@@ -90,14 +90,14 @@ fn catch_up_time(world: &World) -> Duration {
         u32::try_from((bytes + pending.unwrap_or(0) as u64) / world.params.segment_bytes)
             .unwrap_or(u32::MAX);
     let sync = world.hosts.iter().map(|host| host.disk.sync()).max().unwrap_or_default();
-    world.tcp.as_ref().map_or(Duration::ZERO, |tcp| tcp.takes(bytes))
+    world.network.tcp.as_ref().map_or(Duration::ZERO, |tcp| tcp.takes(bytes))
         + sync * SEGMENT_SYNCS * segments
 }
 
 /// How long a bulk connection that a firewall dropped can go undetected, while heartbeats still arrive over their
 /// own connection.
 fn silence(world: &World) -> Duration {
-    let Some(tcp) = &world.tcp else { return Duration::ZERO };
+    let Some(tcp) = &world.network.tcp else { return Duration::ZERO };
     let dead = tcp.dead();
     let half = |key: &&ConnectionKey| {
         key.2 == Class::Bulk && !dead.contains(&(key.0, key.1, Class::Urgent))

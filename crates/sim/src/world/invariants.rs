@@ -70,7 +70,9 @@ impl Invariants {
     ) -> Vec<Violation> {
         let mut found = Vec::new();
         host.applied_entries(|group, entry| found.extend(self.logs.record(node, group, entry, at)));
-        host.new_states(|group, state| found.extend(self.agreement.state(node, group, state)));
+        host.new_states(|group, index, hash| {
+            found.extend(self.agreement.state(node, group, index, hash))
+        });
         found
     }
 
@@ -111,7 +113,7 @@ impl Invariants {
             Note::Checkpoint { group, .. } | Note::Installed { group, .. } => {
                 let (index, whole) = lane.checkpoint_hash(*group)?;
                 let hash = host.disk.canonical_hash(*group, whole).unwrap_or(whole);
-                self.agreement.checkpoint(node, *group, (index, hash))
+                self.agreement.checkpoint(node, *group, index, hash)
             }
             Note::Ready if host.lost_as.is_some() => {
                 let votes = |group| lane.members(group).is_some_and(|it| it.votes(host.id));

@@ -1,154 +1,60 @@
-//! The simulated cluster: it advances time from event to event, runs the nodes and applies faults. Uses `record`,
-//! `params`, `hardware` and `check`.
+//! The simulated cluster. `scheduler` advances time from event to event, and the [`World`] passes each event to its
+//! component: `hosts`, `network` or `disks`. It runs the `processes` of nodes and their `turns` itself. Workloads send
+//! requests and set timers here, and use `faults`. Uses `record`, `params`, `hardware` and `check`.
 
-mod connections;
-mod event_queue;
+mod disks;
 mod faults;
+mod hosts;
 mod invariants;
+mod network;
 mod observed;
-mod query;
-mod rollback;
+mod processes;
+mod recorder;
+mod scheduler;
 pub mod script;
 mod turns;
 
-use crate::hardware::disk::Crash;
-use crate::hardware::host::Host;
-use crate::hardware::net::{FrameRoute, SimNetwork};
-use crate::hardware::tcp::{Tcp, TcpEvent, TcpFrame};
+use crate::check::quota;
+use crate::hardware::tcp::TcpFrame;
 use crate::params::Params;
 use crate::record::counts::Counts;
 use crate::record::history::Timestamp;
-use crate::record::timeline::{EventKind, FrameEvents, Timeline, TimelineEvent};
-use crate::record::trace::{Trace, Traced};
+use crate::record::timeline::{EventKind, TimelineEvent};
+use crate::record::trace::Traced;
 use crate::record::{Violation, name};
 use base::prng::Prng;
-use base::{NodeId, RequestId, Time};
+use base::{GroupId, RequestId, Time};
 use bytes::Bytes;
 use core::any::Any;
 use core::time::Duration;
-use event_queue::EventQueue;
+use disks::Disks;
+use hosts::Hosts;
 use invariants::Invariants;
-use journal::memory::OpId;
 use metadata::users::ROOT;
-use node::event::{Action, Caller, ClientInput, ConnectionId, Event, Joining, Request};
+use model::contract::DataModel;
+use network::{LossyLinks, Network, TcpConnections};
+use node::event::{Action, Caller, ClientInput, ConnectionId, Event, Request};
 pub(crate) use observed::{Message, Observed};
+pub use recorder::Capture;
+use recorder::Recorder;
+use scheduler::{Scheduler, WorldEvent};
 use script::{ScriptAction, Step};
-use std::collections::{BTreeMap, VecDeque};
-
-/// A scheduled event.
-#[derive(Debug)]
-enum WorldEvent {
-    Turn {
-        node: usize,
-        process: u64,
-    },
-    Deadline {
-        node: usize,
-        process: u64,
-    },
-    Disk {
-        node: usize,
-        process: u64,
-        op_id: OpId,
-        disk_outcome: DiskOutcome,
-        issuer: DiskIssuer,
-        begun: Time,
-    },
-    Sync {
-        node: usize,
-        op_id: OpId,
-    },
-    Frame {
-        route: FrameRoute,
-        frame: Bytes,
-        frame_events: FrameEvents,
-    },
-    Link {
-        node: usize,
-        peer: usize,
-        up: bool,
-    },
-    TcpEvent(TcpEvent),
-    Crash {
-        node: usize,
-        process: u64,
-        crash: Crash,
-    },
-    Replace {
-        node: usize,
-        process: u64,
-    },
-    Wipe {
-        node: usize,
-        process: u64,
-    },
-    Rejoin {
-        node: usize,
-        process: u64,
-        joining: Box<Joining>,
-    },
-    Timer(Message),
-}
-
-/// The issuer of a disk operation.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum DiskIssuer {
-    /// The lane's log.
-    Log,
-    /// The first of its jobs.
-    Job,
-}
-
-/// How a disk operation ends.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum DiskOutcome {
-    Completed,
-    /// It is acknowledged before it is durable.
-    Lie,
-    Failed,
-}
-
-/// What is kept of a run beside its counts.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Capture {
-    /// Every line of what happens.
-    pub trace: bool,
-    /// What a picture needs.
-    pub timeline: bool,
-    /// The faults and requests, for replay.
-    pub steps: bool,
-    /// The input of the checkers.
-    pub evidence: bool,
-}
+use std::collections::VecDeque;
 
 /// A simulated cluster and its environment.
 #[derive(Debug)]
 pub(crate) struct World {
     pub(crate) params: Params,
-    now: Time,
-    /// The last unique number given to an event, request or timestamp.
-    last: u64,
-    queue: EventQueue<WorldEvent>,
-    prng: Prng,
-    pub(crate) hosts: Vec<Host>,
-    nodes: BTreeMap<NodeId, usize>,
-    pub(crate) net: SimNetwork,
-    /// The TCP connections, if the run simulates them.
-    pub(crate) tcp: Option<Tcp>,
-    /// When the faults ended.
-    healed_at: Option<Time>,
-    /// The arrival times of the messages that were in flight then. A cut may have held them back.
-    pub(crate) late_arrivals: Vec<Time>,
+    scheduler: Scheduler,
+    pub(crate) hosts: Hosts,
+    pub(crate) network: Network,
     /// A reusable buffer for the actions of a turn.
     actions: Vec<Action>,
     /// The observations and signals that the workloads have not received yet.
     pub(crate) observed: Vec<Observed>,
     pub(crate) signals: VecDeque<Message>,
     pub(crate) invariants: Invariants,
-    /// The faults and requests, if they are captured.
-    pub(crate) script: Option<Vec<Step>>,
-    pub(crate) timeline: Timeline,
-    pub(crate) trace: Trace,
+    pub(crate) recorder: Recorder,
     pub(crate) counts: Counts,
     pub(crate) violations: Vec<Violation>,
 }
@@ -159,37 +65,49 @@ impl World {
 
     /// A world where all nodes are off.
     pub(crate) fn new(params: &Params, mut prng: Prng, capture: Capture) -> Self {
-        let hosts: Vec<Host> =
-            (0..params.nodes).map(|node| Host::new(params, node, &mut prng)).collect();
-        let tcp = |tcp| Tcp::new(tcp, params.nodes, prng.clone().fork().fork());
-        let tcp = params.tcp.clone().map(tcp);
         Self {
             params: params.clone(),
-            now: Self::START,
-            last: 0,
-            queue: EventQueue::default(),
-            hosts,
-            nodes: BTreeMap::new(),
-            net: SimNetwork::new(params.net.clone(), params.faults.cut, prng.fork()),
-            tcp,
-            prng,
-            healed_at: None,
-            late_arrivals: Vec::new(),
+            hosts: Hosts::new(params, &mut prng),
+            network: Network::new(params, &mut prng),
+            scheduler: Scheduler::new(Self::START, prng),
             actions: Vec::new(),
             observed: Vec::new(),
             signals: VecDeque::new(),
             invariants: Invariants::new(params),
-            script: capture.steps.then(Vec::new),
-            timeline: Timeline::new(capture.timeline, params.protocol),
-            trace: Trace::new(capture.trace),
+            recorder: Recorder::new(capture, params.protocol),
             counts: Counts::default(),
             violations: Vec::new(),
         }
     }
 
+    /// The time.
+    pub(crate) const fn now(&self) -> Time {
+        self.scheduler.now()
+    }
+
+    /// A number that is unique in the run.
+    pub(crate) const fn number(&mut self) -> u64 {
+        self.scheduler.number()
+    }
+
     /// Returns a timestamp that is ordered after all earlier ones.
-    pub(crate) fn at(&mut self) -> Timestamp {
-        Timestamp { time: self.now, order: self.number() }
+    pub(crate) const fn at(&mut self) -> Timestamp {
+        Timestamp { time: self.now(), order: self.number() }
+    }
+
+    /// How many nodes there are, up or down.
+    pub(crate) fn size(&self) -> usize {
+        self.hosts.len()
+    }
+
+    /// The nodes that are up.
+    pub(crate) fn up(&self) -> Vec<usize> {
+        (0..self.size()).filter(|node| self.hosts.at(*node).lane.is_some()).collect()
+    }
+
+    /// Queues an event for the node's next turn.
+    pub(crate) fn deliver(&mut self, node: usize, event: Event) {
+        self.hosts.deliver(&mut self.scheduler, node, event);
     }
 
     /// The caller of requests and watches that name none: the administrator, if the run has users.
@@ -211,9 +129,9 @@ impl World {
 
     /// Like [`World::request`], but an anonymous request stays anonymous in a world with users.
     pub(crate) fn request_unchanged(&mut self, node: usize, request: Request) -> Option<RequestId> {
-        self.host(node).lane.as_ref()?;
+        self.hosts.at(node).lane.as_ref()?;
         let id = RequestId(self.number());
-        self.trace.add(self.now, Traced::Request, &[node as u64, id.0], || {
+        self.trace(Traced::Request, &[node as u64, id.0], || {
             format!("ask   {} {id} {request:?}", name(node))
         });
         self.deliver(node, Event::Request { id, request: request.into() });
@@ -222,7 +140,7 @@ impl World {
 
     /// Passes an input of an ordered connection to a node. It is lost if the node is down.
     pub(crate) fn client_input(&mut self, node: usize, id: ConnectionId, input: ClientInput) {
-        self.trace.add(self.now, Traced::ClientInput, &[node as u64, id.0], || {
+        self.trace(Traced::ClientInput, &[node as u64, id.0], || {
             format!("ask   {} {id:?} {input:?}", name(node))
         });
         self.deliver(node, Event::Client { id, input });
@@ -230,13 +148,12 @@ impl World {
 
     /// Sends a message to the workloads after a delay.
     pub(crate) fn set_timer(&mut self, after: Duration, message: impl Any) {
-        self.queue(after, WorldEvent::Timer(Message::new(message)));
+        self.scheduler.queue(after, WorldEvent::Timer(Message::new(message)));
     }
 
     /// Sends a message to the workloads at `at`, after all other events of that time.
     pub(crate) fn set_timer_at(&mut self, at: Time, message: impl Any) {
-        let last = (1 << 63) + self.number();
-        self.queue.add(at.max(self.now), last, WorldEvent::Timer(Message::new(message)));
+        self.scheduler.queue_last_at(at, WorldEvent::Timer(Message::new(message)));
     }
 
     /// Sends a message to the workloads before anything else happens.
@@ -244,61 +161,43 @@ impl World {
         self.signals.push_back(Message::new(message));
     }
 
-    /// Records an action for replay in a script. Requests count after the healing too: they change what follows.
-    pub(crate) fn record_step(&mut self, act: impl FnOnce() -> ScriptAction) {
-        let Some(steps) = &mut self.script else { return };
-        let act = act();
-        if self.healed_at.is_none() || !matches!(act, ScriptAction::Intervention(_)) {
-            steps.push(Step { at: self.now, place: steps.len(), act });
-        }
-    }
-
-    /// Records an event at a node for diagrams.
-    fn record_event(&mut self, kind: EventKind, node: usize, content: impl FnOnce() -> String) {
-        let now = self.now;
-        self.timeline.add(|| TimelineEvent::new(kind, now, Some(node), content()));
-    }
-
     /// Processes the next event, if there is one up to `end`. Returns whether there was.
     pub(crate) fn step(&mut self, end: Time) -> bool {
-        let Some((at, world_event)) = self.queue.next(end) else { return false };
-        self.now = at;
+        let Some(world_event) = self.scheduler.advance(end) else { return false };
         match world_event {
             WorldEvent::Turn { node, process } => self.on_turn(node, process),
             WorldEvent::Deadline { node, process } => self.on_deadline(node, process),
-            WorldEvent::Disk { node, process, op_id, disk_outcome, issuer, begun } => {
-                self.on_disk(node, process, (op_id, disk_outcome, issuer), begun);
+            WorldEvent::Disk(event) => self.disks().on_done(event),
+            WorldEvent::Sync { node, op_id } => drop(self.hosts.at_mut(node).disk.finish(op_id)),
+            WorldEvent::Frame { route, frame, frame_events } => match self.connections() {
+                Some(mut all) => all.on_frame(TcpFrame { route, frame, frame_events }),
+                None => self.links().on_frame(route, frame, frame_events),
+            },
+            WorldEvent::TcpEvent(event) => {
+                self.connections().expect("the run has TCP").on_event(event)
             }
-            WorldEvent::Sync { node, op_id } => drop(self.host_mut(node).disk.finish(op_id)),
-            WorldEvent::Frame { route, frame, frame_events } if self.tcp.is_some() => {
-                self.on_tcp_frame(TcpFrame { route, frame, frame_events });
-            }
-            WorldEvent::Frame { route, frame, frame_events } => {
-                self.on_frame(route, frame, frame_events)
-            }
-            WorldEvent::TcpEvent(wire) => self.on_tcp_event(wire),
             WorldEvent::Link { node, peer, up } => {
-                let peer = self.host(peer).id;
+                let peer = self.hosts.at(peer).id;
                 self.deliver(node, Event::Link { peer, up });
             }
             WorldEvent::Crash { node, process, crash } => {
-                if self.host(node).process == process && self.healed_at.is_none() {
+                if self.hosts.at(node).process == process && self.scheduler.healed_at.is_none() {
                     self.crash_now(node, crash);
                 }
             }
             WorldEvent::Replace { node, process } => {
-                if self.host(node).process == process {
+                if self.hosts.at(node).process == process {
                     self.replace(node);
                 }
             }
             WorldEvent::Wipe { node, process } => {
-                if self.host(node).process == process {
+                if self.hosts.at(node).process == process {
                     self.wipe(node);
                 }
             }
             WorldEvent::Rejoin { node, process, joining } => {
-                if self.host(node).process == process {
-                    self.host_mut(node).rejoin(*joining);
+                if self.hosts.at(node).process == process {
+                    self.hosts.at_mut(node).rejoin(*joining);
                     self.restart(node);
                 }
             }
@@ -307,26 +206,89 @@ impl World {
         true
     }
 
-    pub(crate) fn host(&self, node: usize) -> &Host {
-        self.hosts.get(node).expect("the node exists")
+    /// How long a link and then a disk need for all that the fullest disk holds. No node lacks more
+    /// than that, and each file that it gets is synced by itself.
+    pub(crate) fn transfer_time(&self) -> Duration {
+        let sizes = self.hosts.iter().map(|host| host.disk.size());
+        let (files, bytes) = sizes.fold((0, 0), |one, it| (one.0.max(it.0), one.1.max(it.1)));
+        let sync = self.hosts.iter().map(|host| host.disk.sync()).max().unwrap_or_default();
+        self.network.tcp.as_ref().map_or(Duration::ZERO, |tcp| tcp.takes(bytes)) + sync * files
     }
 
-    fn host_mut(&mut self, node: usize) -> &mut Host {
-        self.hosts.get_mut(node).expect("the node exists")
+    /// How many entries of the default keyspace any node has applied.
+    pub(crate) fn applied(&self) -> usize {
+        self.invariants.logs.of(GroupId::DEFAULT).len()
     }
 
-    /// A number that is unique in the run.
-    pub(crate) const fn number(&mut self) -> u64 {
-        self.last += 1;
-        self.last
+    /// Whether every node has applied all of them.
+    pub(crate) fn all_caught_up(&self) -> bool {
+        let last = self.invariants.logs.last(GroupId::DEFAULT);
+        self.hosts.applied_indexes().all(|applied| applied == last)
     }
 
-    fn queue(&mut self, after: Duration, world_event: WorldEvent) {
-        let number = self.number();
-        self.queue.add(self.now + after, number, world_event);
+    /// A node that has lost a disk and is not ready yet, unless the quorums allow no replacement.
+    pub(crate) fn unreplaced(&self) -> Option<usize> {
+        let found = self.hosts.iter().position(|host| host.lost_as.is_some());
+        found.filter(|_| self.params.voters.is_majority())
     }
 
-    fn queue_at(&mut self, at: Time, world_event: WorldEvent) {
-        self.queue(at.since(self.now), world_event);
+    /// Checks that the shards of one keyspace have kept to the quota, if that is small.
+    pub(crate) fn check_quota<M: DataModel>(&mut self, groups: &[GroupId]) {
+        let Some(quota) = self.params.quota else { return };
+        for group in groups {
+            let share = quota / groups.len() as u64;
+            match quota::check::<M>(self.invariants.logs.of(*group), share, self.size() as u64) {
+                Ok(refusals) => self.counts.quota_refusals += refusals,
+                Err(why) => {
+                    self.violations.push(Violation::new("quota", format!("{group}: {why}")))
+                }
+            }
+        }
+    }
+
+    /// Records an action for replay in a script. Requests count after the healing too: they change what follows.
+    pub(crate) fn record_step(&mut self, act: impl FnOnce() -> ScriptAction) {
+        let Some(steps) = &mut self.recorder.script else { return };
+        let act = act();
+        if self.scheduler.healed_at.is_none() || !matches!(act, ScriptAction::Intervention(_)) {
+            steps.push(Step { at: self.scheduler.now(), place: steps.len(), act });
+        }
+    }
+
+    /// Records an event at a node for diagrams.
+    fn record_event(&mut self, kind: EventKind, node: usize, content: impl FnOnce() -> String) {
+        let now = self.now();
+        self.recorder.timeline.add(|| TimelineEvent::new(kind, now, Some(node), content()));
+    }
+
+    fn trace(&mut self, kind: Traced, numbers: &[u64], describe: impl FnOnce() -> String) {
+        self.recorder.trace.add(self.scheduler.now(), kind, numbers, describe);
+    }
+
+    const fn disks(&mut self) -> Disks<'_> {
+        let Self { scheduler, hosts, recorder, counts, .. } = self;
+        Disks { scheduler, hosts, recorder, counts }
+    }
+
+    const fn links(&mut self) -> LossyLinks<'_> {
+        let Self { scheduler, hosts, recorder, counts, network, params, .. } = self;
+        let Network { net, late_arrivals, .. } = network;
+        let notice = params.faults.notice;
+        LossyLinks { net, late_arrivals, notice, scheduler, hosts, recorder, counts }
+    }
+
+    /// `None` unless the run simulates TCP.
+    fn connections(&mut self) -> Option<TcpConnections<'_>> {
+        Some(TcpConnections {
+            tcp: self.network.tcp.as_mut()?,
+            retransmission: &mut self.invariants.retransmission,
+            net: &mut self.network.net,
+            late_arrivals: &mut self.network.late_arrivals,
+            notice: self.params.faults.notice,
+            scheduler: &mut self.scheduler,
+            hosts: &mut self.hosts,
+            recorder: &mut self.recorder,
+            counts: &mut self.counts,
+        })
     }
 }

@@ -25,7 +25,7 @@ use node::event::{Consistency, RequestError, Response, ServiceResponse};
 use sim::check::etcd::evidence::Evidence;
 use sim::check::etcd::lease::ExpiryBounds;
 use sim::check::etcd::linear::Housekeeping;
-use sim::check::etcd::model::Model;
+use sim::check::etcd::model::EtcdModel;
 use sim::check::etcd::replay;
 use sim::record::applied_log::AppliedEntry;
 use sim::record::history::without_revision;
@@ -62,7 +62,7 @@ const GRANT: Command = Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 1 });
 /// A history that grows, with the answers of the naive keyspace.
 #[derive(Default)]
 struct HistoryBuilder {
-    model: Model,
+    model: EtcdModel,
     log: Vec<AppliedEntry>,
     ops: Vec<Op>,
 }

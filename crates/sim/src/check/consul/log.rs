@@ -3,7 +3,7 @@
 //! The replay uses the reference model. It compares rows, and relies on no index of a query.
 
 use crate::record::applied_log::AppliedEntry;
-use crate::reference::consul::Model;
+use crate::reference::consul::ConsulModel;
 use crate::reference::log::{Logged, commands};
 use api::consul::{Render, Reply};
 use base::checksum::hash64;
@@ -58,7 +58,7 @@ struct Living {
 }
 
 impl Living {
-    fn of(model: &Model) -> Self {
+    fn of(model: &ConsulModel) -> Self {
         let rows = |read: Read| model.query(&read.into()).rows;
         Self { sessions: rows(Read::Sessions(None)), checks: rows(Read::Checks) }
     }
@@ -86,7 +86,7 @@ impl Log {
     /// Replays a log, and follows the results of these resources. Fails if an entry cannot be decoded.
     pub fn replay(entries: &[AppliedEntry], resources: &[(Query, Render)]) -> Result<Self, String> {
         let mut log = Self { versions: vec![Vec::new(); resources.len()], ..Self::default() };
-        let mut model = Model::default();
+        let mut model = ConsulModel::default();
         let mut living = Living::default();
         let mut responses = Vec::new();
         let mut rows = vec![None; resources.len()];
@@ -109,7 +109,7 @@ impl Log {
     /// Records the results that have changed. `last`: the rows of each resource, which spare rendering them again.
     fn add_versions(
         &mut self,
-        model: &Model,
+        model: &ConsulModel,
         resources: &[(Query, Render)],
         last: &mut [Option<Rows>],
         at: Time,

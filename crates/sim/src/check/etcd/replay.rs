@@ -1,6 +1,6 @@
 //! Replays the log on the reference model, to compute each entry's expected state and reply.
 
-use super::model::{Model, Unversioned};
+use super::model::{EtcdModel, Unversioned};
 use crate::record::applied_log::AppliedEntry;
 use crate::record::history::{SequenceNumber, Timestamp};
 use base::Revision;
@@ -45,7 +45,7 @@ pub struct AppliedCommand {
 #[derive(Clone, Debug)]
 pub struct Replay {
     /// The keyspace in the end.
-    pub model: Model,
+    pub model: EtcdModel,
     /// The state before the first entry, then the one after each.
     pub steps: Vec<ReplayStep>,
     /// The sequence numbers that were used up by a refusal for lack of space.
@@ -55,7 +55,7 @@ pub struct Replay {
 impl Replay {
     /// Replays the log. Fails if an entry cannot be decoded.
     pub fn new(lines: &[AppliedEntry]) -> Result<Self, String> {
-        let mut model = Model::default();
+        let mut model = EtcdModel::default();
         let first = ReplayStep {
             at: Timestamp::default(),
             log_time: 0,

@@ -21,7 +21,8 @@ impl AgreementChecker {
         &mut self,
         node: usize,
         group: GroupId,
-        (applied, hash): (Index, u64),
+        applied: Index,
+        hash: u64,
     ) -> Option<Violation> {
         let (other_hash, other) = *self.hashes.entry((group, applied)).or_insert((hash, node));
         let what = || {
@@ -37,7 +38,8 @@ impl AgreementChecker {
         &mut self,
         node: usize,
         group: GroupId,
-        (index, hash): (Index, u64),
+        index: Index,
+        hash: u64,
     ) -> Option<Violation> {
         let (other_hash, other) = *self.checkpoints.entry((group, index)).or_insert((hash, node));
         self.compared += u64::from(other != node);
@@ -95,20 +97,20 @@ mod tests {
     #[test]
     fn divergent_states_at_one_index_are_detected() {
         let mut agree = AgreementChecker::default();
-        assert_eq!(agree.state(1, GROUP, (Index(5), 7)), None);
-        assert_eq!(agree.state(2, GROUP, (Index(5), 7)), None);
-        assert_eq!(agree.state(2, GROUP, (Index(6), 8)), None);
-        assert!(agree.state(1, GROUP, (Index(6), 9)).is_some());
-        assert!(agree.state(1, GroupId::METADATA, (Index(6), 9)).is_none());
+        assert_eq!(agree.state(1, GROUP, Index(5), 7), None);
+        assert_eq!(agree.state(2, GROUP, Index(5), 7), None);
+        assert_eq!(agree.state(2, GROUP, Index(6), 8), None);
+        assert!(agree.state(1, GROUP, Index(6), 9).is_some());
+        assert!(agree.state(1, GroupId::METADATA, Index(6), 9).is_none());
     }
 
     #[test]
     fn divergent_checkpoints_at_one_index_are_detected() {
         let mut agree = AgreementChecker::default();
-        assert_eq!(agree.checkpoint(1, GROUP, (Index(5), 7)), None);
-        assert_eq!(agree.checkpoint(2, GROUP, (Index(5), 7)), None);
-        assert_eq!(agree.checkpoint(2, GROUP, (Index(6), 8)), None);
-        let found = agree.checkpoint(0, GROUP, (Index(6), 9)).expect("other bytes");
+        assert_eq!(agree.checkpoint(1, GROUP, Index(5), 7), None);
+        assert_eq!(agree.checkpoint(2, GROUP, Index(5), 7), None);
+        assert_eq!(agree.checkpoint(2, GROUP, Index(6), 8), None);
+        let found = agree.checkpoint(0, GROUP, Index(6), 9).expect("other bytes");
         assert!(found.what.contains("i6 at n1 is not that of n3"));
         assert_eq!(agree.checkpoints(), 2);
     }

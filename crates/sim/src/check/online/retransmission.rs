@@ -1,7 +1,7 @@
 //! Checks for needless retransmission. A live connection delivers everything, so resending an entry wastes bandwidth
 //! and delays new entries on a slow link.
 
-use crate::record::{Violation, name};
+use crate::record::{Link, Violation, name};
 use base::{GroupId, Index};
 use bytes::Bytes;
 use consensus::entry::Entry;
@@ -32,19 +32,19 @@ struct LinkTraffic {
 /// Counts the entry bytes sent between each pair of nodes.
 #[derive(Debug, Default)]
 pub struct RetransmissionChecker {
-    accounts: BTreeMap<(usize, usize), LinkTraffic>,
+    accounts: BTreeMap<Link, LinkTraffic>,
     /// The first violation. The run continues, so that other checkers can see its consequences.
     pub found: Option<Violation>,
 }
 
 impl RetransmissionChecker {
     /// Resets the count after a reconnect or queue overflow, which may have lost messages.
-    pub fn on_lost(&mut self, route: (usize, usize)) {
+    pub fn on_lost(&mut self, route: Link) {
         self.accounts.remove(&route);
     }
 
     /// A frame is sent from one node to another.
-    pub fn on_sent(&mut self, route: (usize, usize), class: Class, frame: &Bytes) {
+    pub fn on_sent(&mut self, route: Link, class: Class, frame: &Bytes) {
         if class != Class::Bulk || self.found.is_some() {
             return;
         }
@@ -57,7 +57,7 @@ impl RetransmissionChecker {
 
     fn on_entries(
         &mut self,
-        route: (usize, usize),
+        route: Link,
         purpose: Purpose,
         entries: &[Entry],
     ) -> Option<Violation> {
@@ -73,8 +73,8 @@ impl RetransmissionChecker {
         let LinkTraffic { once, again, largest, .. } = *account;
         let free = AGAIN_BYTES_FREE + largest + once * AGAIN_PERCENT_MAX / 100;
         (again > free).then(|| {
-            let from = name(route.0);
-            let to = name(route.1);
+            let from = name(route.from);
+            let to = name(route.to);
             let what = format!(
                 "{from} sent {to} {again} bytes of entries again that were on their way or there, and {once} once"
             );
@@ -123,9 +123,9 @@ mod tests {
             body: Bytes::from(vec![0; 10_000]),
         };
         let entries: Vec<Entry> = indexes.map(entry).collect();
-        entries
-            .chunks(2)
-            .find_map(|some| retransmission.on_entries((0, 1), (GroupId::DEFAULT, false, 3), some))
+        entries.chunks(2).find_map(|some| {
+            retransmission.on_entries(Link { from: 0, to: 1 }, (GroupId::DEFAULT, false, 3), some)
+        })
     }
 
     #[test]
@@ -137,7 +137,7 @@ mod tests {
         assert!(found.what.contains("n1 sent n2"), "{found}");
         let mut retransmission = RetransmissionChecker::default();
         assert_eq!(sent(&mut retransmission, 0..100), None);
-        retransmission.on_lost((0, 1));
+        retransmission.on_lost(Link { from: 0, to: 1 });
         assert_eq!(sent(&mut retransmission, 0..100), None, "the connection was replaced");
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::record::applied_log::AppliedEntry;
 use crate::reference::log::{Logged, commands};
-use crate::reference::zookeeper::Model;
+use crate::reference::zookeeper::ZooKeeperModel;
 use base::{Ballot, Revision, Time};
 use bytes::Bytes;
 use model::contract::DataModel as _;
@@ -56,7 +56,7 @@ impl Log {
                 log.leader_changes.push(at.time);
             }
         }
-        let mut model = Model::default();
+        let mut model = ZooKeeperModel::default();
         let mut data = Data::default();
         for logged in commands::<Data>(entries)?.into_iter().filter(|it| it.repeats.is_none()) {
             let before = model.zxid();

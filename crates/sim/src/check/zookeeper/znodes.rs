@@ -2,7 +2,7 @@
 
 use super::history::History;
 use super::log::{Log, Transaction};
-use crate::reference::zookeeper::Model;
+use crate::reference::zookeeper::ZooKeeperModel;
 use base::Revision;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ pub(super) fn check_reads(history: &History, log: &Log) -> Result<(), String> {
     let calls = history.connections.iter().flat_map(|it| &it.calls);
     let mut calls: Vec<_> = calls.filter_map(|it| Some((it.reply.as_ref()?.zxid, it))).collect();
     calls.sort_by_key(|(zxid, _)| *zxid);
-    let mut model = Model::default();
+    let mut model = ZooKeeperModel::default();
     let mut commands = log.commands.iter();
     for (zxid, call) in calls {
         while model.zxid() < zxid

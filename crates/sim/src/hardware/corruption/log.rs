@@ -3,6 +3,7 @@
 
 use crate::hardware::disk::SimDisk;
 use base::prng::Prng;
+use core::ops::Range;
 use journal::disk::{Disk, DiskOp};
 use journal::memory::{LogExtent, SECTOR_BYTES};
 
@@ -55,7 +56,7 @@ pub(super) fn corrupt(disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
     let file = piece.file.clone();
     let was = memory.content(&file)?.to_vec();
     memory.put(&file, &content);
-    if sound || !is_vouched(&pieces, &memory.pieces(0), (&file, begin, end)) {
+    if sound || !is_vouched(&pieces, &memory.pieces(0), &file, begin..end) {
         memory.put(&file, &was);
         return None;
     }
@@ -101,12 +102,8 @@ fn range(piece: &LogExtent, how: Pattern, prng: &mut Prng) -> (usize, usize) {
 
 /// Whether an untouched piece proves that a now unreadable one was durable. A piece that was hit may still be valid,
 /// because a record ends in padding.
-fn is_vouched(
-    before: &[LogExtent],
-    after: &[LogExtent],
-    (file, begin, end): (&str, usize, usize),
-) -> bool {
-    let hit = |it: &&LogExtent| it.file == file && it.begin < end && begin < it.end;
+fn is_vouched(before: &[LogExtent], after: &[LogExtent], file: &str, bytes: Range<usize>) -> bool {
+    let hit = |it: &&LogExtent| it.file == file && it.begin < bytes.end && bytes.start < it.end;
     let vouched = before.iter().filter(|it| !hit(it)).map(|it| it.durable).max();
     let lost = before.iter().filter(|it| hit(it) && !after.contains(it));
     let first = lost.map(|it| it.lsn).min();
@@ -128,8 +125,11 @@ mod tests {
     #[test]
     fn corruption_that_changes_nothing_need_not_be_reported() {
         let before = [piece(4, 3, 0), piece(5, 4, 100), piece(6, 4, 200)];
-        let hit = ("log", 90, 150);
-        assert!(!is_vouched(&before, &before[..1], hit));
-        assert!(is_vouched(&before, &[], hit), "record 6 says that record 4 was durable");
+
+        assert!(!is_vouched(&before, &before[..1], "log", 90..150));
+        assert!(
+            is_vouched(&before, &[], "log", 90..150),
+            "record 6 says that record 4 was durable"
+        );
     }
 }

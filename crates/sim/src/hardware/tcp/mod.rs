@@ -8,6 +8,7 @@ mod peer_status;
 
 use crate::hardware::net::FrameRoute;
 use crate::params::TcpParams;
+use crate::record::Link;
 use crate::record::timeline::FrameEvents;
 use base::Time;
 use base::prng::Prng;
@@ -21,7 +22,7 @@ use std::collections::{BTreeMap, VecDeque};
 #[derive(Debug)]
 pub(crate) enum TcpEvent {
     /// What waits for a link may be sent.
-    Free { route: (usize, usize) },
+    Free { route: Link },
     /// What was lost is sent again, if packets arrive by now.
     Resend { key: ConnectionKey, number: u64, since: Time, pause: Duration },
     /// The sender learns that its connection has ended.
@@ -33,7 +34,7 @@ pub(crate) enum TcpEvent {
     /// The handshake completes.
     Opened { key: ConnectionKey, call: u64 },
     /// The handshake of standby connections completes.
-    Standby { route: (usize, usize), attempt: u64 },
+    Standby { route: Link, attempt: u64 },
 }
 
 /// What a connection may send before it is another one's turn: at least so much, and what
@@ -155,13 +156,13 @@ pub(crate) struct Tcp {
     params: TcpParams,
     prng: Prng,
     nodes: usize,
-    links: BTreeMap<(usize, usize), SharedLink>,
+    links: BTreeMap<Link, SharedLink>,
     /// All that may be, in the order of their keys.
     connections: Vec<TcpConnection>,
     /// What the first node knows of the second one.
     peer_status: BTreeMap<(usize, usize), PeerStatus>,
     /// Standby connections, dialled because the current ones may be dead.
-    standby: BTreeMap<(usize, usize), Standby>,
+    standby: BTreeMap<Link, Standby>,
     attempts: u64,
 }
 
@@ -180,7 +181,7 @@ impl Tcp {
         let mut links = BTreeMap::new();
         for (one, other) in (0..nodes).flat_map(|it| (0..it).map(move |other| (it, other))) {
             let delay = prng.span(params.trip / 4, params.trip / 2);
-            for route in [(one, other), (other, one)] {
+            for route in [Link { from: one, to: other }, Link { from: other, to: one }] {
                 links.insert(route, SharedLink { delay, free: Time::ZERO, armed: false, turn: 0 });
             }
         }
@@ -218,7 +219,7 @@ impl Tcp {
 
     /// How long a frame is on its way from one node to another, and its answer back.
     pub(crate) fn trip(&self, from: usize, to: usize) -> Duration {
-        self.links.get(&(from, to)).map_or(Duration::ZERO, |link| link.delay * 2)
+        self.links.get(&Link { from, to }).map_or(Duration::ZERO, |link| link.delay * 2)
     }
 
     /// How long a link needs for so many bytes.
@@ -242,24 +243,24 @@ impl Tcp {
     }
 
     /// New connections are dialled beside the old ones; returns the number of this attempt.
-    pub(crate) fn dial_standby(&mut self, route: (usize, usize)) -> u64 {
+    pub(crate) fn dial_standby(&mut self, route: Link) -> u64 {
         self.attempts += 1;
         self.standby.insert(route, Standby { attempt: self.attempts, ..Standby::default() });
         self.attempts
     }
 
     /// Cancels the standby connections, because the current ones are alive.
-    pub(crate) fn keep(&mut self, route: (usize, usize)) {
+    pub(crate) fn keep(&mut self, route: Link) {
         self.standby.remove(&route);
     }
 
     /// Whether this attempt to dial beside the old connections goes on.
-    pub(crate) fn is_dialling_standby(&self, route: (usize, usize), attempt: u64) -> bool {
+    pub(crate) fn is_dialling_standby(&self, route: Link, attempt: u64) -> bool {
         self.standby.get(&route).is_some_and(|it| it.attempt == attempt && !it.greeted)
     }
 
     /// Records a completed handshake or a replacement request. Returns `true` once both have happened.
-    pub(crate) fn standby(&mut self, route: (usize, usize), greeted: bool, replaces: bool) -> bool {
+    pub(crate) fn standby(&mut self, route: Link, greeted: bool, replaces: bool) -> bool {
         let Some(standby) = self.standby.get_mut(&route) else { return false };
         standby.greeted |= greeted;
         standby.replaces |= replaces;
@@ -298,11 +299,11 @@ impl Tcp {
     pub(crate) fn pump(
         &mut self,
         now: Time,
-        route: (usize, usize),
+        route: Link,
         slow: Duration,
     ) -> (Vec<(Time, TcpFrame)>, Option<Time>) {
         let mut left = Vec::new();
-        let place = self.place((route.0, route.1, Class::Urgent));
+        let place = self.place((route.from, route.to, Class::Urgent));
         let connections = self.connections.get_mut(place..place + Class::COUNT).unwrap_or_default();
         let Some(link) = self.links.get_mut(&route) else { return (left, None) };
         let rate = self.params.rate.max(1);
@@ -341,7 +342,7 @@ impl Tcp {
     }
 
     /// Handles the event scheduled for when the link is free.
-    pub(crate) fn on_free(&mut self, route: (usize, usize)) {
+    pub(crate) fn on_free(&mut self, route: Link) {
         self.links.get_mut(&route).into_iter().for_each(|link| link.armed = false);
     }
 
@@ -365,7 +366,8 @@ impl Tcp {
     pub(crate) fn on_arrival(
         &mut self,
         tcp_frame: TcpFrame,
-        (there, back): (bool, bool),
+        there: bool,
+        back: bool,
     ) -> (Option<TcpFrame>, bool) {
         let FrameRoute { from, to, class, connection: number, .. } = tcp_frame.route;
         let connection = self.connection_mut((from, to, class));
@@ -454,7 +456,7 @@ impl Tcp {
     /// A process has ended, and all that it knew.
     pub(crate) fn forget(&mut self, node: usize) {
         self.peer_status.retain(|(knows, _), _| *knows != node);
-        self.standby.retain(|(dials, _), _| *dials != node);
+        self.standby.retain(|link, _| link.from != node);
     }
 
     /// Whether there is a connection, as the sender believes.
@@ -496,7 +498,7 @@ fn took(bytes: usize, rate: u64) -> Duration {
 mod tests {
     use super::*;
 
-    const ROUTE: (usize, usize) = (0, 1);
+    const ROUTE: Link = Link { from: 0, to: 1 };
     const BULK: ConnectionKey = (0, 1, Class::Bulk);
     const URGENT: ConnectionKey = (0, 1, Class::Urgent);
 
@@ -585,15 +587,15 @@ mod tests {
         let arrives = |tcp: &mut Tcp, bytes, passes| {
             let mut tcp_frame = tcp_frame(BULK, bytes);
             tcp_frame.route.connection = 1;
-            let (read, stalls) = tcp.on_arrival(tcp_frame, passes);
+            let (read, stalls) = tcp.on_arrival(tcp_frame, passes, passes);
             (read.map(|it| it.frame.len()), stalls)
         };
-        assert_eq!(arrives(&mut tcp, 1, (true, true)), (Some(1), false));
-        assert_eq!(arrives(&mut tcp, 2, (false, false)), (None, true), "somebody tries again");
-        assert_eq!(arrives(&mut tcp, 3, (true, true)), (None, false), "it is behind that");
+        assert_eq!(arrives(&mut tcp, 1, true), (Some(1), false));
+        assert_eq!(arrives(&mut tcp, 2, false), (None, true), "somebody tries again");
+        assert_eq!(arrives(&mut tcp, 3, true), (None, false), "it is behind that");
         let sizes: Vec<usize> = tcp.resume(BULK).iter().map(|it| it.frame.len()).collect();
         assert_eq!(sizes, [2, 3]);
         tcp.open(BULK);
-        assert_eq!(arrives(&mut tcp, 4, (true, true)), (None, false), "of an older connection");
+        assert_eq!(arrives(&mut tcp, 4, true), (None, false), "of an older connection");
     }
 }

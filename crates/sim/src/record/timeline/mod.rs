@@ -4,6 +4,7 @@ mod paxos;
 mod raft;
 mod zab;
 
+use crate::record::Link;
 use crate::record::history::{History, Outcome};
 use crate::record::{history, name};
 use base::{GroupId, NodeId, Time};
@@ -209,7 +210,8 @@ impl Timeline {
     pub fn note(
         &mut self,
         now: Time,
-        (node, id): (usize, NodeId),
+        node: usize,
+        id: NodeId,
         note: &Note,
         nodes: &BTreeMap<NodeId, usize>,
     ) {
@@ -259,8 +261,9 @@ impl Timeline {
     /// A frame leaves; `arrives` is `None` if it is lost at once.
     pub fn sent(
         &mut self,
-        (from, to): (usize, usize),
-        (at, arrives): (Time, Option<Time>),
+        Link { from, to }: Link,
+        at: Time,
+        arrives: Option<Time>,
         frame: &Bytes,
     ) -> FrameEvents {
         let Some(events) = &mut self.events else { return FrameEvents::default() };

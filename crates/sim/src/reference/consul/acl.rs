@@ -1,6 +1,6 @@
 //! Tokens, policies, and what their rules allow.
 
-use super::state::{CONFLICT, Model, require};
+use super::state::{CONFLICT, ConsulModel, require};
 use super::table::Rows;
 use consul::{
     ANONYMOUS, AclPolicy, Grant, MANAGEMENT, Refusal, Resource, Rule, Secret, Token, Uuid,
@@ -77,7 +77,7 @@ fn rules_of_identities(token: &Token) -> Vec<Rule> {
     of_services.chain(of_nodes).collect()
 }
 
-impl Model {
+impl ConsulModel {
     pub(super) fn has_acl(&self) -> bool {
         self.policies.get(&MANAGEMENT).is_some()
     }

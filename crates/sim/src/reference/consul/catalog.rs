@@ -2,7 +2,7 @@
 
 use super::acl::Caller;
 use super::pairs::depends_on;
-use super::state::{CONFLICT, Model, on_node, require};
+use super::state::{CONFLICT, ConsulModel, on_node, require};
 use super::table::{OnNode, Rows};
 use consul::{
     Check, Health, Monitor, Node, Op, Refusal, Report, Resource, Service, Target, Turn, Verb,
@@ -37,7 +37,7 @@ fn admit(
     }
 }
 
-impl Model {
+impl ConsulModel {
     pub(super) fn node(&self, name: &str) -> Option<&Node> {
         self.nodes.get(&name.to_ascii_lowercase())
     }

@@ -1,7 +1,7 @@
 //! Executes commands, and keeps their timers.
 
 use super::acl::Caller;
-use super::state::{Model, on_node};
+use super::state::{ConsulModel, on_node};
 use super::table::{Rows, Runner};
 use base::Revision;
 use consul::{
@@ -13,7 +13,7 @@ use std::sync::Arc;
 const EVENTS_KEPT: usize = 256;
 const RUNNER_TTL_MS: u64 = 3000;
 
-impl Model {
+impl ConsulModel {
     /// The newest revision.
     #[must_use]
     pub const fn revision(&self) -> Revision {

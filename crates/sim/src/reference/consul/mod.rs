@@ -11,4 +11,4 @@ mod read;
 mod state;
 mod table;
 
-pub use state::Model;
+pub use state::ConsulModel;

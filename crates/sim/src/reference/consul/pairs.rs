@@ -1,7 +1,7 @@
 //! Pairs, their locks, and the sessions that hold those.
 
 use super::acl::Caller;
-use super::state::{CONFLICT, Model, on_node, require};
+use super::state::{CONFLICT, ConsulModel, on_node, require};
 use super::table::{Rows, Shown};
 use base::Revision;
 use consul::{Health, Op, Pair, Refusal, Resource, Row, Session, Uuid, Verb};
@@ -27,7 +27,7 @@ fn may(caller: &Caller, verb: Verb, key: &str) -> bool {
     }
 }
 
-impl Model {
+impl ConsulModel {
     /// `sent` has the value, the flags and the session of the request.
     pub(super) fn on_pair(
         &mut self,

@@ -2,11 +2,11 @@
 
 use super::acl::Caller;
 use super::catalog::subject_of;
-use super::state::{Model, on_node, require};
+use super::state::{ConsulModel, on_node, require};
 use super::table::Rows;
 use consul::{Failure, Monitor, Query, Read, Refusal, Resource, Response, Row, Value};
 
-impl Model {
+impl ConsulModel {
     /// Answers a query. Its index is the newest revision.
     #[must_use]
     pub fn query(&self, query: &Query) -> Response {

@@ -10,7 +10,7 @@ pub(super) const CONFLICT: Refusal = Refusal::Conflict(String::new());
 
 /// The state of a keyspace.
 #[derive(Clone, Default, Debug)]
-pub struct Model {
+pub struct ConsulModel {
     pub(super) pairs: Table<String, Pair>,
     pub(super) sessions: Table<Uuid, Session>,
     /// By their names in lower case.

@@ -1,13 +1,13 @@
 //! Executes commands: all but the operations of transactions.
 
 use super::rules::{self, below, parent_of};
-use super::state::{CONFIG, Model, Session, Znode};
+use super::state::{CONFIG, Session, Znode, ZooKeeperModel};
 use super::write;
 use base::Revision;
 use bytes::Bytes;
 use zookeeper::{Attachment, Change, Code, Command, Event, Mode, Outcome, Reply, Response, Stat};
 
-impl Model {
+impl ZooKeeperModel {
     /// The newest zxid.
     #[must_use]
     pub const fn zxid(&self) -> Revision {

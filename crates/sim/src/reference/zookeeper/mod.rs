@@ -6,4 +6,4 @@ mod rules;
 mod state;
 mod write;
 
-pub use state::Model;
+pub use state::ZooKeeperModel;

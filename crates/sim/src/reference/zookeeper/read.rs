@@ -1,7 +1,7 @@
 //! Queries. The model has no watches: it only says what one that is set again has missed.
 
 use super::rules::{allows, below, parent_of, text};
-use super::state::Model;
+use super::state::ZooKeeperModel;
 use bytes::Bytes;
 use zookeeper::permission::{ADMIN, READ};
 use zookeeper::{
@@ -15,7 +15,7 @@ fn owned(name: &str) -> Bytes {
     name.to_owned().into()
 }
 
-impl Model {
+impl ZooKeeperModel {
     /// Answers a query.
     #[must_use]
     pub fn query(&self, query: &Query) -> Response {

@@ -1,6 +1,6 @@
 //! The rules for paths, ACLs and quotas.
 
-use super::state::{Model, Znode};
+use super::state::{Znode, ZooKeeperModel};
 use core::net::Ipv4Addr;
 use zookeeper::{Acl, Code, Identity, Path, Scheme};
 
@@ -68,7 +68,7 @@ pub(super) struct Usage {
     pub(super) bytes: u64,
 }
 
-impl Model {
+impl ZooKeeperModel {
     /// A znode on which the caller has one of these permissions.
     pub(super) fn open(
         &self,

@@ -12,7 +12,7 @@ pub(super) const CONFIG: &str = "/zookeeper/config";
 
 /// The state of a keyspace.
 #[derive(Clone, Debug)]
-pub struct Model {
+pub struct ZooKeeperModel {
     pub(super) znodes: BTreeMap<String, Znode>,
     pub(super) sessions: BTreeMap<i64, Session>,
     pub(super) timers: Timers,
@@ -27,7 +27,7 @@ pub(super) struct Znode {
     pub(super) data: Option<Bytes>,
     pub(super) acls: Acls,
     pub(super) mode: Mode,
-    /// Without what [`Model::stat`] derives.
+    /// Without what [`ZooKeeperModel::stat`] derives.
     pub(super) stat: Stat,
     pub(super) children_created: i32,
     /// The log time from which it may be deleted, if it has no children.
@@ -42,7 +42,7 @@ pub(super) struct Session {
     pub(super) owner: Revision,
 }
 
-impl Default for Model {
+impl Default for ZooKeeperModel {
     fn default() -> Self {
         let fixed = |path: &str| Znode {
             data: Some(Bytes::new()),

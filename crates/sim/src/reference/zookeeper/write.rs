@@ -1,7 +1,7 @@
 //! Transactions. The checks of each operation are in the order in which ZooKeeper makes them.
 
 use super::rules::{Usage, parent_of, require_legal, text};
-use super::state::{FIXED, Model, Znode};
+use super::state::{FIXED, Znode, ZooKeeperModel};
 use bytes::Bytes;
 use zookeeper::permission::{ADMIN, CREATE, DELETE, READ, WRITE};
 use zookeeper::{Attachment, Code, Event, Identity, Mode, Op, Outcome, Stat};
@@ -22,7 +22,7 @@ const fn due_after_write(mode: Mode, log_time: u64) -> Option<u64> {
     if let Mode::Ttl { ms } = mode { Some(log_time + ms + 1) } else { None }
 }
 
-impl Model {
+impl ZooKeeperModel {
     pub(super) fn transact(&mut self, writer: &Writer<'_>, ops: &[Op]) -> Vec<Outcome> {
         if let Err(code) = self.require_session(writer.session) {
             return vec![Outcome::Failed { code }];

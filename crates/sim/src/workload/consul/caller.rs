@@ -223,7 +223,8 @@ impl Caller {
     /// Takes the reply to a request that was sent at `sent`.
     pub(super) fn on_reply(
         &mut self,
-        (asked, sent): (&Asked, Time),
+        asked: &Asked,
+        sent: Time,
         reply: &Reply,
         history: &mut History,
         world: &mut World,

@@ -125,7 +125,7 @@ impl Frontend {
     fn perform(&mut self, number: usize, step: Step, world: &mut World) {
         let Some(open) = self.open.get_mut(&number) else { return };
         let request = |body| generate::request(KeyspaceId::named(KEYSPACE), body);
-        let request = match step {
+        let (purpose, request) = match step {
             Step::Read { query, level } => {
                 (Purpose::Result, request(Body::Read(query.into())).with(level))
             }
@@ -146,7 +146,7 @@ impl Frontend {
             }
         };
         let node = open.node;
-        if !self.pending.send(number, node, request, world) {
+        if !self.pending.send(number, node, purpose, request, world) {
             self.on_down(node);
         }
     }

@@ -150,7 +150,7 @@ impl ConsulWorkload {
             let Some((caller, poller)) = self.callers.get_mut(open.caller) else { continue };
             count(&open.asked, &reply, world);
             self.history.polls.extend(poller.on_reply(&open, &reply, world));
-            caller.on_reply((&open.asked, open.sent), &reply, &mut self.history, world);
+            caller.on_reply(&open.asked, open.sent, &reply, &mut self.history, world);
         }
     }
 
@@ -172,7 +172,7 @@ impl ConsulWorkload {
             return;
         };
         if let Some(node) = self.prng.pick(&world.up()).copied() {
-            self.pending.send(0, node, ((), request), world);
+            self.pending.send(0, node, (), request, world);
         }
     }
 

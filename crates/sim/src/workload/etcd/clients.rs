@@ -200,15 +200,20 @@ impl SimClients {
     pub(crate) fn on_response(
         &mut self,
         id: RequestId,
-        (answer, remembers): (&Response, bool),
+        answer: &Response,
+        remembers: bool,
         world: &mut World,
         history: &mut History,
     ) -> Option<usize> {
         let index = self.complete(id, history)?;
         let op = history.ops.get_mut(index)?;
         op.process = op.process.filter(|_| !remembers);
-        let outcome =
-            wire::translate_response(&mut self.codec, &op.what, answer.clone(), world.id(op.node));
+        let outcome = wire::translate_response(
+            &mut self.codec,
+            &op.what,
+            answer.clone(),
+            world.hosts.at(op.node).id,
+        );
         let client = op.client;
         if self.record_outcome(index, outcome, world, history) {
             self.schedule_with_backoff(client, world)
@@ -319,7 +324,7 @@ impl SimClients {
         let index = history.ops.len();
         let asked = wire::translate_request(&mut self.codec, &what, replay::tag(index));
         let invoke = world.at();
-        let process = Some(world.host(node).process);
+        let process = Some(world.hosts.at(node).process);
         let outcome = Outcome::Unknown;
         let op = |what| Op {
             client,

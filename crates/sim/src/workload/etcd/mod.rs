@@ -161,7 +161,7 @@ impl Workload for EtcdWorkload {
         let world = &mut driver.world;
         let params = &world.params;
         let evidence = Evidence {
-            applied_indexes: world.applied_indexes().collect(),
+            applied_indexes: world.hosts.applied_indexes().collect(),
             log: world.invariants.logs.of(GroupId::DEFAULT).to_vec(),
             history: core::mem::take(&mut self.history),
             complete_watches,
@@ -172,7 +172,7 @@ impl Workload for EtcdWorkload {
             clock_rate_max: if world.counts.jumps > 0 { ANY_RATE } else { 1_000 + params.clocks },
             expiry: ExpiryBounds {
                 quiet: self.recovered.max(self.last_election),
-                late_arrivals: world.late_arrivals.clone(),
+                late_arrivals: world.network.late_arrivals.clone(),
                 slow: 1_000 - params.clocks,
                 slack: params.election_budget() * lease::LATE_ELECTIONS_MAX,
                 failover: self.failover_delay,
@@ -186,6 +186,7 @@ impl Workload for EtcdWorkload {
         let Driver { world, findings, .. } = driver;
         findings.settled = self.stability.as_ref().and_then(StabilityCheck::percent);
         world
+            .recorder
             .timeline
             .add_calls(findings.evidence.as_ref().map_or(&self.history, |it| &it.history));
     }
@@ -222,7 +223,7 @@ impl EtcdWorkload {
         remembers: bool,
         world: &mut World,
     ) {
-        let index = self.clients.on_response(id, (response, remembers), world, &mut self.history);
+        let index = self.clients.on_response(id, response, remembers, world, &mut self.history);
         let Some(op) = index.and_then(|index| self.history.ops.get(index)) else { return };
         world.counts.compactions += u64::from(op.compacted() && self.watchers.any_open());
         self.completed.push((id, op.succeeded()));
@@ -328,8 +329,8 @@ fn knows_permissions(world: &World, until: Time) -> bool {
 fn recovery(probes: &[WriteProbe], world: &World) -> Vec<NodeRecovery> {
     let node = |(node, probe): (usize, &WriteProbe)| NodeRecovery {
         wrote: probe.wrote,
-        whole: world.host(node).is_repaired(),
-        states: world.states(node),
+        whole: world.hosts.at(node).is_repaired(),
+        states: world.hosts.states(node),
     };
     probes.iter().enumerate().map(node).collect()
 }

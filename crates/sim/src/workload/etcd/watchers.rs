@@ -188,7 +188,7 @@ impl Watchers {
             }
             WatchMessage::Compacted(oldest) => {
                 // A relay that has turned to another replica needs that replica's history.
-                let lane = world.host(open.node).lane.as_ref();
+                let lane = world.hosts.at(open.node).lane.as_ref();
                 if open.caught_up && !lane.is_some_and(|it| it.is_relaying(GroupId::DEFAULT)) {
                     let what =
                         format!("watcher {watcher} was caught up, and compacted at {oldest}");
@@ -249,9 +249,9 @@ fn open(
     credit: u32,
     world: &mut World,
 ) -> Option<OpenWatch> {
-    world.host(node).lane.as_ref()?;
+    world.hosts.at(node).lane.as_ref()?;
     let key = WatchKey(world.number());
-    match WatchClient::open(codec, watch_history, world.id(node), key, credit) {
+    match WatchClient::open(codec, watch_history, world.hosts.at(node).id, key, credit) {
         Ok((stream, open)) => {
             let open = WatchOpen { caller: world.default_caller(), ..open };
             world.deliver(node, Event::Watch { key, open });

@@ -188,13 +188,14 @@ impl ChurnWorkload {
             }
             ChurnCheck::Serve(node) => format!("{} does not serve a new keyspace", name(node)),
         };
-        let what = format!("{what} within {ELECTIONS_MAX} election timeouts{}", world.shards());
+        let what =
+            format!("{what} within {ELECTIONS_MAX} election timeouts{}", world.hosts.shards());
         Some(Violation::new("deleted", what))
     }
 
     fn leftovers(&self, world: &World) -> Option<Violation> {
         (0..world.size())
-            .find_map(|node| leftovers(node, &world.host(node).disk.held(), &self.living))
+            .find_map(|node| leftovers(node, &world.hosts.at(node).disk.held(), &self.living))
     }
 
     /// Sends a tenant's next request.
@@ -231,7 +232,7 @@ impl ChurnWorkload {
                 (any, asked, request)
             }
         };
-        if !self.pending.send(tenant, node, (asked, request), world) {
+        if !self.pending.send(tenant, node, asked, request, world) {
             self.schedule_next(tenant, world);
         }
     }

@@ -200,7 +200,7 @@ impl ShardWorkload {
         let wanted =
             shards.map(|it| format!("\n  {} wants {:?}, moving {}", it.group, it.nodes, it.moving));
         let wanted = wanted.collect::<String>();
-        let there = world.shards();
+        let there = world.hosts.shards();
         let what = format!("{what} within {ELECTIONS_MAX} election timeouts{wanted}{there}");
         Some(Violation::new("shards", what))
     }
@@ -221,7 +221,7 @@ impl ShardWorkload {
                 None => return self.schedule_next(actor, world),
             },
         };
-        if !self.pending.send(actor, node, (asked, request), world) {
+        if !self.pending.send(actor, node, asked, request, world) {
             self.schedule_next(actor, world);
         }
     }
@@ -289,7 +289,7 @@ impl ShardWorkload {
             };
             return (ShardRequest::Create, change(KeyspaceChange::Create(new)));
         };
-        let any = |prng: &mut Prng| world.id(prng.below(nodes) as usize);
+        let any = |prng: &mut Prng| world.hosts.at(prng.below(nodes) as usize).id;
         let placement = match self.prng.below(6) {
             0 => {
                 return (
@@ -306,7 +306,8 @@ impl ShardWorkload {
             }
             _ => {
                 let group = self.prng.pick(&seen.shards).map(|shard| shard.group);
-                let mut all: Vec<NodeId> = (0..world.size()).map(|node| world.id(node)).collect();
+                let mut all: Vec<NodeId> =
+                    (0..world.size()).map(|node| world.hosts.at(node).id).collect();
                 while all.len() > seen.replicas {
                     all.remove(self.prng.below(all.len() as u64) as usize);
                 }
@@ -406,7 +407,7 @@ impl ShardWorkload {
                 self.final_check = Some(ShardCheck::LeaseKeysDeleted)
             }
             (ShardRequest::ReadAll { known, counted }, OpResult::Range(found)) => {
-                return self.compare((*known, *counted), found);
+                return self.compare(*known, *counted, found);
             }
             (_, other) => return Some(format!("{other:?}")),
         }
@@ -414,7 +415,7 @@ impl ShardWorkload {
     }
 
     /// Checks that each acknowledged key appears once, and that no unwritten key appears.
-    fn compare(&mut self, (known, counted): (usize, u64), found: &RangeResult) -> Option<String> {
+    fn compare(&mut self, known: usize, counted: u64, found: &RangeResult) -> Option<String> {
         let numbers = generate::numbers(found);
         if numbers.len() != found.kvs.len() || numbers.len() as u64 != found.count {
             return Some(format!("{} keys of {}", numbers.len(), found.count));

@@ -35,11 +35,11 @@ impl Workload for SettledWorkload {
         let election = driver.world.params.election_budget();
         let end = driver.world.now() + election * ELECTIONS_MAX;
         let is_still = |it: &Keyspace| it.shards.iter().all(|shard| !shard.moving);
-        if !driver.run_until(self, end, |_, world| world.keyspaces().all(is_still)) {
+        if !driver.run_until(self, end, |_, world| world.hosts.keyspaces().all(is_still)) {
             return fail(&mut driver.world, "a shard is still moving");
         }
         for node in driver.world.up() {
-            self.unsent.extend(driver.world.keyspaces().map(|it| (node, it.clone())));
+            self.unsent.extend(driver.world.hosts.keyspaces().map(|it| (node, it.clone())));
         }
         let end = driver.world.now() + election * ELECTIONS_MAX;
         while let Some((node, keyspace)) =
@@ -48,7 +48,7 @@ impl Workload for SettledWorkload {
             let what = format!("{} takes no write at {}", keyspace.name, name(*node));
             for (node, keyspace) in core::mem::take(&mut self.unsent) {
                 let request = write(&keyspace, node, driver.world.params.may_exceed_quota());
-                self.pending.send(node, node, (keyspace, request), &mut driver.world);
+                self.pending.send(node, node, keyspace, request, &mut driver.world);
             }
             if !driver.run_until(self, end, |it, _| it.pending.is_empty()) {
                 return fail(&mut driver.world, &what);
@@ -67,7 +67,7 @@ fn is_failure(response: &Response) -> bool {
 }
 
 fn fail(world: &mut World, what: &str) {
-    let what = format!("{what} after {ELECTIONS_MAX} election timeouts{}", world.shards());
+    let what = format!("{what} after {ELECTIONS_MAX} election timeouts{}", world.hosts.shards());
     world.violations.push(Violation::new("settled", what));
 }
 

@@ -136,7 +136,7 @@ impl ShardWatchWorkload {
             }
             range => Command::DeleteRange(DeleteRange { range, want_previous: false }),
         };
-        writes.send(writer, node, ((), write(command)), world);
+        writes.send(writer, node, (), write(command), world);
     }
 }
 
@@ -190,7 +190,7 @@ impl Watcher {
     }
 
     fn is_held_by(&self, node: usize, world: &World) -> bool {
-        world.host(node).lane.as_ref().is_some_and(|lane| lane.applied(self.group).is_some())
+        world.hosts.at(node).lane.as_ref().is_some_and(|lane| lane.applied(self.group).is_some())
     }
 
     fn grant(&mut self, batches: u32, world: &mut World) {

@@ -158,7 +158,7 @@ impl ZooKeeperWorkload {
             return;
         };
         if let Some(node) = self.prng.pick(&world.up()).copied() {
-            self.pending.send(0, node, ((), request), world);
+            self.pending.send(0, node, (), request, world);
         }
     }
 

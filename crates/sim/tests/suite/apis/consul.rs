@@ -6,6 +6,7 @@ use sim::check::consul::{Expiry, History, LockHold, Log, Poll, Renewal, Version,
 use sim::params::{ProtocolKind, Theme};
 use sim::record::counts::Counts;
 use sim::{Options, run};
+use std::ops::Range;
 use std::time::Duration;
 
 fn at(ms: u64) -> Time {
@@ -16,14 +17,14 @@ fn hold(lock: usize, from: u64, until: u64, delay: u64) -> LockHold {
     LockHold { lock, from: at(from), until: at(until), delay: Duration::from_millis(delay) }
 }
 
-fn poll(known: u64, (sent, answered): (u64, u64), index: u64, content: u64) -> Poll {
+fn poll(known: u64, open_ms: Range<u64>, index: u64, content: u64) -> Poll {
     Poll {
         resource: 0,
         known: Revision(known),
         is_stale: false,
-        sent: at(sent),
+        sent: at(open_ms.start),
         wait: Duration::from_millis(20),
-        answered: at(answered),
+        answered: at(open_ms.end),
         index: Revision(index),
         content,
         could_compare: known > 0,
@@ -54,12 +55,12 @@ fn good() -> (History, Log) {
             hold(1, 20, 30, 0),
         ],
         polls: vec![
-            poll(0, (11, 12), 1, 100),
-            poll(1, (20, 31), 3, 300),
-            poll(3, (40, 51), 5, 500),
-            poll(5, (52, 72), 6, 500),
-            poll(0, (80, 81), 6, 500),
-            Poll { is_stale: true, ..poll(6, (82, 102), 6, 500) },
+            poll(0, 11..12, 1, 100),
+            poll(1, 20..31, 3, 300),
+            poll(3, 40..51, 5, 500),
+            poll(5, 52..72, 6, 500),
+            poll(0, 80..81, 6, 500),
+            Poll { is_stale: true, ..poll(6, 82..102, 6, 500) },
         ],
         waits: vec![
             wait(1, 2, Some(3)),
@@ -102,10 +103,10 @@ fn two_lock_holders_or_a_shortened_lock_delay_are_detected() {
 fn wrong_or_stale_result_or_decreasing_index_is_detected() {
     assert_found("reads", |history, _| history.polls[2].index = Revision(4));
     assert_found("reads", |history, _| history.polls[4].index = Revision(7));
-    assert_found("reads", |history, _| history.polls[4] = poll(0, (80, 81), 3, 300));
+    assert_found("reads", |history, _| history.polls[4] = poll(0, 80..81, 3, 300));
     assert_found("index", |history, _| history.polls[4].index = Revision(5));
     assert_found("index", |history, _| {
-        history.polls[5] = Poll { is_stale: true, ..poll(6, (82, 102), 3, 300) }
+        history.polls[5] = Poll { is_stale: true, ..poll(6, 82..102, 3, 300) }
     });
 }
 
@@ -116,7 +117,7 @@ fn blocking_query_that_misses_a_change_or_wakes_spuriously_is_detected() {
     assert_found("missed", |history, _| history.waits[1] = wait(1, 3, Some(5)));
     assert_found("woken", |history, _| history.polls[3].answered = at(61));
     assert_found("woken", |history, _| {
-        history.polls[3] = Poll { could_compare: false, ..poll(5, (52, 53), 5, 500) };
+        history.polls[3] = Poll { could_compare: false, ..poll(5, 52..53, 5, 500) };
     });
 }
 

@@ -9,7 +9,7 @@ use consul::{
     Session, Target, Token, Uuid, Value, Verb,
 };
 use model::contract::DataModel;
-use sim::reference::consul::Model;
+use sim::reference::consul::ConsulModel;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -321,7 +321,7 @@ impl Blocked {
     }
 
     /// The index never falls, and is the newest revision if the last command has changed the result.
-    fn follow(&mut self, machine: &Machine, model: &Model, context: &dyn Fn() -> String) {
+    fn follow(&mut self, machine: &Machine, model: &ConsulModel, context: &dyn Fn() -> String) {
         let query = self.read.clone().into();
         let response = machine.query(&query);
         let index = response.index;
@@ -361,7 +361,7 @@ fn awaited(row: &Row) -> Row {
 fn compare(seed: u64, reached: &mut Reached) {
     let mut prng = Prng::new(seed);
     let mut machine = Machine::new(KEYSPACE);
-    let mut model = Model::default();
+    let mut model = ConsulModel::default();
     let mut blocked = Blocked::all();
     let mut log_time = 0;
     for step in 0..STEPS {

@@ -4,7 +4,7 @@ use super::{KEYSPACE, Reached, apply, pick, restart, some};
 use base::Revision;
 use base::prng::Prng;
 use model::contract::DataModel;
-use sim::reference::zookeeper::Model;
+use sim::reference::zookeeper::ZooKeeperModel;
 use std::ops::Range;
 use zookeeper::permission::ALL;
 use zookeeper::{
@@ -212,7 +212,7 @@ fn query(prng: &mut Prng, attachments: &[Attachment], zxid: Revision) -> Query {
 fn compare(seed: u64, reached: &mut Reached) {
     let mut prng = Prng::new(seed);
     let mut machine = Machine::new(KEYSPACE);
-    let mut model = Model::default();
+    let mut model = ZooKeeperModel::default();
     let mut attachments = Vec::new();
     let mut log_time = 0;
     for step in 0..STEPS {

@@ -24,7 +24,7 @@ use space::size;
 
 /// All states that a keyspace went through.
 #[derive(Clone, Debug)]
-pub struct Model {
+pub struct EtcdModel {
     /// The state at revision 1, 2, 3 and so on.
     states: Vec<Pairs>,
     /// All watch events, from revision 2 on.
@@ -34,7 +34,7 @@ pub struct Model {
     last: BTreeMap<u64, (u64, Option<etcd::Response>)>,
 }
 
-impl Default for Model {
+impl Default for EtcdModel {
     fn default() -> Self {
         Self {
             states: vec![Pairs::new()],
@@ -45,7 +45,7 @@ impl Default for Model {
     }
 }
 
-impl Model {
+impl EtcdModel {
     /// The newest revision.
     #[must_use]
     pub fn revision(&self) -> Revision {
@@ -285,7 +285,7 @@ mod tests {
     fn reference_model_agrees_with_the_state_machine() {
         let mut prng = Prng::new(1);
         let mut machine = etcd::Machine::new(KeyspaceId(1));
-        let mut model = Model::default();
+        let mut model = EtcdModel::default();
         for index in 1..4_000 {
             let command = command(&mut prng, &format!("v{index}"), model.revision());
             let number =

@@ -1,0 +1,343 @@
+//! Applies faults to the world and heals them.
+
+mod rollback;
+
+use super::World;
+use super::script::{Intervention, ScriptAction};
+use crate::hardware::corruption::Corruption;
+use crate::hardware::disk::{Crash, DiskFault, Moment};
+use crate::hardware::host::Host;
+use crate::hardware::net::Cut;
+use crate::hardware::tcp::NotifiedEnds;
+use crate::params::quorums::voter;
+use crate::record::name;
+use crate::record::timeline::{EventKind, TimelineEvent};
+use crate::record::trace::Traced;
+use base::{NodeId, Time};
+use consensus::quorum::Quorum;
+use core::time::Duration;
+use node::event::{Class, Event};
+
+/// The fault controls of a world. Each fault is recorded, so that a script can repeat it.
+pub(crate) struct Faults<'a> {
+    world: &'a mut World,
+}
+
+impl World {
+    pub(crate) const fn faults(&mut self) -> Faults<'_> {
+        Faults { world: self }
+    }
+}
+
+impl Faults<'_> {
+    fn record(&mut self, intervention: Intervention) {
+        self.world.record_step(|| ScriptAction::Intervention(intervention));
+    }
+
+    /// A node crashes.
+    pub(crate) fn crash(&mut self, node: usize, crash: Crash, moment: Moment) {
+        self.record(Intervention::Crash { node, crash, moment });
+        if moment == Moment::Now {
+            self.world.crash_now(node, crash);
+        } else {
+            self.world.hosts.at_mut(node).pending_crash = Some((crash, moment));
+        }
+    }
+
+    /// A process stops for a while, like one that swaps.
+    pub(crate) fn pause(&mut self, node: usize, span: Duration) {
+        self.record(Intervention::Pause { node, span });
+        self.world.counts.pauses += 1;
+        let now = self.world.now();
+        let until = self.world.now() + span;
+        self.world.recorder.timeline.add(|| TimelineEvent {
+            end: Some(until),
+            ..TimelineEvent::new(
+                EventKind::Pause,
+                now,
+                Some(node),
+                format!("is paused for {span:.1?}"),
+            )
+        });
+        self.world.hosts.at_mut(node).paused = until;
+        self.world.trace(Traced::Pause, &[node as u64, until.0], || {
+            format!("pause {} for {span:.1?}", name(node))
+        });
+    }
+
+    /// Begins a graceful shutdown. The node reports when it may be stopped.
+    pub(crate) fn leave(&mut self, node: usize) {
+        self.record(Intervention::Leave { node });
+        self.world
+            .trace(Traced::FreeDiskOrLeave, &[node as u64], || format!("leave {}", name(node)));
+        self.world.deliver(node, Event::Leave);
+    }
+
+    /// A node's clock jumps ahead.
+    pub(crate) fn jump(&mut self, node: usize, span: Duration) {
+        self.record(Intervention::Jump { node, span });
+        self.world.counts.jumps += 1;
+        self.world.hosts.at_mut(node).jump(span);
+        self.world
+            .record_event(EventKind::Note, node, || format!("its clock jumps ahead by {span:.1?}"));
+        self.world
+            .trace(Traced::ClockJump, &[node as u64], || format!("jump  {node} by {span:.1?}"));
+        self.world.hosts.arm(&mut self.world.scheduler, node);
+    }
+
+    /// A node's disk is slow or hangs for a while.
+    pub(crate) fn degrade_disk(&mut self, node: usize, disk_fault: DiskFault, span: Duration) {
+        self.record(Intervention::DegradeDisk { node, disk_fault, span });
+        let now = self.world.now();
+        let until = self.world.now() + span;
+        let (count, content) = match disk_fault {
+            DiskFault::Slow => (&mut self.world.counts.slow_disks, "its disk is slow"),
+            DiskFault::Hung => (&mut self.world.counts.hung_disks, "its disk hangs"),
+        };
+        *count += 1;
+        self.world.recorder.timeline.add(|| TimelineEvent {
+            end: Some(until),
+            ..TimelineEvent::new(
+                EventKind::Disk,
+                now,
+                Some(node),
+                format!("{content} for {span:.1?}"),
+            )
+        });
+        self.world.hosts.at_mut(node).disk.degrade_disk(disk_fault, until);
+        self.world.trace(Traced::DegradeDisk, &[node as u64, until.0], || {
+            format!("disk  {node} {content}")
+        });
+    }
+
+    /// A read fails when this node starts the next time.
+    pub(crate) fn misread(&mut self, node: usize, after: u64) {
+        self.record(Intervention::Misread { node, after });
+        self.world.hosts.at_mut(node).disk.misread(after);
+    }
+
+    /// Destroys a node's disk and crashes the node; returns whether it did. To stay within the guarantees, that
+    /// happens only after the metadata group has recorded its incarnation, after every other node that has lost a disk
+    /// is ready again, and while enough others are up.
+    pub(crate) fn lose(&mut self, node: usize) -> bool {
+        let others: Vec<usize> = self.world.up().into_iter().filter(|it| *it != node).collect();
+        let id = self.world.hosts.at(node).id;
+        let known = others.iter().any(|it| {
+            self.world
+                .hosts
+                .at(*it)
+                .lane
+                .as_ref()
+                .is_some_and(|lane| lane.incarnation(id).is_some())
+        });
+        let free = (0..self.world.size())
+            .all(|it| it == node || self.world.hosts.at(it).lost_as.is_none());
+        if !known || !free || !self.may_lose_data(node) || others.len() * 2 <= self.world.size() {
+            return false;
+        }
+        self.record(Intervention::Lose { node });
+        self.world.hosts.at_mut(node).lost_as = Some(id);
+        self.world.invariants.on_disk_lost(id);
+        self.world.counts.losses += 1;
+        self.world.record_event(EventKind::Disk, node, || {
+            "its disk is lost, with all that it held".into()
+        });
+        self.world.crash_now(node, Crash::Power);
+        self.world.hosts.at_mut(node).lose_disk();
+        self.world.trace(Traced::LoseDisk, &[node as u64], || {
+            format!("lose  the disk of {}", name(node))
+        });
+        true
+    }
+
+    /// Corrupts the disk of a node that is down.
+    pub(crate) fn corrupt(&mut self, node: usize, corruption: Corruption) {
+        self.record(Intervention::Corruption { node, corruption });
+        let mut prng = self.world.scheduler.prng.fork();
+        let allowed = matches!(corruption, Corruption::Newest | Corruption::Older)
+            || self.may_lose_data(node);
+        let host = self.world.hosts.at_mut(node);
+        if host.lane.is_some() || host.is_rejoining() || !allowed {
+            return;
+        }
+        let what = match corruption {
+            Corruption::Log => host.checkpoints.corrupt_log(&mut host.disk, &mut prng),
+            Corruption::Tail => host.checkpoints.lose_tail(&mut host.disk, &mut prng),
+            _ => host
+                .checkpoints
+                .corrupt(&mut host.disk, corruption, &mut prng)
+                .map(|it| it.join(" ")),
+        };
+        let Some(what) = what else { return };
+        *match corruption {
+            Corruption::Log => &mut self.world.counts.corrupted_logs,
+            Corruption::Tail => &mut self.world.counts.lost_ends,
+            Corruption::Newest | Corruption::Older | Corruption::Both => {
+                &mut self.world.counts.corrupted_checkpoints
+            }
+        } += 1;
+        let content = || format!("disk  {} {corruption:?} {what}", name(node));
+        self.world.record_event(EventKind::Disk, node, content);
+        self.world.trace(Traced::Corrupt, &[node as u64], content);
+    }
+
+    /// Whether a quorum remains without this node, the nodes that lost data, and those that were never voters.
+    fn may_lose_data(&self, node: usize) -> bool {
+        let lost_data = |it: &usize| {
+            let Host { checkpoints, disk, lost_as, .. } = self.world.hosts.at(*it);
+            checkpoints.lost_data || checkpoints.rolled_back || !disk.votes() || lost_as.is_some()
+        };
+        let healthy: Vec<NodeId> =
+            (0..self.world.size()).filter(|it| *it != node && !lost_data(it)).map(voter).collect();
+        self.world.params.faults.excess_corruption
+            || self.world.params.voters.are_enough(Quorum::Lead, |id| healthy.contains(&id))
+    }
+
+    /// A node's disk is full, up to so many bytes, until it is freed.
+    pub(crate) fn fill(&mut self, node: usize, rest: u64) {
+        self.record(Intervention::Fill { node, rest });
+        self.world.counts.fills += 1;
+        self.world.hosts.at_mut(node).disk.fill(rest);
+        self.world.record_event(EventKind::Disk, node, || "its disk is full".into());
+        self.world
+            .trace(Traced::FillDisk, &[node as u64, rest], || format!("full  {}", name(node)));
+    }
+
+    /// Removes the space limit of a node's disk.
+    pub(crate) fn free(&mut self, node: usize) {
+        self.record(Intervention::Free { node });
+        self.world.hosts.at_mut(node).disk.free();
+        self.world.record_event(EventKind::Disk, node, || "its disk has free space again".into());
+        self.world
+            .trace(Traced::FreeDiskOrLeave, &[node as u64], || format!("free  {}", name(node)));
+    }
+
+    /// Ends the connections between two nodes, those of one class or all.
+    pub(crate) fn hang_up(
+        &mut self,
+        one: usize,
+        other: usize,
+        class: Option<Class>,
+        notified: NotifiedEnds,
+    ) {
+        self.record(Intervention::HangUp { one, other, class, notified });
+        if let Some(mut connections) = self.world.connections() {
+            connections.hang_up(one, other, class, notified);
+        }
+    }
+
+    /// Starts a network fault and returns the id with which to end it.
+    pub(crate) fn cut(&mut self, cut: Cut) -> u64 {
+        let name = self.world.number();
+        self.cut_as(name, cut);
+        name
+    }
+
+    fn cut_as(&mut self, name: u64, cut: Cut) {
+        assert!(
+            self.world.scheduler.healed_at.is_none(),
+            "a partition after the faults ended: {cut:?}"
+        );
+        self.record(Intervention::Cut { name, cut });
+        self.world.trace(Traced::Cut, &[name], || format!("cut   {cut:?}"));
+        let now = self.world.now();
+        self.world.recorder.timeline.add(|| {
+            let (node, to, content) = match cut {
+                Cut::Isolate(node) => (node, None, "is cut off from all others".into()),
+                Cut::OneWay(from, to) => {
+                    (from, Some(to), "nothing gets through in this direction".into())
+                }
+                Cut::Flap(one, other, _) | Cut::Slow(one, other, _) => {
+                    (one, Some(other), cut.to_string())
+                }
+                Cut::Links(_) => (cut.nodes().first().copied().unwrap_or(0), None, cut.to_string()),
+            };
+            TimelineEvent {
+                to,
+                term: name,
+                ..TimelineEvent::new(EventKind::Cut, now, Some(node), content)
+            }
+        });
+        self.world.network.net.cut(name, cut);
+    }
+
+    /// Performs a scripted action. The operator handles those that are requests to a node.
+    pub(crate) fn act(&mut self, intervention: &Intervention) {
+        match *intervention {
+            Intervention::Crash { node, crash, moment } => self.crash(node, crash, moment),
+            Intervention::Start { node, limit } => {
+                self.record(intervention.clone());
+                self.world.counts.restarts += 1;
+                self.world.start(node, limit);
+            }
+            Intervention::Pause { node, span } => self.pause(node, span),
+            Intervention::Jump { node, span } => self.jump(node, span),
+            Intervention::DegradeDisk { node, disk_fault, span } => {
+                self.degrade_disk(node, disk_fault, span)
+            }
+            Intervention::Misread { node, after } => self.misread(node, after),
+            Intervention::Cut { name, cut } => {
+                self.world.counts.isolations += 1;
+                self.cut_as(name, cut);
+            }
+            Intervention::Mend { name } => self.mend(name),
+            Intervention::HangUp { one, other, class, notified } => {
+                self.hang_up(one, other, class, notified);
+            }
+            Intervention::Fill { node, rest } => self.fill(node, rest),
+            Intervention::Free { node } => self.free(node),
+            Intervention::Lose { node } => {
+                self.lose(node);
+            }
+            Intervention::CopyDisk { node } => {
+                self.copy_disk(node);
+            }
+            Intervention::RollBack { node } => {
+                self.roll_back(node);
+            }
+            Intervention::Corruption { node, corruption } => self.corrupt(node, corruption),
+            Intervention::Leave { node } => self.leave(node),
+            Intervention::Move { .. } | Intervention::Backup { .. } | Intervention::Heal => {}
+        }
+    }
+
+    /// Ends a cut.
+    pub(crate) fn mend(&mut self, name: u64) {
+        self.record(Intervention::Mend { name });
+        let now = self.world.now();
+        self.world.recorder.timeline.add(|| TimelineEvent {
+            term: name,
+            ..TimelineEvent::new(EventKind::Cut, now, None, "mended".into())
+        });
+        self.world.network.net.mend(name);
+    }
+
+    /// No more faults: everything runs, everything arrives.
+    pub(crate) fn heal(&mut self) {
+        self.record(Intervention::Heal);
+        self.world.trace(Traced::Heal, &[], || "heal".into());
+        let now = self.world.now();
+        self.world.recorder.timeline.add(|| {
+            TimelineEvent::new(EventKind::Note, now, None, "no more faults: recovery begins".into())
+        });
+        self.world.network.net.heal();
+        self.world.params.faults.notice = 10_000;
+        self.world.scheduler.healed_at = Some(now);
+        if let Some(mut connections) = self.world.connections() {
+            connections.heal();
+        }
+        for node in 0..self.world.size() {
+            let host = self.world.hosts.at_mut(node);
+            // The next turn of a paused node is queued for the end of a pause.
+            host.awake &= host.paused == Time::ZERO;
+            host.paused = Time::ZERO;
+            host.pending_crash = None;
+            host.disk.heal();
+            if host.halted {
+                self.world.crash_now(node, Crash::Kill);
+            }
+            self.world.start(node, None);
+            self.world.hosts.wake(&mut self.world.scheduler, node);
+        }
+    }
+}

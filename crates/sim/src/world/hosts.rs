@@ -1,0 +1,163 @@
+//! The machines of the cluster: their inboxes and wake-ups, and what their nodes know.
+
+use super::scheduler::{Scheduler, WorldEvent};
+use crate::check::live::States;
+use crate::hardware::host::{Host, to_world_time};
+use crate::params::Params;
+use crate::record::name;
+use base::limits::VOTERS_MAX;
+use base::prng::Prng;
+use base::{GroupId, Index, NodeId};
+use core::ops::Deref;
+use core::time::Duration;
+use metadata::keyspace::Keyspace;
+use metadata::member::{Presence, Role};
+use node::event::Event;
+use std::collections::BTreeMap;
+
+/// All machines, up or down. The number of a node is its place here.
+#[derive(Debug)]
+pub(crate) struct Hosts {
+    all: Vec<Host>,
+    /// The numbers of the nodes that have started, by their ids.
+    pub(super) nodes: BTreeMap<NodeId, usize>,
+    /// The longest delay before a turn.
+    turn: Duration,
+}
+
+impl Deref for Hosts {
+    type Target = [Host];
+
+    fn deref(&self) -> &[Host] {
+        &self.all
+    }
+}
+
+impl Hosts {
+    pub(super) fn new(params: &Params, prng: &mut Prng) -> Self {
+        let all = (0..params.nodes).map(|node| Host::new(params, node, prng)).collect();
+        Self { all, nodes: BTreeMap::new(), turn: params.turn }
+    }
+
+    pub(crate) fn at(&self, node: usize) -> &Host {
+        self.all.get(node).expect("the node exists")
+    }
+
+    pub(super) fn at_mut(&mut self, node: usize) -> &mut Host {
+        self.all.get_mut(node).expect("the node exists")
+    }
+
+    /// Queues an event for the node's next turn.
+    pub(super) fn deliver(&mut self, scheduler: &mut Scheduler, node: usize, event: Event) {
+        if self.at(node).lane.is_some() {
+            self.at_mut(node).inbox.push(event);
+            self.wake(scheduler, node);
+        }
+    }
+
+    /// Schedules a turn after a short delay, so that events are batched.
+    pub(super) fn wake(&mut self, scheduler: &mut Scheduler, node: usize) {
+        let wait = scheduler.prng.span(Duration::ZERO, self.turn);
+        let host = self.at_mut(node);
+        if host.lane.is_some() && !host.awake {
+            host.awake = true;
+            let process = host.process;
+            scheduler.queue(wait, WorldEvent::Turn { node, process });
+        }
+    }
+
+    /// Schedules the node's next deadline, unless a pending turn will do so.
+    pub(super) fn arm(&mut self, scheduler: &mut Scheduler, node: usize) {
+        let now = scheduler.now();
+        let host = self.at_mut(node);
+        if host.awake {
+            return;
+        }
+        let Some(due) = host.deadline().map(|due| to_world_time(due, host).max(now)) else {
+            return;
+        };
+        if host.armed.is_none_or(|armed| due < armed) {
+            host.armed = Some(due);
+            let process = host.process;
+            scheduler.queue_at(due, WorldEvent::Deadline { node, process });
+        }
+    }
+
+    /// The node whose replica of `default` stands for that of `node`: a voter's, if `node` is a standby.
+    fn holder_for(&self, node: usize) -> &Host {
+        let own = self.at(node);
+        self.iter().find(|it| own.is_standby() && !it.is_standby()).unwrap_or(own)
+    }
+
+    /// How far each node has applied the entries of `default`.
+    pub(crate) fn applied_indexes(&self) -> impl Iterator<Item = Index> {
+        (0..self.len()).map(|node| self.holder_for(node).applied(GroupId::DEFAULT))
+    }
+
+    /// A node's states of the metadata and of `default`.
+    pub(crate) fn states(&self, node: usize) -> States {
+        let state = |host: &Host, group| {
+            (group, host.lane.as_ref().and_then(|lane| lane.state_hash(group)))
+        };
+        vec![
+            state(self.at(node), GroupId::METADATA),
+            state(self.holder_for(node), GroupId::DEFAULT),
+        ]
+    }
+
+    /// Checks the invariants of all replicas and connections of the nodes that are up. A violation is a panic.
+    pub(crate) fn validate(&self) {
+        self.iter().filter_map(|host| host.lane.as_ref()).for_each(|lane| lane.validate());
+    }
+
+    /// Whether every machine runs a member that is up, as many vote as may, and all of them have that in the metadata
+    /// and in their groups.
+    pub(crate) fn is_whole(&self, params: &Params) -> bool {
+        self.iter().all(|host| {
+            let Some((lane, metadata)) =
+                host.lane.as_ref().and_then(|it| Some((it, it.metadata()?)))
+            else {
+                return false;
+            };
+            let voters: Vec<NodeId> = metadata.with_role(Role::Voter).map(|it| it.id).collect();
+            let agrees = |group| {
+                !lane.holds(group) || lane.members(group).is_some_and(|it| it.voters() == voters)
+            };
+            let wanted = params.repair.voters.map_or(VOTERS_MAX, usize::from);
+            let wanted = wanted.min(metadata.voters_max()).min(self.len());
+            self.iter()
+                .all(|it| metadata.member(it.id).is_some_and(|it| it.presence == Presence::Up))
+                && voters.len() == wanted
+                && lane.holds(GroupId::DEFAULT) != host.is_standby()
+                && agrees(GroupId::METADATA)
+                && agrees(GroupId::DEFAULT)
+        })
+    }
+
+    /// The named keyspaces, by the newest metadata of any node.
+    pub(crate) fn keyspaces(&self) -> impl Iterator<Item = &Keyspace> {
+        let all = self.iter().filter_map(|host| host.lane.as_ref()?.metadata());
+        all.max_by_key(|it| it.applied()).into_iter().flat_map(|it| it.keyspaces().all())
+    }
+
+    /// Describes the groups and members that each node knows, for diagnostics.
+    pub(crate) fn shards(&self) -> String {
+        let mut text = String::new();
+        for (node, host) in self.iter().enumerate() {
+            let Some(lane) = &host.lane else { continue };
+            for group in [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.shards_here())
+            {
+                let members = lane.members(group).map(ToString::to_string).unwrap_or_default();
+                let how = lane
+                    .protocol_status(group)
+                    .map(|it| (it.ballot, it.leader, it.commit, it.last));
+                text += &format!("\n  {} {group}: {members}; {how:?}", name(node));
+            }
+            for it in lane.metadata().into_iter().flat_map(|it| it.all()) {
+                let facts = (it.role, it.presence, it.has_started());
+                text += &format!("\n  {} knows {}: {facts:?}", name(node), it.id);
+            }
+        }
+        text
+    }
+}

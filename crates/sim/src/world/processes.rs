@@ -1,0 +1,158 @@
+//! Starts and ends the processes of nodes.
+
+use super::{Observed, World};
+use crate::hardware::disk::Crash;
+use crate::hardware::host::StartError;
+use crate::record::timeline::EventKind;
+use crate::record::trace::Traced;
+use crate::record::{Violation, name};
+use base::NodeId;
+use journal::memory::CrashLosses;
+use node::event::Member;
+
+impl World {
+    /// A node starts on what its disk holds. With a limit it crashes again
+    /// after so many disk operations, if it needs as many.
+    pub(crate) fn start(&mut self, node: usize, limit: Option<u64>) {
+        let now = self.now();
+        let seed = self.scheduler.prng.next();
+        let host = self.hosts.at_mut(node);
+        if host.lane.is_some() || host.wiped {
+            return;
+        }
+        let before = host.id;
+        match host.boot(now, seed, limit) {
+            Ok((id, report)) => {
+                if before != id && before != NodeId::ZERO {
+                    host.since = now;
+                }
+                let process = host.process;
+                let CrashLosses { lost, torn } = core::mem::take(&mut host.disk.crash_losses);
+                let misread = host.misread;
+                self.counts.lost_tails += u64::from(lost > 0 && torn == 0);
+                self.counts.torn_tails += u64::from(torn > 0);
+                self.counts.misreads += u64::from(misread);
+                let host = self.hosts.at_mut(node);
+                if misread {
+                    host.checkpoints.on_misread();
+                }
+                let found = host.checkpoints.on_start(&report).filter(|_| !misread);
+                self.violations.extend(found);
+                self.hosts.nodes.remove(&before);
+                self.hosts.nodes.insert(id, node);
+                self.record_event(EventKind::Start, node, || report.clone());
+                self.trace(Traced::Start, &[node as u64, process], || {
+                    format!("start {} incarnation {process}: {report}", name(node))
+                });
+                match self.connections() {
+                    Some(mut connections) => connections.dial_peers(node),
+                    None => self.links().sockets(node, true),
+                }
+                self.hosts.wake(&mut self.scheduler, node);
+            }
+            Err(why) => self.on_start_error(node, why),
+        }
+    }
+
+    fn on_start_error(&mut self, node: usize, why: StartError) {
+        match why {
+            StartError::Crashed => {
+                self.counts.in_recovery += 1;
+                let crash =
+                    if self.scheduler.prng.chance(1, 2) { Crash::Kill } else { Crash::Power };
+                let mut prng = self.scheduler.prng.fork();
+                self.hosts.at_mut(node).crash(crash, &mut prng);
+                self.record_event(EventKind::Crash, node, || {
+                    "crashes while it reads its log".into()
+                });
+                self.trace(Traced::CrashInRecovery, &[node as u64], || {
+                    format!("crash {} in recovery", name(node))
+                });
+            }
+            // A later restart can read the disk.
+            StartError::Misread(why) => {
+                self.counts.misreads += 1;
+                self.record_event(EventKind::Disk, node, || format!("does not start: {why}"));
+                self.trace(Traced::ReadErrorAtStart, &[node as u64], || {
+                    format!("start {node} not: {why}")
+                });
+            }
+            // A later restart succeeds once there is free space.
+            StartError::NoSpace(why) => {
+                self.counts.no_start += 1;
+                self.record_event(EventKind::Disk, node, || format!("does not start: {why}"));
+                self.trace(Traced::NoSpaceAtStart, &[node as u64], || {
+                    format!("start {node} not: {why}")
+                });
+            }
+            StartError::Error(why) => {
+                self.violations
+                    .push(Violation::new("start", format!("{} does not start: {why}", name(node))));
+            }
+        }
+    }
+
+    /// A new node starts on an empty machine, let in under this id.
+    pub(crate) fn join(&mut self, node: usize, id: NodeId, members: &[Member]) {
+        let now = self.now();
+        let cluster = self.hosts.at(0).cluster;
+        self.hosts.at_mut(node).join(now, cluster, id, members);
+        self.trace(Traced::Join, &[node as u64, id.0], || format!("join  {} as {id}", name(node)));
+        self.start(node, None);
+    }
+
+    /// A process is killed, and another one starts at once.
+    pub(crate) fn restart(&mut self, node: usize) {
+        self.crash_now(node, Crash::Kill);
+        self.start(node, None);
+    }
+
+    /// Kills a process whose lane has halted. After healing, also restarts it, because the fault injector no longer
+    /// does.
+    pub(super) fn replace(&mut self, node: usize) {
+        self.crash_now(node, Crash::Kill);
+        if self.scheduler.healed_at.is_some() {
+            self.start(node, None);
+        }
+    }
+
+    /// Wipes the machine of a removed member. It stays off until a new member joins there.
+    pub(super) fn wipe(&mut self, node: usize) {
+        self.crash_now(node, Crash::Kill);
+        let id = self.hosts.at(node).id;
+        self.hosts.nodes.remove(&id);
+        let host = self.hosts.at_mut(node);
+        host.lose_disk();
+        host.wiped = true;
+        self.counts.removals += 1;
+        self.record_event(EventKind::Note, node, || {
+            "is no member any more: its machine is wiped".into()
+        });
+        self.trace(Traced::Wipe, &[node as u64], || format!("wipe  {}", name(node)));
+        self.observed.push(Observed::Removed { node });
+    }
+
+    pub(super) fn crash_now(&mut self, node: usize, crash: Crash) {
+        let mut prng = self.scheduler.prng.fork();
+        let host = self.hosts.at_mut(node);
+        if host.lane.is_none() {
+            return;
+        }
+        host.crash(crash, &mut prng);
+        match crash {
+            Crash::Kill => self.counts.kills += 1,
+            Crash::Power => self.counts.power_losses += 1,
+        }
+        let (kind, content) = match crash {
+            Crash::Kill => (EventKind::Crash, "is killed: the disk keeps what was written"),
+            Crash::Power => (EventKind::Power, "loses its power: what was not synced may be gone"),
+        };
+        self.record_event(kind, node, || content.into());
+        self.trace(Traced::Crash, &[node as u64], || format!("crash {} {crash:?}", name(node)));
+        self.observed.push(Observed::Down { node });
+        match self.connections() {
+            Some(mut connections) => connections.close_connections(node),
+            None => self.links().sockets(node, false),
+        }
+    }
+}

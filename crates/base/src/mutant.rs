@@ -327,6 +327,10 @@ mutants! {
     CriticalCheckKeepsSession,
     /// The change of a check does not raise the index of its service.
     CheckWakesNoQuery,
+    /// A node that remembers a token accepts it after its expiry.
+    RememberedTokenOutlivesExpiry,
+    /// A node that cannot read the catalog answers NXDOMAIN.
+    UnknownNameIsMissing,
 
     // ZooKeeper's data model.
     /// An expired session keeps its ephemeral znodes.

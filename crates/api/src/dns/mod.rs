@@ -9,11 +9,12 @@ mod subject;
 use crate::consul::Settings;
 use alloc::string::String;
 use alloc::vec::Vec;
-use consul::Response;
+use consul::{Refusal, Response};
 use core::iter::once;
 use core::net::IpAddr;
 use message::{Answer, BadPacket, Query, is_truncated};
 pub use message::{DATAGRAM_BYTES_MAX, Transport, strip};
+use model::{BadRequest, RequestError};
 use records::Records;
 use simple_dns::RCODE;
 use subject::Subject;
@@ -112,6 +113,25 @@ impl<'a> Resolution<'a> {
             Err(LookupError::Unknown) => RCODE::ServerFailure.into(),
         };
         response(answer.code, self.query.respond(answer))
+    }
+}
+
+/// What the result of a read of the catalog means for a [`Lookup`]. Without the keyspace, no name exists.
+///
+/// # Errors
+/// The read has failed or was refused.
+pub fn found_in(result: Result<Response, RequestError>) -> Result<Response, LookupError> {
+    match result {
+        Ok(response) => match response.refusal() {
+            None => Ok(response),
+            Some(Refusal::Denied | Refusal::UnknownToken) => Err(LookupError::Refused),
+            Some(_) => Err(LookupError::Unknown),
+        },
+        Err(RequestError::Bad(BadRequest::NoSuchKeyspace)) => Ok(Response::default()),
+        Err(RequestError::Forbidden(_)) => Err(LookupError::Refused),
+        Err(_) => {
+            base::mutant!(UnknownNameIsMissing, Err(LookupError::Unknown), Ok(Response::default()))
+        }
     }
 }
 

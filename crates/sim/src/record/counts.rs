@@ -190,6 +190,14 @@ counts! {
     queries_woken "blocking queries woken",
     /// Blocking queries whose time passed.
     queries_timed_out "blocking queries timed out",
+    /// DNS questions that were answered from the catalog.
+    dns_answers "DNS answers",
+    /// DNS questions that got SERVFAIL.
+    dns_failures "DNS failures",
+    /// Writes with a token of limited life that succeeded.
+    token_writes "writes with expiring tokens",
+    /// Those that were refused.
+    tokens_refused "tokens refused",
     /// Event batches delivered to watchers.
     batches "watch batches",
     /// Event batches of a shard that came through a node without a replica of it.

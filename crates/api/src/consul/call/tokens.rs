@@ -1,6 +1,7 @@
 //! Finds out whose token a request has, and whether it may do anything at all, before its body is read.
 //!
-//! The state checks the token of every request again, so an old entry here only names the caller wrongly.
+//! The state checks the token of every request again, so an old entry here only names the caller wrongly. Only the
+//! expiry is decided here: the timer that deletes a token begins again after a restart, and so may be late.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -59,6 +60,8 @@ pub struct Tokens {
 #[derive(Debug)]
 struct Remembered {
     at: Time,
+    /// The Unix time in milliseconds at which the token expires.
+    expires_ms: u64,
     holder: Holder,
 }
 
@@ -92,7 +95,10 @@ impl Tokens {
     pub fn begin(&self, check: &TokenCheck) -> TokenStep {
         let recent =
             self.holders.get(&check.secret.0).filter(|it| check.now.since(it.at) < HOLDER_AGE_MAX);
-        match recent.map(|it| check.judge(it.holder.clone())) {
+        let is_valid = |it: &&Remembered| {
+            base::mutant!(RememberedTokenOutlivesExpiry, check.wall_ms < it.expires_ms, true)
+        };
+        match recent.filter(is_valid).map(|it| check.judge(it.holder.clone())) {
             Some(Ok(holder)) => TokenStep::Done(Ok(holder)),
             _ => TokenStep::Lookup(Consistency::EVENTUAL),
         }
@@ -110,14 +116,15 @@ impl Tokens {
             Err(RequestError::Bad(BadRequest::NoSuchKeyspace)) => Response::default(),
             Err(why) => return TokenStep::Done(Err(why)),
         };
-        let holder = holder_in(&response, check.wall_ms);
+        let expires_ms = expiry_in(&response);
+        let holder = holder_in(&response).filter(|_| check.wall_ms < expires_ms);
         self.has_acls = holder != Some(Holder::ANYBODY);
         self.holders.remove(&check.secret.0);
         if let Some(holder) = holder.clone() {
             if self.holders.len() >= HOLDERS_MAX {
                 self.holders.clear();
             }
-            self.holders.insert(check.secret.0, Remembered { at: check.now, holder });
+            self.holders.insert(check.secret.0, Remembered { at: check.now, expires_ms, holder });
         }
         match holder.ok_or(Forbidden::TokenInvalid).and_then(|it| check.judge(it)) {
             // This node may not have applied a token or a rule that was made a moment ago.
@@ -140,15 +147,18 @@ impl TokenCheck {
     }
 }
 
-/// `None` if the token is not valid.
-fn holder_in(response: &Response, wall_ms: u64) -> Option<Holder> {
+/// The Unix time in milliseconds at which the token expires, or the greatest one.
+fn expiry_in(response: &Response) -> u64 {
+    let token = response.rows.first().and_then(|row| row.token()).filter(|it| it.ttl_ms > 0);
+    token.map_or(u64::MAX, |it| it.created_ms.saturating_add(it.ttl_ms))
+}
+
+/// `None` if the token is not known.
+fn holder_in(response: &Response) -> Option<Holder> {
     let Some(token) = response.rows.first().and_then(|row| row.token()) else {
         return (response.refusal() != Some(&Refusal::UnknownToken)).then_some(Holder::ANYBODY);
     };
-    // Its timer may begin again after a restart, and then deletes it late.
-    if token.ttl_ms > 0 && token.created_ms.saturating_add(token.ttl_ms) <= wall_ms {
-        return None;
-    }
+
     Some(Holder {
         accessor: Some(token.accessor),
         node: token.node_identities.first().map(|it| it.as_str().into()),

@@ -111,7 +111,8 @@ fn a_token_is_refused_only_by_a_linearizable_read_and_expires_by_the_clock() {
     );
     assert_eq!(verdict(&agent, &mut tokens, TokenCheck { secret, ..anonymous }), (Ok(()), 1));
     assert!(!tokens.guess(&secret).has_no_rights());
-    let expired = TokenCheck { secret, now: later(4), wall_ms: 3_600_000, ..anonymous };
+    // The node remembers it from a moment ago.
+    let expired = TokenCheck { secret, wall_ms: 3_600_000, ..anonymous };
     assert_eq!(verdict(&agent, &mut tokens, expired), (Err(Forbidden::TokenInvalid.into()), 2));
 }
 

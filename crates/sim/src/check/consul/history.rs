@@ -1,7 +1,9 @@
 //! What Consul's callers have received and believed, and what their blocking queries have waited for.
 
 use base::{Revision, Time};
+use core::net::Ipv4Addr;
 use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The history of all callers.
 #[derive(Clone, Default, Debug)]
@@ -14,6 +16,51 @@ pub struct History {
     pub polls: Vec<Poll>,
     /// The waits that a change has ended, and those that still go on.
     pub waits: Vec<Wait>,
+    /// The answers to DNS questions for the service.
+    pub answers: Vec<DnsAnswer>,
+    /// The tokens whose creation was acknowledged, by their numbers.
+    pub tokens: BTreeMap<u64, TokenLife>,
+    /// The writes with those tokens that succeeded or were refused.
+    pub token_uses: Vec<TokenUse>,
+}
+
+/// The answer to a question for the addresses of the service.
+#[derive(Clone, Debug)]
+pub struct DnsAnswer {
+    /// The revision of the state that the node has read; `None` if the read failed.
+    pub revision: Option<Revision>,
+    /// The response code (RFC 1035, section 4.1.1).
+    pub code: u8,
+    /// The A records.
+    pub addresses: BTreeSet<Ipv4Addr>,
+}
+
+/// What the creator of a token knows of its end.
+#[derive(Clone, Copy, Debug)]
+pub struct TokenLife {
+    /// Its expiry, by the wall clock of the node that made it.
+    pub expires_ms: u64,
+    /// The state has it before this: the start of its creation plus its TTL on the fastest clock, or that of a deletion.
+    pub stored_until: Time,
+    /// When its deletion was first acknowledged.
+    pub deleted: Option<Time>,
+}
+
+/// A write with a token.
+#[derive(Clone, Copy, Debug)]
+pub struct TokenUse {
+    /// The number of the token.
+    pub token: u64,
+    /// When the write was sent.
+    pub sent: Time,
+    /// When its reply came.
+    pub answered: Time,
+    /// The wall clock of its node when it was sent.
+    pub wall_ms: u64,
+    /// The node had not applied the bootstrap of ACLs yet, and so left the token to the state alone.
+    pub is_unchecked: bool,
+    /// Whether it got status 403.
+    pub is_refused: bool,
 }
 
 /// An acknowledged request that has started or restarted the TTL of a session or a check.

@@ -9,9 +9,14 @@ use api::consul::{Render, Reply};
 use base::checksum::hash64;
 use base::{Revision, Time};
 use consul::{Action, Check, Data, Health, Query, Read, Row};
+use core::net::Ipv4Addr;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 type Rows = Vec<Arc<Row>>;
+
+/// The service that callers register.
+pub(crate) const SERVICE: &str = "web";
 
 /// What a keyspace's log has done.
 #[derive(Clone, Default, Debug)]
@@ -20,6 +25,8 @@ pub struct Log {
     pub versions: Vec<Vec<Version>>,
     /// The checks that turned critical, and the sessions that ended although nobody destroyed them and no check failed.
     pub expiries: Vec<Expiry>,
+    /// The addresses of the healthy instances of [`SERVICE`], from each revision on at which they changed.
+    pub healthy: BTreeMap<Revision, BTreeSet<Ipv4Addr>>,
     /// The last revision.
     pub revision: Revision,
 }
@@ -102,6 +109,7 @@ impl Log {
             let ids = living.expired_since(&before, &command.action);
             log.expiries.extend(ids.into_iter().map(|id| Expiry { id, at }));
             log.add_versions(&model, resources, &mut rows, at);
+            log.add_healthy(&model);
         }
         Ok(log)
     }
@@ -127,6 +135,20 @@ impl Log {
                 versions.push(Version { revision: response.revision, at, content });
             }
             *last = Some(response.rows);
+        }
+    }
+
+    fn add_healthy(&mut self, model: &ConsulModel) {
+        let rows = model.query(&Read::Instances(SERVICE.into()).into()).rows;
+        let is_critical =
+            |row: &Arc<Row>| row.check().is_some_and(|it| it.status == Health::Critical);
+        // Each instance begins with its node, whose address it has.
+        let instances = rows.chunk_by(|_, next| next.node().is_none());
+        let healthy = instances.filter(|rows| !rows.iter().any(is_critical));
+        let addresses =
+            healthy.filter_map(|rows| rows.first()?.node()?.address.parse().ok()).collect();
+        if self.healthy.values().next_back() != Some(&addresses) {
+            self.healthy.insert(model.revision(), addresses);
         }
     }
 

@@ -1,19 +1,22 @@
 //! The checkers of Consul's API. They compare what callers saw and believed (`history`) with the keyspace's `log`.
 
+mod dns;
 mod history;
 mod locks;
 mod log;
 mod queries;
+mod tokens;
 
 use crate::record::Violation;
-pub use history::{History, LockHold, Poll, Renewal, Wait};
+pub use history::{DnsAnswer, History, LockHold, Poll, Renewal, TokenLife, TokenUse, Wait};
+pub(crate) use log::SERVICE;
 pub use log::{Expiry, Log, Version, content_of};
 pub(crate) use queries::check_missed;
 
 /// A checker describes the first violation that it finds.
 type Checker = fn(&History, &Log) -> Result<(), String>;
 
-const CHECKERS: [(&str, Checker); 7] = [
+const CHECKERS: [(&str, Checker); 9] = [
     ("consul/expiry", locks::check_expiries),
     ("consul/lock", locks::check_exclusion),
     ("consul/delay", locks::check_delays),
@@ -21,6 +24,8 @@ const CHECKERS: [(&str, Checker); 7] = [
     ("consul/index", queries::check_indexes),
     ("consul/missed", queries::check_missed),
     ("consul/woken", queries::check_woken),
+    ("consul/dns", dns::check_answers),
+    ("consul/token", tokens::check_uses),
 ];
 
 /// Runs all checkers.

@@ -1,19 +1,20 @@
 //! The front ends of all nodes: they pass the steps of each exchange to its node, and collect the replies.
 
-use super::requests::Asked;
+use super::requests::{Asked, id_of};
 use crate::check::consul::Wait;
+use crate::hardware::host::local;
 use crate::record::Violation;
 use crate::workload::generate;
 use crate::workload::pending::Pending;
 use crate::world::{Observed, World};
-use api::consul::{Contact, Exchange, Reply, Served, Step, WaitEnd};
+use api::consul::{Contact, Exchange, Reply, Served, Step, TokenCheck, TokenStep, Tokens, WaitEnd};
 use base::consistency::Freshness;
 use base::prng::Prng;
 use base::{KeyspaceId, Revision, Time, WatchKey};
+use consul::{Query, Read, Secret};
 use core::time::Duration;
-
 use model::contract::Change;
-use model::{RequestError, UnknownOutcome};
+use model::{Consistency, RequestError, UnknownOutcome};
 use node::event::{Body, Event, Events, Response, ServiceResponse, WatchEvent, WatchOpen};
 use std::collections::BTreeMap;
 
@@ -38,6 +39,10 @@ pub(super) struct Open {
     pub(super) is_due: bool,
     /// See [`crate::check::consul::Poll`].
     pub(super) could_compare: bool,
+    /// The wall clock of its node when it was sent.
+    pub(super) wall_ms: u64,
+    /// See [`crate::check::consul::TokenUse`].
+    pub(super) is_unchecked: bool,
     exchange: Exchange,
     node: usize,
     waiting: Option<Waiting>,
@@ -57,6 +62,14 @@ struct Waiting {
 enum Purpose {
     Result,
     Contact,
+    /// The lookup of a token at this level.
+    Token(Box<Admission>, Consistency),
+}
+
+/// The check of a token, and the first step of the exchange that waits for it.
+struct Admission {
+    check: TokenCheck,
+    first: Step,
 }
 
 /// The requests that nodes are serving.
@@ -65,6 +78,8 @@ pub(super) struct Frontend {
     open: BTreeMap<usize, Open>,
     /// The actor is the number of the exchange.
     pending: Pending<Purpose>,
+    /// What the process of each node remembers of tokens.
+    tokens: BTreeMap<usize, Tokens>,
     /// The waits that a change has ended.
     woken: Vec<Wait>,
     /// The replies that callers have yet to take.
@@ -94,7 +109,9 @@ impl Frontend {
     pub(super) fn send(&mut self, caller: usize, asked: Asked, prng: &mut Prng, world: &mut World) {
         let node = prng.pick(&world.up()).copied().unwrap_or(0);
         let number = world.number() as usize;
-        let call = asked.route(caller, (number as u128) << 64 | u128::from(prng.next()));
+        let now = local(world.now(), world.hosts.at(node));
+        let wall_ms = now.since(Time::ZERO).as_millis() as u64;
+        let call = asked.route(caller, (number as u128) << 64 | u128::from(prng.next()), wall_ms);
         let Ok((exchange, step)) = call.map(Exchange::begin) else {
             return fail(world, format!("refused: {asked:?}"));
         };
@@ -107,11 +124,17 @@ impl Frontend {
                 );
             }
         }
-        let sent = world.now();
+        let secret = if let Asked::UseToken { token } = asked {
+            Some(Secret::of(&id_of(token)))
+        } else {
+            None
+        };
         let open = Open {
             caller,
             asked,
-            sent,
+            sent: world.now(),
+            wall_ms,
+            is_unchecked: false,
             is_due: false,
             could_compare: false,
             exchange,
@@ -119,7 +142,44 @@ impl Frontend {
             waiting: None,
         };
         self.open.insert(number, open);
-        self.perform(number, step, world);
+        // The other requests have a token that never ends.
+        let Some(secret) = secret else { return self.perform(number, step, world) };
+        let check = TokenCheck { secret, writes: true, requires_users: false, now, wall_ms };
+        let token_step = self.tokens.entry(node).or_default().begin(&check);
+        self.admit(number, Admission { check, first: step }.into(), token_step, world);
+    }
+
+    /// Performs a step of the check of a token.
+    fn admit(
+        &mut self,
+        number: usize,
+        admission: Box<Admission>,
+        step: TokenStep,
+        world: &mut World,
+    ) {
+        let Some(open) = self.open.get_mut(&number) else { return };
+        match step {
+            TokenStep::Lookup(level) => {
+                let query = Query { token: Some(admission.check.secret), read: Read::OwnToken };
+                let request =
+                    generate::request(KeyspaceId::named(KEYSPACE), Body::Read(query.into()));
+                let node = open.node;
+                if !self.pending.send(
+                    number,
+                    node,
+                    Purpose::Token(admission, level),
+                    request.with(level),
+                    world,
+                ) {
+                    self.on_down(node);
+                }
+            }
+            TokenStep::Done(Ok(holder)) => {
+                open.is_unchecked = holder.accessor.is_none();
+                self.perform(number, admission.first, world);
+            }
+            TokenStep::Done(Err(why)) => self.perform(number, Step::Reply(why.into()), world),
+        }
     }
 
     fn perform(&mut self, number: usize, step: Step, world: &mut World) {
@@ -187,6 +247,16 @@ impl Frontend {
                 let Some(Open { exchange, .. }) = self.open.get_mut(&sent.actor) else { return };
                 let freshness = served.as_ref().map_or(Freshness::UNKNOWN, |it| it.freshness);
                 let step = match (sent.kind, response) {
+                    (Purpose::Token(admission, level), response) => {
+                        let result = match response {
+                            Response::Service(ServiceResponse::Consul(it)) => Ok(it.clone()),
+                            Response::Error(why) => Err(*why),
+                            other => return fail(world, format!("got {other:?}")),
+                        };
+                        let tokens = self.tokens.entry(sent.node).or_default();
+                        let step = tokens.on_lookup(&admission.check, level, result);
+                        return self.admit(sent.actor, admission, step, world);
+                    }
                     (Purpose::Result, Response::Service(ServiceResponse::Consul(it))) => {
                         exchange.on_result(Ok(Served { response: it.clone(), freshness }))
                     }
@@ -236,6 +306,7 @@ impl Frontend {
     /// The callers of this node lose their connections.
     fn on_down(&mut self, node: usize) {
         self.pending.take_lost(node);
+        self.tokens.remove(&node);
         let (lost, rest): (BTreeMap<_, _>, _) =
             core::mem::take(&mut self.open).into_iter().partition(|(_, it)| it.node == node);
         self.open = rest;

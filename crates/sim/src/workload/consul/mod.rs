@@ -1,15 +1,18 @@
 //! The workload of the theme `consul`: callers with sessions, locks, TTL checks and blocking queries. After the healing
-//! each must take its lock once more. Then all leave, and their sessions and checks must expire.
+//! each must take its lock once more. Then all leave, and their sessions and checks must expire. In the theme `consul`, a
+//! DNS client and an administrator of tokens run beside them.
 
 mod caller;
-
+mod dns;
 mod frontend;
 mod poller;
 mod requests;
+mod tokens;
 
 use super::pending::Pending;
 use super::{Driver, Workload, generate};
 use crate::check::consul::{History, Log, check, check_missed};
+use crate::params::Theme;
 use crate::record::Violation;
 use crate::world::{Message, Observed, World};
 use api::consul::{Call, Reply};
@@ -18,11 +21,13 @@ use base::{GroupId, KeyspaceId, Revision};
 use caller::{Caller, Phase};
 use consul::{Health, NODE_CHECK, Read};
 use core::time::Duration;
+use dns::DnsClient;
 use frontend::{Frontend, KEYSPACE};
 use metadata::keyspace::ServiceKind;
 use node::event::{Body, Response, ServiceResponse};
 use poller::Poller;
 use requests::{Asked, RESOURCES};
+use tokens::TokenClient;
 
 const CALLERS: usize = 6;
 
@@ -35,10 +40,19 @@ struct CallerDue(usize);
 /// The timer of the next request that belongs to no caller.
 struct AdminDue;
 
+/// The timer of the next DNS question, and of the next request about tokens.
+struct ClientsDue;
+
 /// The workload of the theme `consul`.
 pub(crate) struct ConsulWorkload {
     prng: Prng,
     callers: Vec<(Caller, Poller)>,
+    dns: DnsClient,
+    tokens: TokenClient,
+    /// Whether the faults have ended.
+    is_stopped: bool,
+    /// The newest revision that a read of `remains` has seen.
+    revision: Revision,
     frontend: Frontend,
     history: History,
     /// The keyspace's only shard, once it exists. The callers begin then.
@@ -58,6 +72,8 @@ impl Workload for ConsulWorkload {
             self.frontend.on_timer(timer, world);
         } else if let Some(AdminDue) = message.get() {
             self.on_admin_timer(world);
+        } else if let Some(ClientsDue) = message.get() {
+            self.on_clients_timer(world);
         }
         self.deliver_replies(world);
     }
@@ -70,11 +86,13 @@ impl Workload for ConsulWorkload {
             Observed::Down { node } => drop(self.pending.take_lost(*node)),
             _ => {}
         }
+        self.dns.on_observed(observed, &mut self.history, world);
         self.frontend.on_observed(observed, world);
         self.deliver_replies(world);
     }
 
     fn stop(&mut self, _world: &mut World) {
+        self.is_stopped = true;
         self.callers.iter_mut().for_each(|(it, _)| it.phase = Phase::Calm);
     }
 
@@ -89,6 +107,14 @@ impl Workload for ConsulWorkload {
                 "{:?} remain in the healed cluster; the callers are at {phases:?}",
                 self.remains
             );
+            driver.world.violations.push(Violation::new("consul/progress", what));
+        }
+        let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
+        let is_current = |it: &Self, world: &World| it.dns.behind(it.revision, world).is_empty();
+        if driver.world.params.theme == Theme::Consul && !driver.run_until(self, end, is_current) {
+            let nodes = self.dns.behind(self.revision, &driver.world);
+            let what =
+                format!("the DNS answers of the nodes {nodes:?} stay behind {}", self.revision);
             driver.world.violations.push(Violation::new("consul/progress", what));
         }
     }
@@ -126,6 +152,10 @@ impl ConsulWorkload {
         Self {
             prng,
             callers,
+            dns: Default::default(),
+            tokens: Default::default(),
+            is_stopped: false,
+            revision: Revision::ZERO,
             frontend: Default::default(),
             history: Default::default(),
             group: None,
@@ -145,10 +175,21 @@ impl ConsulWorkload {
         world.set_timer(self.prng.span(Duration::ZERO, election / 5), CallerDue(index));
     }
 
+    fn on_clients_timer(&mut self, world: &mut World) {
+        self.dns.ask(&mut self.prng, world);
+        if !self.is_stopped
+            && let Some(asked) = self.tokens.next(&mut self.prng, &mut self.history, world)
+        {
+            self.frontend.send(0, asked, &mut self.prng, world);
+        }
+        world.set_timer(self.prng.span(Duration::ZERO, world.params.election / 4), ClientsDue);
+    }
+
     fn deliver_replies(&mut self, world: &mut World) {
         for (open, reply) in core::mem::take(&mut self.frontend.replies) {
             let Some((caller, poller)) = self.callers.get_mut(open.caller) else { continue };
             count(&open.asked, &reply, world);
+            self.tokens.on_reply(&open, &reply, &mut self.history, world);
             self.history.polls.extend(poller.on_reply(&open, &reply, world));
             caller.on_reply(&open.asked, open.sent, &reply, &mut self.history, world);
         }
@@ -185,9 +226,13 @@ impl ConsulWorkload {
                 self.group = generate::first_group(all, KEYSPACE);
                 if self.group.is_some() {
                     (0..CALLERS).for_each(|index| world.signal(CallerDue(index)));
+                    if world.params.theme == Theme::Consul {
+                        world.signal(ClientsDue);
+                    }
                 }
             }
             Response::Service(ServiceResponse::Consul(it)) => {
+                self.revision = self.revision.max(it.revision);
                 let mut checks = it.rows.iter().filter_map(|row| row.check());
                 if checks.all(|it| it.id == NODE_CHECK || it.status == Health::Critical)
                     && it.rows.iter().all(|row| row.session().is_none())
@@ -204,11 +249,12 @@ impl ConsulWorkload {
         self.history.waits = self.frontend.waits();
         let known = Revision::ZERO;
         let wait = Duration::ZERO;
-        let read =
-            |resource| match (Asked::Get { resource, known, is_stale: false, wait }).route(0, 0) {
-                Ok(Call::Read { query, render, .. }) => Ok((query, render)),
-                _ => Err(format!("resource {resource} cannot be read")),
-            };
+        let read = |resource| match (Asked::Get { resource, known, is_stale: false, wait })
+            .route(0, 0, 0)
+        {
+            Ok(Call::Read { query, render, .. }) => Ok((query, render)),
+            _ => Err(format!("resource {resource} cannot be read")),
+        };
         let resources = (0..RESOURCES.len()).map(read).collect::<Result<Vec<_>, _>>()?;
         let entries = self.group.map(|group| world.invariants.logs.of(group));
         Log::replay(entries.unwrap_or_default(), &resources)
@@ -222,6 +268,7 @@ fn count(asked: &Asked, reply: &Reply, world: &mut World) {
         500 if reply.headers.iter().any(|(_, it)| it == "unknown-outcome") => {
             world.counts.unknown += 1
         }
+        403 if matches!(asked, Asked::Bootstrap | Asked::UseToken { .. }) => world.counts.ok += 1,
         429 | 500 | 507 => world.counts.failed += 1,
         status => {
             let what = format!("{asked:?} got {status}: {}", String::from_utf8_lossy(&reply.body));

@@ -2,6 +2,7 @@
 
 use api::consul::{Call, Context, Host, Reply, Settings, route};
 use base::Revision;
+use consul::Uuid;
 use core::cell::Cell;
 use core::net::Ipv4Addr;
 use core::time::Duration;
@@ -16,6 +17,9 @@ pub(super) const RESOURCES: [&str; 7] = [
     "kv/data/?keys&",
     "session/node/host-10-0-0-1?",
 ];
+
+/// The number of the token that the bootstrap makes. Callers always send it: it is ignored until then.
+const MANAGEMENT: u64 = 0;
 
 /// Callers share so many hosts.
 const HOSTS: usize = 3;
@@ -38,7 +42,7 @@ pub(super) struct Terms {
     pub(super) deletes_keys: bool,
 }
 
-/// A request. Services, locks and keys are named by numbers.
+/// A request. Services, locks, keys and tokens are named by numbers.
 #[derive(Clone, Debug)]
 pub(super) enum Asked {
     Create(Terms),
@@ -83,6 +87,23 @@ pub(super) enum Asked {
         is_stale: bool,
         wait: Duration,
     },
+    Bootstrap,
+    CreateToken {
+        token: u64,
+        ttl_ms: u64,
+    },
+    DeleteToken {
+        token: u64,
+    },
+    /// A write with this token.
+    UseToken {
+        token: u64,
+    },
+}
+
+/// The accessor of a token, and also its secret.
+pub(super) fn id_of(token: u64) -> String {
+    Uuid(1 << 64 | u128::from(token)).to_string()
 }
 
 /// The id of a service's check.
@@ -92,18 +113,19 @@ pub(super) fn check_of(service: u64) -> String {
 
 impl Asked {
     /// Parses it as a server does. `random` becomes the id of a session, or the jitter of a wait.
-    pub(super) fn route(&self, caller: usize, random: u128) -> Result<Call, Reply> {
+    pub(super) fn route(&self, caller: usize, random: u128, wall_ms: u64) -> Result<Call, Reply> {
         RANDOM.set(random);
+        let token = if let Self::UseToken { token } = self { *token } else { MANAGEMENT };
         let context = Context {
             settings: Settings { session_ttl_min: Duration::ZERO, ..Settings::default() }.into(),
             host: Host::at(Ipv4Addr::new(10, 0, 0, 1 + (caller % HOSTS) as u8).into(), false),
-            secret: Some(String::new()),
+            secret: Some(id_of(token)),
             random: || RANDOM.get(),
-            wall_ms: 0,
+            wall_ms,
         };
         let method = match self {
             Self::Get { .. } => "GET",
-            Self::Delete { .. } => "DELETE",
+            Self::Delete { .. } | Self::DeleteToken { .. } => "DELETE",
             _ => "PUT",
         };
         route(method, &format!("/v1/{}", self.target()), self.body().into(), &context)
@@ -127,6 +149,10 @@ impl Asked {
                 )
             }
             Self::Deregister { service } => format!("agent/service/deregister/web-{service}"),
+            Self::Bootstrap => "acl/bootstrap".into(),
+            Self::CreateToken { .. } => "acl/token".into(),
+            Self::DeleteToken { token } => format!("acl/token/{}", id_of(*token)),
+            Self::UseToken { .. } => "kv/by-token".into(),
             Self::Get { resource, known, is_stale, wait } => {
                 let path = RESOURCES.get(*resource).unwrap_or(&"");
                 let mode = if *is_stale { "stale" } else { "consistent" };
@@ -153,6 +179,14 @@ impl Asked {
                 format!(r#"{{"ID":"web-{service}","Name":"web","Check":{check}}}"#)
             }
             Self::Put { value, .. } => value.to_string(),
+            Self::Bootstrap => format!(r#"{{"BootstrapSecret":"{}"}}"#, id_of(MANAGEMENT)),
+            Self::CreateToken { token, ttl_ms } => {
+                let id = id_of(*token);
+                let terms = format!(
+                    r#""ExpirationTTL":"{ttl_ms}ms","Policies":[{{"Name":"global-management"}}]"#
+                );
+                format!(r#"{{"AccessorID":"{id}","SecretID":"{id}",{terms}}}"#)
+            }
             _ => String::new(),
         }
     }

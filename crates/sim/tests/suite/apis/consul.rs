@@ -2,10 +2,15 @@
 
 use base::check::Mark;
 use base::{Revision, Time};
-use sim::check::consul::{Expiry, History, LockHold, Log, Poll, Renewal, Version, Wait, check};
+use sim::check::consul::{
+    DnsAnswer, Expiry, History, LockHold, Log, Poll, Renewal, TokenLife, TokenUse, Version, Wait,
+    check,
+};
 use sim::params::{ProtocolKind, Theme};
 use sim::record::counts::Counts;
 use sim::{Options, run};
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -37,8 +42,28 @@ fn wait(known: u64, after: u64, woken_by: Option<u64>) -> Wait {
     Wait { resource: 0, known, after, woken_by: woken_by.map(Revision) }
 }
 
+fn hosts(numbers: &[u8]) -> BTreeSet<Ipv4Addr> {
+    numbers.iter().map(|it| Ipv4Addr::new(10, 0, 0, *it)).collect()
+}
+
+fn answer(revision: Option<u64>, code: u8, numbers: &[u8]) -> DnsAnswer {
+    DnsAnswer { revision: revision.map(Revision), code, addresses: hosts(numbers) }
+}
+
+fn token_use(token: u64, ms: u64, is_refused: bool) -> TokenUse {
+    TokenUse {
+        token,
+        sent: at(ms),
+        answered: at(ms + 1),
+        wall_ms: ms,
+        is_unchecked: false,
+        is_refused,
+    }
+}
+
 /// A session expires, a check expires and is revived, and a lock changes hands twice. A result changes at the
-/// revisions 3 and 5, and its index also rises at 6. The revision `n` is applied after `10 n` ms.
+/// revisions 3 and 5, and its index also rises at 6. The revision `n` is applied after `10 n` ms. The service has
+/// healthy instances from 3 until 6. The token 1 expires after 50 ms, and the token 2 is deleted.
 fn good() -> (History, Log) {
     let renewal =
         |id: &str, from, until| Renewal { id: id.into(), from: at(from), until: at(until) };
@@ -68,12 +93,30 @@ fn good() -> (History, Log) {
             wait(5, 5, Some(6)),
             wait(5, 6, None),
         ],
+        answers: vec![
+            answer(Some(2), 3, &[]),
+            answer(Some(4), 0, &[1, 2]),
+            answer(Some(6), 3, &[]),
+            answer(None, 2, &[]),
+        ],
+        tokens: [
+            (1, TokenLife { expires_ms: 50, stored_until: at(48), deleted: None }),
+            (2, TokenLife { expires_ms: 90, stored_until: at(20), deleted: Some(at(30)) }),
+        ]
+        .into(),
+        token_uses: vec![
+            token_use(1, 49, false),
+            token_use(1, 47, true),
+            token_use(2, 25, false),
+            token_use(2, 25, true),
+        ],
     };
     let version = |n| Version { revision: Revision(n), at: at(10 * n), content: 100 * n };
     let expiries =
         [("check", 30), ("session", 40)].map(|(id, ms)| Expiry { id: id.into(), at: at(ms) });
     let versions = vec![[1, 3, 5].map(version).into()];
-    (history, Log { versions, expiries: expiries.into(), revision: Revision(6) })
+    let healthy = [(Revision(3), hosts(&[1, 2])), (Revision(6), hosts(&[]))].into();
+    (history, Log { versions, healthy, expiries: expiries.into(), revision: Revision(6) })
 }
 
 #[track_caller]
@@ -122,6 +165,25 @@ fn blocking_query_that_misses_a_change_or_wakes_spuriously_is_detected() {
 }
 
 #[test]
+fn wrong_address_or_code_of_a_dns_answer_is_detected() {
+    for wrong in [
+        answer(Some(4), 3, &[]),
+        answer(Some(4), 0, &[1]),
+        answer(Some(6), 0, &[1, 2]),
+        answer(None, 3, &[]),
+    ] {
+        assert_found("dns", |history, _| history.answers.push(wrong));
+    }
+}
+
+#[test]
+fn write_of_an_ended_token_or_refusal_of_a_valid_one_is_detected() {
+    for wrong in [token_use(1, 50, false), token_use(2, 31, false), token_use(1, 40, true)] {
+        assert_found("token", |history, _| history.token_uses.push(wrong));
+    }
+}
+
+#[test]
 #[ignore = "long"]
 fn locks_checks_and_blocking_queries_keep_their_guarantees_under_faults() {
     let mut sum = Counts::default();
@@ -132,9 +194,19 @@ fn locks_checks_and_blocking_queries_keep_their_guarantees_under_faults() {
         sum += report.counts;
     }
     let Counts { sessions_expired, expired_holders, checks_expired, .. } = sum;
-    let Counts { queries_woken, queries_timed_out, .. } = sum;
-    let reached =
-        [sessions_expired, expired_holders, checks_expired, queries_woken, queries_timed_out];
+    let Counts {
+        queries_woken, queries_timed_out, dns_answers, token_writes, tokens_refused, ..
+    } = sum;
+    let reached = [
+        sessions_expired,
+        expired_holders,
+        checks_expired,
+        queries_woken,
+        queries_timed_out,
+        dns_answers,
+        token_writes,
+        tokens_refused,
+    ];
     assert!(!reached.contains(&0), "the seeds have not reached everything:\n{sum}");
     for mark in [Mark::LockLostWithSession, Mark::LockDelayed] {
         assert!(mark.count() > 0, "no seed has reached {mark:?}");

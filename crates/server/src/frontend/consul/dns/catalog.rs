@@ -3,9 +3,9 @@
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::CONSUL;
 use crate::auth::service::consul::{ConsulCaller, ConsulKeyspace};
-use api::dns::{Lookup, LookupError};
+use api::dns::{Lookup, LookupError, found_in};
 use base::Revision;
-use consul::{Read, Refusal, Response, Row};
+use consul::{Read, Response, Row};
 use model::BadRequest;
 use node::event::RequestError;
 use std::collections::HashMap;
@@ -171,19 +171,11 @@ impl Catalog {
             }
         }
         let caller = self.caller(from).await?;
-        match self.keyspace.read_for_dns(&caller, read).await {
-            Ok(response) => match response.refusal() {
-                None => Ok(response),
-                Some(Refusal::Denied | Refusal::UnknownToken) => Err(LookupError::Refused),
-                Some(_) => Err(LookupError::Unknown),
-            },
-            Err(RequestError::Bad(BadRequest::NoSuchKeyspace)) => {
-                self.exists.store(false, Relaxed);
-                Ok(Response::default())
-            }
-            Err(RequestError::Forbidden(_)) => Err(LookupError::Refused),
-            Err(_) => Err(LookupError::Unknown),
+        let result = self.keyspace.read_for_dns(&caller, read).await;
+        if matches!(result, Err(RequestError::Bad(BadRequest::NoSuchKeyspace))) {
+            self.exists.store(false, Relaxed);
         }
+        found_in(result)
     }
 
     /// A refusal is remembered too: each one costs a linearizable read and a line of the audit log.

@@ -1,0 +1,79 @@
+//! An administrator who enables ACLs, creates tokens that expire and deletes some, and writes with each before and after
+//! its end.
+
+use super::caller::at_least;
+use super::frontend::Open;
+use super::requests::Asked;
+use crate::check::consul::{History, TokenLife, TokenUse};
+use crate::world::World;
+use api::consul::Reply;
+use base::prng::Prng;
+use core::time::Duration;
+
+/// So many of the newest tokens are used.
+const TOKENS_USED: u64 = 3;
+
+/// The requests about tokens. They do not wait for each other.
+#[derive(Default, Debug)]
+pub(super) struct TokenClient {
+    has_acls: bool,
+}
+
+impl TokenClient {
+    pub(super) fn next(
+        &self,
+        prng: &mut Prng,
+        history: &mut History,
+        world: &mut World,
+    ) -> Option<Asked> {
+        let election = world.params.election;
+        let draw = prng.below(20);
+        if draw < 2 {
+            let ttl = prng.span(election, election * 6);
+            let create =
+                Asked::CreateToken { token: world.number(), ttl_ms: ttl.as_millis() as u64 };
+            return Some(if self.has_acls { create } else { Asked::Bootstrap });
+        }
+        let (&token, life) = history.tokens.iter_mut().nth_back(prng.below(TOKENS_USED) as usize)?;
+        if draw == 2 {
+            life.stored_until = life.stored_until.min(world.now());
+            return Some(Asked::DeleteToken { token });
+        }
+        Some(Asked::UseToken { token })
+    }
+
+    pub(super) fn on_reply(
+        &mut self,
+        open: &Open,
+        reply: &Reply,
+        history: &mut History,
+        world: &mut World,
+    ) {
+        let &Open { sent, wall_ms, is_unchecked, .. } = open;
+        let answered = world.now();
+        match (&open.asked, reply.status) {
+            // An earlier attempt, with the same secret, has succeeded if this one is refused.
+            (Asked::Bootstrap, 200 | 403) => self.has_acls = true,
+            (&Asked::CreateToken { token, ttl_ms }, 200) => {
+                let ttl = Duration::from_millis(ttl_ms);
+                let stored_until = sent + at_least(ttl, world.params.clocks as u32);
+                let life = TokenLife { expires_ms: wall_ms + ttl_ms, stored_until, deleted: None };
+                history.tokens.insert(token, life);
+            }
+            (&Asked::DeleteToken { token }, 200) => {
+                history
+                    .tokens
+                    .entry(token)
+                    .and_modify(|it| it.deleted = it.deleted.or(Some(answered)));
+            }
+            (&Asked::UseToken { token }, 200 | 403) => {
+                let is_refused = reply.status == 403;
+                world.counts.token_writes += u64::from(!is_refused);
+                world.counts.tokens_refused += u64::from(is_refused);
+                let write = TokenUse { token, sent, answered, wall_ms, is_unchecked, is_refused };
+                history.token_uses.push(write);
+            }
+            _ => {}
+        }
+    }
+}

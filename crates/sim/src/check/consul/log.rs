@@ -3,15 +3,20 @@
 //! The replay uses the reference model. It compares rows, and relies on no index of a query.
 
 use crate::record::applied_log::AppliedEntry;
-use crate::reference::consul::Model;
+use crate::reference::consul::ConsulModel;
 use crate::reference::log::{Logged, commands};
 use api::consul::{Render, Reply};
 use base::checksum::hash64;
 use base::{Revision, Time};
 use consul::{Action, Check, Data, Health, Query, Read, Row};
+use core::net::Ipv4Addr;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 type Rows = Vec<Arc<Row>>;
+
+/// The service that callers register.
+pub(crate) const SERVICE: &str = "web";
 
 /// What a keyspace's log has done.
 #[derive(Clone, Default, Debug)]
@@ -20,6 +25,8 @@ pub struct Log {
     pub versions: Vec<Vec<Version>>,
     /// The checks that turned critical, and the sessions that ended although nobody destroyed them and no check failed.
     pub expiries: Vec<Expiry>,
+    /// The addresses of the healthy instances of [`SERVICE`], from each revision on at which they changed.
+    pub healthy: BTreeMap<Revision, BTreeSet<Ipv4Addr>>,
     /// The last revision.
     pub revision: Revision,
 }
@@ -58,7 +65,7 @@ struct Living {
 }
 
 impl Living {
-    fn of(model: &Model) -> Self {
+    fn of(model: &ConsulModel) -> Self {
         let rows = |read: Read| model.query(&read.into()).rows;
         Self { sessions: rows(Read::Sessions(None)), checks: rows(Read::Checks) }
     }
@@ -86,7 +93,7 @@ impl Log {
     /// Replays a log, and follows the results of these resources. Fails if an entry cannot be decoded.
     pub fn replay(entries: &[AppliedEntry], resources: &[(Query, Render)]) -> Result<Self, String> {
         let mut log = Self { versions: vec![Vec::new(); resources.len()], ..Self::default() };
-        let mut model = Model::default();
+        let mut model = ConsulModel::default();
         let mut living = Living::default();
         let mut responses = Vec::new();
         let mut rows = vec![None; resources.len()];
@@ -102,6 +109,7 @@ impl Log {
             let ids = living.expired_since(&before, &command.action);
             log.expiries.extend(ids.into_iter().map(|id| Expiry { id, at }));
             log.add_versions(&model, resources, &mut rows, at);
+            log.add_healthy(&model);
         }
         Ok(log)
     }
@@ -109,7 +117,7 @@ impl Log {
     /// Records the results that have changed. `last`: the rows of each resource, which spare rendering them again.
     fn add_versions(
         &mut self,
-        model: &Model,
+        model: &ConsulModel,
         resources: &[(Query, Render)],
         last: &mut [Option<Rows>],
         at: Time,
@@ -127,6 +135,20 @@ impl Log {
                 versions.push(Version { revision: response.revision, at, content });
             }
             *last = Some(response.rows);
+        }
+    }
+
+    fn add_healthy(&mut self, model: &ConsulModel) {
+        let rows = model.query(&Read::Instances(SERVICE.into()).into()).rows;
+        let is_critical =
+            |row: &Arc<Row>| row.check().is_some_and(|it| it.status == Health::Critical);
+        // Each instance begins with its node, whose address it has.
+        let instances = rows.chunk_by(|_, next| next.node().is_none());
+        let healthy = instances.filter(|rows| !rows.iter().any(is_critical));
+        let addresses =
+            healthy.filter_map(|rows| rows.first()?.node()?.address.parse().ok()).collect();
+        if self.healthy.values().next_back() != Some(&addresses) {
+            self.healthy.insert(model.revision(), addresses);
         }
     }
 

@@ -441,3 +441,38 @@ fn batch_that_exceeds_the_quota_runs_one_by_one_and_keeps_its_connection() {
         assert_eq!(scene.outcome(client), expected);
     }
 }
+
+/// Connects a writer and so many watchers of `/a` at a node.
+fn watched_znode(scene: &mut Scene, at: usize, watchers: usize) -> (Client, Vec<Client>) {
+    let writer = scene.connect(at, 0);
+    scene.write(writer, create("/a", Mode::Persistent, false));
+    scene.reply(writer);
+    let watcher = |_| {
+        let watcher = scene.connect(at, 0);
+        scene.read(watcher, watch("/a", WatchKind::Persistent));
+        scene.reply(watcher);
+        watcher
+    };
+    (writer, (0..watchers).map(watcher).collect())
+}
+
+/// A transaction of 2,000 changes took seconds of one turn for 200 watchers, and every group elected a new leader.
+#[test]
+fn events_for_many_watchers_are_spread_over_turns() {
+    const CHANGES: usize = 1000;
+    // The second node has no replica.
+    for (replicas, leads) in [(3, true), (1, false)] {
+        let mut scene = Scene::new(replicas);
+        let at = scene.node(leads);
+        let (writer, watchers) = watched_znode(&mut scene, at, 20);
+        scene.write_all(writer, vec![set("/a"); CHANGES]);
+        scene.cluster.run(|it| !it.outputs[&watchers[0].id].is_empty());
+        let in_first_turn = scene.cluster.outputs[&watchers[0].id].len();
+        assert!(in_first_turn < CHANGES / 4, "{in_first_turn}");
+
+        assert_eq!(scene.reply(writer).outcomes.len(), CHANGES);
+        for watcher in watchers {
+            assert_eq!(scene.cluster.outputs[&watcher.id].len(), CHANGES);
+        }
+    }
+}

@@ -19,6 +19,39 @@ fn every_request_to_a_large_state_is_charged_for_what_it_takes() {
     for_seeds(1..2, 2000, check);
 }
 
+/// A tag of one letter took 23 times the memory that was counted, again in each check of its service.
+#[test]
+fn lists_and_maps_of_short_texts_are_counted_with_their_memory() {
+    for_seeds(0..1, 16, |_, rows| {
+        let texts = || (0..500).map(|it| it.to_string());
+        let set = |target| Command::from(txn(vec![Op::new(Verb::Set, target)]));
+        let instance = |id: u64| Service {
+            node: "n0".into(),
+            id: format!("i{id}"),
+            name: "s0".into(),
+            ..Service::default()
+        };
+        let tagged = |id| Service { tags: texts().collect(), ..instance(id) };
+        let described =
+            |id| Service { meta: texts().map(|it| (it, String::new())).collect(), ..instance(id) };
+        let check = |id: u64| Check {
+            node: "n0".into(),
+            id: format!("c{id}"),
+            service_id: format!("i{id}"),
+            ..Check::default()
+        };
+        let mut subject = Subject::<Data>::new();
+        subject.apply(&set(Target::Node(node(0).into())));
+        let mut store = |target: &dyn Fn(u64) -> Target| {
+            subject.check_stored(&(0..rows).map(|id| set(target(id))).collect::<Vec<_>>());
+        };
+        store(&|id| Target::Service(tagged(id).into()));
+        store(&|id| Target::Check(check(id).into()));
+        store(&|id| Target::Service(described(rows + id).into()));
+        subject.check_decoded(&Read::Instances("s0".into()).into());
+    });
+}
+
 const VERBS: [Verb; 16] = [
     Verb::Set,
     Verb::Cas,

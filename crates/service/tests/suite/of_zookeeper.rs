@@ -18,6 +18,29 @@ fn every_request_to_a_large_state_is_charged_for_what_it_takes() {
     for_seeds(1..2, 5000, check);
 }
 
+#[test]
+fn long_acls_are_counted_with_their_memory() {
+    for_seeds(0..1, 64, |_, rows| {
+        let mut subject = Subject::<Data>::new();
+        let reply = subject.apply(&connect()).replies.remove(0);
+        let [Outcome::Connected { id, .. }] = reply.outcomes[..] else { panic!("{reply:?}") };
+        let session = Attachment { id, owner: reply.zxid };
+        let entry = |it: u64| Acl {
+            permissions: permission::ALL,
+            identity: Identity { scheme: Scheme::Sasl, id: it.to_string().into() },
+        };
+        let path = |number| format!("/{number}");
+        let guarded = |number| {
+            let acls = (number..number + 127).map(entry).chain([Acl::world(permission::ALL)]);
+            let op = create(&path(number), String::new(), acls.collect(), Mode::Persistent);
+            write(session, &[].into(), vec![vec![op]])
+        };
+        subject.check_stored(&(0..rows).map(guarded).collect::<Vec<_>>());
+        let reads = (0..rows).map(|it| Read::Acl { path: path(it).into() }).collect();
+        subject.check_decoded(&Query::Read { session: None, credentials: [].into(), reads });
+    });
+}
+
 fn connect() -> Command {
     Command::Connect { id: 0, secret: "secret".into(), timeout_ms: 1000, seen: 0, source: 0 }
 }

@@ -81,6 +81,33 @@ impl<M: DataModel<Command: PartialEq, Query: PartialEq>> Subject<M> {
         response
     }
 
+    /// Checks that what commands leave in memory is counted, both before they are proposed and afterwards.
+    pub(crate) fn check_stored(&mut self, commands: &[M::Command]) {
+        let before = self.machine.stored_bytes();
+        let mut expected = 0;
+        let usage = allocation_counter::measure(|| {
+            for command in commands {
+                expected += M::growth(&self.machine, command);
+                self.apply(command);
+            }
+        });
+        let held = usage.bytes_current.unsigned_abs();
+        let counted = self.machine.stored_bytes() - before;
+        let facts = format!("held {held}, counted {counted}, expected {expected}");
+        assert!(held <= counted * 3 / 2 + FREE_BYTES && counted <= expected * 3 / 2, "{facts}");
+    }
+
+    /// Checks that a response is counted with the memory that it takes at a node that has got it from another one.
+    pub(crate) fn check_decoded(&self, query: &M::Query) {
+        let response = self.machine.evaluate(query, &mut self.machine.meter());
+        let mut reader = Reader::new(encode(&response).into());
+        let mut decoded = None;
+        let usage = allocation_counter::measure(|| decoded = M::Response::take(&mut reader).ok());
+        let counted = decoded.unwrap().bytes();
+        let held = usage.bytes_current.unsigned_abs();
+        assert!(response.is_ok() && held <= counted * 3 / 2, "held {held}, counted {counted}");
+    }
+
     pub(crate) fn check_queries(&self, queries: &[M::Query]) {
         for query in queries {
             let mut meter = self.machine.meter();

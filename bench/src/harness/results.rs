@@ -3,14 +3,18 @@
 use crate::load::stats::report::Report;
 
 /// A figure of a run, with its name.
-pub(crate) type Metric = (&'static str, fn(&Report) -> f64);
+#[derive(Clone, Copy)]
+pub(crate) struct Metric {
+    pub(crate) name: &'static str,
+    pub(crate) value: fn(&Report) -> f64,
+}
 
-const THROUGHPUT: Metric = ("ops/s", |run| run.per_second);
-pub(crate) const P50: Metric = ("p50 µs", |run| run.latency_us.p50);
-pub(crate) const P99: Metric = ("p99 µs", |run| run.latency_us.p99);
-pub(crate) const CPU: Metric = ("CPU µs/op", |run| run.server_cpu_us);
-const CLIENT_CPU: Metric = ("client CPU", |run| run.client_cpu_us);
-const ERRORS: Metric = ("errors", |run| run.errors as f64);
+const THROUGHPUT: Metric = Metric { name: "ops/s", value: |run| run.per_second };
+pub(crate) const P50: Metric = Metric { name: "p50 µs", value: |run| run.latency_us.p50 };
+pub(crate) const P99: Metric = Metric { name: "p99 µs", value: |run| run.latency_us.p99 };
+pub(crate) const CPU: Metric = Metric { name: "CPU µs/op", value: |run| run.server_cpu_us };
+const CLIENT_CPU: Metric = Metric { name: "client CPU", value: |run| run.client_cpu_us };
+const ERRORS: Metric = Metric { name: "errors", value: |run| run.errors as f64 };
 const METRICS: [Metric; 6] = [THROUGHPUT, P50, P99, CPU, CLIENT_CPU, ERRORS];
 
 struct Run {
@@ -26,14 +30,14 @@ pub(crate) struct Results(Vec<Run>);
 impl Results {
     /// Prints and stores a run.
     pub(crate) fn add(&mut self, subject: &'static str, load: &'static str, report: Report) {
-        let figures = METRICS.map(|(name, value)| format!("{name} {:.1}", value(&report)));
+        let figures = METRICS.map(|Metric { name, value }| format!("{name} {:.1}", value(&report)));
         println!("  {subject}, {load}: {}", figures.join("  "));
         self.0.push(Run { subject, load, report });
     }
 
-    pub(crate) fn median(&self, subject: &str, load: &str, (_, value): Metric) -> f64 {
+    pub(crate) fn median(&self, subject: &str, load: &str, metric: Metric) -> f64 {
         let runs = self.0.iter().filter(|run| run.subject == subject && run.load == load);
-        median(runs.map(|run| value(&run.report)).collect())
+        median(runs.map(|run| (metric.value)(&run.report)).collect())
     }
 
     /// The median of `subject` divided by that of `reference`.
@@ -48,7 +52,7 @@ impl Results {
         println!("\n{:<38}{}", "medians", header.concat());
         for load in distinct(self.0.iter().map(|run| run.load)) {
             for metric in METRICS {
-                print!("{load:<27}{:<11}", metric.0);
+                print!("{load:<27}{:<11}", metric.name);
                 for subject in &subjects {
                     let ratio = format_ratio(self.ratio(subject, reference, load, metric));
                     print!("{:>13.1}{ratio:>8}", self.median(subject, load, metric));

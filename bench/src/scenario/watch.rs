@@ -4,7 +4,7 @@
 //! watchers run in a low-priority process. They cannot keep up; the question is whether anything worse happens.
 
 use crate::harness::cluster::{Cluster, Node, System, memory, peak_memory};
-use crate::harness::results::{CPU, P50, P99};
+use crate::harness::results::{CPU, Metric, P50, P99};
 use crate::harness::setup::Setup;
 use crate::load::watchers::listen::Totals;
 use std::io::{BufRead, BufReader};
@@ -69,7 +69,7 @@ fn measure(args: &Args, cluster: &Cluster, node: &Node, puts: &str) -> Result {
     let (watched, peaks) = peak_memory(&cluster.pids(), || cluster.load(puts));
     let watched = watched?;
     let last = watchers.totals()?;
-    for (name, value) in [P50, P99, CPU] {
+    for Metric { name, value } in [P50, P99, CPU] {
         let alone = value(&alone);
         let watched = value(&watched);
         println!("  put {name}: {alone:.0} alone, {watched:.0} watched: {:.2}x", watched / alone);

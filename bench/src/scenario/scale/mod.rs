@@ -64,7 +64,7 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
         recovery::rebuild(setup)?;
     }
     if is_wanted(Row::Nodes) || is_wanted(Row::Join) {
-        nodes::run(setup, &args.load, &args.nodes, (is_wanted(Row::Nodes), is_wanted(Row::Join)))?;
+        nodes::run(setup, &args.load, &args.nodes, is_wanted(Row::Nodes), is_wanted(Row::Join))?;
     }
     Ok(())
 }

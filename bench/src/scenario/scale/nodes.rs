@@ -17,14 +17,14 @@ const IDLE_TIME: Duration = Duration::from_secs(5);
 /// Rebalancing has ended when no shard has moved for this long.
 const CALM_TIME: Duration = Duration::from_secs(3);
 
-/// `wanted` says whether to measure `nodes` and `join`.
+/// Measures the row `nodes` if `costs`, and the row `join` if `joins`.
 pub(super) fn run(
     setup: &Setup,
     load: &LoadFlags,
     sizes: &[usize],
-    wanted: (bool, bool),
+    costs: bool,
+    joins: bool,
 ) -> Result {
-    let (costs, joins) = wanted;
     let mut cluster = observe::start(setup, 3, "")?;
     let mut leader = None;
     let mut idle = Vec::new();

@@ -69,9 +69,11 @@ pub(super) fn configuration(request: &Request) -> Checked<Call> {
 /// An entry of Consul's gossip pool. Status 1 is alive, 4 is failed.
 fn gossip_member(
     name: &str,
-    (host, port): (&str, u16),
+    host: &str,
+    port: u16,
     is_alive: bool,
-    (role, datacenter): (&str, &str),
+    role: &str,
+    datacenter: &str,
 ) -> Json {
     json!({
         "Name": name, "Addr": host, "Port": port, "Status": if is_alive { 1 } else { 4 },
@@ -84,7 +86,7 @@ pub(super) fn members(request: &Request) -> Checked<Call> {
     let datacenter = request.context.settings.datacenter.clone();
     describe(request, Some((Resource::Node, "")), move |cluster| {
         let member = |it: &ClusterMember| {
-            gossip_member(&it.name, (&it.host, it.port), it.is_present, ("consul", &datacenter))
+            gossip_member(&it.name, &it.host, it.port, it.is_present, "consul", &datacenter)
         };
         cluster.members.iter().map(member).collect()
     })
@@ -106,7 +108,7 @@ pub(super) fn own(request: &Request) -> Checked<Call> {
                 "Datacenter": datacenter, "NodeName": node.name, "DNSDomain": format!("{}.", settings.domain),
                 "AdvertiseAddrLAN": node.address, "SessionTTLMin": format!("{:?}", settings.session_ttl_min),
             },
-            "Member": gossip_member(&node.name, (&node.address, 0), true, ("node", datacenter)),
+            "Member": gossip_member(&node.name, &node.address, 0, true, "node", datacenter),
             "Stats": {
                 "build": { "version": VERSION, "revision": "trimaran" },
                 "consul": { "server": "false", "known_servers": cluster.members.len().to_string(), "leader_addr": cluster.leader_address() },

@@ -13,11 +13,18 @@ use zookeeper::{Code, Event, Outcome, Path};
 const EVENT_XID: i32 = -1;
 const CONNECTED: i32 = 3;
 
+/// What every reply begins with.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReplyHeader {
+    pub(super) xid: i32,
+    pub(super) zxid: i64,
+    pub(super) error: Option<Code>,
+}
+
 /// Appends a reply. One with an error has no body.
 pub(super) fn reply(
     out: &mut Vec<u8>,
-    (xid, zxid): (i32, i64),
-    error: Option<Code>,
+    ReplyHeader { xid, zxid, error }: ReplyHeader,
     body: impl FnOnce(&mut Output<'_>),
 ) {
     frame(out, |out| {
@@ -36,7 +43,7 @@ pub(super) fn event(out: &mut Vec<u8>, zxid: i64, event: Event, path: &Path) {
         Event::Children => 4,
         Event::Other | Event::Detached { .. } => return,
     };
-    reply(out, (EVENT_XID, zxid), None, |out| {
+    reply(out, ReplyHeader { xid: EVENT_XID, zxid, error: None }, |out| {
         _ = out.int(kind).int(CONNECTED).string(path.bytes())
     });
 }

@@ -235,7 +235,8 @@ async fn grant(
     let Some(perm_type) = Type::from_str_name(&upper) else {
         return Err(Failure::arguments(format!("invalid permission type: {access}")));
     };
-    let range = range(keys, (args.prefix, args.from_key), "role grant-permission")?;
+    let flags = RangeFlags { prefix: args.prefix, from_key: args.from_key };
+    let range = KeyRange::of(keys, flags, "role grant-permission")?;
     let key = range.key.into();
     let range_end = range.end.into();
     let perm = Some(Permission { perm_type: perm_type.into(), key, range_end });
@@ -256,8 +257,8 @@ async fn revoke(
         ));
     };
     let role = text(role);
-    let KeyRange { key, end } =
-        range(keys, (args.prefix, args.from_key), "role revoke-permission")?;
+    let flags = RangeFlags { prefix: args.prefix, from_key: args.from_key };
+    let KeyRange { key, end } = KeyRange::of(keys, flags, "role revoke-permission")?;
     let shown = |key: &[u8]| String::from_utf8_lossy(key).into_owned();
     let what = match &end[..] {
         [] => format!("key {}", shown(&key)),
@@ -278,14 +279,6 @@ fn split<const N: usize>(words: &[OsString]) -> (Option<&[OsString; N]>, &[OsStr
         Some((first, keys)) => (Some(first), keys),
         None => (None, &[]),
     }
-}
-
-fn range(
-    keys: &[OsString],
-    (prefix, from_key): (bool, bool),
-    verb: &str,
-) -> Result<KeyRange, Failure> {
-    KeyRange::of(keys, RangeFlags { prefix, from_key }, verb)
 }
 
 fn text(word: &OsString) -> String {

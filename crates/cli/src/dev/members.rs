@@ -95,7 +95,7 @@ async fn remove(state: &DevState, node: &DevNode, out: Out<'_>) -> Result<(), Fa
     let context = connect(&nodes)?;
     let known = context.client.send(MemberListRequest { linearizable: true }).await?.members;
     if let Some(member) = known.iter().find(|member| node.is(member)) {
-        removal::remove((member.id, &node.name), &context, out).await?;
+        removal::remove(member.id, &node.name, &context, out).await?;
     }
     Ok(())
 }

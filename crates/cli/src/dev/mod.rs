@@ -45,7 +45,7 @@ async fn run_command(command: &DevCommand, home: ClusterDir) -> Result<(), Failu
         DevCommand::Start { node } => actions::start(&home, node, &mut out).await,
         DevCommand::Pause { node } => actions::pause(&home, node, &mut out).await,
         DevCommand::Resume { node } => actions::resume(&home, node, &mut out).await,
-        DevCommand::Slow { node, delay } => slow(&home, (node, delay), &mut out).await,
+        DevCommand::Slow { node, delay } => slow(&home, node, delay, &mut out).await,
         DevCommand::Partition { sides } => partition(&home, &sides.join(" "), &mut out).await,
         DevCommand::Heal => heal(&home, &mut out).await,
         DevCommand::On { node, command } => {

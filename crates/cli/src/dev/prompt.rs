@@ -160,7 +160,7 @@ async fn act_on(words: &[&str], home: &ClusterDir) -> Result<(), Failure> {
         ["kill" | "start" | "pause" | "resume" | "leave", ..] => {
             Err(Failure::arguments("expected one node name, for example: kill n1"))
         }
-        ["slow", node, delay] => slow(home, (node, delay), &mut out).await,
+        ["slow", node, delay] => slow(home, node, delay, &mut out).await,
         ["slow", ..] => {
             Err(Failure::arguments("expected a node and a delay, for example: slow n1 50ms"))
         }

@@ -38,7 +38,7 @@ async fn request_join(endpoints: &str, config: &ServerConfig) -> Result<Joining,
     let client = builder.build()?;
     let until = Instant::now() + TIMEOUT;
     loop {
-        match attempt((&client, endpoints), config).await {
+        match attempt(&client, endpoints, config).await {
             Ok(joining) => return joining,
             // Retrying cannot fix a denied request.
             Err(why) if why.is_denied() => return Err(refused(&why)),
@@ -82,7 +82,8 @@ fn transport(config: &ServerConfig) -> Result<Transport, Failure> {
 
 /// One attempt. The inner error is permanent; the outer one may be retried.
 async fn attempt(
-    (client, endpoints): (&Client, &str),
+    client: &Client,
+    endpoints: &str,
     config: &ServerConfig,
 ) -> Result<Result<Joining, Failure>, client::Error> {
     let response = client.send(MemberListRequest { linearizable: true }).await?;

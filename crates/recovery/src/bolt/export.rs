@@ -98,7 +98,7 @@ impl Pass {
             && let Some((name, elements)) = self.buckets.front_mut()
         {
             match elements.next() {
-                Some(element) => self.pages.add(element),
+                Some((key, value)) => self.pages.add(key, value),
                 None => {
                     self.pages.end_bucket(name);
                     self.buckets.pop_front();

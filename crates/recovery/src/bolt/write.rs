@@ -22,6 +22,13 @@ const FREE_LIST_PAGE: u64 = 2;
 /// A key and its value.
 pub(super) type Element = (Vec<u8>, Vec<u8>);
 
+/// A node of the tree: its first key and its page.
+#[derive(Debug)]
+struct Child {
+    key: Vec<u8>,
+    page: u64,
+}
+
 /// The pages after the free list.
 #[derive(Debug)]
 pub(super) struct PageWriter {
@@ -30,22 +37,25 @@ pub(super) struct PageWriter {
     next_page: u64,
     leaf: Vec<Element>,
     leaf_bytes: usize,
-    /// For each level of the current bucket, the first key and the page of the nodes that have no parent yet.
-    levels: Vec<Vec<(Vec<u8>, u64)>>,
+    /// For each level of the current bucket, the nodes that have no parent yet.
+    levels: Vec<Vec<Child>>,
     buckets: Vec<Element>,
 }
 
 impl PageWriter {
     pub(super) fn new() -> Self {
-        let out = Vec::new();
-        let leaf = Vec::new();
-        let levels = Vec::new();
-        let buckets = Vec::new();
-        Self { out, next_page: FREE_LIST_PAGE + 1, leaf, leaf_bytes: HEAD_BYTES, levels, buckets }
+        Self {
+            out: Vec::new(),
+            next_page: FREE_LIST_PAGE + 1,
+            leaf: Vec::new(),
+            leaf_bytes: HEAD_BYTES,
+            levels: Vec::new(),
+            buckets: Vec::new(),
+        }
     }
 
     /// Adds an element to the current bucket. Keys must ascend.
-    pub(super) fn add(&mut self, (key, value): Element) {
+    pub(super) fn add(&mut self, key: Vec<u8>, value: Vec<u8>) {
         let bytes = ELEMENT_BYTES + key.len() + value.len();
         if self.leaf_bytes + bytes > LEAF_BYTES && !self.leaf.is_empty() {
             self.end_leaf();
@@ -62,7 +72,7 @@ impl PageWriter {
             let children = self.levels.get_mut(level).map(take).unwrap_or_default();
             level += 1;
             match children[..] {
-                [(_, root)] => break root,
+                [Child { page, .. }] => break page,
                 _ => self.add_branch(level, &children),
             }
         };
@@ -92,11 +102,12 @@ impl PageWriter {
         let leaf = take(&mut self.leaf);
         self.leaf_bytes = HEAD_BYTES;
         let page = self.write_leaf(0, &leaf);
-        self.add_child(0, (leaf.into_iter().next().unwrap_or_default().0, page));
+        let key = leaf.into_iter().next().unwrap_or_default().0;
+        self.add_child(0, Child { key, page });
     }
 
     /// Two children stay behind for the last branch of the level: bbolt cannot delete below a branch that has only one.
-    fn add_child(&mut self, level: usize, child: (Vec<u8>, u64)) {
+    fn add_child(&mut self, level: usize, child: Child) {
         self.levels.resize_with(self.levels.len().max(level + 1), Vec::new);
         let Some(children) = self.levels.get_mut(level) else { return };
         children.push(child);
@@ -106,18 +117,19 @@ impl PageWriter {
         }
     }
 
-    fn add_branch(&mut self, level: usize, children: &[(Vec<u8>, u64)]) {
+    fn add_branch(&mut self, level: usize, children: &[Child]) {
         let mut body = Vec::new();
         let mut offset = children.len() * ELEMENT_BYTES;
-        for (key, page) in children {
+        for Child { key, page } in children {
             body.put_u32((offset - body.len()) as u32);
             body.put_u32(key.len() as u32);
             body.put_u64(*page);
             offset += key.len();
         }
-        children.iter().for_each(|(key, _)| body.extend_from_slice(key));
+        children.iter().for_each(|child| body.extend_from_slice(&child.key));
         let page = self.write_node(BRANCH, children.len(), &body);
-        self.add_child(level, (children.first().map(|it| it.0.clone()).unwrap_or_default(), page));
+        let key = children.first().map(|it| it.key.clone()).unwrap_or_default();
+        self.add_child(level, Child { key, page });
     }
 
     fn write_leaf(&mut self, flags: u32, elements: &[Element]) -> u64 {

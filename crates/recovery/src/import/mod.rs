@@ -88,8 +88,8 @@ pub struct Importer {
     metadata: Metadata,
     /// The imported groups, including those that this member does not replicate.
     states: BTreeSet<GroupId>,
-    /// The groups that this member replicates, each with the replica's incarnation and initial vote.
-    groups: Vec<(Contents, Incarnation, Bytes)>,
+    /// The groups that this member replicates.
+    groups: Vec<NewReplica>,
     /// The hash of each state that was written.
     hashes: BTreeMap<GroupId, u64>,
     open: Option<PendingState>,
@@ -99,10 +99,18 @@ pub struct Importer {
 #[derive(Debug)]
 struct PendingState {
     revision: Revision,
-    contents: Contents,
-    incarnation: Incarnation,
-    promise: Bytes,
+    replica: NewReplica,
     restoring: StateRestore,
+}
+
+/// A replica of a new data directory.
+#[derive(Debug)]
+pub(crate) struct NewReplica {
+    /// The manifest of its checkpoint.
+    pub(crate) contents: Contents,
+    pub(crate) incarnation: Incarnation,
+    /// Its initial vote.
+    pub(crate) promise: Bytes,
 }
 
 /// The result of an import.
@@ -180,13 +188,8 @@ impl Importer {
         let here = self.metadata.keyspaces().shard(group);
         if here.is_none_or(|shard| shard.nodes.contains(&self.owner.node)) {
             let restoring = StateRestore::new(group, service);
-            self.open = Some(PendingState {
-                revision: head.revision,
-                contents,
-                incarnation,
-                promise,
-                restoring,
-            });
+            let replica = NewReplica { contents, incarnation, promise };
+            self.open = Some(PendingState { revision: head.revision, replica, restoring });
         }
         Ok(())
     }
@@ -210,19 +213,19 @@ impl Importer {
     /// Completes the current state. The caller has verified its backup.
     pub fn close(&mut self, disk: &mut dyn Disk) -> Result<(), ImportError> {
         let Some(open) = self.open.take() else { return Ok(()) };
-        let PendingState { revision, contents, incarnation, promise, restoring } = open;
-        match restoring.finish(contents.index)? {
+        let PendingState { revision, replica, restoring } = open;
+        match restoring.finish(replica.contents.index)? {
             GroupMachine::Metadata(metadata) => {
                 self.metadata = metadata.refounded(self.bootstrap.clone(), self.users);
                 Ok(())
             }
             GroupMachine::Service(state) if state.revision() == revision => {
-                self.write(disk, *state, (contents, incarnation, promise))
+                self.write(disk, *state, replica)
             }
             GroupMachine::Service(_) => {
                 Err(ImportError::State("its revision is not that of the head".into()))
             }
-            GroupMachine::Unloaded(_) => Err(ImportError::Missing(contents.group)),
+            GroupMachine::Unloaded(_) => Err(ImportError::Missing(replica.contents.group)),
         }
     }
 
@@ -231,8 +234,9 @@ impl Importer {
         &mut self,
         disk: &mut dyn Disk,
         mut state: State,
-        (mut contents, incarnation, promise): (Contents, Incarnation, Bytes),
+        mut replica: NewReplica,
     ) -> Result<(), ImportError> {
+        let contents = &mut replica.contents;
         self.had_users |= state.fence() > 0;
         state.lift_fence();
         if self.bump > 0 {
@@ -243,8 +247,8 @@ impl Importer {
         let mut frozen = state.freeze();
         drop(state);
         contents.chunks = write_chunks(disk, &self.owner, contents.group, || frozen.next_chunk())?;
-        disk.sync(checkpoint::write_manifest(&self.owner, SLOT, &contents))?;
-        self.groups.push((contents, incarnation, promise));
+        disk.sync(checkpoint::write_manifest(&self.owner, SLOT, contents))?;
+        self.groups.push(replica);
         Ok(())
     }
 
@@ -317,7 +321,7 @@ impl Importer {
             partial: false,
         })?;
         let Some(open) = self.open.take() else { return Ok(()) };
-        self.write(disk, state, (open.contents, open.incarnation, open.promise))
+        self.write(disk, state, open.replica)
     }
 
     /// Completes the data directory after the last state, and reads it back as a start would. The identity file is
@@ -365,7 +369,7 @@ impl Importer {
         let contents =
             Contents { group, index, ballot, log_time, chunks, service: 0, protocol, members };
         disk.sync(checkpoint::write_manifest(&self.owner, SLOT, &contents))?;
-        self.groups.push((contents, self.owner.incarnation, promise));
+        self.groups.push(NewReplica { contents, incarnation: self.owner.incarnation, promise });
         Ok(())
     }
 }
@@ -404,16 +408,13 @@ pub(crate) fn begin_log(
     disk: &mut dyn Disk,
     owner: Owner,
     segment_bytes: u64,
-    groups: &[(Contents, Incarnation, Bytes)],
+    groups: &[NewReplica],
 ) -> Result<(), ImportError> {
     let options = Options { owner, lane: 0, segment_bytes, must_exist: false };
-    let held = groups.iter().map(|(contents, ..)| (contents.group, contents.index)).collect();
+    let held = groups.iter().map(|it| (it.contents.group, it.contents.index)).collect();
     let mut wal = recover(disk, &options, &held)?.wal;
-    for (Contents { group, index, ballot, .. }, incarnation, promise) in groups {
-        let group = *group;
-        let incarnation = *incarnation;
-        let index = *index;
-        let ballot = *ballot;
+    for &NewReplica { ref contents, incarnation, ref promise } in groups {
+        let Contents { group, index, ballot, .. } = *contents;
         let record = |kind, body| Record { group, incarnation, era: FIRST_ERA, kind, body };
         wal.append(record(RecordKind::Vote { ballot }, promise.clone()));
         wal.append(record(RecordKind::Restore { index, ballot, keep: false }, Bytes::new()));

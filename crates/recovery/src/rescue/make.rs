@@ -4,7 +4,7 @@ use super::best::BestCopies;
 use super::copy::GroupCopy;
 use super::report::{RescueError, RescueOptions, Rescued};
 use super::survivor::Survivor;
-use crate::import::{ImportError, SLOT, begin_log, write_chunks};
+use crate::import::{ImportError, NewReplica, SLOT, begin_log, write_chunks};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -68,14 +68,14 @@ pub fn make(
             false => copy,
         };
         let (ballot, promise) = Protocol::bootstrap(copy.protocol);
-        let contents = write_state(disk, &owner, (group, copy), &metadata, options.raise)?;
+        let contents = write_state(disk, &owner, group, copy, &metadata, options.raise)?;
         let members = match metadata.keyspaces().shard(group) {
             Some(_) => members.clone().since(incarnation.0),
             None => members.clone(),
         };
         let contents = Contents { ballot, members: members.encode(), ..contents };
         disk.sync(checkpoint::write_manifest(&owner, SLOT, &contents))?;
-        groups.push((contents, incarnation, promise));
+        groups.push(NewReplica { contents, incarnation, promise });
     }
     begin_log(disk, owner, options.segment_bytes, &groups)?;
     let old = survivors.first().map(Survivor::cluster).unwrap_or_default();
@@ -95,7 +95,8 @@ pub fn make(
 fn write_state(
     disk: &mut dyn Disk,
     owner: &Owner,
-    (group, copy): (GroupId, GroupCopy),
+    group: GroupId,
+    copy: GroupCopy,
     metadata: &Metadata,
     raise: u64,
 ) -> Result<Contents, RescueError> {

@@ -285,7 +285,8 @@ impl Dispatcher {
         &self,
         call: &Call,
         right: Need<'static>,
-        (verb, target): (&str, &str),
+        verb: &str,
+        target: &str,
     ) -> Result<(), tonic::Status> {
         let query = StateQuery::Users(UsersQuery::Right(right));
         let request = call.read(query).with(Consistency::EVENTUAL);
@@ -303,7 +304,7 @@ impl Dispatcher {
 
     /// Recent events on this node, which any user may see.
     pub(crate) async fn events(&self, call: &Call) -> Result<Vec<RecordedEvent>, tonic::Status> {
-        self.permit(call, Need::User, ("Events", "")).await?;
+        self.permit(call, Need::User, "Events", "").await?;
         Ok(self.node_view.events.newest(usize::MAX))
     }
 

@@ -1,15 +1,15 @@
 //! What the node does with its own rights for users: it creates `root`, checks passwords and issues tokens.
 
-use super::authenticator::logins::Memory;
+use super::authenticator::logins::{Attempt, LoginError, Memory};
 use super::call::Call;
 use super::dispatcher::Dispatcher;
-use super::status::{mismatch, refusal};
+use super::status::{failure, refusal};
 use api::etcd::error;
 use api::etcd::header::Header;
 use base::KeyspaceId;
 use bytes::Bytes;
-use metadata::users::{UsersChange, UsersQuery, UsersResponse};
-use node::event::{Body, Consistency, StateQuery};
+use metadata::users::{UsersChange, UsersError, UsersQuery, UsersResponse};
+use node::event::{Body, Consistency, Response, StateQuery};
 use std::time::Duration;
 use tokio::time::sleep;
 use tonic::Status;
@@ -89,50 +89,50 @@ pub(crate) async fn login(
 ) -> Result<String, Status> {
     let token = |revision| async move {
         ensure_secret(dispatcher).await?;
-        dispatcher.gate.authenticator.token(name, revision).map_err(refusal)
+        dispatcher.gate.authenticator.token(name, revision)
     };
-    with_password(dispatcher, call, (name, password, Memory::Forget), token).await
+    let attempt = Attempt { name, password, memory: Memory::Forget };
+    with_password(dispatcher, call, attempt, token).await.map_err(|why| refusal(why.into()))
 }
 
 /// Checks a user's password and passes the auth revision to `grant`. The audit log gets the result.
-pub(super) async fn with_password<T, F: Future<Output = Result<T, Status>>>(
+pub(super) async fn with_password<T, F: Future<Output = Result<T, error::Status>>>(
     dispatcher: &Dispatcher,
     call: &Call,
-    (name, password, memory): (&str, String, Memory),
+    attempt: Attempt<'_>,
     grant: impl FnOnce(u64) -> F,
-) -> Result<T, Status> {
-    let from = call.address().ok_or_else(mismatch)?;
+) -> Result<T, LoginError> {
+    let name = attempt.name;
+    let from = call.address().ok_or(error::Status::WRONG_RESPONSE)?;
     let query = StateQuery::Users(UsersQuery::Login(name.to_owned().into()));
-    let user = match dispatcher.users(Call::of_node(KeyspaceId::DEFAULT).read(query)).await {
-        Ok((UsersResponse::Login { password: None, .. }, _)) => {
-            Err(error::Status::NO_PASSWORD_USER)
+    let found = dispatcher.try_request(Call::of_node(KeyspaceId::DEFAULT).read(query), 0).await;
+    let user = match found.map_err(error::Status::from)?.0 {
+        Response::Users(Ok(UsersResponse::Login { password: None, .. })) => {
+            Err(LoginError::NoPassword)
         }
-        Ok((UsersResponse::Login { password, revision }, _)) => Ok((password, revision)),
-        Ok(_) => return Err(mismatch()),
-        Err(why) if why.message() == error::Status::USER_NOT_FOUND.text => Ok((None, 0)),
-        Err(why) => return Err(why),
+        Response::Users(Ok(UsersResponse::Login { password, revision })) => {
+            Ok((password, revision))
+        }
+        Response::Users(Err(UsersError::UserUnknown)) => Ok((None, 0)),
+        other => return Err(failure(&other).unwrap_or(error::Status::WRONG_RESPONSE).into()),
     };
     let granted = async {
-        let (hash, revision) = user.map_err(refusal)?;
+        let (hash, revision) = user?;
         // An empty password is never valid. bcrypt cannot tell it from one of zero bytes.
-        let hash = hash.filter(|_| password.bytes().any(|byte| byte != 0));
-        dispatcher
-            .gate
-            .logins()
-            .check((name, from), password, (hash, memory))
-            .await
-            .map_err(refusal)?;
-        grant(revision).await
+        let hash = hash.filter(|_| attempt.password.bytes().any(|byte| byte != 0));
+        dispatcher.gate.logins().check(attempt, from, hash).await?;
+        Ok(grant(revision).await?)
     };
-    let granted = granted.await;
+    let granted: Result<T, LoginError> = granted.await;
     if let Some(audit) = dispatcher.gate.audit() {
-        audit.login(name, from, granted.as_ref().map(drop).map_err(Status::message));
+        let why = granted.as_ref().err().cloned().map(error::Status::from);
+        audit.login(name, from, why.as_ref().map_or(Ok(()), |why| Err(&why.text)));
     }
     granted
 }
 
 /// Ensures that the cluster has a signing secret. The first login after a restore creates it.
-async fn ensure_secret(dispatcher: &Dispatcher) -> Result<(), Status> {
+async fn ensure_secret(dispatcher: &Dispatcher) -> Result<(), error::Status> {
     for _ in 0..PAUSES_MAX {
         if !dispatcher.gate.authenticator.lacks_secret() {
             break;
@@ -146,8 +146,11 @@ async fn ensure_secret(dispatcher: &Dispatcher) -> Result<(), Status> {
 }
 
 /// A new secret for signing tokens.
-pub(crate) fn secret() -> Result<Bytes, Status> {
+pub(crate) fn secret() -> Result<Bytes, error::Status> {
     let mut secret = vec![0; 32];
-    getrandom::fill(&mut secret).map_err(|why| Status::internal(why.to_string()))?;
+    getrandom::fill(&mut secret).map_err(|why| error::Status {
+        code: error::Code::Internal,
+        text: why.to_string().into(),
+    })?;
     Ok(secret.into())
 }

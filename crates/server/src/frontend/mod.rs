@@ -13,4 +13,4 @@ mod serve;
 pub(crate) mod zookeeper;
 
 pub(crate) use endpoint::Endpoint;
-pub(crate) use serve::{ServeOptions, serve};
+pub(crate) use serve::{ClientListeners, ServeOptions, serve};

@@ -4,7 +4,7 @@
 use super::consul;
 use super::endpoint::Endpoint;
 
-use super::http::{HttpRoutes, http1};
+use super::http::{HttpClient, HttpRoutes, http1};
 use super::http2::connection::{Connection, ServiceContext};
 use super::http2::routes::Routes;
 use super::http2::unary::Method;
@@ -77,13 +77,22 @@ pub(crate) struct ServeOptions {
     pub(crate) trusted_proxies: Arc<[String]>,
     /// The HTTP routes of client ports.
     pub(crate) routes: axum::Router<Dispatcher>,
+    pub(crate) zookeeper: ZooKeeperSettings,
+    pub(crate) consul: ConsulConfig,
+}
+
+/// The sockets on which clients are served.
+#[derive(Debug)]
+pub(crate) struct ClientListeners {
+    /// For gRPC and plain HTTP.
+    pub(crate) http: Vec<(Listener, Endpoint)>,
+    pub(crate) zookeeper: Vec<(Listener, zookeeper::Port)>,
+    pub(crate) dns: Vec<DnsSockets>,
 }
 
 /// Serves clients on all sockets until the dispatcher closes and the last one has gone.
 pub(crate) async fn serve(
-    listeners: Vec<(Listener, Endpoint)>,
-    zookeeper: (Vec<(Listener, zookeeper::Port)>, ZooKeeperSettings),
-    consul: (Vec<DnsSockets>, ConsulConfig),
+    listeners: ClientListeners,
     dispatcher: Dispatcher,
     options: ServeOptions,
 ) {
@@ -92,15 +101,7 @@ pub(crate) async fn serve(
         warn!("the peer port verifies no certificates: anyone who reaches it can act as a node");
     }
     let hot_meters = Method::ALL.map(|it| Arc::clone(dispatcher.metrics().calls.of(&it.path())));
-    let ServeOptions {
-        guard,
-        watch_runtime,
-        keepalive,
-        root_password,
-        trusted_proxies,
-        routes: http_routes,
-    } = options;
-    if let Some(password) = root_password {
+    if let Some(password) = options.root_password {
         tokio::select! {
             () = users::create_root(&dispatcher, password) => {}
             () = dispatcher.closing() => return,
@@ -112,10 +113,12 @@ pub(crate) async fn serve(
     ));
     let routes = Arc::new(Routes::new(&dispatcher));
     let mut tasks = JoinSet::new();
-    let consul = consul::start(&mut tasks, consul, &dispatcher, (&slots, &budgets));
-    let accepting = listeners.into_iter().map(|(listener, endpoint)| {
-        let http_routes = (!endpoint.is_for_probes()).then(|| http_routes.clone());
-        let mut http = HttpRoutes::new(&dispatcher, &endpoint, http_routes, Arc::clone(&guard));
+    let consul =
+        consul::start(&mut tasks, listeners.dns, options.consul, &dispatcher, &slots, &budgets);
+    for (listener, endpoint) in listeners.http {
+        let http_routes = (!endpoint.is_for_probes()).then(|| options.routes.clone());
+        let mut http =
+            HttpRoutes::new(&dispatcher, &endpoint, http_routes, Arc::clone(&options.guard));
         http.consul = consul.clone().filter(|_| endpoint.serves_consul);
         let shared = ServiceContext {
             dispatcher: Arc::new(dispatcher.clone()),
@@ -124,20 +127,26 @@ pub(crate) async fn serve(
             hot_meters: hot_meters.clone(),
             serves_grpc: endpoint.serves_grpc || endpoint.is_for_probes(),
             budgets: Arc::clone(&budgets),
-            watch_runtime: watch_runtime.clone(),
-            keepalive,
-            trusted_proxies: Arc::clone(&trusted_proxies),
+            watch_runtime: options.watch_runtime.clone(),
+            keepalive: options.keepalive,
+            trusted_proxies: Arc::clone(&options.trusted_proxies),
         };
         let slots = slots.clone();
-        listen::accept(listener, move |socket, from| {
+        tasks.spawn(listen::accept(listener, move |socket, from| {
             let endpoint = endpoint.clone();
             let shared = shared.clone();
             let slots = slots.clone();
             drop(task::spawn(serve_connection(socket, from, endpoint, shared, slots)));
-        })
-    });
-    accepting.for_each(|task| _ = tasks.spawn(task));
-    zookeeper::serve(&mut tasks, zookeeper, &dispatcher, (&slots, &budgets));
+        }));
+    }
+    zookeeper::serve(
+        &mut tasks,
+        listeners.zookeeper,
+        options.zookeeper,
+        &dispatcher,
+        &slots,
+        &budgets,
+    );
     if dispatcher.settings.open_ports.unverified_clients {
         tasks.spawn(users::warn_when_open(dispatcher.clone()));
     }
@@ -177,29 +186,31 @@ async fn serve_connection(
     if protocol == WireProtocol::Tls {
         return warn!(%from, "rejected a TLS client on an http:// listener");
     }
-    let client = Origin::plain(from.ip(), endpoint.keyspace).with_certificate(&socket);
-    let client = client.among(&shared.trusted_proxies);
+    let mut origin = Origin::plain(from.ip(), endpoint.keyspace)
+        .with_certificate(&socket)
+        .among(&shared.trusted_proxies);
     let is_secure = socket.is_secure();
     let mut stream =
         ClientSocket { start, ..client_socket(Either::Left(socket), protocol, &shared) };
-    let gateway = endpoint.has_gateway.then(|| gateway(from, &client, &shared));
+    let gateway = endpoint.has_gateway.then(|| gateway(from, &origin, &shared));
     // Not for the gateway, which a health check of this very process can call.
-    let mut client = client;
-    client.socket = peer_socket.map(Arc::new);
+    origin.socket = peer_socket.map(Arc::new);
+    let client = HttpClient { origin, gateway };
     if protocol == WireProtocol::Http1 {
-        let limits = (Http1Slot::new(slots, from.ip()), shared.budgets);
-        return http1::serve(stream, client, limits, (shared.http, gateway)).await;
+        let slot = Http1Slot::new(slots, from.ip());
+        return http1::serve(stream, client, slot, shared.budgets, shared.http).await;
     }
     if !endpoint.is_for_probes() {
         stream.slot = slots.client(from.ip());
         if stream.slot.is_some() {
-            return http2(stream, from, (client, gateway), shared).await;
+            return http2(stream, from, client, shared).await;
         }
         warn!(%from, "too many connections: refused a client; raise the limit of open files");
     }
     // With TLS, health checks negotiate HTTP/2 too. They must pass when gRPC clients have used up their slots.
     if endpoint.is_for_probes() || is_secure {
-        slots.probes.run(from.ip(), http2(stream, from, (client, None), shared)).await;
+        let client = HttpClient { gateway: None, ..client };
+        slots.probes.run(from.ip(), http2(stream, from, client, shared)).await;
     }
 }
 
@@ -222,12 +233,13 @@ fn client_socket(
 }
 
 /// The JSON gateway of a connection. Its calls arrive over a connection in memory, as gRPC calls of the same client.
-fn gateway(from: SocketAddr, client: &Origin, shared: &ServiceContext) -> Arc<Gateway> {
-    let client = client.clone();
+fn gateway(from: SocketAddr, origin: &Origin, shared: &ServiceContext) -> Arc<Gateway> {
+    let origin = origin.clone();
     let shared = ServiceContext { serves_grpc: true, ..shared.clone() };
     Gateway::new(move |stream| {
         let stream = client_socket(Either::Right(stream), WireProtocol::Http2, &shared);
-        task::spawn(http2(stream, from, (client.clone(), None), shared.clone()));
+        let client = HttpClient { origin: origin.clone(), gateway: None };
+        task::spawn(http2(stream, from, client, shared.clone()));
     })
 }
 
@@ -252,17 +264,14 @@ async fn serve_or_migrate(connection: Connection, shared: &ServiceContext) {
 }
 
 /// Serves HTTP/2. A connection from the network gets only probes unless it has a slot.
-async fn http2(
-    stream: ClientSocket,
-    from: SocketAddr,
-    client: (Origin, Option<Arc<Gateway>>),
-    shared: ServiceContext,
-) {
-    let state = (stream.pings.calls(), Arc::clone(&stream.traffic));
+async fn http2(stream: ClientSocket, from: SocketAddr, client: HttpClient, shared: ServiceContext) {
+    let calls = stream.pings.calls();
+    let traffic = Arc::clone(&stream.traffic);
     let probes_only = stream.slot.is_none() && matches!(stream.socket, Either::Left(_));
     match timeout(HANDSHAKE_TIMEOUT, builder().handshake::<_, Bytes>(stream)).await {
         Ok(Ok(stream)) => {
-            let connection = Connection::new(shared.clone(), client, stream, state, probes_only);
+            let connection =
+                Connection::new(shared.clone(), client, stream, calls, traffic, probes_only);
             serve_or_migrate(connection, &shared).await
         }
         Ok(Err(why)) => debug!(%from, %why, "the HTTP/2 handshake failed"),

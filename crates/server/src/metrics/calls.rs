@@ -11,10 +11,15 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-/// The service, the method and the kind of a call.
-type CallName = (&'static str, &'static str, &'static str);
+/// What identifies a gRPC method in the metrics.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct CallName {
+    service: &'static str,
+    method: &'static str,
+    kind: &'static str,
+}
 
-const UNKNOWN: CallName = ("unknown", "unknown", "unary");
+const UNKNOWN: CallName = CallName { service: "unknown", method: "unknown", kind: "unary" };
 
 /// The names of the status codes, by number.
 const CODES: [&str; 17] = [
@@ -91,23 +96,25 @@ impl CallMeters {
         });
         let families =
             Arc::new(Families { started: Family::default(), handled: Family::default(), seconds });
-        let meter = |name: &CallName| {
-            FAILURES.into_iter().for_each(|code| drop(families.handled(*name, code)));
-            let started = families.started.get_or_create(&labels(*name)).clone();
-            let succeeded = families.handled(*name, OK);
+        let meter = |name: CallName| {
+            FAILURES.into_iter().for_each(|code| drop(families.handled(name, code)));
+            let started = families.started.get_or_create(&labels(name)).clone();
+            let succeeded = families.handled(name, OK);
             let families = Arc::clone(&families);
             Arc::new(CallMeter {
-                name: *name,
+                name,
                 families,
                 started,
                 succeeded,
                 recent: ["etcdserverpb.KV", "etcdserverpb.Lease"]
-                    .contains(&name.0)
+                    .contains(&name.service)
                     .then(|| Arc::clone(recent)),
                 seconds: OnceLock::new(),
             })
         };
-        Self { known: CALLS.iter().map(meter).collect(), unknown: meter(&UNKNOWN), families }
+        let known =
+            CALLS.iter().map(|&(service, method, kind)| meter(CallName { service, method, kind }));
+        Self { known: known.collect(), unknown: meter(UNKNOWN), families }
     }
 
     pub(super) fn register(&self, to: &mut Registry) {
@@ -120,7 +127,10 @@ impl CallMeters {
     /// The metrics of the call with this path.
     pub(crate) fn of(&self, path: &str) -> &Arc<CallMeter> {
         let parts = path.strip_prefix('/').and_then(|path| path.split_once('/'));
-        self.known.iter().find(|it| Some((it.name.0, it.name.1)) == parts).unwrap_or(&self.unknown)
+        self.known
+            .iter()
+            .find(|it| Some((it.name.service, it.name.method)) == parts)
+            .unwrap_or(&self.unknown)
     }
 }
 
@@ -133,14 +143,14 @@ impl Families {
     }
 }
 
-const fn labels((service, method, kind): CallName) -> Labels<3> {
+const fn labels(CallName { service, method, kind }: CallName) -> Labels<3> {
     [("grpc_type", kind), ("grpc_service", service), ("grpc_method", method)]
 }
 
 impl CallMeter {
     /// `unary`, `server_stream` or `bidi_stream`; `None` if there is no such call.
     pub(crate) fn kind(&self) -> Option<&'static str> {
-        (self.name != UNKNOWN).then_some(self.name.2)
+        (self.name != UNKNOWN).then_some(self.name.kind)
     }
 
     pub(crate) fn begin(self: &Arc<Self>) -> CountedCall {
@@ -156,7 +166,7 @@ impl Drop for CountedCall {
             OK => succeeded.inc(),
             code => families.handled(*name, code).inc(),
         };
-        if name.2 == "unary" {
+        if name.kind == "unary" {
             let seconds =
                 seconds.get_or_init(|| families.seconds.get_or_create(&labels(*name)).clone());
             let took = self.began.elapsed();
@@ -180,7 +190,7 @@ mod tests {
         let meters = CallMeters::new(&Arc::default());
         assert_eq!(
             meters.of("/etcdserverpb.Watch/Watch").name,
-            ("etcdserverpb.Watch", "Watch", "bidi_stream")
+            CallName { service: "etcdserverpb.Watch", method: "Watch", kind: "bidi_stream" }
         );
         for path in ["", "/", "/etcdserverpb.KV/Nothing", "/no.such.Service/Range", "x/y/z"] {
             assert_eq!(meters.of(path).kind(), None, "{path}");

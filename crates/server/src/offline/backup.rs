@@ -223,7 +223,7 @@ pub fn restore(
         importer.add_etcd(disk, machine, users).map_err(BackupFault::Found)?;
         (importer, backup, had_users && !selection.users)
     } else {
-        let (importer, backup) = import_own(path, selection, (config, disk), progress)?;
+        let (importer, backup) = import_own(path, selection, config, disk, progress)?;
         (importer, backup, false)
     };
     progress(Stage::Verifying);
@@ -241,7 +241,8 @@ fn quota_remark(config: &ServerConfig, bytes: u64) -> Option<String> {
 fn import_own(
     path: &Path,
     selection: Selection<'_>,
-    (config, disk): (&ServerConfig, &mut RealDisk),
+    config: &ServerConfig,
+    disk: &mut RealDisk,
     progress: Progress<'_>,
 ) -> Result<(Importer, Backup), BackupFault> {
     let Selection { keyspace, allow_missing, .. } = selection;

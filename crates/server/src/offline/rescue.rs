@@ -5,7 +5,7 @@ use crate::error::ServerError;
 use crate::os::clock;
 use crate::os::directory::NewDirectory;
 use crate::os::disk::RealDisk;
-use metadata::bootstrap::MemberSpec;
+pub use metadata::bootstrap::MemberSpec;
 use recovery::rescue;
 use recovery::rescue::RescueOptions;
 pub use recovery::rescue::{Chosen, CopySummary, RescueError, Rescued, Survivor};
@@ -57,13 +57,12 @@ pub fn choose(survivors: &[Survivor]) -> Result<Vec<Chosen>, RescueFault> {
 pub fn make(
     survivors: &[Survivor],
     into: &Path,
-    member: (String, Vec<String>),
+    member: MemberSpec,
     raise: u64,
 ) -> Result<Rescued, RescueFault> {
     let directory = NewDirectory::begin(into).map_err(RescueFault::Server)?;
-    let (name, peer_urls) = member;
     let options = RescueOptions {
-        member: MemberSpec { name, peer_urls },
+        member,
         raise,
         segment_bytes: base::limits::SEGMENT_BYTES,
         seed: clock::random(),

@@ -147,7 +147,7 @@ impl PeerAcceptor {
         remote.link.incoming_opened(hello.class);
         let mut connection = BufReader::with_capacity(READ_BUFFER_BYTES, connection);
         let receiving = stream.open.run_numbered(async |number| {
-            self.receive(&mut connection, &hello, remote, (&stream, number)).await
+            self.receive(&mut connection, &hello, remote, &stream, number).await
         });
         let why = tokio::select! {
             why = receiving => why.map_or("replaced by a newer one".into(), |why| why.to_string()),
@@ -179,7 +179,8 @@ impl PeerAcceptor {
         connection: &mut (impl AsyncRead + Unpin),
         hello: &Hello,
         remote: &RemoteNode,
-        (stream, number): (&InboundStream, u64),
+        stream: &InboundStream,
+        number: u64,
     ) -> std::io::Error {
         loop {
             match frame::read(connection).await {

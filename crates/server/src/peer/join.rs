@@ -231,7 +231,7 @@ async fn respond(
         Ok(()) => {
             let (protocol, members) = probe.members().await.map_err(io::Error::other)?;
             let version = probe.node_status().await.map_err(io::Error::other)?.version.cluster;
-            admit(&own_urls, (protocol, version), members)
+            admit(&own_urls, protocol, version, members)
                 .map(|response| JoinResponse { token: token.into(), ..response })
         }
         Err(why) => Err(why),
@@ -250,7 +250,8 @@ async fn respond(
 /// Finds the member at these URLs.
 fn admit(
     urls: &[&str],
-    (protocol, version): (ProtocolKind, Version),
+    protocol: ProtocolKind,
+    version: Version,
     members: Vec<Member>,
 ) -> Result<JoinResponse, String> {
     let added = members

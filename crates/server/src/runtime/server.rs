@@ -9,7 +9,7 @@ use crate::config::{Listen, ServerConfig, origin_in};
 use crate::error::ServerError;
 use crate::frontend;
 use crate::frontend::dashboard::{Dashboard, NodeReporter, keep_sampling};
-use crate::frontend::{Endpoint, ServeOptions};
+use crate::frontend::{ClientListeners, Endpoint, ServeOptions};
 use crate::lane::inbox::Inbox;
 use crate::lane::inbox::turns::LaneEnd;
 use crate::lane::item::InboxItem;
@@ -30,7 +30,7 @@ use crate::runtime::log_thread;
 use crate::runtime::work_thread;
 use crate::transport::certificates::TlsContexts;
 use crate::transport::listen;
-use crate::transport::listen::Listeners;
+use crate::transport::listen::{Bound, Listeners};
 use base::limits::STATE_BYTES_MAX;
 use base::{KeyspaceId, Time};
 use ingress::task;
@@ -39,11 +39,12 @@ use node::event::Event;
 use node::lane::Lane;
 use node::lane::boot::{BootOptions, Booted, Supported, Timing, boot};
 use std::io;
+use std::mem::take;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
-use tokio::runtime::Runtime;
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
@@ -74,8 +75,14 @@ pub struct Server {
 }
 
 /// What the lane's thread and the sockets share.
-type Shared<'a> =
-    (&'a Arc<PeerConnections>, &'a Arc<NodeView>, &'a Arc<Authenticator>, &'a Arc<Metrics>);
+#[derive(Clone, Debug)]
+struct Shared {
+    inbox: Arc<Inbox>,
+    peers: Arc<PeerConnections>,
+    node_view: Arc<NodeView>,
+    authenticator: Arc<Authenticator>,
+    metrics: Arc<Metrics>,
+}
 
 /// Runs a node until `supervise` returns, then shuts it down gracefully: transfers leadership, stops accepting, drains
 /// requests and finishes the last disk operation. After [`ServerError::Rejoin`] the caller runs it again.
@@ -113,7 +120,7 @@ impl Server {
     /// Like [`Self::start_on`], with these HTTP routes on the client ports.
     pub(crate) fn start_with(
         config: &ServerConfig,
-        listeners: Listeners,
+        mut listeners: Listeners,
         routes: axum::Router<Dispatcher>,
     ) -> Result<Self, ServerError> {
         let transport = TlsContexts::load(config)?;
@@ -142,57 +149,59 @@ impl Server {
             .with_clocks(me, Arc::clone(&peers.clocks))
             .with_certificate_users(config.client_cert_auth);
         let authenticator = Arc::new(authenticator);
-        let shared = (&peers, &node_view, &authenticator, &metrics);
-        let mut server = Self::start_threads(config, (disk, lane), &inbox, shared)?;
-        let watch_runtime = watch_runtime().map_err(ServerError::Threads)?;
-        let logins = Logins::new(config.password_cost, watch_runtime.handle().clone());
+        let shared = Shared { inbox, peers, node_view, authenticator, metrics };
+        let mut server = Self::start_threads(config, disk, lane, shared.clone())?;
+        let Shared { inbox, peers, node_view, authenticator, metrics } = shared;
+
+        let watch_runtime = server
+            .watch_runtime
+            .insert(watch_runtime().map_err(ServerError::Threads)?)
+            .handle()
+            .clone();
+        let logins = Logins::new(config.password_cost, watch_runtime.clone());
         let gate = Gate::new(config, authenticator, logins, &metrics)?;
         let dispatcher =
             Dispatcher::new(config, inbox, node_view, metrics, gate, server.closing.subscribe());
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .thread_name("sockets")
-            .enable_all()
-            .build()
-            .map_err(ServerError::Threads)?;
-        let watch_handle = watch_runtime.handle().clone();
-        let keepalive = config.keepalive;
-        let trusted_proxies = config.trusted_proxies.as_slice().into();
         let options = ServeOptions {
             guard: Arc::new(config.completed_guard()),
-            watch_runtime: watch_handle,
-            keepalive,
+            watch_runtime,
+            keepalive: config.keepalive,
             root_password,
-            trusted_proxies,
+            trusted_proxies: config.trusted_proxies.as_slice().into(),
             routes,
+            zookeeper: config.zookeeper.settings.clone(),
+            consul: config.consul.clone(),
         };
-        let inside = runtime.enter();
+
+        let runtime = Builder::new_multi_thread().thread_name("sockets").enable_all().build();
+        let runtime =
+            server.runtime.insert(runtime.map_err(ServerError::Threads)?).handle().clone();
+        let _inside = runtime.enter();
         transport.keep_fresh();
-        server.probe =
-            Some(Probe { dispatcher: dispatcher.clone(), keyspace: KeyspaceId::DEFAULT });
-        let services =
-            open_sockets(listeners, (config, &transport), (&peers, new_peers), dispatcher, options);
-        drop(inside);
-        server.watch_runtime = Some(watch_runtime);
-        server.runtime = Some(runtime);
-        server.services = Some(services.map_err(ServerError::Threads)?);
+        let probe = Probe { dispatcher: dispatcher.clone(), keyspace: KeyspaceId::DEFAULT };
+        task::spawn(keep_sampling(probe.clone()));
+        let dashboard = Dashboard::new(config, probe.clone(), Arc::clone(&peers)).map(Arc::new);
+        // Peers first: a cluster that has no leader cannot serve its clients.
+        let clients = serve_peers(take(&mut listeners.peer), config, peers, new_peers, &probe)
+            .and_then(|()| client_listeners(listeners, config, &transport, dashboard))
+            .map_err(ServerError::Threads)?;
+        server.services = Some(task::spawn(frontend::serve(clients, dispatcher, options)));
+        server.probe = Some(probe);
         Ok(server)
     }
 
     /// Starts the log, worker and lane threads, before any socket is served.
     fn start_threads(
         config: &ServerConfig,
-        (disk, lane): (RealDisk, Lane),
-        inbox: &Arc<Inbox>,
-        (peers, node_view, authenticator, metrics): Shared<'_>,
+        disk: RealDisk,
+        lane: Lane,
+        shared: Shared,
     ) -> Result<Self, ServerError> {
+        let Shared { inbox, peers, node_view, authenticator, metrics } = shared;
         let bootstrap_guard = Arc::clone(&peers.bootstrap_guard);
         let (ready, is_ready) = watch::channel(false);
         let (left, has_left) = watch::channel(false);
         let (breakdown, ended) = mpsc::unbounded_channel();
-        let inbox = Arc::clone(inbox);
-        let peers = Arc::clone(peers);
-        let node_view = Arc::clone(node_view);
-        let metrics = Arc::clone(metrics);
         let (work, work_thread) = work_thread::start(
             disk.new_handle(),
             Arc::clone(&inbox),
@@ -209,7 +218,7 @@ impl Server {
             work,
             peers,
             node_view,
-            authenticator: Arc::clone(authenticator),
+            authenticator,
             metrics,
             ready,
             left,
@@ -376,22 +385,19 @@ fn start_lane(lane: LaneEnd, breakdown: Breakdown) -> io::Result<Handle> {
     })
 }
 
-/// Peers first: a cluster that has no leader cannot serve its clients.
-fn open_sockets(
-    listeners: Listeners,
-    (config, transport): (&ServerConfig, &TlsContexts),
-    (peers, new_peers): (&Arc<PeerConnections>, NewPeers),
-    dispatcher: Dispatcher,
-    options: ServeOptions,
-) -> io::Result<JoinHandle<()>> {
-    let probe = Probe { dispatcher: dispatcher.clone(), keyspace: KeyspaceId::DEFAULT };
-    task::spawn(keep_sampling(probe.clone()));
-    let dashboard = Dashboard::new(config, probe.clone(), Arc::clone(peers)).map(Arc::new);
+/// Accepts the connections of peers, and dials them.
+fn serve_peers(
+    listeners: Vec<Bound>,
+    config: &ServerConfig,
+    peers: Arc<PeerConnections>,
+    new_peers: NewPeers,
+    probe: &Probe,
+) -> io::Result<()> {
     let reporter = Arc::new(NodeReporter(probe.clone()));
     let token = origin_in(&config.data_dir).map(|it| it.token);
-    let calls = PeerAcceptor::new(Arc::clone(peers), Some((probe, reporter)));
+    let calls = PeerAcceptor::new(Arc::clone(&peers), Some((probe.clone(), reporter)));
     let calls = Arc::new(calls.with_token(token.unwrap_or_default()));
-    for bound in listeners.peer {
+    for bound in listeners {
         let calls = Arc::clone(&calls);
         let (listener, listen) = bound.register()?;
         task::spawn(listen::accept(listener, move |connection, from| {
@@ -399,7 +405,17 @@ fn open_sockets(
             task::spawn(async move { calls.serve(connection, listen.secure, from).await });
         }));
     }
-    task::spawn(dial(Arc::clone(peers), new_peers, clock::random()));
+    task::spawn(dial(peers, new_peers, clock::random()));
+    Ok(())
+}
+
+/// Registers the sockets for clients, each with what it serves.
+fn client_listeners(
+    listeners: Listeners,
+    config: &ServerConfig,
+    transport: &TlsContexts,
+    dashboard: Option<Arc<Dashboard>>,
+) -> io::Result<ClientListeners> {
     let beside_grpc = config.has_gateway && listeners.http.is_empty();
     let mut endpoints = Vec::new();
     let has_consul = !config.consul.listen.is_empty();
@@ -430,7 +446,5 @@ fn open_sockets(
             ports.push((listener, frontend::zookeeper::Port { security, is_linearizable }));
         }
     }
-    let zookeeper = (ports, config.zookeeper.settings.clone());
-    let consul = (listeners.dns, config.consul.clone());
-    Ok(task::spawn(frontend::serve(endpoints, zookeeper, consul, dispatcher, options)))
+    Ok(ClientListeners { http: endpoints, zookeeper: ports, dns: listeners.dns })
 }

@@ -36,7 +36,8 @@ fn world(name: &str, count: usize, token: Option<&str>) -> World {
 /// Registers an instance. `service` has its fields beside the name.
 fn register(
     consul: &Consul,
-    (node, address): (&str, &str),
+    node: &str,
+    address: &str,
     name: &str,
     mut service: Json,
     status: &str,
@@ -142,10 +143,10 @@ impl Dns {
 fn register_web(consul: &Consul) {
     let weights = json!({"Passing": 5, "Warning": 2});
     let first = json!({"Port": 80, "Tags": ["Blue", "v1.2"], "Weights": weights});
-    register(consul, ("a", "10.0.0.1"), "web", first, "passing");
+    register(consul, "a", "10.0.0.1", "web", first, "passing");
     let second = json!({"Port": 81, "Address": "10.0.1.2", "Weights": weights});
-    register(consul, ("b", "10.0.0.2"), "web", second, "warning");
-    register(consul, ("c", "10.0.0.3"), "web", json!({"Port": 82, "Tags": ["red"]}), "critical");
+    register(consul, "b", "10.0.0.2", "web", second, "warning");
+    register(consul, "c", "10.0.0.3", "web", json!({"Port": 82, "Tags": ["red"]}), "critical");
 }
 
 #[test]
@@ -156,12 +157,13 @@ fn service_node_address_and_reverse_lookups_return_their_records() {
     register_web(&consul);
     register(
         &consul,
-        ("a", "10.0.0.1"),
+        "a",
+        "10.0.0.1",
         "db",
         json!({"Port": 5432, "Address": "db.example.org"}),
         "passing",
     );
-    register(&consul, ("six", "2001:db8::6"), "cache", json!({"Port": 1}), "passing");
+    register(&consul, "six", "2001:db8::6", "cache", json!({"Port": 1}), "passing");
     let reverse_six = format!("6.{}8.b.d.0.1.0.0.2.ip6.arpa", "0.".repeat(23));
     let located = ["1 2 81 0a000102.addr.dc1.consul", "1 5 80 a.node.dc1.consul"];
     for (name, kind, records) in [
@@ -230,7 +232,7 @@ fn a_name_without_healthy_instances_or_outside_the_domain_gets_an_error() {
     ] {
         assert_eq!(dns.ask(name, TYPE::A).code, code, "{name}");
     }
-    register(&consul, ("a", "10.0.0.1"), "web", json!({"Port": 80}), "critical");
+    register(&consul, "a", "10.0.0.1", "web", json!({"Port": 80}), "critical");
     assert_eq!(dns.ask("web.service.consul", TYPE::A).records, ["10.0.1.2"]);
 }
 
@@ -239,10 +241,11 @@ fn an_instance_comes_first_in_proportion_to_its_weight() {
     let world = world("dns-weights", 1, None);
     let consul = world.consul(0);
     let dns = Dns::of(&world, 0);
-    for (node, weight) in [(("a", "10.0.0.1"), 4), (("b", "10.0.0.2"), 1)] {
+    for (node, address, weight) in [("a", "10.0.0.1", 4), ("b", "10.0.0.2", 1)] {
         register(
             &consul,
             node,
+            address,
             "web",
             json!({"Weights": {"Passing": weight, "Warning": 1}}),
             "passing",
@@ -267,7 +270,7 @@ fn udp_response_is_marked_truncated_and_tcp_returns_all_records() {
     for n in 0..100 {
         let tags = if n < 10 { json!(["few"]) } else { json!([]) };
         let service = json!({"ID": format!("web-{n}"), "Address": format!("10.0.1.{n}"), "Port": 80, "Tags": tags});
-        register(&consul, ("a", "10.0.0.1"), "web", service, "passing");
+        register(&consul, "a", "10.0.0.1", "web", service, "passing");
     }
     let all = query("web.service.consul", TYPE::A);
     for (query, bytes_max, count) in [
@@ -310,7 +313,7 @@ fn dns_token_filters_answers_even_without_a_leader() {
     let consul = world.consul(0);
     let dns = Dns::of(&world, 0);
     register_web(&consul);
-    register(&consul, ("a", "10.0.0.1"), "db", json!({}), "passing");
+    register(&consul, "a", "10.0.0.1", "db", json!({}), "passing");
     let becomes = |name, code| eventually(name, || dns.ask(name, TYPE::A).code == code);
     becomes("db.service.consul", RCODE::NoError);
     let management = consul.ok("PUT", "acl/bootstrap", "")["SecretID"].as_str().unwrap().to_owned();
@@ -357,7 +360,7 @@ fn the_next_answer_shows_each_change_of_an_instance_a_node_or_a_policy() {
     let shows = |addresses: &[&str]| {
         (0..2).for_each(|_| assert_eq!(dns.ask("web.service.consul", TYPE::A).records, addresses));
     };
-    register(&root, ("a", "10.0.0.1"), "web", json!({}), "passing");
+    register(&root, "a", "10.0.0.1", "web", json!({}), "passing");
     shows(&["10.0.0.1"]);
     root.ok("PUT", "catalog/register", r#"{"Node": "a", "Address": "10.0.0.2"}"#);
     shows(&["10.0.0.2"]);
@@ -427,8 +430,8 @@ fn mutated_queries_get_bounded_well_formed_responses() {
     register_web(&consul);
     // Texts that are no DNS names must not spoil a response.
     let long = "n".repeat(70);
-    register(&consul, (&long, "10.0.0.4"), "web", json!({}), "passing");
-    register(&consul, ("d", "10.0.0.5"), "web", json!({"Address": "a..b"}), "passing");
+    register(&consul, &long, "10.0.0.4", "web", json!({}), "passing");
+    register(&consul, "d", "10.0.0.5", "web", json!({"Address": "a..b"}), "passing");
     let names = [
         "_web._tcp.service.consul",
         "a.node.dc1.consul",

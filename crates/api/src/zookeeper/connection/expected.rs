@@ -1,7 +1,7 @@
 //! Remembers how a request must be answered, and makes its reply from the node's response.
 
 use super::step::Disconnect;
-use crate::zookeeper::reply::{self, reply};
+use crate::zookeeper::reply::{self, ReplyHeader, reply};
 use alloc::vec::Vec;
 use bytes::Bytes;
 use model::{BadRequest, Forbidden, RequestError, Unavailable};
@@ -67,11 +67,11 @@ impl Expected {
         }
     }
 
-    /// Appends the events that were missed, and the reply with this xid and zxid. Fails if the connection ends with it.
+    /// Appends the events that were missed, and the reply with this header. Fails if the connection ends with it.
     pub(super) fn answer(
         &self,
-        (xid, zxid): (i32, i64),
-        (outcomes, error): (&[Outcome], Option<Code>),
+        header: ReplyHeader,
+        outcomes: &[Outcome],
         out: &mut Vec<u8>,
     ) -> Result<(), Disconnect> {
         for outcome in outcomes {
@@ -79,11 +79,11 @@ impl Expected {
                 reply::event(out, -1, *event, path);
             }
         }
-        let end = self.end(error);
+        let end = self.end(header.error);
         if matches!(self, Self::Watches { is_last: false }) && end.is_none() {
             return Ok(());
         }
-        reply(out, (xid, zxid), error, |out| match self {
+        reply(out, header, |out| match self {
             Self::One { opcode } => outcomes.iter().for_each(|it| reply::outcome(out, *opcode, it)),
             Self::Multi { opcode, parts } => reply::multi(out, *opcode, parts, outcomes),
             Self::Sync { path } => _ = out.string(path),

@@ -7,7 +7,7 @@ mod identities;
 mod step;
 mod watch_list;
 
-use super::reply::{self, reply};
+use super::reply::{self, ReplyHeader, reply};
 use super::request::{self, Decoder};
 use super::settings::Settings;
 use super::wire::opcode::{
@@ -292,7 +292,7 @@ impl Connection {
         let is_hidden = mutant!(ZxidBeforeWatches, expected.may_precede_watches(error), false);
         let zxid = if is_hidden { 0 } else { served };
         self.zxid = self.zxid.max(zxid);
-        expected.answer((xid, zxid), (&outcomes, error), out)
+        expected.answer(ReplyHeader { xid, zxid, error }, &outcomes, out)
     }
 
     /// Appends a watch event.
@@ -302,6 +302,6 @@ impl Connection {
 
     /// Appends the reply to a ping.
     pub fn on_pong(&self, out: &mut Vec<u8>) {
-        reply(out, (PING_XID, self.zxid), None, |_| {});
+        reply(out, ReplyHeader { xid: PING_XID, zxid: self.zxid, error: None }, |_| {});
     }
 }

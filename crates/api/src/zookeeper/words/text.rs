@@ -43,10 +43,10 @@ pub fn answer_word(word: &str, settings: &Settings, report: &Report) -> String {
         }
         ("wchc" | "wchp", _) => watches(&report.watches, word == "wchc"),
         ("mntr", Some((mode, _))) => mntr(report, mode),
-        ("stat", Some(serving)) => {
-            srvr(report, serving, &format!("Clients:\n{}\n", clients(report, false)))
+        ("stat", Some((mode, keyspace))) => {
+            srvr(report, mode, keyspace, &format!("Clients:\n{}\n", clients(report, false)))
         }
-        (_, Some(serving)) => srvr(report, serving, ""),
+        (_, Some((mode, keyspace))) => srvr(report, mode, keyspace, ""),
     }
 }
 
@@ -56,7 +56,7 @@ fn conf(settings: &Settings, port: u16) -> String {
     format!("clientPort={port}\nminSessionTimeout={min}\nmaxSessionTimeout={max}\n")
 }
 
-fn srvr(report: &Report, (mode, keyspace): (&str, KeyspaceReport), clients: &str) -> String {
+fn srvr(report: &Report, mode: &str, keyspace: KeyspaceReport, clients: &str) -> String {
     let Report { traffic, connections, outstanding, .. } = report;
     let [min, mean, max] = traffic.latencies();
     let KeyspaceReport { zxid, znodes, .. } = keyspace;

@@ -25,7 +25,7 @@ pub(crate) async fn run(
         MemberCommand::Remove(args) => {
             let id = member(&args.words, context).await?;
             let name = args.words.join(" ");
-            let Removed { header, members } = remove((id, &name), context, out).await?;
+            let Removed { header, members } = remove(id, &name, context, out).await?;
             let change = MemberChange { verb: "removed from", id };
             write(out, print::changed(context.format, change, header, members))
         }

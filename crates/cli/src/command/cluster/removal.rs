@@ -20,7 +20,8 @@ pub(crate) struct Removed {
 /// Removes a member, without a time limit. If the user interrupts the command, the member stays in the cluster and
 /// continues to drain.
 pub(crate) async fn remove(
-    (id, name): (u64, &str),
+    id: u64,
+    name: &str,
     context: &ClientContext,
     out: Out<'_>,
 ) -> Result<Removed, Failure> {

@@ -21,7 +21,7 @@ pub(crate) async fn run(
 ) -> Result<(), Failure> {
     match (&args.words[..], args.listen) {
         ([name], true) => listen(name, context, out).await,
-        ([name, proposal], false) => campaign((name, proposal), context, out).await,
+        ([name, proposal], false) => campaign(name, proposal, context, out).await,
         ([_], false) => Err(Failure::arguments("no proposal argument but -l not set")),
         ([_, _], true) => Err(Failure::arguments("proposal given but -l is set")),
         _ => Err(Failure::arguments(
@@ -31,7 +31,8 @@ pub(crate) async fn run(
 }
 
 async fn campaign(
-    (name, proposal): (&OsStr, &OsStr),
+    name: &OsStr,
+    proposal: &OsStr,
     context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {

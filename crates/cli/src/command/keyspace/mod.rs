@@ -125,7 +125,7 @@ async fn create(
         })?;
     }
     let count = *shards as usize;
-    let mut last = (0, begun);
+    let mut most_led = MostLed { led: 0, since: begun };
     loop {
         let cluster_status = cluster_status(context).await?;
         let led = cluster_status.keyspace(name).map_or(0, |keyspace| cluster_status.led(keyspace));
@@ -135,7 +135,7 @@ async fn create(
             let seconds = took.as_secs_f64();
             return write(out, format!("{name}: {shards}, ready in {seconds:.2} s\n"));
         }
-        if is_stuck(&mut last, led, Instant::now()) {
+        if most_led.is_stuck(led, Instant::now()) {
             return Err(Failure::error(format!(
                 "{name} was created, but only {led} of its {count} shards have a leader so far\n  \
                  try: trimaran shard ls {name}"
@@ -145,12 +145,20 @@ async fn create(
     }
 }
 
-/// Whether the number of led shards has stopped growing. `last` is the highest count and when it was reached.
-fn is_stuck(last: &mut (usize, Instant), led: usize, now: Instant) -> bool {
-    if led > last.0 {
-        *last = (led, now);
+/// The highest number of shards with a leader so far, and when it was reached.
+struct MostLed {
+    led: usize,
+    since: Instant,
+}
+
+impl MostLed {
+    /// Whether the number has stopped growing.
+    fn is_stuck(&mut self, led: usize, now: Instant) -> bool {
+        if led > self.led {
+            *self = Self { led, since: now };
+        }
+        now - self.since > STALL_TIMEOUT
     }
-    now - last.1 > STALL_TIMEOUT
 }
 
 async fn remove(
@@ -325,12 +333,12 @@ mod tests {
     #[test]
     fn create_waits_as_long_as_shards_make_progress() {
         let begun = Instant::now();
-        let mut last = (0, begun);
+        let mut most_led = MostLed { led: 0, since: begun };
         for more in 1..10 {
-            assert!(!is_stuck(&mut last, more, begun + STALL_TIMEOUT * more as u32), "{more}");
+            assert!(!most_led.is_stuck(more, begun + STALL_TIMEOUT * more as u32), "{more}");
         }
-        assert!(!is_stuck(&mut last, 9, begun + STALL_TIMEOUT * 10));
-        assert!(is_stuck(&mut last, 9, begun + STALL_TIMEOUT * 11));
+        assert!(!most_led.is_stuck(9, begun + STALL_TIMEOUT * 10));
+        assert!(most_led.is_stuck(9, begun + STALL_TIMEOUT * 11));
     }
 
     #[test]

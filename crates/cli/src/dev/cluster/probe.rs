@@ -85,7 +85,10 @@ pub(crate) struct LeaderInfo {
 pub(crate) async fn leader(probes: &[Probe]) -> Option<LeaderInfo> {
     let all = statuses(probes).await;
     // The highest term is the most recent.
-    let (_, newest) = all.iter().filter(|(_, status)| status.leader != 0).max_by_key(term)?;
+    let (_, newest) = all
+        .iter()
+        .filter(|(_, status)| status.leader != 0)
+        .max_by_key(|(_, status)| status.raft_term)?;
     let leads = |status: &StatusResponse| member_id(status) == newest.leader;
     let (name, _) = all.iter().find(|(_, status)| leads(status))?;
     Some(LeaderInfo { name: name.clone(), term: newest.raft_term })
@@ -108,10 +111,6 @@ pub(crate) async fn statuses(probes: &[Probe]) -> Vec<(String, StatusResponse)> 
         all.extend(response.await.ok().flatten());
     }
     all
-}
-
-fn term(response: &&(String, StatusResponse)) -> u64 {
-    response.1.raft_term
 }
 
 fn member_id(status: &StatusResponse) -> u64 {

@@ -16,7 +16,8 @@ const DELAY_MAX: Duration = Duration::from_secs(60);
 /// Delays everything that a node receives, from clients and from other nodes. A delay of zero ends that.
 pub(crate) async fn slow(
     home: &ClusterDir,
-    (name, delay): (&str, &str),
+    name: &str,
+    delay: &str,
     out: Out<'_>,
 ) -> Result<(), Failure> {
     let by = duration::parse(delay).map_err(Failure::arguments)?;

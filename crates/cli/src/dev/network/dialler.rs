@@ -30,7 +30,8 @@ impl Diallers {
     pub(super) async fn find(
         &self,
         state: &Arc<DevState>,
-        (from, accepted): (u16, Instant),
+        from: u16,
+        accepted: Instant,
     ) -> Option<String> {
         let mut last = self.last.lock().await;
         for _ in 0..ATTEMPTS {

@@ -21,8 +21,8 @@ pub(super) struct Route {
     pub(super) states: watch::Receiver<Arc<DevState>>,
     /// The name of the node.
     pub(super) node: Arc<str>,
-    /// The source port, and when the connection was accepted.
-    pub(super) source: (u16, std::time::Instant),
+    pub(super) source_port: u16,
+    pub(super) accepted: std::time::Instant,
     /// `None` at the client port, which no partition affects.
     pub(super) diallers: Option<Arc<Diallers>>,
     /// The node that opened the connection, which is looked up at the first partition.
@@ -46,7 +46,10 @@ impl Route {
         else {
             return false;
         };
-        let dialler = self.dialler.get_or_init(|| diallers.find(state, self.source)).await;
+        let dialler = self
+            .dialler
+            .get_or_init(|| diallers.find(state, self.source_port, self.accepted))
+            .await;
         dialler.as_ref().is_some_and(|dialler| state.faults.separates(dialler, &self.node))
     }
 

@@ -117,7 +117,8 @@ async fn accept(
         let route = Route {
             states: states.clone(),
             node: node.name.as_str().into(),
-            source: (from.port(), Instant::now()),
+            source_port: from.port(),
+            accepted: Instant::now(),
             diallers: diallers.clone(),
             dialler: OnceCell::new(),
         };

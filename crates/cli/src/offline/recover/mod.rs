@@ -8,7 +8,7 @@ use crate::output::{note, write};
 use crate::print::{self, Format};
 use args::RecoverArgs;
 use diagnosis::address::{address_of, is_loopback, joining};
-use server::rescue::{self, Chosen, RescueFault, Survivor};
+use server::rescue::{self, Chosen, MemberSpec, RescueFault, Survivor};
 use std::ffi::OsString;
 use std::io::stdout;
 use std::path::Path;
@@ -24,7 +24,8 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
         note!("Nothing was changed. To create a cluster from this data, add --into NEW-DIR");
         return Ok(());
     };
-    let member = (args.name.clone(), args.initial_advertise_peer_urls.clone());
+    let member =
+        MemberSpec { name: args.name.clone(), peer_urls: args.initial_advertise_peer_urls.clone() };
     let made = rescue::make(&survivors, into, member, args.raise).map_err(failure)?;
     let report = format!(
         "{}\nCreated by `trimaran unsafe-recover` from cluster {}, as the first member of cluster {}.\n\

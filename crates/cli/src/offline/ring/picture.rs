@@ -32,10 +32,10 @@ pub(super) fn svg(change: &RingChange) -> String {
     let title = format!("{} shards on {} nodes", change.before.shards.len(), change.old);
     let mut out = svg_header(WIDTH, height, &title, STYLE);
     match &change.after {
-        None => draw(&mut out, change, &change.before, None, (0.0, "")),
+        None => draw(&mut out, change, &change.before, None, 0.0, ""),
         Some(after) => {
-            draw(&mut out, change, &change.before, None, (0.0, "before"));
-            draw(&mut out, change, after, Some(&change.before), (panel, "after"));
+            draw(&mut out, change, &change.before, None, 0.0, "before");
+            draw(&mut out, change, after, Some(&change.before), panel, "after");
         }
     }
     legend(&mut out, height - 14.0, change.after.is_some());
@@ -55,7 +55,8 @@ fn draw(
     change: &RingChange,
     plan: &Plan,
     old: Option<&Plan>,
-    (top, title): (f64, &str),
+    top: f64,
+    title: &str,
 ) {
     let top = top + TOP;
     let cell = ((RIGHT - LEFT) / plan.shards.len().max(1) as f64).min(CELL);
@@ -76,7 +77,7 @@ fn draw(
         for (number, shard) in plan.shards.iter().enumerate() {
             let before = old.and_then(|old| old.shards.get(number));
             let x = LEFT + cell * (number as f64 + 0.5);
-            mark(out, (x, y, cell), member.node.id, shard, before);
+            mark(out, Cell { x, y, width: cell }, member.node.id, shard, before);
         }
         bar(out, change, plan, member, y);
     }
@@ -86,15 +87,22 @@ fn draw(
     put(out, format_args!("<path class=\"h\" d=\"M{x} {from}V{to}\"/>"));
 }
 
+/// The centre and the width of the place for one shard on one node.
+struct Cell {
+    x: f64,
+    y: f64,
+    width: f64,
+}
+
 /// A square leads, a disc follows, a ring was copied, a cross is gone.
 fn mark(
     out: &mut String,
-    (x, y, cell): (f64, f64, f64),
+    Cell { x, y, width }: Cell,
     node: NodeId,
     shard: &Placed,
     before: Option<&Placed>,
 ) {
-    let half = (cell / 2.0 - 1.0).clamp(0.8, 6.0);
+    let half = (width / 2.0 - 1.0).clamp(0.8, 6.0);
     let holds = shard.replicas.contains(&node);
     let held = before.is_none_or(|before| before.replicas.contains(&node));
     if holds && shard.leader == Some(node) {

@@ -72,8 +72,10 @@ fn client(
     rules: &Rules,
 ) -> Result<Option<Options>, String> {
     let own = pair(
-        ("cert-file", settings.of(&args.cert_file, "cert-file")),
-        ("key-file", settings.of(&args.key_file, "key-file")),
+        "cert-file",
+        settings.of(&args.cert_file, "cert-file"),
+        "key-file",
+        settings.of(&args.key_file, "key-file"),
     )?;
     let auto = settings.is_set(&args.auto_tls, "auto-tls")?;
     // As in etcd, files take precedence.
@@ -113,8 +115,10 @@ fn peer(
     rules: Rules,
 ) -> Result<Option<Options>, String> {
     let own = pair(
-        ("peer-cert-file", settings.of(&args.peer_cert_file, "peer-cert-file")),
-        ("peer-key-file", settings.of(&args.peer_key_file, "peer-key-file")),
+        "peer-cert-file",
+        settings.of(&args.peer_cert_file, "peer-cert-file"),
+        "peer-key-file",
+        settings.of(&args.peer_key_file, "peer-key-file"),
     )?;
     let authorities = settings.of(&args.peer_trusted_ca_file, "peer-trusted-ca-file");
     let is_wanted = settings.is_set(&args.peer_client_cert_auth, "peer-client-cert-auth")?;
@@ -151,11 +155,10 @@ fn dialling(
     settings: &Settings<'_>,
 ) -> Result<Option<Options>, String> {
     let own = pair(
-        (
-            "peer-client-cert-file",
-            settings.of(&args.peer_client_cert_file, "peer-client-cert-file"),
-        ),
-        ("peer-client-key-file", settings.of(&args.peer_client_key_file, "peer-client-key-file")),
+        "peer-client-cert-file",
+        settings.of(&args.peer_client_cert_file, "peer-client-cert-file"),
+        "peer-client-key-file",
+        settings.of(&args.peer_client_key_file, "peer-client-key-file"),
     )?;
     match &config.peer_tls {
         _ if own.is_none() => Ok(None),
@@ -175,10 +178,12 @@ fn missing(flag: &str, needed: &str) -> String {
     )
 }
 
-/// A certificate and its key, or neither.
+/// A certificate and its key, or neither. Errors name their flags.
 pub(in crate::server) fn pair(
-    (certificate_flag, certificate): (&str, Option<String>),
-    (key_flag, key): (&str, Option<String>),
+    certificate_flag: &str,
+    certificate: Option<String>,
+    key_flag: &str,
+    key: Option<String>,
 ) -> Result<Option<KeyPair>, String> {
     match (certificate, key) {
         (Some(certificate), Some(key)) => {

@@ -10,9 +10,9 @@ type Scene = (&'static str, fn(&str, Make));
 
 /// Each runs on fresh members.
 const SCENES: &[Scene] = &[
-    ("narrow", |name, make| writes(name, make, link(100, FAST), (300, 30), 0)),
-    ("narrow-stall", |name, make| writes(name, make, link(100, FAST), (300, 30), 1)),
-    ("thin-stall", |name, make| writes(name, make, link(30, 1_000_000), (40, 40), 2)),
+    ("narrow", |name, make| writes(name, make, link(100, FAST), 300, 30, 0)),
+    ("narrow-stall", |name, make| writes(name, make, link(100, FAST), 300, 30, 1)),
+    ("thin-stall", |name, make| writes(name, make, link(30, 1_000_000), 40, 40, 2)),
     ("lost-200", |name, make| lost(name, make, 200)),
     ("lost-500", |name, make| lost(name, make, 500)),
     ("lost-1000", |name, make| lost(name, make, 1000)),
@@ -63,9 +63,9 @@ fn tell(members: &Members, what: &str, figures: impl std::fmt::Display) {
     println!("{:<9} {what:<28} {figures}", members.make.name());
 }
 
-fn writes(name: &str, make: Make, shape: Shape, load: (u32, usize), stall: u64) {
+fn writes(name: &str, make: Make, shape: Shape, rate: u32, seconds: usize, stall: u64) {
     let members = Members::up(make, shape);
-    let results = scenes::writes(&members, load, Duration::from_secs(stall), USUAL);
+    let results = scenes::writes(&members, rate, seconds, Duration::from_secs(stall), USUAL);
     tell(&members, name, results);
 }
 
@@ -97,7 +97,7 @@ fn reads(name: &str, make: Make, round_trip: u64, jitter_ms: u64) {
     let jitter = Duration::from_millis(jitter_ms);
     let members = Members::up(make, Shape { jitter, ..link(round_trip, 0) });
     for (clients, each) in [(1, 10), (16, 5)] {
-        let results = scenes::reads(&members, (clients, each), USUAL);
+        let results = scenes::reads(&members, clients, each, USUAL);
         let trips = results.took(50).as_secs_f64() * 1e3 / round_trip as f64;
         let what = format!("{name}, {clients} clients");
         tell(&members, &what, format_args!("{trips:.2} round trips; {results}"));

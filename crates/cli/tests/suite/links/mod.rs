@@ -33,7 +33,7 @@ fn ordinary_writes_over_a_narrow_link_are_all_answered() {
         let members = Members::up(Make::usual(), link(100, FAST));
         // Shorter than the election timeout: after a longer one another member may lead, and say so.
         let stall = Duration::from_millis(500);
-        let results = scenes::writes(&members, (300, 25), stall, PATIENT);
+        let results = scenes::writes(&members, 300, 25, stall, PATIENT);
         assert!(results.failures().is_empty(), "{results}");
         // Copies do not always end in a collapse. A write of 10 kB needs 27 kB: two of three are forwarded.
         let links = members.network.members().into_iter();
@@ -59,7 +59,7 @@ fn a_lost_leader_is_replaced_on_slow_disks() {
 fn linearizable_reads_far_from_the_leader_are_all_answered() {
     in_namespaces("", |_| {
         let members = Members::up(Make::usual(), link(500, 0));
-        let results = scenes::reads(&members, (16, 3), PATIENT);
+        let results = scenes::reads(&members, 16, 3, PATIENT);
         assert!(results.failures().is_empty(), "{results}");
     });
 }

@@ -21,7 +21,8 @@ pub(crate) fn link(round_trip_ms: u64, rate: u64) -> Shape {
 /// Writes of 10 kB to all members, whose links stall in the middle for a while.
 pub(crate) fn writes(
     members: &Members,
-    (rate, seconds): (u32, usize),
+    rate: u32,
+    seconds: usize,
     stall: Duration,
     patience: Duration,
 ) -> Results {
@@ -87,11 +88,7 @@ pub(crate) fn bytes_for_a_put(members: &Members) -> (Results, u64) {
 }
 
 /// Linearizable reads at a follower by some clients, each of which begins when its last one has ended.
-pub(crate) fn reads(
-    members: &Members,
-    (clients, each): (usize, usize),
-    patience: Duration,
-) -> Results {
+pub(crate) fn reads(members: &Members, clients: usize, each: usize, patience: Duration) -> Results {
     let [follower, _] = Members::others(members.leader());
     let start = Instant::now();
     let one = || async move {

@@ -178,11 +178,13 @@ impl Audit {
 
     /// Describes a request, to be logged once its result is known.
     pub(crate) fn record(self: &Arc<Self>, request: &Request) -> Option<PendingAudit> {
-        let caller = (&request.caller, request.from);
-        self.begin(caller, request.keyspace, operation(&request.body), |need| match &request.body {
-            Body::Write(command) => command.each_need(need),
-            Body::Read(StateQuery::Service(query)) => query.each_need(need),
-            _ => {}
+        let (name, kind) = operation(&request.body);
+        self.begin(&request.caller, request.from, request.keyspace, name, kind, |need| {
+            match &request.body {
+                Body::Write(command) => command.each_need(need),
+                Body::Read(StateQuery::Service(query)) => query.each_need(need),
+                _ => {}
+            }
         })
     }
 
@@ -192,15 +194,18 @@ impl Audit {
         open: &WatchOpen,
         from: Option<IpAddr>,
     ) -> Option<PendingAudit> {
-        let watch = ("Watch".to_owned(), OperationKind::Read);
-        self.begin((&open.caller, from), open.keyspace, watch, |need| open.filter.each_need(need))
+        self.begin(&open.caller, from, open.keyspace, "Watch".into(), OperationKind::Read, |need| {
+            open.filter.each_need(need)
+        })
     }
 
     fn begin(
         self: &Arc<Self>,
-        (caller, from): (&Caller, Option<IpAddr>),
+        caller: &Caller,
+        from: Option<IpAddr>,
         keyspace: KeyspaceId,
-        (operation, kind): (String, OperationKind),
+        operation: String,
+        kind: OperationKind,
         each: impl FnOnce(&mut dyn FnMut(Need)),
     ) -> Option<PendingAudit> {
         let user = match caller {
@@ -686,14 +691,19 @@ mod tests {
         let (audit, written) = audit();
         let key = |name: String| std::borrow::Cow::Owned(KeyRange::One(name.into()));
         let lines = |result| {
-            let operation = ("Txn".to_owned(), OperationKind::Write);
-            let pending =
-                audit.begin((&Caller::Anonymous, None), KeyspaceId(9), operation, |need| {
+            let pending = audit.begin(
+                &Caller::Anonymous,
+                None,
+                KeyspaceId(9),
+                "Txn".into(),
+                OperationKind::Write,
+                |need| {
                     (0..40).for_each(|at| {
                         need(Need::Keys(key(format!("pad{}", at / 2)), Access::WRITE))
                     });
                     need(Need::Keys(key("secret".into()), Access::WRITE));
-                });
+                },
+            );
             pending.unwrap().end(result);
             Vec::from_iter(written.try_iter())
         };

@@ -45,6 +45,47 @@ pub(crate) enum Memory {
     Remember,
 }
 
+/// An attempt to log in.
+pub(crate) struct Attempt<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) password: String,
+    pub(crate) memory: Memory,
+}
+
+/// Why a login has failed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum LoginError {
+    /// The password is wrong, or the user does not exist.
+    WrongPassword,
+    /// The user has no password.
+    NoPassword,
+    /// The password cannot be checked now.
+    Undecided(Status),
+}
+
+impl From<Status> for LoginError {
+    fn from(why: Status) -> Self {
+        Self::Undecided(why)
+    }
+}
+
+impl From<LoginError> for Status {
+    fn from(why: LoginError) -> Self {
+        match why {
+            LoginError::WrongPassword => Self::AUTH_FAILED,
+            LoginError::NoPassword => Self::NO_PASSWORD_USER,
+            LoginError::Undecided(why) => why,
+        }
+    }
+}
+
+/// Failures are counted for each user and network.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Claimant {
+    name: String,
+    from: Network,
+}
+
 /// Hashes and checks passwords.
 #[derive(Debug)]
 pub(crate) struct Logins {
@@ -55,7 +96,7 @@ pub(crate) struct Logins {
     waiting: Semaphore,
     /// Each address runs one check at a time, so that it cannot starve the others.
     queues: Mutex<HashMap<Network, AddressQueue>>,
-    failures: Mutex<HashMap<(String, Network), Failures>>,
+    failures: Mutex<HashMap<Claimant, Failures>>,
     /// Whether a password was right, and when, by a hash of the name, the user's hash and the password.
     remembered: Mutex<HashMap<ChunkId, (bool, Instant)>>,
     salt: u64,
@@ -113,21 +154,21 @@ impl Logins {
     /// Verifies a password. `hash` is `None` if the user does not exist.
     pub(crate) async fn check(
         &self,
-        (name, from): (&str, IpAddr),
-        password: String,
-        (hash, memory): (Option<Bytes>, Memory),
-    ) -> Result<(), Status> {
+        Attempt { name, password, memory }: Attempt<'_>,
+        from: IpAddr,
+        hash: Option<Bytes>,
+    ) -> Result<(), LoginError> {
         if name.len() > USER_NAME_BYTES_MAX || password.len() > PASSWORD_BYTES_MAX {
-            return Err(Status::AUTH_FAILED);
+            return Err(LoginError::WrongPassword);
         }
         let from = Network::from(from);
-        let who = (name.to_owned(), from);
+        let who = Claimant { name: name.to_owned(), from };
         let slot = self.enqueue(from)?;
         let end = Instant::now() + WAIT_MAX;
         let _turn = loop {
             let until = self.pause(&who);
             if until > end {
-                return Err(Status::TOO_MANY_LOGINS);
+                return Err(Status::TOO_MANY_LOGINS.into());
             }
             sleep_until(until).await;
             let turn = slot.turn.acquire().await.map_err(|_| Status::STOPPED)?;
@@ -153,7 +194,7 @@ impl Logins {
                 is_right
             }
         };
-        is_right.then(|| _ = self.failures().remove(&who)).ok_or(Status::AUTH_FAILED)
+        is_right.then(|| _ = self.failures().remove(&who)).ok_or(LoginError::WrongPassword)
     }
 
     async fn verify(&self, password: String, hash: Option<Bytes>) -> Result<bool, Status> {
@@ -183,11 +224,11 @@ impl Logins {
     }
 
     /// The earliest time of the next attempt for this user and address.
-    fn pause(&self, who: &(String, Network)) -> Instant {
+    fn pause(&self, who: &Claimant) -> Instant {
         self.failures().get(who).map_or_else(Instant::now, |failures| failures.until)
     }
 
-    fn fail(&self, who: (String, Network)) {
+    fn fail(&self, who: Claimant) {
         let now = Instant::now();
         let mut failures = self.failures();
         if failures.len() >= FAILURES_MAX {
@@ -200,7 +241,7 @@ impl Logins {
         }
     }
 
-    fn failures(&self) -> MutexGuard<'_, HashMap<(String, Network), Failures>> {
+    fn failures(&self) -> MutexGuard<'_, HashMap<Claimant, Failures>> {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -259,6 +300,7 @@ fn broken(why: &bcrypt::BcryptError) -> Status {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures_util::TryFutureExt;
     use futures_util::future::join_all;
 
     #[tokio::test]
@@ -272,7 +314,8 @@ mod tests {
             // Each attempt comes from another address of one IPv6 network.
             let logins = &logins;
             let from = [0x2001, 0xdb8, 0, 0, 0, 0, 0, attempts.replace(attempts.get() + 1)];
-            async move { logins.check((name, from.into()), password, (hash, Memory::Forget)).await }
+            let attempt = Attempt { name, password, memory: Memory::Forget };
+            async move { logins.check(attempt, from.into(), hash).await.map_err(Status::from) }
         };
         assert_eq!(check("ann", "s3cret \u{1f511}", Some(&hash)).await, Ok(()));
         assert!(logins.hash("x".repeat(PASSWORD_BYTES_MAX)).await.is_ok());
@@ -299,7 +342,9 @@ mod tests {
         let new = logins.hash("new".into()).await.ok();
         let from = IpAddr::from([10, 0, 0, 1]);
         let check = |password: &str, hash: &Option<Bytes>| {
-            logins.check(("ann", from), password.into(), (hash.clone(), Memory::Remember))
+            let attempt =
+                Attempt { name: "ann", password: password.into(), memory: Memory::Remember };
+            logins.check(attempt, from, hash.clone()).map_err(Status::from)
         };
         assert_eq!(
             (check("wrong", &old).await, check("right", &old).await),

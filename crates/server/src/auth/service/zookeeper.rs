@@ -2,7 +2,7 @@
 //! reports on it, and finds out whether a client is a user.
 
 use super::{ZOOKEEPER, ask, members};
-use crate::auth::authenticator::logins::Memory;
+use crate::auth::authenticator::logins::{Attempt, LoginError, Memory};
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::users;
@@ -118,21 +118,18 @@ pub(crate) async fn log_in(
     dispatcher: &Dispatcher,
     call: &Call,
     Login { name, password }: Login,
-) -> Result<Option<Call>, tonic::Status> {
+) -> Result<Option<Call>, Status> {
     let granted = |revision| std::future::ready(Ok(revision));
     let since = match password {
         Some(password) => {
-            users::with_password(dispatcher, call, (&name, password, Memory::Remember), granted)
-                .await
+            let attempt = Attempt { name: &name, password, memory: Memory::Remember };
+            users::with_password(dispatcher, call, attempt, granted).await
         }
         None => Ok(u64::MAX),
     };
-    let is_refusal = |why: &tonic::Status| {
-        [Status::AUTH_FAILED, Status::NO_PASSWORD_USER].iter().any(|it| it.text == why.message())
-    };
     match since {
         Ok(since) => Ok(Some(call.by(Caller::User { name: name.into(), since }))),
-        Err(why) if is_refusal(&why) => Ok(None),
-        Err(why) => Err(why),
+        Err(LoginError::WrongPassword | LoginError::NoPassword) => Ok(None),
+        Err(LoginError::Undecided(why)) => Err(why),
     }
 }

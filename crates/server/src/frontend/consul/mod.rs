@@ -19,11 +19,13 @@ use tokio::task::JoinSet;
 /// Starts what runs in the background. Returns the HTTP API, if the node serves it.
 pub(super) fn start(
     tasks: &mut JoinSet<()>,
-    (sockets, config): (Vec<DnsSockets>, ConsulConfig),
+    sockets: Vec<DnsSockets>,
+    config: ConsulConfig,
     dispatcher: &Dispatcher,
-    (slots, budgets): (&ConnectionSlots, &Arc<Budgets>),
+    slots: &ConnectionSlots,
+    budgets: &Arc<Budgets>,
 ) -> Option<Arc<ConsulService>> {
-    dns::serve(tasks, (sockets, &config), dispatcher, slots);
+    dns::serve(tasks, sockets, &config, dispatcher, slots);
     if config.listen.is_empty() {
         return None;
     }

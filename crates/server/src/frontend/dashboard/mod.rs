@@ -100,7 +100,7 @@ impl Dashboard {
 /// Checks that the caller is a user, if it must be one.
 async fn check_user(dispatcher: &Dispatcher, call: Call) -> Result<(), (StatusCode, String)> {
     let call = call.until(Some(Instant::now() + RIGHTS_TIMEOUT));
-    dispatcher.permit(&call, Need::User, ("Dashboard", "")).await.map_err(|why| {
+    dispatcher.permit(&call, Need::User, "Dashboard", "").await.map_err(|why| {
         let status = match why.code() {
             Code::PermissionDenied => StatusCode::FORBIDDEN,
             Code::Unauthenticated | Code::InvalidArgument => StatusCode::UNAUTHORIZED,

@@ -39,7 +39,7 @@ impl AuthService {
         &self,
         request: Request<wire::AuthEnableRequest>,
     ) -> Done<wire::AuthEnableResponse> {
-        let change = UsersChange::Enable { secret: secret()? };
+        let change = UsersChange::Enable { secret: secret().map_err(refusal)? };
         done!(AuthEnableResponse, self.change(&request, change).await?)
     }
 
@@ -78,8 +78,9 @@ impl AuthService {
         request: Request<wire::AuthUserAddRequest>,
     ) -> Done<wire::AuthUserAddResponse> {
         // Authorize first, because hashing is expensive.
-        let operation = ("AddUser", request.get_ref().name.as_str());
-        self.dispatcher.permit(&call_of(&request)?, Need::Root, operation).await?;
+        self.dispatcher
+            .permit(&call_of(&request)?, Need::Root, "AddUser", &request.get_ref().name)
+            .await?;
         let wire::AuthUserAddRequest { name, password, options, hashed_password } =
             request.get_ref().clone();
         let has_password = !options.is_some_and(|options| options.no_password);
@@ -120,8 +121,9 @@ impl AuthService {
         &self,
         request: Request<wire::AuthUserChangePasswordRequest>,
     ) -> Done<wire::AuthUserChangePasswordResponse> {
-        let operation = ("ChangePassword", request.get_ref().name.as_str());
-        self.dispatcher.permit(&call_of(&request)?, Need::Root, operation).await?;
+        self.dispatcher
+            .permit(&call_of(&request)?, Need::Root, "ChangePassword", &request.get_ref().name)
+            .await?;
         let wire::AuthUserChangePasswordRequest { name, password, hashed_password } =
             request.get_ref().clone();
         let password = self.new_hash(password, &hashed_password).await?;

@@ -53,7 +53,7 @@ impl MaintenanceService {
             AlarmOperation::List(kind) => self.alarms(&call, kind).await,
             AlarmOperation::Change(change) => self.change_alarm(&call, change).await,
             AlarmOperation::Nothing => {
-                self.dispatcher.permit(&call, Need::User, ("Alarm", "")).await?;
+                self.dispatcher.permit(&call, Need::User, "Alarm", "").await?;
                 Ok(alarm::listed(&[], None, self.dispatcher.header()))
             }
         }
@@ -64,7 +64,7 @@ impl MaintenanceService {
         &self,
         request: Request<wire::DefragmentRequest>,
     ) -> Result<Response<wire::DefragmentResponse>, Status> {
-        self.dispatcher.permit(&call_of(&request)?, Need::Root, ("Defragment", "")).await?;
+        self.dispatcher.permit(&call_of(&request)?, Need::Root, "Defragment", "").await?;
         info!("defragment: nothing to do, the storage does not fragment");
         Ok(Response::new(etcd_api::defragment()))
     }
@@ -110,7 +110,7 @@ impl MaintenanceService {
         request: Request<wire::DowngradeRequest>,
     ) -> Result<Response<wire::DowngradeResponse>, Status> {
         self.dispatcher
-            .permit(&call_of(&request)?, Need::Root, ("Downgrade", &request.get_ref().version))
+            .permit(&call_of(&request)?, Need::Root, "Downgrade", &request.get_ref().version)
             .await?;
         Err(refusal(downgrade(request.get_ref())))
     }

@@ -126,19 +126,15 @@ fn stream(
     info!(group = call.keyspace.0, "streaming a backup");
     let (blobs, sent) = mpsc::channel(BLOBS_WAITING);
     let is_default = call.keyspace == KeyspaceId::DEFAULT;
-    task::spawn(serve(
-        BackupWriter(Some(encoder)),
-        blobs,
-        (dispatcher.clone(), is_default),
-        permit,
-    ));
+    task::spawn(serve(BackupWriter(Some(encoder)), blobs, dispatcher.clone(), is_default, permit));
     ReceiverStream::new(sent)
 }
 
 async fn serve(
     backup: BackupWriter,
     blobs: mpsc::Sender<BlobResult>,
-    (dispatcher, is_default): (Dispatcher, bool),
+    dispatcher: Dispatcher,
+    is_default: bool,
     _permit: OwnedSemaphorePermit,
 ) {
     let end = tokio::select! {

@@ -1,9 +1,8 @@
 //! Serves one HTTP/1 connection.
 
-use super::HttpRoutes;
+use super::{HttpClient, HttpRoutes};
 use crate::transport::budget::share::{Budgets, Shares};
 use crate::transport::client_socket::ClientSocket;
-use crate::transport::identity::Origin;
 use crate::transport::slots::Http1Slot;
 use axum::response::IntoResponse;
 use http::{Request, StatusCode};
@@ -11,7 +10,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use ingress::gateway::{Gateway, RequestBody};
+use ingress::gateway::RequestBody;
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -26,19 +25,17 @@ const NO_SLOT: (StatusCode, &str) = (StatusCode::SERVICE_UNAVAILABLE, "too many 
 /// Serves until the client goes, the connection is evicted, or the server stops.
 pub(in crate::frontend) async fn serve(
     stream: ClientSocket,
-    origin: Origin,
-    (slot, budgets): (Http1Slot, Arc<Budgets>),
-    (routes, gateway): (HttpRoutes, Option<Arc<Gateway>>),
+    client: HttpClient,
+    slot: Http1Slot,
+    budgets: Arc<Budgets>,
+    routes: HttpRoutes,
 ) {
     let shares = Mutex::new(Shares::new(budgets, Arc::clone(&stream.traffic)));
     let service = service_fn(|request: Request<Incoming>| {
         let (parts, body) = request.into_parts();
-        let client = (
-            &origin,
-            &mut *shares.lock().unwrap_or_else(PoisonError::into_inner),
-            gateway.as_ref(),
-        );
-        let (share, response) = routes.route(client, parts, RequestBody::of_http1(body));
+        let mut shares = shares.lock().unwrap_or_else(PoisonError::into_inner);
+        let (share, response) =
+            routes.route(&client, &mut shares, parts, RequestBody::of_http1(body));
         let is_admitted = slot.admit(share.is_some());
         async move {
             Ok::<_, Infallible>(if is_admitted { response.await } else { NO_SLOT.into_response() })
@@ -54,7 +51,7 @@ pub(in crate::frontend) async fn serve(
         // A client error only closes this connection.
         _ = connection.as_mut() => return,
         () = slot.evicted() => return,
-        () = origin.revoked() => return,
+        () = client.origin.revoked() => return,
         () = routes.dispatcher.closing() => connection.as_mut().graceful_shutdown(),
     }
     let _ = connection.await;

@@ -44,8 +44,12 @@ pub(crate) fn client_routes() -> Router<Dispatcher> {
     Router::new()
 }
 
-/// The client of a connection, its shares of the budgets, and its JSON gateway.
-type Client<'a> = (&'a Origin, &'a mut Shares, Option<&'a Arc<Gateway>>);
+/// The client of a connection, and its JSON gateway.
+#[derive(Debug)]
+pub(super) struct HttpClient {
+    pub(super) origin: Origin,
+    pub(super) gateway: Option<Arc<Gateway>>,
+}
 
 /// The share of a request's caller, and the response.
 type Routed = (Option<Arc<Share>>, BoxFuture<'static, Response>);
@@ -93,7 +97,13 @@ impl HttpRoutes {
 
     /// Routes a request of a client. Returns its caller's share, unless it is a probe or comes from a stranger, and its
     /// response. The route runs only when that is awaited.
-    pub(super) fn route(&self, client: Client<'_>, parts: Parts, body: RequestBody) -> Routed {
+    pub(super) fn route(
+        &self,
+        client: &HttpClient,
+        shares: &mut Shares,
+        parts: Parts,
+        body: RequestBody,
+    ) -> Routed {
         let path = parts.uri.path();
         let consul = self.consul.as_ref().filter(|_| path.starts_with(api::consul::PREFIX));
         let target = match path {
@@ -107,11 +117,11 @@ impl HttpRoutes {
         };
         let (share, response) = match (refused, consul) {
             (Some(refused), _) => (None, ready(refused.map(Body::new)).boxed()),
-            (None, Some(consul)) => consul.route(client.0, client.1, parts, body),
+            (None, Some(consul)) => consul.route(&client.origin, shares, parts, body),
             (None, None) if target == Target::Dashboard => {
-                self.route_dashboard(client, parts, body)
+                self.route_dashboard(client, shares, parts, body)
             }
-            (None, None) => self.route_api(client, parts, body),
+            (None, None) => self.route_api(client, shares, parts, body),
         };
         if headers.is_empty() && target != Target::Dashboard {
             return (share, response);
@@ -126,7 +136,13 @@ impl HttpRoutes {
         (share, completed.boxed())
     }
 
-    fn route_dashboard(&self, client: Client<'_>, mut parts: Parts, body: RequestBody) -> Routed {
+    fn route_dashboard(
+        &self,
+        client: &HttpClient,
+        shares: &mut Shares,
+        mut parts: Parts,
+        body: RequestBody,
+    ) -> Routed {
         let done = |response: Response<Bytes>| (None, ready(response.map(Body::from)).boxed());
         let Some(dashboard) = self.dashboard.clone() else {
             return done(site::error(
@@ -138,13 +154,13 @@ impl HttpRoutes {
             Route::Done(response) => return done(*response),
             Route::Gateway(path) => {
                 parts.uri = http::Uri::from_static(path);
-                return self.route_api(client, parts, body);
+                return self.route_api(client, shares, parts, body);
             }
             Route::Session => (true, false),
             Route::View => (false, true),
             Route::Cluster | Route::Dev => (false, false),
         };
-        let (origin, shares, _) = client;
+        let origin = &client.origin;
         let dispatcher = self.dispatcher.clone();
         let call = self.identify(origin, &parts);
         // Every page asks for its session before its user has logged in.
@@ -172,11 +188,12 @@ impl HttpRoutes {
 
     fn route_api(
         &self,
-        (origin, shares, gateway): Client<'_>,
+        HttpClient { origin, gateway }: &HttpClient,
+        shares: &mut Shares,
         mut parts: Parts,
         body: RequestBody,
     ) -> Routed {
-        let Some(gateway) = gateway.filter(|_| gateway::has_path(parts.uri.path())) else {
+        let Some(gateway) = gateway.as_ref().filter(|_| gateway::has_path(parts.uri.path())) else {
             let (call, response) = self.route_page(origin, parts);
             return (
                 call.map(|call| self.dispatcher.gate.share_of(&call, origin, shares)),

@@ -19,7 +19,7 @@ use crate::frontend::grpc::deadline;
 use crate::frontend::grpc::frame::MessageRules;
 use crate::frontend::grpc::leader;
 use crate::frontend::grpc::trailers;
-use crate::frontend::http::HttpRoutes;
+use crate::frontend::http::{HttpClient, HttpRoutes};
 use crate::lane::event_loop::Execution;
 use crate::lane::responses::{LaneResponse, ResponseQueue};
 use crate::metrics::calls::{CallMeter, CountedCall};
@@ -27,7 +27,6 @@ use crate::transport::budget::share::{Budgets, Share, Shares};
 use crate::transport::client_socket::ClientSocket;
 use crate::transport::http2::keepalives::Keepalives;
 use crate::transport::http2::watchdog::Watchdog;
-use crate::transport::identity::Origin;
 use crate::transport::traffic::Traffic;
 use api::etcd::error::Status;
 use base::RequestId;
@@ -38,7 +37,7 @@ use h2::server::SendResponse;
 use h2::{Reason, RecvStream};
 use http::request::Parts;
 use http::{HeaderMap, Request};
-use ingress::gateway::{Gateway, RequestBody};
+use ingress::gateway::RequestBody;
 use std::collections::HashMap;
 use std::future::{poll_fn, ready};
 use std::pin::Pin;
@@ -102,8 +101,7 @@ type SlowFuture = Pin<Box<dyn Future<Output = Slow> + Send>>;
 /// One HTTP/2 client connection.
 pub(crate) struct Connection {
     shared: ServiceContext,
-    client: Origin,
-    gateway: Option<Arc<Gateway>>,
+    client: HttpClient,
     http2: h2::server::Connection<ClientSocket, Bytes>,
     keepalives: Keepalives,
     traffic: Arc<Traffic>,
@@ -145,11 +143,12 @@ enum ServeOutcome {
 
 impl Connection {
     /// The connection records in `calls` whether any call is active.
-    pub(crate) fn new(
+    pub(in crate::frontend) fn new(
         shared: ServiceContext,
-        (client, gateway): (Origin, Option<Arc<Gateway>>),
+        client: HttpClient,
         mut http2: h2::server::Connection<ClientSocket, Bytes>,
-        (calls, traffic): (Arc<AtomicBool>, Arc<Traffic>),
+        calls: Arc<AtomicBool>,
+        traffic: Arc<Traffic>,
         probes_only: bool,
     ) -> Self {
         let waiting = shared.dispatcher.metrics().counted.responses.clone();
@@ -164,7 +163,6 @@ impl Connection {
             probes_only,
             shared,
             client,
-            gateway,
             calls,
             http2,
             slow: FuturesUnordered::new(),
@@ -182,7 +180,7 @@ impl Connection {
     /// Serves until the connection closes or, after `closing`, until active calls finish. Returns the connection when
     /// its first watch arrives, so that it can move to the watch runtime.
     pub(crate) async fn serve(mut self, closing: impl Future<Output = ()>) -> Option<Self> {
-        let revoked = self.client.revoked();
+        let revoked = self.client.origin.revoked();
         let traffic = Arc::clone(&self.traffic);
         let unidentified = async {
             sleep(STRANGER_TIMEOUT).await;
@@ -245,7 +243,7 @@ impl Connection {
         self.submit();
         self.poll_sweep(context);
         if self.watchdog.poll_stalled(context, &self.traffic, &self.shares).is_ready() {
-            debug!(from = %self.client.from, "closed the connection of a client that does not read");
+            debug!(from = %self.client.origin.from, "closed the connection of a client that does not read");
             return Poll::Ready(ServeOutcome::Over);
         }
         self.keepalives.poll_gone(context).map(|()| ServeOutcome::Over)
@@ -285,8 +283,9 @@ impl Connection {
             counted.code = why.code as i32;
             return drop(respond.send_response(trailers::not_grpc(http, &why), true));
         }
-        let authenticate =
-            |headers: &HeaderMap| self.shared.dispatcher.gate.authenticate(&self.client, headers);
+        let authenticate = |headers: &HeaderMap| {
+            self.shared.dispatcher.gate.authenticate(&self.client.origin, headers)
+        };
         let call = match authenticate(headers) {
             // An invalid token must not prevent a client from getting a new one.
             Err(_) if UNAUTHENTICATED_PATHS.iter().any(|open| path.starts_with(open)) => {
@@ -301,14 +300,15 @@ impl Connection {
         let call = match call {
             Ok(call) => call,
             Err(why) => {
-                let from = self.client.caller_address(headers);
+                let from = self.client.origin.caller_address(headers);
                 self.shared.dispatcher.gate.audit_stranger(path, from, &why);
                 return refuse_unread(counted, respond, &why);
             }
         };
-        let share = self.shared.dispatcher.gate.share_of(&call, &self.client, &mut self.shares);
+        let share =
+            self.shared.dispatcher.gate.share_of(&call, &self.client.origin, &mut self.shares);
         let Some(method) = method else {
-            return self.relay((call, counted), share, Request::from_parts(parts, body), respond);
+            return self.relay(call, counted, share, Request::from_parts(parts, body), respond);
         };
         let parsed = call.numbered(headers).and_then(|call| {
             let call = call.in_shard(headers)?;
@@ -341,13 +341,17 @@ impl Connection {
     /// Serves a request that is not gRPC. Probes use the budgets of strangers, so no long poll can crowd them out.
     fn route_http(&mut self, parts: Parts, body: RecvStream, respond: SendResponse<Bytes>) {
         let request = HttpRequest::of(&parts);
-        let client = (&self.client, &mut self.shares, self.gateway.as_ref());
-        let (share, response) = self.shared.http.route(client, parts, RequestBody::of_http2(body));
+        let (share, response) = self.shared.http.route(
+            &self.client,
+            &mut self.shares,
+            parts,
+            RequestBody::of_http2(body),
+        );
         let is_known = share.is_some();
         if is_known && self.probes_only {
             return self.http2.abrupt_shutdown(Reason::REFUSED_STREAM);
         }
-        let share = share.unwrap_or_else(|| self.shares.of_stranger(self.client.from));
+        let share = share.unwrap_or_else(|| self.shares.of_stranger(self.client.origin.from));
         let served = self.relay_for(share, respond).http(request, is_known, response);
         self.slow.push(Box::pin(served.map(|()| Slow::Ended)));
     }
@@ -360,7 +364,8 @@ impl Connection {
 
     fn relay(
         &mut self,
-        (call, mut counted): (Call, CountedCall),
+        call: Call,
+        mut counted: CountedCall,
         share: Arc<Share>,
         request: Request<RecvStream>,
         respond: SendResponse<Bytes>,
@@ -372,7 +377,8 @@ impl Connection {
         let relay = self.relay_for(share, respond);
         let is_decisive =
             administers(request.uri().path()) && !self.shared.dispatcher.gate.requires_users();
-        let socket = is_decisive.then(|| self.client.caller_socket(request.headers())).flatten();
+        let socket =
+            is_decisive.then(|| self.client.origin.caller_socket(request.headers())).flatten();
         self.slow.push(Box::pin(unconstrained(async move {
             let call = match socket {
                 Some(socket) => Box::pin(call.check_ownership(&socket)).await,
@@ -407,7 +413,7 @@ impl Connection {
         match request {
             Err(why) => {
                 let path = unary.method.path();
-                let from = unary.call.address().unwrap_or(self.client.from);
+                let from = unary.call.address().unwrap_or(self.client.origin.from);
                 self.shared.dispatcher.gate.audit_stranger(&path, from, &why);
                 unary.refuse(&why);
             }

@@ -152,7 +152,7 @@ impl UnaryResponse {
             if unary.charge.try_resize(charged + waiting).is_err() {
                 return Err(why);
             }
-            take(&share.responses, bytes + unencoded, deadline, (timeout, why)).await
+            take(&share.responses, bytes + unencoded, deadline, timeout, why).await
         };
         let reserved = tokio::select! {
             biased;
@@ -214,14 +214,15 @@ pub(super) async fn take_in_time(
     amount: usize,
     deadline: Option<Instant>,
 ) -> Result<Reservation, Status> {
-    take(account, amount, deadline, (BUDGET_TIMEOUT, budget_exhausted())).await
+    take(account, amount, deadline, BUDGET_TIMEOUT, budget_exhausted()).await
 }
 
 async fn take(
     account: &Arc<Account>,
     amount: usize,
     deadline: Option<Instant>,
-    (timeout, timed_out): (Duration, Status),
+    timeout: Duration,
+    timed_out: Status,
 ) -> Result<Reservation, Status> {
     let why = tokio::select! {
         biased;

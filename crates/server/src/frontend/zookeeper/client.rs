@@ -65,21 +65,30 @@ struct Client<'a> {
     meter: ClientMeter<'a>,
 }
 
-/// Serves a connection whose first four bytes have been read. Returns why it has ended.
+/// What is known of a connection once its first four bytes have been read.
+#[derive(Debug)]
+pub(super) struct Accepted {
+    pub(super) origin: Origin,
+    pub(super) from: SocketAddr,
+    pub(super) prefix: [u8; 4],
+    /// Whether its port makes reads linearizable.
+    pub(super) is_linearizable: bool,
+}
+
+/// Serves a connection. Returns why it has ended.
 pub(super) async fn serve(
-    (mut stream, prefix): (Stream, [u8; 4]),
-    (origin, from): (&Origin, SocketAddr),
+    mut stream: Stream,
+    accepted: &Accepted,
     service: &Service,
-    is_linearizable: bool,
 ) -> &'static str {
+    let origin = &accepted.origin;
     let Ok(call) = service.dispatcher.gate.authenticate(origin, &http::HeaderMap::new()) else {
         return "the caller cannot be identified";
     };
     if !service.prepare_for(Some(&call)).await {
         return "there is no keyspace";
     }
-    let Some(mut client) = Client::new(service, (origin, from, call), prefix, is_linearizable)
-    else {
+    let Some(mut client) = Client::new(service, accepted, call) else {
         return "there are no random bytes for its password";
     };
     let Err(why) = tokio::select! {
@@ -106,12 +115,8 @@ fn charges_of(share: &Share) -> [Charge; 2] {
 }
 
 impl<'a> Client<'a> {
-    fn new(
-        service: &'a Service,
-        (origin, from, call): (&'a Origin, SocketAddr, Call),
-        prefix: [u8; 4],
-        is_linearizable: bool,
-    ) -> Option<Self> {
+    fn new(service: &'a Service, accepted: &'a Accepted, call: Call) -> Option<Self> {
+        let &Accepted { ref origin, from, prefix, is_linearizable } = accepted;
         let mut peer = Peer {
             address: origin.from,
             subject: origin.subject(),

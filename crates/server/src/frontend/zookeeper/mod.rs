@@ -12,6 +12,7 @@ use crate::transport::identity::Origin;
 use crate::transport::listen::{self, Listener};
 use crate::transport::slots::ConnectionSlots;
 use api::zookeeper::{Settings, word_in};
+use client::Accepted;
 use ingress::task;
 use service::Service;
 use std::net::SocketAddr;
@@ -41,9 +42,11 @@ pub(crate) struct Port {
 /// Adds the tasks that accept clients. They share the slots and budgets of all other clients.
 pub(super) fn serve(
     tasks: &mut JoinSet<()>,
-    (listeners, settings): (Vec<(Listener, Port)>, Settings),
+    listeners: Vec<(Listener, Port)>,
+    settings: Settings,
     dispatcher: &Dispatcher,
-    (slots, budgets): (&ConnectionSlots, &Arc<Budgets>),
+    slots: &ConnectionSlots,
+    budgets: &Arc<Budgets>,
 ) {
     if listeners.is_empty() {
         return;
@@ -58,7 +61,7 @@ pub(super) fn serve(
             let port = port.clone();
             task::spawn(async move {
                 tokio::select! {
-                    _ = serve_connection(socket, from, &port, (&service, &slots)) => {}
+                    _ = serve_connection(socket, from, &port, &service, &slots) => {}
                     () = service.dispatcher.closing() => {}
                 }
             });
@@ -78,7 +81,8 @@ async fn serve_connection(
     socket: TcpStream,
     from: SocketAddr,
     port: &Port,
-    (service, slots): (&Service, &ConnectionSlots),
+    service: &Service,
+    slots: &ConnectionSlots,
 ) -> Option<()> {
     tune_client(&socket).ok()?;
     let number = socket.local_addr().map_or(0, |it| it.port());
@@ -93,14 +97,15 @@ async fn serve_connection(
     let origin = Origin::plain(from.ip(), keyspace()).with_certificate(&stream);
     if let Some(word) = word_in(&prefix) {
         let answer =
-            timeout(HANDSHAKE_TIMEOUT, words::answer(stream, word, (&origin, number), service));
+            timeout(HANDSHAKE_TIMEOUT, words::answer(stream, word, &origin, number, service));
         return slots.probes.run(from.ip(), answer).await?.ok()?;
     }
     let Some(_slot) = slots.client(from.ip()) else {
         warn!(%from, "too many connections: refused a client; raise the limit of open files");
         return None;
     };
-    let why = client::serve((stream, prefix), (&origin, from), service, port.is_linearizable).await;
+    let accepted = Accepted { origin, from, prefix, is_linearizable: port.is_linearizable };
+    let why = client::serve(stream, &accepted, service).await;
     debug!(%from, why, "a ZooKeeper connection has ended");
     Some(())
 }

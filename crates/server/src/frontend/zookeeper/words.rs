@@ -21,7 +21,8 @@ const WATCH_BYTES_MAX: usize = 2 << 20;
 pub(super) async fn answer(
     mut stream: Stream,
     word: &str,
-    (origin, port): (&Origin, u16),
+    origin: &Origin,
+    port: u16,
     service: &Service,
 ) -> Option<()> {
     let dispatcher = &service.dispatcher;
@@ -47,7 +48,7 @@ async fn is_root(dispatcher: &Dispatcher, origin: &Origin, word: &str) -> bool {
         return false;
     };
     let call = call.about(base::KeyspaceId::DEFAULT);
-    dispatcher.permit(&call, Need::Root, ("ZooKeeper word", word)).await.is_ok()
+    dispatcher.permit(&call, Need::Root, "ZooKeeper word", word).await.is_ok()
 }
 
 async fn execute(word: &str, service: &Service) -> Report {

@@ -20,7 +20,8 @@ use tracing::error;
 /// Adds two tasks for each address.
 pub(super) fn serve(
     tasks: &mut JoinSet<()>,
-    (sockets, config): (Vec<DnsSockets>, &ConsulConfig),
+    sockets: Vec<DnsSockets>,
+    config: &ConsulConfig,
     dispatcher: &Dispatcher,
     slots: &ConnectionSlots,
 ) {

@@ -52,7 +52,7 @@ pub(super) async fn znode(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
 
 /// A page of sessions, from the id `from` on.
 pub(super) async fn sessions(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
-    let (sessions, next) = list(request, id_in(request, "from")?, (SESSIONS_IN_PAGE, 0)).await?;
+    let (sessions, next) = list(request, id_in(request, "from")?, SESSIONS_IN_PAGE, 0).await?;
     let sessions = Value::from_iter(sessions.iter().map(session_json));
     Ok(json!({ "sessions": sessions, "next": next.map(hex) }))
 }
@@ -60,14 +60,15 @@ pub(super) async fn sessions(request: &ViewRequest<'_>) -> Result<Value, Refusal
 /// The session `id` with its first ephemeral znodes; `null` if there is none.
 pub(super) async fn session(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
     let id = id_in(request, "id")?;
-    let (sessions, _) = list(request, id, (1, EPHEMERALS_SHOWN_MAX)).await?;
+    let (sessions, _) = list(request, id, 1, EPHEMERALS_SHOWN_MAX).await?;
     Ok(sessions.iter().find(|it| it.id == id).map_or(Value::Null, session_json))
 }
 
 async fn list(
     request: &ViewRequest<'_>,
     from: i64,
-    (sessions_max, paths_max): (u64, u64),
+    sessions_max: u64,
+    paths_max: u64,
 ) -> Result<(Vec<SessionSummary>, Option<i64>), Refusal> {
     let query = |credentials| Query::Sessions { from, sessions_max, paths_max, credentials };
     match read(request, query).await?.pop() {

@@ -1,4 +1,4 @@
-//! A `trimaran dev` cluster for strangers' clients, gone when the value is.
+//! A `trimaran dev` cluster for third-party clients, gone when the value is.
 //!
 //! `cargo xtask interop` builds the program and names it by `TRIMARAN`. If `INTEROP_PROXY` is set, the clients
 //! get a proxy in place of each node.

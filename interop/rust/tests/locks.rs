@@ -166,8 +166,8 @@ async fn elections(mut client: Client) {
     wait_until("the second waits", async || queued(&client, "boss").await == 2).await;
     // Nobody resigns for another: the key is the same, and not when it was made.
     let resigns = |key: &LeaderKey| Some(ResignOptions::new().with_leader(key.clone()));
-    let stranger = first.clone().with_rev(first.rev() - 1);
-    client.resign(resigns(&stranger)).await.expect("nothing to give up");
+    let outdated = first.clone().with_rev(first.rev() - 1);
+    client.resign(resigns(&outdated)).await.expect("nothing to give up");
     assert_eq!(queued(&client, "boss").await, 2);
     client.resign(resigns(&first)).await.expect("resigned");
     let second = soon("the second", second).await.expect("no panic");

@@ -195,7 +195,7 @@ fn a_client_learns_no_zxid_before_its_watches_are_set() {
 
 /// A ping overtakes the requests before it, and a client may keep the zxid of every reply.
 #[test]
-fn a_pong_tells_no_zxid_before_the_watches_are_set() {
+fn a_pong_reveals_no_zxid_before_the_watches_are_set() {
     let mut connection = connection();
     let mut machine = Machine::new(KeyspaceId(2));
     let set_watches = body(|out| _ = out.int(5).int(101).long(0).int(1).string(b"/").int(0).int(0));

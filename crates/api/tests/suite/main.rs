@@ -6,13 +6,13 @@
     reason = "in a test a panic is the message"
 )]
 
+mod arbitrary_bytes;
 mod claim;
 mod consul;
 mod election;
 mod kv;
 mod lease;
 mod response;
-mod strangers;
 mod upkeep;
 mod watch;
 mod wire;

@@ -132,7 +132,7 @@ fn an_added_member_joins_by_peer_urls_and_an_impostor_does_not() {
     certs(&dir, &["node", "member", "127.0.0.1"]).ok();
     request(
         &dir,
-        "stranger",
+        "other-cluster",
         "-CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.9",
     );
     let [client, first, second, third, spare] = ports();
@@ -171,7 +171,7 @@ fn an_added_member_joins_by_peer_urls_and_an_impostor_does_not() {
     };
     ctl(&format!("--user root:secret member add b --learner --peer-urls {}", url(second)));
     ctl(&format!("--user root:secret member add c --peer-urls {}", url(third)));
-    let impostor = refused("b", joining("b", second, spare, "stranger"));
+    let impostor = refused("b", joining("b", second, spare, "other-cluster"));
     assert!(impostor.code == Some(1) && impostor.err.contains("covers no host"), "{impostor:?}");
     let members = [("b", second), ("c", third)]
         .map(|(name, port)| etcd(&dir, name, &joining(name, port, port, "member")));

@@ -1,4 +1,4 @@
-//! The audit log names what was changed or attempted, and a stranger cannot fill it.
+//! The audit log names what was changed or attempted, and an unauthenticated caller cannot fill it.
 
 use crate::harness::{Output, Running, directory, run, text, wait_until};
 use crate::readers::{answer, call, connect};

@@ -57,9 +57,9 @@ fn health_metrics_and_peer_port_respond_at_the_client_connection_limit() {
     let metrics = page(&client, "/metrics");
     let counted = format!("trimaran_client_connections_refused_total {refused}\n");
     assert!(metrics.contains(&counted), "{counted} in {metrics}");
-    let mut stranger = connect(&peer);
-    stranger.write_all(&[0; 64]).expect("it listens");
-    assert!(is_closed(&stranger), "it was looked at and sent away");
+    let mut not_a_peer = connect(&peer);
+    not_a_peer.write_all(&[0; 64]).expect("it listens");
+    assert!(is_closed(&not_a_peer), "it was looked at and sent away");
     drop(all);
     wait_until("there is room for clients again", || serves(&client));
 }

@@ -125,7 +125,7 @@ fn a_member_of_a_restored_cluster_is_replaced() {
 /// It served an empty store under the same cluster id, and acknowledged writes, for as long as it ran.
 #[test]
 #[ignore = "long"]
-fn the_emptied_founder_of_a_cluster_that_began_with_one_member_stops_and_says_how_to_join() {
+fn first_member_of_a_grown_cluster_stops_with_a_join_hint_when_its_disk_is_emptied() {
     let dir = directory("emptied-founder");
     let clients = ports::<3>().map(|port| format!("127.0.0.1:{port}"));
     let peers = ports::<3>();

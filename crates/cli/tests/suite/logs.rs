@@ -72,8 +72,8 @@ fn warnings_about_rejected_peer_connections_are_rate_limited() {
     let (mut server, client, peer) = server("log-flood", File::create(&path).expect("a log"));
     wait_until("it serves", || serves(&client));
     for _ in 0..1000 {
-        let mut stranger = TcpStream::connect(&peer).expect("it listens");
-        let _ = stranger.write_all(b"GET / HTTP/1.1\r\n\r\n");
+        let mut not_a_peer = TcpStream::connect(&peer).expect("it listens");
+        let _ = not_a_peer.write_all(b"GET / HTTP/1.1\r\n\r\n");
     }
     send(server.pid(), Signal::TERM);
     assert_eq!(server.wait(), Some(0));

@@ -100,8 +100,8 @@ fn secure_cluster_requires_a_client_certificate_and_enforces_roles() {
         &[&at[..], &["--cacert", text(&dir.join("ca.crt")), "get", "k"]].concat(),
     );
     assert!(nobody.err.contains("it wants a certificate and we have shown none"), "{nobody:?}");
-    let stranger = output(command(), &[&at[..], &["get", "k"]].concat());
-    assert!(stranger.err.contains("not signed by an authority that is trusted"), "{stranger:?}");
+    let untrusted = output(command(), &[&at[..], &["get", "k"]].concat());
+    assert!(untrusted.err.contains("not signed by an authority that is trusted"), "{untrusted:?}");
     let without = output(command(), &["--endpoints", &plain, "get", "k"]);
     assert!(without.err.contains("https://"), "{without:?}");
     // Whose name no user has may do nothing; a user what its role permits.

@@ -53,7 +53,7 @@ impl Gate {
     }
 
     /// Whether the caller has no user although it needs one.
-    pub(crate) fn is_stranger(&self, call: &Call) -> bool {
+    pub(crate) fn is_unauthenticated(&self, call: &Call) -> bool {
         matches!(call.caller(), Caller::Anonymous) && self.requires_users()
     }
 
@@ -64,7 +64,7 @@ impl Gate {
             Caller::User { name, .. } | Caller::Token { name } => {
                 shares.of_user(Some(name.clone()), from)
             }
-            _ if self.requires_users() => shares.of_stranger(from),
+            _ if self.requires_users() => shares.of_unauthenticated(from),
             _ => shares.of_user(None, from),
         }
     }
@@ -75,7 +75,7 @@ impl Gate {
     }
 
     /// Audits a call that was refused for its token, or for the lack of one, before it became a request.
-    pub(crate) fn audit_stranger(&self, path: &str, from: IpAddr, why: &Status) {
+    pub(crate) fn audit_unauthenticated(&self, path: &str, from: IpAddr, why: &Status) {
         if let Some(audit) = self.audit()
             && [Status::INVALID_TOKEN, Status::USER_EMPTY].contains(why)
         {
@@ -89,7 +89,7 @@ impl Gate {
             return call
                 .address()
                 .into_iter()
-                .for_each(|from| self.audit_stranger(operation, from, why));
+                .for_each(|from| self.audit_unauthenticated(operation, from, why));
         }
         let request = call.read(StateQuery::Users(UsersQuery::Right(Need::Root)));
         if let Some(mut record) = self.audit().and_then(|audit| audit.record(&request)) {

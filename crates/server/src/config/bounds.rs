@@ -21,9 +21,9 @@ pub(crate) const STREAM_BYTES_MAX: usize = 3 << 30;
 
 /// The limits for callers without a user while authentication is enabled: of one message, which suffices for a login,
 /// and of each budget, for one connection and for all.
-pub(crate) const STRANGER_MESSAGE_BYTES_MAX: usize = 4 << 10;
-pub(crate) const STRANGER_CONNECTION_BYTES_MAX: usize = 1 << 20;
-pub(crate) const STRANGER_BYTES_MAX: usize = 8 << 20;
+pub(crate) const UNAUTHENTICATED_MESSAGE_BYTES_MAX: usize = 4 << 10;
+pub(crate) const UNAUTHENTICATED_CONNECTION_BYTES_MAX: usize = 1 << 20;
+pub(crate) const UNAUTHENTICATED_BYTES_MAX: usize = 8 << 20;
 
 /// How long a client may take to send a request or to read a small response.
 pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);

@@ -189,8 +189,8 @@ pub fn shards(path: &Path) -> Result<(Vec<ShardOf>, bool), BackupFault> {
 /// Creates the data directory of a member of a new cluster from a backup. The directory must be empty or missing, and
 /// no node starts in it before everything is durable. The result lists only the selected keyspaces.
 ///
-/// The ids of the new cluster and its members follow from the contents too. So the old members are strangers to it, and
-/// so is a member that was restored from another file or with other options.
+/// The ids of the new cluster and its members follow from the contents too. So the old members cannot join it, and
+/// neither can a member that was restored from another file or with other options.
 pub fn restore(
     path: &Path,
     selection: Selection<'_>,

@@ -220,7 +220,7 @@ async fn respond(
     token: &str,
     peer_urls: &[String],
 ) -> Result<(), HandshakeError> {
-    // The certificate is checked first, so that a stranger learns nothing about the members.
+    // The certificate is checked first, so that an unauthenticated caller learns nothing about the members.
     let targets: Vec<_> = peer_urls.iter().map(|url| Target::new(url)).collect();
     let is_own = |target| {
         admission::check(connection.peer(), &peers.options.tls, iter::once(target)).is_ok()

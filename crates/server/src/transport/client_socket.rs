@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use tokio_util::either::Either;
 
 /// The size of a read until the caller is known. Every few bytes may begin a call.
-const STRANGER_READ_BYTES: usize = 1 << 10;
+const UNAUTHENTICATED_READ_BYTES: usize = 1 << 10;
 
 /// The most output that a corked socket collects.
 const COLLECTED_BYTES_MAX: usize = 64 << 10;
@@ -52,10 +52,10 @@ impl ClientSocket {
         if self.start.give(buffer) {
             return Poll::Ready(Ok(()));
         }
-        if self.traffic.is_identified() || buffer.remaining() <= STRANGER_READ_BYTES {
+        if self.traffic.is_identified() || buffer.remaining() <= UNAUTHENTICATED_READ_BYTES {
             return Pin::new(&mut self.socket).poll_read(context, buffer);
         }
-        let mut small = [0; STRANGER_READ_BYTES];
+        let mut small = [0; UNAUTHENTICATED_READ_BYTES];
         let mut small = ReadBuf::new(&mut small);
         ready!(Pin::new(&mut self.socket).poll_read(context, &mut small))?;
         buffer.put_slice(small.filled());

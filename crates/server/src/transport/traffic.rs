@@ -10,7 +10,7 @@ const RESPONSE_HEAD_BYTES: usize = 1 << 10;
 
 /// Calls after which reading pauses, with and without a known caller.
 const CALLS_MAX: usize = 1024;
-const STRANGER_CALLS_MAX: usize = 16;
+const UNAUTHENTICATED_CALLS_MAX: usize = 16;
 
 /// The traffic of one connection. Only its task changes it.
 #[derive(Debug, Default)]
@@ -45,7 +45,7 @@ impl Traffic {
         self.blocked.load(Relaxed)
     }
 
-    /// Whether the connection has had a caller who is no stranger.
+    /// Whether the connection has had an authenticated caller.
     pub(crate) fn is_identified(&self) -> bool {
         self.identified.load(Relaxed)
     }
@@ -55,7 +55,7 @@ impl Traffic {
     }
 
     /// Makes the socket collect output until [`Traffic::uncork`]. The HTTP/2 library flushes after every frame of 256
-    /// bytes or more, which would cost a system call for each response. Nothing is collected for a stranger, or for a
+    /// bytes or more, which would cost a system call for each response. Nothing is collected for an unauthenticated caller, or for a
     /// client that does not read.
     pub(crate) fn cork(&self) {
         self.corked.store(self.is_identified() && !self.is_blocked(), Relaxed);
@@ -105,7 +105,7 @@ impl Traffic {
     }
 
     fn is_backlog_full(&self) -> bool {
-        let calls = if self.is_identified() { CALLS_MAX } else { STRANGER_CALLS_MAX };
+        let calls = if self.is_identified() { CALLS_MAX } else { UNAUTHENTICATED_CALLS_MAX };
         self.backlog.load(Relaxed) > calls * RESPONSE_HEAD_BYTES
     }
 }
@@ -118,7 +118,7 @@ mod tests {
     fn reading_pauses_while_writes_are_blocked_and_many_calls_are_pending() {
         let traffic = Traffic::default();
         traffic.on_write(None);
-        traffic.on_read(1000, STRANGER_CALLS_MAX + 1);
+        traffic.on_read(1000, UNAUTHENTICATED_CALLS_MAX + 1);
         assert!(traffic.maybe_pause() && !traffic.maybe_resume());
         traffic.identify();
         assert!(traffic.maybe_resume());

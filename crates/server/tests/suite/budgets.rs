@@ -176,7 +176,7 @@ fn unread_responses_do_not_block_other_connections_without_auth() {
 /// A few kB of gzip were inflated to 2 MiB for anybody, and kept until the request ended.
 #[test]
 fn a_caller_without_a_user_is_refused_before_a_large_message_takes_memory() {
-    let world = World::new("stranger", 1);
+    let world = World::new("anonymous", 1);
     world.ready();
     let zeros = vec![0; MIB];
     let mut bomb = Vec::new();
@@ -192,8 +192,8 @@ fn a_caller_without_a_user_is_refused_before_a_large_message_takes_memory() {
             let (response, _open) = begin(&mut client, head(path, &[]), announced);
             assert_eq!(outcome(response).await.text, "etcdserver: user name is empty", "{path}");
         }
-        let mut stranger = connect(&world).await;
-        let calls = (0..1000).map(|_| begin(&mut stranger, head(LOGIN, &[]), Bytes::new()));
+        let mut anonymous = connect(&world).await;
+        let calls = (0..1000).map(|_| begin(&mut anonymous, head(LOGIN, &[]), Bytes::new()));
         let (responses, _open): (Vec<_>, Vec<_>) = calls.unzip();
         let refused = select_all(responses.into_iter().map(|it| Box::pin(outcome(it)))).await;
         assert_eq!(refused.0.text, "etcdserver: too many requests");

@@ -137,11 +137,11 @@ async fn mutual_tls_exposes_each_peers_common_name() {
 #[tokio::test]
 async fn bad_certificate_is_explained_on_both_sides() {
     let home = Home::new("bad");
-    let stranger = Home::new("stranger");
+    let untrusted = Home::new("untrusted");
     let good = home.node("good", LOCAL, YEAR);
     let expired = home.node("expired", LOCAL, Days { from: -9, until: -2 });
     let early = home.node("early", LOCAL, Days { from: 2, until: 9 });
-    let foreign = stranger.node("foreign", LOCAL, YEAR);
+    let foreign = untrusted.node("foreign", LOCAL, YEAR);
     let foreign = Options {
         files: Files { authorities: good.files.authorities.clone(), ..foreign.files },
         ..foreign

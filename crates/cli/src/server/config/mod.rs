@@ -683,8 +683,8 @@ mod tests {
         assert_eq!(config.map(|config| config.initial_cluster.len()), Ok(3));
         let other = resolved(&flags, &[]).err().unwrap_or_default();
         assert!(other.contains("they must be the same"), "{other}");
-        let stranger = resolved(&["--initial-cluster", cluster], &[]).err().unwrap_or_default();
-        assert!(stranger.contains("no member \"default\""), "{stranger}");
+        let unlisted = resolved(&["--initial-cluster", cluster], &[]).err().unwrap_or_default();
+        assert!(unlisted.contains("no member \"default\""), "{unlisted}");
     }
 
     #[test]

@@ -154,7 +154,7 @@ fn a_write_is_sent_again_only_if_it_cannot_take_effect_twice() {
 }
 
 #[test]
-fn a_refusal_says_nothing_about_other_attempts_of_a_write() {
+fn a_refusal_does_not_decide_the_outcome_of_other_attempts_of_a_write() {
     check(&[
         (Numbered, CLIENT, "leaderless denied", "a b refused: denied"),
         (Numbered, CLIENT, "lost leaderless denied", "a b c unknown at a: denied"),
@@ -167,7 +167,7 @@ fn a_refusal_says_nothing_about_other_attempts_of_a_write() {
 }
 
 #[test]
-fn only_a_call_with_a_deadline_goes_on_after_a_round_of_refusals() {
+fn only_a_call_with_a_deadline_is_retried_after_a_round_of_refusals() {
     let election = "leaderless leaderless leaderless ok";
     let short = Some(Duration::from_millis(10));
     check(&[

@@ -1,7 +1,7 @@
 //! Limits the bytes that callers without permission can add to the audit log.
 //!
 //! A few bytes of HTTP/2 can repeat a request whose line has kilobytes. Each source therefore has a rate, and all
-//! sources of a kind have one together. Users and addresses are separate kinds, so that strangers cannot hide what a
+//! sources of a kind have one together. Users and addresses are separate kinds, so that unauthenticated callers cannot hide what a
 //! user tries.
 
 use base::Time;

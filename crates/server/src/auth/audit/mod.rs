@@ -116,7 +116,7 @@ struct AuditRecord {
     /// Whether it is logged even if it succeeds.
     wanted: bool,
     /// Whether the caller has not proved who it is. `user` is then only what it claims.
-    is_stranger: bool,
+    is_unauthenticated: bool,
 }
 
 impl Audit {
@@ -165,14 +165,16 @@ impl Audit {
         )
     }
 
-    /// The lease that a request revokes, if its line needs the lease's keys. A stranger must not be able to make the
+    /// The lease that a request revokes, if its line needs the lease's keys. An unauthenticated caller must not be able to make the
     /// node read them.
     pub(crate) fn revoked_lease(&self, request: &Request) -> Option<i64> {
         let Body::Write(command) = &request.body else { return None };
-        command.ended_session().filter(|_| self.policy.writes && !self.is_stranger(&request.caller))
+        command
+            .ended_session()
+            .filter(|_| self.policy.writes && !self.is_unauthenticated(&request.caller))
     }
 
-    fn is_stranger(&self, caller: &Caller) -> bool {
+    fn is_unauthenticated(&self, caller: &Caller) -> bool {
         matches!(caller, Caller::Anonymous) && self.authenticator.is_enabled()
     }
 
@@ -237,7 +239,7 @@ impl Audit {
             keys: written.into_iter().chain(read).map(|(range, _)| range).collect(),
             leases: Vec::from_iter(leases),
             wanted: is_for_root,
-            is_stranger: self.is_stranger(caller),
+            is_unauthenticated: self.is_unauthenticated(caller),
         });
         record.wanted |= self.selects(&kind, &record);
         Some(PendingAudit { audit: Arc::clone(self), record: Some(record) })
@@ -267,7 +269,7 @@ impl Audit {
             from: Some(from),
             operation,
             wanted: true,
-            is_stranger: result.is_err(),
+            is_unauthenticated: result.is_err(),
             ..AuditRecord::default()
         };
         self.end(record, result);
@@ -285,7 +287,7 @@ impl Audit {
             from: Some(from),
             operation,
             wanted: true,
-            is_stranger: true,
+            is_unauthenticated: true,
             ..AuditRecord::default()
         };
         self.end(record, Err(why));
@@ -299,10 +301,12 @@ impl Audit {
         }
         let result = shorten(result.err().unwrap_or("ok"));
         let source = match &record.user {
-            Some(user) if !record.is_stranger => is_refused.then(|| Source::User(user.clone())),
-            _ => (is_refused || record.is_stranger).then(|| Source::address(record.from)),
+            Some(user) if !record.is_unauthenticated => {
+                is_refused.then(|| Source::User(user.clone()))
+            }
+            _ => (is_refused || record.is_unauthenticated).then(|| Source::address(record.from)),
         };
-        // A stranger may use none of its keys, so one line is enough. Otherwise padding must hide no key.
+        // An unauthenticated caller may use none of its keys, so one line is enough. Otherwise padding must hide no key.
         let listed = match source {
             Some(Source::Address(_)) => 1,
             _ => record.keys.len().max(record.leases.len()).max(1),

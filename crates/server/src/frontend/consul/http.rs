@@ -76,7 +76,7 @@ impl ConsulService {
             Ok(caller) => caller,
             Err(why) => {
                 let from = origin.caller_address(&parts.headers);
-                self.dispatcher().gate.audit_stranger(consul_api::PREFIX, from, &why);
+                self.dispatcher().gate.audit_unauthenticated(consul_api::PREFIX, from, &why);
                 let is_token = why == api::etcd::error::Status::INVALID_TOKEN;
                 let reply = if is_token {
                     Refusal::UnknownToken.into()
@@ -116,7 +116,7 @@ impl ConsulService {
 
     fn share_of(&self, caller: &ConsulCaller, origin: &Origin, shares: &mut Shares) -> Arc<Share> {
         match caller.has_no_rights() {
-            true => shares.of_stranger(caller.call().address().unwrap_or(origin.from)),
+            true => shares.of_unauthenticated(caller.call().address().unwrap_or(origin.from)),
             false => self.dispatcher().gate.share_of(caller.call(), origin, shares),
         }
     }

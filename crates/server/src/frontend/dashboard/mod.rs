@@ -53,7 +53,7 @@ impl Dashboard {
         Some(Self { site, name: config.name.clone(), endpoints, surveyor })
     }
 
-    /// Says who calls at the listener of this keyspace. `call` is `None` for a stranger.
+    /// Says who calls at the listener of this keyspace. `call` is `None` for an unauthenticated caller.
     pub(super) async fn session(
         &self,
         dispatcher: &Dispatcher,

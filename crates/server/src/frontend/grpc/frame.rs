@@ -1,7 +1,7 @@
 //! Reads and writes the frames of `ingress::frame` for a call, and words their errors.
 
 use super::content::ENCODING;
-use crate::config::bounds::STRANGER_MESSAGE_BYTES_MAX;
+use crate::config::bounds::UNAUTHENTICATED_MESSAGE_BYTES_MAX;
 use api::etcd::error::{Code, Status};
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, HeaderValue};
@@ -41,7 +41,7 @@ impl MessageRules {
     fn status(self, why: FrameError) -> Status {
         match why {
             // An unauthenticated caller gets the error that a smaller request would get, at which clients log in.
-            FrameError::TooLarge(_) if self.0.bytes_max == STRANGER_MESSAGE_BYTES_MAX => {
+            FrameError::TooLarge(_) if self.0.bytes_max == UNAUTHENTICATED_MESSAGE_BYTES_MAX => {
                 Status::USER_EMPTY
             }
             FrameError::TooLarge(why) => Status { code: Code::ResourceExhausted, text: why.into() },
@@ -170,7 +170,7 @@ mod tests {
         };
         assert_eq!(read(9000, 9000), Ok(vec![7; 9000].into()));
         assert_eq!(read(9001, 9000).unwrap_err().code, Code::ResourceExhausted);
-        assert_eq!(read(9000, STRANGER_MESSAGE_BYTES_MAX), Err(Status::USER_EMPTY));
+        assert_eq!(read(9000, UNAUTHENTICATED_MESSAGE_BYTES_MAX), Err(Status::USER_EMPTY));
     }
 
     #[test]

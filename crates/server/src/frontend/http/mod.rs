@@ -95,7 +95,7 @@ impl HttpRoutes {
         }
     }
 
-    /// Routes a request of a client. Returns its caller's share, unless it is a probe or comes from a stranger, and its
+    /// Routes a request of a client. Returns its caller's share, unless it is a probe or comes from an unauthenticated caller, and its
     /// response. The route runs only when that is awaited.
     pub(super) fn route(
         &self,
@@ -167,7 +167,7 @@ impl HttpRoutes {
         if let Some(why) =
             call.as_ref().err().filter(|why| !is_session || **why != Status::USER_EMPTY)
         {
-            dispatcher.gate.audit_stranger(
+            dispatcher.gate.audit_unauthenticated(
                 parts.uri.path(),
                 origin.caller_address(&parts.headers),
                 why,
@@ -201,11 +201,11 @@ impl HttpRoutes {
             );
         };
         gateway::strip_metadata_prefix(&mut parts.headers);
-        // The gRPC call is refused and audited like any other. Until then a stranger gets little memory.
+        // The gRPC call is refused and audited like any other. Until then an unauthenticated caller gets little memory.
         let share = self
             .identify(origin, &parts)
             .map(|call| self.dispatcher.gate.share_of(&call, origin, shares));
-        let charged = share.clone().unwrap_or_else(|_| shares.of_stranger(origin.from));
+        let charged = share.clone().unwrap_or_else(|_| shares.of_unauthenticated(origin.from));
         let pool = Arc::clone(&charged.gateway);
         let allowance = Allowance {
             reserve: Arc::new(
@@ -217,7 +217,7 @@ impl HttpRoutes {
                 let uri = parts.uri.clone();
                 let from = origin.caller_address(&parts.headers);
                 Arc::new(move || {
-                    dispatcher.gate.audit_stranger(uri.path(), from, &why);
+                    dispatcher.gate.audit_unauthenticated(uri.path(), from, &why);
                     refusal(why.clone())
                 }) as _
             }),
@@ -226,10 +226,14 @@ impl HttpRoutes {
         (share.ok(), response.map(|response| response.map(Body::new)).boxed())
     }
 
-    /// The call of a request, unless it comes from a stranger.
+    /// The call of a request, unless it comes from an unauthenticated caller.
     fn identify(&self, origin: &Origin, parts: &Parts) -> Result<Call, Status> {
         let call = self.dispatcher.gate.authenticate(origin, &parts.headers)?;
-        if self.dispatcher.gate.is_stranger(&call) { Err(Status::USER_EMPTY) } else { Ok(call) }
+        if self.dispatcher.gate.is_unauthenticated(&call) {
+            Err(Status::USER_EMPTY)
+        } else {
+            Ok(call)
+        }
     }
 
     fn route_page(
@@ -242,7 +246,7 @@ impl HttpRoutes {
                 let call = self.identify(origin, &parts);
                 if call == Err(Status::INVALID_TOKEN) {
                     let from = origin.caller_address(&parts.headers);
-                    self.dispatcher.gate.audit_stranger(
+                    self.dispatcher.gate.audit_unauthenticated(
                         parts.uri.path(),
                         from,
                         &Status::INVALID_TOKEN,

@@ -60,7 +60,7 @@ const BUFFER_BYTES: usize = 16 << 10;
 const SMALL_BYTES: usize = CALL_BYTES;
 
 /// How long a connection stays open without a known caller, and how long its calls may take after that.
-const STRANGER_TIMEOUT: Duration = Duration::from_secs(30);
+const UNAUTHENTICATED_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Calls that need no authentication.
 const UNAUTHENTICATED_PATHS: [&str; 2] =
@@ -183,7 +183,7 @@ impl Connection {
         let revoked = self.client.origin.revoked();
         let traffic = Arc::clone(&self.traffic);
         let unidentified = async {
-            sleep(STRANGER_TIMEOUT).await;
+            sleep(UNAUTHENTICATED_TIMEOUT).await;
             !traffic.is_identified()
         };
         let ending = tokio::select! {
@@ -196,7 +196,7 @@ impl Connection {
             }
             true = unidentified => {
                 self.http2.graceful_shutdown();
-                let drained = timeout(STRANGER_TIMEOUT, poll_fn(|context| self.poll(context)));
+                let drained = timeout(UNAUTHENTICATED_TIMEOUT, poll_fn(|context| self.poll(context)));
                 drained.await.unwrap_or(ServeOutcome::Over)
             }
         };
@@ -301,7 +301,7 @@ impl Connection {
             Ok(call) => call,
             Err(why) => {
                 let from = self.client.origin.caller_address(headers);
-                self.shared.dispatcher.gate.audit_stranger(path, from, &why);
+                self.shared.dispatcher.gate.audit_unauthenticated(path, from, &why);
                 return refuse_unread(counted, respond, &why);
             }
         };
@@ -338,7 +338,7 @@ impl Connection {
         self.read(unary, MessageReader::new(body, rules, overhead), context);
     }
 
-    /// Serves a request that is not gRPC. Probes use the budgets of strangers, so no long poll can crowd them out.
+    /// Serves a request that is not gRPC. Probes use the budgets of unauthenticated callers, so no long poll can crowd them out.
     fn route_http(&mut self, parts: Parts, body: RecvStream, respond: SendResponse<Bytes>) {
         let request = HttpRequest::of(&parts);
         let (share, response) = self.shared.http.route(
@@ -351,7 +351,8 @@ impl Connection {
         if is_known && self.probes_only {
             return self.http2.abrupt_shutdown(Reason::REFUSED_STREAM);
         }
-        let share = share.unwrap_or_else(|| self.shares.of_stranger(self.client.origin.from));
+        let share =
+            share.unwrap_or_else(|| self.shares.of_unauthenticated(self.client.origin.from));
         let served = self.relay_for(share, respond).http(request, is_known, response);
         self.slow.push(Box::pin(served.map(|()| Slow::Ended)));
     }
@@ -414,7 +415,7 @@ impl Connection {
             Err(why) => {
                 let path = unary.method.path();
                 let from = unary.call.address().unwrap_or(self.client.origin.from);
-                self.shared.dispatcher.gate.audit_stranger(&path, from, &why);
+                self.shared.dispatcher.gate.audit_unauthenticated(&path, from, &why);
                 unary.refuse(&why);
             }
             Ok((request, bytes)) => self.admit(unary, request, bytes),

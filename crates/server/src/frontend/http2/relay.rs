@@ -170,7 +170,7 @@ impl Relay {
             return Ok(Code::Canceled as i32);
         };
         if let (Err(why), Some(from)) = (&message, call.address()) {
-            self.dispatcher.gate.audit_stranger(parts.uri.path(), from, why);
+            self.dispatcher.gate.audit_unauthenticated(parts.uri.path(), from, why);
         }
         let message = message?;
         lists::check(parts.uri.path(), &message)?;

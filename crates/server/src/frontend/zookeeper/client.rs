@@ -266,7 +266,7 @@ impl<'a> Client<'a> {
         reader: &mut (impl AsyncRead + Unpin),
     ) -> Result<(), Disconnect> {
         let dispatcher = &self.service.dispatcher;
-        if !dispatcher.gate.is_stranger(&self.call) {
+        if !dispatcher.gate.is_unauthenticated(&self.call) {
             return Ok(());
         }
         // A client logs in once on each connection, so only a new one lets it try again.

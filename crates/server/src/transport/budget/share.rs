@@ -1,14 +1,14 @@
 //! Lists the budgets of a node, and gives each caller of a connection its share of them.
 //!
-//! A *stranger* is a caller without a user while authentication is enabled. Strangers have small budgets of their own,
+//! An *unauthenticated caller* has no user although authentication is enabled. Such callers have small budgets of their own,
 //! so nothing that they do takes anything from a user.
 
 use super::pool::Pool;
 use super::{Account, Budget, Limit};
 use crate::config::bounds::{
     CALL_BYTES, CONNECTION_RESPONSE_BYTES_MAX, GATEWAY_BYTES_MAX, LARGE_RESPONSES_MAX,
-    RESPONSE_BYTES_MAX, STRANGER_BYTES_MAX, STRANGER_CONNECTION_BYTES_MAX,
-    STRANGER_MESSAGE_BYTES_MAX, STREAM_BYTES, STREAM_BYTES_MAX,
+    RESPONSE_BYTES_MAX, STREAM_BYTES, STREAM_BYTES_MAX, UNAUTHENTICATED_BYTES_MAX,
+    UNAUTHENTICATED_CONNECTION_BYTES_MAX, UNAUTHENTICATED_MESSAGE_BYTES_MAX,
 };
 use crate::metrics::LiveMetrics;
 use crate::transport::traffic::Traffic;
@@ -29,7 +29,7 @@ pub(crate) const THROUGHPUT_BYTES_MIN: usize = 256 << 10;
 #[derive(Debug)]
 pub(crate) struct Budgets {
     users: BudgetSet,
-    strangers: BudgetSet,
+    unauthenticated: BudgetSet,
 }
 
 /// The fields are described in [`Share`].
@@ -72,7 +72,7 @@ pub(crate) struct Share {
 pub(crate) struct Shares {
     budgets: Arc<Budgets>,
     traffic: Arc<Traffic>,
-    strangers: BTreeMap<IpAddr, Arc<Share>>,
+    unauthenticated: BTreeMap<IpAddr, Arc<Share>>,
     /// `None` is the caller while authentication is disabled.
     users: BTreeMap<(Option<Bytes>, IpAddr), Arc<Share>>,
 }
@@ -98,10 +98,13 @@ impl Budgets {
             }
         };
         let unlimited = Limit { total: usize::MAX, connection: usize::MAX };
-        let small = Limit { total: STRANGER_BYTES_MAX, connection: STRANGER_CONNECTION_BYTES_MAX };
+        let small = Limit {
+            total: UNAUTHENTICATED_BYTES_MAX,
+            connection: UNAUTHENTICATED_CONNECTION_BYTES_MAX,
+        };
         Self {
             users: set("users", request_bytes + REQUEST_OVERHEAD_BYTES_MAX, unlimited),
-            strangers: set("strangers", STRANGER_MESSAGE_BYTES_MAX, small),
+            unauthenticated: set("unauthenticated", UNAUTHENTICATED_MESSAGE_BYTES_MAX, small),
         }
     }
 }
@@ -127,13 +130,13 @@ impl BudgetSet {
 
 impl Shares {
     pub(crate) const fn new(budgets: Arc<Budgets>, traffic: Arc<Traffic>) -> Self {
-        Self { budgets, traffic, strangers: BTreeMap::new(), users: BTreeMap::new() }
+        Self { budgets, traffic, unauthenticated: BTreeMap::new(), users: BTreeMap::new() }
     }
 
     /// The share of the callers at an address that are not known.
-    pub(crate) fn of_stranger(&mut self, from: IpAddr) -> Arc<Share> {
-        share_in(&mut self.strangers, from, |_| {
-            self.budgets.strangers.share(None, from, &self.traffic)
+    pub(crate) fn of_unauthenticated(&mut self, from: IpAddr) -> Arc<Share> {
+        share_in(&mut self.unauthenticated, from, |_| {
+            self.budgets.unauthenticated.share(None, from, &self.traffic)
         })
     }
 
@@ -147,7 +150,7 @@ impl Shares {
 
     /// Whether the connection holds memory for responses that others may be waiting for.
     pub(crate) fn hold_scarce_memory(&self) -> bool {
-        let mut all = self.strangers.values().chain(self.users.values());
+        let mut all = self.unauthenticated.values().chain(self.users.values());
         all.any(|share| share.calls.account.is_scarce() || share.holds_scarce_output())
     }
 }

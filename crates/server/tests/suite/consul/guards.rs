@@ -60,5 +60,5 @@ fn a_caller_without_rights_is_refused_before_its_body_and_has_small_budgets() {
         };
         page.lines().find(is_wanted).unwrap().rsplit(' ').next().unwrap() != "0"
     };
-    assert_eq!((used("strangers"), used("users")), (true, false));
+    assert_eq!((used("unauthenticated"), used("users")), (true, false));
 }

@@ -116,15 +116,15 @@ fn with_auth_only_root_enables_the_consul_api_and_acl_tokens_work_only_there() {
         (config.root_password, config.audit) = (Some(home.join("password")), Some(audit.clone()));
         config.dashboard = Some(Default::default());
     });
-    let stranger = world.consul(0);
+    let anonymous = world.consul(0);
     let login =
-        stranger.ok("POST", "/v3/auth/authenticate", r#"{"name":"root","password":"secret"}"#);
-    let root = stranger.with("x-consul-token", login["token"].as_str().unwrap());
+        anonymous.ok("POST", "/v3/auth/authenticate", r#"{"name":"root","password":"secret"}"#);
+    let root = anonymous.with("x-consul-token", login["token"].as_str().unwrap());
     let is_closed = || {
         for caller in [
-            stranger.clone(),
-            stranger.with("x-consul-token", "guess"),
-            stranger.with("authorization", "a.b.c"),
+            anonymous.clone(),
+            anonymous.with("x-consul-token", "guess"),
+            anonymous.with("authorization", "a.b.c"),
         ] {
             for (method, path) in [
                 ("PUT", "acl/bootstrap"),
@@ -143,25 +143,25 @@ fn with_auth_only_root_enables_the_consul_api_and_acl_tokens_work_only_there() {
     is_closed();
 
     let view = |token: &str| {
-        let page = stranger.with("trimaran-dashboard", "1").with("authorization", token);
+        let page = anonymous.with("trimaran-dashboard", "1").with("authorization", token);
         page.call("GET", "/ui/api/view/consul/services", "")
     };
     assert_eq!(view("").status, 401);
     assert_eq!(view(login["token"].as_str().unwrap()).json()["is_filtered"], false);
 
     let secret = token["SecretID"].as_str().unwrap();
-    assert_eq!(stranger.ok("PUT", &format!("kv/by-token?token={secret}"), ""), true);
-    let held = stranger.with("x-consul-token", secret).send("GET", "kv/later?index=1", "");
+    assert_eq!(anonymous.ok("PUT", &format!("kv/by-token?token={secret}"), ""), true);
+    let held = anonymous.with("x-consul-token", secret).send("GET", "kv/later?index=1", "");
     root.ok("PUT", "kv/later", "");
     assert_eq!(held.answer().status, 200);
     assert_ne!(
-        stranger
+        anonymous
             .with("authorization", secret)
             .call("POST", "/v3/kv/range", r#"{"key":"aw=="}"#)
             .status,
         200
     );
-    stranger.with("authorization", &format!("bearer {secret}")).ok("GET", "kv/later", "");
+    anonymous.with("authorization", &format!("bearer {secret}")).ok("GET", "kv/later", "");
     root.with("authorization", "Basic eDp5").ok("GET", "kv/later", "");
     let number = |caller: &Consul| {
         caller
@@ -170,7 +170,7 @@ fn with_auth_only_root_enables_the_consul_api_and_acl_tokens_work_only_there() {
             .header("trimaran-number")
             .is_some()
     };
-    assert!(number(&root) && !number(&stranger), "only a caller who may write reaches the log");
+    assert!(number(&root) && !number(&anonymous), "only a caller who may write reaches the log");
     let lines = || fs::read_to_string(home.join("audit")).unwrap();
     let is_its_write = |line: &str| {
         line.contains("key/by-token") && line.contains(token["AccessorID"].as_str().unwrap())

@@ -48,7 +48,7 @@ fn start(name: &str) -> (Server, SocketAddr) {
 }
 
 #[test]
-fn a_long_pipeline_is_answered_in_order_beside_clients_that_misbehave() {
+fn a_long_pipeline_is_answered_in_order_while_other_clients_misbehave() {
     let (_server, address) = start("pipeline");
     let mut client = Client::connect(address);
     let mut deaf = Client::connect(address);

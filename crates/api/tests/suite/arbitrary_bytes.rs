@@ -1,4 +1,4 @@
-//! Whatever bytes a stranger sends: decoded or refused, translated or refused, never a panic.
+//! Whatever bytes an unauthenticated caller sends: decoded or refused, translated or refused, never a panic.
 
 use api::etcd::error::Status;
 use api::etcd::header::Header;

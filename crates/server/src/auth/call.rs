@@ -51,22 +51,13 @@ impl Call {
             return Err(Status::OTHER_KEYSPACE);
         }
         let origin = Some((origin.caller_address(headers), origin.keyspace));
-        Ok(Self {
-            caller,
-            keyspace,
-            shard: None,
-            deadline: None,
-            origin,
-            number: None,
-            is_owner: false,
-        })
+        Ok(Self { caller, origin, ..Self::of_node(keyspace) })
     }
 
     /// A call of the node itself, which has every right.
     pub(super) const fn of_node(keyspace: KeyspaceId) -> Self {
-        let caller = Caller::Node;
         Self {
-            caller,
+            caller: Caller::Node,
             keyspace,
             shard: None,
             deadline: None,

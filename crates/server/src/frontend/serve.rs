@@ -6,7 +6,6 @@ use super::endpoint::Endpoint;
 
 use super::http::{HttpClient, HttpRoutes, http1};
 use super::http2::connection::{Connection, ServiceContext};
-use super::http2::routes::Routes;
 use super::http2::unary::Method;
 use super::zookeeper;
 use crate::auth::dispatcher::Dispatcher;
@@ -111,7 +110,6 @@ pub(crate) async fn serve(
         &dispatcher.metrics().counted,
         dispatcher.settings.request_limits.bytes,
     ));
-    let routes = Arc::new(Routes::new(&dispatcher));
     let mut tasks = JoinSet::new();
     let consul =
         consul::start(&mut tasks, listeners.dns, options.consul, &dispatcher, &slots, &budgets);
@@ -122,7 +120,6 @@ pub(crate) async fn serve(
         http.consul = consul.clone().filter(|_| endpoint.serves_consul);
         let shared = ServiceContext {
             dispatcher: Arc::new(dispatcher.clone()),
-            routes: routes.clone(),
             http,
             hot_meters: hot_meters.clone(),
             serves_grpc: endpoint.serves_grpc || endpoint.is_for_probes(),

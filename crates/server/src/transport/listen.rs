@@ -110,12 +110,6 @@ impl Listeners {
         addresses(&self.zookeeper)
     }
 
-    /// The bound addresses for Consul's clients.
-    #[must_use]
-    pub fn consul_addresses(&self) -> Vec<Listen> {
-        addresses(&self.consul)
-    }
-
     /// The bound addresses for DNS.
     #[must_use]
     pub fn dns_addresses(&self) -> Vec<SocketAddr> {

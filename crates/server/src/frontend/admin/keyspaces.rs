@@ -5,145 +5,134 @@ use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::service_named;
 use crate::auth::status::keyspace_status;
 use crate::auth::status::{mismatch, refusal};
-use crate::frontend::grpc::call_of;
 use base::{GroupId, KeyspaceId, NodeId};
 use metadata::keyspace::{Keyspace, KeyspaceChange, NewKeyspace, Partition};
 use node::event::{self, Body, Consistency, ShardStatus, StateQuery};
 use node::lane::boot::ProtocolKind;
 use proto::trimaranpb as wire;
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
-pub(crate) struct KeyspacesService {
-    pub(crate) dispatcher: Dispatcher,
+type KeyspacesResult = Result<wire::KeyspacesResponse, Status>;
+
+pub(crate) async fn create(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::CreateKeyspaceRequest,
+) -> KeyspacesResult {
+    let wire::CreateKeyspaceRequest { name, shards, replicas, partition, protocol } = request;
+    let protocol = parse_protocol(&protocol)?;
+    let replicas = Some(replicas as usize).filter(|replicas| *replicas > 0);
+    let partition = from_wire(partition.unwrap_or_default())?;
+    let service = service_named(&name);
+    let shards = shards as usize;
+    let new = NewKeyspace { name, service, shards, replicas, partition, protocol };
+    apply(dispatcher, call, KeyspaceChange::Create(new)).await
 }
 
-type KeyspacesResult = Result<Response<wire::KeyspacesResponse>, Status>;
+pub(crate) async fn remove(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::RemoveKeyspaceRequest,
+) -> KeyspacesResult {
+    let id = KeyspaceId::named(&request.name);
+    apply(dispatcher, call, KeyspaceChange::Remove(id)).await
+}
 
-impl KeyspacesService {
-    pub(crate) async fn create(
-        &self,
-        request: Request<wire::CreateKeyspaceRequest>,
-    ) -> KeyspacesResult {
-        let call = call_of(&request)?;
-        let wire::CreateKeyspaceRequest { name, shards, replicas, partition, protocol } =
-            request.into_inner();
-        let protocol = parse_protocol(&protocol)?;
-        let replicas = Some(replicas as usize).filter(|replicas| *replicas > 0);
-        let partition = from_wire(partition.unwrap_or_default())?;
-        let service = service_named(&name);
-        let shards = shards as usize;
-        let new = NewKeyspace { name, service, shards, replicas, partition, protocol };
-        self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::Create(new))).await
-    }
+pub(crate) async fn drain(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::DrainRequest,
+) -> KeyspacesResult {
+    let wire::DrainRequest { member, on } = request;
+    let node = NodeId(member);
+    apply(dispatcher, call, KeyspaceChange::Drain { node, on }).await
+}
 
-    pub(crate) async fn remove(
-        &self,
-        request: Request<wire::RemoveKeyspaceRequest>,
-    ) -> KeyspacesResult {
-        let call = call_of(&request)?;
-        let id = KeyspaceId::named(&request.get_ref().name);
-        self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::Remove(id))).await
-    }
+pub(crate) async fn offline(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::OfflineRequest,
+) -> KeyspacesResult {
+    let wire::OfflineRequest { member, on } = request;
+    let node = NodeId(member);
+    apply(dispatcher, call, KeyspaceChange::Offline { node, on }).await
+}
 
-    pub(crate) async fn drain(&self, request: Request<wire::DrainRequest>) -> KeyspacesResult {
-        let call = call_of(&request)?;
-        let wire::DrainRequest { member, on } = request.into_inner();
-        let node = NodeId(member);
-        self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on })).await
-    }
+pub(crate) async fn replicate(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::ReplicateRequest,
+) -> KeyspacesResult {
+    let wire::ReplicateRequest { name, replicas } = request;
+    let keyspace = KeyspaceId::named(&name);
+    let replicas = replicas as usize;
+    apply(dispatcher, call, KeyspaceChange::Replicate { keyspace, replicas }).await
+}
 
-    pub(crate) async fn offline(&self, request: Request<wire::OfflineRequest>) -> KeyspacesResult {
-        let call = call_of(&request)?;
-        let wire::OfflineRequest { member, on } = request.into_inner();
-        let node = NodeId(member);
-        self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::Offline { node, on })).await
-    }
+pub(crate) async fn set_quota(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::SetQuotaRequest,
+) -> KeyspacesResult {
+    let wire::SetQuotaRequest { name, bytes } = request;
+    let keyspace = KeyspaceId::named(&name);
+    let quota = Some(bytes).filter(|bytes| *bytes > 0);
+    apply(dispatcher, call, KeyspaceChange::SetQuota { keyspace, quota }).await
+}
 
-    pub(crate) async fn replicate(
-        &self,
-        request: Request<wire::ReplicateRequest>,
-    ) -> KeyspacesResult {
-        let call = call_of(&request)?;
-        let wire::ReplicateRequest { name, replicas } = request.into_inner();
-        let keyspace = KeyspaceId::named(&name);
-        let replicas = replicas as usize;
-        self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::Replicate { keyspace, replicas }))
-            .await
-    }
+pub(crate) async fn place(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::PlaceRequest,
+) -> KeyspacesResult {
+    let wire::PlaceRequest { group, members } = request;
+    let group = GroupId(group);
+    let nodes = members.into_iter().map(NodeId).collect();
+    apply(dispatcher, call, KeyspaceChange::Place { group, nodes }).await
+}
 
-    pub(crate) async fn set_quota(
-        &self,
-        request: Request<wire::SetQuotaRequest>,
-    ) -> KeyspacesResult {
-        let call = call_of(&request)?;
-        let wire::SetQuotaRequest { name, bytes } = request.into_inner();
-        let keyspace = KeyspaceId::named(&name);
-        let quota = Some(bytes).filter(|bytes| *bytes > 0);
-        self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::SetQuota { keyspace, quota }))
-            .await
-    }
+pub(crate) async fn list(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::ListKeyspacesRequest,
+) -> KeyspacesResult {
+    let level =
+        if request.serializable { Consistency::EVENTUAL } else { Consistency::LINEARIZABLE };
+    respond(dispatcher, call, call.read(StateQuery::Keyspaces).with(level)).await
+}
 
-    pub(crate) async fn place(&self, request: Request<wire::PlaceRequest>) -> KeyspacesResult {
-        let call = call_of(&request)?;
-        let wire::PlaceRequest { group, members } = request.into_inner();
-        let group = GroupId(group);
-        let nodes = members.into_iter().map(NodeId).collect();
-        self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::Place { group, nodes })).await
-    }
+async fn apply(dispatcher: &Dispatcher, call: &Call, change: KeyspaceChange) -> KeyspacesResult {
+    respond(dispatcher, call, call.request(Body::ChangeKeyspaces(change))).await
+}
 
-    pub(crate) async fn list(
-        &self,
-        request: Request<wire::ListKeyspacesRequest>,
-    ) -> KeyspacesResult {
-        let call = call_of(&request)?;
-        let level = if request.get_ref().serializable {
-            Consistency::EVENTUAL
-        } else {
-            Consistency::LINEARIZABLE
-        };
-        self.respond(&call, call.read(StateQuery::Keyspaces).with(level)).await
-    }
-
-    async fn execute(&self, call: &Call, body: Body) -> KeyspacesResult {
-        self.respond(call, call.request(body)).await
-    }
-
-    /// Runs a request whose response lists the keyspaces, and adds the state of this node.
-    async fn respond(
-        &self,
-        call: &Call,
-        request: Authenticated<event::Request>,
-    ) -> KeyspacesResult {
-        let keyspaces: Vec<_> = match self.dispatcher.request(request).await?.0 {
-            event::Response::Keyspaces(all) => all.into_iter().map(to_wire).collect(),
-            event::Response::KeyspaceUnchanged(why) => return Err(refusal(keyspace_status(why))),
-            _ => return Err(mismatch()),
-        };
-        let shards = call.request(Body::Shards);
-        let event::Response::Shards(held) = self.dispatcher.request(shards).await?.0 else {
-            return Err(mismatch());
-        };
-        // This node has applied the change. If it needed a leader now, a change that is done could look failed.
-        let drained = call.read(StateQuery::Drained).with(Consistency::EVENTUAL);
-        let event::Response::Drained(drained) = self.dispatcher.request(drained).await?.0 else {
-            return Err(mismatch());
-        };
-        let held = held.into_iter().map(held_to_wire).collect();
-        let drained = drained.into_iter().map(|node| node.0).collect();
-        let open_ports = Some(self.dispatcher.settings.open_ports);
-        let names = || keyspaces.iter().map(|it| it.name.as_str()).chain(["default"]);
-        let current = names().find(|it| KeyspaceId::named(it) == call.keyspace);
-        let current = current.unwrap_or_default().to_owned();
-        let joining = self.dispatcher.is_joining();
-        Ok(Response::new(wire::KeyspacesResponse {
-            keyspaces,
-            held,
-            drained,
-            open_ports,
-            current,
-            joining,
-        }))
-    }
+/// Runs a request whose response lists the keyspaces, and adds the state of this node.
+async fn respond(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: Authenticated<event::Request>,
+) -> KeyspacesResult {
+    let keyspaces: Vec<_> = match dispatcher.request(request).await?.0 {
+        event::Response::Keyspaces(all) => all.into_iter().map(to_wire).collect(),
+        event::Response::KeyspaceUnchanged(why) => return Err(refusal(keyspace_status(why))),
+        _ => return Err(mismatch()),
+    };
+    let shards = call.request(Body::Shards);
+    let event::Response::Shards(held) = dispatcher.request(shards).await?.0 else {
+        return Err(mismatch());
+    };
+    // This node has applied the change. If it needed a leader now, a change that is done could look failed.
+    let drained = call.read(StateQuery::Drained).with(Consistency::EVENTUAL);
+    let event::Response::Drained(drained) = dispatcher.request(drained).await?.0 else {
+        return Err(mismatch());
+    };
+    let held = held.into_iter().map(held_to_wire).collect();
+    let drained = drained.into_iter().map(|node| node.0).collect();
+    let open_ports = Some(dispatcher.settings.open_ports);
+    let names = || keyspaces.iter().map(|it| it.name.as_str()).chain(["default"]);
+    let current = names().find(|it| KeyspaceId::named(it) == call.keyspace);
+    let current = current.unwrap_or_default().to_owned();
+    let joining = dispatcher.is_joining();
+    Ok(wire::KeyspacesResponse { keyspaces, held, drained, open_ports, current, joining })
 }
 
 fn from_wire(partition: wire::Partition) -> Result<Partition, Status> {

@@ -1,45 +1,40 @@
 //! The Upgrades service: reports and raises the cluster version.
 
+use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::{member_status, mismatch, refusal};
-use crate::frontend::grpc::call_of;
 use metadata::version::{NodeVersions, Version};
 use node::event::{self, Body, MemberChange, MemberError, StateQuery};
 use proto::trimaranpb as wire;
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
-pub(crate) struct UpgradesService {
-    pub(crate) dispatcher: Dispatcher,
+pub(crate) async fn status(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    _: wire::UpgradeStatusRequest,
+) -> Result<wire::UpgradeStatusResponse, Status> {
+    let read = call.read(StateQuery::Versions);
+    let event::Response::Versions(report) = dispatcher.request(read).await?.0 else {
+        return Err(mismatch());
+    };
+    Ok(wire::UpgradeStatusResponse {
+        cluster_version: report.cluster.0.into(),
+        members: report.nodes.into_iter().map(to_wire).collect(),
+    })
 }
 
-impl UpgradesService {
-    pub(crate) async fn status(
-        &self,
-        request: Request<wire::UpgradeStatusRequest>,
-    ) -> Result<Response<wire::UpgradeStatusResponse>, Status> {
-        let read = call_of(&request)?.read(StateQuery::Versions);
-        let event::Response::Versions(report) = self.dispatcher.request(read).await?.0 else {
-            return Err(mismatch());
-        };
-        Ok(Response::new(wire::UpgradeStatusResponse {
-            cluster_version: report.cluster.0.into(),
-            members: report.nodes.into_iter().map(to_wire).collect(),
-        }))
-    }
-
-    pub(crate) async fn finish(
-        &self,
-        request: Request<wire::FinishUpgradeRequest>,
-    ) -> Result<Response<wire::FinishUpgradeResponse>, Status> {
-        let call = call_of(&request)?;
-        let version = u16::try_from(request.get_ref().cluster_version)
-            .map_err(|_| refusal(member_status(MemberError::NotUpgraded)))?;
-        let change = Body::ChangeMembers(MemberChange::RaiseVersion(Version(version)));
-        match self.dispatcher.request(call.request(change)).await?.0 {
-            event::Response::Members(_) => Ok(Response::new(wire::FinishUpgradeResponse {})),
-            event::Response::Unchanged(why) => Err(refusal(member_status(why))),
-            _ => Err(mismatch()),
-        }
+pub(crate) async fn finish(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::FinishUpgradeRequest,
+) -> Result<wire::FinishUpgradeResponse, Status> {
+    let version = u16::try_from(request.cluster_version)
+        .map_err(|_| refusal(member_status(MemberError::NotUpgraded)))?;
+    let change = Body::ChangeMembers(MemberChange::RaiseVersion(Version(version)));
+    match dispatcher.request(call.request(change)).await?.0 {
+        event::Response::Members(_) => Ok(wire::FinishUpgradeResponse {}),
+        event::Response::Unchanged(why) => Err(refusal(member_status(why))),
+        _ => Err(mismatch()),
     }
 }
 

@@ -7,6 +7,7 @@ use crate::auth::service::consul::ConsulCaller;
 use crate::os::clock;
 use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::{Share, Shares};
+use crate::transport::http2::send::guarded;
 use crate::transport::identity::Origin;
 use api::consul::{self as consul_api, Context, Exchange, Reply};
 use axum::body::Body;
@@ -36,15 +37,6 @@ const REFUSED_BYTES_MAX: usize = 1 << 20;
 
 /// The memory of a blocking query: its task and its watch.
 const BLOCKING_BYTES: usize = 16 << 10;
-
-/// The body of a response, which is charged until it is sent.
-struct ChargedBody(Vec<u8>, #[allow(dead_code, reason = "it is released on drop")] Charge);
-
-impl AsRef<[u8]> for ChargedBody {
-    fn as_ref(&self) -> &[u8] {
-        &self.0
-    }
-}
 
 /// A request whose body is unread.
 struct Incoming {
@@ -217,7 +209,7 @@ fn respond(
     let body = match share.map(|it| it.output.nothing()) {
         Some(mut charge) => {
             charge.resize(body.len());
-            Bytes::from_owner(ChargedBody(body, charge))
+            guarded(body.into(), charge)
         }
         None => body.into(),
     };

@@ -4,7 +4,6 @@ use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::{mismatch, refusal};
 use crate::auth::users::{login, secret};
-use crate::frontend::grpc::call_of;
 use api::etcd::error;
 use api::etcd::header::Header;
 use base::KeyspaceId;
@@ -16,236 +15,239 @@ use proto::authpb;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb as wire;
 use std::ops::RangeInclusive;
-use tonic::{Request, Response, Status};
-
-pub(crate) struct AuthService {
-    pub(crate) dispatcher: Dispatcher,
-}
+use tonic::Status;
 
 /// The bcrypt costs of a hash that a client supplies. All logins wait for one check, and cost 14 takes a second.
 const HASH_COSTS: RangeInclusive<u32> = 4..=14;
 
-type Done<T> = Result<Response<T>, Status>;
-
-/// Builds a response that has only a header.
-macro_rules! done {
-    ($name:ident, $header:expr) => {
-        Ok(Response::new(wire::$name { header: Some($header.wire()) }))
-    };
+pub(crate) async fn auth_enable(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    _: wire::AuthEnableRequest,
+) -> Result<wire::AuthEnableResponse, Status> {
+    let change = UsersChange::Enable { secret: secret().map_err(refusal)? };
+    Ok(wire::AuthEnableResponse { header: apply(dispatcher, call, change).await? })
 }
 
-impl AuthService {
-    pub(crate) async fn auth_enable(
-        &self,
-        request: Request<wire::AuthEnableRequest>,
-    ) -> Done<wire::AuthEnableResponse> {
-        let change = UsersChange::Enable { secret: secret().map_err(refusal)? };
-        done!(AuthEnableResponse, self.change(&request, change).await?)
-    }
+pub(crate) async fn auth_disable(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    _: wire::AuthDisableRequest,
+) -> Result<wire::AuthDisableResponse, Status> {
+    Ok(wire::AuthDisableResponse { header: apply(dispatcher, call, UsersChange::Disable).await? })
+}
 
-    pub(crate) async fn auth_disable(
-        &self,
-        request: Request<wire::AuthDisableRequest>,
-    ) -> Done<wire::AuthDisableResponse> {
-        done!(AuthDisableResponse, self.change(&request, UsersChange::Disable).await?)
-    }
+pub(crate) async fn auth_status(
+    dispatcher: &Dispatcher,
+    _: &Call,
+    _: wire::AuthStatusRequest,
+) -> Result<wire::AuthStatusResponse, Status> {
+    let (response, header) = crate::auth::users::status(dispatcher).await?;
+    let UsersResponse::Status { enabled, revision: auth_revision } = response else {
+        return Err(mismatch());
+    };
+    let header = Some(header.wire());
+    Ok(wire::AuthStatusResponse { header, enabled, auth_revision })
+}
 
-    pub(crate) async fn auth_status(
-        &self,
-        _: Request<wire::AuthStatusRequest>,
-    ) -> Done<wire::AuthStatusResponse> {
-        let (response, header) = crate::auth::users::status(&self.dispatcher).await?;
-        let UsersResponse::Status { enabled, revision: auth_revision } = response else {
-            return Err(mismatch());
-        };
-        let header = Some(header.wire());
-        Ok(Response::new(wire::AuthStatusResponse { header, enabled, auth_revision }))
-    }
+pub(crate) async fn authenticate(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::AuthenticateRequest,
+) -> Result<wire::AuthenticateResponse, Status> {
+    let wire::AuthenticateRequest { name, password } = request;
+    let token = login(dispatcher, call, &name, password).await?;
+    let header = dispatcher.header();
+    Ok(wire::AuthenticateResponse { header: Some(header.wire()), token })
+}
 
-    pub(crate) async fn authenticate(
-        &self,
-        request: Request<wire::AuthenticateRequest>,
-    ) -> Done<wire::AuthenticateResponse> {
-        let call = call_of(&request)?;
-        let wire::AuthenticateRequest { name, password } = request.into_inner();
-        let token = login(&self.dispatcher, &call, &name, password).await?;
-        let header = self.dispatcher.header();
-        Ok(Response::new(wire::AuthenticateResponse { header: Some(header.wire()), token }))
-    }
+pub(crate) async fn user_add(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::AuthUserAddRequest,
+) -> Result<wire::AuthUserAddResponse, Status> {
+    // Authorize first, because hashing is expensive.
+    dispatcher.permit(call, Need::Root, "AddUser", &request.name).await?;
+    let wire::AuthUserAddRequest { name, password, options, hashed_password } = request;
+    let has_password = !options.is_some_and(|options| options.no_password);
+    let password = match has_password && !name.is_empty() {
+        true => Some(new_hash(dispatcher, password, &hashed_password).await?),
+        false => None,
+    };
+    let change = UsersChange::AddUser { name: name.into(), password };
+    Ok(wire::AuthUserAddResponse { header: apply(dispatcher, call, change).await? })
+}
 
-    pub(crate) async fn user_add(
-        &self,
-        request: Request<wire::AuthUserAddRequest>,
-    ) -> Done<wire::AuthUserAddResponse> {
-        // Authorize first, because hashing is expensive.
-        self.dispatcher
-            .permit(&call_of(&request)?, Need::Root, "AddUser", &request.get_ref().name)
-            .await?;
-        let wire::AuthUserAddRequest { name, password, options, hashed_password } =
-            request.get_ref().clone();
-        let has_password = !options.is_some_and(|options| options.no_password);
-        let password = match has_password && !name.is_empty() {
-            true => Some(self.new_hash(password, &hashed_password).await?),
-            false => None,
-        };
-        let change = UsersChange::AddUser { name: name.into(), password };
-        done!(AuthUserAddResponse, self.change(&request, change).await?)
-    }
+pub(crate) async fn user_get(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::AuthUserGetRequest,
+) -> Result<wire::AuthUserGetResponse, Status> {
+    let name = request.name.into();
+    let (roles, header) = names(dispatcher, call, UsersQuery::User(name)).await?;
+    Ok(wire::AuthUserGetResponse { header: Some(header.wire()), roles })
+}
 
-    pub(crate) async fn user_get(
-        &self,
-        request: Request<wire::AuthUserGetRequest>,
-    ) -> Done<wire::AuthUserGetResponse> {
-        let name = request.get_ref().name.clone().into();
-        let (roles, header) = self.names(&request, UsersQuery::User(name)).await?;
-        Ok(Response::new(wire::AuthUserGetResponse { header: Some(header.wire()), roles }))
-    }
+pub(crate) async fn user_list(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    _: wire::AuthUserListRequest,
+) -> Result<wire::AuthUserListResponse, Status> {
+    let (users, header) = names(dispatcher, call, UsersQuery::Users).await?;
+    Ok(wire::AuthUserListResponse { header: Some(header.wire()), users })
+}
 
-    pub(crate) async fn user_list(
-        &self,
-        request: Request<wire::AuthUserListRequest>,
-    ) -> Done<wire::AuthUserListResponse> {
-        let (users, header) = self.names(&request, UsersQuery::Users).await?;
-        Ok(Response::new(wire::AuthUserListResponse { header: Some(header.wire()), users }))
-    }
+pub(crate) async fn user_delete(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::AuthUserDeleteRequest,
+) -> Result<wire::AuthUserDeleteResponse, Status> {
+    let change = UsersChange::DeleteUser(request.name.into());
+    Ok(wire::AuthUserDeleteResponse { header: apply(dispatcher, call, change).await? })
+}
 
-    pub(crate) async fn user_delete(
-        &self,
-        request: Request<wire::AuthUserDeleteRequest>,
-    ) -> Done<wire::AuthUserDeleteResponse> {
-        let change = UsersChange::DeleteUser(request.get_ref().name.clone().into());
-        done!(AuthUserDeleteResponse, self.change(&request, change).await?)
-    }
+pub(crate) async fn user_change_password(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::AuthUserChangePasswordRequest,
+) -> Result<wire::AuthUserChangePasswordResponse, Status> {
+    dispatcher.permit(call, Need::Root, "ChangePassword", &request.name).await?;
+    let wire::AuthUserChangePasswordRequest { name, password, hashed_password } = request;
+    let password = new_hash(dispatcher, password, &hashed_password).await?;
+    let change = UsersChange::ChangePassword { name: name.into(), password };
+    Ok(wire::AuthUserChangePasswordResponse { header: apply(dispatcher, call, change).await? })
+}
 
-    pub(crate) async fn user_change_password(
-        &self,
-        request: Request<wire::AuthUserChangePasswordRequest>,
-    ) -> Done<wire::AuthUserChangePasswordResponse> {
-        self.dispatcher
-            .permit(&call_of(&request)?, Need::Root, "ChangePassword", &request.get_ref().name)
-            .await?;
-        let wire::AuthUserChangePasswordRequest { name, password, hashed_password } =
-            request.get_ref().clone();
-        let password = self.new_hash(password, &hashed_password).await?;
-        let change = UsersChange::ChangePassword { name: name.into(), password };
-        done!(AuthUserChangePasswordResponse, self.change(&request, change).await?)
-    }
+pub(crate) async fn user_grant_role(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::AuthUserGrantRoleRequest,
+) -> Result<wire::AuthUserGrantRoleResponse, Status> {
+    let wire::AuthUserGrantRoleRequest { user, role } = request;
+    let change = UsersChange::GrantRole { user: user.into(), role: role.into() };
+    Ok(wire::AuthUserGrantRoleResponse { header: apply(dispatcher, call, change).await? })
+}
 
-    pub(crate) async fn user_grant_role(
-        &self,
-        request: Request<wire::AuthUserGrantRoleRequest>,
-    ) -> Done<wire::AuthUserGrantRoleResponse> {
-        let wire::AuthUserGrantRoleRequest { user, role } = request.get_ref().clone();
-        let change = UsersChange::GrantRole { user: user.into(), role: role.into() };
-        done!(AuthUserGrantRoleResponse, self.change(&request, change).await?)
-    }
+pub(crate) async fn user_revoke_role(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::AuthUserRevokeRoleRequest,
+) -> Result<wire::AuthUserRevokeRoleResponse, Status> {
+    let wire::AuthUserRevokeRoleRequest { name, role } = request;
+    let change = UsersChange::RevokeRole { user: name.into(), role: role.into() };
+    Ok(wire::AuthUserRevokeRoleResponse { header: apply(dispatcher, call, change).await? })
+}
 
-    pub(crate) async fn user_revoke_role(
-        &self,
-        request: Request<wire::AuthUserRevokeRoleRequest>,
-    ) -> Done<wire::AuthUserRevokeRoleResponse> {
-        let wire::AuthUserRevokeRoleRequest { name, role } = request.get_ref().clone();
-        let change = UsersChange::RevokeRole { user: name.into(), role: role.into() };
-        done!(AuthUserRevokeRoleResponse, self.change(&request, change).await?)
-    }
+pub(crate) async fn role_add(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::AuthRoleAddRequest,
+) -> Result<wire::AuthRoleAddResponse, Status> {
+    let change = UsersChange::AddRole(request.name.into());
+    Ok(wire::AuthRoleAddResponse { header: apply(dispatcher, call, change).await? })
+}
 
-    pub(crate) async fn role_add(
-        &self,
-        request: Request<wire::AuthRoleAddRequest>,
-    ) -> Done<wire::AuthRoleAddResponse> {
-        let change = UsersChange::AddRole(request.get_ref().name.clone().into());
-        done!(AuthRoleAddResponse, self.change(&request, change).await?)
-    }
+pub(crate) async fn role_get(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::AuthRoleGetRequest,
+) -> Result<wire::AuthRoleGetResponse, Status> {
+    let query = UsersQuery::Role(request.role.into(), call.keyspace);
+    let (UsersResponse::Permissions(all), header) = ask(dispatcher, call, query).await? else {
+        return Err(mismatch());
+    };
+    let perm = all.into_iter().map(to_wire).collect();
+    Ok(wire::AuthRoleGetResponse { header: Some(header.wire()), perm })
+}
 
-    pub(crate) async fn role_get(
-        &self,
-        request: Request<wire::AuthRoleGetRequest>,
-    ) -> Done<wire::AuthRoleGetResponse> {
-        let call = call_of(&request)?;
-        let query = UsersQuery::Role(request.get_ref().role.clone().into(), call.keyspace);
-        let (UsersResponse::Permissions(all), header) = self.ask(&call, query).await? else {
-            return Err(mismatch());
-        };
-        let perm = all.into_iter().map(to_wire).collect();
-        Ok(Response::new(wire::AuthRoleGetResponse { header: Some(header.wire()), perm }))
-    }
+pub(crate) async fn role_list(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    _: wire::AuthRoleListRequest,
+) -> Result<wire::AuthRoleListResponse, Status> {
+    let (roles, header) = names(dispatcher, call, UsersQuery::Roles).await?;
+    Ok(wire::AuthRoleListResponse { header: Some(header.wire()), roles })
+}
 
-    pub(crate) async fn role_list(
-        &self,
-        request: Request<wire::AuthRoleListRequest>,
-    ) -> Done<wire::AuthRoleListResponse> {
-        let (roles, header) = self.names(&request, UsersQuery::Roles).await?;
-        Ok(Response::new(wire::AuthRoleListResponse { header: Some(header.wire()), roles }))
-    }
+pub(crate) async fn role_delete(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::AuthRoleDeleteRequest,
+) -> Result<wire::AuthRoleDeleteResponse, Status> {
+    let change = UsersChange::DeleteRole(request.role.into());
+    Ok(wire::AuthRoleDeleteResponse { header: apply(dispatcher, call, change).await? })
+}
 
-    pub(crate) async fn role_delete(
-        &self,
-        request: Request<wire::AuthRoleDeleteRequest>,
-    ) -> Done<wire::AuthRoleDeleteResponse> {
-        let change = UsersChange::DeleteRole(request.get_ref().role.clone().into());
-        done!(AuthRoleDeleteResponse, self.change(&request, change).await?)
-    }
+pub(crate) async fn role_grant_permission(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::AuthRoleGrantPermissionRequest,
+) -> Result<wire::AuthRoleGrantPermissionResponse, Status> {
+    let wire::AuthRoleGrantPermissionRequest { name, perm } = request;
+    let permission = perm.ok_or_else(|| refusal(error::Status::PERMISSION_NOT_GIVEN))?;
+    let permission = from_wire(call.keyspace, permission);
+    let permission = permission.ok_or_else(|| refusal(error::Status::INVALID_AUTH_MANAGEMENT))?;
+    let change = UsersChange::GrantPermission { role: name.into(), permission };
+    Ok(wire::AuthRoleGrantPermissionResponse { header: apply(dispatcher, call, change).await? })
+}
 
-    pub(crate) async fn role_grant_permission(
-        &self,
-        request: Request<wire::AuthRoleGrantPermissionRequest>,
-    ) -> Done<wire::AuthRoleGrantPermissionResponse> {
-        let wire::AuthRoleGrantPermissionRequest { name, perm } = request.get_ref().clone();
-        let permission = perm.ok_or_else(|| refusal(error::Status::PERMISSION_NOT_GIVEN))?;
-        let permission = from_wire(call_of(&request)?.keyspace, permission);
-        let permission =
-            permission.ok_or_else(|| refusal(error::Status::INVALID_AUTH_MANAGEMENT))?;
-        let change = UsersChange::GrantPermission { role: name.into(), permission };
-        done!(AuthRoleGrantPermissionResponse, self.change(&request, change).await?)
-    }
+pub(crate) async fn role_revoke_permission(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::AuthRoleRevokePermissionRequest,
+) -> Result<wire::AuthRoleRevokePermissionResponse, Status> {
+    let wire::AuthRoleRevokePermissionRequest { role, key, range_end } = request;
+    let scope = Scope { keyspace: call.keyspace, key, range_end };
+    let change = UsersChange::RevokePermission { role: role.into(), scope };
+    Ok(wire::AuthRoleRevokePermissionResponse { header: apply(dispatcher, call, change).await? })
+}
 
-    pub(crate) async fn role_revoke_permission(
-        &self,
-        request: Request<wire::AuthRoleRevokePermissionRequest>,
-    ) -> Done<wire::AuthRoleRevokePermissionResponse> {
-        let wire::AuthRoleRevokePermissionRequest { role, key, range_end } =
-            request.get_ref().clone();
-        let keyspace = call_of(&request)?.keyspace;
-        let scope = Scope { keyspace, key, range_end };
-        let change = UsersChange::RevokePermission { role: role.into(), scope };
-        done!(AuthRoleRevokePermissionResponse, self.change(&request, change).await?)
+/// The hash to store: that of `password`, or without one the bcrypt hash that `hashed` holds in base 64.
+async fn new_hash(
+    dispatcher: &Dispatcher,
+    password: String,
+    hashed: &str,
+) -> Result<Bytes, Status> {
+    if !password.is_empty() || hashed.is_empty() {
+        return dispatcher.gate.logins().hash(password).await.map_err(refusal);
     }
+    let is_usable = |hash: &String| {
+        hash.parse::<bcrypt::HashParts>().is_ok_and(|it| HASH_COSTS.contains(&it.get_cost()))
+    };
+    let hash = BASE64_STANDARD.decode(hashed).ok().and_then(|it| String::from_utf8(it).ok());
+    let hash = hash.filter(is_usable).map(Bytes::from);
+    hash.ok_or_else(|| refusal(error::Status::BAD_PASSWORD_HASH))
+}
 
-    /// The hash to store: that of `password`, or without one the bcrypt hash that `hashed` holds in base 64.
-    async fn new_hash(&self, password: String, hashed: &str) -> Result<Bytes, Status> {
-        if !password.is_empty() || hashed.is_empty() {
-            return self.dispatcher.gate.logins().hash(password).await.map_err(refusal);
+async fn apply(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    change: UsersChange,
+) -> Result<Option<wire::ResponseHeader>, Status> {
+    let request = call.request(Body::ChangeUsers(change));
+    dispatcher.users(request).await.map(|(_, header)| Some(header.wire()))
+}
+
+async fn names(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    query: UsersQuery,
+) -> Result<(Vec<String>, Header), Status> {
+    match ask(dispatcher, call, query).await? {
+        (UsersResponse::Names(names), header) => {
+            let text = |name: Bytes| String::from_utf8_lossy(&name).into_owned();
+            Ok((names.into_iter().map(text).collect(), header))
         }
-        let is_usable = |hash: &String| {
-            hash.parse::<bcrypt::HashParts>().is_ok_and(|it| HASH_COSTS.contains(&it.get_cost()))
-        };
-        let hash = BASE64_STANDARD.decode(hashed).ok().and_then(|it| String::from_utf8(it).ok());
-        let hash = hash.filter(is_usable).map(Bytes::from);
-        hash.ok_or_else(|| refusal(error::Status::BAD_PASSWORD_HASH))
+        _ => Err(mismatch()),
     }
+}
 
-    async fn change<T>(&self, request: &Request<T>, change: UsersChange) -> Result<Header, Status> {
-        let request = call_of(request)?.request(Body::ChangeUsers(change));
-        self.dispatcher.users(request).await.map(|(_, header)| header)
-    }
-
-    async fn names<T>(
-        &self,
-        request: &Request<T>,
-        query: UsersQuery,
-    ) -> Result<(Vec<String>, Header), Status> {
-        match self.ask(&call_of(request)?, query).await? {
-            (UsersResponse::Names(names), header) => {
-                let text = |name: Bytes| String::from_utf8_lossy(&name).into_owned();
-                Ok((names.into_iter().map(text).collect(), header))
-            }
-            _ => Err(mismatch()),
-        }
-    }
-
-    async fn ask(&self, call: &Call, query: UsersQuery) -> Result<(UsersResponse, Header), Status> {
-        self.dispatcher.users(call.read(StateQuery::Users(query))).await
-    }
+async fn ask(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    query: UsersQuery,
+) -> Result<(UsersResponse, Header), Status> {
+    dispatcher.users(call.read(StateQuery::Users(query))).await
 }
 
 fn from_wire(keyspace: KeyspaceId, permission: authpb::Permission) -> Option<Permission> {

@@ -3,7 +3,6 @@
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::{mismatch, refusal};
-use crate::frontend::grpc::call_of;
 use api::etcd::error;
 use api::etcd::header::{Header, signed};
 use api::etcd::lease as etcd_api;
@@ -15,7 +14,7 @@ use node::event::StateQuery;
 use proto::etcdserverpb as wire;
 use std::time::Duration;
 use tokio::time::timeout;
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
 /// How many other keyspaces are searched for a missing lease.
 const SEARCHED_MAX: usize = 64;
@@ -26,60 +25,52 @@ const SEARCH_TIME: Duration = Duration::from_millis(500);
 /// No minimum TTL here: the node enforces one based on its election timeout.
 const NO_FLOOR_S: u64 = 0;
 
-pub(crate) struct LeaseService {
-    pub(crate) dispatcher: Dispatcher,
-}
-
 pub(super) type Renewed = Result<wire::LeaseKeepAliveResponse, Status>;
 
-impl LeaseService {
-    pub(crate) async fn lease_grant(
-        &self,
-        request: Request<wire::LeaseGrantRequest>,
-    ) -> Result<Response<wire::LeaseGrantResponse>, Status> {
-        let call = call_of(&request)?;
-        let ask = etcd_api::grant(request.into_inner(), NO_FLOOR_S).map_err(refusal)?;
-        let (response, header) = self.dispatcher.kv(&call, ask).await?;
-        etcd_api::granted(response, header).map(Response::new).map_err(refusal)
-    }
+pub(crate) async fn lease_grant(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::LeaseGrantRequest,
+) -> Result<wire::LeaseGrantResponse, Status> {
+    let ask = etcd_api::grant(request, NO_FLOOR_S).map_err(refusal)?;
+    let (response, header) = dispatcher.kv(call, ask).await?;
+    etcd_api::granted(response, header).map_err(refusal)
+}
 
-    pub(crate) async fn lease_revoke(
-        &self,
-        request: Request<wire::LeaseRevokeRequest>,
-    ) -> Result<Response<wire::LeaseRevokeResponse>, Status> {
-        let call = call_of(&request)?;
-        let request = request.into_inner();
-        let id = request.id;
-        let ask = etcd_api::revoke(request);
-        let (response, header) = self.dispatcher.kv(&call, ask).await?;
-        if response.result == Err(KvError::LeaseNotFound) {
-            check_not_elsewhere(&self.dispatcher, &call, id).await?;
+pub(crate) async fn lease_revoke(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::LeaseRevokeRequest,
+) -> Result<wire::LeaseRevokeResponse, Status> {
+    let id = request.id;
+    let ask = etcd_api::revoke(request);
+    let (response, header) = dispatcher.kv(call, ask).await?;
+    if response.result == Err(KvError::LeaseNotFound) {
+        check_not_elsewhere(dispatcher, call, id).await?;
+    }
+    etcd_api::revoked(response, header).map_err(refusal)
+}
+
+pub(crate) async fn lease_time_to_live(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::LeaseTimeToLiveRequest,
+) -> Result<wire::LeaseTimeToLiveResponse, Status> {
+    let query = LeaseQuery { id: request.id, renew: false };
+    let (status, keys, header) = ask(dispatcher, call, query).await?;
+    Ok(etcd_api::time_to_live(request, status, keys, header))
+}
+
+pub(crate) async fn lease_leases(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    _: wire::LeaseLeasesRequest,
+) -> Result<wire::LeaseLeasesResponse, Status> {
+    match dispatcher.etcd(call.read(Query::Leases)).await? {
+        (etcd::Response { result: Ok(OpResult::Leases(ids)), .. }, header) => {
+            Ok(etcd_api::leases(ids, call.header(header)))
         }
-        etcd_api::revoked(response, header).map(Response::new).map_err(refusal)
-    }
-
-    pub(crate) async fn lease_time_to_live(
-        &self,
-        request: Request<wire::LeaseTimeToLiveRequest>,
-    ) -> Result<Response<wire::LeaseTimeToLiveResponse>, Status> {
-        let call = call_of(&request)?;
-        let request = request.into_inner();
-        let query = LeaseQuery { id: request.id, renew: false };
-        let (status, keys, header) = ask(&self.dispatcher, &call, query).await?;
-        Ok(Response::new(etcd_api::time_to_live(request, status, keys, header)))
-    }
-
-    pub(crate) async fn lease_leases(
-        &self,
-        request: Request<wire::LeaseLeasesRequest>,
-    ) -> Result<Response<wire::LeaseLeasesResponse>, Status> {
-        let call = call_of(&request)?;
-        match self.dispatcher.etcd(call.read(Query::Leases)).await? {
-            (etcd::Response { result: Ok(OpResult::Leases(ids)), .. }, header) => {
-                Ok(Response::new(etcd_api::leases(ids, call.header(header))))
-            }
-            _ => Err(mismatch()),
-        }
+        _ => Err(mismatch()),
     }
 }
 

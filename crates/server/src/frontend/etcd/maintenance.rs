@@ -4,156 +4,146 @@ use super::snapshot;
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::{mismatch, refusal};
-use crate::frontend::grpc::call_of;
 use api::etcd::header::Header;
 use api::etcd::maintenance::alarm;
 use api::etcd::maintenance::alarm::AlarmOperation;
-use api::etcd::maintenance::downgrade::downgrade;
+use api::etcd::maintenance::downgrade;
 use api::etcd::maintenance::{self as etcd_api, HashOfKv, NodeStatus};
 use base::{KeyspaceId, Revision};
 use etcd::{AlarmChange, AlarmKind, Command, OpResult, Query};
 use metadata::users::Need;
 use node::event;
-use node::event::{Body, Consistency, ServiceResponse, Summary};
+use node::event::{Body, Consistency, Summary};
 use proto::etcdserverpb as wire;
 use proto::metadata::PROTOCOL;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
-use tonic::{Request, Response, Status};
+use tonic::{Response, Status};
 use tracing::info;
 
-pub(crate) struct MaintenanceService {
-    pub(crate) dispatcher: Dispatcher,
+pub(crate) async fn status(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    _: wire::StatusRequest,
+) -> Result<Response<wire::StatusResponse>, Status> {
+    let (mut status, header) = dispatcher.status(&call.about(call.listener())).await?;
+    if call.listener() != KeyspaceId::DEFAULT {
+        // This node may hold none of the keyspace's shards, or only some.
+        let health = dispatcher.keyspace_status(call.listener()).await;
+        status.leader = health.ok().and_then(|it| it.leader);
+    }
+    let mut response = Response::new(status_to_wire(dispatcher, &status, header));
+    let protocol = MetadataValue::from_static(status.protocol.name());
+    response.metadata_mut().insert(PROTOCOL, protocol);
+    Ok(response)
 }
 
-impl MaintenanceService {
-    pub(crate) async fn status(
-        &self,
-        request: Request<wire::StatusRequest>,
-    ) -> Result<Response<wire::StatusResponse>, Status> {
-        let call = call_of(&request)?;
-        let (mut status, header) = self.dispatcher.status(&call.about(call.listener())).await?;
-        if call.listener() != KeyspaceId::DEFAULT {
-            // This node may hold none of the keyspace's shards, or only some.
-            let health = self.dispatcher.keyspace_status(call.listener()).await;
-            status.leader = health.ok().and_then(|it| it.leader);
-        }
-        let mut response = Response::new(status_to_wire(&self.dispatcher, &status, header));
-        let protocol = MetadataValue::from_static(status.protocol.name());
-        response.metadata_mut().insert(PROTOCOL, protocol);
-        Ok(response)
-    }
-
-    pub(crate) async fn alarm(
-        &self,
-        request: Request<wire::AlarmRequest>,
-    ) -> Result<Response<wire::AlarmResponse>, Status> {
-        let call = call_of(&request)?;
-        match alarm::alarm(request.into_inner()) {
-            AlarmOperation::List(kind) => self.alarms(&call, kind).await,
-            AlarmOperation::Change(change) => self.change_alarm(&call, change).await,
-            AlarmOperation::Nothing => {
-                self.dispatcher.permit(&call, Need::User, "Alarm", "").await?;
-                Ok(alarm::listed(&[], None, self.dispatcher.header()))
-            }
-        }
-        .map(Response::new)
-    }
-
-    pub(crate) async fn defragment(
-        &self,
-        request: Request<wire::DefragmentRequest>,
-    ) -> Result<Response<wire::DefragmentResponse>, Status> {
-        self.dispatcher.permit(&call_of(&request)?, Need::Root, "Defragment", "").await?;
-        info!("defragment: nothing to do, the storage does not fragment");
-        Ok(Response::new(etcd_api::defragment()))
-    }
-
-    pub(crate) async fn hash(
-        &self,
-        request: Request<wire::HashRequest>,
-    ) -> Result<Response<wire::HashResponse>, Status> {
-        let (of, header) = self.hash_of(&call_of(&request)?, None).await?;
-        Ok(Response::new(etcd_api::hash(of.hash, header)))
-    }
-
-    pub(crate) async fn hash_kv(
-        &self,
-        request: Request<wire::HashKvRequest>,
-    ) -> Result<Response<wire::HashKvResponse>, Status> {
-        let call = call_of(&request)?;
-        let (of, header) = self.hash_of(&call, etcd_api::hash_kv(request.into_inner())).await?;
-        Ok(Response::new(etcd_api::hashed_kv(of, header)))
-    }
-
-    pub(crate) async fn snapshot(
-        &self,
-        request: Request<wire::SnapshotRequest>,
-    ) -> Result<Response<ReceiverStream<Result<wire::SnapshotResponse, Status>>>, Status> {
-        snapshot::for_etcd(&self.dispatcher, &call_of(&request)?).await.map(Response::new)
-    }
-
-    pub(crate) async fn move_leader(
-        &self,
-        request: Request<wire::MoveLeaderRequest>,
-    ) -> Result<Response<wire::MoveLeaderResponse>, Status> {
-        let call = call_of(&request)?;
-        let to = etcd_api::move_leader(request.into_inner());
-        match self.dispatcher.request(call.request(Body::MoveLeader(to))).await? {
-            (event::Response::Done, _) => Ok(Response::new(etcd_api::moved_leader())),
-            _ => Err(mismatch()),
+pub(crate) async fn alarm(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::AlarmRequest,
+) -> Result<wire::AlarmResponse, Status> {
+    match alarm::alarm(request) {
+        AlarmOperation::List(kind) => alarms(dispatcher, call, kind).await,
+        AlarmOperation::Change(change) => change_alarm(dispatcher, call, change).await,
+        AlarmOperation::Nothing => {
+            dispatcher.permit(call, Need::User, "Alarm", "").await?;
+            Ok(alarm::listed(&[], None, dispatcher.header()))
         }
     }
+}
 
-    pub(crate) async fn downgrade(
-        &self,
-        request: Request<wire::DowngradeRequest>,
-    ) -> Result<Response<wire::DowngradeResponse>, Status> {
-        self.dispatcher
-            .permit(&call_of(&request)?, Need::Root, "Downgrade", &request.get_ref().version)
-            .await?;
-        Err(refusal(downgrade(request.get_ref())))
-    }
+pub(crate) async fn defragment(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    _: wire::DefragmentRequest,
+) -> Result<wire::DefragmentResponse, Status> {
+    dispatcher.permit(call, Need::Root, "Defragment", "").await?;
+    info!("defragment: nothing to do, the storage does not fragment");
+    Ok(etcd_api::defragment())
+}
 
-    async fn alarms(
-        &self,
-        call: &Call,
-        kind: Option<AlarmKind>,
-    ) -> Result<wire::AlarmResponse, Status> {
-        let alarms = call.read(Query::Alarms);
-        let (etcd::Response { result: Ok(OpResult::Alarms(alarms)), .. }, header) =
-            self.dispatcher.etcd(alarms).await?
-        else {
-            return Err(mismatch());
-        };
-        let (status, _) = self.dispatcher.status(call).await?;
-        let state = Summary { alarms, ..Summary::default() };
-        Ok(alarm::listed(&state.alarms_with_disks(&status.full_disks), kind, header))
-    }
+pub(crate) async fn hash(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    _: wire::HashRequest,
+) -> Result<wire::HashResponse, Status> {
+    let (of, header) = hash_of(dispatcher, call, None).await?;
+    Ok(etcd_api::hash(of.hash, header))
+}
 
-    async fn change_alarm(
-        &self,
-        call: &Call,
-        change: AlarmChange,
-    ) -> Result<wire::AlarmResponse, Status> {
-        let change = call.request(Body::Write(Command::Alarm(change).into()));
-        match self.dispatcher.request(change).await? {
-            (event::Response::Service(ServiceResponse::Etcd(response)), header) => {
-                alarm::changed(response, header).map_err(refusal)
-            }
-            _ => Err(mismatch()),
-        }
-    }
+pub(crate) async fn hash_kv(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::HashKvRequest,
+) -> Result<wire::HashKvResponse, Status> {
+    let (of, header) = hash_of(dispatcher, call, etcd_api::hash_kv(request)).await?;
+    Ok(etcd_api::hashed_kv(of, header))
+}
 
-    async fn hash_of(
-        &self,
-        call: &Call,
-        revision: Option<Revision>,
-    ) -> Result<(HashOfKv, Header), Status> {
-        let hash = call.read(Query::HashKv(revision));
-        let (response, header) = self.dispatcher.etcd(hash.with(Consistency::EVENTUAL)).await?;
-        hash_in(response, header)
+pub(crate) async fn snapshot(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    _: wire::SnapshotRequest,
+) -> Result<ReceiverStream<Result<wire::SnapshotResponse, Status>>, Status> {
+    snapshot::for_etcd(dispatcher, call).await
+}
+
+pub(crate) async fn move_leader(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::MoveLeaderRequest,
+) -> Result<wire::MoveLeaderResponse, Status> {
+    let to = etcd_api::move_leader(request);
+    match dispatcher.request(call.request(Body::MoveLeader(to))).await? {
+        (event::Response::Done, _) => Ok(etcd_api::moved_leader()),
+        _ => Err(mismatch()),
     }
+}
+
+pub(crate) async fn downgrade(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::DowngradeRequest,
+) -> Result<wire::DowngradeResponse, Status> {
+    dispatcher.permit(call, Need::Root, "Downgrade", &request.version).await?;
+    Err(refusal(downgrade::downgrade(&request)))
+}
+
+async fn alarms(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    kind: Option<AlarmKind>,
+) -> Result<wire::AlarmResponse, Status> {
+    let alarms = call.read(Query::Alarms);
+    let (etcd::Response { result: Ok(OpResult::Alarms(alarms)), .. }, header) =
+        dispatcher.etcd(alarms).await?
+    else {
+        return Err(mismatch());
+    };
+    let (status, _) = dispatcher.status(call).await?;
+    let state = Summary { alarms, ..Summary::default() };
+    Ok(alarm::listed(&state.alarms_with_disks(&status.full_disks), kind, header))
+}
+
+async fn change_alarm(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    change: AlarmChange,
+) -> Result<wire::AlarmResponse, Status> {
+    let change = call.request(Body::Write(Command::Alarm(change).into()));
+    let (response, header) = dispatcher.etcd(change).await?;
+    alarm::changed(response, header).map_err(refusal)
+}
+
+async fn hash_of(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    revision: Option<Revision>,
+) -> Result<(HashOfKv, Header), Status> {
+    let hash = call.read(Query::HashKv(revision));
+    let (response, header) = dispatcher.etcd(hash.with(Consistency::EVENTUAL)).await?;
+    hash_in(response, header)
 }
 
 /// Reads the response to [`Query::HashKv`].

@@ -5,7 +5,6 @@
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::{mismatch, refusal, refused};
-use crate::frontend::grpc::call_of;
 use crate::offline::backup::DIRECTORY;
 use crate::os::clock;
 use api::etcd::error;
@@ -26,7 +25,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Status};
+use tonic::Status;
 use tracing::{info, warn};
 
 /// Blobs that wait for their client.
@@ -42,30 +41,19 @@ const NO_STATE: &str = "etcdserver: no leader: this member has no data to save, 
 
 type BlobResult = Result<SnapshotResponse, Status>;
 
-/// The service for backups in our own format.
-pub(crate) struct BackupsService {
-    pub(crate) dispatcher: Dispatcher,
-}
-
-impl BackupsService {
-    pub(crate) async fn save(
-        &self,
-        request: Request<SaveRequest>,
-    ) -> Result<tonic::Response<ReceiverStream<BlobResult>>, Status> {
-        let SaveRequest { group, partial } = *request.get_ref();
-        let call = call_of(&request)?.about(KeyspaceId(group));
-        if call.listener() != KeyspaceId::DEFAULT {
-            return Err(refusal(error::Status::SNAPSHOT_OF_SHARDS));
-        }
-        let snapshot = take(&self.dispatcher, &call, partial).await?;
-        let writing = Writing::new(self.dispatcher.header().cluster_id, call.keyspace, snapshot);
-        Ok(tonic::Response::new(stream(
-            &self.dispatcher,
-            permit(&self.dispatcher)?,
-            &call,
-            Box::new(writing),
-        )))
+pub(crate) async fn save(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: SaveRequest,
+) -> Result<ReceiverStream<BlobResult>, Status> {
+    let SaveRequest { group, partial } = request;
+    let call = call.about(KeyspaceId(group));
+    if call.listener() != KeyspaceId::DEFAULT {
+        return Err(refusal(error::Status::SNAPSHOT_OF_SHARDS));
     }
+    let snapshot = take(dispatcher, &call, partial).await?;
+    let writing = Writing::new(dispatcher.header().cluster_id, call.keyspace, snapshot);
+    Ok(stream(dispatcher, permit(dispatcher)?, &call, Box::new(writing)))
 }
 
 /// Starts a snapshot that etcd's tools read.

@@ -3,7 +3,6 @@
 
 use super::relay::{HttpRequest, Relay};
 use super::response::{UnaryResponse, take_in_time};
-use super::routes::Routes;
 use super::routes::administers;
 use super::unary::{MessageReader, Method, Read, UnaryCall};
 use crate::auth::call::{Authenticated, Call};
@@ -70,7 +69,6 @@ const UNAUTHENTICATED_PATHS: [&str; 2] =
 #[derive(Clone, Debug)]
 pub(crate) struct ServiceContext {
     pub(crate) dispatcher: Arc<Dispatcher>,
-    pub(crate) routes: Arc<Routes>,
     pub(in crate::frontend) http: HttpRoutes,
     /// By [`Method`].
     pub(in crate::frontend) hot_meters: [Arc<CallMeter>; Method::ALL.len()],
@@ -358,9 +356,8 @@ impl Connection {
     }
 
     fn relay_for(&self, share: Arc<Share>, respond: SendResponse<Bytes>) -> Relay {
-        let routes = self.shared.routes.clone();
         let dispatcher = Arc::clone(&self.shared.dispatcher);
-        Relay { routes, dispatcher, share, respond }
+        Relay { dispatcher, share, respond }
     }
 
     fn relay(

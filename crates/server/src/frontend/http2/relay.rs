@@ -2,12 +2,13 @@
 //! service, and serves plain HTTP over HTTP/2. Their messages are read and charged here, so tonic buffers nothing unseen.
 
 use super::response::take_in_time;
-use super::routes::Routes;
+use super::routes;
 use super::unary::{KV, MessageReader};
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::refusal;
 use crate::config::bounds::{CALL_BYTES, STREAM_BYTES, TRANSFER_TIMEOUT};
+use crate::frontend::etcd::kv;
 use crate::frontend::etcd::{keep_alive, watch};
 use crate::frontend::grpc::body::MessageStream;
 use crate::frontend::grpc::content::ENCODING;
@@ -63,7 +64,6 @@ type Responding<'a> = Pin<&'a mut (dyn Future<Output = Response<Body>> + Send + 
 
 /// One call or page request, and what is needed to serve it.
 pub(super) struct Relay {
-    pub(super) routes: Arc<Routes>,
     pub(super) dispatcher: Arc<Dispatcher>,
     pub(super) share: Arc<Share>,
     pub(super) respond: SendResponse<Bytes>,
@@ -147,7 +147,11 @@ impl Relay {
         let is_stream = kind != "unary" || WAITING.contains(&path);
         let _charge = charge(&self.share, is_stream, head_bytes(&parts))?;
         let mut input = if is_stream { &self.share.streams } else { &self.share.calls }.nothing();
-        let call = if path == watch::PATH { call.in_shard(&parts.headers)? } else { call };
+        let call = match path {
+            watch::PATH => call.in_shard(&parts.headers)?,
+            kv::COMPACT_PATH => call.numbered(&parts.headers)?,
+            _ => call,
+        };
         // A deadline ends no stream, and a lock must leave its queue even after it.
         let call = call.until(deadline.filter(|_| !is_stream));
         let demands = Demands::of(&parts, deadline);
@@ -175,7 +179,7 @@ impl Relay {
         let message = message?;
         lists::check(parts.uri.path(), &message)?;
         let body = Body::new(Full::new(frame::framed(&message)?));
-        let response = pin!(route(Arc::clone(&self.routes), call, parts, body));
+        let response = pin!(route(Arc::clone(&self.dispatcher), call, parts, body));
         self.serve(response, shape, demands).await
     }
 
@@ -267,10 +271,14 @@ impl Relay {
 }
 
 /// Passes a call to its handler.
-async fn route(routes: Arc<Routes>, call: Call, mut parts: Parts, body: Body) -> Response<Body> {
-    parts.extensions.insert(call);
+async fn route(
+    dispatcher: Arc<Dispatcher>,
+    call: Call,
+    mut parts: Parts,
+    body: Body,
+) -> Response<Body> {
     parts.headers.remove(ENCODING);
-    routes.serve(Request::from_parts(parts, body)).await
+    routes::serve(&dispatcher, &call, Request::from_parts(parts, body)).await
 }
 
 /// What a call's path and headers ask for.

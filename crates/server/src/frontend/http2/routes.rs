@@ -1,26 +1,17 @@
 //! The table from the path of a gRPC call to its handler. `unary` serves the hot calls of KV, and `relay` the two
 //! calls that stream their requests.
 
+use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::mismatch;
-use crate::frontend::admin::events::EventsService;
-use crate::frontend::admin::health::HealthService;
-use crate::frontend::admin::keyspaces::KeyspacesService;
-use crate::frontend::admin::upgrades::UpgradesService;
-use crate::frontend::etcd::auth::AuthService;
-use crate::frontend::etcd::cluster::ClusterService;
-use crate::frontend::etcd::kv::KvService;
-use crate::frontend::etcd::lease::LeaseService;
-use crate::frontend::etcd::maintenance::MaintenanceService;
-use crate::frontend::etcd::recipe::election::ElectionService;
-use crate::frontend::etcd::recipe::lock::LockService;
-use crate::frontend::etcd::snapshot::BackupsService;
+use crate::frontend::admin::{events, health, keyspaces, upgrades};
+use crate::frontend::etcd::recipe::{election, lock};
+use crate::frontend::etcd::{auth, cluster, kv, lease, maintenance, snapshot};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use prost::Message;
 use proto::codec::{AnyCodec, Outgoing, decode_request, outgoing};
-use std::fmt;
 use tonic::body::Body;
 use tonic::server::{Grpc, ServerStreamingService};
 use tonic::{Request, Response, Status};
@@ -30,26 +21,18 @@ type Messages = BoxStream<'static, Result<Outgoing, Status>>;
 
 type Responding<'a> = BoxFuture<'a, Result<Response<Messages>, Status>>;
 
-type Handler = for<'a> fn(&'a Routes, Request<Bytes>) -> Responding<'a>;
+type Handler = for<'a> fn(&'a Dispatcher, &'a Call, Request<Bytes>) -> Responding<'a>;
 
-/// Defines [`Routes`]. Each service has its field, type and name, and each method its name, kind and function.
+/// Defines `handler_of`. Each service has its module and name, and each method its name, kind of response and function.
 macro_rules! routes {
-    ($($field:ident: $type:ident = $service:literal { $($method:ident => $kind:ident $function:ident,)+ })+) => {
-        /// The gRPC services of a node.
-        pub(crate) struct Routes {
-            $($field: $type,)+
-        }
-
-        impl Routes {
-            pub(crate) fn new(dispatcher: &Dispatcher) -> Self {
-                Self { $($field: $type { dispatcher: dispatcher.clone() },)+ }
-            }
-        }
-
+    ($($module:ident = $service:literal { $($method:ident => $kind:ident $function:ident,)+ })+) => {
         fn handler_of(path: &str) -> Option<Handler> {
             match path {
-                $($(concat!("/", $service, "/", stringify!($method)) => Some(|routes, request| {
-                    Box::pin(async move { routes.$field.$function(decode_request(request)?).await.map($kind) })
+                $($(concat!("/", $service, "/", stringify!($method)) => Some(|dispatcher, call, request| {
+                    Box::pin(async move {
+                        let message = decode_request(request)?.into_inner();
+                        $module::$function(dispatcher, call, message).await.map($kind)
+                    })
                 }),)+)+
                 _ => None,
             }
@@ -58,7 +41,7 @@ macro_rules! routes {
 }
 
 routes! {
-    auth: AuthService = "etcdserverpb.Auth" {
+    auth = "etcdserverpb.Auth" {
         AuthEnable => unary auth_enable,
         AuthDisable => unary auth_disable,
         AuthStatus => unary auth_status,
@@ -77,25 +60,25 @@ routes! {
         RoleGrantPermission => unary role_grant_permission,
         RoleRevokePermission => unary role_revoke_permission,
     }
-    cluster: ClusterService = "etcdserverpb.Cluster" {
+    cluster = "etcdserverpb.Cluster" {
         MemberAdd => unary member_add,
         MemberRemove => unary member_remove,
         MemberUpdate => unary member_update,
         MemberList => unary member_list,
         MemberPromote => unary member_promote,
     }
-    kv: KvService = "etcdserverpb.KV" {
-        Compact => unary compact,
+    kv = "etcdserverpb.KV" {
+        Compact => with_metadata compact,
     }
-    lease: LeaseService = "etcdserverpb.Lease" {
+    lease = "etcdserverpb.Lease" {
         LeaseGrant => unary lease_grant,
         LeaseRevoke => unary lease_revoke,
         LeaseTimeToLive => unary lease_time_to_live,
         LeaseLeases => unary lease_leases,
     }
-    maintenance: MaintenanceService = "etcdserverpb.Maintenance" {
+    maintenance = "etcdserverpb.Maintenance" {
         Alarm => unary alarm,
-        Status => unary status,
+        Status => with_metadata status,
         Defragment => unary defragment,
         Hash => unary hash,
         HashKV => unary hash_kv,
@@ -103,28 +86,28 @@ routes! {
         MoveLeader => unary move_leader,
         Downgrade => unary downgrade,
     }
-    election: ElectionService = "v3electionpb.Election" {
+    election = "v3electionpb.Election" {
         Campaign => unary campaign,
         Proclaim => unary proclaim,
         Leader => unary leader,
         Observe => streamed observe,
         Resign => unary resign,
     }
-    lock: LockService = "v3lockpb.Lock" {
+    lock = "v3lockpb.Lock" {
         Lock => unary lock,
         Unlock => unary unlock,
     }
-    health: HealthService = "grpc.health.v1.Health" {
+    health = "grpc.health.v1.Health" {
         Check => unary check,
         Watch => streamed watch,
     }
-    backups: BackupsService = "trimaranpb.Backups" {
+    snapshot = "trimaranpb.Backups" {
         Save => streamed save,
     }
-    events: EventsService = "trimaranpb.Events" {
+    events = "trimaranpb.Events" {
         Recent => unary recent,
     }
-    keyspaces: KeyspacesService = "trimaranpb.Keyspaces" {
+    keyspaces = "trimaranpb.Keyspaces" {
         Create => unary create,
         Remove => unary remove,
         List => unary list,
@@ -134,7 +117,7 @@ routes! {
         SetQuota => unary set_quota,
         Place => unary place,
     }
-    upgrades: UpgradesService = "trimaranpb.Upgrades" {
+    upgrades = "trimaranpb.Upgrades" {
         Status => unary status,
         Finish => unary finish,
     }
@@ -153,45 +136,46 @@ pub(super) fn administers(path: &str) -> bool {
         && !only_reads.iter().any(|it| path.ends_with(it))
 }
 
-fn unary<M: Message + 'static>(response: Response<M>) -> Response<Messages> {
+fn unary(message: impl Message + 'static) -> Response<Messages> {
+    with_metadata(Response::new(message))
+}
+
+fn with_metadata(response: Response<impl Message + 'static>) -> Response<Messages> {
     response.map(|message| stream::iter([Ok(outgoing(message))]).boxed())
 }
 
 fn streamed<M: Message + 'static>(
-    response: Response<impl Stream<Item = Result<M, Status>> + Send + 'static>,
+    messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
 ) -> Response<Messages> {
-    response.map(|messages| messages.map(|message| message.map(outgoing)).boxed())
+    Response::new(messages.map(|message| message.map(outgoing)).boxed())
 }
 
-impl Routes {
-    /// Serves a call that has one request message. `relay` has limited and decompressed it.
-    pub(super) async fn serve(&self, request: http::Request<Body>) -> http::Response<Body> {
-        let Some(handler) = handler_of(request.uri().path()) else {
-            return mismatch().into_http();
-        };
-        Grpc::new(AnyCodec).server_streaming(Bound { routes: self, handler }, request).await
-    }
+/// Serves a call that has one request message. `relay` has limited and decompressed it.
+pub(super) async fn serve(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: http::Request<Body>,
+) -> http::Response<Body> {
+    let Some(handler) = handler_of(request.uri().path()) else {
+        return mismatch().into_http();
+    };
+    Grpc::new(AnyCodec).server_streaming(BoundHandler { dispatcher, call, handler }, request).await
 }
 
-impl fmt::Debug for Routes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Routes")
-    }
-}
-
-/// A handler with its services, as tonic calls it.
-struct Bound<'a> {
-    routes: &'a Routes,
+/// A handler with its other arguments, as tonic calls it.
+struct BoundHandler<'a> {
+    dispatcher: &'a Dispatcher,
+    call: &'a Call,
     handler: Handler,
 }
 
-impl<'a> ServerStreamingService<Bytes> for Bound<'a> {
+impl<'a> ServerStreamingService<Bytes> for BoundHandler<'a> {
     type Response = Outgoing;
     type ResponseStream = Messages;
     type Future = Responding<'a>;
 
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
-        (self.handler)(self.routes, request)
+        (self.handler)(self.dispatcher, self.call, request)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The Election service.
 
 use super::{RecipeRunner, ask, claim};
+use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::{refusal, refused};
 use api::etcd::recipe::election as etcd_api;
@@ -11,79 +12,77 @@ use node::event::RequestError;
 use proto::v3electionpb as wire;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
 /// Responses buffered per stream.
 const RESPONSES_WAITING: usize = 16;
 
-pub(crate) struct ElectionService {
-    pub(crate) dispatcher: Dispatcher,
-}
-
 type Observed = Result<wire::LeaderResponse, Status>;
 
-impl ElectionService {
-    pub(crate) async fn campaign(
-        &self,
-        request: Request<wire::CampaignRequest>,
-    ) -> Result<Response<wire::CampaignResponse>, Status> {
-        let queues = etcd_api::campaign(request.get_ref()).map_err(refusal)?;
-        let (won, header) = claim(RecipeRunner::of(&self.dispatcher, &request)?, queues).await?;
-        Ok(Response::new(etcd_api::elected(won, header)))
-    }
+pub(crate) async fn campaign(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::CampaignRequest,
+) -> Result<wire::CampaignResponse, Status> {
+    let queues = etcd_api::campaign(&request).map_err(refusal)?;
+    let (won, header) = claim(RecipeRunner::of(dispatcher, call, &request), queues).await?;
+    Ok(etcd_api::elected(won, header))
+}
 
-    pub(crate) async fn proclaim(
-        &self,
-        request: Request<wire::ProclaimRequest>,
-    ) -> Result<Response<wire::ProclaimResponse>, Status> {
-        let puts = etcd_api::proclaim(request.get_ref()).map_err(refusal)?;
-        let (response, header) = ask(RecipeRunner::of(&self.dispatcher, &request)?, puts).await?;
-        etcd_api::proclaimed(response, header).map(Response::new).map_err(refusal)
-    }
+pub(crate) async fn proclaim(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::ProclaimRequest,
+) -> Result<wire::ProclaimResponse, Status> {
+    let puts = etcd_api::proclaim(&request).map_err(refusal)?;
+    let (response, header) = ask(RecipeRunner::of(dispatcher, call, &request), puts).await?;
+    etcd_api::proclaimed(response, header).map_err(refusal)
+}
 
-    pub(crate) async fn leader(
-        &self,
-        request: Request<wire::LeaderRequest>,
-    ) -> Result<Response<wire::LeaderResponse>, Status> {
-        let looks = etcd_api::leader(request.get_ref());
-        let (response, header) = ask(RecipeRunner::of(&self.dispatcher, &request)?, looks).await?;
-        etcd_api::leads(response, header).map(Response::new).map_err(refusal)
-    }
+pub(crate) async fn leader(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::LeaderRequest,
+) -> Result<wire::LeaderResponse, Status> {
+    let looks = etcd_api::leader(&request);
+    let (response, header) = ask(RecipeRunner::of(dispatcher, call, &request), looks).await?;
+    etcd_api::leads(response, header).map_err(refusal)
+}
 
-    pub(crate) async fn observe(
-        &self,
-        request: Request<wire::LeaderRequest>,
-    ) -> Result<Response<ReceiverStream<Observed>>, Status> {
-        let (responses, receiver) = mpsc::channel(RESPONSES_WAITING);
-        let runner = RecipeRunner::of(&self.dispatcher, &request)?;
-        let observer = Observer::new(&request.get_ref().name);
-        let closing = self.dispatcher.closing();
-        task::spawn(async move {
-            let end = tokio::select! {
-                end = observe(runner, observer, &responses) => end,
-                () = responses.closed() => return,
-                () = closing => refused(RequestError::Unknown(UnknownOutcome::Stopped)),
-            };
-            // If the channel is full, the client still sees the stream end.
-            let _ = responses.try_send(Err(end));
-        });
-        Ok(Response::new(ReceiverStream::new(receiver)))
-    }
+pub(crate) async fn observe(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::LeaderRequest,
+) -> Result<ReceiverStream<Observed>, Status> {
+    let (responses, receiver) = mpsc::channel(RESPONSES_WAITING);
+    let runner = RecipeRunner::of(dispatcher, call, &request);
+    let observer = Observer::new(&request.name);
+    let closing = dispatcher.closing();
+    task::spawn(async move {
+        let end = tokio::select! {
+            end = send_leaders(runner, observer, &responses) => end,
+            () = responses.closed() => return,
+            () = closing => refused(RequestError::Unknown(UnknownOutcome::Stopped)),
+        };
+        // If the channel is full, the client still sees the stream end.
+        let _ = responses.try_send(Err(end));
+    });
+    Ok(ReceiverStream::new(receiver))
+}
 
-    pub(crate) async fn resign(
-        &self,
-        request: Request<wire::ResignRequest>,
-    ) -> Result<Response<wire::ResignResponse>, Status> {
-        let deletes = etcd_api::resign(request.get_ref()).map_err(refusal)?;
-        let (response, header) =
-            ask(RecipeRunner::of(&self.dispatcher, &request)?, deletes).await?;
-        etcd_api::resigned(response, header).map(Response::new).map_err(refusal)
-    }
+pub(crate) async fn resign(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::ResignRequest,
+) -> Result<wire::ResignResponse, Status> {
+    let deletes = etcd_api::resign(&request).map_err(refusal)?;
+    let (response, header) = ask(RecipeRunner::of(dispatcher, call, &request), deletes).await?;
+    etcd_api::resigned(response, header).map_err(refusal)
 }
 
 /// Streams leader changes until an error occurs, and returns it. A slow client applies backpressure to the recipe and
 /// its watch.
-async fn observe(
+async fn send_leaders(
     mut runner: RecipeRunner,
     mut observer: Observer,
     responses: &mpsc::Sender<Observed>,

@@ -7,7 +7,6 @@ pub(crate) mod lock;
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::{mismatch, refusal};
-use crate::frontend::grpc::call_of;
 use crate::lane::watch_queue::{WatchPayload, WatchQueue, WatchUpdate};
 use api::etcd::error::Status;
 use api::etcd::header::Header;
@@ -23,7 +22,6 @@ use node::event::{Events, Filter, RequestError, Response, ServiceResponse, Watch
 use prost::Message;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
-use tonic::Request;
 
 /// Event batches that may be in flight to a recipe.
 const CREDIT: u32 = 1;
@@ -46,18 +44,18 @@ pub(super) struct RecipeRunner {
 
 impl RecipeRunner {
     /// Creates a runner for this call.
-    fn of<M: Message>(
-        dispatcher: &Dispatcher,
-        request: &Request<M>,
-    ) -> Result<Self, tonic::Status> {
-        let call = call_of(request)?;
-        let bytes = request.get_ref().encoded_len();
+    fn of(dispatcher: &Dispatcher, call: &Call, request: &impl Message) -> Self {
         let (events, updates) = WatchQueue::new(None);
-        let header = dispatcher.header();
-        let dispatcher = dispatcher.clone();
-        let open = Vec::new();
-        let taken = None;
-        Ok(Self { dispatcher, call, bytes, header, open, taken, events, updates })
+        Self {
+            dispatcher: dispatcher.clone(),
+            call: call.clone(),
+            bytes: request.encoded_len(),
+            header: dispatcher.header(),
+            open: Vec::new(),
+            taken: None,
+            events,
+            updates,
+        }
     }
 
     /// Performs the next step and returns its outcome, or `Err` with the final result. A cancelled step may still

@@ -9,4 +9,5 @@ extern crate alloc;
 pub mod consul;
 pub mod dns;
 pub mod etcd;
+pub mod setup;
 pub mod zookeeper;

@@ -12,7 +12,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Revision;
 use base::checksum::hash64;
-use consul::{Action, Command, Node, Query, Response, Secret, Uuid};
+use consul::{Action, Command, Node, Query, Read, Response, Secret, Uuid};
 use core::net::IpAddr;
 use core::time::Duration;
 use model::Consistency;
@@ -130,8 +130,32 @@ impl Cluster {
     /// The command that makes the members the instances of the service `consul`.
     #[must_use]
     pub fn registration(&self) -> Action {
+        Action::Members(self.instances().collect())
+    }
+
+    /// Reads the members that are registered.
+    #[must_use]
+    pub fn registered() -> Read {
+        Read::InstancesWithoutChecks("consul".into())
+    }
+
+    /// Whether the response to [`Self::registered`] shows that [`Self::registration`] would change nothing.
+    #[must_use]
+    pub fn is_registered(&self, response: &Response) -> bool {
+        let listed: Vec<_> = response.instances().filter(|it| it.service.id == "consul").collect();
+        let is_listed = |(node, port): (Node, u64)| {
+            listed.iter().any(|it| {
+                it.node.name.eq_ignore_ascii_case(&node.name)
+                    && it.node.address == node.address
+                    && it.service.port == port
+            })
+        };
+        listed.len() == self.instances().count() && self.instances().all(is_listed)
+    }
+
+    fn instances(&self) -> impl Iterator<Item = (Node, u64)> {
         let present = self.members.iter().filter(|it| it.is_present);
-        Action::Members(present.map(|it| (node_at(&it.name, &it.host), it.port.into())).collect())
+        present.map(|it| (node_at(&it.name, &it.host), it.port.into()))
     }
 }
 

@@ -1,21 +1,22 @@
 //! The way to Consul's keyspace: it finds out whose token a request has, and submits requests with that token. What
 //! the node does with its own rights is a fixed list here.
 
-use super::CONSUL;
+use super::setup::{KeyspaceSetup, MemberList};
+use super::{CONSUL, members};
 use crate::auth::call::{Authenticated, Call};
 use crate::auth::dispatcher::Dispatcher;
 use crate::os::clock;
 use crate::transport::identity::Origin;
 use api::consul::{Cluster, ClusterMember, Holder, Served, TokenCheck, TokenStep, Tokens};
 use api::etcd::error::Status;
-use base::{KeyspaceId, Revision};
+use base::Revision;
 use consul::{Action, Command, Query, Read, Report, Secret};
 use http::{HeaderMap, HeaderValue, Uri};
 use metadata::member::Presence;
 use model::contract::Command as _;
 use model::{BadRequest, Forbidden};
 use node::event::{
-    Body, Caller, Consistency, Member, Request, RequestError, Response, ServiceResponse, StateQuery,
+    Body, Caller, Consistency, Member, Request, RequestError, Response, ServiceResponse,
 };
 
 use std::net::IpAddr;
@@ -245,11 +246,6 @@ impl ConsulKeyspace {
         self.write_as_node(Action::Reports { member, reports }).await.map(drop)
     }
 
-    /// Waits until the keyspace has a leader.
-    pub(crate) async fn await_leader(&self) -> Result<(), RequestError> {
-        self.read_as_node(Read::Txn(Vec::new()), Consistency::LINEARIZABLE).await.map(drop)
-    }
-
     async fn read_by(
         &self,
         call: &Call,
@@ -294,40 +290,26 @@ impl ConsulKeyspace {
     }
 
     /// The members, and the leader and the voters of the keyspace, as this node knows them.
-    pub(crate) async fn cluster(&self, level: Consistency) -> Result<Cluster, RequestError> {
-        let request = Call::of_node(KeyspaceId::DEFAULT).read(StateQuery::Members).with(level);
-        let Response::Members(members) = self.dispatcher.try_request(request, 0).await?.0 else {
-            return Err(BadRequest::NoSuchKeyspace.into());
-        };
+    pub(crate) async fn cluster(&self) -> Result<Cluster, RequestError> {
+        let members = members(&self.dispatcher, Consistency::EVENTUAL).await?;
         let status = self.dispatcher.keyspace_status(CONSUL.id()).await.ok();
         let (leader, voters) = status.map(|it| (it.leader, it.voters)).unwrap_or_default();
         let members = members.iter().filter_map(|it| member(it, &voters)).collect();
         Ok(Cluster { members, leader: leader.map(|it| it.0) })
     }
+}
 
-    /// Makes the members the instances of the service `consul`, unless they are.
-    pub(crate) async fn publish_members(&self) -> Result<(), RequestError> {
-        let listed = self
-            .read_as_node(Read::InstancesWithoutChecks("consul".into()), Consistency::EVENTUAL)
-            .await?;
-        let Action::Members(known) = self.cluster(Consistency::EVENTUAL).await?.registration()
-        else {
-            return Ok(());
-        };
-        let listed: Vec<_> = listed.instances().filter(|it| it.service.id == "consul").collect();
-        let is_listed = |(node, port): &(consul::Node, u64)| {
-            listed.iter().any(|it| {
-                it.node.name.eq_ignore_ascii_case(&node.name)
-                    && (&it.node.address, it.service.port) == (&node.address, *port)
-            })
-        };
-        if listed.len() != known.len() || !known.iter().all(is_listed) {
-            // This node's list may be the one that is old.
-            self.write_as_node(self.cluster(Consistency::LINEARIZABLE).await?.registration())
-                .await?;
-        }
-        Ok(())
+/// The set-up of Consul's keyspace, which lists the members as the instances of the service `consul`.
+pub(crate) fn setup(dispatcher: &Dispatcher) -> KeyspaceSetup {
+    fn cluster(members: &[Member]) -> Cluster {
+        Cluster { members: members.iter().filter_map(|it| member(it, &[])).collect(), leader: None }
     }
+    let list = MemberList {
+        query: || Query::from(Cluster::registered()).into(),
+        is_current: |stored, members| matches!(stored, ServiceResponse::Consul(stored) if cluster(members).is_registered(stored)),
+        update: |members| Body::Write(Command::from(cluster(members).registration()).into()),
+    };
+    KeyspaceSetup::new(dispatcher, CONSUL, list)
 }
 
 fn member(member: &Member, voters: &[base::NodeId]) -> Option<ClusterMember> {

@@ -1,62 +1,64 @@
-//! Finds and creates the keyspaces that ZooKeeper's and Consul's clients use. `zookeeper` and `consul` have what else the node
-//! does for those clients with its own rights.
+//! Finds and creates the keyspaces that ZooKeeper's and Consul's clients use; `setup` does that for their first client. `zookeeper`
+//! and `consul` have what else the node does for those clients with its own rights. No function takes an operation from a front
+//! end and runs it with those rights.
 
 pub(crate) mod consul;
+pub(crate) mod setup;
 pub(crate) mod zookeeper;
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::config::{CONSUL_KEYSPACE, ZOOKEEPER_KEYSPACE};
+use api::setup::NoKeyspace;
 use base::KeyspaceId;
-use metadata::keyspace::{
-    Keyspace, KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind,
+use metadata::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind};
+use node::event::{
+    BadRequest, Body, Caller, Consistency, Member, RequestError, Response, StateQuery,
 };
-use node::event::{Body, Caller, Consistency, Member, RequestError, Response, StateQuery};
 
-/// The keyspace of one API. The first client creates it, so a cluster without such clients has none.
+/// The keyspace of one API.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ServiceKeyspace {
     name: &'static str,
     service: ServiceKind,
+    /// A read that shows whether the keyspace is ready.
+    probe: fn() -> StateQuery,
 }
 
-pub(crate) const ZOOKEEPER: ServiceKeyspace =
-    ServiceKeyspace { name: ZOOKEEPER_KEYSPACE, service: ServiceKind::ZooKeeper };
-pub(crate) const CONSUL: ServiceKeyspace =
-    ServiceKeyspace { name: CONSUL_KEYSPACE, service: ServiceKind::Consul };
-
-/// Why the clients of an API have no keyspace.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub(crate) enum NoKeyspace {
-    #[error("the keyspace `{0}` exists and has another data model; remove it")]
-    OtherModel(&'static str),
-    #[error("the keyspace `{0}` does not exist; as root, run `trimaran keyspace create {0}`")]
-    NoRight(&'static str),
-    #[error("the keyspace `{0}` cannot be found or created now")]
-    Unavailable(&'static str),
-}
+pub(crate) const ZOOKEEPER: ServiceKeyspace = ServiceKeyspace {
+    name: ZOOKEEPER_KEYSPACE,
+    service: ServiceKind::ZooKeeper,
+    probe: || ::zookeeper::Query::Statistics.into(),
+};
+pub(crate) const CONSUL: ServiceKeyspace = ServiceKeyspace {
+    name: CONSUL_KEYSPACE,
+    service: ServiceKind::Consul,
+    probe: || {
+        ::consul::Query::from(::consul::Read::Permission(::consul::Resource::Node, String::new()))
+            .into()
+    },
+};
 
 /// The data model that a new keyspace of this name gets.
 pub(crate) fn service_named(name: &str) -> ServiceKind {
     [ZOOKEEPER, CONSUL].iter().find(|it| it.name == name).map_or(ServiceKind::Etcd, |it| it.service)
 }
 
-/// A request of the node itself. A read is local.
-async fn ask(dispatcher: &Dispatcher, keyspace: KeyspaceId, body: Body) -> Option<Response> {
-    let level = if matches!(body, Body::Read(_)) {
-        Consistency::EVENTUAL
-    } else {
-        Consistency::LINEARIZABLE
-    };
-    let response =
-        dispatcher.try_request(Call::of_node(keyspace).request(body).with(level), 0).await;
-    response.ok().map(|(response, _)| response)
+/// A request of the node itself.
+async fn ask(
+    dispatcher: &Dispatcher,
+    keyspace: KeyspaceId,
+    body: Body,
+    level: Consistency,
+) -> Result<Response, RequestError> {
+    let request = Call::of_node(keyspace).request(body).with(level);
+    Ok(dispatcher.try_request(request, 0).await?.0)
 }
 
-async fn members(dispatcher: &Dispatcher) -> Option<Vec<Member>> {
-    match ask(dispatcher, KeyspaceId::DEFAULT, Body::Read(StateQuery::Members)).await? {
-        Response::Members(members) => Some(members),
-        _ => None,
+async fn members(dispatcher: &Dispatcher, level: Consistency) -> Result<Vec<Member>, RequestError> {
+    match ask(dispatcher, KeyspaceId::DEFAULT, Body::Read(StateQuery::Members), level).await? {
+        Response::Members(members) => Ok(members),
+        _ => Err(BadRequest::NoSuchKeyspace.into()),
     }
 }
 
@@ -65,53 +67,37 @@ impl ServiceKeyspace {
         KeyspaceId::named(self.name)
     }
 
-    /// The keyspace, as this node knows it; `None` until it is created. A node that does not follow the metadata cannot
-    /// tell that, and fails.
-    pub(crate) async fn find(
-        self,
-        dispatcher: &Dispatcher,
-    ) -> Result<Option<Keyspace>, NoKeyspace> {
-        let all = ask(dispatcher, KeyspaceId::DEFAULT, Body::Read(StateQuery::Keyspaces)).await;
-        let Some(Response::Keyspaces(all)) = all else {
+    /// Whether it exists, as far as this node knows. A node that does not follow the metadata cannot tell that, and fails.
+    pub(crate) async fn exists(self, dispatcher: &Dispatcher) -> Result<bool, NoKeyspace> {
+        let all = Body::Read(StateQuery::Keyspaces);
+        let Ok(Response::Keyspaces(all)) =
+            ask(dispatcher, KeyspaceId::DEFAULT, all, Consistency::EVENTUAL).await
+        else {
             return Err(NoKeyspace::Unavailable(self.name));
         };
         match all.into_iter().find(|it| it.id == self.id()) {
             Some(it) if it.service != self.service => Err(NoKeyspace::OtherModel(self.name)),
-            Some(found) => Ok(Some(found)),
+            Some(_) => Ok(true),
             None => match dispatcher.keyspace_status(self.id()).await {
                 Err(RequestError::Unavailable(_) | RequestError::Unknown(_)) => {
                     Err(NoKeyspace::Unavailable(self.name))
                 }
-                _ => Ok(None),
+                _ => Ok(false),
             },
         }
     }
 
-    /// Checks that it serves this read linearizably, if it exists. A probe does not create it.
-    pub(crate) async fn check_ready(
-        self,
-        dispatcher: &Dispatcher,
-        query: StateQuery,
-    ) -> Result<(), String> {
-        if self.find(dispatcher).await.map_err(|why| why.to_string())?.is_none() {
+    /// Checks that it serves a linearizable read, if it exists. A probe does not create it.
+    pub(crate) async fn check_ready(self, dispatcher: &Dispatcher) -> Result<(), String> {
+        if !self.exists(dispatcher).await.map_err(|why| why.to_string())? {
             return Ok(());
         }
-        let read = Call::of_node(self.id()).read(query);
+        let read = Call::of_node(self.id()).read((self.probe)());
         dispatcher.request(read).await.map(drop).map_err(|why| why.message().to_owned())
     }
 
     /// Creates it unless it exists, with the rights of the caller, who is anonymous if there is no `call`.
-    pub(crate) async fn ensure(
-        self,
-        dispatcher: &Dispatcher,
-        call: Option<&Call>,
-    ) -> Result<(), NoKeyspace> {
-        match self.find(dispatcher).await {
-            Ok(Some(_)) => return Ok(()),
-            // The log of the metadata decides, once it has a leader.
-            Ok(None) | Err(NoKeyspace::Unavailable(_)) => {}
-            Err(why) => return Err(why),
-        }
+    async fn create(self, dispatcher: &Dispatcher, call: Option<&Call>) -> Result<(), NoKeyspace> {
         let new = NewKeyspace {
             name: self.name.into(),
             service: self.service,

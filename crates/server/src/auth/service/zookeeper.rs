@@ -1,17 +1,20 @@
 //! What the node does with its own rights for ZooKeeper's clients: it lists the members in their keyspace,
 //! reports on it, and finds out whether a client is a user.
 
-use super::{ZOOKEEPER, ask, members};
+use super::setup::{KeyspaceSetup, MemberList};
+use super::{ZOOKEEPER, ask};
 use crate::auth::authenticator::logins::{Attempt, LoginError, Memory};
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::users;
 use crate::os::process::{files_max, files_open};
+use crate::transport::identity::Origin;
 use api::etcd::error::Status;
 use api::zookeeper::{Followers, KeyspaceReport, Login, Report};
 use base::KeyspaceId;
 use metadata::member::Role;
-use node::event::{Body, Caller, Member, Response, ServiceResponse, StateQuery};
+use metadata::users::Need;
+use node::event::{Body, Caller, Consistency, Member, Response, ServiceResponse};
 use std::time::Duration;
 use tokio::time::timeout;
 use zookeeper::{Command, Identity, Outcome, Query, Read, Scheme, SessionSummary, WatchReport};
@@ -24,7 +27,7 @@ pub(crate) fn keyspace() -> KeyspaceId {
 }
 
 async fn read(dispatcher: &Dispatcher, query: Query) -> Option<(u64, Outcome)> {
-    match ask(dispatcher, keyspace(), Body::Read(query.into())).await? {
+    match ask(dispatcher, keyspace(), Body::Read(query.into()), Consistency::EVENTUAL).await.ok()? {
         Response::Service(ServiceResponse::ZooKeeper(mut response)) => {
             response.replies.pop().and_then(|mut it| Some((it.zxid.0, it.outcomes.pop()?)))
         }
@@ -32,30 +35,31 @@ async fn read(dispatcher: &Dispatcher, query: Query) -> Option<(u64, Outcome)> {
     }
 }
 
-/// Makes `/zookeeper/config` list the members. It has no client addresses: Curator would use them in place of those that
-/// it was given.
-pub(crate) async fn publish_members(dispatcher: &Dispatcher) -> Option<()> {
-    let text = |members: Vec<Member>| {
-        let line = |(member, number): (&Member, usize)| {
-            let address = member.peer_urls.first()?.split_once("://")?.1;
-            let role = if member.role == Role::Standby { "observer" } else { "participant" };
-            Some(format!("server.{number}={address}:0:{role}\n"))
-        };
-        members.iter().zip(1..).filter_map(line).chain(["version=0".into()]).collect::<String>()
+/// The set-up of ZooKeeper's keyspace, which lists the members in `/zookeeper/config`.
+pub(crate) fn setup(dispatcher: &Dispatcher) -> KeyspaceSetup {
+    let list = MemberList {
+        query: || {
+            let reads = vec![Read::Data { path: zookeeper::CONFIG.into(), watch: false }];
+            Query::Read { session: None, credentials: [].into(), reads }.into()
+        },
+        is_current: |stored, members| {
+            let ServiceResponse::ZooKeeper(stored) = stored else { return false };
+            let stored = stored.replies.last().and_then(|it| it.outcomes.last());
+            matches!(stored, Some(Outcome::Data { data: Some(data), .. }) if *data == config(members))
+        },
+        update: |members| Body::Write(Command::Configure { text: config(members).into() }.into()),
     };
-    let reads = vec![Read::Data { path: zookeeper::CONFIG.into(), watch: false }];
-    let stored =
-        read(dispatcher, Query::Read { session: None, credentials: [].into(), reads }).await?.1;
-    let known = text(members(dispatcher).await?);
-    if matches!(stored, Outcome::Data { data: Some(data), .. } if data == known) {
-        return Some(());
-    }
-    // This node's list may be the one that is old.
-    let current =
-        dispatcher.try_request(Call::of_node(KeyspaceId::DEFAULT).read(StateQuery::Members), 0);
-    let Response::Members(current) = current.await.ok()?.0 else { return None };
-    let configure = Command::Configure { text: text(current).into() };
-    ask(dispatcher, keyspace(), Body::Write(configure.into())).await.map(drop)
+    KeyspaceSetup::new(dispatcher, ZOOKEEPER, list)
+}
+
+/// The text of `/zookeeper/config`. It has no client addresses: Curator would use them in place of those that it was given.
+fn config(members: &[Member]) -> String {
+    let line = |(member, number): (&Member, usize)| {
+        let address = member.peer_urls.first()?.split_once("://")?.1;
+        let role = if member.role == Role::Standby { "observer" } else { "participant" };
+        Some(format!("server.{number}={address}:0:{role}\n"))
+    };
+    members.iter().zip(1..).filter_map(line).chain(["version=0".into()]).collect()
 }
 
 /// The figures of this node, and its first `clients_max` connections.
@@ -92,24 +96,56 @@ async fn keyspace_report(dispatcher: &Dispatcher) -> Option<KeyspaceReport> {
     })
 }
 
-/// Counts the watches of this node's clients, and lists those that take the first `bytes_max` of memory.
-pub(crate) async fn watches(dispatcher: &Dispatcher, bytes_max: usize) -> WatchReport {
-    match ask(dispatcher, keyspace(), Body::Watches { bytes_max }).await {
-        Some(Response::Watches(report)) => report,
+async fn watches(dispatcher: &Dispatcher, bytes_max: usize) -> WatchReport {
+    match ask(dispatcher, keyspace(), Body::Watches { bytes_max }, Consistency::LINEARIZABLE).await
+    {
+        Ok(Response::Watches(report)) => report,
         _ => WatchReport::default(),
     }
 }
 
-/// The first sessions and their first ephemeral znodes, whatever their ACLs say. Only root may see them.
-pub(crate) async fn sessions(dispatcher: &Dispatcher, most: usize) -> Option<Vec<SessionSummary>> {
-    let credentials = [Identity { scheme: Scheme::Super, id: Default::default() }].into();
-    let sessions_max = most as u64;
-    let paths_max = most as u64;
-    match read(dispatcher, Query::Sessions { from: 0, sessions_max, paths_max, credentials })
-        .await?
-    {
-        (_, Outcome::SessionPage { sessions, .. }) => Some(sessions),
-        _ => None,
+/// What only root may see of the keyspace, for a caller that is known to be root.
+#[derive(Debug)]
+pub(crate) struct RootView<'a>(&'a Dispatcher);
+
+impl<'a> RootView<'a> {
+    /// Checks the caller of a four-letter word. Without users, everybody is root. A word has no login, so only a certificate
+    /// can name a user.
+    pub(crate) async fn of(
+        dispatcher: &'a Dispatcher,
+        origin: &Origin,
+        word: &str,
+    ) -> Option<Self> {
+        let call = dispatcher
+            .gate
+            .authenticate(origin, &http::HeaderMap::new())
+            .ok()?
+            .about(KeyspaceId::DEFAULT);
+        dispatcher
+            .permit(&call, Need::Root, "ZooKeeper word", word)
+            .await
+            .ok()
+            .map(|()| Self(dispatcher))
+    }
+
+    /// Counts the watches of this node's clients, and lists those that take the first `bytes_max` of memory.
+    pub(crate) async fn watches(&self, bytes_max: usize) -> WatchReport {
+        watches(self.0, bytes_max).await
+    }
+
+    /// The first sessions and their first ephemeral znodes, whatever their ACLs say.
+    pub(crate) async fn sessions(&self, most: usize) -> Vec<SessionSummary> {
+        let credentials = [Identity { scheme: Scheme::Super, id: Default::default() }].into();
+        let most = most as u64;
+        match read(
+            self.0,
+            Query::Sessions { from: 0, sessions_max: most, paths_max: most, credentials },
+        )
+        .await
+        {
+            Some((_, Outcome::SessionPage { sessions, .. })) => sessions,
+            _ => Vec::new(),
+        }
     }
 }
 

@@ -8,7 +8,6 @@ use api::consul::{Contact, Exchange, Reply, Served, Step, Wait, WaitEnd};
 use base::WatchKey;
 use model::BadRequest;
 use node::event::{RequestError, WatchEvent};
-use std::sync::atomic::Ordering::Relaxed;
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// The driver of one request whose caller is confirmed.
@@ -63,9 +62,7 @@ impl Driver<'_> {
                 Step::Wait(wait) => {
                     exchange.on_wait_ended(Box::pin(self.wait(wait, deadline)).await)
                 }
-                Step::DescribeCluster => {
-                    exchange.on_cluster(keyspace.cluster(node::event::Consistency::EVENTUAL).await)
-                }
+                Step::DescribeCluster => exchange.on_cluster(keyspace.cluster().await),
                 Step::FindContact => exchange.on_contact(self.contact().await),
                 Step::Reply(reply) => return Ended { reply, has_written },
             };
@@ -75,7 +72,7 @@ impl Driver<'_> {
     /// Notices that the keyspace was deleted. The next request creates it again.
     fn observe(&self, result: Result<Served, RequestError>) -> Result<Served, RequestError> {
         if matches!(result, Err(RequestError::Bad(BadRequest::NoSuchKeyspace))) {
-            self.service.is_prepared.store(false, Relaxed);
+            self.service.setup.on_deleted();
         }
         result
     }

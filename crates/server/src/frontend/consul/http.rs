@@ -2,7 +2,6 @@
 
 use super::driver::{Driver, Ended};
 use super::service::{CallerHost, ConsulService};
-use crate::auth::service::NoKeyspace;
 use crate::auth::service::consul::ConsulCaller;
 use crate::os::clock;
 use crate::transport::budget::pool::Charge;
@@ -10,6 +9,7 @@ use crate::transport::budget::share::{Share, Shares};
 use crate::transport::http2::send::guarded;
 use crate::transport::identity::Origin;
 use api::consul::{self as consul_api, Context, Exchange, Reply};
+use api::setup::NoKeyspace;
 use axum::body::Body;
 
 use bytes::{Bytes, BytesMut};
@@ -147,7 +147,7 @@ impl ConsulService {
         let driver = Driver { service: self, caller, bytes: body.len() };
         let target = parts.uri.path_and_query().map_or("", |it| it.as_str());
         let call = consul_api::route(parts.method.as_str(), target, body, &context)?;
-        self.prepare(caller.call()).await.map_err(|why| match why {
+        self.setup.prepare(Some(caller.call())).await.map_err(|why| match why {
             NoKeyspace::Unavailable(_) => RequestError::from(Unavailable::NoLeader).into(),
             NoKeyspace::NoRight(_) => Reply::error(403, format!("Permission denied: {why}")),
             NoKeyspace::OtherModel(_) => Reply::error(500, why.to_string()),

@@ -30,7 +30,8 @@ pub(super) fn start(
         return None;
     }
     let service = Arc::new(ConsulService::new(config, dispatcher, Arc::clone(budgets)));
-    tasks.spawn(Arc::clone(&service).keep_members_listed());
+    let listed = Arc::clone(&service);
+    tasks.spawn(async move { listed.setup.keep_members_listed(|| true).await });
     tasks.spawn(checks::run(Arc::clone(&service)));
     Some(service)
 }

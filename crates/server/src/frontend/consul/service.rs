@@ -1,26 +1,20 @@
 //! What a node's listeners for Consul's clients share.
 
-use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::service::consul::{ConsulCaller, ConsulKeyspace};
-use crate::auth::service::{CONSUL, NoKeyspace};
+use crate::auth::service::consul::{ConsulCaller, ConsulKeyspace, setup};
+use crate::auth::service::setup::KeyspaceSetup;
 use crate::config::{ConsulConfig, ConsulSettings};
 use crate::transport::budget::share::Budgets;
 use crate::transport::identity::Origin;
 use api::consul::Host;
 use http::HeaderMap;
 use ingress::forwarded::VIA;
-use node::event::Consistency;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::net::lookup_host;
-use tokio::sync::{Mutex, OnceCell};
-use tokio::time::{sleep, timeout};
-
-/// How often a node compares the service `consul` with the members.
-const MEMBERS_INTERVAL: Duration = Duration::from_secs(5);
+use tokio::sync::OnceCell;
+use tokio::time::timeout;
 
 /// The time limit for resolving this node's own name.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -32,9 +26,7 @@ pub(in crate::frontend) struct ConsulService {
     pub(super) config: ConsulConfig,
     pub(super) settings: Arc<ConsulSettings>,
     pub(super) budgets: Arc<Budgets>,
-    /// Whether the keyspace existed when it was last used.
-    pub(super) is_prepared: AtomicBool,
-    preparing: Mutex<()>,
+    pub(super) setup: KeyspaceSetup,
     own_address: OnceCell<IpAddr>,
 }
 
@@ -59,47 +51,13 @@ impl ConsulService {
             config,
             settings,
             budgets,
-            is_prepared: Default::default(),
-            preparing: Default::default(),
+            setup: setup(dispatcher),
             own_address: Default::default(),
         }
     }
 
     pub(super) const fn dispatcher(&self) -> &Dispatcher {
         &self.keyspace.dispatcher
-    }
-
-    /// Whether the keyspace exists, as far as this node knows. It asks no other node.
-    pub(super) async fn exists(&self) -> bool {
-        matches!(CONSUL.find(self.dispatcher()).await, Ok(Some(_)))
-    }
-
-    pub(super) async fn keep_members_listed(self: Arc<Self>) {
-        loop {
-            sleep(MEMBERS_INTERVAL).await;
-            if self.exists().await {
-                // It is tried again in the next round.
-                let _ = self.keyspace.publish_members().await;
-            }
-        }
-    }
-
-    /// Creates the keyspace for its first client.
-    pub(super) async fn prepare(&self, call: &Call) -> Result<(), NoKeyspace> {
-        if self.is_prepared.load(Relaxed)
-            || self.exists().await && self.preparing.try_lock().is_ok()
-        {
-            self.is_prepared.store(true, Relaxed);
-            return Ok(());
-        }
-        let _turn = self.preparing.lock().await;
-        if !self.exists().await {
-            CONSUL.ensure(self.dispatcher(), Some(call)).await?;
-
-            let _ = self.keyspace.await_leader().await;
-            let _ = self.keyspace.publish_members().await;
-        }
-        Ok(())
     }
 
     /// The host of a caller, by its address and by what its certificate names. A caller on loopback is on the host that
@@ -143,7 +101,7 @@ impl ConsulService {
 
     async fn find_own_address(&self) -> Option<IpAddr> {
         let me = self.dispatcher().header().member_id.0;
-        let cluster = self.keyspace.cluster(Consistency::EVENTUAL).await.ok()?;
+        let cluster = self.keyspace.cluster().await.ok()?;
         let host = cluster.members.into_iter().find(|it| it.id == me)?.host;
         let found = timeout(RESOLVE_TIMEOUT, lookup_host((host, 0))).await.ok()?.ok()?;
         let address = found.map(|it| it.ip()).min()?;

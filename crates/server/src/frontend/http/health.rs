@@ -96,13 +96,8 @@ impl HealthCheck {
             // which may need a leader. A kubelet would kill the process meanwhile.
             Self::SerializableRead => probe.node_status().await.map(drop),
             Self::LinearizableRead => check_read(probe).await,
-            Self::ZooKeeper => {
-                ZOOKEEPER.check_ready(&probe.dispatcher, zookeeper::Query::Statistics.into()).await
-            }
-            Self::Consul => {
-                let no_rows = consul::Read::Permission(consul::Resource::Node, String::new());
-                CONSUL.check_ready(&probe.dispatcher, consul::Query::from(no_rows).into()).await
-            }
+            Self::ZooKeeper => ZOOKEEPER.check_ready(&probe.dispatcher).await,
+            Self::Consul => CONSUL.check_ready(&probe.dispatcher).await,
         }
     }
 }

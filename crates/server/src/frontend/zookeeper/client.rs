@@ -85,7 +85,7 @@ pub(super) async fn serve(
     let Ok(call) = service.dispatcher.gate.authenticate(origin, &http::HeaderMap::new()) else {
         return "the caller cannot be identified";
     };
-    if !service.prepare_for(Some(&call)).await {
+    if service.setup.prepare(Some(&call)).await.is_err() {
         return "there is no keyspace";
     }
     let Some(mut client) = Client::new(service, accepted, call) else {

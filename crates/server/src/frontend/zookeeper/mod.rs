@@ -5,7 +5,7 @@ mod service;
 mod words;
 
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::service::zookeeper::{keyspace, publish_members};
+use crate::auth::service::zookeeper::{keyspace, setup};
 use crate::os::socket::tune_client;
 use crate::transport::budget::share::Budgets;
 use crate::transport::identity::Origin;
@@ -22,14 +22,11 @@ use tls::Security;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tracing::{debug, warn};
 
 /// The time limit for the TLS handshake and the first four bytes, and that for a four-letter word.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// How often a node with clients compares `/zookeeper/config` with the members.
-const CONFIG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The settings of one listening address.
 #[derive(Clone, Debug)]
@@ -51,29 +48,29 @@ pub(super) fn serve(
     if listeners.is_empty() {
         return;
     }
-    let service = Arc::new(Service::new(dispatcher.clone(), settings, Arc::clone(budgets)));
+    let service = Arc::new(Service {
+        dispatcher: dispatcher.clone(),
+        settings: Arc::new(settings),
+        slots: slots.clone(),
+        budgets: Arc::clone(budgets),
+        setup: setup(dispatcher),
+    });
     for (listener, port) in listeners {
         let service = Arc::clone(&service);
-        let slots = slots.clone();
         tasks.spawn(listen::accept(listener, move |socket, from| {
             let service = Arc::clone(&service);
-            let slots = slots.clone();
             let port = port.clone();
             task::spawn(async move {
                 tokio::select! {
-                    _ = serve_connection(socket, from, &port, &service, &slots) => {}
+                    _ = serve_connection(socket, from, &port, &service) => {}
                     () = service.dispatcher.closing() => {}
                 }
             });
         }));
     }
     tasks.spawn(async move {
-        loop {
-            sleep(CONFIG_INTERVAL).await;
-            if service.dispatcher.metrics().zookeeper.has_clients() {
-                publish_members(&service.dispatcher).await;
-            }
-        }
+        let has_clients = || service.dispatcher.metrics().zookeeper.has_clients();
+        service.setup.keep_members_listed(has_clients).await;
     });
 }
 
@@ -82,7 +79,6 @@ async fn serve_connection(
     from: SocketAddr,
     port: &Port,
     service: &Service,
-    slots: &ConnectionSlots,
 ) -> Option<()> {
     tune_client(&socket).ok()?;
     let number = socket.local_addr().map_or(0, |it| it.port());
@@ -91,16 +87,17 @@ async fn serve_connection(
         let mut prefix = [0; 4];
         stream.read_exact(&mut prefix).await.map(|_| (stream, prefix))
     };
-    let begun = slots.silent.run(from.ip(), timeout(HANDSHAKE_TIMEOUT, begin)).await?.ok()?;
+    let begun =
+        service.slots.silent.run(from.ip(), timeout(HANDSHAKE_TIMEOUT, begin)).await?.ok()?;
     let (stream, prefix) =
         begun.inspect_err(|why| service.dispatcher.gate.log_tls_failure(from, why)).ok()?;
     let origin = Origin::plain(from.ip(), keyspace()).with_certificate(&stream);
     if let Some(word) = word_in(&prefix) {
         let answer =
             timeout(HANDSHAKE_TIMEOUT, words::answer(stream, word, &origin, number, service));
-        return slots.probes.run(from.ip(), answer).await?.ok()?;
+        return service.slots.probes.run(from.ip(), answer).await?.ok()?;
     }
-    let Some(_slot) = slots.client(from.ip()) else {
+    let Some(_slot) = service.slots.client(from.ip()) else {
         warn!(%from, "too many connections: refused a client; raise the limit of open files");
         return None;
     };

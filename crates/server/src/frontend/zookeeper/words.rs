@@ -1,11 +1,9 @@
 //! Answers a four-letter word: checks its caller, and gathers what it shows.
 
 use super::service::Service;
-use crate::auth::dispatcher::Dispatcher;
-use crate::auth::service::zookeeper::{report, sessions, watches};
+use crate::auth::service::zookeeper::{RootView, report};
 use crate::transport::identity::Origin;
 use api::zookeeper::{Report, answer_word, is_restricted_word};
-use metadata::users::Need;
 use std::path::Path;
 use tls::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -29,12 +27,14 @@ pub(super) async fn answer(
     let settings = &service.settings;
     let text = if !settings.answers(word) || matches!(word, "ruok" | "envi") {
         answer_word(word, settings, &Report::default())
-    } else if is_restricted_word(word) && !is_root(dispatcher, origin, word).await {
+    } else if !is_restricted_word(word) {
+        answer_word(word, settings, &Report { port, ..execute(word, service, None).await })
+    } else if let Some(root) = RootView::of(dispatcher, origin, word).await {
+        answer_word(word, settings, &Report { port, ..execute(word, service, Some(root)).await })
+    } else {
         format!(
             "{word} is not executed because it needs the certificate of a user with the role root.\n"
         )
-    } else {
-        answer_word(word, settings, &Report { port, ..execute(word, service).await })
     };
     stream.write_all(text.as_bytes()).await.ok()?;
     stream.shutdown().await.ok()?;
@@ -42,29 +42,22 @@ pub(super) async fn answer(
     stream.read(&mut [0; 64]).await.ok().map(drop)
 }
 
-/// Without users, everybody is. A word has no login, so only a certificate can name a user.
-async fn is_root(dispatcher: &Dispatcher, origin: &Origin, word: &str) -> bool {
-    let Ok(call) = dispatcher.gate.authenticate(origin, &http::HeaderMap::new()) else {
-        return false;
-    };
-    let call = call.about(base::KeyspaceId::DEFAULT);
-    dispatcher.permit(&call, Need::Root, "ZooKeeper word", word).await.is_ok()
-}
-
-async fn execute(word: &str, service: &Service) -> Report {
+/// `root` is there for the restricted words.
+async fn execute(word: &str, service: &Service, root: Option<RootView<'_>>) -> Report {
     let dispatcher = &service.dispatcher;
     let meters = &dispatcher.metrics().zookeeper;
     // Monitors send `stat` without a user, so it lists only what everybody may learn from `cons`.
     let is_public = service.settings.answers("cons") && !dispatcher.gate.requires_users();
     let clients_max = if word == "cons" || (word == "stat" && is_public) { LISTED_MAX } else { 0 };
-    service.prepare().await;
+    // Without the keyspace, the report says that the node does not serve.
+    let _ = service.setup.prepare(None).await;
     let mut report = report(dispatcher, clients_max).await;
-    match word {
-        "crst" => meters.reset_clients(),
-        "srst" => meters.reset_node(),
-        "dump" => report.sessions = sessions(dispatcher, LISTED_MAX).await.unwrap_or_default(),
-        "wchc" | "wchp" => report.watches = watches(dispatcher, WATCH_BYTES_MAX).await,
-        "dirs" => {
+    match (word, root) {
+        ("crst", Some(_)) => meters.reset_clients(),
+        ("srst", Some(_)) => meters.reset_node(),
+        ("dump", Some(root)) => report.sessions = root.sessions(LISTED_MAX).await,
+        ("wchc" | "wchp", Some(root)) => report.watches = root.watches(WATCH_BYTES_MAX).await,
+        ("dirs", _) => {
             let directory = meters.data_dir.clone();
             report.disk_bytes = spawn_blocking(move || sizes(&directory)).await.unwrap_or_default();
         }

@@ -62,7 +62,7 @@ pub(super) async fn run(service: Arc<ConsulService>) {
     loop {
         sleep(ROUND).await;
         while runner.tasks.try_join_next().is_some() {}
-        if !runner.service.exists().await {
+        if !runner.service.setup.exists().await {
             runner.assign(&Response::default());
             sleep(4 * ROUND).await;
             continue;

@@ -164,9 +164,9 @@ impl Catalog {
         let _turn = self.reads.acquire().await;
         // A read of a keyspace that this node does not know would ask the leader.
         if !self.exists.load(Relaxed) {
-            match CONSUL.find(&self.keyspace.dispatcher).await {
-                Ok(Some(_)) => self.exists.store(true, Relaxed),
-                Ok(None) => return Ok(Response::default()),
+            match CONSUL.exists(&self.keyspace.dispatcher).await {
+                Ok(true) => self.exists.store(true, Relaxed),
+                Ok(false) => return Ok(Response::default()),
                 Err(_) => return Err(LookupError::Unknown),
             }
         }

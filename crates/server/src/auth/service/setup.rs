@@ -1,0 +1,117 @@
+//! Creates the keyspace of an API for its first client, and keeps the members listed in it. [`Setup`] decides when.
+
+use super::{ServiceKeyspace, ask, members};
+use crate::auth::call::Call;
+use crate::auth::dispatcher::Dispatcher;
+use crate::os::clock;
+use api::setup::{NoKeyspace, Setup, SetupStep};
+use node::event::{Body, Consistency, Member, Response, ServiceResponse, StateQuery};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+/// How often a node compares the stored list with the members.
+const MEMBERS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How a data model stores the list of the members.
+#[derive(Debug)]
+pub(super) struct MemberList {
+    pub(super) query: fn() -> StateQuery,
+    /// Whether the response to that query lists these members.
+    pub(super) is_current: fn(&ServiceResponse, &[Member]) -> bool,
+    pub(super) update: fn(&[Member]) -> Body,
+}
+
+/// The keyspace of one API, as one node sets it up.
+#[derive(Debug)]
+pub(crate) struct KeyspaceSetup {
+    dispatcher: Dispatcher,
+    keyspace: ServiceKeyspace,
+    list: MemberList,
+    state: Mutex<Setup>,
+    /// Held during an attempt.
+    attempting: tokio::sync::Mutex<()>,
+}
+
+impl KeyspaceSetup {
+    pub(super) fn new(
+        dispatcher: &Dispatcher,
+        keyspace: ServiceKeyspace,
+        list: MemberList,
+    ) -> Self {
+        Self {
+            dispatcher: dispatcher.clone(),
+            keyspace,
+            list,
+            state: Mutex::default(),
+            attempting: Default::default(),
+        }
+    }
+
+    /// Whether the keyspace exists, as far as this node knows. It asks no other node.
+    pub(crate) async fn exists(&self) -> bool {
+        self.keyspace.exists(&self.dispatcher).await == Ok(true)
+    }
+
+    /// Creates the keyspace unless it exists, with the rights of the caller, who is anonymous if there is no `call`.
+    pub(crate) async fn prepare(&self, call: Option<&Call>) -> Result<(), NoKeyspace> {
+        if let Some(result) = self.state().known(clock::now()) {
+            return result;
+        }
+        let _attempting = self.attempting.lock().await;
+        if let Some(result) = self.state().known(clock::now()) {
+            return result;
+        }
+        // It is large, and most requests do not need it.
+        let result = Box::pin(self.attempt(call)).await;
+        self.state().on_ended(clock::now(), result);
+        result.inspect_err(|why| warn!(%why, "cannot serve the clients of a keyspace"))
+    }
+
+    /// Notes that the keyspace was deleted. The next client creates it again.
+    pub(crate) fn on_deleted(&self) {
+        self.state().on_deleted();
+    }
+
+    /// Keeps the stored list of the members current, at the times when it `is_needed`.
+    pub(crate) async fn keep_members_listed(&self, is_needed: impl Fn() -> bool) {
+        loop {
+            sleep(MEMBERS_INTERVAL).await;
+            if is_needed() && self.exists().await {
+                self.list_members(Consistency::EVENTUAL).await;
+            }
+        }
+    }
+
+    async fn attempt(&self, call: Option<&Call>) -> Result<(), NoKeyspace> {
+        let exists = self.keyspace.exists(&self.dispatcher).await;
+        let step = self.state().on_searched(exists);
+        let listing = match step {
+            SetupStep::Create(listing) => {
+                self.keyspace.create(&self.dispatcher, call).await.map(|()| listing)?
+            }
+            SetupStep::List(listing) => listing,
+            SetupStep::Done(result) => return result,
+        };
+        // After a failure, the next round of `keep_members_listed` tries again.
+        let _ = timeout(listing.timeout, self.list_members(listing.level)).await;
+        Ok(())
+    }
+
+    async fn list_members(&self, level: Consistency) -> Option<()> {
+        let Self { dispatcher, keyspace, list, .. } = self;
+        let stored = ask(dispatcher, keyspace.id(), Body::Read((list.query)()), level).await;
+        let Ok(Response::Service(stored)) = stored else { return None };
+        if (list.is_current)(&stored, &members(dispatcher, Consistency::EVENTUAL).await.ok()?) {
+            return Some(());
+        }
+        // This node's list may be the one that is old.
+        let update = (list.update)(&members(dispatcher, Consistency::LINEARIZABLE).await.ok()?);
+        ask(dispatcher, keyspace.id(), update, Consistency::LINEARIZABLE).await.ok().map(drop)
+    }
+
+    fn state(&self) -> MutexGuard<'_, Setup> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,6 +1,7 @@
 //! Consul's API through the program: `dev`, `service`, `import`, `proxy` and backups.
 
 use crate::harness::consul::{Response, count_instances, send};
+use crate::harness::http::Request;
 use crate::harness::{
     Cluster, Output, PATIENCE, Running, command, directory, output, ports, run, text, wait_until,
 };
@@ -8,7 +9,6 @@ use crate::proxy::proxy;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 use std::fs;
-use std::io::Write;
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Stdio;
@@ -177,9 +177,10 @@ fn proxied_blocking_query_and_session_survive_each_member_restart() {
 fn retry_with_the_same_sequence_number_creates_no_second_session() {
     let (_node, at) = node(&directory("consul-once"), &[CONSUL]);
     let numbered = |sequence: u8, path: &str, body: &str| {
-        let mut socket = TcpStream::connect(&at).expect("it listens");
-        let number = format!("trimaran-number: 7.{sequence}\r\nContent-Length: {}", body.len());
-        write!(socket, "PUT /v1/{path} HTTP/1.0\r\n{number}\r\n\r\n{body}").expect("it reads");
+        let headers = &format!("trimaran-number: 7.{sequence}\r\n");
+        let socket = Request { headers, body, ..Request::new(&format!("PUT /v1/{path}")) }
+            .send(&at)
+            .expect("it listens");
         Response::read(socket).expect("a response")
     };
     served(&at, "PUT /v1/kv/k", "").json();

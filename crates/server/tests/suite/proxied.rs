@@ -120,7 +120,7 @@ fn proxy_hides_a_leader_crash_from_calls_watches_and_lease_renewals() {
         KvClient::new(channel).put(put("k", "last")).await.unwrap();
         seen.extend(watch.until(WRITES + 2).await);
         assert_eq!(seen, (2..=WRITES + 2).collect::<Vec<_>>());
-        assert!(front.page("/health").await.starts_with("HTTP/1.1 200"));
+        assert_eq!(front.page("/health").await.status, 200);
     });
 }
 
@@ -283,7 +283,7 @@ fn unreachable_or_looping_upstreams_give_a_clear_error() {
             let error = KvClient::new(front.channel().await).put(put("k", "v")).await.unwrap_err();
             let text = error.message();
             assert!(text.contains("no member is reachable") && text.contains(why), "{text}");
-            assert!(front.page("/health").await.starts_with("HTTP/1.1 503"));
+            assert_eq!(front.page("/health").await.status, 503);
         }
     });
 }

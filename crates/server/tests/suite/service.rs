@@ -249,6 +249,22 @@ fn stopped_server_closes_its_client_connections() {
     assert!(refused.is_some());
 }
 
+/// `P` also begins the preface of HTTP/2.
+#[test]
+fn a_request_is_served_when_its_first_byte_arrives_alone() {
+    use std::io::Write;
+    let world = World::new("http1-pieces", 1);
+    world.ready();
+    let address = world.nodes[0].config.listen_client[0].address.tcp().unwrap();
+    let mut socket = std::net::TcpStream::connect(address).unwrap();
+    socket.set_nodelay(true).unwrap();
+    socket.write_all(b"P").unwrap();
+    // Another request is served in between.
+    assert_eq!(world.get_page("/livez").1, "ok\n");
+    socket.write_all(b"OST /health HTTP/1.0\r\n\r\n").unwrap();
+    assert!(std::io::read_to_string(socket).unwrap().starts_with("HTTP/1.0 405"));
+}
+
 #[test]
 fn health_version_and_metrics_are_served_over_http1() {
     let world = World::new("http1", 1);

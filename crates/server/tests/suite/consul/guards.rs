@@ -1,16 +1,12 @@
 //! What a web page, or a caller without rights, gets at the HTTP listeners.
 
 use crate::world::World;
-use std::io::{BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpStream};
+use crate::world::http1::send;
+use std::net::SocketAddr;
 
 /// The status of the response to a request without a body, with these header lines.
-fn status(address: SocketAddr, line: &str, headers: &str) -> String {
-    let mut socket = TcpStream::connect(address).unwrap();
-    write!(socket, "{line} HTTP/1.1\r\n{headers}\r\n").unwrap();
-    let mut first = String::new();
-    BufReader::new(socket).read_line(&mut first).unwrap();
-    first[9..12].to_owned()
+fn status(address: SocketAddr, line: &str, headers: &str) -> u16 {
+    send(address, line, headers, "").answer().status
 }
 
 /// Only the JSON gateway looked at `Origin`, so a page could register a health check that called other ports.
@@ -26,14 +22,10 @@ fn no_path_serves_the_page_of_another_site() {
         ["PUT /v1/agent/check/register", "GET /v1/kv/k", "POST /v3/kv/range", "GET /metrics"]
     {
         let all = [rebound, rebound_read, cross_site].map(|it| status(consul.address, line, it));
-        assert_eq!(all, ["421", "421", "403"], "{line}");
+        assert_eq!(all, [421, 421, 403], "{line}");
     }
     for line in ["GET /v1/kv/k", "GET /metrics"] {
-        assert_eq!(
-            status(consul.address, line, "host: consul.service.consul\r\n"),
-            "200",
-            "{line}"
-        );
+        assert_eq!(status(consul.address, line, "host: consul.service.consul\r\n"), 200, "{line}");
     }
 }
 

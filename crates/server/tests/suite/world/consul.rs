@@ -1,10 +1,10 @@
 //! Nodes that serve Consul's API, and a client of it over HTTP/1.
 
+use super::http1::{Answer, Sent, send};
 use super::{LONG, World};
 use serde_json::Value as Json;
 use server::ServerConfig;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 /// A client of one node.
@@ -13,16 +13,6 @@ pub(crate) struct Consul {
     pub(crate) address: SocketAddr,
     /// Further header lines, each with its end.
     pub(crate) headers: String,
-}
-
-/// A request whose response has not been read.
-pub(crate) struct Sent(TcpStream);
-
-#[derive(Debug)]
-pub(crate) struct Answer {
-    pub(crate) status: u16,
-    pub(crate) head: String,
-    pub(crate) body: String,
 }
 
 impl World {
@@ -72,18 +62,8 @@ impl Consul {
 
     /// `path` follows `/v1/` unless it begins with a slash.
     pub(crate) fn send(&self, method: &str, path: &str, body: &str) -> Sent {
-        let mut socket = TcpStream::connect(self.address).unwrap();
         let prefix = if path.starts_with('/') { "" } else { "/v1/" };
-        socket.set_read_timeout(Some(LONG)).unwrap();
-        let head = format!(
-            "host: localhost\r\nconnection: close\r\ncontent-length: {}\r\n{}",
-            body.len(),
-            self.headers
-        );
-        socket
-            .write_all(format!("{method} {prefix}{path} HTTP/1.1\r\n{head}\r\n{body}").as_bytes())
-            .unwrap();
-        Sent(socket)
+        send(self.address, &format!("{method} {prefix}{path}"), &self.headers, body)
     }
 
     pub(crate) fn call(&self, method: &str, path: &str, body: &str) -> Answer {
@@ -104,26 +84,5 @@ impl Consul {
     pub(crate) fn metric(&self, name: &str) -> u64 {
         let page = self.call("GET", "/metrics", "").body;
         page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap()
-    }
-}
-
-impl Sent {
-    pub(crate) fn answer(mut self) -> Answer {
-        let mut text = String::new();
-        self.0.read_to_string(&mut text).unwrap();
-        let (head, body) = text.split_once("\r\n\r\n").unwrap();
-        Answer { status: head[9..12].parse().unwrap(), head: head.into(), body: body.into() }
-    }
-}
-
-impl Answer {
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
-        self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
-    }
-
-    #[track_caller]
-    pub(crate) fn json(&self) -> Json {
-        assert_eq!(self.status, 200, "{self:?}");
-        serde_json::from_str(&self.body).unwrap_or_default()
     }
 }

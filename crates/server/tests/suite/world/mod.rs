@@ -7,17 +7,15 @@ use proto::etcdserverpb as wire;
 use server::config::{Listen, PeerNames, ProtocolKind};
 use server::{Listeners, Server, ServerConfig};
 use std::fs;
-use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 
 pub(crate) mod consul;
+pub(crate) mod http1;
 pub(crate) mod http2;
 pub(crate) mod proxy;
 pub(crate) mod relay;
@@ -199,23 +197,9 @@ impl World {
     }
 
     pub(crate) fn page(&self, method: &str, target: &str) -> (String, String) {
-        self.run(async {
-            let mut socket =
-                TcpStream::connect(self.nodes[0].config.listen_client[0].address.tcp().unwrap())
-                    .await?;
-            let asked =
-                format!("{method} {target} HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n");
-            // In two pieces: the first may be too little to know the language by.
-            let (first, rest) = asked.split_at(1);
-            socket.write_all(first.as_bytes()).await?;
-            tokio::task::yield_now().await;
-            socket.write_all(rest.as_bytes()).await?;
-            let mut told = String::new();
-            socket.read_to_string(&mut told).await?;
-            let (head, body) = told.split_once("\r\n\r\n").expect("a head and a body");
-            io::Result::Ok((head.lines().next().expect("a line").to_owned(), body.to_owned()))
-        })
-        .expect("an answer over HTTP/1")
+        let address = self.nodes[0].config.listen_client[0].address.tcp().unwrap();
+        let answer = http1::send(address, &format!("{method} {target}"), "", "").answer();
+        (answer.head.lines().next().unwrap().to_owned(), answer.body)
     }
 }
 

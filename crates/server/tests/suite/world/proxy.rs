@@ -3,11 +3,12 @@
 #![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
 
 use super::World;
+use super::http1::{Answer, send};
 use proxy::{Config, Proxy};
 use std::net::SocketAddr;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
+use tokio::task::spawn_blocking;
 use tonic::transport::{Channel, Endpoint};
 
 /// The address of a proxy that runs as long as its runtime.
@@ -37,19 +38,14 @@ impl Front {
         Endpoint::from_shared(format!("http://{}", self.0)).unwrap().connect().await.unwrap()
     }
 
-    /// The whole HTTP/1 response.
-    pub(crate) async fn page(self, path: &str) -> String {
-        let mut socket = TcpStream::connect(self.0).await.unwrap();
-        let mut page = String::new();
-        let request = format!("GET {path} HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n");
-        socket.write_all(request.as_bytes()).await.unwrap();
-        socket.read_to_string(&mut page).await.unwrap();
-        page
+    pub(crate) async fn page(self, path: &str) -> Answer {
+        let sent = send(self.0, &format!("GET {path}"), "", "");
+        spawn_blocking(|| sent.answer()).await.unwrap()
     }
 
     /// The values of a metric, one for each label.
     pub(crate) async fn metric(self, name: &str) -> Vec<u64> {
-        let page = self.page("/metrics").await;
+        let page = self.page("/metrics").await.body;
         let name = format!("trimaran_proxy_{name}");
         let lines = page.lines().filter(|line| line.split([' ', '{']).next() == Some(&name));
         lines.map(|line| line.rsplit(' ').next().unwrap().parse().unwrap()).collect()

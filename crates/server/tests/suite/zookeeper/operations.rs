@@ -1,6 +1,7 @@
 //! What operators see of ZooKeeper's keyspace: four-letter words, metrics, readiness and the dashboard.
 
 use super::{Client, get, int, string};
+use crate::world::http1::send;
 use crate::world::{LONG, World};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use proto::client::AuthClient;
@@ -62,14 +63,10 @@ fn until(what: &str, holds: impl Fn() -> bool) {
 fn view(world: &World, target: &str, token: &str) -> (u16, Value) {
     let login =
         if token.is_empty() { String::new() } else { format!("authorization: {token}\r\n") };
-    let request = format!(
-        "GET /ui/api/view/zookeeper/{target} HTTP/1.1\r\nhost: localhost\r\ntrimaran-dashboard: 1\r\n{login}\
-         connection: close\r\n\r\n"
-    );
     let address = world.nodes[0].config.listen_client[0].address.tcp().unwrap();
-    let response = Client::open(address, request.as_bytes()).rest();
-    let (head, body) = response.split_once("\r\n\r\n").unwrap();
-    (head[9..12].parse().unwrap(), serde_json::from_str(body).unwrap())
+    let line = format!("GET /ui/api/view/zookeeper/{target}");
+    let answer = send(address, &line, &format!("trimaran-dashboard: 1\r\n{login}"), "").answer();
+    (answer.status, serde_json::from_str(&answer.body).unwrap())
 }
 
 fn at(route: &str, path: &str) -> String {

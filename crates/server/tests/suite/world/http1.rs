@@ -1,0 +1,46 @@
+//! Sends requests over HTTP/1, each on a connection of its own.
+
+use super::LONG;
+use serde_json::Value as Json;
+use std::io::{self, Write};
+use std::net::{SocketAddr, TcpStream};
+
+/// A request whose response has not been read.
+pub(crate) struct Sent(TcpStream);
+
+#[derive(Debug)]
+pub(crate) struct Answer {
+    pub(crate) status: u16,
+    pub(crate) head: String,
+    pub(crate) body: String,
+}
+
+/// `line` has the method and the target. `headers` are whole lines, and a `host` among them replaces `localhost`.
+pub(crate) fn send(address: SocketAddr, line: &str, headers: &str, body: &str) -> Sent {
+    let mut socket = TcpStream::connect(address).unwrap();
+    socket.set_read_timeout(Some(LONG)).unwrap();
+    let host = if headers.contains("host:") { "" } else { "host: localhost\r\n" };
+    let head = format!("{host}{headers}connection: close\r\ncontent-length: {}\r\n", body.len());
+    socket.write_all(format!("{line} HTTP/1.1\r\n{head}\r\n{body}").as_bytes()).unwrap();
+    Sent(socket)
+}
+
+impl Sent {
+    pub(crate) fn answer(self) -> Answer {
+        let text = io::read_to_string(self.0).unwrap();
+        let (head, body) = text.split_once("\r\n\r\n").unwrap();
+        Answer { status: head[9..12].parse().unwrap(), head: head.into(), body: body.into() }
+    }
+}
+
+impl Answer {
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+        self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+    }
+
+    #[track_caller]
+    pub(crate) fn json(&self) -> Json {
+        assert_eq!(self.status, 200, "{self:?}");
+        serde_json::from_str(&self.body).unwrap_or_default()
+    }
+}

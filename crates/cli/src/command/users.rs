@@ -111,8 +111,8 @@ pub(super) async fn user(
         UserCommand::Passwd(args) => {
             let name = one(&args.words, "user passwd command requires user name as its argument")?;
             let password = new_password(&name, args.interactive == "true")?;
-            let hashed_password = String::new();
-            let request = AuthUserChangePasswordRequest { name, password, hashed_password };
+            let request =
+                AuthUserChangePasswordRequest { name, password, hashed_password: String::new() };
             let header = client.send(request).await?.header;
             done(context, out, header, "Password updated".to_owned())
         }

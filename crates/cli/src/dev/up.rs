@@ -98,7 +98,6 @@ fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
     let known_by = ["name=", "listen-client-urls=", "listen-peer-urls="];
     let is_own = |flag: &String| known_by.iter().any(|it| flag.starts_with(it));
     let relayed = !args.direct && !args.more.iter().any(is_own);
-    let faults = Faults::default();
     Ok(DevState {
         foreground,
         times,
@@ -107,7 +106,7 @@ fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
         changed,
         secure,
         relayed,
-        faults,
+        faults: Faults::default(),
         page: None,
         nodes,
     })

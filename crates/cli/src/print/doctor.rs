@@ -53,10 +53,7 @@ mod tests {
     }
 
     fn output(format: Lines, findings: Vec<(&'static str, Finding)>) -> String {
-        let checks = 9;
-        let unknown = Vec::new();
-        let remark = None;
-        let all = DoctorReport { checks, findings, unknown, remark };
+        let all = DoctorReport { checks: 9, findings, unknown: Vec::new(), remark: None };
         String::from_utf8(report(Format::Lines(format), &all)).unwrap()
     }
 

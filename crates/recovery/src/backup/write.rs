@@ -62,8 +62,7 @@ impl Writing {
         let ahead = Some(snapshot.clone());
         let contents = contents(&head);
         let ahead_bytes = HEAD_BYTES as u64;
-        let written = 0;
-        Self { ahead, ahead_bytes, snapshot, head, contents, written, stage: WriteStage::Head }
+        Self { ahead, ahead_bytes, snapshot, head, contents, written: 0, stage: WriteStage::Head }
     }
 }
 

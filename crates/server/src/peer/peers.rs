@@ -174,7 +174,6 @@ impl PeerConnections {
         let (new_peers, dialled) = mpsc::unbounded_channel();
         let inbox = Arc::clone(inbox);
         let counted = counted.clone();
-        let remotes = RwLock::default();
         let all = Self {
             identity,
             options,
@@ -182,7 +181,7 @@ impl PeerConnections {
             clocks: Arc::default(),
             bootstrap_guard: Arc::default(),
             counted,
-            remotes,
+            remotes: RwLock::default(),
             new_peers,
         };
         all.replace(peers);

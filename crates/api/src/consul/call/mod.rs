@@ -162,11 +162,9 @@ impl Cluster {
 impl Default for Settings {
     /// Consul's defaults.
     fn default() -> Self {
-        let datacenter = "dc1".into();
-        let domain = "consul".into();
         Self {
-            datacenter,
-            domain,
+            datacenter: "dc1".into(),
+            domain: "consul".into(),
             session_ttl_min: Duration::from_secs(10),
             value_bytes_max: 512 << 10,
         }

@@ -2,11 +2,13 @@
 
 use crate::world::{World, put, range};
 use proto::client::HealthClient;
+use proto::client::KeyspacesClient;
 use proto::client::LeaseClient;
 use proto::client::MaintenanceClient;
 use proto::client::WatchClient;
 use proto::etcdserverpb as wire;
 use proto::health::HealthCheckRequest;
+use proto::trimaranpb::CreateKeyspaceRequest;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
@@ -241,6 +243,46 @@ fn with_leader<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
     request
+}
+
+/// Streams and the calls on leases looked at the leader of `default`, whichever keyspace they named.
+#[test]
+fn require_leader_refers_to_the_keyspace_of_the_call() {
+    let mut world = World::new("leaderless-default", 3);
+    world.ready();
+    let mut keyspaces = KeyspacesClient::new(world.channel(0));
+    let new = CreateKeyspaceRequest {
+        name: "orders".into(),
+        shards: 1,
+        replicas: 1,
+        ..Default::default()
+    };
+    let created = world.run(keyspaces.create(new)).unwrap().into_inner();
+    let is_holder = |node: &usize| {
+        let mut maintenance = MaintenanceClient::new(world.channel(*node));
+        let status = world.run(maintenance.status(wire::StatusRequest {})).unwrap().into_inner();
+        created.keyspaces[0].shards[0].nodes == [status.header.unwrap().member_id]
+    };
+    let holder = (0..3).find(is_holder).unwrap();
+    let mut leases = LeaseClient::new(world.channel(holder));
+    let in_orders = |id| {
+        let mut request = with_leader(grant(id, 60));
+        request
+            .metadata_mut()
+            .insert(proto::metadata::KEYSPACE, MetadataValue::from_static("orders"));
+        request
+    };
+    world.run(leases.lease_grant(in_orders(1))).unwrap();
+    (0..3).filter(|node| *node != holder).for_each(|node| world.nodes[node].kill());
+    let mut kv = world.kv(holder);
+    world.run(async {
+        while !kv
+            .range(with_leader(range("k")))
+            .await
+            .is_err_and(|why| why.message() == "etcdserver: no leader")
+        {}
+        leases.lease_grant(in_orders(2)).await.unwrap();
+    });
 }
 
 #[test]

@@ -154,7 +154,7 @@ impl Relay {
         };
         // A deadline ends no stream, and a lock must leave its queue even after it.
         let call = call.until(deadline.filter(|_| !is_stream));
-        let demands = Demands::of(&parts, deadline);
+        let demands = Demands::of(&parts, call.keyspace, deadline);
         if kind == "bidi_stream" {
             let messages = MessageStream::new(body, rules, input);
             let dispatcher = Arc::clone(&self.dispatcher);
@@ -295,9 +295,8 @@ struct Demands {
 }
 
 impl Demands {
-    fn of(parts: &Parts, deadline: Option<Instant>) -> Self {
+    fn of(parts: &Parts, keyspace: KeyspaceId, deadline: Option<Instant>) -> Self {
         let path = parts.uri.path();
-        let keyspace = parts.extensions.get::<Call>().map_or(KeyspaceId::DEFAULT, |it| it.keyspace);
         let needs_leader_of = leader::is_wanted(&parts.headers).then_some(keyspace);
         let watches = path == watch::PATH;
         let is_endless = watches || path == keep_alive::PATH;

@@ -20,14 +20,14 @@ const GONE: i64 = -1;
 
 const MILLIS: u64 = 1000;
 
-/// `LeaseGrant`. The TTL is raised to at least `floor_s` and one second, because a lease must outlive an election.
+/// `LeaseGrant`. The TTL is raised to one second, and by the node to what outlives an election.
 /// With id 0 the node picks the id.
-pub fn grant(request: wire::LeaseGrantRequest, floor_s: u64) -> Result<KvRequest, Status> {
+pub fn grant(request: wire::LeaseGrantRequest) -> Result<KvRequest, Status> {
     let ttl_s = u64::try_from(request.ttl).unwrap_or(0);
     if ttl_s > LEASE_TTL_S_MAX {
         return Err(Status::LEASE_TTL_TOO_LARGE);
     }
-    let grant = LeaseGrant { id: request.id, ttl_s: ttl_s.max(floor_s).max(1) };
+    let grant = LeaseGrant { id: request.id, ttl_s: ttl_s.max(1) };
     Ok(KvRequest::Write(Command::LeaseGrant(grant)))
 }
 

@@ -44,7 +44,7 @@ fn knock(bytes: &[u8]) {
 }
 
 fn knock_for_leases(bytes: &[u8]) {
-    let _ = LeaseGrantRequest::decode(bytes).map(|request| lease::grant(request, 2));
+    let _ = LeaseGrantRequest::decode(bytes).map(lease::grant);
     let _ = LeaseRevokeRequest::decode(bytes).map(lease::revoke);
     let _ = LeaseKeepAliveRequest::decode(bytes).map(|it| lease::kept_alive(it.id, 0, HEADER));
     let told = LeaseStatus { ttl_s: 1, remaining_ms: 1 };

@@ -12,14 +12,12 @@ use proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, LeaseTimeToLive
 const HEADER: Header =
     Header { cluster_id: ClusterId(7), member_id: NodeId(2), revision: Revision(10), raft_term: 3 };
 
-const FLOOR_S: u64 = 2;
-
 fn reply(result: Result<OpResult, KvError>) -> etcd::Response {
     etcd::Response { revision: Revision(11), result }
 }
 
 fn asked(ttl: i64, id: i64) -> Result<LeaseGrant, Status> {
-    match lease::grant(LeaseGrantRequest { ttl, id }, FLOOR_S)? {
+    match lease::grant(LeaseGrantRequest { ttl, id })? {
         KvRequest::Write(Command::LeaseGrant(grant)) => Ok(grant),
         other => panic!("{other:?}"),
     }
@@ -27,8 +25,8 @@ fn asked(ttl: i64, id: i64) -> Result<LeaseGrant, Status> {
 
 #[test]
 fn ttl_below_the_minimum_is_raised_to_it() {
-    for ttl in [i64::MIN, -1, 0, 1, 2] {
-        assert_eq!(asked(ttl, 5), Ok(LeaseGrant { id: 5, ttl_s: FLOOR_S }));
+    for ttl in [i64::MIN, -1, 0, 1] {
+        assert_eq!(asked(ttl, 5), Ok(LeaseGrant { id: 5, ttl_s: 1 }));
     }
     assert_eq!(asked(3, 5), Ok(LeaseGrant { id: 5, ttl_s: 3 }));
 }

@@ -37,8 +37,9 @@ impl Bench {
             WatchKey(*keys)
         });
         for out in &out {
-            if let StreamOut::Open { key, no_put, no_delete, want_previous, .. } = out {
-                self.left_out.insert(key.0, [*no_put, *no_delete, !*want_previous]);
+            if let StreamOut::Open { key, filter, .. } = out {
+                self.left_out
+                    .insert(key.0, [filter.no_put, filter.no_delete, !filter.want_previous]);
             }
         }
         out
@@ -189,10 +190,7 @@ fn create_request_opens_a_watch_with_all_its_options() {
     let range = KeyRange::Span { start: Bytes::from_static(b"k"), end: Bytes::from_static(b"z") };
     let open = StreamOut::Open {
         key: WatchKey(1),
-        range,
-        no_put: true,
-        no_delete: true,
-        want_previous: true,
+        filter: etcd::WatchFilter { range, no_put: true, no_delete: true, want_previous: true },
         from: Some(Revision(5)),
     };
     assert_eq!(out, [open]);
@@ -204,7 +202,7 @@ fn create_request_with_an_empty_key_watches_from_the_smallest_key() {
     let mut range = |range_end: &'static [u8]| {
         let create = WatchCreateRequest { range_end: range_end.into(), ..on("") };
         match bench.create(create).remove(0) {
-            StreamOut::Open { range, from: None, .. } => range,
+            StreamOut::Open { filter, from: None, .. } => filter.range,
             other => panic!("not opened from now on: {other:?}"),
         }
     };

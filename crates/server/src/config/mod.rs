@@ -10,6 +10,7 @@ pub use self::zookeeper::{
     ZOOKEEPER_KEYSPACE, ZOOKEEPER_WORDS, ZooKeeperConfig, ZooKeeperSettings,
 };
 use crate::error::ServerError;
+pub use crate::os::directory::{check as check_data_dir, delete as delete_data_dir, holder};
 pub use api::etcd::VERSION as API_VERSION;
 pub use api::etcd::kv::RequestLimits;
 pub use base::limits::{REQUEST_BYTES_MAX, TXN_OPS_MAX, URL_BYTES_MAX, URLS_MAX, VOTERS_MAX};
@@ -232,22 +233,6 @@ pub fn is_restored_alone(data_dir: &Path) -> bool {
 
 /// Joins the token of a restored cluster to what identifies its backup.
 pub(crate) const RESTORED_FROM: &str = " from ";
-
-/// The process that has locked this data directory, if any: `process 4711`.
-#[must_use]
-pub fn holder(data_dir: &Path) -> Option<String> {
-    crate::os::directory::holder(data_dir)
-}
-
-/// Refuses a directory in which no node may start: that of another store, or an unfinished restore. Changes nothing.
-pub fn check_data_dir(data_dir: &Path) -> Result<(), ServerError> {
-    crate::os::directory::check(data_dir)
-}
-
-/// Removes the files of a stopped node, and its data directory if nothing else is in it.
-pub fn delete_data_dir(data_dir: &Path) -> io::Result<()> {
-    crate::os::directory::delete(data_dir)
-}
 
 /// A node that has been down this long is unlikely to return soon.
 const REPLACE_AFTER: Duration = Duration::from_secs(600);

@@ -36,7 +36,7 @@ const FOREIGN: &[(&str, &str)] = &[
 ];
 
 /// Describes the process that has locked this data directory, as in `process 4711`. Does not keep the lock.
-pub(crate) fn holder(path: &Path) -> Option<String> {
+pub fn holder(path: &Path) -> Option<String> {
     let lock = File::open(path.join(LOCK)).ok()?;
     let taken = flock(&lock, FlockOperation::NonBlockingLockShared);
     if taken != Err(rustix::io::Errno::WOULDBLOCK) {
@@ -64,13 +64,13 @@ pub(crate) fn refuse_foreign(path: &Path) -> Result<(), ServerError> {
 }
 
 /// Refuses a directory in which a node must not start. Changes nothing.
-pub(crate) fn check(path: &Path) -> Result<(), ServerError> {
+pub fn check(path: &Path) -> Result<(), ServerError> {
     refuse_foreign(path)?;
     if path.join(UNFINISHED).exists() { Err(ServerError::Unfinished(path.into())) } else { Ok(()) }
 }
 
 /// Removes the files of a stopped node, and the directory if nothing else is in it.
-pub(crate) fn delete(path: &Path) -> io::Result<()> {
+pub fn delete(path: &Path) -> io::Result<()> {
     remove_files(path, |name| is_own_file(name) || is_temporary(name))?;
     remove_files(path, |name| name == UNFINISHED)?;
     remove_lock(path)?;

@@ -8,7 +8,6 @@ use alloc::vec::Vec;
 use base::{Revision, WatchKey};
 use bytes::Bytes;
 use core::mem;
-use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
 
 /// A live watch that receives more revisions at once is lagging: one response per revision would cost more than the
@@ -31,9 +30,6 @@ pub(super) struct StreamWatch {
     /// What it counts towards the limits of its client.
     pub(super) bytes: usize,
     pub(super) state: WatchPhase,
-    pub(super) no_put: bool,
-    pub(super) no_delete: bool,
-    pub(super) want_previous: bool,
     fragment: bool,
     /// The client wants periodic progress notifications.
     notify: bool,
@@ -76,14 +72,10 @@ impl WatchPhase {
 impl StreamWatch {
     /// `next` is `ZERO` until it is known what "from now on" means.
     pub(super) fn new(key: WatchKey, create: &WatchCreateRequest, from: Option<Revision>) -> Self {
-        let filtered = |filter: FilterType| create.filters.contains(&i32::from(filter));
         Self {
             key,
             bytes: watch_bytes(create),
             state: WatchPhase::Opening { queued: Vec::new() },
-            no_put: filtered(FilterType::Noput),
-            no_delete: filtered(FilterType::Nodelete),
-            want_previous: create.prev_kv,
             fragment: create.fragment,
             notify: create.progress_notify,
             quiet: true,

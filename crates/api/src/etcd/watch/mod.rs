@@ -25,8 +25,9 @@ use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 use base::{Revision, WatchKey, mutant};
-use etcd::KeyRange;
+use etcd::{KeyRange, WatchFilter};
 use model::{RequestError, Unavailable, UnknownOutcome};
+use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 
@@ -42,14 +43,8 @@ pub enum StreamOut {
     Open {
         /// Names the watch between this stream and the node.
         key: WatchKey,
-        /// The keys.
-        range: KeyRange,
-        /// Leave out puts.
-        no_put: bool,
-        /// Leave out deletions.
-        no_delete: bool,
-        /// Include the previous key-value pair.
-        want_previous: bool,
+        /// Which changes it gets.
+        filter: WatchFilter,
         /// From which revision on; `None` is from the next one on.
         from: Option<Revision>,
     },
@@ -223,14 +218,18 @@ impl WatchStream {
         self.pending_progress = None;
         let key = new_key();
         let watch = StreamWatch::new(key, &create, from);
-        let no_put = watch.no_put;
-        let no_delete = watch.no_delete;
-        let want_previous = watch.want_previous;
+        let filtered = |filter: FilterType| create.filters.contains(&i32::from(filter));
+        let filter = WatchFilter {
+            range,
+            no_put: filtered(FilterType::Noput),
+            no_delete: filtered(FilterType::Nodelete),
+            want_previous: create.prev_kv,
+        };
         self.bytes += watch.bytes;
         self.watches.insert(id, watch);
         self.ids.insert(key, id);
         self.latest = Some(key);
-        vec![StreamOut::Open { key, range, no_put, no_delete, want_previous, from }]
+        vec![StreamOut::Open { key, filter, from }]
     }
 
     /// The requested id unless it is taken, or the next free id if none was requested.

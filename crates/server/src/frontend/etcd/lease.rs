@@ -22,9 +22,6 @@ const SEARCHED_MAX: usize = 64;
 /// The time limit for that search. A keyspace may have no leader, and responses for other leases wait meanwhile.
 const SEARCH_TIME: Duration = Duration::from_millis(500);
 
-/// No minimum TTL here: the node enforces one based on its election timeout.
-const NO_FLOOR_S: u64 = 0;
-
 pub(super) type Renewed = Result<wire::LeaseKeepAliveResponse, Status>;
 
 pub(crate) async fn lease_grant(
@@ -32,7 +29,7 @@ pub(crate) async fn lease_grant(
     call: &Call,
     request: wire::LeaseGrantRequest,
 ) -> Result<wire::LeaseGrantResponse, Status> {
-    let ask = etcd_api::grant(request, NO_FLOOR_S).map_err(refusal)?;
+    let ask = etcd_api::grant(request).map_err(refusal)?;
     let (response, header) = dispatcher.kv(call, ask).await?;
     etcd_api::granted(response, header).map_err(refusal)
 }

@@ -12,7 +12,7 @@ use api::etcd::maintenance::snapshot::Blobs;
 use base::KeyspaceId;
 use ingress::task;
 use metadata::state::Metadata;
-use model::{Unavailable, UnknownOutcome};
+use model::Unavailable;
 use node::event::{RequestError, Response, StateQuery};
 use node::request::snapshot::Snapshot;
 use proto::etcdserverpb::SnapshotResponse;
@@ -99,10 +99,7 @@ async fn take(dispatcher: &Dispatcher, call: &Call, partial: bool) -> Result<Sna
 
 /// Concurrent backups are limited, because each pins a state in memory. Call it once the caller's right is checked.
 fn permit(dispatcher: &Dispatcher) -> Result<OwnedSemaphorePermit, Status> {
-    dispatcher
-        .settings
-        .try_backup_permit()
-        .ok_or_else(|| refused(RequestError::Unavailable(Unavailable::TooManyRequests)))
+    dispatcher.settings.try_backup_permit().ok_or_else(|| refusal(error::Status::TOO_MANY_REQUESTS))
 }
 
 fn stream(
@@ -127,7 +124,7 @@ async fn serve(
 ) {
     let end = tokio::select! {
         end = send_blobs(backup, &blobs) => end,
-        () = dispatcher.closing() => Err(refused(RequestError::Unknown(UnknownOutcome::Stopped))),
+        () = dispatcher.closing() => Err(refusal(error::Status::STOPPED)),
         () = blobs.closed() => return,
     };
     if end.is_ok() && is_default {

@@ -16,7 +16,6 @@ use api::etcd::watch::encoded_events::{EncodedEvents, Response};
 use api::etcd::watch::{StreamOut, WatchEvent, WatchStream, end_of_stream, watch_bytes};
 use base::WatchKey;
 use bytes::Bytes;
-use etcd::WatchFilter;
 use http_body::{Body as HttpBody, Frame};
 use node::event::{self, Events, Filter};
 use proto::etcdserverpb::WatchRequest;
@@ -158,8 +157,7 @@ impl WatchBody {
         };
         for out in outs {
             match out {
-                StreamOut::Open { key, range, no_put, no_delete, want_previous, from } => {
-                    let filter = WatchFilter { range, no_put, no_delete, want_previous };
+                StreamOut::Open { key, filter, from } => {
                     let open = self.call.watch(Filter::Etcd(filter), from, CREDIT);
                     let audit = self.dispatcher.gate.audit();
                     let record =

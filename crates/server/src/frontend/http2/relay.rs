@@ -32,8 +32,6 @@ use http::request::Parts;
 use http::{Request, Response};
 use http_body::{Body as _, Frame};
 use http_body_util::Full;
-use model::UnknownOutcome;
-use node::event::RequestError;
 use std::future::{pending, poll_fn};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -382,7 +380,7 @@ async fn cut_off(
         needs_leader_of.map(|it| dispatcher.leaders.leader_lost(it, watches.then(Instant::now)));
     tokio::select! {
         Some(()) = OptionFuture::from(leader_lost) => Status::NO_LEADER,
-        () = dispatcher.closing(), if is_endless => RequestError::Unknown(UnknownOutcome::Stopped).into(),
+        () = dispatcher.closing(), if is_endless => Status::STOPPED,
         else => pending().await,
     }
 }

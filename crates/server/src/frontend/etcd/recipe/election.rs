@@ -3,12 +3,11 @@
 use super::{RecipeRunner, ask, claim};
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::status::{refusal, refused};
+use crate::auth::status::refusal;
+use api::etcd::error;
 use api::etcd::recipe::election as etcd_api;
 use api::etcd::recipe::observer::Observer;
 use ingress::task;
-use model::UnknownOutcome;
-use node::event::RequestError;
 use proto::v3electionpb as wire;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -62,7 +61,7 @@ pub(crate) async fn observe(
         let end = tokio::select! {
             end = send_leaders(runner, observer, &responses) => end,
             () = responses.closed() => return,
-            () = closing => refused(RequestError::Unknown(UnknownOutcome::Stopped)),
+            () = closing => refusal(error::Status::STOPPED),
         };
         // If the channel is full, the client still sees the stream end.
         let _ = responses.try_send(Err(end));
@@ -98,7 +97,7 @@ async fn send_leaders(
         for leader in seen.drain(..) {
             let response = etcd_api::seen(leader, runner.header);
             if responses.send(Ok(response)).await.is_err() {
-                return refused(RequestError::Unknown(UnknownOutcome::Stopped));
+                return refusal(error::Status::STOPPED);
             }
         }
     }

@@ -155,8 +155,7 @@ pub(super) async fn claim(
     if task.as_mut().now_or_never().is_none() {
         task::spawn(task);
     }
-    let stopped = || Err(refused(RequestError::Unknown(UnknownOutcome::Stopped)));
-    receiver.await.unwrap_or_else(|_| stopped()).map_err(refusal)
+    receiver.await.unwrap_or(Err(Status::STOPPED)).map_err(refusal)
 }
 
 type Claimed = Result<(Won, Header), Status>;

@@ -35,9 +35,6 @@ use read::Read;
 /// The keyspace that callers use.
 pub(crate) const KEYSPACE: KeyspaceId = KeyspaceId(1);
 
-/// No minimum TTL applies here, because the node raises short TTLs itself.
-const NO_MIN_TTL_S: u64 = 0;
-
 /// Translates a client operation into a lane request through the API layer. `tag` is logged with a write.
 pub(crate) fn translate_request(
     codec: &mut Codec,
@@ -104,7 +101,7 @@ fn write(codec: &mut Codec, command: &Command) -> Result<kv::KvRequest, Status> 
         }
         Command::LeaseGrant(it) => {
             let request = wire::LeaseGrantRequest { id: it.id, ttl: signed(it.ttl_s) };
-            lease::grant(codec.transmit(request), NO_MIN_TTL_S)
+            lease::grant(codec.transmit(request))
         }
         Command::LeaseRevoke { id } => {
             Ok(lease::revoke(codec.transmit(wire::LeaseRevokeRequest { id: *id })))

@@ -9,7 +9,7 @@ use api::etcd::watch::encoded_events::{EncodedEvents, Response};
 use api::etcd::watch::{self, StreamOut, WatchStream, end_of_stream};
 use base::{NodeId, Revision, WatchKey};
 use etcd::store::pair::{Fields, Pair};
-use etcd::{Change, Changes, WatchFilter};
+use etcd::{Change, Changes};
 use node::event::{Caller, Events, Filter, WatchEvent, WatchOpen};
 use prost::Message;
 use proto::etcdserverpb as wire;
@@ -57,13 +57,13 @@ impl WatchClient {
         let asked =
             stream.send_request(codec, RequestUnion::CreateRequest(create(watch_history)), key);
         match <[StreamOut; 1]>::try_from(asked) {
-            Ok([StreamOut::Open { range, no_put, no_delete, want_previous, from, .. }]) => {
+            Ok([StreamOut::Open { filter, from, .. }]) => {
                 let keyspace = KEYSPACE;
                 let open = WatchOpen {
                     caller: Caller::Anonymous,
                     keyspace,
                     shard: None,
-                    filter: Filter::Etcd(WatchFilter { range, no_put, no_delete, want_previous }),
+                    filter: Filter::Etcd(filter),
                     from,
                     credit,
                 };

@@ -189,8 +189,8 @@ pub fn shards(path: &Path) -> Result<(Vec<ShardOf>, bool), BackupFault> {
 /// Creates the data directory of a member of a new cluster from a backup. The directory must be empty or missing, and
 /// no node starts in it before everything is durable. The result lists only the selected keyspaces.
 ///
-/// The ids of the new cluster and its members follow from the contents too. So the old members are strangers to it, and
-/// so is a member that was restored from another file or with other options.
+/// The ids of the new cluster and its members follow from the contents too. So the old members cannot join it, and
+/// neither can a member that was restored from another file or with other options.
 pub fn restore(
     path: &Path,
     selection: Selection<'_>,
@@ -223,7 +223,7 @@ pub fn restore(
         importer.add_etcd(disk, machine, users).map_err(BackupFault::Found)?;
         (importer, backup, had_users && !selection.users)
     } else {
-        let (importer, backup) = import_own(path, selection, (config, disk), progress)?;
+        let (importer, backup) = import_own(path, selection, config, disk, progress)?;
         (importer, backup, false)
     };
     progress(Stage::Verifying);
@@ -241,7 +241,8 @@ fn quota_remark(config: &ServerConfig, bytes: u64) -> Option<String> {
 fn import_own(
     path: &Path,
     selection: Selection<'_>,
-    (config, disk): (&ServerConfig, &mut RealDisk),
+    config: &ServerConfig,
+    disk: &mut RealDisk,
     progress: Progress<'_>,
 ) -> Result<(Importer, Backup), BackupFault> {
     let Selection { keyspace, allow_missing, .. } = selection;

@@ -220,7 +220,7 @@ async fn respond(
     token: &str,
     peer_urls: &[String],
 ) -> Result<(), HandshakeError> {
-    // The certificate is checked first, so that a stranger learns nothing about the members.
+    // The certificate is checked first, so that an unauthenticated caller learns nothing about the members.
     let targets: Vec<_> = peer_urls.iter().map(|url| Target::new(url)).collect();
     let is_own = |target| {
         admission::check(connection.peer(), &peers.options.tls, iter::once(target)).is_ok()
@@ -231,7 +231,7 @@ async fn respond(
         Ok(()) => {
             let (protocol, members) = probe.members().await.map_err(io::Error::other)?;
             let version = probe.node_status().await.map_err(io::Error::other)?.version.cluster;
-            admit(&own_urls, (protocol, version), members)
+            admit(&own_urls, protocol, version, members)
                 .map(|response| JoinResponse { token: token.into(), ..response })
         }
         Err(why) => Err(why),
@@ -250,7 +250,8 @@ async fn respond(
 /// Finds the member at these URLs.
 fn admit(
     urls: &[&str],
-    (protocol, version): (ProtocolKind, Version),
+    protocol: ProtocolKind,
+    version: Version,
     members: Vec<Member>,
 ) -> Result<JoinResponse, String> {
     let added = members

@@ -116,7 +116,7 @@ struct AuditRecord {
     /// Whether it is logged even if it succeeds.
     wanted: bool,
     /// Whether the caller has not proved who it is. `user` is then only what it claims.
-    is_stranger: bool,
+    is_unauthenticated: bool,
 }
 
 impl Audit {
@@ -165,24 +165,28 @@ impl Audit {
         )
     }
 
-    /// The lease that a request revokes, if its line needs the lease's keys. A stranger must not be able to make the
+    /// The lease that a request revokes, if its line needs the lease's keys. An unauthenticated caller must not be able to make the
     /// node read them.
     pub(crate) fn revoked_lease(&self, request: &Request) -> Option<i64> {
         let Body::Write(command) = &request.body else { return None };
-        command.ended_session().filter(|_| self.policy.writes && !self.is_stranger(&request.caller))
+        command
+            .ended_session()
+            .filter(|_| self.policy.writes && !self.is_unauthenticated(&request.caller))
     }
 
-    fn is_stranger(&self, caller: &Caller) -> bool {
+    fn is_unauthenticated(&self, caller: &Caller) -> bool {
         matches!(caller, Caller::Anonymous) && self.authenticator.is_enabled()
     }
 
     /// Describes a request, to be logged once its result is known.
     pub(crate) fn record(self: &Arc<Self>, request: &Request) -> Option<PendingAudit> {
-        let caller = (&request.caller, request.from);
-        self.begin(caller, request.keyspace, operation(&request.body), |need| match &request.body {
-            Body::Write(command) => command.each_need(need),
-            Body::Read(StateQuery::Service(query)) => query.each_need(need),
-            _ => {}
+        let (name, kind) = operation(&request.body);
+        self.begin(&request.caller, request.from, request.keyspace, name, kind, |need| {
+            match &request.body {
+                Body::Write(command) => command.each_need(need),
+                Body::Read(StateQuery::Service(query)) => query.each_need(need),
+                _ => {}
+            }
         })
     }
 
@@ -192,15 +196,18 @@ impl Audit {
         open: &WatchOpen,
         from: Option<IpAddr>,
     ) -> Option<PendingAudit> {
-        let watch = ("Watch".to_owned(), OperationKind::Read);
-        self.begin((&open.caller, from), open.keyspace, watch, |need| open.filter.each_need(need))
+        self.begin(&open.caller, from, open.keyspace, "Watch".into(), OperationKind::Read, |need| {
+            open.filter.each_need(need)
+        })
     }
 
     fn begin(
         self: &Arc<Self>,
-        (caller, from): (&Caller, Option<IpAddr>),
+        caller: &Caller,
+        from: Option<IpAddr>,
         keyspace: KeyspaceId,
-        (operation, kind): (String, OperationKind),
+        operation: String,
+        kind: OperationKind,
         each: impl FnOnce(&mut dyn FnMut(Need)),
     ) -> Option<PendingAudit> {
         let user = match caller {
@@ -232,7 +239,7 @@ impl Audit {
             keys: written.into_iter().chain(read).map(|(range, _)| range).collect(),
             leases: Vec::from_iter(leases),
             wanted: is_for_root,
-            is_stranger: self.is_stranger(caller),
+            is_unauthenticated: self.is_unauthenticated(caller),
         });
         record.wanted |= self.selects(&kind, &record);
         Some(PendingAudit { audit: Arc::clone(self), record: Some(record) })
@@ -262,7 +269,7 @@ impl Audit {
             from: Some(from),
             operation,
             wanted: true,
-            is_stranger: result.is_err(),
+            is_unauthenticated: result.is_err(),
             ..AuditRecord::default()
         };
         self.end(record, result);
@@ -280,7 +287,7 @@ impl Audit {
             from: Some(from),
             operation,
             wanted: true,
-            is_stranger: true,
+            is_unauthenticated: true,
             ..AuditRecord::default()
         };
         self.end(record, Err(why));
@@ -294,10 +301,12 @@ impl Audit {
         }
         let result = shorten(result.err().unwrap_or("ok"));
         let source = match &record.user {
-            Some(user) if !record.is_stranger => is_refused.then(|| Source::User(user.clone())),
-            _ => (is_refused || record.is_stranger).then(|| Source::address(record.from)),
+            Some(user) if !record.is_unauthenticated => {
+                is_refused.then(|| Source::User(user.clone()))
+            }
+            _ => (is_refused || record.is_unauthenticated).then(|| Source::address(record.from)),
         };
-        // A stranger may use none of its keys, so one line is enough. Otherwise padding must hide no key.
+        // An unauthenticated caller may use none of its keys, so one line is enough. Otherwise padding must hide no key.
         let listed = match source {
             Some(Source::Address(_)) => 1,
             _ => record.keys.len().max(record.leases.len()).max(1),
@@ -686,14 +695,19 @@ mod tests {
         let (audit, written) = audit();
         let key = |name: String| std::borrow::Cow::Owned(KeyRange::One(name.into()));
         let lines = |result| {
-            let operation = ("Txn".to_owned(), OperationKind::Write);
-            let pending =
-                audit.begin((&Caller::Anonymous, None), KeyspaceId(9), operation, |need| {
+            let pending = audit.begin(
+                &Caller::Anonymous,
+                None,
+                KeyspaceId(9),
+                "Txn".into(),
+                OperationKind::Write,
+                |need| {
                     (0..40).for_each(|at| {
                         need(Need::Keys(key(format!("pad{}", at / 2)), Access::WRITE))
                     });
                     need(Need::Keys(key("secret".into()), Access::WRITE));
-                });
+                },
+            );
             pending.unwrap().end(result);
             Vec::from_iter(written.try_iter())
         };

@@ -2,13 +2,14 @@
 
 use super::driver::{Driver, Ended};
 use super::service::{CallerHost, ConsulService};
-use crate::auth::service::NoKeyspace;
 use crate::auth::service::consul::ConsulCaller;
 use crate::os::clock;
 use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::{Share, Shares};
+use crate::transport::http2::send::guarded;
 use crate::transport::identity::Origin;
 use api::consul::{self as consul_api, Context, Exchange, Reply};
+use api::setup::NoKeyspace;
 use axum::body::Body;
 
 use bytes::{Bytes, BytesMut};
@@ -36,15 +37,6 @@ const REFUSED_BYTES_MAX: usize = 1 << 20;
 
 /// The memory of a blocking query: its task and its watch.
 const BLOCKING_BYTES: usize = 16 << 10;
-
-/// The body of a response, which is charged until it is sent.
-struct ChargedBody(Vec<u8>, #[allow(dead_code, reason = "it is released on drop")] Charge);
-
-impl AsRef<[u8]> for ChargedBody {
-    fn as_ref(&self) -> &[u8] {
-        &self.0
-    }
-}
 
 /// A request whose body is unread.
 struct Incoming {
@@ -76,7 +68,7 @@ impl ConsulService {
             Ok(caller) => caller,
             Err(why) => {
                 let from = origin.caller_address(&parts.headers);
-                self.dispatcher().gate.audit_stranger(consul_api::PREFIX, from, &why);
+                self.dispatcher().gate.audit_unauthenticated(consul_api::PREFIX, from, &why);
                 let is_token = why == api::etcd::error::Status::INVALID_TOKEN;
                 let reply = if is_token {
                     Refusal::UnknownToken.into()
@@ -116,7 +108,7 @@ impl ConsulService {
 
     fn share_of(&self, caller: &ConsulCaller, origin: &Origin, shares: &mut Shares) -> Arc<Share> {
         match caller.has_no_rights() {
-            true => shares.of_stranger(caller.call().address().unwrap_or(origin.from)),
+            true => shares.of_unauthenticated(caller.call().address().unwrap_or(origin.from)),
             false => self.dispatcher().gate.share_of(caller.call(), origin, shares),
         }
     }
@@ -155,7 +147,7 @@ impl ConsulService {
         let driver = Driver { service: self, caller, bytes: body.len() };
         let target = parts.uri.path_and_query().map_or("", |it| it.as_str());
         let call = consul_api::route(parts.method.as_str(), target, body, &context)?;
-        self.prepare(caller.call()).await.map_err(|why| match why {
+        self.setup.prepare(Some(caller.call())).await.map_err(|why| match why {
             NoKeyspace::Unavailable(_) => RequestError::from(Unavailable::NoLeader).into(),
             NoKeyspace::NoRight(_) => Reply::error(403, format!("Permission denied: {why}")),
             NoKeyspace::OtherModel(_) => Reply::error(500, why.to_string()),
@@ -217,7 +209,7 @@ fn respond(
     let body = match share.map(|it| it.output.nothing()) {
         Some(mut charge) => {
             charge.resize(body.len());
-            Bytes::from_owner(ChargedBody(body, charge))
+            guarded(body.into(), charge)
         }
         None => body.into(),
     };

@@ -5,7 +5,6 @@
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::{mismatch, refusal, refused};
-use crate::frontend::grpc::call_of;
 use crate::offline::backup::DIRECTORY;
 use crate::os::clock;
 use api::etcd::error;
@@ -13,7 +12,7 @@ use api::etcd::maintenance::snapshot::Blobs;
 use base::KeyspaceId;
 use ingress::task;
 use metadata::state::Metadata;
-use model::{Unavailable, UnknownOutcome};
+use model::Unavailable;
 use node::event::{RequestError, Response, StateQuery};
 use node::request::snapshot::Snapshot;
 use proto::etcdserverpb::SnapshotResponse;
@@ -26,7 +25,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Status};
+use tonic::Status;
 use tracing::{info, warn};
 
 /// Blobs that wait for their client.
@@ -42,30 +41,19 @@ const NO_STATE: &str = "etcdserver: no leader: this member has no data to save, 
 
 type BlobResult = Result<SnapshotResponse, Status>;
 
-/// The service for backups in our own format.
-pub(crate) struct BackupsService {
-    pub(crate) dispatcher: Dispatcher,
-}
-
-impl BackupsService {
-    pub(crate) async fn save(
-        &self,
-        request: Request<SaveRequest>,
-    ) -> Result<tonic::Response<ReceiverStream<BlobResult>>, Status> {
-        let SaveRequest { group, partial } = *request.get_ref();
-        let call = call_of(&request)?.about(KeyspaceId(group));
-        if call.listener() != KeyspaceId::DEFAULT {
-            return Err(refusal(error::Status::SNAPSHOT_OF_SHARDS));
-        }
-        let snapshot = take(&self.dispatcher, &call, partial).await?;
-        let writing = Writing::new(self.dispatcher.header().cluster_id, call.keyspace, snapshot);
-        Ok(tonic::Response::new(stream(
-            &self.dispatcher,
-            permit(&self.dispatcher)?,
-            &call,
-            Box::new(writing),
-        )))
+pub(crate) async fn save(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: SaveRequest,
+) -> Result<ReceiverStream<BlobResult>, Status> {
+    let SaveRequest { group, partial } = request;
+    let call = call.about(KeyspaceId(group));
+    if call.listener() != KeyspaceId::DEFAULT {
+        return Err(refusal(error::Status::SNAPSHOT_OF_SHARDS));
     }
+    let snapshot = take(dispatcher, &call, partial).await?;
+    let writing = Writing::new(dispatcher.header().cluster_id, call.keyspace, snapshot);
+    Ok(stream(dispatcher, permit(dispatcher)?, &call, Box::new(writing)))
 }
 
 /// Starts a snapshot that etcd's tools read.
@@ -111,10 +99,7 @@ async fn take(dispatcher: &Dispatcher, call: &Call, partial: bool) -> Result<Sna
 
 /// Concurrent backups are limited, because each pins a state in memory. Call it once the caller's right is checked.
 fn permit(dispatcher: &Dispatcher) -> Result<OwnedSemaphorePermit, Status> {
-    dispatcher
-        .settings
-        .try_backup_permit()
-        .ok_or_else(|| refused(RequestError::Unavailable(Unavailable::TooManyRequests)))
+    dispatcher.settings.try_backup_permit().ok_or_else(|| refusal(error::Status::TOO_MANY_REQUESTS))
 }
 
 fn stream(
@@ -126,24 +111,20 @@ fn stream(
     info!(group = call.keyspace.0, "streaming a backup");
     let (blobs, sent) = mpsc::channel(BLOBS_WAITING);
     let is_default = call.keyspace == KeyspaceId::DEFAULT;
-    task::spawn(serve(
-        BackupWriter(Some(encoder)),
-        blobs,
-        (dispatcher.clone(), is_default),
-        permit,
-    ));
+    task::spawn(serve(BackupWriter(Some(encoder)), blobs, dispatcher.clone(), is_default, permit));
     ReceiverStream::new(sent)
 }
 
 async fn serve(
     backup: BackupWriter,
     blobs: mpsc::Sender<BlobResult>,
-    (dispatcher, is_default): (Dispatcher, bool),
+    dispatcher: Dispatcher,
+    is_default: bool,
     _permit: OwnedSemaphorePermit,
 ) {
     let end = tokio::select! {
         end = send_blobs(backup, &blobs) => end,
-        () = dispatcher.closing() => Err(refused(RequestError::Unknown(UnknownOutcome::Stopped))),
+        () = dispatcher.closing() => Err(refusal(error::Status::STOPPED)),
         () = blobs.closed() => return,
     };
     if end.is_ok() && is_default {

@@ -109,7 +109,8 @@ impl Cluster {
         };
         let args = args.into_iter().chain(flags.split_whitespace()).map(String::from).collect();
         let mut cluster = Self::empty(system.name())?;
-        (cluster.trimaran, cluster.program) = (trimaran, (program, args));
+        cluster.trimaran = trimaran;
+        cluster.program = (program, args);
         let ports = free_ports(NODES)?;
         let members =
             (1..).zip(&ports).map(|(at, [_, peer, ..])| format!("n{at}=http://{}", address(*peer)));
@@ -166,7 +167,8 @@ impl Cluster {
     /// Runs the load generator with these arguments of `bench load`.
     pub(crate) fn load(&self, args: &str) -> Result<Report> {
         let mut plan = Plan::from_args(args)?;
-        (plan.endpoints, plan.pids) = (self.endpoints(), self.pids());
+        plan.endpoints = self.endpoints();
+        plan.pids = self.pids();
         Ok(measure(&plan).map_err(|error| format!("{error}\n{}", self.log_tails()))?)
     }
 

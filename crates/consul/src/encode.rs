@@ -19,6 +19,10 @@ impl Codec for Uuid {
     fn take(reader: &mut Reader) -> codec::Read<Self> {
         Codec::take(reader).map(u128::from_be_bytes).map(Self)
     }
+
+    fn footprint(&self) -> usize {
+        size_of::<u128>()
+    }
 }
 
 impl Codec for Secret {

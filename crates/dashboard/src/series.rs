@@ -90,8 +90,8 @@ impl Sample {
                 *sum = sum.saturating_add(*count);
             }
         }
-        (self.errors, self.bytes) =
-            (self.errors.saturating_add(other.errors), self.bytes.max(other.bytes));
+        self.errors = self.errors.saturating_add(other.errors);
+        self.bytes = self.bytes.max(other.bytes);
     }
 }
 

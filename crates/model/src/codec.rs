@@ -22,6 +22,28 @@ pub trait Codec: Sized {
 
     /// The inverse of [`Codec::put`].
     fn take(reader: &mut Reader) -> Read<Self>;
+
+    /// About the bytes of memory that the decoded value takes, which can be twenty times its encoding. It follows from
+    /// constants, and so is the same in every build.
+    fn footprint(&self) -> usize {
+        let mut bytes = Vec::new();
+        self.put(&mut bytes);
+        bytes.len().max(WORD_BYTES)
+    }
+}
+
+/// The footprint of a number, and that of the tag of an enum.
+pub const WORD_BYTES: usize = 8;
+/// The footprint of a text, a list or a map beside its content: its pointers, and what the allocator adds.
+const BUFFER_BYTES: usize = 32;
+/// The footprint of each item of a list beside the item itself.
+const ITEM_BYTES: usize = 24;
+/// A map has nodes with room for eleven entries, which may be half empty.
+const MAP_NODE_BYTES: usize = 512;
+const MAP_ENTRY_BYTES: usize = 48;
+
+fn footprint_of_list<T: Codec>(items: &[T]) -> usize {
+    BUFFER_BYTES + items.iter().map(|it| ITEM_BYTES + it.footprint()).sum::<usize>()
 }
 
 /// Implements [`Codec`] for a struct: its fields in this order.
@@ -35,6 +57,10 @@ macro_rules! record {
 
             fn take(reader: &mut base::codec::Reader) -> $crate::codec::Read<Self> {
                 Ok(Self { $($field: $crate::codec::Codec::take(reader)?),* })
+            }
+
+            fn footprint(&self) -> usize {
+                0 $(+ $crate::codec::Codec::footprint(&self.$field))*
             }
         }
     };
@@ -65,6 +91,14 @@ macro_rules! variants {
                     other => $crate::codec::invalid(concat!("kind of ", stringify!($type)), other),
                 }
             }
+
+            fn footprint(&self) -> usize {
+                match self {
+                    $(Self::$name $({ $($field),* })? $(($($part),*))? => $crate::codec::WORD_BYTES
+                        $($(+ $crate::codec::Codec::footprint($field))*)?
+                        $($(+ $crate::codec::Codec::footprint($part))*)?,)*
+                }
+            }
         }
     };
 }
@@ -77,6 +111,10 @@ impl Codec for i64 {
     fn take(reader: &mut Reader) -> Read<Self> {
         reader.u64().map(u64::cast_signed)
     }
+
+    fn footprint(&self) -> usize {
+        WORD_BYTES
+    }
 }
 
 impl Codec for i32 {
@@ -86,6 +124,10 @@ impl Codec for i32 {
 
     fn take(reader: &mut Reader) -> Read<Self> {
         reader.u32().map(u32::cast_signed)
+    }
+
+    fn footprint(&self) -> usize {
+        WORD_BYTES
     }
 }
 
@@ -97,6 +139,10 @@ impl Codec for u64 {
     fn take(reader: &mut Reader) -> Read<Self> {
         reader.varint()
     }
+
+    fn footprint(&self) -> usize {
+        WORD_BYTES
+    }
 }
 
 impl Codec for bool {
@@ -107,6 +153,10 @@ impl Codec for bool {
     fn take(reader: &mut Reader) -> Read<Self> {
         Ok(read_flags(reader, 1, "boolean")? != 0)
     }
+
+    fn footprint(&self) -> usize {
+        WORD_BYTES
+    }
 }
 
 impl Codec for Revision {
@@ -116,6 +166,10 @@ impl Codec for Revision {
 
     fn take(reader: &mut Reader) -> Read<Self> {
         read_number(reader, "revision").map(Self)
+    }
+
+    fn footprint(&self) -> usize {
+        WORD_BYTES
     }
 }
 
@@ -128,6 +182,10 @@ impl Codec for Bytes {
     fn take(reader: &mut Reader) -> Read<Self> {
         reader.bytes()
     }
+
+    fn footprint(&self) -> usize {
+        BUFFER_BYTES + self.len()
+    }
 }
 
 impl Codec for String {
@@ -139,6 +197,10 @@ impl Codec for String {
         str::from_utf8(&reader.bytes()?)
             .map(Self::from)
             .or_else(|why| invalid("text", why.valid_up_to() as u64))
+    }
+
+    fn footprint(&self) -> usize {
+        BUFFER_BYTES + self.len()
     }
 }
 
@@ -175,6 +237,10 @@ impl<A: Codec, B: Codec> Codec for (A, B) {
     fn take(reader: &mut Reader) -> Read<Self> {
         Ok((A::take(reader)?, B::take(reader)?))
     }
+
+    fn footprint(&self) -> usize {
+        self.0.footprint() + self.1.footprint()
+    }
 }
 
 impl<K: Codec + Ord, V: Codec> Codec for BTreeMap<K, V> {
@@ -192,6 +258,12 @@ impl<K: Codec + Ord, V: Codec> Codec for BTreeMap<K, V> {
         }
         Ok(entries.into_iter().collect())
     }
+
+    fn footprint(&self) -> usize {
+        let entry = |(key, value): (&K, &V)| MAP_ENTRY_BYTES + key.footprint() + value.footprint();
+        let first_node = if self.is_empty() { 0 } else { MAP_NODE_BYTES };
+        BUFFER_BYTES + first_node + self.iter().map(entry).sum::<usize>()
+    }
 }
 
 macro_rules! pointers {
@@ -203,6 +275,10 @@ macro_rules! pointers {
 
             fn take(reader: &mut Reader) -> Read<Self> {
                 T::take(reader).map(Self::new)
+            }
+
+            fn footprint(&self) -> usize {
+                WORD_BYTES + T::footprint(self)
             }
         }
     )*};
@@ -218,6 +294,10 @@ impl<T: Codec> Codec for Arc<[T]> {
     fn take(reader: &mut Reader) -> Read<Self> {
         Vec::take(reader).map(Self::from)
     }
+
+    fn footprint(&self) -> usize {
+        footprint_of_list(self)
+    }
 }
 
 impl<T: Codec> Codec for Vec<T> {
@@ -227,6 +307,10 @@ impl<T: Codec> Codec for Vec<T> {
 
     fn take(reader: &mut Reader) -> Read<Self> {
         read_list(reader, T::take)
+    }
+
+    fn footprint(&self) -> usize {
+        footprint_of_list(self)
     }
 }
 
@@ -238,6 +322,10 @@ impl<T: Codec> Codec for Option<T> {
 
     fn take(reader: &mut Reader) -> Read<Self> {
         (read_flags(reader, 1, "mark of presence")? != 0).then(|| T::take(reader)).transpose()
+    }
+
+    fn footprint(&self) -> usize {
+        WORD_BYTES + self.as_ref().map_or(0, T::footprint)
     }
 }
 

@@ -96,11 +96,13 @@ impl Subscriptions {
         }
     }
 
-    /// Calls `notify` once for each connection that must learn of a change.
-    pub fn on_change(&mut self, change: &Change, notify: &mut dyn FnMut(ConnectionId, Notice)) {
-        if let Change::ZooKeeper(change) = change {
-            self.0.on_change(change, notify);
-        }
+    /// Calls `notify` once for each connection that must learn of a change. Returns the work, as a meter counts it.
+    pub fn on_change(
+        &mut self,
+        change: &Change,
+        notify: &mut dyn FnMut(ConnectionId, Notice),
+    ) -> u64 {
+        if let Change::ZooKeeper(change) = change { self.0.on_change(change, notify) } else { 0 }
     }
 
     /// Whether a connection has any watch.

@@ -134,7 +134,9 @@ fn trips(call: &TimelineEvent, timeline: &[TimelineEvent]) -> u64 {
         came.filter(|it| it.end.is_some_and(|end| end <= time)).max_by_key(|it| it.end)
     };
     while let Some(message) = before(node, time) {
-        (node, time, messages) = (message.node, message.at, messages + 1);
+        node = message.node;
+        time = message.at;
+        messages = messages + 1;
     }
     messages.div_ceil(2)
 }

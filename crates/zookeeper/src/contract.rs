@@ -238,7 +238,8 @@ impl Query {
             let mut is_allowed = true;
             read.each_need(&mut |need| is_allowed &= allows(need));
             if !is_allowed {
-                (*read, has_denied) = (Read::Denied, true);
+                *read = Read::Denied;
+                has_denied = true;
             }
         }
         has_denied

@@ -18,6 +18,10 @@ impl Codec for Path {
     fn take(reader: &mut Reader) -> codec::Read<Self> {
         <Bytes as Codec>::take(reader).map(Self::from)
     }
+
+    fn footprint(&self) -> usize {
+        self.bytes().footprint()
+    }
 }
 
 record!(Identity { scheme, id });

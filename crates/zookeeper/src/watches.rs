@@ -8,6 +8,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{Revision, invariant};
 use bytes::Bytes;
+use model::Meter;
 use model::contract::Response as _;
 use model::session::ConnectionId;
 
@@ -137,35 +138,48 @@ impl Watches {
         }
     }
 
-    /// Calls `notify` once for each connection that must learn of a change.
-    pub fn on_change(&mut self, change: &Change, notify: &mut dyn FnMut(ConnectionId, Notice)) {
+    /// Calls `notify` once for each connection that must learn of a change. Returns the work, in the units of a
+    /// [`Meter`].
+    pub fn on_change(
+        &mut self,
+        change: &Change,
+        notify: &mut dyn FnMut(ConnectionId, Notice),
+    ) -> u64 {
         let kinds = match change.event {
             Event::Created | Event::Data => DATA | PERSISTENT | RECURSIVE,
             Event::Deleted => DATA | CHILDREN | PERSISTENT | RECURSIVE,
             Event::Children => CHILDREN | PERSISTENT,
-            Event::Other => return,
+            Event::Other => return Meter::STEP,
             Event::Detached { id } => {
                 let holders =
                     self.sessions.range((id, ConnectionId(0))..=(id, ConnectionId(u64::MAX)));
                 let earlier = holders.filter(|(_, since)| **since < change.zxid);
-                return earlier
-                    .for_each(|((_, connection), _)| notify(*connection, Notice::Detached));
+                earlier.for_each(|((_, connection), _)| notify(*connection, Notice::Detached));
+                return Meter::VISIT;
             }
         };
         let mut fired = BTreeSet::new();
-        for (connection, held) in self.on_path(&change.path, kinds).collect::<Vec<_>>() {
+        let on_own_path: Vec<_> = self.on_path(&change.path).collect();
+        let mut visits = 1 + on_own_path.len();
+        for (connection, held) in on_own_path.into_iter().filter(|(_, held)| held & kinds != 0) {
             self.set(connection, change.path.bytes(), held & !(kinds & (DATA | CHILDREN)));
             fired.insert(connection);
         }
         if self.recursive > 0 && kinds & RECURSIVE != 0 {
             for path in change.path.ancestors().skip(1) {
-                fired.extend(self.on_path(&path, RECURSIVE).map(|(connection, _)| connection));
+                visits += 1;
+                for (connection, held) in self.on_path(&path) {
+                    visits += 1;
+                    fired.extend((held & RECURSIVE != 0).then_some(connection));
+                }
             }
         }
+        visits += fired.len() * change.acls.len();
         // An event reveals a path (CVE-2024-23944).
         let may_read = |it: &Watcher| acl::allows(&change.acls, &it.credentials, permission::READ);
         fired.retain(|connection| self.watchers.get(connection).is_some_and(may_read));
         fired.into_iter().for_each(|connection| notify(connection, Notice::Event));
+        visits as u64 * Meter::VISIT
     }
 
     /// Forgets a connection.
@@ -197,11 +211,9 @@ impl Watches {
         invariant!(I189, self.sessions.keys().all(|(_, it)| self.watchers.contains_key(it)));
     }
 
-    fn on_path(&self, path: &Path, kinds: u8) -> impl Iterator<Item = (ConnectionId, u8)> {
+    fn on_path(&self, path: &Path) -> impl Iterator<Item = (ConnectionId, u8)> {
         let [first, last] = [0, u64::MAX].map(|id| (path.bytes().clone(), ConnectionId(id)));
-        let all =
-            self.by_path.range(first..=last).map(|((_, connection), held)| (*connection, *held));
-        all.filter(move |(_, held)| held & kinds != 0)
+        self.by_path.range(first..=last).map(|((_, connection), held)| (*connection, *held))
     }
 
     fn kinds(&self, connection: ConnectionId, path: &Path) -> u8 {
@@ -232,13 +244,15 @@ impl Watches {
                 let path = Bytes::copy_from_slice(path);
                 watcher.paths.insert(path.clone());
                 self.by_path.insert((path, connection), kinds);
-                (watcher.bytes, self.bytes) = (watcher.bytes + cost, self.bytes + cost);
+                watcher.bytes = watcher.bytes + cost;
+                self.bytes = self.bytes + cost;
             }
             (_, 0) => {
                 watcher.paths.remove(path);
                 self.by_path.remove(&key);
                 self.paths -= usize::from(!is_watched(&self.by_path, path));
-                (watcher.bytes, self.bytes) = (watcher.bytes - cost, self.bytes - cost);
+                watcher.bytes = watcher.bytes - cost;
+                self.bytes = self.bytes - cost;
             }
             _ => _ = self.by_path.insert(key, kinds),
         }

@@ -103,7 +103,8 @@ async fn query(run: Rc<Run>, mut connection: Connection, key: u64, mut index: u6
         if run.is_over.get() {
             return Ok(());
         }
-        (index, call) = (next, http::blocking_get(next));
+        index = next;
+        call = http::blocking_get(next);
         connection.send(&call, key).await?;
     }
 }

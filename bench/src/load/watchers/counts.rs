@@ -111,7 +111,8 @@ mod tests {
             response.events.push(Default::default());
             if let Some(event) = response.events.last_mut() {
                 let pair = event.kv.get_or_insert_default();
-                (pair.mod_revision, pair.value) = (*revision, vec![b'v'; 300].into());
+                pair.mod_revision = *revision;
+                pair.value = vec![b'v'; 300].into();
             }
         }
         response.encode_to_vec().into()

@@ -89,8 +89,11 @@ impl Calls {
         };
         self.ring.push_back(u32::try_from(at).unwrap_or(NONE));
         let call = self.slab.get_mut(at).expect("a place that is free or was just made");
-        (call.info, call.stage, call.sent) = (info, Stage::Head, false);
-        (call.rest, call.window) = (rest, window);
+        call.info = info;
+        call.stage = Stage::Head;
+        call.sent = false;
+        call.rest = rest;
+        call.window = window;
         call.body.clear();
         call
     }

@@ -20,7 +20,8 @@ impl Input {
     /// Free space for the next read. All complete frames must have been taken.
     pub(crate) fn spare(&mut self) -> &mut [u8] {
         if self.from == self.to {
-            (self.from, self.to) = (0, 0);
+            self.from = 0;
+            self.to = 0;
         } else if self.bytes.len() - self.to < HEAD + LENGTH_MAX {
             self.bytes.copy_within(self.from..self.to, 0);
             (self.from, self.to) = (0, self.to - self.from);

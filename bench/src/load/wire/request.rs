@@ -91,7 +91,8 @@ impl Requests {
     /// Applies the server's table size. Once it has been too small, the table stays unused.
     pub(crate) fn fit(&mut self, table: u32) {
         if table < TABLE && self.has_table {
-            (self.has_table, self.reset_pending) = (false, true);
+            self.has_table = false;
+            self.reset_pending = true;
             self.table.clear();
             self.ready.iter_mut().for_each(Vec::clear);
         }

@@ -13,6 +13,9 @@ use base::limits::TXN_OPS;
 use consul::{Check, Health, Instance, Node, Op, Read, Response, Row, Service, Target, Verb};
 use serde_json::Value as Json;
 
+/// Each filter is compared with every row.
+const FILTERS_MAX: usize = 32;
+
 /// The parameters that select and order nodes and instances.
 struct Selection {
     datacenter: String,
@@ -27,6 +30,11 @@ impl Selection {
     fn of(request: &Request) -> Checked<Self> {
         let params = &request.params;
         let context = request.context;
+        if ["node-meta", "tag"].iter().any(|name| params.all(name).count() > FILTERS_MAX) {
+            return Err(bad(format!(
+                "A request can have at most {FILTERS_MAX} of tag and of node-meta"
+            )));
+        }
         let pairs = params.all("node-meta").map(|it| it.split_once(':').unwrap_or((it, "")));
         Ok(Self {
             datacenter: context.settings.datacenter.clone(),

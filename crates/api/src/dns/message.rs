@@ -193,7 +193,8 @@ fn cut(bytes: &mut Vec<u8>, counts: [usize; 3], room: usize) -> Option<()> {
     let mut end = end_of_name(bytes, HEADER_BYTES)? + 4;
     let mut kept = 0;
     while let Some(next) = end_of_record(bytes, end).filter(|it| *it <= room) {
-        (end, kept) = (next, kept + 1);
+        end = next;
+        kept = kept + 1;
     }
     bytes.truncate(end);
     let [records, authority, _] = counts;

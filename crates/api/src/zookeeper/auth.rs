@@ -86,6 +86,11 @@ pub(super) fn challenge(nonce: &str) -> String {
     format!(r#"realm="{REALM}",nonce="{nonce}",qop="auth",charset=utf-8,algorithm=md5-sess"#)
 }
 
+/// The user that a client's answer names.
+pub(super) fn claimed_user(answer: &[u8]) -> Option<String> {
+    directives(str::from_utf8(answer).ok()?)?.remove("username")
+}
+
 /// Checks the client's answer to [`challenge`] (RFC 2831 section 2.1.2). Returns the user and the server's proof.
 pub(super) fn verify(settings: &Settings, nonce: &str, answer: &[u8]) -> Option<(String, String)> {
     let fields = directives(str::from_utf8(answer).ok()?)?;

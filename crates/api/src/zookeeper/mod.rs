@@ -10,7 +10,7 @@ mod wire;
 mod words;
 
 pub use auth::name_of as scheme_name;
-pub use connection::{Connection, Disconnect, Login, Peer, Step};
+pub use connection::{Connection, Disconnect, Login, Peer, Proof, Step};
 pub use settings::{Settings, WORDS};
 pub use wire::{FRAME_BYTES_MAX, frame_length};
 pub use words::{

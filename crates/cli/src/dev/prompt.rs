@@ -204,7 +204,8 @@ pub(super) async fn client_command(
     };
     if args.client.endpoints.is_empty() {
         let known = actions::client_args(&nodes);
-        (args.client.endpoints, args.client.tls) = (known.endpoints, known.tls);
+        args.client.endpoints = known.endpoints;
+        args.client.tls = known.tls;
     }
     let mut context = ClientContext::resolve(&args.client, &env::ProcessEnv)?;
     if only.is_some() {

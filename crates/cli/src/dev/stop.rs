@@ -51,7 +51,8 @@ pub(super) fn page(state: &DevState) {
 }
 
 fn forget_processes(state: &mut DevState) {
-    (state.foreground, state.page) = (None, None);
+    state.foreground = None;
+    state.page = None;
     state.faults = Faults::default();
     for member in &mut state.nodes {
         member.process = None;

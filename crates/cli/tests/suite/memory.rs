@@ -204,6 +204,64 @@ fn zookeeper_replies_that_nobody_reads_stay_within_their_budget() {
     assert!(zookeeper::Client::connect(port, 0, None).get("/zookeeper").is_ok());
 }
 
+/// A request was charged its frame. The scheme `auth` made it 30 times as large: 150 MB for each connection.
+#[test]
+#[ignore = "long"]
+fn zookeeper_requests_that_wait_are_charged_as_they_are_decoded() {
+    use zookeeper::string;
+    let cluster = Cluster::up("waiting-requests", 1);
+    let port = cluster.ports("zookeeper")[0];
+    let mut clients: Vec<_> = (0..4).map(|_| zookeeper::Client::connect(port, 0, None)).collect();
+    clients[0].set("/large", &"x".repeat(1_000_000)).expect("it fits");
+    let before = peak_mebibytes(&cluster)[0];
+    let acl = |permissions| [vec![0, 0, 0, permissions], string("auth"), string("")].concat();
+    let acls = [vec![0, 0, 0, 8], (1..=8).flat_map(acl).collect()].concat();
+    let header = vec![0, 0, 0, 1, 0, 0, 0, 0, 0];
+    let create = [header, string("/a"), string(""), acls, vec![0; 4]].concat();
+    let creates = [create.repeat(700), vec![0xff, 0xff, 0xff, 0xff, 1, 0, 0, 0, 0]].concat();
+    for client in &mut clients {
+        for user in 0..15 {
+            let secret = string([b'a' + user, 0xff]);
+            client.call(100, &[&[0; 4], &string("digest"), &secret]).expect("it is an identity");
+        }
+        // The replies that it does not read keep its later requests waiting.
+        client.send_repeatedly(4, &[string("/large"), vec![0]].concat(), 32);
+        client.send_repeatedly(14, &creates, 200);
+    }
+    let peak = peak_mebibytes(&cluster)[0];
+    assert!(peak < before + 150, "{peak} MiB, and {before} before");
+}
+
+/// The reply to a write was never refused, and nothing closed an HTTP/1 connection that did not read.
+#[test]
+#[ignore = "long"]
+fn consul_replies_that_nobody_reads_stay_within_their_budget_and_are_dropped() {
+    let cluster = Cluster::up("unread-results", 1);
+    let port = cluster.ports("consul")[0];
+    let status = |request, body| consul::call(port, request, body, PATIENCE).map(|it| it.status);
+    let value = "x".repeat(500_000);
+    wait_until("it is written", || status("PUT /v1/kv/large", &value) == Some(200));
+    let op = |verb, key| json!({ "KV": { "Verb": verb, "Key": key } });
+    let ops = json!([vec![op("get", "large"); 64], vec![op("set", "mark")]].concat()).to_string();
+    let used = || {
+        let page = crate::harness::http::page(&cluster.node("n1").endpoint, "/metrics");
+        let is_output =
+            |it: &&str| it.starts_with("trimaran_client_budget_used") && it.contains("output");
+        let value = |line: &str| line.rsplit(' ').next()?.parse::<u64>().ok();
+        page.lines().filter(is_output).filter_map(value).sum::<u64>()
+    };
+    let send = |_| {
+        let socket = consul::send(&format!("127.0.0.1:{port}"), "PUT /v1/txn", &ops, PATIENCE);
+        let socket = socket.expect("it connects");
+        socket.peek(&mut [0]).expect("a response begins");
+        // One address gets two thirds of the budget.
+        assert!(used() < 360 << 20, "{} bytes", used());
+        socket
+    };
+    let _unread: Vec<_> = (0..12).map(send).collect();
+    wait_until("memory is no longer scarce", || used() < 270 << 20);
+}
+
 /// A holder encoded the 128 checks once for each of the 2,000 instances, for a member without a replica.
 #[test]
 #[ignore = "long"]

@@ -138,8 +138,10 @@ pub(super) fn set_token(
     let mut new = Token { policies, ..token.clone() };
     match table.get(&key).and_then(|row| row.token()) {
         Some(old) if is_update => {
-            (new.secret, new.created_ms, new.ttl_ms, new.timer) =
-                (old.secret, old.created_ms, old.ttl_ms, old.timer);
+            new.secret = old.secret;
+            new.created_ms = old.created_ms;
+            new.ttl_ms = old.ttl_ms;
+            new.timer = old.timer;
         }
         None if is_update => return Err(Refusal::Missing),
         None if table.count(key::secret(&token.secret.0)) == 0 => {

@@ -29,18 +29,22 @@ pub(super) fn readable<'a>(
     })
 }
 
+pub(super) fn is_allowed(rights: &Rights, verb: Verb, name: &str) -> bool {
+    match verb {
+        Verb::GetTree => true,
+        Verb::DeleteTree => rights.writes_keys_below(name),
+        _ if verb.writes() => rights.writes(Resource::Key, name),
+        _ => rights.reads(Resource::Key, name),
+    }
+}
+
 /// Changes nothing if it fails.
 pub(super) fn run(table: &mut Table, rights: &Rights, op: &Op) -> Result<Vec<Arc<Row>>, Refusal> {
     let Op { verb, index, target: Target::Pair { key: ref name, ref value, flags, session } } = *op
     else {
         return Err(Refusal::Missing);
     };
-    allow(match verb {
-        Verb::GetTree => true,
-        Verb::DeleteTree => rights.writes_keys_below(name),
-        _ if verb.writes() => rights.writes(Resource::Key, name),
-        _ => rights.reads(Resource::Key, name),
-    })?;
+    allow(is_allowed(rights, verb, name))?;
     let key = key::pair(name);
     let old = table.get(&key).cloned();
     let held = old.as_ref().and_then(|row| row.pair());
@@ -68,7 +72,7 @@ pub(super) fn run(table: &mut Table, rights: &Rights, op: &Op) -> Result<Vec<Arc
         }
         Verb::DeleteTree => {
             let rows: Vec<_> = table.scan(&key).cloned().collect();
-            table.unlimited(|table| rows.iter().for_each(|row| delete(table, row)));
+            table.delete_each(&rows, delete);
         }
         Verb::Delete | Verb::DeleteCas => old.iter().for_each(|row| delete(table, row)),
         Verb::Lock if holder.is_none() || holder != session => {

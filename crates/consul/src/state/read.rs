@@ -81,7 +81,8 @@ pub(crate) fn answer(table: &Table, Query { token, read }: &Query, meter: &mut M
     if !matches!(read, Read::Probes(known) if *known >= index)
         && let Err(failures) = fill(table, &mut response, permit, read, meter)
     {
-        (response.rows, response.failures) = (Vec::new(), failures);
+        response.rows = Vec::new();
+        response.failures = failures;
     }
     response
 }

@@ -56,8 +56,7 @@ pub(super) fn destroy(table: &mut Table, permit: &Permit, id: Uuid) -> Result<()
 /// Ends the sessions that depend on a check, or with an empty id on the node.
 pub(super) fn end_all_of(table: &mut Table, node: &str, check_id: &str) {
     let rows = table.linked(key::sessions_of(node, check_id));
-    let sessions = rows.iter().filter_map(|row| row.session());
-    table.unlimited(|table| sessions.for_each(|session| end(table, session)));
+    table.delete_each(&rows, |table, row| row.session().into_iter().for_each(|it| end(table, it)));
 }
 
 /// Removes a session, releases or deletes its pairs, and starts their lock delay.

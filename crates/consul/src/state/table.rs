@@ -16,7 +16,7 @@ use model::session::Sessions;
 use model::tree::{Edit, Item, Tree};
 use model::{KeyRange, Meter, Summary};
 
-/// The accounted memory of a row, beside its encoded size.
+/// The accounted memory of a row, beside its key and the footprint of its value.
 pub(crate) const ROW_COST: usize = 192;
 
 /// When there are more tombstones, the older half is dropped. Dropping them together raises the floor rarely.
@@ -25,7 +25,7 @@ const TOMBSTONES_MAX: u64 = 16_384;
 /// The same for their bytes. No client can free them, so they do not count towards the quota.
 const TOMBSTONE_BYTES_MAX: usize = 16 << 20;
 
-/// A row in the tree, with the hash and the length of its encoding.
+/// A row in the tree, with the hash of its encoding and its accounted memory.
 #[derive(Clone, Debug)]
 struct Slot {
     /// That of the row, so that a search need not load the row.
@@ -57,6 +57,8 @@ pub(crate) struct Table {
     log_time: u64,
     /// The same.
     meter: Meter,
+    /// Whether the running command may still fail, so that what it does now is undone.
+    may_be_undone: bool,
     /// The pairs and topics that the running command has written.
     changed: Vec<Bytes>,
     /// The sums over all slots.
@@ -66,10 +68,14 @@ pub(crate) struct Table {
     tombstone_bytes: usize,
 }
 
-fn encode(row: &Row) -> Vec<u8> {
+fn hash_of(row: &Row) -> u64 {
     let mut bytes = Vec::with_capacity(128 + row.pair().map_or(0, |pair| pair.value.len()));
     row.put(&mut bytes);
-    bytes
+    hash64(&bytes)
+}
+
+fn bytes_of(row: &Row) -> usize {
+    ROW_COST + row.key.len() + row.value.footprint()
 }
 
 impl Slot {
@@ -137,6 +143,7 @@ impl Table {
     pub(super) fn begin(&mut self, log_time: u64, meter: &Meter) {
         self.log_time = log_time;
         self.meter.clone_from(meter);
+        self.may_be_undone = false;
     }
 
     /// Skips revisions. Every index rises, since any result may differ from what a client has.
@@ -199,15 +206,11 @@ impl Table {
 
     /// Stores a row as it is, and returns the one before.
     pub(super) fn store(&mut self, row: Row) -> Option<Arc<Row>> {
-        let encoded = encode(&row);
         let key = row.key.clone();
-        let slot = Slot {
-            key: key.clone(),
-            row: row.into(),
-            hash: hash64(&encoded),
-            bytes: ROW_COST + encoded.len(),
-        };
-        (self.hash, self.bytes) = (self.hash.wrapping_add(slot.hash), self.bytes + slot.bytes);
+        let slot =
+            Slot { key: key.clone(), hash: hash_of(&row), bytes: bytes_of(&row), row: row.into() };
+        self.hash = self.hash.wrapping_add(slot.hash);
+        self.bytes = self.bytes + slot.bytes;
         self.tombstone_bytes += slot.tombstone_bytes();
         self.replace(&key, Edit::Set(slot))
     }
@@ -215,7 +218,8 @@ impl Table {
     fn replace(&mut self, key: &[u8], edit: Edit<Slot>) -> Option<Arc<Row>> {
         self.meter.write(if let Edit::Set(slot) = &edit { slot.bytes } else { key.len() });
         let old = self.rows.alter(key, |old| (edit, old.cloned()))?;
-        (self.hash, self.bytes) = (self.hash.wrapping_sub(old.hash), self.bytes - old.bytes);
+        self.hash = self.hash.wrapping_sub(old.hash);
+        self.bytes = self.bytes - old.bytes;
         self.tombstone_bytes -= old.tombstone_bytes();
         Some(old.row)
     }
@@ -317,11 +321,32 @@ impl Table {
         rows
     }
 
-    /// Runs a deletion, whose work must cause no refusal: see [`Meter::allowance`].
-    pub(super) fn unlimited(&mut self, delete: impl FnOnce(&mut Self)) {
+    pub(super) const fn set_may_be_undone(&mut self, may_be_undone: bool) {
+        self.may_be_undone = may_be_undone;
+    }
+
+    /// Deletes each of the rows with `delete`. If that is final, its work causes no refusal: see [`Meter::allowance`].
+    /// Otherwise it could be repeated for ever, so it stops once the command [`Table::is_over_limit`].
+    pub(super) fn delete_each(
+        &mut self,
+        rows: &[Arc<Row>],
+        mut delete: impl FnMut(&mut Self, &Row),
+    ) {
         let allowance = self.meter.allowance();
-        delete(self);
-        self.meter.restore(allowance);
+        for row in rows {
+            if self.is_over_limit() {
+                return;
+            }
+            delete(self, row);
+        }
+        if !self.may_be_undone {
+            self.meter.restore(allowance);
+        }
+    }
+
+    /// Whether the running command must be refused and undone, because of its work.
+    pub(super) const fn is_over_limit(&self) -> bool {
+        self.may_be_undone && self.meter.check().is_err()
     }
 
     /// Ends a command, and returns the keys that blocking queries may wait for. If there are any, it has a revision.
@@ -380,8 +405,7 @@ impl Table {
         self.rows.validate();
         self.timers.validate(core::iter::empty());
         for Slot { key, row, hash, bytes } in self.rows.iter() {
-            let encoded = encode(row);
-            let is_right = *hash == hash64(&encoded) && *bytes == ROW_COST + encoded.len();
+            let is_right = *hash == hash_of(row) && *bytes == bytes_of(row);
             invariant!(I196, is_right && *key == row.key, "{row:?}");
         }
         let slots = || self.rows.iter();

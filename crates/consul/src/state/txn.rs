@@ -6,7 +6,7 @@ use super::pairs;
 use super::table::Table;
 use crate::acl::Rights;
 use crate::request::{Op, Target, Verb};
-use crate::response::{Failure, charge_rows};
+use crate::response::{Failure, Refusal, charge_rows};
 use crate::row::Row;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -23,28 +23,54 @@ pub(super) fn run(
     let rights = permit.rights();
     let mut all = Vec::new();
     let mut failures = Vec::new();
-    for (op, position) in ops.iter().zip(0..) {
-        let only = |why| Vec::from([Failure { op: position, why }]);
-        let work = work_before(table, &rights, op);
-        table.meter_mut().charge(work);
-        table.meter_mut().check().map_err(|limit| only(limit.into()))?;
+    let infallible = infallible_from(table, &rights, ops);
+    for (position, op) in ops.iter().enumerate() {
+        let failure = |why| Failure { op: position as u64, why };
+        if position < infallible {
+            let work = work_before(table, &rights, op);
+            table.meter_mut().charge(work);
+            table.meter_mut().check().map_err(|limit| [failure(limit.into())])?;
+        }
+        let is_final = failures.is_empty() && position + 1 >= infallible && op.verb.writes();
+        table.set_may_be_undone(!is_final);
         let result = match op.target {
             Target::Pair { .. } => pairs::run(table, &rights, op),
             _ => Catalog { table, changed_nodes }.run(&rights, op, ops),
         };
+        if table.is_over_limit() {
+            return Err([failure(Refusal::TooCostly)].into());
+        }
         match result {
             Ok(mut rows) if wants_rows => {
                 if !matches!(op.verb, Verb::Get | Verb::GetOrEmpty | Verb::GetTree) {
                     rows.iter_mut().for_each(|row| *row = Row::without_value(row));
                 }
-                charge_rows(&rows, table.meter_mut()).map_err(only)?;
+                let charged = charge_rows(&rows, table.meter_mut());
+                // A write returns at most one row, so it exceeds the limit by little.
+                if !is_final {
+                    charged.map_err(|why| [failure(why)])?;
+                }
                 all.append(&mut rows);
             }
             Ok(_) => {}
-            Err(why) => failures.push(Failure { op: position, why }),
+            Err(why) => failures.push(failure(why)),
         }
     }
     if failures.is_empty() { Ok(all) } else { Err(failures) }
+}
+
+/// The position from which no operation can fail, and at least 1. It charges [`work_before`] for those operations.
+fn infallible_from(table: &mut Table, rights: &Rights, ops: &[Op]) -> usize {
+    let is_infallible = |op: &&Op| {
+        let Target::Pair { key, .. } = &op.target else { return false };
+        if !matches!(op.verb, Verb::Set | Verb::Delete | Verb::DeleteTree) {
+            return false;
+        }
+        let work = work_before(table, rights, op);
+        table.meter_mut().charge(work);
+        table.meter_mut().check().is_ok() && pairs::is_allowed(rights, op.verb, key)
+    };
+    ops.len() - ops.iter().skip(1).rev().take_while(is_infallible).count()
 }
 
 /// The work of what an operation reads. The table counts what it writes.

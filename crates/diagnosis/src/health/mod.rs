@@ -131,7 +131,8 @@ impl ClusterHealth {
     /// Adds the addresses at which each cluster responds. More than one outweighs every other problem.
     pub fn with_clusters(mut self, clusters: BTreeMap<u64, Vec<String>>) -> Self {
         if clusters.len() > 1 {
-            (self.state, self.hint) = (HealthState::Split, Some(SPLIT_REMEDY.into()));
+            self.state = HealthState::Split;
+            self.hint = Some(SPLIT_REMEDY.into());
             self.clusters = clusters;
             self.problems.insert(0, self.split().unwrap_or_default());
         }

@@ -235,6 +235,7 @@ impl Replica {
                 self.advance(turn);
             }
             WorkKind::Reads => self.reads.serve_deferred(turn, &self.log, &self.state),
+            WorkKind::Events => {}
         }
     }
 

@@ -1,7 +1,7 @@
 //! Divides the turns of the event loop among the keyspaces, by the work that their meters count
 //! (docs/decisions/0070-meter.md).
 //!
-//! In one turn a keyspace begins entries until they have cost the budget, and likewise reads. The rest waits for the next
+//! In one turn a keyspace begins entries until they have cost the budget, and likewise reads and events. The rest waits for the next
 //! turn, which follows at once. Heartbeats, timers and the other keyspaces run in between.
 
 use super::machine::GroupMachine;
@@ -18,6 +18,8 @@ use model::Metered;
 pub(crate) enum WorkKind {
     Entries,
     Reads,
+    /// The events of ordered connections. They do not wait here: the connections ask for the next turn themselves.
+    Events,
 }
 
 /// The work of each keyspace in the running turn.

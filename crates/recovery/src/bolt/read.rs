@@ -117,7 +117,8 @@ impl<'a> Database<'a> {
                 check(used <= start && end <= node.len(), "the position of a key")?;
                 let key = node.slice(start..middle);
                 check(last.as_ref().is_none_or(|last| *last < key), "the order of keys")?;
-                (used, last) = (end, Some(key.clone()));
+                used = end;
+                last = Some(key.clone());
                 visit(key, node.slice(middle..end))?;
             }
             waiting.split_at_mut(siblings).1.reverse();

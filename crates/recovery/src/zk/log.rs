@@ -97,8 +97,10 @@ impl ZooKeeperDatabase {
                 let data = input.buffer()?;
                 let version = input.int()?;
                 if let Some(Znode { data: old, stat, .. }) = self.znodes.get_mut(&path) {
-                    (*old, stat.version) = (data, version);
-                    (stat.mzxid, stat.mtime) = (header.zxid, header.time);
+                    *old = data;
+                    stat.version = version;
+                    stat.mzxid = header.zxid;
+                    stat.mtime = header.time;
                 }
             }
             SET_ACL => {
@@ -106,7 +108,8 @@ impl ZooKeeperDatabase {
                 let acl = jute::acl(input)?;
                 let version = input.int()?;
                 if let Some(znode) = self.znodes.get_mut(&path) {
-                    (znode.acl, znode.stat.aversion) = (Some(acl), version);
+                    znode.acl = Some(acl);
+                    znode.stat.aversion = version;
                 }
             }
             MULTI => self.multi(header, input)?,
@@ -149,10 +152,13 @@ impl ZooKeeperDatabase {
         };
         let parent = self.znodes.get_mut(&path.parent());
         if let Some(Znode { stat, .. }) = parent.filter(|it| it.stat.cversion < created) {
-            (stat.cversion, stat.pzxid) = (created, zxid);
+            stat.cversion = created;
+            stat.pzxid = zxid;
         }
         let mut stat = Stat { ctime: time, mtime: time, ephemeral_owner, ..Stat::default() };
-        (stat.czxid, stat.mzxid, stat.pzxid) = (zxid, zxid, zxid);
+        stat.czxid = zxid;
+        stat.mzxid = zxid;
+        stat.pzxid = zxid;
         self.insert(path, Znode { data, acl, stat });
         Ok(())
     }

@@ -111,8 +111,14 @@ pub(crate) async fn serve(
         dispatcher.settings.request_limits.bytes,
     ));
     let mut tasks = JoinSet::new();
-    let consul =
-        consul::start(&mut tasks, listeners.dns, options.consul, &dispatcher, &slots, &budgets);
+    let consul = consul::start(
+        &mut tasks,
+        listeners.dns,
+        options.consul,
+        &dispatcher,
+        &slots,
+        &options.watch_runtime,
+    );
     for (listener, endpoint) in listeners.http {
         let http_routes = (!endpoint.is_for_probes()).then(|| options.routes.clone());
         let mut http =

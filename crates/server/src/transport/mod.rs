@@ -10,3 +10,4 @@ pub(crate) mod identity;
 pub(crate) mod listen;
 pub(crate) mod slots;
 pub(crate) mod traffic;
+pub(crate) mod watchdog;

@@ -52,7 +52,8 @@ fn session_needs_a_verified_login_and_survives_a_login_without_quorum() {
     let config = &mut world.nodes[0].config;
     let password = config.data_dir.with_extension("password");
     fs::write(&password, "pw").unwrap();
-    (config.root_password, config.password_cost) = (Some(password), 4);
+    config.root_password = Some(password);
+    config.password_cost = 4;
     config.request_timeout = Duration::from_secs(1);
     let address = restart(&mut world.nodes[0]);
     world.ready();
@@ -140,7 +141,8 @@ fn the_subject_of_a_certificate_is_an_identity_in_acls() {
     let hosts = ["127.0.0.1".to_owned()];
     let own = options("node", Purpose::Node(&hosts), Role::Server { client_certificates: true });
     let (_server, address) = start_with("tls", |config| {
-        (config.client_tls, config.zookeeper.listen[0].secure) = (Some(own), true);
+        config.client_tls = Some(own);
+        config.zookeeper.listen[0].secure = true;
     });
     let runtime = Runtime::new().unwrap();
     let [mut ann, mut bob] = ["ann", "bob"].map(|name| {

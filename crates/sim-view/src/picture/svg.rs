@@ -302,7 +302,8 @@ fn arrow(
         None => (x + 16.0, scale.y(to)),
     };
     if event.end.is_none() {
-        (end_x, end_y) = (x.midpoint(end_x), y.midpoint(end_y));
+        end_x = x.midpoint(end_x);
+        end_y = y.midpoint(end_y);
     }
     let ink = ink(event.kind);
     let dash = if event.lost { " stroke-dasharray=\"5 4\"" } else { "" };

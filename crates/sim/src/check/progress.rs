@@ -130,7 +130,9 @@ impl ProgressChecker {
         }
         self.transfer = self.transfer.max(sample.transfer);
         if sample.committed > self.committed {
-            (self.committed, self.wrote, self.transfer) = (sample.committed, now, sample.transfer);
+            self.committed = sample.committed;
+            self.wrote = now;
+            self.transfer = sample.transfer;
         }
     }
 

@@ -85,7 +85,8 @@ impl Workload for RandomFaults {
 
     /// Also abandons a figure 8 sequence in progress.
     fn stop(&mut self, _world: &mut World) {
-        (self.stopped, self.figure8) = (true, None);
+        self.stopped = true;
+        self.figure8 = None;
     }
 }
 

@@ -249,12 +249,14 @@ impl SimDisk {
     pub fn lose(&mut self) {
         self.memory = MemoryDisk::new();
         self.switched.clear();
-        (self.disk_fault, self.crash_losses) = (None, CrashLosses::default());
+        self.disk_fault = None;
+        self.crash_losses = CrashLosses::default();
     }
 
     /// The files go back to those of an earlier clone.
     pub fn restore(&mut self, copy: Self) {
-        (self.memory, self.switched) = (copy.memory, copy.switched);
+        self.memory = copy.memory;
+        self.switched = copy.switched;
     }
 
     /// Ends an operation.
@@ -270,7 +272,8 @@ impl SimDisk {
     /// No operation that begins from now on fails.
     pub const fn heal(&mut self) {
         self.params.fails = 0;
-        (self.disk_fault, self.misread) = (None, None);
+        self.disk_fault = None;
+        self.misread = None;
         self.free();
     }
 

@@ -156,7 +156,8 @@ impl Host {
             _ if full && why.is_disk_full() => StartError::NoSpace(why.to_string()),
             _ => StartError::Error(why.to_string()),
         })?;
-        (self.id, self.cluster) = (booted.me, booted.cluster);
+        self.id = booted.me;
+        self.cluster = booted.cluster;
         self.lane = Some(booted.lane);
         Ok((booted.me, booted.report))
     }
@@ -188,7 +189,8 @@ impl Host {
     /// Its disk is gone, and with it all that it knew.
     pub(crate) fn lose_disk(&mut self) {
         self.disk.lose();
-        (self.checkpoints, self.copy) = (Checkpoints::default(), None);
+        self.checkpoints = Checkpoints::default();
+        self.copy = None;
     }
 
     /// Configures the host to start as the new member `me`.
@@ -196,7 +198,8 @@ impl Host {
         let protocol = self.options.protocol.unwrap_or_default();
         let members = members.to_vec();
         self.options.joining = Some(Joining { cluster, me, protocol, members });
-        (self.wiped, self.since) = (false, now);
+        self.wiped = false;
+        self.since = now;
     }
 
     /// Configures the host to discard its directory and start as another member. It keeps that id as `--join` would.

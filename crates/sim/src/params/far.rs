@@ -83,7 +83,8 @@ impl Params {
     /// Draws link latency, bandwidth and disk speed. One disk may be slower than the others.
     pub(super) fn draw_high_latency(&mut self, prng: &mut Prng) {
         self.nodes = one_of(prng, &[3, 3, 3, 5]);
-        (self.heartbeat, self.election) = (ms(100), ms(1_000));
+        self.heartbeat = ms(100);
+        self.election = ms(1_000);
         let trip = one_of(prng, &[ms(1), ms(10), ms(30), ms(100), ms(300), ms(500)]);
         let rate = one_of(prng, &[100_000, 1_000_000, 3_000_000, 12_500_000, 125_000_000]);
         let late = one_of(prng, &[0, 0, 10, 100]);
@@ -99,22 +100,27 @@ impl Params {
         self.net.quiet();
         self.slow_down(prng);
         self.size_workload(prng, rate);
-        (self.quota, self.keep_history) = (None, None);
-        (self.segment_bytes, self.checkpoint_bytes) = (4 << 20, 16 << 20);
+        self.quota = None;
+        self.keep_history = None;
+        self.segment_bytes = 4 << 20;
+        self.checkpoint_bytes = 16 << 20;
         let lead = self.limits().lead;
         let faults = &mut self.faults;
-        (faults.every, faults.election) = (lead * one_of(prng, &[1, 2]), self.election);
+        faults.every = lead * one_of(prng, &[1, 2]);
+        faults.election = self.election;
         faults.down = lead * one_of(prng, &[1, 2]);
-        (faults.cut, faults.pause) = (one_of(prng, &[ms(1_000), ms(4_000), ms(20_000)]), ms(4_000));
-        (
-            faults.total_partitions,
-            faults.majority_crashes,
-            faults.new_leader_isolations,
-            faults.jumps,
-        ) = (500, 0, 0, 0);
-        (faults.losses, faults.write_bursts, faults.corruption, faults.misreads) = (0, 0, 0, 0);
-        (faults.disk_fault, faults.hang_ups) =
-            (one_of(prng, &[0, 2_000]), one_of(prng, &[0, 1_000]));
+        faults.cut = one_of(prng, &[ms(1_000), ms(4_000), ms(20_000)]);
+        faults.pause = ms(4_000);
+        faults.total_partitions = 500;
+        faults.majority_crashes = 0;
+        faults.new_leader_isolations = 0;
+        faults.jumps = 0;
+        faults.losses = 0;
+        faults.write_bursts = 0;
+        faults.corruption = 0;
+        faults.misreads = 0;
+        faults.disk_fault = one_of(prng, &[0, 2_000]);
+        faults.hang_ups = one_of(prng, &[0, 1_000]);
         faults.operator = lead * one_of(prng, &[0, 2]);
         self.fault_time = faults.every * some(prng.between(10, 16));
     }
@@ -122,13 +128,14 @@ impl Params {
     /// Keeps links and disks, and leaves out what takes most of the time of a run: quiet periods between faults,
     /// large values and large files.
     pub(super) fn shorten(&mut self, prng: &mut Prng) {
-        (self.segment_bytes, self.checkpoint_bytes) =
-            (256 << 10, one_of(prng, &[64 << 10, 16 << 20]));
+        self.segment_bytes = 256 << 10;
+        self.checkpoint_bytes = one_of(prng, &[64 << 10, 16 << 20]);
         self.nodes = if prng.chance(1, 8) { 5 } else { 3 };
         self.fault_time = self.election;
         let rate = self.tcp.as_ref().map_or(0, |wire| wire.rate);
         let Self { faults, load, .. } = self;
-        (faults.every, faults.after_commit) = (self.election * 3 / 2, 7_500);
+        faults.every = self.election * 3 / 2;
+        faults.after_commit = 7_500;
         faults.down = self.election * one_of(prng, &[1, 4]);
         faults.cut = one_of(prng, &[ms(1_000), ms(4_000), ms(12_000)]);
         // The callers need about as long for their requests as the faults take.
@@ -143,9 +150,11 @@ impl Params {
         let sync = one_of(prng, &syncs);
         let worse = prng.chance(1, 3).then(|| prng.below(self.nodes as u64) as usize);
         let others = if worse.is_some() { sync.min(ms(10)) } else { sync };
-        (self.disk.min, self.disk.max) = (others * 3 / 4, others * 5 / 4);
+        self.disk.min = others * 3 / 4;
+        self.disk.max = others * 5 / 4;
         self.slower = worse.map(|node| (node, sync));
-        (self.disk.slow, self.disk.fails) = (0, 0);
+        self.disk.slow = 0;
+        self.disk.fails = 0;
     }
 
     /// Sizes the workload to the bandwidth: all pending writes together occupy a link for a few hundred milliseconds
@@ -156,8 +165,11 @@ impl Params {
         let waits: u64 = one_of(prng, &[1, 20, 100, 300]);
         clients.bytes = (rate * waits / 1_000 / clients.clients as u64).min(100_000);
         clients.think_time = ms(20).max(ms(waits * 2));
-        (clients.large, clients.holders, clients.watchers) = (0, 0, 1);
+        clients.large = 0;
+        clients.holders = 0;
+        clients.watchers = 1;
         let most = ms(5_000) + self.disk.max * 3;
-        (clients.timeout, self.request_timeout) = (most, most);
+        clients.timeout = most;
+        self.request_timeout = most;
     }
 }

@@ -371,11 +371,15 @@ impl Params {
     /// Disables all random faults, including those of the network and disks.
     pub(crate) fn quiet(&mut self) {
         self.net.quiet();
-        (self.disk.slow, self.disk.fails) = (0, 0);
-        (self.clocks, self.quota, self.keep_history) = (0, None, None);
+        self.disk.slow = 0;
+        self.disk.fails = 0;
+        self.clocks = 0;
+        self.quota = None;
+        self.keep_history = None;
         self.history_fills_quota = false;
         self.churn = 0;
-        (self.load.large, self.load.compactions) = (0, 0);
+        self.load.large = 0;
+        self.load.compactions = 0;
         self.faults = FaultParams { election: self.election, ..FaultParams::none() };
     }
 }
@@ -403,7 +407,10 @@ impl NetParams {
 
     /// Every frame arrives, once, in order and as it was sent.
     pub(crate) const fn quiet(&mut self) {
-        (self.loss, self.twice, self.reorder, self.corrupt) = (0, 0, 0, 0);
+        self.loss = 0;
+        self.twice = 0;
+        self.reorder = 0;
+        self.corrupt = 0;
     }
 }
 

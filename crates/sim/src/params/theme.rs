@@ -58,16 +58,21 @@ impl Params {
         // The largest drift at which a client still gives up its session first.
         self.clocks = self.clocks.min(50);
         // Sessions need calm between the faults, or they would spend the run reconnecting.
-        (self.fault_time, self.faults.every) = (self.election * 8, self.election * 3);
+        self.fault_time = self.election * 8;
+        self.faults.every = self.election * 3;
         self.faults.cut = self.election * some(prng.between(2, 4));
         self.faults.down = self.election * some(prng.between(1, 2));
-        (self.faults.pause, self.faults.total_partitions) = (self.faults.cut, 500);
+        self.faults.pause = self.faults.cut;
+        self.faults.total_partitions = 500;
         self.faults.new_leader_isolations = self.faults.new_leader_isolations.min(2_000);
         self.faults.majority_crashes = self.faults.majority_crashes.min(500);
         self.faults.operator *= 4;
         // Fewer turns make a run cheaper.
-        (self.heartbeat, self.turn) = (self.election / 5, self.turn.max(ms(1)));
-        (self.load.clients, self.load.watchers, self.load.think_time) = (2, 0, self.election);
+        self.heartbeat = self.election / 5;
+        self.turn = self.turn.max(ms(1));
+        self.load.clients = 2;
+        self.load.watchers = 0;
+        self.load.think_time = self.election;
     }
 
     /// The largest groups that a cluster can have, and two members beside them.
@@ -90,7 +95,8 @@ impl Params {
 
     /// Fewer voters than nodes, and so little patience that ordinary faults make members dead.
     fn prepare_for_repair(&mut self, prng: &mut Prng) {
-        (self.nodes, self.zones) = (one_of(prng, &[5, 6, 7]), one_of(prng, &[0, 2, 3, 3]));
+        self.nodes = one_of(prng, &[5, 6, 7]);
+        self.zones = one_of(prng, &[0, 2, 3, 3]);
         self.repair = RepairPolicy {
             voters: Some(one_of(prng, &[1, 3, 3, 3, 4])),
             replace_after: Some(self.election * some(prng.between(1, 3))),
@@ -101,7 +107,8 @@ impl Params {
         self.faults.down = self.election * some(prng.between(4, 16));
         self.faults.cut = self.election * some(prng.between(2, 10));
         self.faults.members = self.election * one_of(prng, &[8, 16, 1_000]);
-        (self.load.think_time, self.load.watchers) = (self.election / 10, 2);
+        self.load.think_time = self.election / 10;
+        self.load.watchers = 2;
     }
 
     /// Draws corruption rates from a separate random stream.
@@ -138,30 +145,45 @@ impl Params {
             // Leave space for the writes that arrive while a compaction goes through the log.
             self.quota = Some(prng.between(160_000, 320_000));
             self.keep_history = Some(Duration::from_secs(3_600));
-            (self.load.clients, self.load.think_time) = (6, prng.span(ms(2), ms(10)));
-            (self.load.compactions, self.load.large, self.load.holders) = (0, 0, 0);
+            self.load.clients = 6;
+            self.load.think_time = prng.span(ms(2), ms(10));
+            self.load.compactions = 0;
+            self.load.large = 0;
+            self.load.holders = 0;
         }
     }
 
     /// Three nodes with true clocks, of which one after the other is cut off.
     fn stress_leases(&mut self, prng: &mut Prng) {
-        (self.nodes, self.clocks, self.quota) = (3, 0, None);
-        (self.net.loss, self.load.large) = (0, 0);
-        (self.load.clients, self.load.holders) = (8, 12);
+        self.nodes = 3;
+        self.clocks = 0;
+        self.quota = None;
+        self.net.loss = 0;
+        self.load.large = 0;
+        self.load.clients = 8;
+        self.load.holders = 12;
         self.faults.every = self.election * some(prng.between(2, 6));
-        (self.faults.total_partitions, self.faults.new_leader_isolations, self.faults.isolated) =
-            (0, 0, 9_000);
-        (self.faults.cut, self.faults.jumps) = (self.election * 5, 0);
+        self.faults.total_partitions = 0;
+        self.faults.new_leader_isolations = 0;
+        self.faults.isolated = 9_000;
+        self.faults.cut = self.election * 5;
+        self.faults.jumps = 0;
     }
 
     /// Three to five nodes, mostly without data loss, because a shard may have a single replica.
     fn prepare_for_shards(&mut self, prng: &mut Prng) {
         self.nodes = one_of(prng, &[3, 4, 5]);
-        (self.quota, self.keep_history) = (None, None);
-        (self.load.clients, self.load.large, self.load.holders) = (4, 0, 0);
-        (self.faults.corruption, self.faults.double_corruption, self.faults.log_corruption) =
-            (0, 0, 0);
-        (self.faults.losses, self.faults.fills, self.faults.jumps) = (0, 0, 0);
+        self.quota = None;
+        self.keep_history = None;
+        self.load.clients = 4;
+        self.load.large = 0;
+        self.load.holders = 0;
+        self.faults.corruption = 0;
+        self.faults.double_corruption = 0;
+        self.faults.log_corruption = 0;
+        self.faults.losses = 0;
+        self.faults.fills = 0;
+        self.faults.jumps = 0;
         // A separate random stream leaves the other parameters unchanged.
         let mut beside = prng.clone().fork();
         if beside.chance(1, 2) {
@@ -198,33 +220,42 @@ impl Params {
     /// Enables keyspace churn. Segments are small, because a log forgets deleted groups when it drops a segment.
     pub(crate) const fn enable_churn(&mut self, shards_max: u64) {
         self.churn = shards_max;
-        (self.segment_bytes, self.checkpoint_bytes) = (16 << 10, 16 << 10);
+        self.segment_bytes = 16 << 10;
+        self.checkpoint_bytes = 16 << 10;
     }
 
     /// Three nodes that write much, of which one is away for long.
     fn stress_checkpoints(&mut self, prng: &mut Prng) {
         self.nodes = 3;
         self.checkpoint_bytes = 4 << 10;
-        (self.disk.fails, self.net.loss, self.load.large) = (0, 0, 0);
+        self.disk.fails = 0;
+        self.net.loss = 0;
+        self.load.large = 0;
         self.load.think_time = prng.span(ms(2), ms(10));
-        (self.load.clients, self.load.watchers) = (8, 2);
+        self.load.clients = 8;
+        self.load.watchers = 2;
         self.faults.every = self.election * some(prng.between(2, 6));
         self.faults.down = self.election * some(prng.between(4, 12));
         self.faults.corruption = one_of(prng, &[0, 3_000, 10_000]);
         self.faults.losses = one_of(prng, &[0, 2_000, 5_000]);
         self.faults.write_bursts = one_of(prng, &[0, 5_000, 10_000]);
         if self.faults.write_bursts > 0 {
-            (self.faults.isolated, self.faults.cut) = (5_000, self.election * 8);
+            self.faults.isolated = 5_000;
+            self.faults.cut = self.election * 8;
         }
     }
 
     /// Three nodes, few other troubles.
     fn stress_elections(&mut self, prng: &mut Prng) {
         self.nodes = 3;
-        (self.clocks, self.disk.fails) = (0, 0);
-        (self.quota, self.keep_history) = (None, None);
+        self.clocks = 0;
+        self.disk.fails = 0;
+        self.quota = None;
+        self.keep_history = None;
         self.net.loss = 0;
-        (self.load.holders, self.load.numbered, self.load.compactions) = (0, 0, 0);
+        self.load.holders = 0;
+        self.load.numbered = 0;
+        self.load.compactions = 0;
         self.load.large = one_of(prng, &[0, 300]);
         self.faults.every = self.election * some(prng.between(3, 6));
         self.faults.total_partitions = 8_000;

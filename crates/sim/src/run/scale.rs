@@ -39,10 +39,13 @@ pub fn idle_costs(nodes: usize, shards: usize) -> Result<IdleCosts, String> {
     let mut params = Params::new(&mut prng, Some(Theme::Shards), false);
     params.quiet();
     params.connect(Some(Network::Lossy), &prng);
-    (params.heartbeat, params.election) = (Duration::from_millis(100), Duration::from_secs(1));
-    (params.request_timeout, params.segment_bytes, params.checkpoint_bytes) =
-        (REST, 4 << 20, 1 << 30);
-    (params.nodes, params.zones) = (nodes, 3);
+    params.heartbeat = Duration::from_millis(100);
+    params.election = Duration::from_secs(1);
+    params.request_timeout = REST;
+    params.segment_bytes = 4 << 20;
+    params.checkpoint_bytes = 1 << 30;
+    params.nodes = nodes;
+    params.zones = 3;
     params.count_equally();
     let mut world = World::new(&params, prng, Capture::default());
     (0..nodes.min(VOTERS_MAX)).for_each(|node| world.start(node, None));

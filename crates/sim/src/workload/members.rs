@@ -202,7 +202,8 @@ impl MembershipWorkload {
                 ReplacementStage::Removing { .. },
                 Response::Error(RequestError::Bad(BadRequest::FixedMembership)),
             ) => {
-                (self.stage, self.stopped) = (ReplacementStage::Idle, true);
+                self.stage = ReplacementStage::Idle;
+                self.stopped = true;
             }
             (ReplacementStage::Empty { node }, Response::Joined { node: id, members }) => {
                 self.join(node, *id, members, world);

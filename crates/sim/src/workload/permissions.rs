@@ -126,7 +126,8 @@ impl Workload for PermissionWorkload {
 
     /// Requires every node to serve the user once more.
     fn verify(&mut self, driver: &mut Driver) {
-        (self.stopped, self.served) = (false, Some(0));
+        self.stopped = false;
+        self.served = Some(0);
         (0..ACTORS).for_each(|actor| driver.world.set_timer(Duration::ZERO, ActorDue(actor)));
         let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
         if !driver.run_until(self, end, |it, world| it.served >= Some(world.size())) {

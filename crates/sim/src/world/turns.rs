@@ -133,7 +133,8 @@ impl World {
             }
             Note::Healed => {
                 self.counts.repairs += 1;
-                (known.lost_data, known.rolled_back) = (false, false);
+                known.lost_data = false;
+                known.rolled_back = false;
             }
             Note::RolledBack { .. } => known.lost_data = true,
             Note::Ready => host.lost_as = None,

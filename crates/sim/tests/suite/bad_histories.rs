@@ -168,7 +168,8 @@ fn good() -> Evidence {
     scribe.read(620, range(all.clone(), None), Consistency::EVENTUAL);
     scribe.write(None, 640, Command::Put(put("k", "lost")));
     let lost = scribe.ops.last_mut().expect("it was asked");
-    (lost.outcome, lost.complete) = (Outcome::Unknown, None);
+    lost.outcome = Outcome::Unknown;
+    lost.complete = None;
     scribe.line(None, None, 1_510, &Command::LeaseExpire { ids: vec![7] });
     let mut watch_history = WatchHistory::new(0, all, Some(Revision(2)));
     watch_history.batches = scribe.model.history().to_vec();
@@ -431,7 +432,8 @@ fn premature_progress_notification_is_detected() {
 fn early_lease_expiry_is_detected() {
     let last = |it: &mut Evidence, millis| {
         let line = it.log.last_mut().expect("the end of the lease");
-        (line.at, line.entry.log_time) = (at(millis), millis);
+        line.at = at(millis);
+        line.entry.log_time = millis;
     };
     assert_eq!(says(|it| last(it, 1_500)), "");
     assert!(says(|it| last(it, 1_499)).contains("lease: it ended at"));
@@ -448,7 +450,8 @@ fn late_or_missing_lease_expiry_is_detected() {
     assert!(left.contains("lease: never ended"), "{left}");
     let late = says(|it| {
         let line = it.log.last_mut().expect("the end of the lease");
-        (line.at, line.entry.log_time) = (at(1_620), 1_620);
+        line.at = at(1_620);
+        line.entry.log_time = 1_620;
     });
     assert!(late.contains("later than"), "{late}");
 }
@@ -457,10 +460,12 @@ fn late_or_missing_lease_expiry_is_detected() {
 fn renewal_of_an_expired_lease_is_detected() {
     let renewed = says(|it| {
         let mut late = it.history.ops[RENEWED].clone();
-        (late.invoke, late.complete, late.applied_then) =
-            (at(1_600), Some(at(1_610)), it.log.len());
+        late.invoke = at(1_600);
+        late.complete = Some(at(1_610));
+        late.applied_then = it.log.len();
         let mut seen = late.clone();
-        (seen.invoke, seen.complete) = (at(1_520), Some(at(1_530)));
+        seen.invoke = at(1_520);
+        seen.complete = Some(at(1_530));
         seen.what = Operation::Leases;
         seen.outcome = Outcome::Ok(without_revision(OpResult::Leases(Vec::new())));
         it.history.ops.extend([seen, late]);
@@ -479,8 +484,8 @@ fn log_time_that_decreases_or_runs_too_fast_is_detected() {
 fn unjustified_rejection_is_detected() {
     let refused = says(|it| {
         let mut op = it.history.ops[LOST].clone();
-        (op.outcome, op.complete) =
-            (Outcome::Failed(RequestError::Unavailable(Unavailable::NoSpace)), Some(at(700)));
+        op.outcome = Outcome::Failed(RequestError::Unavailable(Unavailable::NoSpace));
+        op.complete = Some(at(700));
         it.history.ops.push(op);
     });
     assert!(refused.contains("rejections: there was no reason"), "{refused}");

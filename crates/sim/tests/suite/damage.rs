@@ -269,8 +269,10 @@ fn swap(it: &mut Evidence, prng: &mut Prng) -> bool {
     it.log.swap(place, place + 1);
     let one = it.log[place].clone();
     let two = it.log[place + 1].clone();
-    (it.log[place].at, it.log[place].entry.log_time) = (two.at, two.entry.log_time);
-    (it.log[place + 1].at, it.log[place + 1].entry.log_time) = (one.at, one.entry.log_time);
+    it.log[place].at = two.at;
+    it.log[place].entry.log_time = two.entry.log_time;
+    it.log[place + 1].at = one.at;
+    it.log[place + 1].entry.log_time = one.entry.log_time;
     true
 }
 

@@ -185,7 +185,8 @@ impl Security {
         for part in FilePart::ALL {
             let reloaded = self.options.files.read_part(part, contents.clone()).and_then(|next| {
                 if next != contents {
-                    (loaded, contents) = (Some(self.options.load(&next, false)?), next);
+                    loaded = Some(self.options.load(&next, false)?);
+                    contents = next;
                 }
                 Ok(())
             });

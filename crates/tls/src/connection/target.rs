@@ -183,7 +183,8 @@ impl Target {
 
 impl Lookups {
     fn finish(&mut self, answer: io::Result<Vec<SocketAddr>>) {
-        (self.running, self.ended) = (None, Some(Instant::now()));
+        self.running = None;
+        self.ended = Some(Instant::now());
         match answer {
             Ok(addresses) if addresses.is_empty() => self.failure = Some("no address".into()),
             Ok(addresses) => (self.addresses, self.failure) = (addresses, None),

@@ -57,7 +57,8 @@ impl Data {
         }
         let mut new = Znode::new(path, acls, Some(&parent.acls));
         let num_children = self.znodes.get(path).map_or(0, |fixed| fixed.stat.num_children);
-        (new.mode, new.created) = (*mode, stat.cversion);
+        new.mode = *mode;
+        new.created = stat.cversion;
         new.stat = Stat { num_children, ephemeral_owner: 0, ..*stat };
         new.restart_ttl(0);
         if *mode == Mode::Container && new.created > 0 {

@@ -111,7 +111,8 @@ impl Default for Data {
             let mut znode =
                 Znode::new(&path.into(), &[Acl::world(permissions)], None).with_data(Some(&[]));
             // ZooKeeper does not count these as created, and derives the version from both numbers.
-            (znode.stat.num_children, znode.stat.cversion) = (num_children, -num_children);
+            znode.stat.num_children = num_children;
+            znode.stat.cversion = -num_children;
             data.znodes.set(&path.into(), Some(znode));
         }
         data

@@ -107,8 +107,9 @@ impl Data {
                 )?;
                 let version = next_version(old.stat.version, *version)?;
                 let mut new = old.clone().with_data(data.as_deref());
-                (new.stat.version, new.stat.mzxid, new.stat.mtime) =
-                    (version, self.next_zxid(), context.time_ms);
+                new.stat.version = version;
+                new.stat.mzxid = self.next_zxid();
+                new.stat.mtime = context.time_ms;
                 new.restart_ttl(context.log_time);
                 new.check_size()?;
                 Ok(self.update(new, Event::Data))
@@ -168,8 +169,11 @@ impl Data {
         let mut new = Znode { mode, ..Znode::new(path, acls, Some(&parent.acls)) }.with_data(data);
         let zxid = self.next_zxid();
         let stat = &mut new.stat;
-        (stat.czxid, stat.mzxid, stat.pzxid) = (zxid, zxid, zxid);
-        (stat.ctime, stat.mtime) = (context.time_ms, context.time_ms);
+        stat.czxid = zxid;
+        stat.mzxid = zxid;
+        stat.pzxid = zxid;
+        stat.ctime = context.time_ms;
+        stat.mtime = context.time_ms;
         stat.ephemeral_owner = if mode == Mode::Ephemeral { context.session.id } else { 0 };
         new.restart_ttl(context.log_time);
         let created = Outcome::Created { path: new.path.bytes().clone(), stat: new.stat };
@@ -253,7 +257,9 @@ mod tests {
             &mut Meter::default(),
         );
         let mut old = data.znodes.get(&root).unwrap().clone();
-        (old.stat.version, old.stat.aversion, old.stat.cversion) = (i32::MAX, -2, i32::MAX);
+        old.stat.version = i32::MAX;
+        old.stat.aversion = -2;
+        old.stat.cversion = i32::MAX;
         old.created = i32::MAX - 1;
         data.znodes.set(&root, Some(old));
         let acls: Acls = [Acl::world(permission::ALL)].into();

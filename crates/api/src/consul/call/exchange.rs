@@ -86,7 +86,8 @@ pub struct Contact {
     pub age: Duration,
 }
 
-/// A call that is being served.
+/// A call that is being served. The default one is over.
+#[derive(Default)]
 pub struct Exchange {
     stage: Stage,
     /// The read in flight, if there is one.
@@ -100,29 +101,23 @@ struct Attempt {
 }
 
 /// What the next result is for.
+#[derive(Default)]
 enum Stage {
     /// It becomes the reply to a read.
     Reading(Render),
     /// It becomes the reply to a write.
     Writing(Render),
     /// It shows the timer to renew.
-    Lookup {
-        token: Option<Secret>,
-        otherwise: Option<Box<Command>>,
-        render: Render,
-    },
+    Lookup { token: Option<Secret>, otherwise: Option<Box<Command>>, render: Render },
     /// It says whether the timer of `found` was renewed.
-    Renewal {
-        found: Response,
-        otherwise: Option<Box<Command>>,
-        render: Render,
-    },
+    Renewal { found: Response, otherwise: Option<Box<Command>>, render: Render },
     /// It belongs to a blocking query.
     Held(Box<Held>),
     /// It says whether the caller may see the cluster, or describes the cluster.
     Cluster(Render<Cluster>),
     /// It completes the headers of this reply.
     Contact(Reply),
+    #[default]
     Over,
 }
 
@@ -160,7 +155,7 @@ impl Exchange {
     /// Returns the exchange and its first step.
     #[must_use]
     pub fn begin(call: Call) -> (Self, Step) {
-        let mut exchange = Self { stage: Stage::Over, attempt: None };
+        let mut exchange = Self::default();
         let step = match call {
             Call::Write { command, render } => exchange.write(command.into(), render),
             Call::Renew { lookup, otherwise, render } => {
@@ -211,6 +206,15 @@ impl Exchange {
     #[must_use]
     pub fn knows_result_of_client(&self) -> bool {
         matches!(&self.stage, Stage::Held(held) if held.blocking.content.is_some())
+    }
+
+    /// The size of the reply that is ready, as this step or behind it.
+    #[must_use]
+    pub fn reply_bytes(&self, step: &Step) -> usize {
+        match (step, &self.stage) {
+            (Step::Reply(reply), _) | (_, Stage::Contact(reply)) => reply.body.len(),
+            _ => 0,
+        }
     }
 
     /// Takes the result of a [`Step::Read`] or a [`Step::Write`].

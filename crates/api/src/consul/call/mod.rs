@@ -16,6 +16,7 @@ use consul::{Action, Command, Node, Query, Read, Response, Secret, Uuid};
 use core::net::IpAddr;
 use core::time::Duration;
 use model::Consistency;
+use model::codec::Codec;
 
 /// What all of a node's listeners for Consul's clients share. It should be the same on every node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -210,6 +211,17 @@ pub(super) fn tags_of(address: &str) -> impl Iterator<Item = &'static str> {
 }
 
 impl Call {
+    /// About the bytes of memory that its command and query take.
+    #[must_use]
+    pub fn footprint(&self) -> usize {
+        match self {
+            Self::Read { query, .. } => query.footprint(),
+            Self::Write { command, .. } => command.footprint(),
+            Self::Renew { lookup, otherwise, .. } => lookup.footprint() + otherwise.footprint(),
+            Self::Cluster { permission, .. } => permission.footprint(),
+        }
+    }
+
     pub(super) fn pretty(mut self) -> Self {
         fn wrap<T: 'static>(render: &mut Render<T>) {
             let plain = core::mem::replace(render, Box::new(|_| Reply::text("")));

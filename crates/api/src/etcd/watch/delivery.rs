@@ -102,7 +102,9 @@ impl StreamWatch {
         let live =
             matches!(self.state, WatchPhase::Live) && encoded.count(from) <= LIVE_REVISIONS_MAX;
         self.next = last.next();
-        (self.last_sent, self.quiet, self.due) = (last, false, false);
+        self.last_sent = last;
+        self.quiet = false;
+        self.due = false;
         let responses = match live {
             true => {
                 let per_revision = encoded.per_revision(from);

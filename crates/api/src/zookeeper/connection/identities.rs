@@ -1,6 +1,6 @@
 //! Collects the identities that a client proves: by its address and certificate, by `auth` requests, and by SASL.
 
-use super::step::{Login, Peer};
+use super::step::{Login, Peer, Proof};
 use crate::zookeeper::auth;
 use crate::zookeeper::settings::Settings;
 use crate::zookeeper::wire::Input;
@@ -48,8 +48,10 @@ impl Identities {
             b"digest" => {
                 self.add(settings, auth::digest(&secret))?;
                 let pair = str::from_utf8(&secret).ok().and_then(|it| it.split_once(':'));
-                Ok(pair
-                    .map(|(name, word)| Login { name: name.into(), password: Some(word.into()) }))
+                Ok(pair.map(|(name, word)| Login {
+                    name: name.into(),
+                    proof: Proof::Password(word.into()),
+                }))
             }
             b"ip" => Ok(None),
             b"x509" if self.has(Scheme::X509) => Ok(None),
@@ -57,22 +59,26 @@ impl Identities {
         }
     }
 
-    /// Handles a SASL token. Returns the one for the client.
+    /// Handles a SASL token. Returns the one for the client, and sets `login` for every response, right or wrong.
     pub(super) fn on_sasl(
         &mut self,
         settings: &Settings,
         token: &[u8],
-    ) -> Result<(String, Option<Login>), Code> {
+        login: &mut Option<Login>,
+    ) -> Result<String, Code> {
         let nonce = BASE64_STANDARD.encode(self.nonce);
         if self.has(Scheme::Sasl) {
-            return Ok((String::new(), None));
+            return Ok(String::new());
         }
         if !core::mem::replace(&mut self.is_challenged, true) {
-            return Ok((auth::challenge(&nonce), None));
+            return Ok(auth::challenge(&nonce));
         }
-        let (name, proof) = auth::verify(settings, &nonce, token).ok_or(Code::AuthFailed)?;
-        self.add(settings, Identity { scheme: Scheme::Sasl, id: name.clone().into() })?;
-        Ok((proof, Some(Login { name, password: None })))
+        let verified = auth::verify(settings, &nonce, token);
+        let proof = Proof::Sasl { is_right: verified.is_some() };
+        *login = auth::claimed_user(token).map(|name| Login { name, proof });
+        let (name, reply) = verified.ok_or(Code::AuthFailed)?;
+        self.add(settings, Identity { scheme: Scheme::Sasl, id: name.into() })?;
+        Ok(reply)
     }
 
     /// The scheme and the user of each, for `whoAmI`.

@@ -26,7 +26,7 @@ use expected::Expected;
 use handshake::Handshake;
 use identities::Identities;
 use model::{Forbidden, RequestError};
-pub use step::{Disconnect, Login, Peer, Step};
+pub use step::{Disconnect, Login, Peer, Proof, Step};
 use watch_list::WatchList;
 use zookeeper::{Attachment, Change, Code, Command, Op, Query, Read, Reply, Response};
 
@@ -115,7 +115,8 @@ impl Connection {
             let handshake = Handshake::decode(&mut input, &self.settings, peer)
                 .map_err(|_| Disconnect("the connect request is malformed"))?;
             let command = handshake.command(peer.address);
-            (self.zxid, self.phase) = (handshake.seen, Phase::Connecting(handshake));
+            self.zxid = handshake.seen;
+            self.phase = Phase::Connecting(handshake);
             return Ok((Step::Write(command), None));
         }
         let header = input.int().and_then(|xid| Ok((xid, input.int()?)));
@@ -163,13 +164,11 @@ impl Connection {
         login: &mut Option<Login>,
     ) -> Result<(Step, Expected), Code> {
         let mut strings = Vec::new();
-        *login = if opcode == SASL {
-            let (token, login) = self.identities.on_sasl(&self.settings, &input.string()?)?;
-            strings.push(token.into());
-            login
+        if opcode == SASL {
+            strings.push(self.identities.on_sasl(&self.settings, &input.string()?, login)?.into());
         } else {
-            self.identities.on_auth(&self.settings, input)?
-        };
+            *login = self.identities.on_auth(&self.settings, input)?;
+        }
         Ok((self.read(Vec::new()), Expected::Known { result: Ok(strings), is_list: false }))
     }
 

@@ -35,8 +35,20 @@ pub enum Step {
 pub struct Login {
     /// The user's name.
     pub name: String,
-    /// The password to check; `None` if SASL has proven the name.
-    pub password: Option<String>,
+    /// How the client proves that name.
+    pub proof: Proof,
+}
+
+/// The proof of a [`Login`].
+#[derive(Clone, PartialEq, Eq)]
+pub enum Proof {
+    /// A password, which has yet to be checked.
+    Password(String),
+    /// A SASL response, which has been checked. The reply must wait for the limit on failed logins.
+    Sasl {
+        /// Whether it is right.
+        is_right: bool,
+    },
 }
 
 /// The connection must be closed, once its output is sent. It has the reason, for the log.

@@ -123,7 +123,8 @@ impl ClientStats {
 
     /// Resets what `cons` shows.
     pub fn reset(&mut self) {
-        (self.report.traffic, self.report.last) = (Traffic::default(), None);
+        self.report.traffic = Traffic::default();
+        self.report.last = None;
     }
 
     /// The number of requests without a response.

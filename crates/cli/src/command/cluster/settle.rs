@@ -51,7 +51,8 @@ pub(crate) async fn settle(
         let Progress { line, done } = progress(&cluster_status)?;
         if line != printed {
             write(out, format!("{line}\n"))?;
-            (printed, since) = (line, Some(Instant::now()));
+            printed = line;
+            since = Some(Instant::now());
         } else if since.is_some_and(|since| since.elapsed() > STALL_TIMEOUT) {
             for stalled in cluster_status.stalled_moves() {
                 write(out, format!("{stalled}\n"))?;

@@ -75,7 +75,8 @@ pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHeal
         match response {
             Some(Ok((reached, replica))) => {
                 protocol = protocol.or(reached.protocol);
-                (node.status, node.replica) = (Some(reached.status), replica);
+                node.status = Some(reached.status);
+                node.replica = replica;
             }
             failed => node.misrouted_url = failed.and_then(Result::err).flatten(),
         }

@@ -140,7 +140,8 @@ impl<'a> Api<'a> {
                     )));
                 }
             }
-            (self.current, self.connection) = ((self.current + 1) % endpoints.len(), None);
+            self.current = (self.current + 1) % endpoints.len();
+            self.connection = None;
         }
         let unreachable = || client::Error::Unreachable { tried: tried.join("; ") }.into();
         Err(unavailable.or(not_served).unwrap_or_else(unreachable))

@@ -100,7 +100,8 @@ fn resolve_timeouts(
             SESSION_TIMEOUT_MAX.as_millis(),
         ));
     }
-    (shared.session_timeout_min, shared.session_timeout_max) = (min, max);
+    shared.session_timeout_min = min;
+    shared.session_timeout_max = max;
     Ok(())
 }
 

@@ -116,7 +116,8 @@ struct Consul {
 
 impl Store for Consul {
     fn connect(&mut self, targets: &Targets, turn: usize) {
-        (self.port, self.timeout) = (targets.consul[turn % targets.consul.len()], targets.timeout);
+        self.port = targets.consul[turn % targets.consul.len()];
+        self.timeout = targets.timeout;
     }
 
     fn write(&mut self, name: &str, value: &str) -> Option<()> {

@@ -74,6 +74,13 @@ impl Client {
         self.socket.peek(&mut [0]).unwrap();
     }
 
+    /// Sends a request up to so many times, until the server stops reading. It takes no reply.
+    pub(crate) fn send_repeatedly(&mut self, opcode: i32, fields: &[u8], times: usize) {
+        let request = string([&[0, 0, 0, 1], &opcode.to_be_bytes(), fields].concat());
+        self.socket.set_write_timeout(Some(std::time::Duration::from_secs(1))).unwrap();
+        let _ = (0..times).try_for_each(|_| self.socket.write_all(&request));
+    }
+
     /// Returns the path of the new znode.
     pub(crate) fn create(&mut self, path: &str, data: &str, flags: i32) -> Result<String, i32> {
         let acl = [vec![0, 0, 0, 1, 0, 0, 0, 31], string("world"), string("anyone")].concat();

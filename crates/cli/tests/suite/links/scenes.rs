@@ -139,7 +139,9 @@ pub(crate) fn catch_up(members: &mut Members, megabytes: usize, rate: u32) -> Ca
     let before = received(members);
     members.start(follower);
     let start = Instant::now();
-    (plan.ask, plan.count, plan.rate) = (Operation::Put(10_000), rate as usize * 600, rate.max(1));
+    plan.ask = Operation::Put(10_000);
+    plan.count = rate as usize * 600;
+    plan.rate = rate.max(1);
     let load = Load::start(&members.runtime, &plan);
     // The leader is asked first, so that what is written after that is not demanded of the follower.
     while members.revision(leader).is_none_or(|all| members.revision(follower) < Some(all)) {

@@ -183,10 +183,12 @@ pub(crate) async fn count(world: Shared, number: usize) {
         };
         world.wrote(&key, Some(value), begun, outcome);
         if let Outcome::Done(revision) = outcome {
-            (at, counted) = (revision, counted + 1);
+            at = revision;
+            counted = counted + 1;
         } else if let Some((value, revision)) = look(&world, &client, &key, true).await.flatten() {
             let number = value.split('.').next().and_then(|text| text.parse().ok());
-            (at, counted) = (revision, number.expect("our own number"));
+            at = revision;
+            counted = number.expect("our own number");
         }
         sleep(PAUSE).await;
     }

@@ -48,14 +48,17 @@ impl Checks<'_> {
             let service =
                 lookup::service(self.table, &check.node, &check.service_id).ok_or_else(missing)?;
             allow(rights.writes(Resource::Service, &service.name))?;
-            (new.service_name, new.service_tags) = (service.name.clone(), service.tags.clone());
+            new.service_name = service.name.clone();
+            new.service_tags = service.tags.clone();
         }
         if let Some(old) = lookup::check(self.table, &check.node, &check.id).cloned() {
             if keeps_status {
-                (new.status, new.output) = (old.status, old.output);
+                new.status = old.status;
+                new.output = old.output;
             }
             if new.monitor == old.monitor {
-                (new.ttl_timer, new.is_suspected) = (old.ttl_timer, old.is_suspected);
+                new.ttl_timer = old.ttl_timer;
+                new.is_suspected = old.is_suspected;
             }
             if new.deregister_after_ms == old.deregister_after_ms {
                 new.critical_timer = old.critical_timer;

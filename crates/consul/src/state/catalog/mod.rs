@@ -82,10 +82,7 @@ impl Catalog<'_> {
             (Verb::Cas | Verb::DeleteCas, _) if !is_expected => return Err(Refusal::Stale),
             (Verb::DeleteCas, None) => return Err(Refusal::Stale),
             (Verb::Set | Verb::Cas | Verb::Register, _) => self.set_target(rights, op)?,
-            (Verb::Delete | Verb::DeleteCas, _) => self.table.unlimited(|table| {
-                let mut catalog = Catalog { table, changed_nodes: self.changed_nodes };
-                old.iter().for_each(|row| catalog.delete_row(row));
-            }),
+            (Verb::Delete | Verb::DeleteCas, _) => self.delete_each(old.as_slice()),
             (_, None) => return Err(Refusal::Missing),
             (Verb::Heartbeat, Some(row)) => self.checks().heartbeat(row, &op.target)?,
             (Verb::PruneChecks, Some(row)) => {
@@ -191,6 +188,11 @@ impl Catalog<'_> {
         }
     }
 
+    fn delete_each(&mut self, rows: &[Arc<Row>]) {
+        let changed_nodes = &mut *self.changed_nodes;
+        self.table.delete_each(rows, |table, row| Catalog { table, changed_nodes }.delete_row(row));
+    }
+
     /// Deletes a node, a service or a check, with all that depends on it.
     fn delete_row(&mut self, row: &Row) {
         match &row.value {
@@ -198,7 +200,7 @@ impl Catalog<'_> {
                 for table in [key::SERVICES, key::CHECKS] {
                     let rows: Vec<_> =
                         self.table.scan(key::on_node(table, &node.name, "")).cloned().collect();
-                    rows.iter().for_each(|row| self.delete_row(row));
+                    self.delete_each(&rows);
                 }
                 sessions::end_all_of(self.table, &node.name, "");
                 self.table.remove(&row.key);

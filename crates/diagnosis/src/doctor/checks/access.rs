@@ -131,7 +131,8 @@ mod tests {
         let open_ports =
             proto::trimaranpb::OpenPorts { unverified_clients: true, ..Default::default() };
         status.open_ports.insert(health.nodes[1].member.id, open_ports);
-        (health.has_users, health.cluster_status) = (Some(false), Some(status));
+        health.has_users = Some(false);
+        health.cluster_status = Some(status);
         health.nodes[2].member.peer_urls = vec!["http://10.0.0.3:2380".into()];
         let found = says(open(&cluster));
         assert!(found.contains("reach n2 has") && found.contains("peer port of n3"), "{found}");

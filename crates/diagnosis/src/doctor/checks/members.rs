@@ -231,7 +231,8 @@ mod tests {
     #[test]
     fn a_member_that_never_started_is_reported_with_the_join_command() {
         let mut some = nodes(4);
-        (some[3].status, some[3].member.name) = (None, String::new());
+        some[3].status = None;
+        some[3].member.name = String::new();
         let found = unreachable(&cluster(some)).unwrap();
         assert_eq!(found[0].problem, "the member at http://10.0.0.4:2380 has never started");
         assert!(found[0].remedy.contains("--join 10.0.0.1:2379, or: trimaran member remove 4"));
@@ -266,7 +267,8 @@ mod tests {
     #[test]
     fn the_remedy_never_stops_a_node_that_the_others_need() {
         let mut some = nodes(3);
-        (some[2].status, some[1].status) = (None, None);
+        some[2].status = None;
+        some[1].status = None;
         some[0].status.as_mut().unwrap().errors = vec!["the disk has not answered for 12 s".into()];
         let found = &errors(&cluster(some)).unwrap()[0];
         assert!(!found.remedy.contains("stop"), "{found:?}");

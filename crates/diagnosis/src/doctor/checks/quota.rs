@@ -282,7 +282,8 @@ mod tests {
         }
         let mut cluster = cluster(some);
         for metrics in cluster.metrics.values_mut() {
-            (metrics.history, metrics.history_kept) = (Some(history), Some(kept));
+            metrics.history = Some(history);
+            metrics.history_kept = Some(kept);
         }
         cluster
     }
@@ -325,7 +326,8 @@ mod tests {
         let with = |limit: u64, held: i64| {
             let mut some = nodes(1);
             let status = some[0].status.as_mut().unwrap();
-            (status.db_size_quota, status.db_size_in_use) = (2 << 30, held);
+            status.db_size_quota = 2 << 30;
+            status.db_size_in_use = held;
             let mut cluster = cluster(some);
             cluster.metrics.get_mut(&1).unwrap().memory_limit = Some(limit as f64);
             memory(&cluster).unwrap().pop()

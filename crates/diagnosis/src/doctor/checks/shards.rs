@@ -212,7 +212,8 @@ mod tests {
         let found = leaders(&made(nodes(3), &[(1, &[1, 2, 3]), (0, &[1, 2, 3])]));
         assert_eq!(problem(found), ["no leader for 1 of 2 shards of orders"]);
         let mut some = nodes(5);
-        (some[3].status, some[4].status) = (None, None);
+        some[3].status = None;
+        some[4].status = None;
         let found = leaders(&made(some, &[(3, &[3, 4, 5])]));
         assert_eq!(problem(found), ["no quorum is reachable for orders"]);
     }

@@ -87,7 +87,8 @@ mod tests {
     fn problems(zones: &[&str]) -> Vec<String> {
         let mut all = nodes(zones.len() as u64);
         for (node, zone) in all.iter_mut().zip(zones) {
-            (node.member.zone, node.member.is_standby) = ((*zone).into(), node.member.id > 3);
+            node.member.zone = (*zone).into();
+            node.member.is_standby = node.member.id > 3;
         }
         majorities(&cluster(all)).unwrap().into_iter().map(|it| it.problem).collect()
     }

@@ -15,6 +15,9 @@ use model::session::ConnectionId;
 use service::connection::Subscriptions;
 use service::{Change, ServiceResponse};
 
+/// The most that waits for later turns.
+const CHANGE_BYTES_MAX: u64 = 64 << 20;
+
 /// The feed of one keyspace. It exists while the keyspace has connections here.
 #[derive(Debug)]
 pub(super) struct Feed {
@@ -26,6 +29,8 @@ pub(super) struct Feed {
     pub(super) users: usize,
     /// The changes after `passed`, up to `known`. A replica that has applied `index` has them all.
     changes: VecDeque<Change>,
+    /// The sum of their sizes.
+    change_bytes: u64,
     passed: Revision,
     known: Revision,
     index: Index,
@@ -41,6 +46,8 @@ pub(super) struct Feed {
 pub(super) enum Next {
     Change(Change),
     Response(ConnectionId, ServiceResponse),
+    /// A change that must wait for the next turn.
+    Later,
 }
 
 impl Feed {
@@ -52,6 +59,7 @@ impl Feed {
             subscriptions: Subscriptions::default(),
             users: 0,
             changes: VecDeque::new(),
+            change_bytes: 0,
             passed: revision,
             known: revision,
             index: served.index,
@@ -92,18 +100,40 @@ impl Feed {
 
     /// Takes the next change or response. Changes that no waiting response shows come only at the end of a turn, because
     /// until then a response from an earlier state may be on its way.
-    pub(super) fn next(&mut self, ends_turn: bool) -> Option<Next> {
+    pub(super) fn next(&mut self, ends_turn: bool, may_notify: bool) -> Option<Next> {
         let first = self.waiting.first_key_value().map(|((revision, _), _)| *revision);
         let limit = first.or(ends_turn.then_some(self.known))?.min(self.known);
         let is_due = self.changes.front().is_some_and(|change| change.revision() <= limit);
         if is_due && mutant!(ResponseOvertakesEvents, true, first.is_none()) {
-            return self.changes.pop_front().map(Next::Change);
+            return if may_notify {
+                self.take_change().map(Next::Change)
+            } else {
+                Some(Next::Later)
+            };
         }
         self.passed = self.passed.max(limit);
         let entry =
             self.waiting.first_entry().filter(|it| it.key().0 <= limit && it.get().is_some())?;
         let ((_, id), response) = entry.remove_entry();
         Some(Next::Response(id, response?))
+    }
+
+    fn take_change(&mut self) -> Option<Change> {
+        let change = self.changes.pop_front()?;
+        self.change_bytes -= change.bytes();
+        // The next change may have to wait, and a response from an earlier state may come meanwhile.
+        self.passed = self.passed.max(change.revision());
+        Some(change)
+    }
+
+    fn add_change(&mut self, change: Change) {
+        self.change_bytes += change.bytes();
+        self.changes.push_back(change);
+    }
+
+    /// Whether the changes come faster than their watchers can be notified.
+    pub(super) const fn is_overloaded(&self) -> bool {
+        self.change_bytes > CHANGE_BYTES_MAX
     }
 
     /// Gets the new changes of the local replica, or polls for them. Fails if some are lost.
@@ -132,7 +162,7 @@ impl Feed {
         if state.revision() <= self.known {
             return Ok(());
         }
-        let read = state.each_change(self.known.next(), |change| self.changes.push_back(change));
+        let read = state.each_change(self.known.next(), |change| self.add_change(change));
         self.known = state.revision();
         self.index = state.applied();
         read
@@ -153,7 +183,7 @@ impl Feed {
         let revision = polled.revision;
         self.index = self.index.max(served.index);
         let (changes, next) = polled.changes.inspect_err(|_| self.known = known.max(revision))?;
-        self.changes.extend(changes.into_iter().filter(|change| change.revision() > known));
+        changes.into_iter().filter(|it| it.revision() > known).for_each(|it| self.add_change(it));
         self.known = known.max(Revision(next.0.saturating_sub(1)));
         Ok(())
     }

@@ -17,6 +17,7 @@ use crate::pipeline::authorizer::Authorizer;
 use crate::pipeline::subrequests::{Continuation, Subrequests};
 use crate::replica::Replica;
 use crate::request::{Body, Request};
+use crate::state::budget::WorkKind;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -69,7 +70,7 @@ pub(crate) struct Clients {
     connecting: BTreeMap<ConnectionId, Time>,
     /// The sum of their `unsent`.
     unsent: u64,
-    /// A request has begun since the replicas last ended a turn.
+    /// Since the replicas last ended a turn, a request has begun or events have been put off.
     needs_turn: bool,
 }
 
@@ -284,17 +285,28 @@ impl Clients {
         {
             self.close_watchers(cx.out, keyspace);
         }
-        while let Some(next) = self.feeds.get_mut(&keyspace).and_then(|it| it.next(ends_turn)) {
-            match next {
-                Next::Change(change) => self.notify(cx, keyspace, &change),
-                Next::Response(id, response) => self.respond(cx, id, response),
+        while let Some(feed) = self.feeds.get_mut(&keyspace) {
+            match feed.next(ends_turn, cx.host.budget.allows(feed.group, WorkKind::Events)) {
+                Some(Next::Change(change)) => self.notify(cx, keyspace, &change),
+                Some(Next::Response(id, response)) => self.respond(cx, id, response),
+                Some(Next::Later) => {
+                    self.needs_turn = true;
+                    if ends_turn && feed.is_overloaded() {
+                        self.close_watchers(cx.out, keyspace);
+                    }
+                    return;
+                }
+                None => return,
             }
         }
     }
 
     fn notify(&mut self, cx: &mut Context<'_>, keyspace: KeyspaceId, change: &Change) {
-        let (Some(feed), mut notices) = (self.feeds.get_mut(&keyspace), Vec::new()) else { return };
-        feed.subscriptions.on_change(change, &mut |id, notice| notices.push((id, notice)));
+        let Some(feed) = self.feeds.get_mut(&keyspace) else { return };
+        let mut notices = Vec::new();
+        let work =
+            feed.subscriptions.on_change(change, &mut |id, notice| notices.push((id, notice)));
+        cx.host.budget.charge(feed.group, WorkKind::Events, work);
         let mut key = None;
         for (id, notice) in notices {
             let Some(Client { caller, unsent, .. }) = self.all.get(&id) else { continue };

@@ -5,6 +5,7 @@
 
 use crate::config::bounds::PASSWORD_BYTES_MAX;
 use crate::os::clock;
+use crate::os::watch_runtime::Workers;
 use api::etcd::error::{Code, Status};
 use base::ChunkId;
 use base::checksum::content_id;
@@ -16,7 +17,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep_until};
 
 /// Limits on running hashes, on waiting logins, and on waiting logins per address.
@@ -90,9 +91,7 @@ struct Claimant {
 #[derive(Debug)]
 pub(crate) struct Logins {
     cost: u32,
-    /// A low-priority runtime.
-    threads: Handle,
-    running: Arc<Semaphore>,
+    workers: Workers,
     waiting: Semaphore,
     /// Each address runs one check at a time, so that it cannot starve the others.
     queues: Mutex<HashMap<Network, AddressQueue>>,
@@ -126,12 +125,10 @@ struct Failures {
 
 impl Logins {
     pub(crate) fn new(cost: u32, threads: Handle) -> Self {
-        let running = Arc::new(Semaphore::new(HASHES_AT_ONCE));
         let waiting = Semaphore::new(WAITING_MAX);
         Self {
             cost,
-            threads,
-            running,
+            workers: Workers::new(threads, HASHES_AT_ONCE),
             waiting,
             queues: Default::default(),
             failures: Default::default(),
@@ -146,8 +143,9 @@ impl Logins {
             return Err(Status::PASSWORD_TOO_LONG);
         }
         let cost = self.cost;
-        let runs = self.run().await?;
-        let hash = self.run_blocking(runs, move || bcrypt::hash(password, cost)).await?;
+
+        let hash =
+            self.workers.run(move || bcrypt::hash(password, cost)).await.ok_or(Status::STOPPED)?;
         hash.map(Bytes::from).map_err(|why| broken(&why))
     }
 
@@ -164,19 +162,7 @@ impl Logins {
         let from = Network::from(from);
         let who = Claimant { name: name.to_owned(), from };
         let slot = self.enqueue(from)?;
-        let end = Instant::now() + WAIT_MAX;
-        let _turn = loop {
-            let until = self.pause(&who);
-            if until > end {
-                return Err(Status::TOO_MANY_LOGINS.into());
-            }
-            sleep_until(until).await;
-            let turn = slot.turn.acquire().await.map_err(|_| Status::STOPPED)?;
-            // Others may have failed since.
-            if self.pause(&who) <= Instant::now() {
-                break turn;
-            }
-        };
+        let _turn = self.await_turn(&who, &slot).await?;
         let parts = [name.as_bytes(), hash.as_deref().unwrap_or_default(), password.as_bytes()];
         let key = content_id(format!("{} {parts:?}", self.salt).as_bytes());
         let known = self.remembered().get(&key).copied();
@@ -197,15 +183,55 @@ impl Logins {
         is_right.then(|| _ = self.failures().remove(&who)).ok_or(LoginError::WrongPassword)
     }
 
+    /// Applies the same rate limit to a proof that was checked elsewhere. Its result may be shown only if this succeeds.
+    pub(crate) async fn admit(
+        &self,
+        name: &str,
+        from: IpAddr,
+        is_right: bool,
+    ) -> Result<(), Status> {
+        let from = Network::from(from);
+        // Its own counter, because a right proof must not reset that of the user's password.
+        let who = Claimant { name: format!("\0{:?}", content_id(name.as_bytes())), from };
+        let slot = self.enqueue(from)?;
+        let _turn = self.await_turn(&who, &slot).await?;
+        if is_right {
+            self.failures().remove(&who);
+        } else {
+            self.fail(who);
+        }
+        Ok(())
+    }
+
+    async fn await_turn<'a>(
+        &self,
+        who: &Claimant,
+        slot: &'a QueueSlot<'_>,
+    ) -> Result<SemaphorePermit<'a>, Status> {
+        let end = Instant::now() + WAIT_MAX;
+        loop {
+            let until = self.pause(who);
+            if until > end {
+                return Err(Status::TOO_MANY_LOGINS);
+            }
+            sleep_until(until).await;
+            let turn = slot.turn.acquire().await.map_err(|_| Status::STOPPED)?;
+            // Others may have failed since.
+            if self.pause(who) <= Instant::now() {
+                return Ok(turn);
+            }
+        }
+    }
+
     async fn verify(&self, password: String, hash: Option<Bytes>) -> Result<bool, Status> {
         let cost = self.cost;
-        let runs = self.run().await?;
+
         let same = move || match hash {
             Some(hash) => bcrypt::verify(password, &String::from_utf8_lossy(&hash)),
             // Spend the same time, so that timing does not reveal which users exist.
             None => bcrypt::hash(password, cost).map(|_| false),
         };
-        self.run_blocking(runs, same).await?.map_err(|why| broken(&why))
+        self.workers.run(same).await.ok_or(Status::STOPPED)?.map_err(|why| broken(&why))
     }
 
     fn remembered(&self) -> MutexGuard<'_, HashMap<ChunkId, (bool, Instant)>> {
@@ -260,24 +286,6 @@ impl Logins {
         }
         queue.waiting += 1;
         Ok(QueueSlot { logins: self, from, turn: Arc::clone(&queue.turn), _waits: waits })
-    }
-
-    /// Acquires a permit to hash, in FIFO order.
-    async fn run(&self) -> Result<OwnedSemaphorePermit, Status> {
-        Arc::clone(&self.running).acquire_owned().await.map_err(|_| Status::STOPPED)
-    }
-
-    /// Holds the permit until the work ends, even if the caller is cancelled.
-    async fn run_blocking<T: Send + 'static>(
-        &self,
-        runs: OwnedSemaphorePermit,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Status> {
-        let work = move || {
-            let _runs = runs;
-            work()
-        };
-        self.threads.spawn_blocking(work).await.map_err(|_| Status::STOPPED)
     }
 }
 
@@ -350,7 +358,12 @@ mod tests {
             (check("wrong", &old).await, check("right", &old).await),
             (Err(Status::AUTH_FAILED), Ok(()))
         );
-        let _no_more_hashes = logins.run().await;
+        // This keeps the only worker busy until the test ends.
+        let (_end, ended) = std::sync::mpsc::channel::<()>();
+        assert!(
+            futures_util::FutureExt::now_or_never(logins.workers.run(move || ended.recv()))
+                .is_none()
+        );
         for _ in 0..2 * FREE_FAILURES {
             assert_eq!(check("wrong", &old).await, Err(Status::AUTH_FAILED));
         }
@@ -360,5 +373,20 @@ mod tests {
             tokio::time::timeout(Duration::from_millis(20), check("right", &new)).await.is_err()
         );
         assert_eq!(logins.failures().len(), 1);
+    }
+
+    /// A thousand wrong SASL passwords were checked in eight seconds.
+    #[tokio::test(start_paused = true)]
+    async fn wrong_proofs_delay_the_next_one_also_if_that_is_right() {
+        let logins = Logins::new(4, Handle::current());
+        let from = IpAddr::from([10, 0, 0, 1]);
+        let start = Instant::now();
+        for _ in 0..FREE_FAILURES {
+            logins.admit("root", from, false).await.unwrap();
+        }
+        logins.admit("other", from, true).await.unwrap();
+        assert_eq!(start.elapsed(), Duration::ZERO);
+        logins.admit("root", from, true).await.unwrap();
+        assert_eq!(start.elapsed(), PAUSE);
     }
 }

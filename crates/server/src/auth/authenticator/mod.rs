@@ -271,7 +271,8 @@ impl Authenticator {
         let validation = |algorithm| {
             let mut validation = Validation::new(algorithm);
             // Expiry is checked only in `of_token`.
-            (validation.validate_exp, validation.validate_aud) = (false, false);
+            validation.validate_exp = false;
+            validation.validate_aud = false;
             validation
         };
         let token = match &self.keys {

@@ -10,11 +10,12 @@ use crate::auth::users;
 use crate::os::process::{files_max, files_open};
 use crate::transport::identity::Origin;
 use api::etcd::error::Status;
-use api::zookeeper::{Followers, KeyspaceReport, Login, Report};
+use api::zookeeper::{Followers, KeyspaceReport, Login, Proof, Report};
 use base::KeyspaceId;
 use metadata::member::Role;
 use metadata::users::Need;
 use node::event::{Body, Caller, Consistency, Member, Response, ServiceResponse};
+use std::net::IpAddr;
 use std::time::Duration;
 use tokio::time::timeout;
 use zookeeper::{Command, Identity, Outcome, Query, Read, Scheme, SessionSummary, WatchReport};
@@ -153,15 +154,24 @@ impl<'a> RootView<'a> {
 pub(crate) async fn log_in(
     dispatcher: &Dispatcher,
     call: &Call,
-    Login { name, password }: Login,
+    Login { name, proof }: Login,
+    from: IpAddr,
 ) -> Result<Option<Call>, Status> {
+    if let Proof::Sasl { is_right } = proof {
+        dispatcher.gate.logins().admit(&name, from, is_right).await?;
+    }
+    // A user stays that user.
+    if !dispatcher.gate.is_unauthenticated(call) {
+        return Ok(None);
+    }
     let granted = |revision| std::future::ready(Ok(revision));
-    let since = match password {
-        Some(password) => {
+    let since = match proof {
+        Proof::Password(password) => {
             let attempt = Attempt { name: &name, password, memory: Memory::Remember };
             users::with_password(dispatcher, call, attempt, granted).await
         }
-        None => Ok(u64::MAX),
+        Proof::Sasl { is_right: true } => Ok(u64::MAX),
+        Proof::Sasl { is_right: false } => Err(LoginError::WrongPassword),
     };
     match since {
         Ok(since) => Ok(Some(call.by(Caller::User { name: name.into(), since }))),

@@ -1,6 +1,6 @@
 //! Serves one request of Consul's HTTP API.
 
-use super::driver::{Driver, Ended};
+use super::driver::{Driver, Ended, INLINE_BYTES_MAX};
 use super::service::{CallerHost, ConsulService};
 use crate::auth::service::consul::ConsulCaller;
 use crate::os::clock;
@@ -8,7 +8,7 @@ use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::{Share, Shares};
 use crate::transport::http2::send::guarded;
 use crate::transport::identity::Origin;
-use api::consul::{self as consul_api, Context, Exchange, Reply};
+use api::consul::{self as consul_api, Call, Context, Exchange, Reply};
 use api::setup::NoKeyspace;
 use axum::body::Body;
 
@@ -21,7 +21,7 @@ use http::{HeaderValue, Response, StatusCode, header};
 use ingress::gateway::RequestBody;
 use model::{Forbidden, Unavailable};
 use node::event::RequestError;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 
 use std::time::Duration;
 use tokio::time::timeout;
@@ -84,6 +84,7 @@ impl ConsulService {
         let request = Incoming { host: self.host_of(origin, &parts.headers), parts, body };
         let service = Arc::clone(self);
         let origin = origin.clone();
+        let late_shares = shares.late();
         let response = async move {
             let guessed = (caller.call().caller().clone(), caller.has_no_rights());
             if let Err(reply) = service.confirm(&mut caller, &request.parts).await {
@@ -91,12 +92,11 @@ impl ConsulService {
                 return respond(reply, None);
             }
             if (caller.call().caller(), caller.has_no_rights()) != (&guessed.0, guessed.1) {
-                let mut shares =
-                    Shares::new(Arc::clone(&service.budgets), Arc::clone(&share.traffic));
+                let mut shares = late_shares.lock().unwrap_or_else(PoisonError::into_inner);
                 share = service.share_of(&caller, &origin, &mut shares);
             }
             let ended = service.serve(&caller, &share, request).await.unwrap_or_else(Ended::from);
-            let mut response = respond(ended.reply, Some(&share));
+            let mut response = respond(ended.reply, ended.charge);
             // A heartbeat may need no entry in the log. The proxy then uses its number again.
             if ended.has_written {
                 caller.call().echo_number(response.headers_mut());
@@ -144,26 +144,34 @@ impl ConsulService {
             random: unpredictable,
             wall_ms: clock::wall_ms(),
         };
-        let driver = Driver { service: self, caller, bytes: body.len() };
-        let target = parts.uri.path_and_query().map_or("", |it| it.as_str());
-        let call = consul_api::route(parts.method.as_str(), target, body, &context)?;
+        let bytes = body.len();
+        let call = self.decode(&parts, body, context).await?;
+        charge.try_resize(bytes + call.footprint()).map_err(|_| busy())?;
         self.setup.prepare(Some(caller.call())).await.map_err(|why| match why {
             NoKeyspace::Unavailable(_) => RequestError::from(Unavailable::NoLeader).into(),
             NoKeyspace::NoRight(_) => Reply::error(403, format!("Permission denied: {why}")),
             NoKeyspace::OtherModel(_) => Reply::error(500, why.to_string()),
         })?;
-        let is_read = matches!(call, consul_api::Call::Read { .. });
+
         let (exchange, step) = Exchange::begin(call);
+        let target_bytes = parts.uri.path_and_query().map_or(0, |it| it.as_str().len());
         let held = exchange
             .time_limit()
-            .map(|_| share.watches.try_charge(BLOCKING_BYTES + 4 * target.len()));
+            .map(|_| share.watches.try_charge(BLOCKING_BYTES + 4 * target_bytes));
         let _held = held.transpose().map_err(|_| busy())?;
-        let ended = driver.run(exchange, step).await;
-        // A write cannot be taken back, so only a read is refused for the size of its response.
-        if is_read {
-            share.output.try_charge_item(ended.reply.body.len()).map_err(|_| busy())?;
-        }
-        Ok(ended)
+        Ok(Driver { service: self, caller, share, bytes }.run(exchange, step).await)
+    }
+
+    /// The value of a key is not parsed, so only other large bodies leave the thread.
+    async fn decode(&self, parts: &Parts, body: Bytes, context: Context) -> Result<Call, Reply> {
+        let is_costly = body.len() > INLINE_BYTES_MAX && !parts.uri.path().starts_with("/v1/kv/");
+        let method = parts.method.clone();
+        let uri = parts.uri.clone();
+        let route = move || {
+            let target = uri.path_and_query().map_or("", |it| it.as_str());
+            consul_api::route(method.as_str(), target, body, &context)
+        };
+        if is_costly { self.converters.run(route).await.ok_or_else(busy)? } else { route() }
     }
 
     async fn read_body(&self, mut body: RequestBody, charge: &mut Charge) -> Result<Bytes, Reply> {
@@ -204,13 +212,10 @@ async fn discard(mut body: RequestBody) {
 
 fn respond(
     Reply { status, content_type, headers, body, .. }: Reply,
-    share: Option<&Share>,
+    charge: Option<Charge>,
 ) -> Response<Body> {
-    let body = match share.map(|it| it.output.nothing()) {
-        Some(mut charge) => {
-            charge.resize(body.len());
-            guarded(body.into(), charge)
-        }
+    let body = match charge {
+        Some(charge) => guarded(body.into(), charge),
         None => body.into(),
     };
     let mut response = Response::new(Body::from(body));

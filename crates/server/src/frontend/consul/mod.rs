@@ -9,12 +9,18 @@ mod service;
 
 use crate::auth::dispatcher::Dispatcher;
 use crate::config::ConsulConfig;
-use crate::transport::budget::share::Budgets;
+use crate::os::watch_runtime::Workers;
 use crate::transport::listen::DnsSockets;
 use crate::transport::slots::ConnectionSlots;
 pub(super) use service::ConsulService;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
+use std::thread::available_parallelism;
+use tokio::runtime::Handle;
 use tokio::task::JoinSet;
+
+/// Each may be building a reply of the largest size, which is charged when it is complete.
+const CONVERTERS_MAX: usize = 4;
 
 /// Starts what runs in the background. Returns the HTTP API, if the node serves it.
 pub(super) fn start(
@@ -23,13 +29,15 @@ pub(super) fn start(
     config: ConsulConfig,
     dispatcher: &Dispatcher,
     slots: &ConnectionSlots,
-    budgets: &Arc<Budgets>,
+    low_priority: &Handle,
 ) -> Option<Arc<ConsulService>> {
     dns::serve(tasks, sockets, &config, dispatcher, slots);
     if config.listen.is_empty() {
         return None;
     }
-    let service = Arc::new(ConsulService::new(config, dispatcher, Arc::clone(budgets)));
+    let cores = available_parallelism().map_or(1, NonZeroUsize::get);
+    let converters = Workers::new(low_priority.clone(), cores.min(CONVERTERS_MAX));
+    let service = Arc::new(ConsulService::new(config, dispatcher, converters));
     let listed = Arc::clone(&service);
     tasks.spawn(async move { listed.setup.keep_members_listed(|| true).await });
     tasks.spawn(checks::run(Arc::clone(&service)));

@@ -4,7 +4,7 @@ use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::consul::{ConsulCaller, ConsulKeyspace, setup};
 use crate::auth::service::setup::KeyspaceSetup;
 use crate::config::{ConsulConfig, ConsulSettings};
-use crate::transport::budget::share::Budgets;
+use crate::os::watch_runtime::Workers;
 use crate::transport::identity::Origin;
 use api::consul::Host;
 use http::HeaderMap;
@@ -25,7 +25,8 @@ pub(in crate::frontend) struct ConsulService {
     pub(super) keyspace: ConsulKeyspace,
     pub(super) config: ConsulConfig,
     pub(super) settings: Arc<ConsulSettings>,
-    pub(super) budgets: Arc<Budgets>,
+    /// They convert large requests and replies.
+    pub(super) converters: Workers,
     pub(super) setup: KeyspaceSetup,
     own_address: OnceCell<IpAddr>,
 }
@@ -39,18 +40,14 @@ pub(super) struct CallerHost {
 }
 
 impl ConsulService {
-    pub(super) fn new(
-        config: ConsulConfig,
-        dispatcher: &Dispatcher,
-        budgets: Arc<Budgets>,
-    ) -> Self {
+    pub(super) fn new(config: ConsulConfig, dispatcher: &Dispatcher, converters: Workers) -> Self {
         let keyspace = ConsulKeyspace::new(dispatcher.clone());
         let settings = Arc::new(config.settings.clone());
         Self {
             keyspace,
             config,
             settings,
-            budgets,
+            converters,
             setup: setup(dispatcher),
             own_address: Default::default(),
         }

@@ -123,7 +123,9 @@ impl Input {
     }
 
     fn close(&mut self) {
-        (self.source, self.buffer, self.taken) = (None, Vec::new(), 0);
+        self.source = None;
+        self.buffer = Vec::new();
+        self.taken = 0;
         self.charge.resize(0);
     }
 }

@@ -4,6 +4,7 @@ use super::{HttpClient, HttpRoutes};
 use crate::transport::budget::share::{Budgets, Shares};
 use crate::transport::client_socket::ClientSocket;
 use crate::transport::slots::Http1Slot;
+use crate::transport::watchdog::Watchdog;
 use axum::response::IntoResponse;
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
@@ -12,6 +13,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use ingress::gateway::RequestBody;
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -31,6 +33,15 @@ pub(in crate::frontend) async fn serve(
     routes: HttpRoutes,
 ) {
     let shares = Mutex::new(Shares::new(budgets, Arc::clone(&stream.traffic)));
+    let traffic = Arc::clone(&stream.traffic);
+    let mut watchdog = Watchdog::new();
+    let stalled = poll_fn(|context| {
+        watchdog.poll_stalled(
+            context,
+            &traffic,
+            &shares.lock().unwrap_or_else(PoisonError::into_inner),
+        )
+    });
     let service = service_fn(|request: Request<Incoming>| {
         let (parts, body) = request.into_parts();
         let mut shares = shares.lock().unwrap_or_else(PoisonError::into_inner);
@@ -46,13 +57,14 @@ pub(in crate::frontend) async fn serve(
     builder.max_buf_size(BUFFER_BYTES_MAX);
     let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
     tokio::select! {
-        // The first request has usually arrived, and then the connection never counts as silent.
-        biased;
-        // A client error only closes this connection.
-        _ = connection.as_mut() => return,
-        () = slot.evicted() => return,
-        () = client.origin.revoked() => return,
-        () = routes.dispatcher.closing() => connection.as_mut().graceful_shutdown(),
-    }
+            // The first request has usually arrived, and then the connection never counts as silent.
+            biased;
+            // A client error only closes this connection.
+            _ = connection.as_mut() => return,
+            () = stalled => return,
+    () = slot.evicted() => return,
+            () = client.origin.revoked() => return,
+            () = routes.dispatcher.closing() => connection.as_mut().graceful_shutdown(),
+        }
     let _ = connection.await;
 }

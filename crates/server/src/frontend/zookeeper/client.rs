@@ -11,6 +11,7 @@ use crate::transport::budget::share::{Share, Shares};
 use crate::transport::identity::Origin;
 use api::zookeeper::{Connection, Disconnect, Login, Peer, Step};
 use bytes::{Buf, BytesMut};
+use model::codec::Codec;
 use node::event::{
     BadRequest, Body, Change, ClientOutput, CloseReason, Consistency, ServiceResponse,
 };
@@ -25,13 +26,12 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
-use zookeeper::{Query, Read};
 
 /// The socket is not read while so many requests, or requests with so many bytes, have no response.
 const REQUESTS_MAX: usize = 1000;
 const REQUEST_BYTES_MAX: usize = 4 << 20;
 
-/// What a request is charged beside its frame.
+/// What a request is charged beside its content.
 const REQUEST_COST: usize = 512;
 
 /// The size of an idle connection's buffers.
@@ -212,7 +212,7 @@ impl<'a> Client<'a> {
 
     /// Passes the whole frames to the lane, up to one with a login.
     fn take_frames(&mut self) -> Result<Option<Login>, Disconnect> {
-        self.take_steps();
+        self.take_steps()?;
         while self.takes_requests()
             && let Some(length) = self
                 .protocol
@@ -223,8 +223,8 @@ impl<'a> Client<'a> {
             let frame = self.input.split_to(length).freeze();
             self.meter.on_frame(&frame);
             let (step, login) = self.protocol.on_frame(frame, clock::wall_ms().cast_signed())?;
-            self.submit(step, length);
-            self.take_steps();
+            self.submit(step, length)?;
+            self.take_steps()?;
             if login.is_some() {
                 return Ok(login);
             }
@@ -233,42 +233,53 @@ impl<'a> Client<'a> {
     }
 
     /// Passes further steps of the last frame to the lane.
-    fn take_steps(&mut self) {
+    fn take_steps(&mut self) -> Result<(), Disconnect> {
         while self.has_room()
             && let Some(step) = self.protocol.next_step()
         {
-            self.submit(step, 0);
+            self.submit(step, 0)?;
         }
+        Ok(())
     }
 
-    /// `length` is that of its frame.
-    fn submit(&mut self, step: Step, length: usize) {
-        let reads = if let Step::Read(Query::Read { reads, .. }) = &step { reads.len() } else { 0 };
-        let cost = REQUEST_COST + length + reads * size_of::<Read>();
+    /// `length` is that of its frame, which was charged before it was read. The decoded request can be much larger.
+    fn submit(&mut self, step: Step, length: usize) -> Result<(), Disconnect> {
+        let decoded = match &step {
+            Step::Write(command) => command.footprint(),
+            Step::Read(query) | Step::Sync(query) => query.footprint(),
+            Step::Ping => 0,
+        };
+        let cost = REQUEST_COST + length.max(decoded);
+        if decoded > length + BUFFER_BYTES {
+            let [requests, _] = &mut self.charges;
+            requests
+                .try_resize(self.request_bytes + cost + self.input.len())
+                .map_err(|_| OVER_BUDGET)?;
+        }
         let request = match step {
             Step::Write(command) => self.call.request(Body::Write(command.into())),
             Step::Read(query) => self.call.read(query).with(self.reads),
             Step::Sync(query) => self.call.read(query),
             Step::Ping => {
                 self.pings += 1;
-                return self.lane.ping();
+                self.lane.ping();
+                return Ok(());
             }
         };
         self.lane.request(request, cost - REQUEST_COST);
         self.requests.push_back(cost);
         self.request_bytes += cost;
+        Ok(())
     }
 
-    /// A client that is no user of the cluster still has its identity in ACLs. A user stays that user.
+    /// A client that is no user of the cluster still has its identity in ACLs.
     async fn log_in(
         &mut self,
         login: Login,
         reader: &mut (impl AsyncRead + Unpin),
     ) -> Result<(), Disconnect> {
         let dispatcher = &self.service.dispatcher;
-        if !dispatcher.gate.is_unauthenticated(&self.call) {
-            return Ok(());
-        }
+
         // A client logs in once on each connection, so only a new one lets it try again.
         let gone = async {
             while self.input.len() < 8 * BUFFER_BYTES {
@@ -279,7 +290,8 @@ impl<'a> Client<'a> {
             sleep(CONNECT_TIMEOUT).await;
         };
         let user = tokio::select! {
-            user = log_in(dispatcher, &self.call, login) => user,
+            biased;
+            user = log_in(dispatcher, &self.call, login, self.origin.from) => user,
             // The password of a client that has given up must not keep others waiting.
             () = gone => return Err(BROKEN),
         };

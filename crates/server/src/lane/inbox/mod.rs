@@ -181,7 +181,8 @@ impl Inbox {
     pub(crate) fn take(&self, batch: &mut VecDeque<InboxItem>) {
         let mut queue = self.lock();
         std::mem::swap(&mut queue.items, batch);
-        (queue.requests, queue.request_bytes) = (0, 0);
+        queue.requests = 0;
+        queue.request_bytes = 0;
         let taken = std::mem::take(&mut queue.frame_bytes);
         drop(queue);
         for (frame_capacity, bytes) in self.frame_capacity.iter().zip(taken) {

@@ -59,7 +59,8 @@ impl Inbox {
     ) {
         let mut queue = self.lock();
         queue.running = false;
-        (queue.deadline, queue.under_load) = (deadline, under_load);
+        queue.deadline = deadline;
+        queue.under_load = under_load;
         queue.exit = match outcome {
             Ok(LoopControl::Turn) => None,
             Ok(LoopControl::Stop) => Some(Ok(())),

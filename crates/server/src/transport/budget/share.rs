@@ -17,7 +17,7 @@ use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUEST_OVERHEAD_BYTES_MAX, WATC
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -75,6 +75,7 @@ pub(crate) struct Shares {
     unauthenticated: BTreeMap<IpAddr, Arc<Share>>,
     /// `None` is the caller while authentication is disabled.
     users: BTreeMap<(Option<Bytes>, IpAddr), Arc<Share>>,
+    late: Option<Arc<Mutex<Self>>>,
 }
 
 impl Budgets {
@@ -130,7 +131,20 @@ impl BudgetSet {
 
 impl Shares {
     pub(crate) const fn new(budgets: Arc<Budgets>, traffic: Arc<Traffic>) -> Self {
-        Self { budgets, traffic, unauthenticated: BTreeMap::new(), users: BTreeMap::new() }
+        Self {
+            budgets,
+            traffic,
+            unauthenticated: BTreeMap::new(),
+            users: BTreeMap::new(),
+            late: None,
+        }
+    }
+
+    /// Further shares of this connection, for a request whose caller is known only after a wait.
+    pub(crate) fn late(&mut self) -> Arc<Mutex<Self>> {
+        let new =
+            || Mutex::new(Self::new(Arc::clone(&self.budgets), Arc::clone(&self.traffic))).into();
+        Arc::clone(self.late.get_or_insert_with(new))
     }
 
     /// The share of the callers at an address that are not known.
@@ -152,6 +166,7 @@ impl Shares {
     pub(crate) fn hold_scarce_memory(&self) -> bool {
         let mut all = self.unauthenticated.values().chain(self.users.values());
         all.any(|share| share.calls.account.is_scarce() || share.holds_scarce_output())
+            || self.late.iter().any(|it| it.lock().is_ok_and(|it| it.hold_scarce_memory()))
     }
 }
 

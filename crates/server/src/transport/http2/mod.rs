@@ -3,4 +3,3 @@
 pub(crate) mod keepalives;
 pub(crate) mod pings;
 pub(crate) mod send;
-pub(crate) mod watchdog;

@@ -27,7 +27,8 @@ fn target(status: Arc<AtomicU16>) -> SocketAddr {
 }
 
 fn register(consul: &Consul, name: &str, mut check: Json) {
-    (check["Name"], check["Interval"]) = (name.into(), "1s".into());
+    check["Name"] = name.into();
+    check["Interval"] = "1s".into();
     consul.ok("PUT", "agent/check/register", &check.to_string());
 }
 

@@ -113,7 +113,8 @@ fn with_auth_only_root_enables_the_consul_api_and_acl_tokens_work_only_there() {
     let users = Vec::new();
     let audit = AuditConfig { file, reads: false, writes: true, prefix: Vec::new(), users };
     let world = World::with_consul("consul-users", 1, |config| {
-        (config.root_password, config.audit) = (Some(home.join("password")), Some(audit.clone()));
+        config.root_password = Some(home.join("password"));
+        config.audit = Some(audit.clone());
         config.dashboard = Some(Default::default());
     });
     let anonymous = world.consul(0);

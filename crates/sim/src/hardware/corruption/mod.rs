@@ -120,14 +120,16 @@ impl Checkpoints {
     /// Something durable in the log changes; says what.
     pub(crate) fn corrupt_log(&mut self, disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
         let what = log::corrupt(disk, prng)?;
-        (self.lost_data, self.reported) = (true, true);
+        self.lost_data = true;
+        self.reported = true;
         Some(what)
     }
 
     /// The log loses records at its end that were durable; says which.
     pub(crate) fn lose_tail(&mut self, disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
         let what = log::lose_tail(disk, prng)?;
-        (self.lost_data, self.reported) = (true, true);
+        self.lost_data = true;
+        self.reported = true;
         Some(what)
     }
 

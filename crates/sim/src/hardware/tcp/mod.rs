@@ -318,13 +318,15 @@ impl Tcp {
             while let Some(tcp_frame) = connection.waits.front().filter(|_| piece > 0) {
                 let rest = tcp_frame.frame.len() - connection.sent;
                 let part = rest.min(piece);
-                (piece, bytes, connection.sent) =
-                    (piece - part, bytes + part, connection.sent + part);
+                piece = piece - part;
+                bytes = bytes + part;
+                connection.sent = connection.sent + part;
                 if part < rest {
                     break;
                 }
                 let Some(tcp_frame) = connection.waits.pop_front() else { break };
-                (connection.sent, connection.bytes) = (0, connection.bytes - tcp_frame.frame.len());
+                connection.sent = 0;
+                connection.bytes = connection.bytes - tcp_frame.frame.len();
                 let leaves = now + took(bytes, rate);
                 let late = self.prng.chance(self.params.late, 10_000);
                 let late =
@@ -422,7 +424,9 @@ impl Tcp {
     /// and what has left may still arrive.
     pub(crate) fn shut(&mut self, key: ConnectionKey) -> Vec<TcpFrame> {
         let connection = self.connection_mut(key);
-        (connection.open, connection.sent, connection.bytes) = (false, 0, 0);
+        connection.open = false;
+        connection.sent = 0;
+        connection.bytes = 0;
         connection.waits.drain(..).collect()
     }
 

@@ -132,7 +132,8 @@ impl Workload for EtcdWorkload {
             }
             let wrote = probes.iter().all(|probe| probe.wrote);
             if wrote && live::done(&recovery(&probes, world)) && self.clients.idle() {
-                (findings.recovery.all, self.recovered) = (Some(waited), now);
+                findings.recovery.all = Some(waited);
+                self.recovered = now;
                 break;
             }
             self.completed.clear();

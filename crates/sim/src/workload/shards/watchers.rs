@@ -186,7 +186,9 @@ impl Watcher {
         let open =
             WatchOpen { caller, keyspace: id(), shard: None, filter: filter.into(), from, credit };
         world.deliver(node, Event::Watch { key, open });
-        (self.open, self.credit, self.owed) = (Some((node, key)), credit, 0);
+        self.open = Some((node, key));
+        self.credit = credit;
+        self.owed = 0;
     }
 
     fn is_held_by(&self, node: usize, world: &World) -> bool {
@@ -196,7 +198,8 @@ impl Watcher {
     fn grant(&mut self, batches: u32, world: &mut World) {
         if let Some((node, key)) = self.open {
             world.deliver(node, Event::Credit { keys: vec![key], batches });
-            (self.credit, self.owed) = (self.credit + batches, 0);
+            self.credit = self.credit + batches;
+            self.owed = 0;
         }
     }
 
@@ -214,7 +217,8 @@ impl Watcher {
             }
             WatchEvent::Changes { changes: Events::Etcd(batches), .. } if self.credit > 0 => {
                 history.batches.extend(batches.iter().map(|it| (it.revision, it.changes.to_vec())));
-                (self.credit, self.owed) = (self.credit - 1, self.owed + 1);
+                self.credit = self.credit - 1;
+                self.owed = self.owed + 1;
                 world.counts.relayed += u64::from(!self.is_held_by(node, world));
             }
             WatchEvent::Progress { revision, .. } => {

@@ -429,7 +429,8 @@ mod tests {
         assert!(says(&ops, &lines).contains("stale"));
         ops[1].node = 1;
         assert_eq!(says(&ops, &lines), "", "another member may be behind");
-        (ops[1].node, ops[1].process) = (0, Some(1));
+        ops[1].node = 0;
+        ops[1].process = Some(1);
         assert_eq!(says(&ops, &lines), "", "a life may know less, if it knows that");
         ops[0].process = Some(1);
         assert!(says(&ops, &lines).contains("stale"), "but not less than it told itself");

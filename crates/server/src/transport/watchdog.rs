@@ -1,4 +1,4 @@
-//! Closes a connection whose client does not take what the HTTP/2 library has buffered for it. No task waits for such
+//! Closes a connection whose client does not take what the HTTP library has buffered for it. No task waits for such
 //! data, so no call's deadline covers it.
 
 use crate::config::bounds::TRANSFER_TIMEOUT;

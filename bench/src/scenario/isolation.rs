@@ -10,6 +10,7 @@ use crate::load::plain::{http, zookeeper};
 use crate::load::plan::Plan;
 use crate::load::stats::report::Report;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use xtask::Result;
@@ -92,7 +93,7 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
             .load(&format!("mixed --rate 200 --conns 1 --keys 1000 --preload --seconds {seconds}"))
     };
     let idle = client(args.seconds)?;
-    let elections_before = elections(&cluster)?;
+    let earlier_leaders = leader_events(&cluster)?;
     println!("| load | its requests/s | of which failed | p50, ms | p99, ms | p99 / idle | MiB |");
     println!("|---|---:|---:|---:|---:|---:|---:|");
     println!("| none | | | {} | |", latencies(&idle, &idle));
@@ -115,9 +116,11 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
         );
         errors += report.errors;
     }
-    let elections = elections(&cluster)? - elections_before;
-    println!("\nfailed requests of the etcd client: {errors}\nelections: {elections}");
-    if errors > 0 || elections > 0 {
+    let new_leaders = leader_events(&cluster)?.difference(&earlier_leaders).count();
+    println!(
+        "\nfailed requests of the etcd client: {errors}\nreports of a new leader: {new_leaders}"
+    );
+    if errors > 0 || new_leaders > 0 {
         return Err(format!("the cluster was not steady\n{}", cluster.log_tails()).into());
     }
     Ok(())
@@ -144,15 +147,10 @@ fn latencies(report: &Report, idle: &Report) -> String {
     format!("{:.1} | {:.1} | {ratio:.1}", latency.p50 / 1e3, latency.p99 / 1e3)
 }
 
-/// The sum of the terms of all groups that serve clients. Every election raises it.
-fn elections(cluster: &Cluster) -> Result<u64> {
-    let mut terms = 0;
-    for keyspace in ["default", "zookeeper", "consul"] {
-        let output = cluster.client(&format!("keyspace show {keyspace} -w json"))?;
-        let shards: Value = serde_json::from_str(output.lines().last().unwrap_or_default())?;
-        terms += shards.pointer("/0/term").and_then(Value::as_u64).ok_or("a shard has no term")?;
-    }
-    Ok(terms)
+/// What the members have reported about new leaders of any group.
+fn leader_events(cluster: &Cluster) -> Result<BTreeSet<String>> {
+    let events = cluster.client("events --code leader --limit 0 -w json")?;
+    Ok(events.lines().map(String::from).collect())
 }
 
 fn plan(cluster: &Cluster, api: Api, conns: usize, keys: u64) -> Result<Plan> {

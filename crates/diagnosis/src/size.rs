@@ -10,7 +10,7 @@ pub fn size(bytes: u64) -> String {
             break;
         }
         unit = next;
-        divisor = divisor * 1000;
+        divisor *= 1000;
     }
     // Round to tenths first: the result decides whether a decimal is shown.
     let tenths = (u128::from(bytes) * 10 + u128::from(divisor) / 2) / u128::from(divisor);

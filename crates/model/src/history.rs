@@ -99,7 +99,7 @@ impl<C: Change> History<C> {
                 next = change.revision();
                 break;
             }
-            visited = visited + 1;
+            visited += 1;
             last = Some(change.revision());
             if wants(change) {
                 bytes += change.bytes();

@@ -136,7 +136,7 @@ fn trips(call: &TimelineEvent, timeline: &[TimelineEvent]) -> u64 {
     while let Some(message) = before(node, time) {
         node = message.node;
         time = message.at;
-        messages = messages + 1;
+        messages += 1;
     }
     messages.div_ceil(2)
 }

@@ -219,8 +219,8 @@ impl Command {
         let before = transactions.len();
         for next in later {
             let more = size(next);
-            ops = ops + more.0.max(1);
-            bytes = bytes + more.1;
+            ops += more.0.max(1);
+            bytes += more.1;
             match next {
                 Self::Write { session: same, credentials: alike, transactions: own, .. }
                     if (same, alike) == (session, credentials)

@@ -244,15 +244,15 @@ impl Watches {
                 let path = Bytes::copy_from_slice(path);
                 watcher.paths.insert(path.clone());
                 self.by_path.insert((path, connection), kinds);
-                watcher.bytes = watcher.bytes + cost;
-                self.bytes = self.bytes + cost;
+                watcher.bytes += cost;
+                self.bytes += cost;
             }
             (_, 0) => {
                 watcher.paths.remove(path);
                 self.by_path.remove(&key);
                 self.paths -= usize::from(!is_watched(&self.by_path, path));
-                watcher.bytes = watcher.bytes - cost;
-                self.bytes = self.bytes - cost;
+                watcher.bytes -= cost;
+                self.bytes -= cost;
             }
             _ => _ = self.by_path.insert(key, kinds),
         }

@@ -194,7 +194,7 @@ fn cut(bytes: &mut Vec<u8>, counts: [usize; 3], room: usize) -> Option<()> {
     let mut kept = 0;
     while let Some(next) = end_of_record(bytes, end).filter(|it| *it <= room) {
         end = next;
-        kept = kept + 1;
+        kept += 1;
     }
     bytes.truncate(end);
     let [records, authority, _] = counts;

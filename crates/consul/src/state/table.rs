@@ -210,7 +210,7 @@ impl Table {
         let slot =
             Slot { key: key.clone(), hash: hash_of(&row), bytes: bytes_of(&row), row: row.into() };
         self.hash = self.hash.wrapping_add(slot.hash);
-        self.bytes = self.bytes + slot.bytes;
+        self.bytes += slot.bytes;
         self.tombstone_bytes += slot.tombstone_bytes();
         self.replace(&key, Edit::Set(slot))
     }
@@ -219,7 +219,7 @@ impl Table {
         self.meter.write(if let Edit::Set(slot) = &edit { slot.bytes } else { key.len() });
         let old = self.rows.alter(key, |old| (edit, old.cloned()))?;
         self.hash = self.hash.wrapping_sub(old.hash);
-        self.bytes = self.bytes - old.bytes;
+        self.bytes -= old.bytes;
         self.tombstone_bytes -= old.tombstone_bytes();
         Some(old.row)
     }

@@ -104,7 +104,7 @@ impl Data {
             if lease != 0 && !deleted && kept.peek().is_none_or(|(next, _)| next.kv.key != kv.key) {
                 if !leases.holds(lease) {
                     lease = 0;
-                    orphans = orphans + 1;
+                    orphans += 1;
                 }
                 leases.move_key(&kv.key, 0, lease);
             }

@@ -118,8 +118,8 @@ impl LoadMeter {
         for (number, group) in groups.enumerate() {
             if let Some(leader) = replicas.get(group).filter(|it| it.log.leads()) {
                 let state = leader.machine().summary();
-                load.keys = load.keys + state.keys;
-                load.bytes = load.bytes + state.bytes;
+                load.keys += state.keys;
+                load.bytes += state.bytes;
                 load.quota += quotas.quota_of(replicas, group);
                 load.alarmed += u64::from(state.is_read_only());
             }

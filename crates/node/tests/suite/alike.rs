@@ -161,7 +161,7 @@ impl Run {
         let at = self.prng.below(3) as usize;
         self.cluster.kill(at);
         self.off = Some(at);
-        self.crashes = self.crashes + 1;
+        self.crashes += 1;
         for client in &mut self.clients {
             if client.asked.is_some_and(|(_, to)| to == at) {
                 client.asked = None;

@@ -88,8 +88,8 @@ fn a_backup_round_trips_and_ends_with_a_checksum_like_an_etcd_snapshot() {
         for chunk in &found[1..found.len() - 1] {
             let Found::Chunk(chunk) = chunk else { panic!("{chunk:?}") };
             assert_eq!(Some(chunk), snapshot.next_chunk().as_ref());
-            count = count + 1;
-            bytes = bytes + chunk.len() as u64;
+            count += 1;
+            bytes += chunk.len() as u64;
         }
         assert_eq!(snapshot.next_chunk(), None);
         let Some(Found::End(totals)) = found.last() else { panic!("{found:?}") };

@@ -64,8 +64,8 @@ impl Data {
                 if paths_left == 0 || bytes >= PAGE_BYTES_MAX {
                     break;
                 }
-                paths_left = paths_left - 1;
-                bytes = bytes + path.bytes().len();
+                paths_left -= 1;
+                bytes += path.bytes().len();
                 if may_read(path) && may_read(&path.parent()) {
                     paths.push(path.bytes().clone());
                 }

@@ -184,7 +184,7 @@ pub(crate) async fn count(world: Shared, number: usize) {
         world.wrote(&key, Some(value), begun, outcome);
         if let Outcome::Done(revision) = outcome {
             at = revision;
-            counted = counted + 1;
+            counted += 1;
         } else if let Some((value, revision)) = look(&world, &client, &key, true).await.flatten() {
             let number = value.split('.').next().and_then(|text| text.parse().ok());
             at = revision;

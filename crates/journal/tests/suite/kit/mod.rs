@@ -188,10 +188,9 @@ fn model_of(group: GroupId, records: &[Record]) -> GroupRecovered {
             }
         }
     }
-    let incarnation = newest.incarnation;
-    let era = newest.era;
-    let released = Index(0);
-    let below = None;
+    let Record { incarnation, era, .. } = *newest;
+
     let committed = Index(committed);
-    GroupRecovered { incarnation, era, vote, base, released, below, committed, entries }
+    let released = Index(0);
+    GroupRecovered { incarnation, era, vote, base, released, below: None, committed, entries }
 }

@@ -111,8 +111,8 @@ impl Clients {
             ClientInput::Ping => self.send(cx, id, ClientOutput::Pong),
             ClientInput::Credit(bytes) => {
                 let bytes = bytes.min(client.unsent);
-                client.unsent = client.unsent - bytes;
-                self.unsent = self.unsent - bytes;
+                client.unsent -= bytes;
+                self.unsent -= bytes;
             }
             ClientInput::Close => self.remove(id),
         }
@@ -360,8 +360,8 @@ impl Clients {
             self.connecting.remove(&id);
         }
         let bytes = output.bytes();
-        client.unsent = client.unsent + bytes;
-        self.unsent = self.unsent + bytes;
+        client.unsent += bytes;
+        self.unsent += bytes;
         if client.session.as_ref().is_none_or(|it| it.may_send(cx.now)) {
             cx.out.push(Action::Client { id, output });
         } else {

@@ -430,7 +430,6 @@ mod tests {
     const LEADER: NodeId = NodeId(1);
     const BALLOT: Ballot = Ballot::new(3, LEADER);
     const CLIENT: WriteOrigin = WriteOrigin::Client(RequestId(7));
-    /// The current time and the time of the next check.
 
     fn applied(writes: &mut Writes, index: u64, ballot: Ballot) -> Vec<WriteOutcome> {
         let mut outcomes = Vec::new();

@@ -318,15 +318,15 @@ impl Tcp {
             while let Some(tcp_frame) = connection.waits.front().filter(|_| piece > 0) {
                 let rest = tcp_frame.frame.len() - connection.sent;
                 let part = rest.min(piece);
-                piece = piece - part;
-                bytes = bytes + part;
-                connection.sent = connection.sent + part;
+                piece -= part;
+                bytes += part;
+                connection.sent += part;
                 if part < rest {
                     break;
                 }
                 let Some(tcp_frame) = connection.waits.pop_front() else { break };
                 connection.sent = 0;
-                connection.bytes = connection.bytes - tcp_frame.frame.len();
+                connection.bytes -= tcp_frame.frame.len();
                 let leaves = now + took(bytes, rate);
                 let late = self.prng.chance(self.params.late, 10_000);
                 let late =

@@ -198,7 +198,7 @@ impl Watcher {
     fn grant(&mut self, batches: u32, world: &mut World) {
         if let Some((node, key)) = self.open {
             world.deliver(node, Event::Credit { keys: vec![key], batches });
-            self.credit = self.credit + batches;
+            self.credit += batches;
             self.owed = 0;
         }
     }
@@ -217,8 +217,8 @@ impl Watcher {
             }
             WatchEvent::Changes { changes: Events::Etcd(batches), .. } if self.credit > 0 => {
                 history.batches.extend(batches.iter().map(|it| (it.revision, it.changes.to_vec())));
-                self.credit = self.credit - 1;
-                self.owed = self.owed + 1;
+                self.credit -= 1;
+                self.owed += 1;
                 world.counts.relayed += u64::from(!self.is_held_by(node, world));
             }
             WatchEvent::Progress { revision, .. } => {

@@ -97,8 +97,8 @@ impl Meter {
         usize::try_from(self.allowance.0).unwrap_or(0) / Self::VISIT as usize
     }
 
-    /// What is left. Pass it to [`Meter::restore`] after work that must count, but must not cause a refusal. Deletions are
-    /// such work: they must always be possible, and a row can be deleted only once.
+    /// What is left. Pass it to [`Meter::restore`] after work that must count, but must not cause a refusal. Final deletions
+    /// are such work: they must always be possible, and a row can be deleted only once.
     #[must_use]
     pub const fn allowance(&self) -> Allowance {
         self.allowance

@@ -5,7 +5,7 @@
 use crate::harness::cluster::{Cluster, System, mean_mib, peak_memory};
 use crate::harness::setup::Setup;
 use crate::load::plain::call::Call;
-use crate::load::plain::closed::{Outcomes, flood, for_each_key};
+use crate::load::plain::closed::{Outcomes, flood, for_each_key, hold};
 use crate::load::plain::{http, zookeeper};
 use crate::load::plan::Plan;
 use crate::load::stats::report::Report;
@@ -24,10 +24,15 @@ const FIRST_LARGE: u64 = 80_000_000;
 const LARGE_KEYS: u64 = zookeeper::BATCH;
 const ZNODE_BYTES_MAX: usize = 1_000_000;
 const CONSUL_VALUE_BYTES_MAX: usize = 512 << 10;
-/// As many as fit into a frame.
-const SETS_IN_MULTI: u64 = 30_000;
-/// As many as Consul allows.
-const OPERATIONS_IN_TXN: usize = 64;
+/// The most that the server accepts.
+const SETS_IN_MULTI: u64 = 8192;
+const OPERATIONS_IN_TXN: usize = 128;
+/// The sessions that watch one znode during `zk-events`.
+const WATCHERS: usize = 600;
+
+const EVENTS: &str = "zk-events";
+const UNDONE: &str = "consul-undone";
+const WATCHED: u64 = ROWS - 1;
 
 /// The position of an API's listener among those of a node.
 #[derive(Clone, Copy)]
@@ -42,9 +47,10 @@ struct Load {
     call: fn() -> Call,
 }
 
-const LOADS: [Load; 8] = [
+const LOADS: [Load; 10] = [
     Load { name: "zk-children", api: Api::ZooKeeper, call: || zookeeper::children(ROWS) },
-    Load { name: "zk-multi", api: Api::ZooKeeper, call: || zookeeper::set_many(SETS_IN_MULTI) },
+    Load { name: "zk-multi", api: Api::ZooKeeper, call: || zookeeper::set_many(0..SETS_IN_MULTI) },
+    Load { name: EVENTS, api: Api::ZooKeeper, call: || zookeeper::set_many([WATCHED; 2000]) },
     Load { name: "zk-large-set", api: Api::ZooKeeper, call: set_large_znode },
     Load {
         name: "zk-multi-read",
@@ -52,6 +58,7 @@ const LOADS: [Load; 8] = [
         call: || zookeeper::get_repeatedly(FIRST_LARGE, 30),
     },
     Load { name: "consul-txn", api: Api::Consul, call: toggle_node_check },
+    Load { name: UNDONE, api: Api::Consul, call: delete_and_fail },
     Load {
         name: "consul-catalog",
         api: Api::Consul,
@@ -75,7 +82,7 @@ pub(crate) struct Args {
     #[arg(value_parser = LOADS.map(|load| load.name))]
     loads: Vec<String>,
     /// Duration of each load
-    #[arg(long, default_value_t = 38)]
+    #[arg(long, default_value_t = 30)]
     seconds: u64,
     /// Connections of the load, spread over the nodes
     #[arg(long, default_value_t = 12)]
@@ -102,7 +109,9 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
         |load: &&Load| args.loads.is_empty() || args.loads.iter().any(|it| it == load.name);
     for load in LOADS.iter().filter(is_named) {
         let plan = plan(&cluster, load.api, args.conns, LARGE_KEYS)?;
-        let measure = || beside(&plan, &(load.call)(), || client(args.seconds));
+        let flooded = || beside(&plan, &(load.call)(), || client(args.seconds));
+        let measure =
+            || if load.name == EVENTS { with_watchers(&cluster, flooded) } else { flooded() };
         let (measured, peaks) = peak_memory(&cluster.pids(), measure);
         let (report, Outcomes { served, failed }) = measured?;
         let rate = |count: u64| count as f64 / args.seconds as f64;
@@ -115,6 +124,9 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
             mean_mib(&peaks),
         );
         errors += report.errors;
+        if served == 0 && load.name != UNDONE {
+            return Err(format!("no request of {} was served", load.name).into());
+        }
     }
     let new_leaders = leader_events(&cluster)?.difference(&earlier_leaders).count();
     println!(
@@ -141,6 +153,22 @@ fn beside(
     })
 }
 
+/// Runs `work` while many sessions have a persistent watch on one znode that they may not read. Each change is checked for
+/// each of them, but they get no event, and so are not closed for being slow.
+fn with_watchers<T>(cluster: &Cluster, work: impl FnOnce() -> Result<T> + Send) -> Result<T>
+where
+    T: Send,
+{
+    for_each_key(&plan(cluster, Api::ZooKeeper, 1, 1)?, &zookeeper::forbid_reading(WATCHED))?;
+    let watchers = plan(cluster, Api::ZooKeeper, WATCHERS, WATCHERS as u64)?;
+    // `work` needs a runtime of its own, and so another thread.
+    hold(&watchers, &zookeeper::add_watch(WATCHED), || {
+        let work = || work().map_err(|error| error.to_string());
+        Ok(thread::scope(|scope| scope.spawn(work).join())
+            .map_err(|_| "the load has panicked")??)
+    })
+}
+
 fn latencies(report: &Report, idle: &Report) -> String {
     let latency = report.latency_us;
     let ratio = latency.p99 / idle.latency_us.p99;
@@ -150,7 +178,8 @@ fn latencies(report: &Report, idle: &Report) -> String {
 /// What the members have reported about new leaders of any group.
 fn leader_events(cluster: &Cluster) -> Result<BTreeSet<String>> {
     let events = cluster.client("events --code leader --limit 0 -w json")?;
-    Ok(events.lines().map(String::from).collect())
+    let events: BTreeSet<_> = events.lines().map(String::from).collect();
+    Ok(Some(events).filter(|it| !it.is_empty()).ok_or("the members report no leader")?)
 }
 
 fn plan(cluster: &Cluster, api: Api, conns: usize, keys: u64) -> Result<Plan> {
@@ -193,5 +222,12 @@ fn toggle_node_check() -> Call {
     };
     let statuses = ["passing", "critical"].into_iter().cycle().take(OPERATIONS_IN_TXN);
     let body = Value::from_iter(statuses.map(set)).to_string();
+    http::custom("PUT", "/v1/txn", move |_| body.clone())
+}
+
+/// A transaction that deletes all keys, and is then undone.
+fn delete_and_fail() -> Call {
+    let op = |verb, key| json!({ "KV": { "Verb": verb, "Key": key } });
+    let body = json!([op("delete-tree", "bench/"), op("get", "missing")]).to_string();
     http::custom("PUT", "/v1/txn", move |_| body.clone())
 }

@@ -110,19 +110,6 @@ impl Response {
         })
     }
 
-    /// Whether its rows take more than so many bytes. It looks at no more rows than that.
-    #[must_use]
-    pub fn exceeds(&self, bytes: u64) -> bool {
-        sizes_of(&self.rows).try_fold(bytes, u64::checked_sub).is_none()
-    }
-
-    /// The memory that it does not share with the state: little at a replica, and all if it came from another node.
-    #[must_use]
-    pub fn unshared_bytes(&self) -> u64 {
-        let own = self.rows.iter().filter(|row| Arc::strong_count(row) == 1);
-        size_of_val(&self.rows[..]) as u64 + own.map(|row| size_of_row(row)).sum::<u64>()
-    }
-
     /// The first failure.
     #[must_use]
     pub fn refusal(&self) -> Option<&Refusal> {
@@ -151,11 +138,7 @@ impl From<Exceeded> for Refusal {
 
 /// The accounted size of each row in a response.
 pub(crate) fn sizes_of(rows: &[Arc<Row>]) -> impl Iterator<Item = u64> {
-    rows.iter().map(|row| size_of_row(row))
-}
-
-fn size_of_row(row: &Row) -> u64 {
-    (RESPONSE_ROW_COST + row.key.len() + row.value.footprint()) as u64
+    rows.iter().map(|row| (RESPONSE_ROW_COST + row.key.len() + row.value.footprint()) as u64)
 }
 
 /// Charges rows, which still share their memory with the state, before they go into a response.

@@ -14,10 +14,13 @@ pub(crate) const PARENT: &str = "/k00000000";
 const CREATE: i32 = 1;
 const GET_DATA: i32 = 4;
 const SET_DATA: i32 = 5;
+const SET_ACL: i32 = 7;
 const GET_CHILDREN: i32 = 8;
 const SYNC: i32 = 9;
 const MULTI: i32 = 14;
 const MULTI_READ: i32 = 22;
+const ADD_WATCH: i32 = 106;
+const READ: i32 = 1;
 const ANY_VERSION: i32 = -1;
 const ALL_PERMISSIONS: i32 = 31;
 
@@ -78,10 +81,26 @@ pub(crate) fn set_batch(size: usize) -> Call {
     batch(SET_DATA, &set_body(size, ANY_VERSION), 0, size_min)
 }
 
-/// A `multi` that sets the first `count` znodes to no data.
-pub(crate) fn set_many(count: u64) -> Call {
+/// Leaves everybody the right to write a znode, and only other networks the right to read it.
+pub(crate) fn forbid_reading(key: u64) -> Call {
+    let entry = |permissions, scheme: &str, id: &str| {
+        [int(permissions), buffer(scheme.as_bytes()), buffer(id.as_bytes())].concat()
+    };
+    let readers =
+        (0..32).flat_map(|number| entry(READ, "ip", &format!("10.{number}.0.0/16"))).collect();
+    let acl = [int(33), entry(ALL_PERMISSIONS & !READ, "world", "anyone"), readers].concat();
+    fixed(SET_ACL, &[buffer(&path_of(key)), acl, int(ANY_VERSION)].concat())
+}
+
+/// Sets a persistent watch.
+pub(crate) fn add_watch(key: u64) -> Call {
+    fixed(ADD_WATCH, &[buffer(&path_of(key)), int(0)].concat())
+}
+
+/// A `multi` that sets these znodes to no data.
+pub(crate) fn set_many(keys: impl IntoIterator<Item = u64>) -> Call {
     let set = |key| [buffer(&path_of(key)), int(0), int(ANY_VERSION)].concat();
-    fixed_multi(MULTI, SET_DATA, (0..count).map(set))
+    fixed_multi(MULTI, SET_DATA, keys.into_iter().map(set))
 }
 
 /// A `multiRead` that gets the znode of `key` so many times.
@@ -97,7 +116,11 @@ fn path_of(key: u64) -> Vec<u8> {
 fn fixed_multi(kind: i32, operation: i32, bodies: impl Iterator<Item = Vec<u8>>) -> Call {
     let parts = bodies.flat_map(|body| [multi_header(operation, false), body]);
     let body: Vec<u8> = parts.chain([multi_header(-1, true)]).flatten().collect();
-    let template = request(kind, &body);
+    fixed(kind, &body)
+}
+
+fn fixed(operation: i32, body: &[u8]) -> Call {
+    let template = request(operation, body);
     call(0, move |_, out| _ = append(&template, out))
 }
 

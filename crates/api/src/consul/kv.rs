@@ -278,9 +278,7 @@ fn results(response: &Response, names: &[String], datacenter: &str) -> Reply {
                 body: [b"{\"Results\":", &list.body[..], b",\"Errors\":null}"].concat(),
                 ..list
             },
-            // The transaction has taken effect, so this is not an error that says otherwise.
-            _ => Reply::json(&json!({ "Results": null, "Errors": null }))
-                .with_header("x-consul-reason", "results-too-large"),
+            _ => Reply::without_results(),
         },
     }
 }

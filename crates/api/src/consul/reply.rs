@@ -66,6 +66,13 @@ impl Reply {
         )
     }
 
+    /// The reply to a transaction whose results cannot be sent. It has taken effect, so this is no error.
+    #[must_use]
+    pub fn without_results() -> Self {
+        Self::json(&serde_json::json!({ "Results": null, "Errors": null }))
+            .with_header("x-consul-reason", "results-too-large")
+    }
+
     pub(super) fn json(value: &Json) -> Self {
         Self { content_type: JSON, ..Self::text(value.to_string()) }
     }

@@ -23,13 +23,16 @@ pub(super) fn run(
     let rights = permit.rights();
     let mut all = Vec::new();
     let mut failures = Vec::new();
-    let infallible = infallible_from(table, &rights, ops);
+    let infallible = charge_infallible_tail(table, &rights, ops);
     for (position, op) in ops.iter().enumerate() {
         let failure = |why| Failure { op: position as u64, why };
         if position < infallible {
             let work = work_before(table, &rights, op);
             table.meter_mut().charge(work);
             table.meter_mut().check().map_err(|limit| [failure(limit.into())])?;
+        } else if !failures.is_empty() {
+            // The rest would add no failure, and would be undone.
+            break;
         }
         let is_final = failures.is_empty() && position + 1 >= infallible && op.verb.writes();
         table.set_may_be_undone(!is_final);
@@ -59,8 +62,9 @@ pub(super) fn run(
     if failures.is_empty() { Ok(all) } else { Err(failures) }
 }
 
-/// The position from which no operation can fail, and at least 1. It charges [`work_before`] for those operations.
-fn infallible_from(table: &mut Table, rights: &Rights, ops: &[Op]) -> usize {
+/// Charges [`work_before`] for the last operations that cannot fail, and returns where they begin. The first operation is
+/// never among them.
+fn charge_infallible_tail(table: &mut Table, rights: &Rights, ops: &[Op]) -> usize {
     let is_infallible = |op: &&Op| {
         let Target::Pair { key, .. } = &op.target else { return false };
         if !matches!(op.verb, Verb::Set | Verb::Delete | Verb::DeleteTree) {

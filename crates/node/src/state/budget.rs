@@ -59,10 +59,13 @@ impl TurnBudget {
         (self.first_groups.get(&group).copied().unwrap_or(group), kind)
     }
 
-    /// Whether a group may begin another entry or read in this turn.
+    /// Whether a group may begin another entry, read or event in this turn. Events may also do as much as the turn's
+    /// entries have done, so that they keep up with large ones.
     pub(crate) fn allows(&self, group: GroupId, kind: WorkKind) -> bool {
-        let account = self.accounts.get(&self.key(group, kind));
-        account.is_none_or(|it| !it.is_reserved && it.used < self.work_max)
+        let account = |kind| self.accounts.get(&self.key(group, kind));
+        let entries = (kind == WorkKind::Events).then(|| account(WorkKind::Entries)).flatten();
+        let work_max = self.work_max.saturating_add(entries.map_or(0, |it| it.used));
+        account(kind).is_none_or(|it| !it.is_reserved && it.used < work_max)
     }
 
     pub(crate) fn charge(&mut self, group: GroupId, kind: WorkKind, work: u64) {

@@ -468,11 +468,36 @@ fn events_for_many_watchers_are_spread_over_turns() {
         scene.write_all(writer, vec![set("/a"); CHANGES]);
         scene.cluster.run(|it| !it.outputs[&watchers[0].id].is_empty());
         let in_first_turn = scene.cluster.outputs[&watchers[0].id].len();
-        assert!(in_first_turn < CHANGES / 4, "{in_first_turn}");
+        assert!(in_first_turn < CHANGES / 2, "{in_first_turn}");
 
         assert_eq!(scene.reply(writer).outcomes.len(), CHANGES);
         for watcher in watchers {
             assert_eq!(scene.cluster.outputs[&watcher.id].len(), CHANGES);
         }
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn watchers_are_closed_when_too_many_changes_wait_and_other_clients_go_on() {
+    let mut scene = Scene::new(3);
+    let at = scene.node(true);
+    let (writer, watchers) = watched_znode(&mut scene, at, 20);
+    // A change counts with the ACL of its znode, and each entry of that is work for each watcher.
+    let entry = |number: usize| Acl {
+        permissions: permission::ALL,
+        identity: Identity { scheme: Scheme::Sasl, id: format!("{number:032}").into() },
+    };
+    let acls = (0..127).map(entry).chain([Acl::world(permission::ALL)]).collect();
+    scene.write(writer, Op::SetAcl { path: "/a".into(), acls, version: -1 });
+    scene.reply(writer);
+    let writers: Vec<_> = (0..16).map(|_| scene.connect(at, 0)).collect();
+    writers.iter().for_each(|it| scene.write_all(*it, vec![set("/a"); 500]));
+    for writer in writers {
+        assert_eq!(scene.reply(writer).outcomes.len(), 500);
+    }
+    for watcher in watchers {
+        let last = scene.cluster.outputs[&watcher.id].back();
+        assert!(matches!(last, Some(ClientOutput::Closed(CloseReason::EventsLost))), "{last:?}");
     }
 }

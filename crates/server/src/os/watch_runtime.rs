@@ -45,7 +45,8 @@ impl Workers {
         Self { runtime, permits: Arc::new(Semaphore::new(count)) }
     }
 
-    /// Waits for its turn, in FIFO order. Work that has begun goes on if the caller is cancelled. `None` if the node stops.
+    /// Waits for its turn, in FIFO order. Work that has begun goes on if the caller is cancelled. `None` if the node stops,
+    /// which it also does after a panic.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

@@ -59,7 +59,7 @@ impl Identities {
         }
     }
 
-    /// Handles a SASL token. Returns the one for the client, and sets `login` for every response, right or wrong.
+    /// Handles a SASL token. Returns the one for the client, and sets `login` for a response that names a user, right or wrong.
     pub(super) fn on_sasl(
         &mut self,
         settings: &Settings,

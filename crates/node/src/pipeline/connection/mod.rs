@@ -286,18 +286,28 @@ impl Clients {
             self.close_watchers(cx.out, keyspace);
         }
         while let Some(feed) = self.feeds.get_mut(&keyspace) {
-            match feed.next(ends_turn, cx.host.budget.allows(feed.group, WorkKind::Events)) {
+            let may_notify = cx.host.budget.allows(feed.group, WorkKind::Events);
+            match feed.next(ends_turn, may_notify) {
                 Some(Next::Change(change)) => self.notify(cx, keyspace, &change),
                 Some(Next::Response(id, response)) => self.respond(cx, id, response),
                 Some(Next::Later) => {
                     self.needs_turn = true;
-                    if ends_turn && feed.is_overloaded() {
-                        self.close_watchers(cx.out, keyspace);
+                    if !feed.is_overloaded() {
+                        return;
                     }
-                    return;
+                    self.shed_events(cx, keyspace);
                 }
                 None => return,
             }
+        }
+    }
+
+    /// Closes the watchers of a keyspace whose events cannot be sent as fast as they come, and empties its feed. Its changes
+    /// may still end sessions.
+    fn shed_events(&mut self, cx: &mut Context<'_>, keyspace: KeyspaceId) {
+        self.close_watchers(cx.out, keyspace);
+        while let Some(change) = self.feeds.get_mut(&keyspace).and_then(Feed::take_change) {
+            self.notify(cx, keyspace, &change);
         }
     }
 

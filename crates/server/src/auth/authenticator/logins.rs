@@ -184,7 +184,7 @@ impl Logins {
     }
 
     /// Applies the same rate limit to a proof that was checked elsewhere. Its result may be shown only if this succeeds.
-    pub(crate) async fn admit(
+    pub(crate) async fn limit_proof(
         &self,
         name: &str,
         from: IpAddr,
@@ -193,12 +193,15 @@ impl Logins {
         let from = Network::from(from);
         // Its own counter, because a right proof must not reset that of the user's password.
         let who = Claimant { name: format!("\0{:?}", content_id(name.as_bytes())), from };
-        let slot = self.enqueue(from)?;
-        let _turn = self.await_turn(&who, &slot).await?;
-        if is_right {
-            self.failures().remove(&who);
+        let record =
+            || if is_right { _ = self.failures().remove(&who) } else { self.fail(who.clone()) };
+        // It needs no hash, so it joins the queue of those only while there is a pause.
+        if self.pause(&who) <= Instant::now() {
+            record();
         } else {
-            self.fail(who);
+            let slot = self.enqueue(from)?;
+            let _turn = self.await_turn(&who, &slot).await?;
+            record();
         }
         Ok(())
     }
@@ -382,11 +385,11 @@ mod tests {
         let from = IpAddr::from([10, 0, 0, 1]);
         let start = Instant::now();
         for _ in 0..FREE_FAILURES {
-            logins.admit("root", from, false).await.unwrap();
+            logins.limit_proof("root", from, false).await.unwrap();
         }
-        logins.admit("other", from, true).await.unwrap();
+        logins.limit_proof("other", from, true).await.unwrap();
         assert_eq!(start.elapsed(), Duration::ZERO);
-        logins.admit("root", from, true).await.unwrap();
+        logins.limit_proof("root", from, true).await.unwrap();
         assert_eq!(start.elapsed(), PAUSE);
     }
 }

@@ -158,7 +158,7 @@ pub(crate) async fn log_in(
     from: IpAddr,
 ) -> Result<Option<Call>, Status> {
     if let Proof::Sasl { is_right } = proof {
-        dispatcher.gate.logins().admit(&name, from, is_right).await?;
+        dispatcher.gate.logins().limit_proof(&name, from, is_right).await?;
     }
     // A user stays that user.
     if !dispatcher.gate.is_unauthenticated(call) {

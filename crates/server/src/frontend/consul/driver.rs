@@ -8,13 +8,22 @@ use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::Share;
 use api::consul::{Contact, Exchange, Reply, Served, Step, Wait, WaitEnd};
 use base::WatchKey;
-use model::{BadRequest, Unavailable, UnknownOutcome};
+use consul::{Action, Command, Read};
+use ingress::budget::Reservation;
+use model::contract::Response as _;
+use model::{BadRequest, Consistency, Unavailable, UnknownOutcome};
 use node::event::{RequestError, WatchEvent};
-use tokio::time::{Instant, sleep, sleep_until};
+use std::time::Duration;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// More than this is converted to or from JSON on a thread of low priority. The threads of the sockets also carry the
 /// heartbeats between nodes.
 pub(super) const INLINE_BYTES_MAX: usize = 32 << 10;
+
+/// A reply of this size is sent whatever the budget says.
+const SHORT_REPLY_BYTES_MAX: usize = 1 << 10;
+/// How long a read waits for the memory of its result.
+const MEMORY_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The driver of one request whose caller is confirmed.
 pub(super) struct Driver<'a> {
@@ -30,8 +39,23 @@ pub(super) struct Ended {
     pub(super) reply: Reply,
     /// Whether a write was applied, and has used up its number.
     pub(super) has_written: bool,
-    /// The memory of the reply, unless that is a short error.
+    /// The memory of the reply; `None` for some short ones.
     pub(super) charge: Option<Charge>,
+}
+
+/// What an exchange holds and has done so far.
+struct Progress {
+    /// For its reply.
+    charge: Charge,
+    written: Option<Written>,
+}
+
+/// A write that was applied.
+#[derive(Clone, Copy)]
+enum Written {
+    /// A transaction that has succeeded. Its reply can leave out the results.
+    Transaction,
+    Other,
 }
 
 /// A watch that is closed on drop.
@@ -53,78 +77,132 @@ impl From<Reply> for Ended {
     }
 }
 
-impl Driver<'_> {
-    pub(super) async fn run(&self, exchange: Exchange, step: Step) -> Ended {
-        let mut has_written = false;
-        match self.perform(exchange, step, &mut has_written).await {
-            Some((reply, charge)) => Ended { reply, has_written, charge: Some(charge) },
-            // A write cannot be taken back.
-            None if has_written => {
-                let lost = RequestError::from(UnknownOutcome::OutcomeLost);
-                Ended { has_written, ..Reply::from(lost).into() }
-            }
-            None => Reply::from(RequestError::from(Unavailable::TooManyRequests)).into(),
+impl Progress {
+    /// Charges the reply, of which `covered` bytes fit for certain. Returns whether it fits.
+    fn charge_reply(&mut self, bytes: usize, covered: usize) -> bool {
+        let bytes = bytes.min(self.charge.pool().account.item_max());
+        // A short reply may be an error, which must not be replaced by another one.
+        if bytes <= covered.max(self.charge.bytes()) + SHORT_REPLY_BYTES_MAX {
+            self.charge.resize(bytes);
+            return true;
         }
+        self.charge.try_resize(bytes).is_ok()
     }
 
-    /// `None` if the caller's share has no room for a result or for the reply.
-    async fn perform(
-        &self,
-        mut exchange: Exchange,
-        mut step: Step,
-        has_written: &mut bool,
-    ) -> Option<(Reply, Charge)> {
-        let keyspace = &self.service.keyspace;
+    fn end(self, reply: Reply) -> Ended {
+        Ended { reply, has_written: self.written.is_some(), charge: Some(self.charge) }
+    }
+
+    /// A write cannot be taken back, so only a read is refused.
+    fn end_without_memory(self) -> Ended {
+        let reply = match self.written {
+            None => RequestError::from(Unavailable::TooManyRequests).into(),
+            Some(Written::Transaction) => Reply::without_results(),
+            Some(Written::Other) => RequestError::from(UnknownOutcome::OutcomeLost).into(),
+        };
+        Ended { has_written: self.written.is_some(), ..reply.into() }
+    }
+}
+
+/// The memory for a result and its JSON, if it is too large to be converted on this thread.
+fn memory_to_convert(result: &Result<Served, RequestError>) -> Option<usize> {
+    let bytes = result.as_ref().ok()?.response.bytes() as usize;
+    // Base64 makes a value a third larger.
+    (bytes > INLINE_BYTES_MAX).then_some(bytes + bytes / 2)
+}
+
+impl Driver<'_> {
+    pub(super) async fn run(&self, mut exchange: Exchange, mut step: Step) -> Ended {
         let deadline = Instant::now() + exchange.time_limit().unwrap_or_default();
+        let mut progress = Progress { charge: self.share.output.nothing(), written: None };
         loop {
-            let charge = self.charge(exchange.reply_bytes(&step))?;
-            step = match step {
+            let next = match step {
                 Step::Read { query, level } => {
-                    let result = keyspace.read(self.caller, query.read, level).await;
-                    self.pass_result(&mut exchange, result).await?
+                    self.read(&mut exchange, query.read, level, &mut progress).await
                 }
-                Step::Write(command) => {
-                    let result = keyspace.write(self.caller, *command, self.bytes).await;
-                    *has_written = result.is_ok();
-                    self.pass_result(&mut exchange, result).await?
-                }
+                Step::Write(command) => self.write(&mut exchange, *command, &mut progress).await,
                 // It is large, and most requests do not need it.
                 Step::Wait(wait) => {
-                    exchange.on_wait_ended(Box::pin(self.wait(wait, deadline)).await)
+                    Some(exchange.on_wait_ended(Box::pin(self.wait(wait, deadline)).await))
                 }
-                Step::DescribeCluster => exchange.on_cluster(keyspace.cluster().await),
-                Step::FindContact => exchange.on_contact(self.contact().await),
-                Step::Reply(reply) => return Some((reply, charge)),
+                Step::DescribeCluster => {
+                    Some(exchange.on_cluster(self.service.keyspace.cluster().await))
+                }
+                Step::FindContact => Some(exchange.on_contact(self.contact().await)),
+                Step::Reply(reply) => return progress.end(reply),
             };
+            match next.filter(|next| progress.charge_reply(exchange.reply_bytes(next), 0)) {
+                Some(next) => step = next,
+                None => return progress.end_without_memory(),
+            }
         }
     }
 
-    fn charge(&self, bytes: usize) -> Option<Charge> {
-        let mut charge = self.share.output.try_charge_item(bytes).ok()?;
-        charge.resize(bytes);
-        Some(charge)
+    /// `None` if no memory for the result becomes free in time.
+    async fn read(
+        &self,
+        exchange: &mut Exchange,
+        read: Read,
+        level: Consistency,
+        progress: &mut Progress,
+    ) -> Option<Step> {
+        let account = &self.share.output.account;
+        let fetch =
+            async |read| self.observe(self.service.keyspace.read(self.caller, read, level).await);
+        let mut result = fetch(read.clone()).await;
+        let Some(bytes) = memory_to_convert(&result) else {
+            return Some(exchange.on_result(result));
+        };
+        let mut reserved = match account.try_take(bytes) {
+            Some(reserved) => reserved,
+            None => {
+                // No budget would count the result while it waits, so it is read again afterwards.
+                drop(result);
+                let reserved = timeout(MEMORY_WAIT_MAX, account.take(bytes)).await.ok()??;
+                result = fetch(read).await;
+                reserved
+            }
+        };
+        let bytes = memory_to_convert(&result).unwrap_or_default();
+        reserved.try_resize(bytes.min(account.item_max())).then_some(())?;
+        self.convert(exchange, result, reserved, progress).await
     }
 
-    async fn pass_result(
+    /// `None` if there is no memory for the result.
+    async fn write(
+        &self,
+        exchange: &mut Exchange,
+        command: Command,
+        progress: &mut Progress,
+    ) -> Option<Step> {
+        let lists_results = matches!(command.action, Action::Txn { wants_rows: true, .. });
+        let result =
+            self.observe(self.service.keyspace.write(self.caller, command, self.bytes).await);
+        progress.written = result.as_ref().ok().map(|it| match it.response.refusal() {
+            None if lists_results => Written::Transaction,
+            _ => Written::Other,
+        });
+        let Some(bytes) = memory_to_convert(&result) else {
+            return Some(exchange.on_result(result));
+        };
+        let reserved = self.share.output.account.try_take(bytes)?;
+        self.convert(exchange, result, reserved, progress).await
+    }
+
+    /// Passes a large result to the exchange on another thread. The reservations bound the queue for those threads, and
+    /// each caller's part of it.
+    async fn convert(
         &self,
         exchange: &mut Exchange,
         result: Result<Served, RequestError>,
+        reserved: Reservation,
+        progress: &mut Progress,
     ) -> Option<Step> {
-        let result = self.observe(result);
-        let response = result.as_ref().ok().map(|it| &it.response);
-        let Some(large) = response.filter(|it| it.exceeds(INLINE_BYTES_MAX as u64)) else {
-            return Some(exchange.on_result(result));
-        };
-        let charge = self.charge(large.unshared_bytes() as usize)?;
         let mut moved = std::mem::take(exchange);
-        let convert = move || {
-            let step = moved.on_result(result);
-            drop(charge);
-            (moved, step)
-        };
-        let step;
-        (*exchange, step) = self.service.converters.run(convert).await?;
-        Some(step)
+        let work = move || (moved.on_result(result), moved, reserved);
+        let (step, moved, reserved) = self.service.converters.run(work).await?;
+        *exchange = moved;
+        progress.charge_reply(exchange.reply_bytes(&step), reserved.amount()).then_some(step)
     }
 
     /// Notices that the keyspace was deleted. The next request creates it again.

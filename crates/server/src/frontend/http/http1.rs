@@ -57,14 +57,14 @@ pub(in crate::frontend) async fn serve(
     builder.max_buf_size(BUFFER_BYTES_MAX);
     let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
     tokio::select! {
-            // The first request has usually arrived, and then the connection never counts as silent.
-            biased;
-            // A client error only closes this connection.
-            _ = connection.as_mut() => return,
-            () = stalled => return,
-    () = slot.evicted() => return,
-            () = client.origin.revoked() => return,
-            () = routes.dispatcher.closing() => connection.as_mut().graceful_shutdown(),
-        }
+        // The first request has usually arrived, and then the connection never counts as silent.
+        biased;
+        // A client error only closes this connection.
+        _ = connection.as_mut() => return,
+        () = stalled => return,
+        () = slot.evicted() => return,
+        () = client.origin.revoked() => return,
+        () = routes.dispatcher.closing() => connection.as_mut().graceful_shutdown(),
+    }
     let _ = connection.await;
 }

@@ -34,6 +34,8 @@ const REQUEST_BYTES_MAX: usize = 4 << 20;
 /// What a request is charged beside its content.
 const REQUEST_COST: usize = 512;
 
+/// A request that grows by more when it is decoded must fit into the budget at once. Otherwise the client only has to wait.
+const EXPANSION_BYTES_MAX: usize = 128 << 10;
 /// The size of an idle connection's buffers.
 const BUFFER_BYTES: usize = 2 << 10;
 
@@ -232,9 +234,10 @@ impl<'a> Client<'a> {
         Ok(None)
     }
 
-    /// Passes further steps of the last frame to the lane.
+    /// Passes further steps of the last frame to the lane, a few at a time. Their size has a bound.
     fn take_steps(&mut self) -> Result<(), Disconnect> {
         while self.has_room()
+            && self.request_bytes < EXPANSION_BYTES_MAX
             && let Some(step) = self.protocol.next_step()
         {
             self.submit(step, 0)?;
@@ -250,7 +253,7 @@ impl<'a> Client<'a> {
             Step::Ping => 0,
         };
         let cost = REQUEST_COST + length.max(decoded);
-        if decoded > length + BUFFER_BYTES {
+        if length > 0 && decoded > length + EXPANSION_BYTES_MAX {
             let [requests, _] = &mut self.charges;
             requests
                 .try_resize(self.request_bytes + cost + self.input.len())

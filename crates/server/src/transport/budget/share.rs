@@ -75,6 +75,7 @@ pub(crate) struct Shares {
     unauthenticated: BTreeMap<IpAddr, Arc<Share>>,
     /// `None` is the caller while authentication is disabled.
     users: BTreeMap<(Option<Bytes>, IpAddr), Arc<Share>>,
+    /// See [`Shares::late`].
     late: Option<Arc<Mutex<Self>>>,
 }
 

@@ -1,5 +1,6 @@
 //! Builds a state from the znodes of a ZooKeeper.
 
+use super::snapshot::ZXID_MAX;
 use super::write::CONTAINER_GRACE_MS;
 use super::znodes::{StoredZnode, Znode};
 use super::{Data, FIXED, QUOTAS};
@@ -23,6 +24,9 @@ impl Data {
         zxid: Revision,
         znodes: impl IntoIterator<Item = (Path, StoredZnode)>,
     ) -> Result<Self, (Path, &'static str)> {
+        if zxid > ZXID_MAX {
+            return Err(("/".into(), "is at a zxid that is too high"));
+        }
         let mut data = Self { znodes: Self::default().znodes, ..Self::empty(zxid) };
         let mut of_quotas = Vec::new();
         for (path, znode) in znodes.into_iter().filter(|(path, _)| path.bytes() != CONFIG) {
@@ -35,7 +39,10 @@ impl Data {
                 data.znodes.set(&path, Some(old.with_data(Some(&text))));
             }
         }
-        Ok(data)
+        match data.find_invalid_znode() {
+            Some(znode) => Err((znode.path.clone(), "has a stat that no ZooKeeper writes")),
+            None => Ok(data),
+        }
     }
 
     fn import_znode(&mut self, path: &Path, stored: &StoredZnode) -> Result<(), &'static str> {

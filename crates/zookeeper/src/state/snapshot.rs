@@ -19,6 +19,9 @@ use model::session::SessionTime;
 const SESSIONS: u8 = FIRST_KIND;
 const ZNODES: u8 = FIRST_KIND + 1;
 
+/// The highest zxid that is accepted as input. It leaves room for all later transactions.
+pub(super) const ZXID_MAX: Revision = Revision(i64::MAX as u64 / 4 * 3);
+
 /// Where the next chunk starts.
 #[derive(Clone, Debug)]
 pub struct Cursor {
@@ -81,7 +84,7 @@ impl Checkpoint for Data {
 
     fn take_head(head: &mut Reader, _: u64) -> Result<Partial, SnapshotError> {
         let zxid = Revision::take(head)?;
-        refuse_if(zxid.0 > i64::MAX as u64 / 4 * 3, "the zxid is too high")?;
+        refuse_if(zxid > ZXID_MAX, "the zxid is too high")?;
         Ok(Partial(Self::empty(zxid), None))
     }
 
@@ -102,13 +105,14 @@ impl Checkpoint for Data {
         refuse_if(FIXED.into_iter().any(is_missing), "a fixed znode is missing")?;
         let is_lasting = |it: &Znode| it.mode == Mode::Persistent && it.due == 0;
         refuse_if(!data.znodes.get(&"/".into()).is_some_and(is_lasting), "the root can expire")?;
+        refuse_if(data.find_invalid_znode().is_some(), "a znode has an impossible stat")?;
         Ok(data)
     }
 }
 
 impl Partial {
     fn add_session(&mut self, session: Session, time: SessionTime) -> Result<(), SnapshotError> {
-        let is_valid = session.id == time.id && time.ttl_ms > 0 && session.id < self.0.next_zxid();
+        let is_valid = session.id == time.id && time.ttl_ms > 0 && self.0.is_in_past(&session);
         refuse_if(!is_valid || !self.0.timers.restore(time), "a session is invalid or repeated")?;
         let secret = Bytes::copy_from_slice(&session.secret);
         self.0.set_session(time.id, Some(Session { secret, ..session }));

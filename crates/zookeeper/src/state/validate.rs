@@ -13,9 +13,10 @@ impl Data {
         invariant!(I183, FIXED.into_iter().all(|it| self.znodes.get(&it.into()).is_some()));
         let mut ended = BTreeSet::new();
         for znode in self.znodes.iter_from(&"".into()) {
-            self.validate_znode(znode);
+            invariant!(I183, self.fits_in_tree(znode), "{znode:?}");
+            invariant!(I184, has_valid_owner(znode), "{znode:?}");
+            invariant!(I186, self.has_valid_zxids(znode), "{znode:?}");
             let owner = znode.stat.ephemeral_owner;
-            invariant!(I184, (znode.mode == Mode::Ephemeral) == (owner != 0), "{znode:?}");
             ended.extend((owner != 0 && self.sessions.get(&owner).is_none()).then_some(owner));
         }
         invariant!(I184, ended == self.ended, "{ended:?} have ended, not {:?}", self.ended);
@@ -23,15 +24,28 @@ impl Data {
         invariant!(I186, self.history.newest() == self.zxid);
     }
 
-    fn validate_znode(&self, znode @ Znode { path, stat, .. }: &Znode) {
-        let parent = self.znodes.get(&path.parent());
-        let has_parent = parent.is_some_and(|it| it.mode != Mode::Ephemeral);
-        invariant!(I183, path.is_legal() && has_parent, "{znode:?}");
-        let children = self.znodes.children(path).count();
-        invariant!(I183, usize::try_from(stat.num_children) == Ok(children), "{znode:?}");
-        invariant!(I183, usize::try_from(stat.data_length) == Ok(znode.length()), "{znode:?}");
+    /// The first znode that breaks one of those rules, in a tree that was read from a checkpoint or imported.
+    pub(super) fn find_invalid_znode(&self) -> Option<&Znode> {
+        let is_valid =
+            |it| self.fits_in_tree(it) && has_valid_owner(it) && self.has_valid_zxids(it);
+        self.znodes.iter_from(&"".into()).find(|it| !is_valid(it))
+    }
+
+    fn fits_in_tree(&self, znode @ Znode { path, stat, .. }: &Znode) -> bool {
+        path.is_legal()
+            && self.znodes.get(&path.parent()).is_some_and(|it| it.mode != Mode::Ephemeral)
+            && usize::try_from(stat.num_children) == Ok(self.znodes.children(path).count())
+            && usize::try_from(stat.data_length) == Ok(znode.length())
+    }
+
+    fn has_valid_zxids(&self, Znode { stat, .. }: &Znode) -> bool {
         let past = stat.czxid..self.next_zxid();
-        invariant!(I186, past.contains(&stat.mzxid) && past.contains(&stat.pzxid), "{znode:?}");
+        past.contains(&stat.mzxid) && past.contains(&stat.pzxid)
+    }
+
+    /// Whether a session was created, and last taken up, in the past.
+    pub(super) fn is_in_past(&self, session: &Session) -> bool {
+        (session.id..self.next_zxid()).contains(&session.owner.0.cast_signed())
     }
 
     fn validate_sessions(&self) {
@@ -40,11 +54,14 @@ impl Data {
         let ids = self.sessions.iter().map(|it| it.id);
         invariant!(I185, ids.eq(self.timers.owned().map(|it| it.id)));
         for session in self.sessions.iter() {
-            let past = session.id..self.next_zxid();
-            invariant!(I186, past.contains(&session.owner.0.cast_signed()), "{session:?}");
+            invariant!(I186, self.is_in_past(session), "{session:?}");
         }
         let digest = self.sessions.iter().map(Session::digest).fold(0, u64::wrapping_add);
         invariant!(I187, digest == self.sessions_digest);
         invariant!(I187, self.sources == self.sessions.iter().map(|it| it.source).collect());
     }
+}
+
+fn has_valid_owner(znode: &Znode) -> bool {
+    (znode.mode == Mode::Ephemeral) == (znode.stat.ephemeral_owner != 0)
 }

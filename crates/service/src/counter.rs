@@ -179,7 +179,8 @@ impl Checkpoint for Data {
 
     fn take_head(head: &mut Reader, _: u64) -> Result<Self, SnapshotError> {
         let now = Count::take(head)?;
-        let history = Vec::take(head)?;
+        let history = Vec::<Count>::take(head)?;
+        refuse_if(history.last().is_some_and(|last| *last != now), "the history ends elsewhere")?;
         refuse_if(history.len() > HISTORY_MAX, "the history is too long")?;
         Ok(Self { now, history: history.into() })
     }

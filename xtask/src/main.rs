@@ -40,6 +40,7 @@ For a release:
 Long runs:
   prove                  Run every test at full size, then `upgrade`, `explore` and `mutants`
   explore [WORLD]...     Model-check three replicas, for example `paxos` or `paxos/parted`
+  fuzz [TARGET]...       Fuzz the parsers with libFuzzer; see `fuzz --help`
   swarm <FLAGS>          Run many simulator seeds; see `swarm --help`
   partitions [FLAGS]     Simulate partial network partitions; see `partitions --help`
   soak <TEST>            Run a test of real processes for a long time; see `soak --help`
@@ -81,6 +82,7 @@ fn run(args: &[&str]) -> Result {
         ["explore", worlds @ ..] => {
             shell::execute(shell::command("cargo run --release --quiet -p explore --").args(worlds))
         }
+        ["fuzz", args @ ..] => check::fuzz::run(args),
         ["swarm", args @ ..] => soak::swarm(args),
         ["partitions", args @ ..] => soak::partitions(args),
         ["soak", args @ ..] => soak::run(args),

@@ -2,6 +2,7 @@
 
 pub(crate) mod book;
 pub(crate) mod docs;
+pub(crate) mod fuzz;
 pub(crate) mod interop;
 pub(crate) mod tiers;
 mod traces;

@@ -78,6 +78,23 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     ("sim-view", &["base", "consensus", "sim"]),
     ("explore", &["base", "consensus"]),
+    (
+        "fuzz",
+        &[
+            "base",
+            "consensus",
+            "model",
+            "etcd",
+            "zookeeper",
+            "consul",
+            "journal",
+            "service",
+            "metadata",
+            "node",
+            "recovery",
+            "api",
+        ],
+    ),
     ("client", &["base", "proto", "cluster", "tls"]),
     ("proxy", &["base", "client", "ingress", "proto", "tls"]),
     (

@@ -23,6 +23,7 @@ const IMPURE_CRATES: &[&str] = &[
     "dashboard",
     "diagnosis",
     "explore",
+    "fuzz",
     "ingress",
     "proto",
     "proxy",

@@ -1,9 +1,12 @@
-//! Decodes frames into summaries, for diagrams of simulated runs.
+//! Decodes frames for tools: into summaries for diagrams of simulated runs, and back into bytes for fuzzing.
 
 use crate::peer::wire;
 use crate::peer::wire::PeerMessage;
+use crate::request::forwarding::{
+    decode_request, decode_response, encode_request, encode_response,
+};
 use alloc::vec::Vec;
-use base::{GroupId, Index};
+use base::{GroupId, Index, Time};
 use bytes::Bytes;
 use consensus::message::ProtocolMessage;
 
@@ -72,6 +75,27 @@ pub fn frame_summary(frame: &Bytes) -> Vec<MessageSummary> {
         what: what(envelope.message),
     };
     envelopes.into_iter().map(seen).collect()
+}
+
+/// Decodes a frame with the forwarded requests and responses in it, and encodes it again; `None` if a part is invalid.
+#[must_use]
+pub fn reencode(frame: &Bytes) -> Option<Bytes> {
+    let mut out = wire::begin_frame();
+    for mut envelope in wire::decode_frame(frame.clone()).ok()? {
+        match &mut envelope.message {
+            PeerMessage::RemoteRequest { body, .. } => {
+                let request = decode_request(body, Time::ZERO).ok()?;
+                *body = encode_request(&request, Time::ZERO, request.shown)?;
+            }
+            PeerMessage::RemoteResponse { body, .. } => {
+                let (served, response) = decode_response(body.clone()).ok()?;
+                *body = encode_response(served.as_ref(), &response);
+            }
+            _ => {}
+        }
+        wire::put_envelope(&mut out, &envelope);
+    }
+    Some(out.into())
 }
 
 /// The encoding is canonical, so encoding again gives the original size.

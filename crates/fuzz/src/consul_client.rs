@@ -1,0 +1,112 @@
+//! What Consul's clients send: HTTP requests, DNS questions, and the rules of ACL policies.
+
+use crate::input::parts;
+use crate::shard::{self, KEYSPACE};
+use api::consul::{Call, Cluster, Context, Exchange, Host, Reply, Served, Step, WaitEnd, route};
+use api::dns::{DATAGRAM_BYTES_MAX, Lookup, Outcome, Resolution, Transport, strip};
+use base::consistency::Freshness;
+use bytes::Bytes;
+use consul::{Query, Read, Response};
+use service::{ServiceKind, ServiceResponse, State};
+use std::cell::Cell;
+use std::sync::Arc;
+
+/// No exchange needs more steps if nothing fails and nothing changes.
+const STEPS_MAX: usize = 16;
+
+thread_local! {
+    /// Ids and secrets count up from 0x101, above the built-in ones, so that later requests of an input can name them.
+    static LAST_ID: Cell<u128> = const { Cell::new(0) };
+}
+
+/// Each part of the input is `DNS` and a packet, or a line `METHOD TARGET [SECRET]` and a body.
+pub(crate) fn requests(input: &[u8]) -> Option<()> {
+    LAST_ID.set(0x100);
+    let mut state = State::new(ServiceKind::Consul, KEYSPACE);
+    let serve = |part: &[u8]| match part.strip_prefix(b"DNS") {
+        Some(packet) => resolve(&state, packet),
+        None => request(&mut state, part),
+    };
+    let refused = parts(input).map(serve).filter(Option::is_none).count();
+    shard::assert_valid(&state, KEYSPACE);
+    (refused == 0).then_some(())
+}
+
+/// The input is the text of a policy's rules.
+pub(crate) fn rules(input: &[u8]) -> Option<()> {
+    let body = serde_json::json!({ "Name": "p", "Rules": str::from_utf8(input).ok()? });
+    let call = route("PUT", "/v1/acl/policy", body.to_string().into(), &context(None)).ok()?;
+    let Call::Write { command, .. } = call else { panic!("a new policy is no write") };
+    shard::assert_round_trip(&command);
+    Some(())
+}
+
+fn context(secret: Option<&str>) -> Context {
+    Context {
+        settings: Arc::default(),
+        host: Host::at([10, 0, 0, 1].into(), true),
+        secret: secret.map(Into::into),
+        random: || LAST_ID.replace(LAST_ID.get() + 1) + 1,
+        wall_ms: 1,
+    }
+}
+
+fn request(state: &mut State, part: &[u8]) -> Option<()> {
+    let mut lines = part.splitn(2, |byte| *byte == b'\n');
+    let mut words = str::from_utf8(lines.next()?).ok()?.split(' ');
+    let method = words.next()?;
+    let target = words.next()?;
+    let body = Bytes::copy_from_slice(lines.next().unwrap_or_default());
+    let reply = exchange(state, route(method, target, body, &context(words.next())).ok()?);
+    if reply.content_type == "application/json" && !reply.body.is_empty() {
+        let json = serde_json::from_slice::<serde::de::IgnoredAny>(&reply.body);
+        assert!(json.is_ok(), "{json:?}: {}", reply.body.escape_ascii());
+    }
+    (reply.status == 200).then_some(())
+}
+
+fn exchange(state: &mut State, call: Call) -> Reply {
+    let served = |it| Ok(Served { response: of_consul(it), freshness: Freshness::LINEARIZABLE });
+    let (mut exchange, mut step) = Exchange::begin(call);
+    for _ in 0..STEPS_MAX {
+        step = match step {
+            Step::Read { query, .. } => {
+                exchange.on_result(served(shard::read(state, &query.into())))
+            }
+            Step::Write(command) => {
+                exchange.on_result(served(shard::write(state, &(*command).into())))
+            }
+            Step::Wait(_) => exchange.on_wait_ended(WaitEnd::Deadline),
+            Step::DescribeCluster => exchange.on_cluster(Ok(Cluster::default())),
+            Step::FindContact => exchange.on_contact(None),
+            Step::Reply(reply) => return reply,
+        };
+    }
+    panic!("an exchange does not end: {step:?}");
+}
+
+fn of_consul(response: Option<ServiceResponse>) -> Response {
+    match response {
+        Some(ServiceResponse::Consul(response)) => response,
+        other => panic!("a step has the response {other:?}"),
+    }
+}
+
+fn resolve(state: &State, question: &[u8]) -> Option<()> {
+    let settings = api::consul::Settings::default();
+    let mut packet = question.to_vec();
+    let resolution = Resolution::begin(&mut packet, Transport::Udp, &settings).ok()?;
+    let read = match resolution.lookup() {
+        Some(Lookup::Instances(name)) => Read::Instances(name),
+        Some(Lookup::Node(name)) => Read::Node(name),
+        Some(Lookup::NodeAt(_)) | None => Read::Nodes,
+    };
+    let found = of_consul(shard::read(state, &Query { token: None, read }.into()));
+    let Outcome::Response { mut bytes, .. } = resolution.respond(Ok(&found), 1, 1) else {
+        return None;
+    };
+    assert!(bytes.len() <= DATAGRAM_BYTES_MAX, "a datagram of {} bytes", bytes.len());
+    strip(&mut bytes)?;
+    assert!(bytes.len() <= question.len(), "a stripped response is larger than its query");
+    Some(())
+}

@@ -1,0 +1,73 @@
+//! What nodes send each other: handshakes and frames, and the entries and queries in them.
+
+use crate::input::{parts, with_crc};
+use crate::shard::{self, KEYSPACE};
+use base::codec::Reader;
+use bytes::Bytes;
+use consensus::members::Members;
+use metadata::state::Metadata;
+use metadata::state::change::Change;
+use model::codec::Codec;
+use node::peer::hello::Hello;
+use node::peer::summary::reencode;
+use service::{Command, Filter, Query, ServiceKind, State};
+
+/// The input is a frame, a handshake without its checksum, or the body of a membership entry.
+pub(crate) fn frames(input: &[u8]) -> Option<()> {
+    let bytes = Bytes::copy_from_slice(input);
+    if let Ok(hello) = Hello::decode(&with_crc(input)) {
+        assert_eq!(Hello::decode(&hello.encode()), Ok(hello));
+    } else if let Some(frame) = reencode(&bytes) {
+        assert_eq!(reencode(&frame), Some(frame));
+    } else {
+        let members = Members::decode(&bytes).ok()?;
+        assert_eq!(Members::decode(&members.encode()), Ok(members));
+    }
+    Some(())
+}
+
+/// The first byte of the input is the number of a service, or stands for the metadata. Each part is one step of its
+/// state machine.
+pub(crate) fn entries(input: &[u8]) -> Option<()> {
+    let (service, steps) = input.split_first()?;
+    let steps = parts(steps).map(Bytes::copy_from_slice);
+    let refused = match ServiceKind::from_u8(*service) {
+        Some(service) => {
+            let mut state = State::new(service, KEYSPACE);
+            let refused = steps.filter(|bytes| step(&mut state, bytes).is_none()).count();
+            shard::assert_valid(&state, KEYSPACE);
+            refused
+        }
+        None => {
+            let mut metadata = Metadata::default();
+            let refused = steps.filter(|body| change(&mut metadata, body).is_none()).count();
+            shard::assert_valid_metadata(&metadata);
+            refused
+        }
+    };
+    (refused == 0).then_some(())
+}
+
+/// A step is a letter and a command, a whole entry, a query or the filter of a watch.
+fn step(state: &mut State, bytes: &Bytes) -> Option<()> {
+    let mut reader = Reader::new(bytes.clone());
+    match reader.u8().ok()? {
+        b'C' => _ = shard::write(state, &Command::take(&mut reader).ok()?),
+        b'E' => _ = shard::apply(state, &reader.rest()),
+        b'Q' => _ = shard::read(state, &Query::take(&mut reader).ok()?),
+        b'W' => {
+            let filter = Filter::take(&mut reader).ok()?;
+            shard::assert_round_trip(&filter);
+            _ = state.changes(&filter, base::Revision(1), 100);
+        }
+        _ => return None,
+    }
+    Some(())
+}
+
+fn change(metadata: &mut Metadata, body: &Bytes) -> Option<()> {
+    let (caller, change) = Change::decode_authorized(body).ok()?;
+    assert_eq!(Change::decode(&change.encode_for(&caller)).as_ref(), Ok(&change));
+    metadata.apply(metadata.applied().next(), Some(change));
+    Some(())
+}

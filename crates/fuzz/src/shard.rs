@@ -1,0 +1,73 @@
+//! A state machine without a node, and the checks that hold for all its states, requests and responses.
+
+use base::KeyspaceId;
+use base::codec::Reader;
+use bytes::Bytes;
+use metadata::state::Metadata;
+use model::Envelope;
+use model::codec::Codec;
+use service::{Command, Query, Restore, ServiceKind, ServiceResponse, State};
+use std::fmt::Debug;
+
+/// The keyspace of the entries in `tests/golden`.
+pub(crate) const KEYSPACE: KeyspaceId = KeyspaceId(5);
+
+/// The log time between two entries, in milliseconds.
+const STEP_MS: u64 = 1000;
+
+/// Applies an entry; `None` if it cannot be decoded or has no response.
+pub(crate) fn apply(state: &mut State, body: &Bytes) -> Option<ServiceResponse> {
+    let log_time = state.log_time() + STEP_MS;
+    let response = state.apply(state.applied().next(), log_time, body, &|| true).ok()?.ok()??;
+    assert_round_trip(&response);
+    Some(response)
+}
+
+/// Executes a command as a node does; `None` if it is for another service or the state machine refuses it.
+pub(crate) fn write(state: &mut State, command: &Command) -> Option<ServiceResponse> {
+    assert_round_trip(command);
+    let envelope = Envelope { keyspace: KEYSPACE, ..Envelope::default() };
+    state.rejection(command).or_else(|| apply(state, &command.encode(&envelope)))
+}
+
+/// Evaluates a query; `None` if it is for another service.
+pub(crate) fn read(state: &State, query: &Query) -> Option<ServiceResponse> {
+    assert_round_trip(query);
+    let response = state.query(query)?.value;
+    assert_round_trip(&response);
+    Some(response)
+}
+
+/// Asserts that another node decodes this value as what it is.
+pub(crate) fn assert_round_trip<T: Codec + PartialEq + Debug>(value: &T) {
+    let mut bytes = Vec::new();
+    value.put(&mut bytes);
+    let mut reader = Reader::new(bytes.into());
+    assert_eq!(T::take(&mut reader).as_ref(), Ok(value));
+    assert_eq!(reader.left(), 0, "bytes remain of {value:?}");
+}
+
+/// Rebuilds a state from its chunks.
+pub(crate) fn restore(
+    service: ServiceKind,
+    keyspace: KeyspaceId,
+    chunks: impl IntoIterator<Item = Bytes>,
+) -> Result<State, model::chunk::SnapshotError> {
+    let mut restore = Restore::new(service, keyspace);
+    chunks.into_iter().try_for_each(|chunk| restore.add(&chunk))?;
+    restore.finish()
+}
+
+/// Asserts the invariants of a state, and that its checkpoint restores it.
+pub(crate) fn assert_valid(state: &State, keyspace: KeyspaceId) {
+    state.validate();
+    let mut frozen = state.freeze();
+    let restored = restore(state.service(), keyspace, std::iter::from_fn(|| frozen.next_chunk()));
+    assert_eq!(restored.map(|it| it.hash()), Ok(state.hash()));
+}
+
+/// Asserts that the checkpoint of the metadata restores it.
+pub(crate) fn assert_valid_metadata(metadata: &Metadata) {
+    let restored = Metadata::decode(&metadata.encode());
+    assert_eq!(restored.map(|it| it.state_hash()), Ok(metadata.state_hash()));
+}

@@ -1,0 +1,15 @@
+//! Runs the target that the variable `FUZZ_TARGET` names under libFuzzer.
+
+#![no_main]
+
+use fuzz::{TARGETS, Target};
+use std::sync::LazyLock;
+
+static TARGET: LazyLock<&Target> = LazyLock::new(|| {
+    let name = std::env::var("FUZZ_TARGET").unwrap_or_default();
+    TARGETS.iter().find(|target| target.name == name).expect("FUZZ_TARGET names a target")
+});
+
+libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    TARGET.run(input);
+});

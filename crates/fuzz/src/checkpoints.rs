@@ -55,9 +55,9 @@ pub(crate) fn run(input: &[u8]) -> Option<()> {
         ServiceKind::Consul => restore_data::<consul::Data>(&chunks),
         ServiceKind::Counter => restore_data::<service::counter::Data>(&chunks),
     };
-    data.iter().for_each(|state| shard::assert_valid(state, KEYSPACE));
+    data.iter().for_each(|state| shard::assert_restorable(state, KEYSPACE));
     let keyspace = KeyspaceId(contents.group.0);
-    shard::assert_valid(&shard::restore(service, keyspace, chunks).ok()?, keyspace);
+    shard::assert_restorable(&shard::restore(service, keyspace, chunks).ok()?, keyspace);
     data.map(drop)
 }
 

@@ -61,6 +61,11 @@ pub(crate) fn restore(
 /// Asserts the invariants of a state, and that its checkpoint restores it.
 pub(crate) fn assert_valid(state: &State, keyspace: KeyspaceId) {
     state.validate();
+    assert_restorable(state, keyspace);
+}
+
+/// Asserts that the checkpoint of a state restores it.
+pub(crate) fn assert_restorable(state: &State, keyspace: KeyspaceId) {
     let mut frozen = state.freeze();
     let restored = restore(state.service(), keyspace, std::iter::from_fn(|| frozen.next_chunk()));
     assert_eq!(restored.map(|it| it.hash()), Ok(state.hash()));

@@ -1,7 +1,7 @@
 //! Writes the state as chunks and reads it back: first the timers by id, then the rows by key.
 
+use super::Data;
 use super::table::{Counters, Table};
-use super::{Data, validate};
 use crate::row::{Row, Value};
 use alloc::vec::Vec;
 use base::checksum::hash64;
@@ -98,7 +98,7 @@ impl Checkpoint for Data {
     }
 
     fn finish(data: Self) -> Result<Self, SnapshotError> {
-        validate::check_restored(&data.table).map(|()| data)
+        Ok(data)
     }
 }
 

@@ -40,7 +40,9 @@ impl Data {
             }
         }
         match data.find_invalid_znode() {
-            Some(znode) => Err((znode.path.clone(), "has a stat that no ZooKeeper writes")),
+            Some(znode) => {
+                Err((znode.path.clone(), "has a stat that contradicts the tree or its zxid"))
+            }
             None => Ok(data),
         }
     }

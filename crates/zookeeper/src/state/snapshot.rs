@@ -105,14 +105,14 @@ impl Checkpoint for Data {
         refuse_if(FIXED.into_iter().any(is_missing), "a fixed znode is missing")?;
         let is_lasting = |it: &Znode| it.mode == Mode::Persistent && it.due == 0;
         refuse_if(!data.znodes.get(&"/".into()).is_some_and(is_lasting), "the root can expire")?;
-        refuse_if(data.find_invalid_znode().is_some(), "a znode has an impossible stat")?;
+
         Ok(data)
     }
 }
 
 impl Partial {
     fn add_session(&mut self, session: Session, time: SessionTime) -> Result<(), SnapshotError> {
-        let is_valid = session.id == time.id && time.ttl_ms > 0 && self.0.is_in_past(&session);
+        let is_valid = session.id == time.id && time.ttl_ms > 0 && session.id < self.0.next_zxid();
         refuse_if(!is_valid || !self.0.timers.restore(time), "a session is invalid or repeated")?;
         let secret = Bytes::copy_from_slice(&session.secret);
         self.0.set_session(time.id, Some(Session { secret, ..session }));

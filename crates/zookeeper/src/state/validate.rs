@@ -24,7 +24,7 @@ impl Data {
         invariant!(I186, self.history.newest() == self.zxid);
     }
 
-    /// The first znode that breaks one of those rules, in a tree that was read from a checkpoint or imported.
+    /// The first znode that breaks one of those rules, in a tree that was imported.
     pub(super) fn find_invalid_znode(&self) -> Option<&Znode> {
         let is_valid =
             |it| self.fits_in_tree(it) && has_valid_owner(it) && self.has_valid_zxids(it);
@@ -44,7 +44,7 @@ impl Data {
     }
 
     /// Whether a session was created, and last taken up, in the past.
-    pub(super) fn is_in_past(&self, session: &Session) -> bool {
+    fn is_in_past(&self, session: &Session) -> bool {
         (session.id..self.next_zxid()).contains(&session.owner.0.cast_signed())
     }
 

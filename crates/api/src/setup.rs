@@ -10,15 +10,15 @@ use model::Consistency;
 /// For how long the result of an attempt is used again, so that waiting clients do not each make their own.
 const REUSED_FOR: Duration = Duration::from_secs(1);
 
-/// A new keyspace has to elect its first leader.
+/// A new keyspace has to elect its first leader. The wait must end well within the time limit of a four-letter word.
 const AFTER_CREATION: Listing =
-    Listing { level: Consistency::LINEARIZABLE, timeout: Duration::from_secs(10) };
+    Listing { level: Consistency::LINEARIZABLE, timeout: Duration::from_secs(3) };
 
 /// An existing keyspace may serve weak reads without a leader, so its clients must not wait for one.
 const AFTER_START: Listing =
     Listing { level: Consistency::EVENTUAL, timeout: Duration::from_secs(1) };
 
-/// Why the clients of an API have no keyspace. Each variant has its name.
+/// Why the clients of an API have no keyspace. Each variant holds the keyspace's name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NoKeyspace {
     /// A keyspace of this name has another data model.

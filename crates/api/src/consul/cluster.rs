@@ -66,27 +66,38 @@ pub(super) fn configuration(request: &Request) -> Checked<Call> {
     })
 }
 
-/// An entry of Consul's gossip pool. Status 1 is alive, 4 is failed.
-fn gossip_member(
-    name: &str,
-    host: &str,
+/// An entry of Consul's gossip pool.
+struct GossipMember<'a> {
+    name: &'a str,
+    host: &'a str,
     port: u16,
     is_alive: bool,
-    role: &str,
-    datacenter: &str,
-) -> Json {
-    json!({
-        "Name": name, "Addr": host, "Port": port, "Status": if is_alive { 1 } else { 4 },
-        "Tags": { "role": role, "dc": datacenter, "build": format!("{VERSION}:trimaran"), "vsn": "2", "segment": "" },
-        "ProtocolMin": 1, "ProtocolMax": 5, "ProtocolCur": 2, "DelegateMin": 2, "DelegateMax": 5, "DelegateCur": 4,
-    })
+    role: &'a str,
+}
+
+impl GossipMember<'_> {
+    /// Status 1 is alive, 4 is failed.
+    fn json(&self, datacenter: &str) -> Json {
+        json!({
+            "Name": self.name, "Addr": self.host, "Port": self.port, "Status": if self.is_alive { 1 } else { 4 },
+            "Tags": { "role": self.role, "dc": datacenter, "build": format!("{VERSION}:trimaran"), "vsn": "2", "segment": "" },
+            "ProtocolMin": 1, "ProtocolMax": 5, "ProtocolCur": 2, "DelegateMin": 2, "DelegateMax": 5, "DelegateCur": 4,
+        })
+    }
 }
 
 pub(super) fn members(request: &Request) -> Checked<Call> {
     let datacenter = request.context.settings.datacenter.clone();
     describe(request, Some((Resource::Node, "")), move |cluster| {
         let member = |it: &ClusterMember| {
-            gossip_member(&it.name, &it.host, it.port, it.is_present, "consul", &datacenter)
+            GossipMember {
+                name: &it.name,
+                host: &it.host,
+                port: it.port,
+                is_alive: it.is_present,
+                role: "consul",
+            }
+            .json(&datacenter)
         };
         cluster.members.iter().map(member).collect()
     })
@@ -98,6 +109,13 @@ pub(super) fn own(request: &Request) -> Checked<Call> {
     let settings = request.context.settings.clone();
     describe(request, None, move |cluster| {
         let datacenter = &settings.datacenter;
+        let member = GossipMember {
+            name: &node.name,
+            host: &node.address,
+            port: 0,
+            is_alive: true,
+            role: "node",
+        };
         json!({
             "Config": {
                 "Datacenter": datacenter, "PrimaryDatacenter": datacenter, "NodeName": node.name, "NodeID": node.id,
@@ -108,7 +126,7 @@ pub(super) fn own(request: &Request) -> Checked<Call> {
                 "Datacenter": datacenter, "NodeName": node.name, "DNSDomain": format!("{}.", settings.domain),
                 "AdvertiseAddrLAN": node.address, "SessionTTLMin": format!("{:?}", settings.session_ttl_min),
             },
-            "Member": gossip_member(&node.name, &node.address, 0, true, "node", datacenter),
+            "Member": member.json(datacenter),
             "Stats": {
                 "build": { "version": VERSION, "revision": "trimaran" },
                 "consul": { "server": "false", "known_servers": cluster.members.len().to_string(), "leader_addr": cluster.leader_address() },

@@ -117,7 +117,8 @@ impl Tokens {
             Err(why) => return TokenStep::Done(Err(why)),
         };
         let expires_ms = expiry_in(&response);
-        let holder = holder_in(&response).filter(|_| check.wall_ms < expires_ms);
+        let is_expired = expires_ms <= check.wall_ms;
+        let holder = holder_in(&response).filter(|_| !is_expired);
         self.has_acls = holder != Some(Holder::ANYBODY);
         self.holders.remove(&check.secret.0);
         if let Some(holder) = holder.clone() {
@@ -127,8 +128,9 @@ impl Tokens {
             self.holders.insert(check.secret.0, Remembered { at: check.now, expires_ms, holder });
         }
         match holder.ok_or(Forbidden::TokenInvalid).and_then(|it| check.judge(it)) {
-            // This node may not have applied a token or a rule that was made a moment ago.
-            Err(_) if level != Consistency::LINEARIZABLE => {
+            // This node may not have applied a token or a rule that was made a moment ago. An expiry never changes, and
+            // must hold without a quorum too.
+            Err(_) if !is_expired && level != Consistency::LINEARIZABLE => {
                 TokenStep::Lookup(Consistency::LINEARIZABLE)
             }
             verdict => TokenStep::Done(verdict.map_err(Into::into)),

@@ -82,7 +82,7 @@ fn verdict(
 }
 
 #[test]
-fn a_token_is_refused_only_by_a_linearizable_read_and_expires_by_the_clock() {
+fn a_token_is_refused_only_by_a_linearizable_read_or_by_the_clock() {
     let mut agent = Agent::new();
     let mut tokens = Tokens::default();
     let anonymous = TokenCheck {
@@ -111,9 +111,9 @@ fn a_token_is_refused_only_by_a_linearizable_read_and_expires_by_the_clock() {
     );
     assert_eq!(verdict(&agent, &mut tokens, TokenCheck { secret, ..anonymous }), (Ok(()), 1));
     assert!(!tokens.guess(&secret).has_no_rights());
-    // The node remembers it from a moment ago.
+    // The node remembers it from a moment ago, and needs no quorum to refuse it.
     let expired = TokenCheck { secret, wall_ms: 3_600_000, ..anonymous };
-    assert_eq!(verdict(&agent, &mut tokens, expired), (Err(Forbidden::TokenInvalid.into()), 2));
+    assert_eq!(verdict(&agent, &mut tokens, expired), (Err(Forbidden::TokenInvalid.into()), 1));
 }
 
 /// This body of half a megabyte took 197 MB.

@@ -3,6 +3,7 @@
 
 use super::call::Call;
 use super::dispatcher::Dispatcher;
+use super::service::ask;
 use crate::metrics::events::RecordedEvent;
 use api::etcd::error::Status as Failure;
 use api::etcd::kv as etcd_api;
@@ -70,6 +71,14 @@ impl Probe {
         }
     }
 
+    /// Whether this node knows that the keyspace has only one shard.
+    pub(crate) async fn has_one_shard(&self) -> bool {
+        let Ok(Response::Keyspaces(all)) = self.read_locally(StateQuery::Keyspaces).await else {
+            return false;
+        };
+        all.iter().any(|it| it.id == self.keyspace && it.shards.len() == 1)
+    }
+
     /// The replicas of this node; none if it cannot tell.
     pub(crate) async fn replicas(&self) -> Vec<ShardStatus> {
         match self
@@ -111,9 +120,10 @@ impl Probe {
     }
 
     async fn read_locally(&self, query: StateQuery) -> Result<Response, String> {
-        let request = Call::of_node(KeyspaceId::DEFAULT).read(query).with(Consistency::EVENTUAL);
-        let response = self.dispatcher.request(request).await;
-        response.map(|(response, _)| response).map_err(|why| why.message().to_owned())
+        let read = Body::Read(query);
+        let response =
+            ask(&self.dispatcher, KeyspaceId::DEFAULT, read, Consistency::EVENTUAL).await;
+        response.map_err(|why| Failure::from(why).text.into())
     }
 
     async fn status_of(&self, keyspace: KeyspaceId) -> Result<Status, String> {

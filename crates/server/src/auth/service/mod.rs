@@ -1,6 +1,6 @@
 //! Finds and creates the keyspaces that ZooKeeper's and Consul's clients use; `setup` does that for their first client. `zookeeper`
-//! and `consul` have what else the node does for those clients with its own rights. No function takes an operation from a front
-//! end and runs it with those rights.
+//! and `consul` have what else the node does for those clients with its own rights. Only `read_for_dns` takes an operation from a
+//! front end and runs it with those rights: a read, which the state checks against the caller's token.
 
 pub(crate) mod consul;
 pub(crate) mod setup;
@@ -45,7 +45,7 @@ pub(crate) fn service_named(name: &str) -> ServiceKind {
 }
 
 /// A request of the node itself.
-async fn ask(
+pub(super) async fn ask(
     dispatcher: &Dispatcher,
     keyspace: KeyspaceId,
     body: Body,
@@ -96,7 +96,8 @@ impl ServiceKeyspace {
         dispatcher.request(read).await.map(drop).map_err(|why| why.message().to_owned())
     }
 
-    /// Creates it unless it exists, with the rights of the caller, who is anonymous if there is no `call`.
+    /// Asks the metadata to create it, with the rights of the caller, who is anonymous if there is no `call`. It is no error
+    /// if it exists already.
     async fn create(self, dispatcher: &Dispatcher, call: Option<&Call>) -> Result<(), NoKeyspace> {
         let new = NewKeyspace {
             name: self.name.into(),

@@ -49,7 +49,7 @@ impl KeyspaceSetup {
         }
     }
 
-    /// Whether the keyspace exists, as far as this node knows. It asks no other node.
+    /// Whether the keyspace exists, as far as this node knows; false if it cannot tell.
     pub(crate) async fn exists(&self) -> bool {
         self.keyspace.exists(&self.dispatcher).await == Ok(true)
     }

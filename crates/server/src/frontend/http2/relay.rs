@@ -6,6 +6,7 @@ use super::routes;
 use super::unary::{KV, MessageReader};
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
+use crate::auth::probe::Probe;
 use crate::auth::status::refusal;
 use crate::config::bounds::{CALL_BYTES, STREAM_BYTES, TRANSFER_TIMEOUT};
 use crate::frontend::etcd::kv;
@@ -52,6 +53,14 @@ const LARGE: [&str; 7] = [
 
 /// Unary calls that wait for other clients.
 const WAITING: [&str; 2] = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"];
+
+/// The services whose state is in the metadata, whatever the keyspace of the call.
+const OF_METADATA: [&str; 4] = [
+    "/etcdserverpb.Auth/",
+    "/etcdserverpb.Cluster/",
+    "/trimaranpb.Keyspaces/",
+    "/trimaranpb.Upgrades/",
+];
 
 /// The memory of a header, in addition to its name and value.
 const HEADER_BYTES: usize = 96;
@@ -196,8 +205,8 @@ impl Relay {
                 _ = poll_fn(|context| self.respond.poll_reset(context)) => return Ok(Code::Canceled as i32),
             }
         }
-        let cut_off =
-            pin!(cut_off(&dispatcher, needs_leader_of.filter(|_| !goes_on), watches, is_endless));
+        let needs_leader_of = needs_leader_of.filter(|_| !goes_on);
+        let cut_off = pin!(cut_off(&dispatcher, needs_leader_of, shape, watches, is_endless));
         self.respond(response, shape, deadline, cut_off).await
     }
 
@@ -283,7 +292,7 @@ async fn route(
 #[derive(Clone, Copy, Debug)]
 struct Demands {
     deadline: Option<Instant>,
-    /// The keyspace of the call, if the call requires a leader.
+    /// The keyspace that serves the call, if the call requires a leader.
     needs_leader_of: Option<KeyspaceId>,
     watches: bool,
     /// Only its client would end the call, so a server that stops must not wait for it.
@@ -295,6 +304,8 @@ struct Demands {
 impl Demands {
     fn of(parts: &Parts, keyspace: KeyspaceId, deadline: Option<Instant>) -> Self {
         let path = parts.uri.path();
+        let is_of_metadata = OF_METADATA.iter().any(|it| path.starts_with(it));
+        let keyspace = if is_of_metadata { KeyspaceId::METADATA } else { keyspace };
         let needs_leader_of = leader::is_wanted(&parts.headers).then_some(keyspace);
         let watches = path == watch::PATH;
         let is_endless = watches || path == keep_alive::PATH;
@@ -373,15 +384,30 @@ async fn next_frame(
 async fn cut_off(
     dispatcher: &Dispatcher,
     needs_leader_of: Option<KeyspaceId>,
+    shape: Shape,
     watches: bool,
     is_endless: bool,
 ) -> Status {
     let leader_lost =
         needs_leader_of.map(|it| dispatcher.leaders.leader_lost(it, watches.then(Instant::now)));
+    let streamed =
+        needs_leader_of.filter(|it| shape == Shape::Stream && *it != KeyspaceId::DEFAULT);
+    // It is large, and most calls do not need it.
+    let isolated = streamed.map(|it| Box::pin(isolated_from_shards(dispatcher, it)));
     tokio::select! {
         Some(()) = OptionFuture::from(leader_lost) => Status::NO_LEADER,
+        Some(()) = OptionFuture::from(isolated) => Status::NO_LEADER,
         () = dispatcher.closing(), if is_endless => Status::STOPPED,
         else => pending().await,
+    }
+}
+
+/// Completes when the metadata has lost its leader, unless the keyspace is known to have one shard. A minority of the
+/// nodes may hold the quorum of one shard, so the keyspace keeps a leader there while a stream of another shard is silent.
+async fn isolated_from_shards(dispatcher: &Dispatcher, keyspace: KeyspaceId) {
+    dispatcher.leaders.leader_lost(KeyspaceId::METADATA, Some(Instant::now())).await;
+    if (Probe { dispatcher: dispatcher.clone(), keyspace }).has_one_shard().await {
+        pending::<()>().await;
     }
 }
 
@@ -390,4 +416,25 @@ fn unknown(path: &str) -> Status {
     let (service, method) = path.trim_start_matches('/').rsplit_once('/').unwrap_or((path, ""));
     let why = format!("unknown method {method} for service {service}");
     Status { code: Code::Unimplemented, text: why.into() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_requires_the_leader_of_the_state_that_serves_it() {
+        let own = KeyspaceId::named("own");
+        for (path, keyspace) in [
+            ("/etcdserverpb.Auth/Authenticate", KeyspaceId::METADATA),
+            ("/etcdserverpb.Cluster/MemberList", KeyspaceId::METADATA),
+            ("/trimaranpb.Keyspaces/List", KeyspaceId::METADATA),
+            (watch::PATH, own),
+            (keep_alive::PATH, own),
+        ] {
+            let request = Request::post(path).header("hasleader", "true").body(()).unwrap();
+            let demands = Demands::of(&request.into_parts().0, own, None);
+            assert_eq!(demands.needs_leader_of, Some(keyspace), "{path}");
+        }
+    }
 }

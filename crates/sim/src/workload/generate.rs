@@ -26,43 +26,55 @@ pub(crate) const fn of_cluster(body: Body) -> Request {
     request(KeyspaceId::DEFAULT, body)
 }
 
-/// Creates a keyspace of one shard, or lists the keyspaces: it may exist already, if a response was lost.
-pub(crate) fn find_or_create(
-    name: &str,
+/// A workload's own keyspace of one shard, which an operator creates at the beginning and may enlarge at the end.
+#[derive(Debug)]
+pub(crate) struct OwnKeyspace {
+    name: &'static str,
     service: ServiceKind,
-    prng: &mut Prng,
-    world: &World,
-) -> Request {
-    if prng.chance(1, 3) {
-        return of_cluster(Body::Read(StateQuery::Keyspaces));
+    /// Its only shard, once it exists.
+    pub(crate) group: Option<GroupId>,
+    /// It may be full, and the last requests need room: the operator has yet to raise its quota.
+    pub(crate) needs_quota: bool,
+}
+
+impl OwnKeyspace {
+    pub(crate) const fn new(name: &'static str, service: ServiceKind) -> Self {
+        Self { name, service, group: None, needs_quota: false }
     }
-    // If members can leave, the remaining nodes must be able to hold all replicas.
-    let replicas = (world.size() - usize::from(world.params.changes_members())).clamp(1, 3);
-    of_cluster(Body::ChangeKeyspaces(KeyspaceChange::Create(NewKeyspace {
-        name: name.into(),
-        service,
-        shards: 1,
-        replicas: (world.params.theme != crate::params::Theme::Large).then_some(replicas),
-        partition: Partition::default(),
-        protocol: Some(world.params.protocol),
-    })))
-}
 
-/// The first shard of the keyspace with this name.
-pub(crate) fn first_group(all: &[Keyspace], name: &str) -> Option<GroupId> {
-    Some(all.iter().find(|it| it.name == name)?.shards.first()?.group)
-}
+    /// The operator's next request, if something is left to do.
+    pub(crate) fn next_request(&self, prng: &mut Prng, world: &World) -> Option<Request> {
+        if self.group.is_some() {
+            let keyspace = KeyspaceId::named(self.name);
+            let change = KeyspaceChange::SetQuota { keyspace, quota: Some(u64::MAX) };
+            return self.needs_quota.then(|| of_cluster(Body::ChangeKeyspaces(change)));
+        }
+        // It may exist already, if a response was lost.
+        if prng.chance(1, 3) {
+            return Some(of_cluster(Body::Read(StateQuery::Keyspaces)));
+        }
+        // If members can leave, the remaining nodes must be able to hold all replicas.
+        let replicas = (world.size() - usize::from(world.params.changes_members())).clamp(1, 3);
+        Some(of_cluster(Body::ChangeKeyspaces(KeyspaceChange::Create(NewKeyspace {
+            name: self.name.into(),
+            service: self.service,
+            shards: 1,
+            replicas: (world.params.theme != crate::params::Theme::Large).then_some(replicas),
+            partition: Partition::default(),
+            protocol: Some(world.params.protocol),
+        }))))
+    }
 
-/// What an operator does for a keyspace that is full.
-pub(crate) fn raise_quota(name: &str) -> Request {
-    let change =
-        KeyspaceChange::SetQuota { keyspace: KeyspaceId::named(name), quota: Some(u64::MAX) };
-    of_cluster(Body::ChangeKeyspaces(change))
-}
-
-/// Whether [`raise_quota`] has taken effect.
-pub(crate) fn has_quota(all: &[Keyspace], name: &str) -> bool {
-    all.iter().any(|it| it.name == name && it.quota.is_some())
+    /// Takes the response to [`Self::next_request`]. Returns whether it is the first that shows the keyspace.
+    pub(crate) fn on_listed(&mut self, all: &[Keyspace]) -> bool {
+        let Some(own) = all.iter().find(|it| it.name == self.name) else { return false };
+        if self.group.is_some() {
+            self.needs_quota &= own.quota.is_none();
+            return false;
+        }
+        self.group = own.shards.first().map(|it| it.group);
+        self.group.is_some()
+    }
 }
 
 /// A read of all numeric keys, across all shards.

@@ -16,7 +16,7 @@ use std::sync::Arc;
 type Rows = Vec<Arc<Row>>;
 
 /// The service that callers register.
-pub(crate) const SERVICE: &str = "web";
+const SERVICE: &str = "web";
 
 /// What a keyspace's log has done.
 #[derive(Clone, Default, Debug)]
@@ -25,7 +25,7 @@ pub struct Log {
     pub versions: Vec<Vec<Version>>,
     /// The checks that turned critical, and the sessions that ended although nobody destroyed them and no check failed.
     pub expiries: Vec<Expiry>,
-    /// The addresses of the healthy instances of [`SERVICE`], from each revision on at which they changed.
+    /// The addresses of the healthy instances of `SERVICE`, from each revision on at which they changed.
     pub healthy: BTreeMap<Revision, BTreeSet<Ipv4Addr>>,
     /// The last revision.
     pub revision: Revision,

@@ -9,7 +9,6 @@ mod tokens;
 
 use crate::record::Violation;
 pub use history::{DnsAnswer, History, LockHold, Poll, Renewal, TokenLife, TokenUse, Wait};
-pub(crate) use log::SERVICE;
 pub use log::{Expiry, Log, Version, content_of};
 pub(crate) use queries::check_missed;
 

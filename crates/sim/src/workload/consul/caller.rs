@@ -78,7 +78,7 @@ enum Lock {
 }
 
 /// The least true time in which a node counts so much. `drift`: see [`Params::clocks`].
-pub(super) fn at_least(time: Duration, drift: u32) -> Duration {
+pub(super) fn shortest_real_duration(time: Duration, drift: u32) -> Duration {
     (time * 1_000 / (1_000 + drift)).saturating_sub(ROUNDING)
 }
 
@@ -209,7 +209,7 @@ impl Caller {
     fn abandon_session(&mut self, until: Time, history: &mut History) {
         let Some(Session { terms, id, lock, .. }) = self.session.take() else { return };
         if let Lock::HeldSince(from) = lock {
-            let delay = at_least(terms.lock_delay, self.drift);
+            let delay = shortest_real_duration(terms.lock_delay, self.drift);
             history.holds.push(LockHold { lock: self.lock, from, until, delay });
         }
         if terms.service.is_some() {
@@ -259,7 +259,7 @@ impl Caller {
                 self.abandon_session(now, history)
             }
             Asked::Register { service, ttl } | Asked::Heartbeat { service, ttl, .. } if is_ok => {
-                let until = sent + at_least(*ttl, self.drift);
+                let until = sent + shortest_real_duration(*ttl, self.drift);
                 history.renewals.push(Renewal { id: check_of(*service), from: now, until });
                 if let Some(own) = self.service.as_mut().filter(|it| it.id == *service) {
                     own.is_registered = true;
@@ -282,7 +282,8 @@ impl Caller {
     }
 
     fn on_renewed(&mut self, id: &str, sent: Time, ttl: Duration, history: &mut History) {
-        let until = if ttl.is_zero() { NEVER } else { sent + at_least(ttl * 2, self.drift) };
+        let until =
+            if ttl.is_zero() { NEVER } else { sent + shortest_real_duration(ttl * 2, self.drift) };
         history.renewals.push(Renewal { id: id.into(), from: Time::ZERO, until });
         if let Some(own) = self.session.as_mut().filter(|it| it.id.as_deref() == Some(id)) {
             own.lives_until =

@@ -1,13 +1,13 @@
 //! A DNS client, which asks random nodes for the addresses of the service. The production code answers its packets.
 
 use super::frontend::KEYSPACE;
-use crate::check::consul::{DnsAnswer, History, SERVICE};
+use crate::check::consul::{DnsAnswer, History};
 use crate::record::Violation;
 use crate::workload::generate;
 use crate::workload::pending::Pending;
 use crate::world::{Observed, World};
 use api::consul::Settings;
-use api::dns::{Outcome, Resolution, Transport, found_in};
+use api::dns::{Lookup, Outcome, Resolution, Transport, found_in};
 use base::prng::Prng;
 use base::{KeyspaceId, Revision};
 use consul::{Query, Read};
@@ -35,7 +35,14 @@ impl DnsClient {
         let Some(&node) = prng.pick(&world.up()).filter(|it| !self.pending.has(**it)) else {
             return;
         };
-        let query = Query::from(Read::InstancesUnless(SERVICE.into(), Revision::ZERO));
+        let settings = Settings::default();
+        let mut packet = QUESTION.to_vec();
+        let resolution = Resolution::begin(&mut packet, Transport::Udp, &settings).ok();
+        let Some(Lookup::Instances(name)) = resolution.and_then(|it| it.lookup()) else {
+            let what = "the question does not look up the instances of a service".to_owned();
+            return world.violations.push(Violation::new("consul/dns", what));
+        };
+        let query = Query::from(Read::InstancesUnless(name, Revision::ZERO));
         let request = generate::request(KeyspaceId::named(KEYSPACE), Body::Read(query.into()));
         self.pending.send(node, node, (), request.with(Consistency::EVENTUAL), world);
     }

@@ -11,10 +11,10 @@ use api::consul::{Contact, Exchange, Reply, Served, Step, TokenCheck, TokenStep,
 use base::consistency::Freshness;
 use base::prng::Prng;
 use base::{KeyspaceId, Revision, Time, WatchKey};
-use consul::{Query, Read, Secret};
+use consul::{Query, Read, Refusal, Secret};
 use core::time::Duration;
 use model::contract::Change;
-use model::{Consistency, RequestError, UnknownOutcome};
+use model::{BadRequest, Consistency, RequestError, UnknownOutcome};
 use node::event::{Body, Event, Events, Response, ServiceResponse, WatchEvent, WatchOpen};
 use std::collections::BTreeMap;
 
@@ -80,6 +80,8 @@ pub(super) struct Frontend {
     pending: Pending<Purpose>,
     /// What the process of each node remembers of tokens.
     tokens: BTreeMap<usize, Tokens>,
+    /// By node and secret: whether the last answer to a lookup was from before ACLs were enabled.
+    lacked_acls: BTreeMap<(usize, [u8; 32]), bool>,
     /// The waits that a change has ended.
     woken: Vec<Wait>,
     /// The replies that callers have yet to take.
@@ -174,8 +176,9 @@ impl Frontend {
                     self.on_down(node);
                 }
             }
-            TokenStep::Done(Ok(holder)) => {
-                open.is_unchecked = holder.accessor.is_none();
+            TokenStep::Done(Ok(_)) => {
+                let lookup = (open.node, admission.check.secret.0);
+                open.is_unchecked = self.lacked_acls.get(&lookup) == Some(&true);
                 self.perform(number, admission.first, world);
             }
             TokenStep::Done(Err(why)) => self.perform(number, Step::Reply(why.into()), world),
@@ -253,6 +256,8 @@ impl Frontend {
                             Response::Error(why) => Err(*why),
                             other => return fail(world, format!("got {other:?}")),
                         };
+                        let lookup = (sent.node, admission.check.secret.0);
+                        self.lacked_acls.extend(lacks_acls(&result).map(|it| (lookup, it)));
                         let tokens = self.tokens.entry(sent.node).or_default();
                         let step = tokens.on_lookup(&admission.check, level, result);
                         return self.admit(sent.actor, admission, step, world);
@@ -307,11 +312,21 @@ impl Frontend {
     fn on_down(&mut self, node: usize) {
         self.pending.take_lost(node);
         self.tokens.remove(&node);
+        self.lacked_acls.retain(|(at, _), _| *at != node);
         let (lost, rest): (BTreeMap<_, _>, _) =
             core::mem::take(&mut self.open).into_iter().partition(|(_, it)| it.node == node);
         self.open = rest;
         let reply = Reply::from(RequestError::Unknown(UnknownOutcome::Stopped));
         self.replies.extend(lost.into_values().map(|open| (open, reply.clone())));
+    }
+}
+
+/// Whether the lookup of a token was served from before ACLs were enabled; `None` if it was not served.
+fn lacks_acls(result: &Result<consul::Response, RequestError>) -> Option<bool> {
+    match result {
+        Ok(response) => Some(response.refusal() == Some(&Refusal::AclDisabled)),
+        Err(RequestError::Bad(BadRequest::NoSuchKeyspace)) => Some(true),
+        Err(_) => None,
     }
 }
 

@@ -9,6 +9,7 @@ mod poller;
 mod requests;
 mod tokens;
 
+use super::generate::OwnKeyspace;
 use super::pending::Pending;
 use super::{Driver, Workload, generate};
 use crate::check::consul::{History, Log, check, check_missed};
@@ -17,7 +18,7 @@ use crate::record::Violation;
 use crate::world::{Message, Observed, World};
 use api::consul::{Call, Reply};
 use base::prng::Prng;
-use base::{GroupId, KeyspaceId, Revision};
+use base::{KeyspaceId, Revision};
 use caller::{Caller, Phase};
 use consul::{Health, NODE_CHECK, Read};
 use core::time::Duration;
@@ -55,13 +56,11 @@ pub(crate) struct ConsulWorkload {
     revision: Revision,
     frontend: Frontend,
     history: History,
-    /// The keyspace's only shard, once it exists. The callers begin then.
-    group: Option<GroupId>,
+    /// The callers begin once it exists.
+    keyspace: OwnKeyspace,
     pending: Pending<()>,
     /// The reads that have yet to show that nothing is alive, after all callers have left.
     remains: Vec<Read>,
-    /// The keyspace may be full, and the last locks need room: an operator has yet to raise its quota.
-    needs_quota: bool,
 }
 
 impl Workload for ConsulWorkload {
@@ -97,8 +96,8 @@ impl Workload for ConsulWorkload {
     }
 
     fn verify(&mut self, driver: &mut Driver) {
-        driver.world.check_quota::<consul::Data>(self.group.as_slice());
-        self.needs_quota = driver.world.params.may_exceed_quota();
+        driver.world.check_quota::<consul::Data>(self.keyspace.group.as_slice());
+        self.keyspace.needs_quota = driver.world.params.may_exceed_quota();
         self.callers.iter_mut().for_each(|(it, _)| it.phase = Phase::LastLock);
         let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
         if !driver.run_until(self, end, |it, _| it.remains.is_empty()) {
@@ -158,10 +157,9 @@ impl ConsulWorkload {
             revision: Revision::ZERO,
             frontend: Default::default(),
             history: Default::default(),
-            group: None,
+            keyspace: OwnKeyspace::new(KEYSPACE, ServiceKind::Consul),
             pending: Default::default(),
             remains,
-            needs_quota: false,
         }
     }
 
@@ -202,10 +200,8 @@ impl ConsulWorkload {
         world.set_timer(world.params.election / 4, AdminDue);
         let request = if !self.pending.is_empty() {
             return;
-        } else if self.group.is_none() {
-            generate::find_or_create(KEYSPACE, ServiceKind::Consul, &mut self.prng, world)
-        } else if self.needs_quota {
-            generate::raise_quota(KEYSPACE)
+        } else if let Some(request) = self.keyspace.next_request(&mut self.prng, world) {
+            request
         } else if let Some(read) = self.remains.last().filter(|_| have_left) {
             let query = consul::Query::from(read.clone());
             generate::request(KeyspaceId::named(KEYSPACE), Body::Read(query.into()))
@@ -219,16 +215,10 @@ impl ConsulWorkload {
 
     fn on_admin_response(&mut self, response: &Response, world: &mut World) {
         match response {
-            Response::Keyspaces(all) if self.group.is_some() => {
-                self.needs_quota &= !generate::has_quota(all, KEYSPACE);
-            }
-            Response::Keyspaces(all) => {
-                self.group = generate::first_group(all, KEYSPACE);
-                if self.group.is_some() {
-                    (0..CALLERS).for_each(|index| world.signal(CallerDue(index)));
-                    if world.params.theme == Theme::Consul {
-                        world.signal(ClientsDue);
-                    }
+            Response::Keyspaces(all) if self.keyspace.on_listed(all) => {
+                (0..CALLERS).for_each(|index| world.signal(CallerDue(index)));
+                if world.params.theme == Theme::Consul {
+                    world.signal(ClientsDue);
                 }
             }
             Response::Service(ServiceResponse::Consul(it)) => {
@@ -256,7 +246,7 @@ impl ConsulWorkload {
             _ => Err(format!("resource {resource} cannot be read")),
         };
         let resources = (0..RESOURCES.len()).map(read).collect::<Result<Vec<_>, _>>()?;
-        let entries = self.group.map(|group| world.invariants.logs.of(group));
+        let entries = self.keyspace.group.map(|group| world.invariants.logs.of(group));
         Log::replay(entries.unwrap_or_default(), &resources)
     }
 }

@@ -1,7 +1,7 @@
 //! An administrator who enables ACLs, creates tokens that expire and deletes some, and writes with each before and after
 //! its end.
 
-use super::caller::at_least;
+use super::caller::shortest_real_duration;
 use super::frontend::Open;
 use super::requests::Asked;
 use crate::check::consul::{History, TokenLife, TokenUse};
@@ -56,7 +56,7 @@ impl TokenClient {
             (Asked::Bootstrap, 200 | 403) => self.has_acls = true,
             (&Asked::CreateToken { token, ttl_ms }, 200) => {
                 let ttl = Duration::from_millis(ttl_ms);
-                let stored_until = sent + at_least(ttl, world.params.clocks as u32);
+                let stored_until = sent + shortest_real_duration(ttl, world.params.clocks as u32);
                 let life = TokenLife { expires_ms: wall_ms + ttl_ms, stored_until, deleted: None };
                 history.tokens.insert(token, life);
             }

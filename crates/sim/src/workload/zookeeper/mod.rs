@@ -9,6 +9,7 @@ mod session;
 mod sockets;
 mod wire;
 
+use super::generate::OwnKeyspace;
 use super::pending::Pending;
 use super::{Driver, Workload, generate};
 use crate::check::zookeeper::{Asked, History, Log, check};
@@ -16,7 +17,7 @@ use crate::record::Violation;
 use crate::record::counts::Counts;
 use crate::world::{Message, Observed, World};
 use base::prng::Prng;
-use base::{GroupId, KeyspaceId, Revision};
+use base::{KeyspaceId, Revision};
 use client::{Client, Phase};
 use link::{ReachesClient, ReachesNode};
 use metadata::keyspace::ServiceKind;
@@ -42,15 +43,13 @@ pub(crate) struct ZooKeeperWorkload {
     prng: Prng,
     clients: Vec<Client>,
     sockets: Sockets,
-    /// The keyspace's only shard, once it exists. The clients begin then.
-    group: Option<GroupId>,
+    /// The clients begin once it exists.
+    keyspace: OwnKeyspace,
     pending: Pending<()>,
     /// The highest zxid that a client has received.
     newest: Revision,
     /// All clients have left, and no session and no ephemeral znode remains.
     is_empty: bool,
-    /// The keyspace may be full, and the last locks need room: an operator has yet to raise its quota.
-    needs_quota: bool,
 }
 
 impl Workload for ZooKeeperWorkload {
@@ -97,8 +96,8 @@ impl Workload for ZooKeeperWorkload {
     }
 
     fn verify(&mut self, driver: &mut Driver) {
-        driver.world.check_quota::<zookeeper::Data>(self.group.as_slice());
-        self.needs_quota = driver.world.params.may_exceed_quota();
+        driver.world.check_quota::<zookeeper::Data>(self.keyspace.group.as_slice());
+        self.keyspace.needs_quota = driver.world.params.may_exceed_quota();
         self.clients.iter_mut().for_each(Client::finish);
         let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
         if !driver.run_until(self, end, |it, _| it.is_empty) {
@@ -114,7 +113,8 @@ impl Workload for ZooKeeperWorkload {
         let disk_was_full = counts.fills > 0 || params.may_exceed_quota();
         let mut history = History { disk_was_full, ..History::default() };
         self.clients.iter_mut().for_each(|it| it.add_to(&mut history));
-        let entries = self.group.map(|group| invariants.logs.of(group)).unwrap_or_default();
+        let entries =
+            self.keyspace.group.map(|group| invariants.logs.of(group)).unwrap_or_default();
         match Log::replay(entries) {
             Ok(log) => {
                 violations.extend(check(&history, &log));
@@ -135,11 +135,10 @@ impl ZooKeeperWorkload {
             prng,
             clients,
             sockets: Sockets::default(),
-            group: None,
+            keyspace: OwnKeyspace::new(KEYSPACE, ServiceKind::ZooKeeper),
             pending,
             newest: Revision::ZERO,
             is_empty: false,
-            needs_quota: false,
         }
     }
 
@@ -148,10 +147,8 @@ impl ZooKeeperWorkload {
         world.set_timer(world.params.election / 4, AdminDue);
         let request = if self.is_empty || !self.pending.is_empty() {
             return;
-        } else if self.group.is_none() {
-            generate::find_or_create(KEYSPACE, ServiceKind::ZooKeeper, &mut self.prng, world)
-        } else if self.needs_quota {
-            generate::raise_quota(KEYSPACE)
+        } else if let Some(request) = self.keyspace.next_request(&mut self.prng, world) {
+            request
         } else if self.clients.iter().all(|it| it.phase == Phase::Done) {
             generate::request(KeyspaceId::named(KEYSPACE), Body::Read(Query::Statistics.into()))
         } else {
@@ -164,14 +161,8 @@ impl ZooKeeperWorkload {
 
     fn on_admin_response(&mut self, response: &Response, world: &mut World) {
         match response {
-            Response::Keyspaces(all) if self.group.is_some() => {
-                self.needs_quota &= !generate::has_quota(all, KEYSPACE);
-            }
-            Response::Keyspaces(all) => {
-                self.group = generate::first_group(all, KEYSPACE);
-                if self.group.is_some() {
-                    (0..CLIENTS).for_each(|index| world.signal(ClientDue(index)));
-                }
+            Response::Keyspaces(all) if self.keyspace.on_listed(all) => {
+                (0..CLIENTS).for_each(|index| world.signal(ClientDue(index)));
             }
             Response::Service(ServiceResponse::ZooKeeper(it)) => {
                 let is_empty =

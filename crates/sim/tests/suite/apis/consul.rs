@@ -193,7 +193,7 @@ fn locks_checks_and_blocking_queries_keep_their_guarantees_under_faults() {
         assert!(report.passed(), "{report}");
         sum += report.counts;
     }
-    let Counts { sessions_expired, expired_holders, checks_expired, .. } = sum;
+    let Counts { sessions_expired, expired_holders, checks_expired, dns_failures, .. } = sum;
     let Counts {
         queries_woken, queries_timed_out, dns_answers, token_writes, tokens_refused, ..
     } = sum;
@@ -204,6 +204,7 @@ fn locks_checks_and_blocking_queries_keep_their_guarantees_under_faults() {
         queries_woken,
         queries_timed_out,
         dns_answers,
+        dns_failures,
         token_writes,
         tokens_refused,
     ];

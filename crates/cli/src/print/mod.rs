@@ -13,19 +13,15 @@ pub(crate) mod status;
 mod table;
 
 use client::Served;
-use client::wire::{
-    AlarmResponse, DeleteRangeResponse, LeaseGrantResponse, LeaseKeepAliveResponse,
-    LeaseLeasesResponse, LeaseRevokeResponse, LeaseTimeToLiveResponse, PutResponse, RangeResponse,
-    TxnResponse, WatchResponse,
-};
+use client::wire::{DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse, WatchResponse};
 pub(crate) use doctor::report;
 pub(crate) use etcdctl::cluster::{
-    EndpointHash, EndpointHealth, EndpointStatus, hashes, health, members, statuses,
+    EndpointHash, EndpointHealth, EndpointStatus, alarms, hashes, health, members, statuses,
 };
 pub(crate) use etcdctl::fields::quoted;
 pub(crate) use etcdctl::member::{MemberChange, added, changed};
 pub(crate) use etcdctl::snapshot::{restored, status as snapshot_status};
-use etcdctl::{cluster, fields, json, lease, simple, txn};
+use etcdctl::{fields, json, simple, txn};
 pub(crate) use events::{MemberEvent, events};
 pub(crate) use format::{Format, Lines};
 pub(crate) use keyspace::{busiest, deletions, keyspaces, nodes, shards, survivors};
@@ -83,29 +79,5 @@ impl Printer {
             Lines::Json => json::watch(response).line(),
             Lines::Fields => fields::watch(response),
         }
-    }
-
-    pub(crate) fn lease_grant(self, response: &LeaseGrantResponse) -> Vec<u8> {
-        lease::grant(self.format, response)
-    }
-
-    pub(crate) fn lease_revoke(self, id: i64, response: &LeaseRevokeResponse) -> Vec<u8> {
-        lease::revoke(self.format, id, response)
-    }
-
-    pub(crate) fn lease_keep_alive(self, response: &LeaseKeepAliveResponse) -> Vec<u8> {
-        lease::keep_alive(self.format, response)
-    }
-
-    pub(crate) fn time_to_live(self, response: &LeaseTimeToLiveResponse, keys: bool) -> Vec<u8> {
-        lease::time_to_live(self.format, response, keys)
-    }
-
-    pub(crate) fn leases(self, response: &LeaseLeasesResponse) -> Vec<u8> {
-        lease::list(self.format, response)
-    }
-
-    pub(crate) fn alarms(self, response: &AlarmResponse) -> Vec<u8> {
-        cluster::alarms(self.format, response)
     }
 }

@@ -1,6 +1,6 @@
 //! `proxy`: runs a proxy in front of a cluster.
 
-use super::config::security::pair;
+use super::config::security::{FileFlag, pair};
 use super::log;
 use crate::failure::Failure;
 use crate::help;
@@ -117,7 +117,10 @@ impl ProxyArgs {
             Security::new(Options { files, rules: Rules::default(), role })
                 .map_err(|why| why.to_string())
         };
-        let own = pair("cert", self.cert.clone(), "key", self.key.clone())?;
+        let own = pair(
+            FileFlag { name: "cert", path: self.cert.clone() },
+            FileFlag { name: "key", path: self.key.clone() },
+        )?;
         let scheme = if own.is_some() || self.cacert.is_some() { "https" } else { "http" };
         let url =
             |it: &String| if it.contains("://") { it.clone() } else { format!("{scheme}://{it}") };
@@ -126,7 +129,10 @@ impl ProxyArgs {
             let files = Files { own, authorities: self.cacert.clone(), revoked: None };
             config.upstream_tls = Some(load(files, Role::Client { verify: true })?);
         }
-        let own = pair("cert-file", self.cert_file.clone(), "key-file", self.key_file.clone())?;
+        let own = pair(
+            FileFlag { name: "cert-file", path: self.cert_file.clone() },
+            FileFlag { name: "key-file", path: self.key_file.clone() },
+        )?;
         if own.is_some() {
             let authorities = self.trusted_ca_file.clone();
             let revoked = self.client_crl_file.clone();

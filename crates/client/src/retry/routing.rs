@@ -7,7 +7,6 @@ use crate::members::metadata::CallMetadata;
 use crate::members::pool::MemberSlot;
 use crate::members::shard_map::{KeyRoute, MemberMap};
 use proto::client::ClusterClient;
-use proto::client::KeyspacesClient;
 use proto::client::MaintenanceClient;
 use proto::etcdserverpb::{MemberListRequest, StatusRequest};
 use proto::trimaranpb::ListKeyspacesRequest;
@@ -156,20 +155,15 @@ impl Client {
         let members = self.discover().await?;
         let member = |id| members.get(&id).cloned();
         let Some(name) = &self.context.name else {
-            let status = |connection| async {
-                MaintenanceClient::new(connection).status(StatusRequest {}).await
-            };
-            let leader = member(self.read(status).await?.leader);
+            let leader = member(self.send(StatusRequest {}).await?.response.leader);
             let map = ShardMap::single(leader, members.into_values().collect());
             return Ok(self.context.shard_map.store(map));
         };
         // A shard works without a leader of the metadata. Only that knows for sure that a keyspace does not exist.
         let mut found = None;
         for serializable in [true, false] {
-            let list = |connection| async move {
-                KeyspacesClient::new(connection).list(ListKeyspacesRequest { serializable }).await
-            };
-            found = self.read(list).await?.keyspaces.into_iter().find(|it| it.name == *name);
+            let listed = self.send(ListKeyspacesRequest { serializable }).await?;
+            found = listed.keyspaces.into_iter().find(|it| it.name == *name);
             if found.is_some() {
                 break;
             }

@@ -29,7 +29,7 @@ impl Replica {
             PeerMessage::Acknowledged(it) => return self.on_acknowledged(turn, from, it),
             PeerMessage::RolledBack { ballot } => self.on_rolled_back(turn, ballot),
             message => {
-                self.challenge_stranger(turn, from);
+                self.send_timeline_to_non_member(turn, from);
                 self.dispatch(turn, from, incarnation, message);
             }
         }

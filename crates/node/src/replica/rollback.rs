@@ -108,8 +108,8 @@ impl Replica {
     }
 
     /// Shows the timeline to a node that takes itself for a member, if this one knows no other voter. That node's own
-    /// timeline was dropped, because it came from a stranger; it sends it again if the two contradict each other.
-    pub(super) fn challenge_stranger(&self, turn: &mut TurnContext<'_>, peer: NodeId) {
+    /// timeline was dropped, because it came from a non-member; it sends it again if the two contradict each other.
+    pub(super) fn send_timeline_to_non_member(&self, turn: &mut TurnContext<'_>, peer: NodeId) {
         let is_alone = self.log.sender.group == GroupId::METADATA && self.is_sole_voter();
         if is_alone && !self.log.participants().contains(&peer) {
             self.send_timeline(turn, peer, Class::Urgent);

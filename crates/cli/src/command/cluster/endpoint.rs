@@ -1,6 +1,6 @@
 //! `endpoint status`, `health` and `hashkv`: query individual members.
 
-use super::fan_out::{join_all, reach};
+use super::fan_out::reach;
 use crate::args::{EndpointArgs, EndpointCommand};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
@@ -8,6 +8,7 @@ use crate::output::{Out, note, write};
 use crate::print::{self, EndpointHash, EndpointHealth, EndpointStatus, Format, Lines};
 use client::wire::{AlarmRequest, HashKvRequest, MemberListRequest, StatusRequest};
 use client::{Client, Error, MemberStatus};
+use futures_util::future::join_all;
 use ingress::task;
 use std::time::Instant;
 
@@ -36,7 +37,7 @@ pub(crate) async fn endpoints(
     let members = context.client.send(MemberListRequest { linearizable: true }).await?.members;
     let responses = join_all(members.iter().map(|member| reach(context, member))).await;
     for (member, response) in members.iter().zip(responses) {
-        if let Some(Err(Some(url))) = response {
+        if let Err(Some(url)) = response {
             let name = &member.name;
             let id = member.id;
             return Err(Failure::error(format!(

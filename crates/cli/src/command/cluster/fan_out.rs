@@ -3,7 +3,7 @@
 use crate::command::context::ClientContext;
 use client::wire::{Member, StatusRequest, StatusResponse};
 use client::{Client, MemberStatus};
-use ingress::task;
+use futures_util::future::join_all;
 use tokio::time::timeout;
 
 /// A member that has responded with the expected id.
@@ -21,18 +21,17 @@ pub(in crate::command) struct Reached {
 pub(in crate::command) async fn query_members<T, F>(
     context: &ClientContext,
     members: &[Member],
-    query: impl FnOnce(Reached) -> F + Clone + Send + 'static,
+    query: impl FnOnce(Reached) -> F + Clone,
 ) -> Vec<Option<T>>
 where
-    F: Future<Output = Option<T>> + Send + 'static,
-    T: Send + 'static,
+    F: Future<Output = Option<T>>,
 {
     let queries = members.iter().map(|member| {
         let reaching = reach(context, member);
         let query = query.clone();
         async move { query(reaching.await.ok()?).await }
     });
-    join_all(queries).await.into_iter().map(Option::flatten).collect()
+    join_all(queries).await
 }
 
 /// Tries a member's URLs in turn, each with the dial timeout, and verifies the member id: `localhost`, for example,
@@ -57,18 +56,4 @@ pub(in crate::command) fn reach(
         }
         Err(misrouted_url)
     }
-}
-
-/// Runs the futures concurrently and returns their results in order.
-pub(in crate::command) async fn join_all<T, F>(queries: impl Iterator<Item = F>) -> Vec<Option<T>>
-where
-    F: Future<Output = T> + Send + 'static,
-    T: Send + 'static,
-{
-    let asked: Vec<_> = queries.map(task::spawn).collect();
-    let mut responses = Vec::with_capacity(asked.len());
-    for asked in asked {
-        responses.push(asked.await.ok());
-    }
-    responses
 }

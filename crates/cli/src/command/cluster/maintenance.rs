@@ -8,6 +8,7 @@ use crate::command::context::ClientContext;
 use crate::command::number;
 use crate::failure::Failure;
 use crate::output::{Out, note, write};
+use crate::print;
 use client::own::ListKeyspacesRequest;
 use client::wire::alarm_request::AlarmAction;
 use client::wire::{
@@ -31,7 +32,7 @@ pub(crate) async fn alarm(
             );
         }
     }
-    write(out, printer.alarms(&response))?;
+    write(out, print::alarms(printer.format, &response))?;
     if context.keyspace.is_none() {
         name_other_alarms(context).await;
     }

@@ -1,6 +1,6 @@
 //! `status`: summarizes the health of the cluster on one screen.
 
-use super::fan_out::{Reached, join_all, reach};
+use super::fan_out::{Reached, reach};
 use super::settle::POLL_INTERVAL;
 use super::shards;
 use crate::args::ClusterStatusArgs;
@@ -17,6 +17,7 @@ use diagnosis::health::{
 };
 use diagnosis::summary::sort_members;
 use diagnosis::upgrade::Upgrade;
+use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -73,12 +74,12 @@ pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHeal
     for (member, response) in members.into_iter().zip(responses) {
         let mut node = NodeHealth { member, status: None, misrouted_url: None, replica: None };
         match response {
-            Some(Ok((reached, replica))) => {
+            Ok((reached, replica)) => {
                 protocol = protocol.or(reached.protocol);
                 node.status = Some(reached.status);
                 node.replica = replica;
             }
-            failed => node.misrouted_url = failed.and_then(Result::err).flatten(),
+            Err(url) => node.misrouted_url = url,
         }
         nodes.push(node);
     }
@@ -131,7 +132,7 @@ async fn clusters(context: &ClientContext, members: &[Member]) -> BTreeMap<u64, 
     });
     let mut clusters: BTreeMap<u64, Vec<String>> = BTreeMap::new();
     for (address, header) in urls.keys().zip(join_all(ids).await) {
-        if let Some(header) = header.flatten() {
+        if let Some(header) = header {
             clusters.entry(header.cluster_id).or_default().push((*address).to_owned());
         }
     }
@@ -161,7 +162,7 @@ async fn members(context: &ClientContext) -> Result<(Vec<Member>, u64), Failure>
         }
     });
     for (endpoint, list) in context.endpoints.iter().zip(join_all(lists).await) {
-        let Some(list) = list.flatten() else { continue };
+        let Some(list) = list else { continue };
         for member in members.iter_mut().filter(|member| lacks_url(member)) {
             if let Some(known) = list.members.iter().find(|known| known.id == member.id) {
                 member.client_urls.clone_from(&known.client_urls);

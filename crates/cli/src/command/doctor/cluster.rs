@@ -2,7 +2,7 @@
 //! answer the status request is only dialled again.
 
 use super::page::{obstacle, page};
-use crate::command::cluster::fan_out::{Reached, join_all, query_members};
+use crate::command::cluster::fan_out::{Reached, query_members};
 use crate::command::cluster::status;
 use crate::command::consul;
 use crate::command::context::ClientContext;
@@ -15,6 +15,7 @@ use diagnosis::cluster_status::ClusterStatus;
 use diagnosis::doctor::facts::{ClusterFacts, Obstacle, Unmonitored};
 use diagnosis::doctor::metrics::MemberMetrics;
 use diagnosis::health::ClusterHealth;
+use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tls::Certificate;
@@ -50,7 +51,7 @@ async fn obstacles(context: &ClientContext, health: &ClusterHealth) -> BTreeMap<
         let time_limit = context.timeouts.dial;
         async move { obstacle(security.as_deref(), &url?, time_limit).await }
     });
-    by_member(&members, join_all(probes).await.into_iter().map(Option::flatten).collect())
+    by_member(&members, join_all(probes).await)
 }
 
 /// Asks only the members that respond, and none of them unless the keyspace exists.

@@ -5,6 +5,7 @@ use crate::command::context::ClientContext;
 use crate::command::number;
 use crate::failure::Failure;
 use crate::output::{Out, write};
+use crate::print::etcdctl::lease;
 use client::wire::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
     LeaseRevokeRequest, LeaseTimeToLiveRequest,
@@ -25,10 +26,9 @@ pub(crate) async fn run(
         LeaseCommand::Revoke { words } => revoke(words, context, out).await,
         LeaseCommand::Timetolive(args) => time_to_live(args, context, out).await,
         LeaseCommand::List => {
-            let printer = context.printer()?;
-            write(out, printer.leases(&context.client.send(LeaseLeasesRequest {}).await?))
+            let format = context.printer()?.format;
+            write(out, lease::list(format, &context.client.send(LeaseLeasesRequest {}).await?))
         }
-        LeaseCommand::KeepAlive(args) if args.once => keep_alive_once(args, context, out).await,
         LeaseCommand::KeepAlive(args) => keep_alive(args, context, out).await,
     }
 }
@@ -39,18 +39,18 @@ async fn grant(words: &[String], context: &ClientContext, out: Out<'_>) -> Resul
     };
     let bad = |why| Failure::arguments(format!("bad TTL ({why})"));
     let ttl = number::decimal(ttl).map_err(bad)?;
-    let printer = context.printer()?;
+    let format = context.printer()?.format;
     let response = context.client.send(LeaseGrantRequest { ttl, id: 0 }).await;
     let response = response.map_err(|error| Failure::from(error).while_doing("grant lease"))?;
-    write(out, printer.lease_grant(&response))
+    write(out, lease::grant(format, &response))
 }
 
 async fn revoke(words: &[String], context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     let id = id_of(words, "lease revoke command needs 1 argument")?;
-    let printer = context.printer()?;
+    let format = context.printer()?.format;
     let response = context.client.send(LeaseRevokeRequest { id }).await;
     let response = response.map_err(|error| Failure::from(error).while_doing("revoke lease"))?;
-    write(out, printer.lease_revoke(id, &response))
+    write(out, lease::revoke(format, id, &response))
 }
 
 async fn time_to_live(
@@ -59,40 +59,32 @@ async fn time_to_live(
     out: Out<'_>,
 ) -> Result<(), Failure> {
     let id = id_of(&args.words, "lease timetolive command needs lease ID as argument")?;
-    let printer = context.printer()?;
+    let format = context.printer()?.format;
     let request = LeaseTimeToLiveRequest { id, keys: args.keys };
     let response = context.client.send(request).await?;
-    write(out, printer.time_to_live(&response, args.keys))
+    write(out, lease::time_to_live(format, &response, args.keys))
 }
 
-/// A missing lease exits with the connection error code, as in etcdctl.
-async fn keep_alive_once(
-    args: &KeepAliveArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
-    let id = keep_alive_id(args)?;
-    let printer = context.printer()?;
-    let response = context.client.send(LeaseKeepAliveRequest { id }).await?;
-    if response.ttl <= 0 {
-        return Err(Failure::connection("etcdserver: requested lease not found"));
-    }
-    write(out, printer.lease_keep_alive(&response))
-}
-
+/// With `--once`, a missing lease exits with the connection error code, as in etcdctl.
 async fn keep_alive(
     args: &KeepAliveArgs,
     context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    let id = keep_alive_id(args)?;
-    let printer = context.printer()?;
+    let id = id_of(&args.words, "lease keep-alive command needs lease ID as argument")?;
+    let format = context.printer()?.format;
     loop {
         let response = context.client.send(LeaseKeepAliveRequest { id }).await?;
+        if response.ttl <= 0 && args.once {
+            return Err(Failure::connection("etcdserver: requested lease not found"));
+        }
         if response.ttl <= 0 {
             return write(out, format!("lease {id:016x} expired or revoked.\n"));
         }
-        write(out, printer.lease_keep_alive(&response))?;
+        write(out, lease::keep_alive(format, &response))?;
+        if args.once {
+            return Ok(());
+        }
         tokio::time::sleep(pause(&response)).await;
     }
 }
@@ -100,10 +92,6 @@ async fn keep_alive(
 fn pause(response: &LeaseKeepAliveResponse) -> Duration {
     let ttl = Duration::from_secs(u64::try_from(response.ttl).unwrap_or_default());
     (ttl / RENEWALS_PER_TTL).max(RENEWAL_PAUSE_MIN)
-}
-
-fn keep_alive_id(args: &KeepAliveArgs) -> Result<i64, Failure> {
-    id_of(&args.words, "lease keep-alive command needs lease ID as argument")
 }
 
 fn id_of(words: &[String], count_text: &str) -> Result<i64, Failure> {

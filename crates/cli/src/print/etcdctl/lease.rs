@@ -34,14 +34,11 @@ pub(crate) fn revoke(format: Lines, id: i64, response: &LeaseRevokeResponse) -> 
     }
 }
 
-/// Formats a keep-alive response. A TTL that is not positive means that the lease is gone.
+/// Formats the keep-alive response of a lease that exists.
 pub(crate) fn keep_alive(format: Lines, response: &LeaseKeepAliveResponse) -> Vec<u8> {
     let LeaseKeepAliveResponse { header, id, ttl } = response;
     match format {
-        Lines::Simple if *ttl > 0 => {
-            format!("lease {id:016x} keepalived with TTL({ttl})\n").into_bytes()
-        }
-        Lines::Simple => format!("lease {id:016x} expired or revoked.\n").into_bytes(),
+        Lines::Simple => format!("lease {id:016x} keepalived with TTL({ttl})\n").into_bytes(),
         Lines::Json => json::header(header.as_ref()).with("ID", *id).with("TTL", *ttl).line(),
         Lines::Fields => {
             let mut out = fields::header(header.as_ref());

@@ -72,10 +72,8 @@ fn client(
     rules: &Rules,
 ) -> Result<Option<Options>, String> {
     let own = pair(
-        "cert-file",
-        settings.of(&args.cert_file, "cert-file"),
-        "key-file",
-        settings.of(&args.key_file, "key-file"),
+        FileFlag::resolve(settings, &args.cert_file, "cert-file"),
+        FileFlag::resolve(settings, &args.key_file, "key-file"),
     )?;
     let auto = settings.is_set(&args.auto_tls, "auto-tls")?;
     // As in etcd, files take precedence.
@@ -115,10 +113,8 @@ fn peer(
     rules: Rules,
 ) -> Result<Option<Options>, String> {
     let own = pair(
-        "peer-cert-file",
-        settings.of(&args.peer_cert_file, "peer-cert-file"),
-        "peer-key-file",
-        settings.of(&args.peer_key_file, "peer-key-file"),
+        FileFlag::resolve(settings, &args.peer_cert_file, "peer-cert-file"),
+        FileFlag::resolve(settings, &args.peer_key_file, "peer-key-file"),
     )?;
     let authorities = settings.of(&args.peer_trusted_ca_file, "peer-trusted-ca-file");
     let is_wanted = settings.is_set(&args.peer_client_cert_auth, "peer-client-cert-auth")?;
@@ -155,10 +151,8 @@ fn dialling(
     settings: &Settings<'_>,
 ) -> Result<Option<Options>, String> {
     let own = pair(
-        "peer-client-cert-file",
-        settings.of(&args.peer_client_cert_file, "peer-client-cert-file"),
-        "peer-client-key-file",
-        settings.of(&args.peer_client_key_file, "peer-client-key-file"),
+        FileFlag::resolve(settings, &args.peer_client_cert_file, "peer-client-cert-file"),
+        FileFlag::resolve(settings, &args.peer_client_key_file, "peer-client-key-file"),
     )?;
     match &config.peer_tls {
         _ if own.is_none() => Ok(None),
@@ -178,20 +172,30 @@ fn missing(flag: &str, needed: &str) -> String {
     )
 }
 
+/// A flag that names a file.
+pub(in crate::server) struct FileFlag {
+    pub(in crate::server) name: &'static str,
+    pub(in crate::server) path: Option<String>,
+}
+
+impl FileFlag {
+    fn resolve(settings: &Settings<'_>, given: &Option<String>, name: &'static str) -> Self {
+        Self { name, path: settings.of(given, name) }
+    }
+}
+
 /// A certificate and its key, or neither. Errors name their flags.
 pub(in crate::server) fn pair(
-    certificate_flag: &str,
-    certificate: Option<String>,
-    key_flag: &str,
-    key: Option<String>,
+    certificate: FileFlag,
+    key: FileFlag,
 ) -> Result<Option<KeyPair>, String> {
-    match (certificate, key) {
+    match (certificate.path, key.path) {
         (Some(certificate), Some(key)) => {
             Ok(Some(KeyPair { certificate: certificate.into(), key: key.into() }))
         }
         (None, None) => Ok(None),
-        (Some(_), None) => Err(format!("--{certificate_flag} needs --{key_flag}")),
-        (None, Some(_)) => Err(format!("--{key_flag} needs --{certificate_flag}")),
+        (Some(_), None) => Err(format!("--{} needs --{}", certificate.name, key.name)),
+        (None, Some(_)) => Err(format!("--{} needs --{}", key.name, certificate.name)),
     }
 }
 

@@ -20,21 +20,32 @@ use tonic::Status;
 /// The bcrypt costs of a hash that a client supplies. All logins wait for one check, and cost 14 takes a second.
 const HASH_COSTS: RangeInclusive<u32> = 4..=14;
 
-pub(crate) async fn auth_enable(
-    dispatcher: &Dispatcher,
-    call: &Call,
-    _: wire::AuthEnableRequest,
-) -> Result<wire::AuthEnableResponse, Status> {
-    let change = UsersChange::Enable { secret: secret().map_err(refusal)? };
-    Ok(wire::AuthEnableResponse { header: apply(dispatcher, call, change).await? })
+/// Defines the handlers that only turn their request into a change, and respond with a header.
+macro_rules! changes {
+    ($($function:ident($request:ident $fields:tt) -> $response:ident = $change:expr;)+) => {$(
+        pub(crate) async fn $function(
+            dispatcher: &Dispatcher,
+            call: &Call,
+            wire::$request $fields: wire::$request,
+        ) -> Result<wire::$response, Status> {
+            Ok(wire::$response { header: apply(dispatcher, call, $change).await? })
+        }
+    )+};
 }
 
-pub(crate) async fn auth_disable(
-    dispatcher: &Dispatcher,
-    call: &Call,
-    _: wire::AuthDisableRequest,
-) -> Result<wire::AuthDisableResponse, Status> {
-    Ok(wire::AuthDisableResponse { header: apply(dispatcher, call, UsersChange::Disable).await? })
+changes! {
+    auth_enable(AuthEnableRequest {}) -> AuthEnableResponse =
+        UsersChange::Enable { secret: secret().map_err(refusal)? };
+    auth_disable(AuthDisableRequest {}) -> AuthDisableResponse = UsersChange::Disable;
+    user_delete(AuthUserDeleteRequest { name }) -> AuthUserDeleteResponse =
+        UsersChange::DeleteUser(name.into());
+    user_grant_role(AuthUserGrantRoleRequest { user, role }) -> AuthUserGrantRoleResponse =
+        UsersChange::GrantRole { user: user.into(), role: role.into() };
+    user_revoke_role(AuthUserRevokeRoleRequest { name, role }) -> AuthUserRevokeRoleResponse =
+        UsersChange::RevokeRole { user: name.into(), role: role.into() };
+    role_add(AuthRoleAddRequest { name }) -> AuthRoleAddResponse = UsersChange::AddRole(name.into());
+    role_delete(AuthRoleDeleteRequest { role }) -> AuthRoleDeleteResponse =
+        UsersChange::DeleteRole(role.into());
 }
 
 pub(crate) async fn auth_status(
@@ -97,15 +108,6 @@ pub(crate) async fn user_list(
     Ok(wire::AuthUserListResponse { header: Some(header.wire()), users })
 }
 
-pub(crate) async fn user_delete(
-    dispatcher: &Dispatcher,
-    call: &Call,
-    request: wire::AuthUserDeleteRequest,
-) -> Result<wire::AuthUserDeleteResponse, Status> {
-    let change = UsersChange::DeleteUser(request.name.into());
-    Ok(wire::AuthUserDeleteResponse { header: apply(dispatcher, call, change).await? })
-}
-
 pub(crate) async fn user_change_password(
     dispatcher: &Dispatcher,
     call: &Call,
@@ -116,35 +118,6 @@ pub(crate) async fn user_change_password(
     let password = new_hash(dispatcher, password, &hashed_password).await?;
     let change = UsersChange::ChangePassword { name: name.into(), password };
     Ok(wire::AuthUserChangePasswordResponse { header: apply(dispatcher, call, change).await? })
-}
-
-pub(crate) async fn user_grant_role(
-    dispatcher: &Dispatcher,
-    call: &Call,
-    request: wire::AuthUserGrantRoleRequest,
-) -> Result<wire::AuthUserGrantRoleResponse, Status> {
-    let wire::AuthUserGrantRoleRequest { user, role } = request;
-    let change = UsersChange::GrantRole { user: user.into(), role: role.into() };
-    Ok(wire::AuthUserGrantRoleResponse { header: apply(dispatcher, call, change).await? })
-}
-
-pub(crate) async fn user_revoke_role(
-    dispatcher: &Dispatcher,
-    call: &Call,
-    request: wire::AuthUserRevokeRoleRequest,
-) -> Result<wire::AuthUserRevokeRoleResponse, Status> {
-    let wire::AuthUserRevokeRoleRequest { name, role } = request;
-    let change = UsersChange::RevokeRole { user: name.into(), role: role.into() };
-    Ok(wire::AuthUserRevokeRoleResponse { header: apply(dispatcher, call, change).await? })
-}
-
-pub(crate) async fn role_add(
-    dispatcher: &Dispatcher,
-    call: &Call,
-    request: wire::AuthRoleAddRequest,
-) -> Result<wire::AuthRoleAddResponse, Status> {
-    let change = UsersChange::AddRole(request.name.into());
-    Ok(wire::AuthRoleAddResponse { header: apply(dispatcher, call, change).await? })
 }
 
 pub(crate) async fn role_get(
@@ -167,15 +140,6 @@ pub(crate) async fn role_list(
 ) -> Result<wire::AuthRoleListResponse, Status> {
     let (roles, header) = names(dispatcher, call, UsersQuery::Roles).await?;
     Ok(wire::AuthRoleListResponse { header: Some(header.wire()), roles })
-}
-
-pub(crate) async fn role_delete(
-    dispatcher: &Dispatcher,
-    call: &Call,
-    request: wire::AuthRoleDeleteRequest,
-) -> Result<wire::AuthRoleDeleteResponse, Status> {
-    let change = UsersChange::DeleteRole(request.role.into());
-    Ok(wire::AuthRoleDeleteResponse { header: apply(dispatcher, call, change).await? })
 }
 
 pub(crate) async fn role_grant_permission(

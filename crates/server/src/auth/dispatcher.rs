@@ -5,7 +5,7 @@ use super::call::{Authenticated, Call};
 use super::gate::Gate;
 use super::settings::CallSettings;
 use crate::auth::audit::PendingAudit;
-use crate::auth::status::{failure, mismatch, refusal, refused, users_status};
+use crate::auth::status::{failure, users_status};
 use crate::config::ServerConfig;
 use crate::lane::event_loop::Execution;
 use crate::lane::inbox::Inbox;
@@ -112,8 +112,8 @@ impl Dispatcher {
     pub(crate) async fn request(
         &self,
         request: Authenticated<Request>,
-    ) -> Result<(Response, Header), tonic::Status> {
-        self.try_request(request, 0).await.map_err(refused)
+    ) -> Result<(Response, Header), Status> {
+        self.try_request(request, 0).await.map_err(Status::from)
     }
 
     /// Sends a request of etcd's KV or Lease service.
@@ -121,7 +121,7 @@ impl Dispatcher {
         &self,
         call: &Call,
         request: KvRequest,
-    ) -> Result<(etcd::Response, Header), tonic::Status> {
+    ) -> Result<(etcd::Response, Header), Status> {
         self.etcd(call.kv(request)).await
     }
 
@@ -129,10 +129,10 @@ impl Dispatcher {
     pub(crate) async fn etcd(
         &self,
         request: Authenticated<Request>,
-    ) -> Result<(etcd::Response, Header), tonic::Status> {
+    ) -> Result<(etcd::Response, Header), Status> {
         match self.request(request).await? {
             (Response::Service(ServiceResponse::Etcd(response)), header) => Ok((response, header)),
-            _ => Err(mismatch()),
+            _ => Err(Status::WRONG_RESPONSE),
         }
     }
 
@@ -140,20 +140,20 @@ impl Dispatcher {
     pub(crate) async fn users(
         &self,
         request: Authenticated<Request>,
-    ) -> Result<(UsersResponse, Header), tonic::Status> {
+    ) -> Result<(UsersResponse, Header), Status> {
         let (Response::Users(response), header) = self.request(request).await? else {
-            return Err(mismatch());
+            return Err(Status::WRONG_RESPONSE);
         };
-        Ok((response.map_err(|why| refusal(users_status(why)))?, header))
+        Ok((response.map_err(users_status)?, header))
     }
 
     /// The status of this node and its replica of the call's keyspace.
     pub(crate) async fn status(
         &self,
         call: &Call,
-    ) -> Result<(Box<node::event::Status>, Header), tonic::Status> {
+    ) -> Result<(Box<node::event::Status>, Header), Status> {
         let (Response::Status(status), _) = self.request(call.request(Body::Status)).await? else {
-            return Err(mismatch());
+            return Err(Status::WRONG_RESPONSE);
         };
         let header = self.header_in(status.term).at(status.state.revision);
         Ok((status, header))
@@ -287,14 +287,14 @@ impl Dispatcher {
         right: Need<'static>,
         verb: &str,
         target: &str,
-    ) -> Result<(), tonic::Status> {
+    ) -> Result<(), Status> {
         let query = StateQuery::Users(UsersQuery::Right(right));
         let request = call.read(query).with(Consistency::EVENTUAL);
         let mut record = self.gate.audit().and_then(|audit| audit.record(&request));
         record.iter_mut().for_each(|it| it.rename(verb, target));
-        match self.exchange(request, 0, record).await.map_err(refused)? {
+        match self.exchange(request, 0, record).await? {
             (Response::Users(Ok(UsersResponse::Done)), _) => Ok(()),
-            _ => Err(mismatch()),
+            _ => Err(Status::WRONG_RESPONSE),
         }
     }
 
@@ -303,7 +303,7 @@ impl Dispatcher {
     }
 
     /// Recent events on this node, which any user may see.
-    pub(crate) async fn events(&self, call: &Call) -> Result<Vec<RecordedEvent>, tonic::Status> {
+    pub(crate) async fn events(&self, call: &Call) -> Result<Vec<RecordedEvent>, Status> {
         self.permit(call, Need::User, "Events", "").await?;
         Ok(self.node_view.events.newest(usize::MAX))
     }
@@ -462,7 +462,7 @@ pub(crate) mod tests {
             tokio::task::yield_now().await;
         }
         let refused = asking.await.unwrap().unwrap_err();
-        assert_eq!(refused.message(), "etcdserver: server stopped");
+        assert_eq!(refused.text, "etcdserver: server stopped");
     }
 
     #[tokio::test(start_paused = true)]

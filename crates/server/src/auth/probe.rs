@@ -128,7 +128,7 @@ impl Probe {
 
     async fn status_of(&self, keyspace: KeyspaceId) -> Result<Status, String> {
         let status = self.dispatcher.status(&Call::of_node(keyspace)).await;
-        status.map(|(status, _)| *status).map_err(|why| why.message().into())
+        status.map(|(status, _)| *status).map_err(|why| why.text.into_owned())
     }
 
     /// Performs a linearizable read of a range that every shard of the keyspace may hold.
@@ -138,7 +138,7 @@ impl Probe {
         let range = RangeRequest { key, range_end, count_only: true, ..Default::default() };
         let range = etcd_api::range(range).map_err(|why| why.text)?;
         let read = self.dispatcher.kv(&Call::of_node(self.keyspace), range).await;
-        let (response, _) = read.map_err(|why| why.message().to_owned())?;
+        let (response, _) = read.map_err(|why| why.text.into_owned())?;
         response.result.map(drop).map_err(|why| Failure::from(why).text.into())
     }
 }

@@ -3,8 +3,8 @@
 use super::authenticator::logins::{Attempt, LoginError, Memory};
 use super::call::Call;
 use super::dispatcher::Dispatcher;
-use super::status::{failure, refusal};
-use api::etcd::error;
+use super::status::failure;
+use api::etcd::error::{Code, Status};
 use api::etcd::header::Header;
 use base::KeyspaceId;
 use bytes::Bytes;
@@ -12,7 +12,6 @@ use metadata::users::{UsersChange, UsersError, UsersQuery, UsersResponse};
 use node::event::{Body, Consistency, Response, StateQuery};
 use std::time::Duration;
 use tokio::time::sleep;
-use tonic::Status;
 use tracing::{info, warn};
 
 /// The pause between retries.
@@ -92,21 +91,21 @@ pub(crate) async fn login(
         dispatcher.gate.authenticator.token(name, revision)
     };
     let attempt = Attempt { name, password, memory: Memory::Forget };
-    with_password(dispatcher, call, attempt, token).await.map_err(|why| refusal(why.into()))
+    with_password(dispatcher, call, attempt, token).await.map_err(Status::from)
 }
 
 /// Checks a user's password and passes the auth revision to `grant`. The audit log gets the result.
-pub(super) async fn with_password<T, F: Future<Output = Result<T, error::Status>>>(
+pub(super) async fn with_password<T, F: Future<Output = Result<T, Status>>>(
     dispatcher: &Dispatcher,
     call: &Call,
     attempt: Attempt<'_>,
     grant: impl FnOnce(u64) -> F,
 ) -> Result<T, LoginError> {
     let name = attempt.name;
-    let from = call.address().ok_or(error::Status::WRONG_RESPONSE)?;
+    let from = call.address().ok_or(Status::WRONG_RESPONSE)?;
     let query = StateQuery::Users(UsersQuery::Login(name.to_owned().into()));
     let found = dispatcher.try_request(Call::of_node(KeyspaceId::DEFAULT).read(query), 0).await;
-    let user = match found.map_err(error::Status::from)?.0 {
+    let user = match found.map_err(Status::from)?.0 {
         Response::Users(Ok(UsersResponse::Login { password: None, .. })) => {
             Err(LoginError::NoPassword)
         }
@@ -114,7 +113,7 @@ pub(super) async fn with_password<T, F: Future<Output = Result<T, error::Status>
             Ok((password, revision))
         }
         Response::Users(Err(UsersError::UserUnknown)) => Ok((None, 0)),
-        other => return Err(failure(&other).unwrap_or(error::Status::WRONG_RESPONSE).into()),
+        other => return Err(failure(&other).unwrap_or(Status::WRONG_RESPONSE).into()),
     };
     let granted = async {
         let (hash, revision) = user?;
@@ -125,14 +124,14 @@ pub(super) async fn with_password<T, F: Future<Output = Result<T, error::Status>
     };
     let granted: Result<T, LoginError> = granted.await;
     if let Some(audit) = dispatcher.gate.audit() {
-        let why = granted.as_ref().err().cloned().map(error::Status::from);
+        let why = granted.as_ref().err().cloned().map(Status::from);
         audit.login(name, from, why.as_ref().map_or(Ok(()), |why| Err(&why.text)));
     }
     granted
 }
 
 /// Ensures that the cluster has a signing secret. The first login after a restore creates it.
-async fn ensure_secret(dispatcher: &Dispatcher) -> Result<(), error::Status> {
+async fn ensure_secret(dispatcher: &Dispatcher) -> Result<(), Status> {
     for _ in 0..PAUSES_MAX {
         if !dispatcher.gate.authenticator.lacks_secret() {
             break;
@@ -146,11 +145,9 @@ async fn ensure_secret(dispatcher: &Dispatcher) -> Result<(), error::Status> {
 }
 
 /// A new secret for signing tokens.
-pub(crate) fn secret() -> Result<Bytes, error::Status> {
+pub(crate) fn secret() -> Result<Bytes, Status> {
     let mut secret = vec![0; 32];
-    getrandom::fill(&mut secret).map_err(|why| error::Status {
-        code: error::Code::Internal,
-        text: why.to_string().into(),
-    })?;
+    getrandom::fill(&mut secret)
+        .map_err(|why| Status { code: Code::Internal, text: why.to_string().into() })?;
     Ok(secret.into())
 }

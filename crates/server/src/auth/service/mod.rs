@@ -93,7 +93,7 @@ impl ServiceKeyspace {
             return Ok(());
         }
         let read = Call::of_node(self.id()).read((self.probe)());
-        dispatcher.request(read).await.map(drop).map_err(|why| why.message().to_owned())
+        dispatcher.request(read).await.map(drop).map_err(|why| why.text.into_owned())
     }
 
     /// Asks the metadata to create it, with the rights of the caller, who is anonymous if there is no `call`. It is no error

@@ -3,8 +3,8 @@
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::metrics::events::RecordedEvent;
+use api::etcd::error::Status;
 use proto::trimaranpb as wire;
-use tonic::Status;
 
 pub(crate) async fn recent(
     dispatcher: &Dispatcher,

@@ -2,13 +2,12 @@
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::status::refusal;
+use api::etcd::error::Status;
 use api::etcd::health as etcd_api;
 use ingress::task;
 use proto::health::{HealthCheckRequest, HealthCheckResponse};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
 
 /// Always reports serving, and notifies watchers on shutdown.
 pub(crate) async fn check(
@@ -16,7 +15,7 @@ pub(crate) async fn check(
     _: &Call,
     request: HealthCheckRequest,
 ) -> Result<HealthCheckResponse, Status> {
-    etcd_api::check(&request.service, true).map_err(refusal)
+    etcd_api::check(&request.service, true)
 }
 
 pub(crate) async fn watch(

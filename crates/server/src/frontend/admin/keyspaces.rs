@@ -4,13 +4,12 @@ use crate::auth::call::{Authenticated, Call};
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::service_named;
 use crate::auth::status::keyspace_status;
-use crate::auth::status::{mismatch, refusal};
+use api::etcd::error::{Code, Status};
 use base::{GroupId, KeyspaceId, NodeId};
 use metadata::keyspace::{Keyspace, KeyspaceChange, NewKeyspace, Partition};
 use node::event::{self, Body, Consistency, ShardStatus, StateQuery};
 use node::lane::boot::ProtocolKind;
 use proto::trimaranpb as wire;
-use tonic::Status;
 
 type KeyspacesResult = Result<wire::KeyspacesResponse, Status>;
 
@@ -113,17 +112,17 @@ async fn respond(
 ) -> KeyspacesResult {
     let keyspaces: Vec<_> = match dispatcher.request(request).await?.0 {
         event::Response::Keyspaces(all) => all.into_iter().map(to_wire).collect(),
-        event::Response::KeyspaceUnchanged(why) => return Err(refusal(keyspace_status(why))),
-        _ => return Err(mismatch()),
+        event::Response::KeyspaceUnchanged(why) => return Err(keyspace_status(why)),
+        _ => return Err(Status::WRONG_RESPONSE),
     };
     let shards = call.request(Body::Shards);
     let event::Response::Shards(held) = dispatcher.request(shards).await?.0 else {
-        return Err(mismatch());
+        return Err(Status::WRONG_RESPONSE);
     };
     // This node has applied the change. If it needed a leader now, a change that is done could look failed.
     let drained = call.read(StateQuery::Drained).with(Consistency::EVENTUAL);
     let event::Response::Drained(drained) = dispatcher.request(drained).await?.0 else {
-        return Err(mismatch());
+        return Err(Status::WRONG_RESPONSE);
     };
     let held = held.into_iter().map(held_to_wire).collect();
     let drained = drained.into_iter().map(|node| node.0).collect();
@@ -137,10 +136,9 @@ async fn respond(
 
 fn from_wire(partition: wire::Partition) -> Result<Partition, Status> {
     let part = |number| {
-        u8::try_from(number).map_err(|_| {
-            Status::invalid_argument(
-                "invalid partition; use a delimiter of one byte and a depth of 0 to 255",
-            )
+        u8::try_from(number).map_err(|_| Status {
+            code: Code::InvalidArgument,
+            text: "invalid partition; use a delimiter of one byte and a depth of 0 to 255".into(),
         })
     };
     Ok(Partition { delimiter: part(partition.delimiter)?, depth: part(partition.depth)? })
@@ -148,7 +146,10 @@ fn from_wire(partition: wire::Partition) -> Result<Partition, Status> {
 
 /// Parses a protocol name. An empty name selects the cluster's default.
 fn parse_protocol(name: &str) -> Result<Option<ProtocolKind>, Status> {
-    let unknown = || Status::invalid_argument("unknown protocol; use raft, paxos or zab");
+    let unknown = || Status {
+        code: Code::InvalidArgument,
+        text: "unknown protocol; use raft, paxos or zab".into(),
+    };
     match name {
         "" => Ok(None),
         name => ProtocolKind::named(name).map(Some).ok_or_else(unknown),

@@ -2,11 +2,11 @@
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::status::{member_status, mismatch, refusal};
+use crate::auth::status::member_status;
+use api::etcd::error::Status;
 use metadata::version::{NodeVersions, Version};
 use node::event::{self, Body, MemberChange, MemberError, StateQuery};
 use proto::trimaranpb as wire;
-use tonic::Status;
 
 pub(crate) async fn status(
     dispatcher: &Dispatcher,
@@ -15,7 +15,7 @@ pub(crate) async fn status(
 ) -> Result<wire::UpgradeStatusResponse, Status> {
     let read = call.read(StateQuery::Versions);
     let event::Response::Versions(report) = dispatcher.request(read).await?.0 else {
-        return Err(mismatch());
+        return Err(Status::WRONG_RESPONSE);
     };
     Ok(wire::UpgradeStatusResponse {
         cluster_version: report.cluster.0.into(),
@@ -29,12 +29,12 @@ pub(crate) async fn finish(
     request: wire::FinishUpgradeRequest,
 ) -> Result<wire::FinishUpgradeResponse, Status> {
     let version = u16::try_from(request.cluster_version)
-        .map_err(|_| refusal(member_status(MemberError::NotUpgraded)))?;
+        .map_err(|_| member_status(MemberError::NotUpgraded))?;
     let change = Body::ChangeMembers(MemberChange::RaiseVersion(Version(version)));
     match dispatcher.request(call.request(change)).await?.0 {
         event::Response::Members(_) => Ok(wire::FinishUpgradeResponse {}),
-        event::Response::Unchanged(why) => Err(refusal(member_status(why))),
-        _ => Err(mismatch()),
+        event::Response::Unchanged(why) => Err(member_status(why)),
+        _ => Err(Status::WRONG_RESPONSE),
     }
 }
 

@@ -10,6 +10,7 @@ use crate::auth::dispatcher::Dispatcher;
 use crate::auth::probe::Probe;
 use crate::config::ServerConfig;
 use crate::peer::PeerConnections;
+use api::etcd::error::Code;
 use base::KeyspaceId;
 use bytes::Bytes;
 use dashboard::site::{self, Site};
@@ -22,7 +23,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use survey::Surveyor;
 use tokio::time::Instant;
-use tonic::Code;
 
 /// How long the check of a caller's rights may wait, for example while the node cannot confirm its copy of the users.
 const RIGHTS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -101,11 +101,11 @@ impl Dashboard {
 async fn check_user(dispatcher: &Dispatcher, call: Call) -> Result<(), (StatusCode, String)> {
     let call = call.until(Some(Instant::now() + RIGHTS_TIMEOUT));
     dispatcher.permit(&call, Need::User, "Dashboard", "").await.map_err(|why| {
-        let status = match why.code() {
+        let status = match why.code {
             Code::PermissionDenied => StatusCode::FORBIDDEN,
             Code::Unauthenticated | Code::InvalidArgument => StatusCode::UNAUTHORIZED,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
-        (status, why.message().to_owned())
+        (status, why.text.into_owned())
     })
 }

@@ -2,9 +2,8 @@
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::status::{mismatch, refusal};
 use crate::auth::users::{login, secret};
-use api::etcd::error;
+use api::etcd::error::Status;
 use api::etcd::header::Header;
 use base::KeyspaceId;
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -15,7 +14,6 @@ use proto::authpb;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb as wire;
 use std::ops::RangeInclusive;
-use tonic::Status;
 
 /// The bcrypt costs of a hash that a client supplies. All logins wait for one check, and cost 14 takes a second.
 const HASH_COSTS: RangeInclusive<u32> = 4..=14;
@@ -35,7 +33,7 @@ macro_rules! changes {
 
 changes! {
     auth_enable(AuthEnableRequest {}) -> AuthEnableResponse =
-        UsersChange::Enable { secret: secret().map_err(refusal)? };
+        UsersChange::Enable { secret: secret()? };
     auth_disable(AuthDisableRequest {}) -> AuthDisableResponse = UsersChange::Disable;
     user_delete(AuthUserDeleteRequest { name }) -> AuthUserDeleteResponse =
         UsersChange::DeleteUser(name.into());
@@ -55,7 +53,7 @@ pub(crate) async fn auth_status(
 ) -> Result<wire::AuthStatusResponse, Status> {
     let (response, header) = crate::auth::users::status(dispatcher).await?;
     let UsersResponse::Status { enabled, revision: auth_revision } = response else {
-        return Err(mismatch());
+        return Err(Status::WRONG_RESPONSE);
     };
     let header = Some(header.wire());
     Ok(wire::AuthStatusResponse { header, enabled, auth_revision })
@@ -127,7 +125,7 @@ pub(crate) async fn role_get(
 ) -> Result<wire::AuthRoleGetResponse, Status> {
     let query = UsersQuery::Role(request.role.into(), call.keyspace);
     let (UsersResponse::Permissions(all), header) = ask(dispatcher, call, query).await? else {
-        return Err(mismatch());
+        return Err(Status::WRONG_RESPONSE);
     };
     let perm = all.into_iter().map(to_wire).collect();
     Ok(wire::AuthRoleGetResponse { header: Some(header.wire()), perm })
@@ -148,9 +146,9 @@ pub(crate) async fn role_grant_permission(
     request: wire::AuthRoleGrantPermissionRequest,
 ) -> Result<wire::AuthRoleGrantPermissionResponse, Status> {
     let wire::AuthRoleGrantPermissionRequest { name, perm } = request;
-    let permission = perm.ok_or_else(|| refusal(error::Status::PERMISSION_NOT_GIVEN))?;
+    let permission = perm.ok_or(Status::PERMISSION_NOT_GIVEN)?;
     let permission = from_wire(call.keyspace, permission);
-    let permission = permission.ok_or_else(|| refusal(error::Status::INVALID_AUTH_MANAGEMENT))?;
+    let permission = permission.ok_or(Status::INVALID_AUTH_MANAGEMENT)?;
     let change = UsersChange::GrantPermission { role: name.into(), permission };
     Ok(wire::AuthRoleGrantPermissionResponse { header: apply(dispatcher, call, change).await? })
 }
@@ -173,14 +171,14 @@ async fn new_hash(
     hashed: &str,
 ) -> Result<Bytes, Status> {
     if !password.is_empty() || hashed.is_empty() {
-        return dispatcher.gate.logins().hash(password).await.map_err(refusal);
+        return dispatcher.gate.logins().hash(password).await;
     }
     let is_usable = |hash: &String| {
         hash.parse::<bcrypt::HashParts>().is_ok_and(|it| HASH_COSTS.contains(&it.get_cost()))
     };
     let hash = BASE64_STANDARD.decode(hashed).ok().and_then(|it| String::from_utf8(it).ok());
     let hash = hash.filter(is_usable).map(Bytes::from);
-    hash.ok_or_else(|| refusal(error::Status::BAD_PASSWORD_HASH))
+    hash.ok_or(Status::BAD_PASSWORD_HASH)
 }
 
 async fn apply(
@@ -202,7 +200,7 @@ async fn names(
             let text = |name: Bytes| String::from_utf8_lossy(&name).into_owned();
             Ok((names.into_iter().map(text).collect(), header))
         }
-        _ => Err(mismatch()),
+        _ => Err(Status::WRONG_RESPONSE),
     }
 }
 

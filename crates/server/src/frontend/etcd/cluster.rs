@@ -3,14 +3,13 @@
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::member_status;
-use crate::auth::status::{mismatch, refusal};
 use crate::config::urls_of;
 use api::etcd::cluster as etcd_api;
+use api::etcd::error::Status;
 use base::{KeyspaceId, NodeId};
 use metadata::member::{Presence, Role};
 use node::event::{self, Body, Consistency, MemberChange, StateQuery};
 use proto::etcdserverpb as wire;
-use tonic::Status;
 
 pub(crate) async fn member_add(
     dispatcher: &Dispatcher,
@@ -18,10 +17,10 @@ pub(crate) async fn member_add(
     request: wire::MemberAddRequest,
 ) -> Result<wire::MemberAddResponse, Status> {
     let wire::MemberAddRequest { peer_urls, is_learner: learner } = request;
-    let peer_urls = etcd_api::peer_urls(peer_urls).map_err(refusal)?;
+    let peer_urls = etcd_api::peer_urls(peer_urls)?;
     let (node, members, header) =
         apply(dispatcher, call, MemberChange::Add { peer_urls, learner }).await?;
-    let node = node.ok_or_else(mismatch)?;
+    let node = node.ok_or(Status::WRONG_RESPONSE)?;
     let member = members.iter().find(|member| member.id == node.0).cloned();
     Ok(wire::MemberAddResponse { header, member, members })
 }
@@ -42,7 +41,7 @@ pub(crate) async fn member_update(
     request: wire::MemberUpdateRequest,
 ) -> Result<wire::MemberUpdateResponse, Status> {
     let wire::MemberUpdateRequest { id, peer_urls } = request;
-    let peer_urls = etcd_api::peer_urls(peer_urls).map_err(refusal)?;
+    let peer_urls = etcd_api::peer_urls(peer_urls)?;
     let change = MemberChange::Update { node: NodeId(id), peer_urls };
     let (_, members, header) = apply(dispatcher, call, change).await?;
     Ok(wire::MemberUpdateResponse { header, members })
@@ -57,7 +56,7 @@ pub(crate) async fn member_list(
     let level = if linearizable { Consistency::LINEARIZABLE } else { Consistency::EVENTUAL };
     let members = call.read(StateQuery::Members).with(level);
     let (response, header) = dispatcher.request(members).await?;
-    let event::Response::Members(members) = response else { return Err(mismatch()) };
+    let event::Response::Members(members) = response else { return Err(Status::WRONG_RESPONSE) };
     let members = for_listener(dispatcher, call, members);
     Ok(wire::MemberListResponse { header: Some(etcd_api::header(header)), members })
 }
@@ -82,8 +81,8 @@ async fn apply(
     let (node, members) = match response {
         event::Response::Joined { node, members } => (Some(node), members),
         event::Response::Members(members) => (None, members),
-        event::Response::Unchanged(why) => return Err(refusal(member_status(why))),
-        _ => return Err(mismatch()),
+        event::Response::Unchanged(why) => return Err(member_status(why)),
+        _ => return Err(Status::WRONG_RESPONSE),
     };
     Ok((node, for_listener(dispatcher, call, members), Some(etcd_api::header(header))))
 }

@@ -3,12 +3,12 @@
 use super::lease::{Renewed, renew};
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::status::refusal;
 use crate::config::bounds::CALL_BYTES;
 use crate::frontend::grpc::body::MessageStream;
 use crate::frontend::grpc::frame::{decoded, outgoing};
 use crate::frontend::grpc::trailers;
 use crate::transport::budget::share::Share;
+use api::etcd::error::Status;
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
@@ -20,7 +20,6 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use tonic::Status;
 use tonic::body::Body;
 
 /// The path of the call.
@@ -73,18 +72,14 @@ impl KeepAliveBody {
             let call = self.call.clone();
             let charge = self.share.calls.try_charge(CALL_BYTES);
             self.renewals.push_back(Box::pin(async move {
-                let _charge = charge.map_err(refusal)?;
+                let _charge = charge?;
                 renew(&dispatcher, &call, id).await
             }));
         }
     }
 
     fn trailers(&self) -> HeaderMap {
-        let Some(why) = &self.failure else { return trailers::ok() };
-        let mut trailers = HeaderMap::new();
-        // This fails only for details, and our errors have none.
-        let _ = why.add_header(&mut trailers);
-        trailers
+        self.failure.as_ref().map_or_else(trailers::ok, trailers::failed)
     }
 }
 
@@ -98,7 +93,7 @@ impl HttpBody for KeepAliveBody {
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         self.begin_renewals(context);
         loop {
-            let encode = |it: Renewed| outgoing(&it?, &mut BytesMut::new()).map_err(refusal);
+            let encode = |it: Renewed| outgoing(&it?, &mut BytesMut::new());
             match ready!(self.renewals.poll_next_unpin(context)).map(encode) {
                 Some(Ok(message)) => return Poll::Ready(Some(Ok(Frame::data(message)))),
                 Some(Err(why)) => {

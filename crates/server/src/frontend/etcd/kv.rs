@@ -4,12 +4,12 @@
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::status::refusal;
+use api::etcd::error::Status;
 use api::etcd::kv as etcd_api;
 use api::etcd::kv::response;
 use node::event::{Body, Command};
 use proto::etcdserverpb as wire;
-use tonic::{Response, Status};
+use tonic::Response;
 
 pub(crate) const COMPACT_PATH: &str = "/etcdserverpb.KV/Compact";
 
@@ -18,9 +18,9 @@ pub(crate) async fn compact(
     call: &Call,
     request: wire::CompactionRequest,
 ) -> Result<Response<wire::CompactionResponse>, Status> {
-    let parsed = etcd_api::compact(request).map_err(refusal)?;
+    let parsed = etcd_api::compact(request)?;
     let (response, header) = dispatcher.kv(call, parsed).await?;
-    let mut response = Response::new(response::compact(response, header).map_err(refusal)?);
+    let mut response = Response::new(response::compact(response, header)?);
     call.echo_number(response.metadata_mut().as_mut());
     Ok(response)
 }

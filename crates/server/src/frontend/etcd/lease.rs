@@ -2,8 +2,7 @@
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::status::{mismatch, refusal};
-use api::etcd::error;
+use api::etcd::error::Status;
 use api::etcd::header::{Header, signed};
 use api::etcd::lease as etcd_api;
 use base::KeyspaceId;
@@ -14,7 +13,6 @@ use node::event::StateQuery;
 use proto::etcdserverpb as wire;
 use std::time::Duration;
 use tokio::time::timeout;
-use tonic::Status;
 
 /// How many other keyspaces are searched for a missing lease.
 const SEARCHED_MAX: usize = 64;
@@ -29,9 +27,9 @@ pub(crate) async fn lease_grant(
     call: &Call,
     request: wire::LeaseGrantRequest,
 ) -> Result<wire::LeaseGrantResponse, Status> {
-    let ask = etcd_api::grant(request).map_err(refusal)?;
+    let ask = etcd_api::grant(request)?;
     let (response, header) = dispatcher.kv(call, ask).await?;
-    etcd_api::granted(response, header).map_err(refusal)
+    etcd_api::granted(response, header)
 }
 
 pub(crate) async fn lease_revoke(
@@ -45,7 +43,7 @@ pub(crate) async fn lease_revoke(
     if response.result == Err(KvError::LeaseNotFound) {
         check_not_elsewhere(dispatcher, call, id).await?;
     }
-    etcd_api::revoked(response, header).map_err(refusal)
+    etcd_api::revoked(response, header)
 }
 
 pub(crate) async fn lease_time_to_live(
@@ -67,7 +65,7 @@ pub(crate) async fn lease_leases(
         (etcd::Response { result: Ok(OpResult::Leases(ids)), .. }, header) => {
             Ok(etcd_api::leases(ids, call.header(header)))
         }
-        _ => Err(mismatch()),
+        _ => Err(Status::WRONG_RESPONSE),
     }
 }
 
@@ -98,13 +96,13 @@ async fn query(
         (etcd::Response { result: Ok(OpResult::Lease { status, keys }), .. }, header) => {
             Ok((status, keys, header))
         }
-        _ => Err(mismatch()),
+        _ => Err(Status::WRONG_RESPONSE),
     }
 }
 
 /// Refuses a lease that is not in this keyspace and is found in another one.
 async fn check_not_elsewhere(dispatcher: &Dispatcher, call: &Call, id: i64) -> Result<(), Status> {
-    wrong_keyspace_error(dispatcher, call, &[id]).await.map_or(Ok(()), |why| Err(refusal(why)))
+    wrong_keyspace_error(dispatcher, call, &[id]).await.map_or(Ok(()), Err)
 }
 
 /// Returns an error if another keyspace has one of these missing leases. Otherwise a client that omits the keyspace
@@ -114,7 +112,7 @@ pub(crate) async fn wrong_keyspace_error(
     dispatcher: &Dispatcher,
     call: &Call,
     ids: &[i64],
-) -> Option<error::Status> {
+) -> Option<Status> {
     let _search = dispatcher.settings.try_search_permit()?;
     let search = async {
         for id in ids {

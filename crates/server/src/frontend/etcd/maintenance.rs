@@ -3,7 +3,7 @@
 use super::snapshot;
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::status::{mismatch, refusal};
+use api::etcd::error::Status;
 use api::etcd::header::Header;
 use api::etcd::maintenance::alarm;
 use api::etcd::maintenance::alarm::AlarmOperation;
@@ -17,8 +17,8 @@ use node::event::{Body, Consistency, Summary};
 use proto::etcdserverpb as wire;
 use proto::metadata::PROTOCOL;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::Response;
 use tonic::metadata::MetadataValue;
-use tonic::{Response, Status};
 use tracing::info;
 
 pub(crate) async fn status(
@@ -97,7 +97,7 @@ pub(crate) async fn move_leader(
     let to = etcd_api::move_leader(request);
     match dispatcher.request(call.request(Body::MoveLeader(to))).await? {
         (event::Response::Done, _) => Ok(etcd_api::moved_leader()),
-        _ => Err(mismatch()),
+        _ => Err(Status::WRONG_RESPONSE),
     }
 }
 
@@ -107,7 +107,7 @@ pub(crate) async fn downgrade(
     request: wire::DowngradeRequest,
 ) -> Result<wire::DowngradeResponse, Status> {
     dispatcher.permit(call, Need::Root, "Downgrade", &request.version).await?;
-    Err(refusal(downgrade::downgrade(&request)))
+    Err(downgrade::downgrade(&request))
 }
 
 async fn alarms(
@@ -119,7 +119,7 @@ async fn alarms(
     let (etcd::Response { result: Ok(OpResult::Alarms(alarms)), .. }, header) =
         dispatcher.etcd(alarms).await?
     else {
-        return Err(mismatch());
+        return Err(Status::WRONG_RESPONSE);
     };
     let (status, _) = dispatcher.status(call).await?;
     let state = Summary { alarms, ..Summary::default() };
@@ -133,7 +133,7 @@ async fn change_alarm(
 ) -> Result<wire::AlarmResponse, Status> {
     let change = call.request(Body::Write(Command::Alarm(change).into()));
     let (response, header) = dispatcher.etcd(change).await?;
-    alarm::changed(response, header).map_err(refusal)
+    alarm::changed(response, header)
 }
 
 async fn hash_of(
@@ -151,10 +151,8 @@ pub(in crate::frontend) fn hash_in(
     response: etcd::Response,
     header: Header,
 ) -> Result<(HashOfKv, Header), Status> {
-    let OpResult::HashKv { hash, at, compacted } =
-        response.result.map_err(|why| refusal(why.into()))?
-    else {
-        return Err(mismatch());
+    let OpResult::HashKv { hash, at, compacted } = response.result? else {
+        return Err(Status::WRONG_RESPONSE);
     };
     Ok((HashOfKv { hash: short(hash), compacted, revision: at }, header.at(response.revision)))
 }

@@ -4,10 +4,9 @@
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::status::{mismatch, refusal, refused};
 use crate::offline::backup::DIRECTORY;
 use crate::os::clock;
-use api::etcd::error;
+use api::etcd::error::{Code, Status};
 use api::etcd::maintenance::snapshot::Blobs;
 use base::KeyspaceId;
 use ingress::task;
@@ -25,7 +24,6 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
 use tracing::{info, warn};
 
 /// Blobs that wait for their client.
@@ -49,7 +47,7 @@ pub(crate) async fn save(
     let SaveRequest { group, partial } = request;
     let call = call.about(KeyspaceId(group));
     if call.listener() != KeyspaceId::DEFAULT {
-        return Err(refusal(error::Status::SNAPSHOT_OF_SHARDS));
+        return Err(Status::SNAPSHOT_OF_SHARDS);
     }
     let snapshot = take(dispatcher, &call, partial).await?;
     let writing = Writing::new(dispatcher.header().cluster_id, call.keyspace, snapshot);
@@ -62,12 +60,13 @@ pub(super) async fn for_etcd(
     call: &Call,
 ) -> Result<ReceiverStream<BlobResult>, Status> {
     if call.keyspace != KeyspaceId::DEFAULT {
-        return Err(refusal(error::Status::SNAPSHOT_OF_SHARDS));
+        return Err(Status::SNAPSHOT_OF_SHARDS);
     }
     let snapshot = take(dispatcher, call, false).await?;
     let permit = permit(dispatcher)?;
     let chunk = take(dispatcher, &call.about(DIRECTORY), false).await?.next_chunk();
-    let metadata = chunk.and_then(|chunk| Metadata::decode(&chunk).ok()).ok_or_else(mismatch)?;
+    let metadata =
+        chunk.and_then(|chunk| Metadata::decode(&chunk).ok()).ok_or(Status::WRONG_RESPONSE)?;
     let others: Vec<_> =
         metadata.keyspaces().all().map(|keyspace| keyspace.name.as_str()).collect();
     if !others.is_empty() {
@@ -77,7 +76,7 @@ pub(super) async fn for_etcd(
         );
     }
     let export = spawn_blocking(move || EtcdExport::of(snapshot, metadata.users())).await;
-    let export = export.ok().and_then(Result::ok).ok_or_else(mismatch)?;
+    let export = export.ok().and_then(Result::ok).ok_or(Status::WRONG_RESPONSE)?;
     Ok(stream(dispatcher, permit, call, Box::new(export)))
 }
 
@@ -88,18 +87,20 @@ async fn take(dispatcher: &Dispatcher, call: &Call, partial: bool) -> Result<Sna
     let (response, _) = asked.map_err(|why| match why {
         // etcd's client would retry `Unavailable` for ever.
         RequestError::Unavailable(Unavailable::NoLeader) if partial => {
-            Status::failed_precondition(NO_STATE)
+            Status { code: Code::FailedPrecondition, text: NO_STATE.into() }
         }
-        RequestError::Unavailable(Unavailable::NoLeader) => Status::failed_precondition(NO_LEADER),
-        why => refused(why),
+        RequestError::Unavailable(Unavailable::NoLeader) => {
+            Status { code: Code::FailedPrecondition, text: NO_LEADER.into() }
+        }
+        why => why.into(),
     })?;
-    let Response::Snapshot(snapshot) = response else { return Err(mismatch()) };
+    let Response::Snapshot(snapshot) = response else { return Err(Status::WRONG_RESPONSE) };
     Ok(snapshot)
 }
 
 /// Concurrent backups are limited, because each pins a state in memory. Call it once the caller's right is checked.
 fn permit(dispatcher: &Dispatcher) -> Result<OwnedSemaphorePermit, Status> {
-    dispatcher.settings.try_backup_permit().ok_or_else(|| refusal(error::Status::TOO_MANY_REQUESTS))
+    dispatcher.settings.try_backup_permit().ok_or(Status::TOO_MANY_REQUESTS)
 }
 
 fn stream(
@@ -124,7 +125,7 @@ async fn serve(
 ) {
     let end = tokio::select! {
         end = send_blobs(backup, &blobs) => end,
-        () = dispatcher.closing() => Err(refusal(error::Status::STOPPED)),
+        () = dispatcher.closing() => Err(Status::STOPPED),
         () = blobs.closed() => return,
     };
     if end.is_ok() && is_default {
@@ -157,12 +158,19 @@ async fn send_blobs(
                 None => (None, cut.finish()),
             })
             .await?;
-        for blob in encoded.ok_or_else(mismatch)? {
+        for blob in encoded.ok_or(Status::WRONG_RESPONSE)? {
             // Do not pin the snapshot for a client that has stopped reading.
             match timeout(STALL_TIMEOUT, blobs.send(Ok(blob))).await {
                 Ok(Ok(())) => {}
-                Ok(Err(_)) => return Err(Status::cancelled("the client has gone")),
-                Err(_) => return Err(Status::deadline_exceeded("the backup was not read in time")),
+                Ok(Err(_)) => {
+                    return Err(Status { code: Code::Canceled, text: "the client has gone".into() });
+                }
+                Err(_) => {
+                    return Err(Status {
+                        code: Code::DeadlineExceeded,
+                        text: "the backup was not read in time".into(),
+                    });
+                }
             }
         }
         cutting = next;
@@ -179,12 +187,12 @@ impl BackupWriter {
         &mut self,
         work: impl FnOnce(&mut dyn Encoder) -> T + Send + 'static,
     ) -> Result<T, Status> {
-        let mut writing = self.0.take().ok_or_else(mismatch)?;
+        let mut writing = self.0.take().ok_or(Status::WRONG_RESPONSE)?;
         let done = spawn_blocking(move || {
             let done = work(&mut *writing);
             (writing, done)
         });
-        let (writing, done) = done.await.map_err(|_| mismatch())?;
+        let (writing, done) = done.await.map_err(|_| Status::WRONG_RESPONSE)?;
         self.0 = Some(writing);
         Ok(done)
     }

@@ -93,7 +93,7 @@ async fn put(State(dispatcher): State<Dispatcher>, call: Call) -> String {
         api::etcd::kv::RequestLimits::DEFAULT,
     )
     .unwrap();
-    dispatcher.kv(&call, put).await.map_or_else(|why| why.message().into(), |_| "written".into())
+    dispatcher.kv(&call, put).await.map_or_else(|why| why.text.into_owned(), |_| "written".into())
 }
 
 /// A route that was written like its neighbours acted as the node, also on the metrics port.

@@ -3,10 +3,11 @@
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::status::mismatch;
+use crate::auth::status::refusal;
 use crate::frontend::admin::{events, health, keyspaces, upgrades};
 use crate::frontend::etcd::recipe::{election, lock};
 use crate::frontend::etcd::{auth, cluster, kv, lease, maintenance, snapshot};
+use api::etcd::error;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
@@ -31,7 +32,7 @@ macro_rules! routes {
                 $($(concat!("/", $service, "/", stringify!($method)) => Some(|dispatcher, call, request| {
                     Box::pin(async move {
                         let message = decode_request(request)?.into_inner();
-                        $module::$function(dispatcher, call, message).await.map($kind)
+                        $module::$function(dispatcher, call, message).await.map($kind).map_err(refusal)
                     })
                 }),)+)+
                 _ => None,
@@ -145,9 +146,9 @@ fn with_metadata(response: Response<impl Message + 'static>) -> Response<Message
 }
 
 fn streamed<M: Message + 'static>(
-    messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
+    messages: impl Stream<Item = Result<M, error::Status>> + Send + 'static,
 ) -> Response<Messages> {
-    Response::new(messages.map(|message| message.map(outgoing)).boxed())
+    Response::new(messages.map(|message| message.map(outgoing).map_err(refusal)).boxed())
 }
 
 /// Serves a call that has one request message. `relay` has limited and decompressed it.
@@ -157,7 +158,7 @@ pub(super) async fn serve(
     request: http::Request<Body>,
 ) -> http::Response<Body> {
     let Some(handler) = handler_of(request.uri().path()) else {
-        return mismatch().into_http();
+        return refusal(error::Status::WRONG_RESPONSE).into_http();
     };
     Grpc::new(AnyCodec).server_streaming(BoundHandler { dispatcher, call, handler }, request).await
 }

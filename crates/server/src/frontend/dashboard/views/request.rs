@@ -2,7 +2,7 @@
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::status::mismatch;
+use api::etcd::error::{Code, Status};
 use base::KeyspaceId;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
@@ -11,7 +11,6 @@ use metadata::users::{ROOT, UsersQuery, UsersResponse};
 use node::event::{Caller, Response, ServiceResponse, StateQuery};
 use std::time::Duration;
 use tokio::time::Instant;
-use tonic::Code;
 
 /// A read fails well before the page gives up.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -52,7 +51,7 @@ impl ViewRequest<'_> {
         let request = self.call_about(keyspace).read(query);
         match self.dispatcher.request(request).await.map_err(|why| refusal(&why))? {
             (Response::Service(response), _) => Ok(response),
-            _ => Err(refusal(&mismatch())),
+            _ => Err(refusal(&Status::WRONG_RESPONSE)),
         }
     }
 
@@ -78,13 +77,13 @@ impl ViewRequest<'_> {
 }
 
 /// Says why the lane has refused a request.
-pub(super) fn refusal(why: &tonic::Status) -> Refusal {
-    let status = match why.code() {
+pub(super) fn refusal(why: &Status) -> Refusal {
+    let status = match why.code {
         Code::PermissionDenied => StatusCode::FORBIDDEN,
         Code::Unauthenticated => StatusCode::UNAUTHORIZED,
         Code::NotFound => StatusCode::NOT_FOUND,
         Code::InvalidArgument | Code::FailedPrecondition => StatusCode::BAD_REQUEST,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     };
-    (status, why.message().to_owned())
+    (status, why.text.to_string())
 }

@@ -3,15 +3,13 @@
 use super::{RecipeRunner, ask, claim};
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::status::refusal;
-use api::etcd::error;
+use api::etcd::error::Status;
 use api::etcd::recipe::election as etcd_api;
 use api::etcd::recipe::observer::Observer;
 use ingress::task;
 use proto::v3electionpb as wire;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
 
 /// Responses buffered per stream.
 const RESPONSES_WAITING: usize = 16;
@@ -23,7 +21,7 @@ pub(crate) async fn campaign(
     call: &Call,
     request: wire::CampaignRequest,
 ) -> Result<wire::CampaignResponse, Status> {
-    let queues = etcd_api::campaign(&request).map_err(refusal)?;
+    let queues = etcd_api::campaign(&request)?;
     let (won, header) = claim(RecipeRunner::of(dispatcher, call, &request), queues).await?;
     Ok(etcd_api::elected(won, header))
 }
@@ -33,9 +31,9 @@ pub(crate) async fn proclaim(
     call: &Call,
     request: wire::ProclaimRequest,
 ) -> Result<wire::ProclaimResponse, Status> {
-    let puts = etcd_api::proclaim(&request).map_err(refusal)?;
+    let puts = etcd_api::proclaim(&request)?;
     let (response, header) = ask(RecipeRunner::of(dispatcher, call, &request), puts).await?;
-    etcd_api::proclaimed(response, header).map_err(refusal)
+    etcd_api::proclaimed(response, header)
 }
 
 pub(crate) async fn leader(
@@ -45,7 +43,7 @@ pub(crate) async fn leader(
 ) -> Result<wire::LeaderResponse, Status> {
     let looks = etcd_api::leader(&request);
     let (response, header) = ask(RecipeRunner::of(dispatcher, call, &request), looks).await?;
-    etcd_api::leads(response, header).map_err(refusal)
+    etcd_api::leads(response, header)
 }
 
 pub(crate) async fn observe(
@@ -61,7 +59,7 @@ pub(crate) async fn observe(
         let end = tokio::select! {
             end = send_leaders(runner, observer, &responses) => end,
             () = responses.closed() => return,
-            () = closing => refusal(error::Status::STOPPED),
+            () = closing => Status::STOPPED,
         };
         // If the channel is full, the client still sees the stream end.
         let _ = responses.try_send(Err(end));
@@ -74,9 +72,9 @@ pub(crate) async fn resign(
     call: &Call,
     request: wire::ResignRequest,
 ) -> Result<wire::ResignResponse, Status> {
-    let deletes = etcd_api::resign(&request).map_err(refusal)?;
+    let deletes = etcd_api::resign(&request)?;
     let (response, header) = ask(RecipeRunner::of(dispatcher, call, &request), deletes).await?;
-    etcd_api::resigned(response, header).map_err(refusal)
+    etcd_api::resigned(response, header)
 }
 
 /// Streams leader changes until an error occurs, and returns it. A slow client applies backpressure to the recipe and
@@ -91,13 +89,13 @@ async fn send_leaders(
     loop {
         let result = match runner.perform(next).await {
             Ok(result) => result,
-            Err(Err(why)) => return refusal(why),
+            Err(Err(why)) => return why,
         };
         next = observer.step(result, &mut seen);
         for leader in seen.drain(..) {
             let response = etcd_api::seen(leader, runner.header);
             if responses.send(Ok(response)).await.is_err() {
-                return refusal(error::Status::STOPPED);
+                return Status::STOPPED;
             }
         }
     }

@@ -3,17 +3,16 @@
 use super::{RecipeRunner, ask, claim};
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::status::refusal;
+use api::etcd::error::Status;
 use api::etcd::recipe::lock as etcd_api;
 use proto::v3lockpb as wire;
-use tonic::Status;
 
 pub(crate) async fn lock(
     dispatcher: &Dispatcher,
     call: &Call,
     request: wire::LockRequest,
 ) -> Result<wire::LockResponse, Status> {
-    let queues = etcd_api::lock(&request).map_err(refusal)?;
+    let queues = etcd_api::lock(&request)?;
     let (won, header) = claim(RecipeRunner::of(dispatcher, call, &request), queues).await?;
     Ok(etcd_api::locked(won, header))
 }
@@ -24,7 +23,7 @@ pub(crate) async fn unlock(
     request: wire::UnlockRequest,
 ) -> Result<wire::UnlockResponse, Status> {
     let runner = RecipeRunner::of(dispatcher, call, &request);
-    let deletes = etcd_api::unlock(request).map_err(refusal)?;
+    let deletes = etcd_api::unlock(request)?;
     let (response, header) = ask(runner, deletes).await?;
-    etcd_api::unlocked(response, header).map_err(refusal)
+    etcd_api::unlocked(response, header)
 }

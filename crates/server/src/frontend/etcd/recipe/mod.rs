@@ -6,7 +6,6 @@ pub(crate) mod lock;
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::status::{mismatch, refusal};
 use crate::lane::watch_queue::{WatchPayload, WatchQueue, WatchUpdate};
 use api::etcd::error::Status;
 use api::etcd::header::Header;
@@ -144,10 +143,7 @@ impl Drop for RecipeRunner {
 }
 
 /// Waits until the claim is first in its queue. If the caller cancels, the task continues only to leave the queue.
-pub(super) async fn claim(
-    runner: RecipeRunner,
-    claim: Claim,
-) -> Result<(Won, Header), tonic::Status> {
+pub(super) async fn claim(runner: RecipeRunner, claim: Claim) -> Result<(Won, Header), Status> {
     let (outcome, receiver) = oneshot::channel();
     let mut task = Box::pin(queue(runner, claim, outcome));
     // Spawned tasks start in any order, so the first write is submitted here. A cancelled claim that ran after
@@ -155,7 +151,7 @@ pub(super) async fn claim(
     if task.as_mut().now_or_never().is_none() {
         task::spawn(task);
     }
-    receiver.await.unwrap_or(Err(Status::STOPPED)).map_err(refusal)
+    receiver.await.unwrap_or(Err(Status::STOPPED))
 }
 
 type Claimed = Result<(Won, Header), Status>;
@@ -186,10 +182,10 @@ async fn queue(mut runner: RecipeRunner, mut claim: Claim, mut outcome: oneshot:
 pub(super) async fn ask(
     mut runner: RecipeRunner,
     ask: etcd_api::KvRequest,
-) -> Result<(etcd::Response, Header), tonic::Status> {
+) -> Result<(etcd::Response, Header), Status> {
     match runner.ask(ask).await {
         Outcome::Response(response) => Ok((response, runner.header)),
-        Outcome::Error(why) => Err(refusal(refused(why))),
-        Outcome::Changes(_) | Outcome::Lost => Err(mismatch()),
+        Outcome::Error(why) => Err(refused(why)),
+        Outcome::Changes(_) | Outcome::Lost => Err(Status::WRONG_RESPONSE),
     }
 }

@@ -187,3 +187,26 @@ fn a_call_that_names_a_shard_creates_no_key_and_reaches_no_other_keyspace() {
         }
     });
 }
+
+/// The survivor leads the shards that it holds alone, so the keyspace is never without a leader there.
+#[test]
+fn watch_of_several_shards_that_requires_a_leader_ends_at_an_isolated_member() {
+    let mut world = World::new("isolated", 3);
+    world.ready();
+    let new =
+        CreateKeyspaceRequest { name: "many".into(), shards: 6, replicas: 1, ..Default::default() };
+    world.run(KeyspacesClient::new(world.channel(0)).create(new)).unwrap();
+    let mut kv = world.kv(0);
+    let mut watches = WatchClient::new(world.channel(0));
+    let mut request = about("many", watch("k", 0));
+    request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
+    let mut stream = world.run(async {
+        kv.put(about("many", put("k", "v"))).await.unwrap();
+        let mut stream = watches.watch(request).await.unwrap().into_inner();
+        assert!(stream.message().await.unwrap().unwrap().created);
+        stream
+    });
+    (1..3).for_each(|node| world.nodes[node].kill());
+    let why = world.run(stream.message()).unwrap_err();
+    assert_eq!(why.message(), "etcdserver: no leader");
+}

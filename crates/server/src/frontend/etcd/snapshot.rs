@@ -163,7 +163,10 @@ async fn send_blobs(
             match timeout(STALL_TIMEOUT, blobs.send(Ok(blob))).await {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) => {
-                    return Err(Status { code: Code::Canceled, text: "the client has gone".into() });
+                    return Err(Status {
+                        code: Code::Canceled,
+                        text: "the client has gone".into(),
+                    });
                 }
                 Err(_) => {
                     return Err(Status {

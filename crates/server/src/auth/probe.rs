@@ -3,6 +3,7 @@
 
 use super::call::Call;
 use super::dispatcher::Dispatcher;
+use super::service::ask;
 use crate::metrics::events::RecordedEvent;
 use api::etcd::error::Status as Failure;
 use api::etcd::kv as etcd_api;
@@ -70,6 +71,14 @@ impl Probe {
         }
     }
 
+    /// Whether this node knows that the keyspace has only one shard.
+    pub(crate) async fn has_one_shard(&self) -> bool {
+        let Ok(Response::Keyspaces(all)) = self.read_locally(StateQuery::Keyspaces).await else {
+            return false;
+        };
+        all.iter().any(|it| it.id == self.keyspace && it.shards.len() == 1)
+    }
+
     /// The replicas of this node; none if it cannot tell.
     pub(crate) async fn replicas(&self) -> Vec<ShardStatus> {
         match self
@@ -111,14 +120,15 @@ impl Probe {
     }
 
     async fn read_locally(&self, query: StateQuery) -> Result<Response, String> {
-        let request = Call::of_node(KeyspaceId::DEFAULT).read(query).with(Consistency::EVENTUAL);
-        let response = self.dispatcher.request(request).await;
-        response.map(|(response, _)| response).map_err(|why| why.message().to_owned())
+        let read = Body::Read(query);
+        let response =
+            ask(&self.dispatcher, KeyspaceId::DEFAULT, read, Consistency::EVENTUAL).await;
+        response.map_err(|why| Failure::from(why).text.into())
     }
 
     async fn status_of(&self, keyspace: KeyspaceId) -> Result<Status, String> {
         let status = self.dispatcher.status(&Call::of_node(keyspace)).await;
-        status.map(|(status, _)| *status).map_err(|why| why.message().into())
+        status.map(|(status, _)| *status).map_err(|why| why.text.into_owned())
     }
 
     /// Performs a linearizable read of a range that every shard of the keyspace may hold.
@@ -128,7 +138,7 @@ impl Probe {
         let range = RangeRequest { key, range_end, count_only: true, ..Default::default() };
         let range = etcd_api::range(range).map_err(|why| why.text)?;
         let read = self.dispatcher.kv(&Call::of_node(self.keyspace), range).await;
-        let (response, _) = read.map_err(|why| why.message().to_owned())?;
+        let (response, _) = read.map_err(|why| why.text.into_owned())?;
         response.result.map(drop).map_err(|why| Failure::from(why).text.into())
     }
 }

@@ -2,9 +2,8 @@
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::status::{mismatch, refusal};
 use crate::auth::users::{login, secret};
-use api::etcd::error;
+use api::etcd::error::Status;
 use api::etcd::header::Header;
 use base::KeyspaceId;
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -15,26 +14,36 @@ use proto::authpb;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb as wire;
 use std::ops::RangeInclusive;
-use tonic::Status;
 
 /// The bcrypt costs of a hash that a client supplies. All logins wait for one check, and cost 14 takes a second.
 const HASH_COSTS: RangeInclusive<u32> = 4..=14;
 
-pub(crate) async fn auth_enable(
-    dispatcher: &Dispatcher,
-    call: &Call,
-    _: wire::AuthEnableRequest,
-) -> Result<wire::AuthEnableResponse, Status> {
-    let change = UsersChange::Enable { secret: secret().map_err(refusal)? };
-    Ok(wire::AuthEnableResponse { header: apply(dispatcher, call, change).await? })
+/// Defines the handlers that only turn their request into a change, and respond with a header.
+macro_rules! changes {
+    ($($function:ident($request:ident $fields:tt) -> $response:ident = $change:expr;)+) => {$(
+        pub(crate) async fn $function(
+            dispatcher: &Dispatcher,
+            call: &Call,
+            wire::$request $fields: wire::$request,
+        ) -> Result<wire::$response, Status> {
+            Ok(wire::$response { header: apply(dispatcher, call, $change).await? })
+        }
+    )+};
 }
 
-pub(crate) async fn auth_disable(
-    dispatcher: &Dispatcher,
-    call: &Call,
-    _: wire::AuthDisableRequest,
-) -> Result<wire::AuthDisableResponse, Status> {
-    Ok(wire::AuthDisableResponse { header: apply(dispatcher, call, UsersChange::Disable).await? })
+changes! {
+    auth_enable(AuthEnableRequest {}) -> AuthEnableResponse =
+        UsersChange::Enable { secret: secret()? };
+    auth_disable(AuthDisableRequest {}) -> AuthDisableResponse = UsersChange::Disable;
+    user_delete(AuthUserDeleteRequest { name }) -> AuthUserDeleteResponse =
+        UsersChange::DeleteUser(name.into());
+    user_grant_role(AuthUserGrantRoleRequest { user, role }) -> AuthUserGrantRoleResponse =
+        UsersChange::GrantRole { user: user.into(), role: role.into() };
+    user_revoke_role(AuthUserRevokeRoleRequest { name, role }) -> AuthUserRevokeRoleResponse =
+        UsersChange::RevokeRole { user: name.into(), role: role.into() };
+    role_add(AuthRoleAddRequest { name }) -> AuthRoleAddResponse = UsersChange::AddRole(name.into());
+    role_delete(AuthRoleDeleteRequest { role }) -> AuthRoleDeleteResponse =
+        UsersChange::DeleteRole(role.into());
 }
 
 pub(crate) async fn auth_status(
@@ -44,7 +53,7 @@ pub(crate) async fn auth_status(
 ) -> Result<wire::AuthStatusResponse, Status> {
     let (response, header) = crate::auth::users::status(dispatcher).await?;
     let UsersResponse::Status { enabled, revision: auth_revision } = response else {
-        return Err(mismatch());
+        return Err(Status::WRONG_RESPONSE);
     };
     let header = Some(header.wire());
     Ok(wire::AuthStatusResponse { header, enabled, auth_revision })
@@ -97,15 +106,6 @@ pub(crate) async fn user_list(
     Ok(wire::AuthUserListResponse { header: Some(header.wire()), users })
 }
 
-pub(crate) async fn user_delete(
-    dispatcher: &Dispatcher,
-    call: &Call,
-    request: wire::AuthUserDeleteRequest,
-) -> Result<wire::AuthUserDeleteResponse, Status> {
-    let change = UsersChange::DeleteUser(request.name.into());
-    Ok(wire::AuthUserDeleteResponse { header: apply(dispatcher, call, change).await? })
-}
-
 pub(crate) async fn user_change_password(
     dispatcher: &Dispatcher,
     call: &Call,
@@ -118,35 +118,6 @@ pub(crate) async fn user_change_password(
     Ok(wire::AuthUserChangePasswordResponse { header: apply(dispatcher, call, change).await? })
 }
 
-pub(crate) async fn user_grant_role(
-    dispatcher: &Dispatcher,
-    call: &Call,
-    request: wire::AuthUserGrantRoleRequest,
-) -> Result<wire::AuthUserGrantRoleResponse, Status> {
-    let wire::AuthUserGrantRoleRequest { user, role } = request;
-    let change = UsersChange::GrantRole { user: user.into(), role: role.into() };
-    Ok(wire::AuthUserGrantRoleResponse { header: apply(dispatcher, call, change).await? })
-}
-
-pub(crate) async fn user_revoke_role(
-    dispatcher: &Dispatcher,
-    call: &Call,
-    request: wire::AuthUserRevokeRoleRequest,
-) -> Result<wire::AuthUserRevokeRoleResponse, Status> {
-    let wire::AuthUserRevokeRoleRequest { name, role } = request;
-    let change = UsersChange::RevokeRole { user: name.into(), role: role.into() };
-    Ok(wire::AuthUserRevokeRoleResponse { header: apply(dispatcher, call, change).await? })
-}
-
-pub(crate) async fn role_add(
-    dispatcher: &Dispatcher,
-    call: &Call,
-    request: wire::AuthRoleAddRequest,
-) -> Result<wire::AuthRoleAddResponse, Status> {
-    let change = UsersChange::AddRole(request.name.into());
-    Ok(wire::AuthRoleAddResponse { header: apply(dispatcher, call, change).await? })
-}
-
 pub(crate) async fn role_get(
     dispatcher: &Dispatcher,
     call: &Call,
@@ -154,7 +125,7 @@ pub(crate) async fn role_get(
 ) -> Result<wire::AuthRoleGetResponse, Status> {
     let query = UsersQuery::Role(request.role.into(), call.keyspace);
     let (UsersResponse::Permissions(all), header) = ask(dispatcher, call, query).await? else {
-        return Err(mismatch());
+        return Err(Status::WRONG_RESPONSE);
     };
     let perm = all.into_iter().map(to_wire).collect();
     Ok(wire::AuthRoleGetResponse { header: Some(header.wire()), perm })
@@ -169,24 +140,15 @@ pub(crate) async fn role_list(
     Ok(wire::AuthRoleListResponse { header: Some(header.wire()), roles })
 }
 
-pub(crate) async fn role_delete(
-    dispatcher: &Dispatcher,
-    call: &Call,
-    request: wire::AuthRoleDeleteRequest,
-) -> Result<wire::AuthRoleDeleteResponse, Status> {
-    let change = UsersChange::DeleteRole(request.role.into());
-    Ok(wire::AuthRoleDeleteResponse { header: apply(dispatcher, call, change).await? })
-}
-
 pub(crate) async fn role_grant_permission(
     dispatcher: &Dispatcher,
     call: &Call,
     request: wire::AuthRoleGrantPermissionRequest,
 ) -> Result<wire::AuthRoleGrantPermissionResponse, Status> {
     let wire::AuthRoleGrantPermissionRequest { name, perm } = request;
-    let permission = perm.ok_or_else(|| refusal(error::Status::PERMISSION_NOT_GIVEN))?;
+    let permission = perm.ok_or(Status::PERMISSION_NOT_GIVEN)?;
     let permission = from_wire(call.keyspace, permission);
-    let permission = permission.ok_or_else(|| refusal(error::Status::INVALID_AUTH_MANAGEMENT))?;
+    let permission = permission.ok_or(Status::INVALID_AUTH_MANAGEMENT)?;
     let change = UsersChange::GrantPermission { role: name.into(), permission };
     Ok(wire::AuthRoleGrantPermissionResponse { header: apply(dispatcher, call, change).await? })
 }
@@ -209,14 +171,14 @@ async fn new_hash(
     hashed: &str,
 ) -> Result<Bytes, Status> {
     if !password.is_empty() || hashed.is_empty() {
-        return dispatcher.gate.logins().hash(password).await.map_err(refusal);
+        return dispatcher.gate.logins().hash(password).await;
     }
     let is_usable = |hash: &String| {
         hash.parse::<bcrypt::HashParts>().is_ok_and(|it| HASH_COSTS.contains(&it.get_cost()))
     };
     let hash = BASE64_STANDARD.decode(hashed).ok().and_then(|it| String::from_utf8(it).ok());
     let hash = hash.filter(is_usable).map(Bytes::from);
-    hash.ok_or_else(|| refusal(error::Status::BAD_PASSWORD_HASH))
+    hash.ok_or(Status::BAD_PASSWORD_HASH)
 }
 
 async fn apply(
@@ -238,7 +200,7 @@ async fn names(
             let text = |name: Bytes| String::from_utf8_lossy(&name).into_owned();
             Ok((names.into_iter().map(text).collect(), header))
         }
-        _ => Err(mismatch()),
+        _ => Err(Status::WRONG_RESPONSE),
     }
 }
 

@@ -25,7 +25,8 @@ impl Etcd {
         let listen = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let ports = [listen(), listen()];
         let url = |port: &TcpListener| format!("http://{}", port.local_addr().expect("bound"));
-        let [client, peer] = [url(&ports[0]), url(&ports[1])];
+        let client = url(&ports[0]);
+        let peer = url(&ports[1]);
         drop(ports);
         let mut command = Command::new(program);
         command.args(["--log-level", "error", "--data-dir"]).arg(&dir);

@@ -45,10 +45,12 @@ pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
 fn packed_tuple(tokens: &[Token]) -> Option<&'static str> {
     let (first, rest) = tokens.split_first()?;
     let (separator, rest) = skip_group(rest)?.split_first()?;
-    let next = skip_group(rest)?.first()?;
+    let after = skip_group(rest)?;
+    let is_array = rest.iter().take(rest.len() - after.len()).any(|it| it.text == ";");
+    let next = after.first()?;
     match [first, separator, next].map(|it| it.text.as_str()) {
         ["let", "=", ";"] => Some("bind one value in a statement"),
-        ["(" | ",", ":", "," | ")"] => {
+        ["(" | ",", ":", "," | ")"] if !is_array => {
             Some("take a named struct or several parameters, not a tuple")
         }
         _ => None,
@@ -93,7 +95,7 @@ mod tests {
             ("xtask/src/a.rs", "fn a() { let (b, c) = (d(), e); }", 1),
             ("xtask/src/a.rs", "fn a() { let (b, c) = (d).split(); }", 0),
             ("xtask/src/a.rs", "fn a(b: B, (c, d): (C, D)) {}", 1),
-            ("xtask/src/a.rs", "fn a(b: (C, D)) { e(|(f, g): (F, G)| f) }", 0),
+            ("xtask/src/a.rs", "fn a(b: (C, D), [h, i]: [H; 2]) { e(|(f, g): (F, G)| f) }", 0),
         ] {
             assert_eq!(check(&tree(&[(path, text)])).len(), count, "{path}: {text}");
         }

@@ -34,11 +34,9 @@ impl Members {
         if version != VERSION {
             return Err(invalid("version of members", u64::from(version)));
         }
-        let [voters, next, learners] = [
-            read_ids(&mut reader, VOTERS_MAX)?,
-            read_ids(&mut reader, VOTERS_MAX)?,
-            read_ids(&mut reader, MEMBERS_MAX)?,
-        ];
+        let voters = read_ids(&mut reader, VOTERS_MAX)?;
+        let next = read_ids(&mut reader, VOTERS_MAX)?;
+        let learners = read_ids(&mut reader, MEMBERS_MAX)?;
         let by = read_number(&mut reader, "metadata version")?;
         let named = read_ids(&mut reader, VOTERS_MAX + VOTERS_MAX + MEMBERS_MAX)?;
         let incarnation =

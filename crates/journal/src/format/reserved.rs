@@ -42,7 +42,9 @@ pub(crate) fn take_features(
     reader.u16()?;
     let least_reader = reader.u16()?;
     reader.u32()?;
-    let [features, cipher, key] = [reader.u64()?, reader.u64()?, reader.u64()?];
+    let features = reader.u64()?;
+    let cipher = reader.u64()?;
+    let key = reader.u64()?;
     let newer = [
         ("format", u64::from(least_reader), least_reader != FORMAT),
         ("feature bits", features, features & !known != 0),

@@ -478,7 +478,6 @@ fn events_for_many_watchers_are_spread_over_turns() {
 }
 
 #[test]
-#[ignore = "long"]
 fn watchers_are_closed_when_too_many_changes_wait_and_other_clients_go_on() {
     let mut scene = Scene::new(3);
     let at = scene.node(true);

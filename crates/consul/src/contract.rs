@@ -74,7 +74,7 @@ impl DataModel for Data {
     }
 
     fn growth(&self, command: &Command) -> u64 {
-        growth::of_action(&self.table, &command.action) as u64
+        growth::of_command(&self.table, command) as u64
     }
 
     fn no_space(&self) -> Response {

@@ -179,8 +179,7 @@ impl Checkpoint for Data {
 
     fn take_head(head: &mut Reader, _: u64) -> Result<Self, SnapshotError> {
         let now = Count::take(head)?;
-        let history = Vec::<Count>::take(head)?;
-        refuse_if(history.last().is_some_and(|last| *last != now), "the history ends elsewhere")?;
+        let history = Vec::take(head)?;
         refuse_if(history.len() > HISTORY_MAX, "the history is too long")?;
         Ok(Self { now, history: history.into() })
     }

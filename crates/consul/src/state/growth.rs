@@ -3,15 +3,24 @@
 use super::lookup;
 use super::table::{ROW_COST, Table};
 use crate::key;
-use crate::request::{Action, Op, Target, Verb};
+use crate::request::{Action, Command, Op, Target, Verb};
 use crate::row::{Pair, Value};
 
 use model::codec::Codec;
 
 /// A row of the catalog, a session or a token comes with links, topics and a timer.
-const LINKED_ROW_COST: usize = 4 * ROW_COST;
+const LINKED_ROW_COST: usize = 4 * LINK_COST;
+const LINK_COST: usize = ROW_COST + 96;
 
-pub(crate) fn of_action(table: &Table, action: &Action) -> usize {
+pub(crate) fn of_command(table: &Table, command: &Command) -> usize {
+    let growth = of_action(table, &command.action);
+    // A new agent is a node and its check. It does not keep a command that adds nothing else out of a full keyspace.
+    let new_agent =
+        command.agent.as_ref().filter(|it| growth > 0 && table.get(&key::node(&it.name)).is_none());
+    growth + new_agent.map_or(0, |it| 2 * LINKED_ROW_COST + it.footprint())
+}
+
+fn of_action(table: &Table, action: &Action) -> usize {
     match action {
         Action::Txn { ops, .. } => ops.iter().map(|op| of_op(table, op, ops)).sum(),
         Action::SetToken { token, is_update: true } => {
@@ -49,7 +58,7 @@ fn of_op(table: &Table, op: &Op, all: &[Op]) -> usize {
     let empty_row = || ROW_COST + key.len() + Value::Pair(Pair::default()).footprint();
     let new_row = if old.is_none() && op.verb != Verb::Unlock { empty_row() } else { 0 };
     let acquires = op.verb == Verb::Lock && old.is_none_or(|it| it.session != *session);
-    let link = if acquires { ROW_COST + 2 * key.len() } else { 0 };
+    let link = if acquires { LINK_COST + 2 * key.len() } else { 0 };
     new_row + link + value.len().saturating_sub(old.map_or(0, |it| it.value.len()))
 }
 

@@ -31,6 +31,7 @@ fn no_input_shows_a_defect_and_every_seed_is_accepted() {
             let input = std::fs::read(folder.join(&name)).unwrap();
             let failure = match std::panic::catch_unwind(|| target.run(&input)) {
                 Ok(false) if name.starts_with("seed-") => "is refused",
+                Ok(true) if name.starts_with("refused-") => "is accepted",
                 Ok(_) => continue,
                 Err(_) => "panics",
             };

@@ -105,7 +105,6 @@ impl Checkpoint for Data {
         refuse_if(FIXED.into_iter().any(is_missing), "a fixed znode is missing")?;
         let is_lasting = |it: &Znode| it.mode == Mode::Persistent && it.due == 0;
         refuse_if(!data.znodes.get(&"/".into()).is_some_and(is_lasting), "the root can expire")?;
-
         Ok(data)
     }
 }

@@ -128,8 +128,8 @@ impl Tokens {
             self.holders.insert(check.secret.0, Remembered { at: check.now, expires_ms, holder });
         }
         match holder.ok_or(Forbidden::TokenInvalid).and_then(|it| check.judge(it)) {
-            // This node may not have applied a token or a rule that was made a moment ago. An expiry never changes, and
-            // must hold without a quorum too.
+            // This node may not have applied a token or a rule that was made a moment ago. An expiry must hold without a
+            // quorum too, even if that refuses a new token with the same secret for a moment.
             Err(_) if !is_expired && level != Consistency::LINEARIZABLE => {
                 TokenStep::Lookup(Consistency::LINEARIZABLE)
             }

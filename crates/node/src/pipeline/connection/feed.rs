@@ -118,7 +118,7 @@ impl Feed {
         Some(Next::Response(id, response?))
     }
 
-    pub(super) fn take_change(&mut self) -> Option<Change> {
+    fn take_change(&mut self) -> Option<Change> {
         let change = self.changes.pop_front()?;
         self.change_bytes -= change.bytes();
         // The next change may have to wait, and a response from an earlier state may come meanwhile.

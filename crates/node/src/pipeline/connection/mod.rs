@@ -285,29 +285,20 @@ impl Clients {
         {
             self.close_watchers(cx.out, keyspace);
         }
+        let mut is_shedding = false;
         while let Some(feed) = self.feeds.get_mut(&keyspace) {
-            let may_notify = cx.host.budget.allows(feed.group, WorkKind::Events);
+            let may_notify = is_shedding || cx.host.budget.allows(feed.group, WorkKind::Events);
             match feed.next(ends_turn, may_notify) {
                 Some(Next::Change(change)) => self.notify(cx, keyspace, &change),
                 Some(Next::Response(id, response)) => self.respond(cx, id, response),
-                Some(Next::Later) => {
-                    self.needs_turn = true;
-                    if !feed.is_overloaded() {
-                        return;
-                    }
-                    self.shed_events(cx, keyspace);
+                // Without watchers the rest costs little. It may still end sessions.
+                Some(Next::Later) if ends_turn && feed.is_overloaded() => {
+                    self.close_watchers(cx.out, keyspace);
+                    is_shedding = true;
                 }
+                Some(Next::Later) => return self.needs_turn = true,
                 None => return,
             }
-        }
-    }
-
-    /// Closes the watchers of a keyspace whose events cannot be sent as fast as they come, and empties its feed. Its changes
-    /// may still end sessions.
-    fn shed_events(&mut self, cx: &mut Context<'_>, keyspace: KeyspaceId) {
-        self.close_watchers(cx.out, keyspace);
-        while let Some(change) = self.feeds.get_mut(&keyspace).and_then(Feed::take_change) {
-            self.notify(cx, keyspace, &change);
         }
     }
 

@@ -39,7 +39,7 @@ pub(super) struct Ended {
     pub(super) reply: Reply,
     /// Whether a write was applied, and has used up its number.
     pub(super) has_written: bool,
-    /// The memory of the reply; `None` for some short ones.
+    /// The memory of the reply; `None` for a refusal, which is short.
     pub(super) charge: Option<Charge>,
 }
 
@@ -104,7 +104,7 @@ impl Progress {
     }
 }
 
-/// The memory for a result and its JSON, if it is too large to be converted on this thread.
+/// The memory for a result and its JSON, or `None` if it is small enough to be converted on this thread.
 fn memory_to_convert(result: &Result<Served, RequestError>) -> Option<usize> {
     let bytes = result.as_ref().ok()?.response.bytes() as usize;
     // Base64 makes a value a third larger.
@@ -185,7 +185,10 @@ impl Driver<'_> {
         let Some(bytes) = memory_to_convert(&result) else {
             return Some(exchange.on_result(result));
         };
-        let reserved = self.share.output.account.try_take(bytes)?;
+        // It does not queue behind the reads that wait for memory.
+        let account = &self.share.output.account;
+        let mut reserved = account.nothing();
+        reserved.try_resize(bytes.min(account.item_max())).then_some(())?;
         self.convert(exchange, result, reserved, progress).await
     }
 

@@ -54,6 +54,9 @@ const LARGE: [&str; 7] = [
 /// Unary calls that wait for other clients.
 const WAITING: [&str; 2] = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"];
 
+const LEASE_WRITES: [&str; 2] =
+    ["/etcdserverpb.Lease/LeaseGrant", "/etcdserverpb.Lease/LeaseRevoke"];
+
 /// The services whose state is in the metadata, whatever the keyspace of the call.
 const OF_METADATA: [&str; 4] = [
     "/etcdserverpb.Auth/",
@@ -309,7 +312,8 @@ impl Demands {
         let needs_leader_of = leader::is_wanted(&parts.headers).then_some(keyspace);
         let watches = path == watch::PATH;
         let is_endless = watches || path == keep_alive::PATH;
-        Self { deadline, needs_leader_of, watches, is_endless, goes_on: path.starts_with(KV) }
+        let goes_on = is_of_metadata || path.starts_with(KV) || LEASE_WRITES.contains(&path);
+        Self { deadline, needs_leader_of, watches, is_endless, goes_on }
     }
 }
 
@@ -390,6 +394,7 @@ async fn cut_off(
 ) -> Status {
     let leader_lost =
         needs_leader_of.map(|it| dispatcher.leaders.leader_lost(it, watches.then(Instant::now)));
+    // `default` has one shard.
     let streamed =
         needs_leader_of.filter(|it| shape == Shape::Stream && *it != KeyspaceId::DEFAULT);
     // It is large, and most calls do not need it.

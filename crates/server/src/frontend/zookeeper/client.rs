@@ -34,8 +34,11 @@ const REQUEST_BYTES_MAX: usize = 4 << 20;
 /// What a request is charged beside its content.
 const REQUEST_COST: usize = 512;
 
-/// A request that grows by more when it is decoded must fit into the budget at once. Otherwise the client only has to wait.
+/// How far decoding may take the requests beyond their charge. If that has no room then, the node takes no further frame, and
+/// closes a connection whose one frame has grown by more.
 const EXPANSION_BYTES_MAX: usize = 128 << 10;
+/// The next part of a `setWatches` waits while requests with so many bytes have no response.
+const PARTS_BYTES_MAX: usize = 128 << 10;
 /// The size of an idle connection's buffers.
 const BUFFER_BYTES: usize = 2 << 10;
 
@@ -214,8 +217,9 @@ impl<'a> Client<'a> {
 
     /// Passes the whole frames to the lane, up to one with a login.
     fn take_frames(&mut self) -> Result<Option<Login>, Disconnect> {
-        self.take_steps()?;
+        self.take_steps();
         while self.takes_requests()
+            && self.charge_expansion()
             && let Some(length) = self
                 .protocol
                 .next_length(&self.input)?
@@ -225,8 +229,11 @@ impl<'a> Client<'a> {
             let frame = self.input.split_to(length).freeze();
             self.meter.on_frame(&frame);
             let (step, login) = self.protocol.on_frame(frame, clock::wall_ms().cast_signed())?;
-            self.submit(step, length)?;
-            self.take_steps()?;
+            if self.submit(step, length) > length + EXPANSION_BYTES_MAX && !self.charge_expansion()
+            {
+                return Err(OVER_BUDGET);
+            }
+            self.take_steps();
             if login.is_some() {
                 return Ok(login);
             }
@@ -235,30 +242,31 @@ impl<'a> Client<'a> {
     }
 
     /// Passes further steps of the last frame to the lane, a few at a time. Their size has a bound.
-    fn take_steps(&mut self) -> Result<(), Disconnect> {
+    fn take_steps(&mut self) {
         while self.has_room()
-            && self.request_bytes < EXPANSION_BYTES_MAX
+            && self.request_bytes < PARTS_BYTES_MAX
             && let Some(step) = self.protocol.next_step()
         {
-            self.submit(step, 0)?;
+            self.submit(step, 0);
         }
-        Ok(())
     }
 
-    /// `length` is that of its frame, which was charged before it was read. The decoded request can be much larger.
-    fn submit(&mut self, step: Step, length: usize) -> Result<(), Disconnect> {
+    /// Charges the decoded requests if they have outgrown their frames by much. Returns whether they fit.
+    fn charge_expansion(&mut self) -> bool {
+        let [requests, _] = &mut self.charges;
+        let bytes = self.request_bytes + self.input.len();
+        bytes <= requests.bytes() + EXPANSION_BYTES_MAX || requests.try_resize(bytes).is_ok()
+    }
+
+    /// `length` is that of its frame, which was charged before it was read. Returns its cost, which can be much larger.
+    fn submit(&mut self, step: Step, length: usize) -> usize {
         let decoded = match &step {
             Step::Write(command) => command.footprint(),
             Step::Read(query) | Step::Sync(query) => query.footprint(),
             Step::Ping => 0,
         };
         let cost = REQUEST_COST + length.max(decoded);
-        if length > 0 && decoded > length + EXPANSION_BYTES_MAX {
-            let [requests, _] = &mut self.charges;
-            requests
-                .try_resize(self.request_bytes + cost + self.input.len())
-                .map_err(|_| OVER_BUDGET)?;
-        }
+
         let request = match step {
             Step::Write(command) => self.call.request(Body::Write(command.into())),
             Step::Read(query) => self.call.read(query).with(self.reads),
@@ -266,13 +274,13 @@ impl<'a> Client<'a> {
             Step::Ping => {
                 self.pings += 1;
                 self.lane.ping();
-                return Ok(());
+                return 0;
             }
         };
         self.lane.request(request, cost - REQUEST_COST);
         self.requests.push_back(cost);
         self.request_bytes += cost;
-        Ok(())
+        cost
     }
 
     /// A client that is no user of the cluster still has its identity in ACLs.

@@ -500,3 +500,20 @@ fn watchers_are_closed_when_too_many_changes_wait_and_other_clients_go_on() {
         assert!(matches!(last, Some(ClientOutput::Closed(CloseReason::EventsLost))), "{last:?}");
     }
 }
+
+/// Four small transactions kept the responses of all other clients waiting for 25 s.
+#[test]
+fn watchers_are_closed_when_their_events_are_far_behind() {
+    let mut scene = Scene::new(3);
+    let at = scene.node(true);
+    let (writer, watchers) = watched_znode(&mut scene, at, 40);
+    scene.write_all(writer, vec![set("/a"); 2000]);
+    scene.cluster.run(|it| !it.outputs[&watchers[0].id].is_empty());
+    // The turns are very slow.
+    while scene.cluster.outputs[&writer.id].is_empty() {
+        scene.cluster.now += crate::harness::options("", 0).timing.election * 2;
+        scene.cluster.step(at, Event::Timeout);
+    }
+    let last = scene.cluster.outputs[&watchers[0].id].back();
+    assert!(matches!(last, Some(ClientOutput::Closed(CloseReason::EventsLost))), "{last:?}");
+}

@@ -9,7 +9,8 @@ use crate::request::poll::{Poll, PollMode};
 use crate::request::{Body, Request};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
-use base::{GroupId, Index, KeyspaceId, Revision, mutant};
+use base::{GroupId, Index, KeyspaceId, Revision, Time, mutant};
+use core::time::Duration;
 use model::contract::{Change as _, NotRetained};
 use model::session::ConnectionId;
 use service::connection::Subscriptions;
@@ -31,6 +32,7 @@ pub(super) struct Feed {
     changes: VecDeque<Change>,
     /// The sum of their sizes.
     change_bytes: u64,
+    delay: Option<Delay>,
     passed: Revision,
     known: Revision,
     index: Index,
@@ -39,6 +41,13 @@ pub(super) struct Feed {
     is_polling: bool,
     /// The last poll failed. The next one waits for a tick.
     pub(super) has_failed: bool,
+}
+
+/// The changes up to a revision have waited since a time, as far as they are still there.
+#[derive(Clone, Copy, Debug)]
+struct Delay {
+    since: Time,
+    upto: Revision,
 }
 
 /// What comes next.
@@ -60,6 +69,7 @@ impl Feed {
             users: 0,
             changes: VecDeque::new(),
             change_bytes: 0,
+            delay: None,
             passed: revision,
             known: revision,
             index: served.index,
@@ -131,9 +141,13 @@ impl Feed {
         self.changes.push_back(change);
     }
 
-    /// Whether the changes come faster than their watchers can be notified.
-    pub(super) const fn is_overloaded(&self) -> bool {
-        self.change_bytes > CHANGE_BYTES_MAX
+    /// Notes that changes wait for a later turn. Returns whether they are too many, or one has waited for `patience`.
+    pub(super) fn on_delayed(&mut self, now: Time, patience: Duration) -> bool {
+        let current = self
+            .delay
+            .filter(|it| self.changes.front().is_some_and(|first| first.revision() <= it.upto));
+        let delay = self.delay.insert(current.unwrap_or(Delay { since: now, upto: self.known }));
+        self.change_bytes > CHANGE_BYTES_MAX || now.since(delay.since) >= patience
     }
 
     /// Gets the new changes of the local replica, or polls for them. Fails if some are lost.

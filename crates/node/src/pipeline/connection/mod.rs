@@ -46,6 +46,9 @@ const ALL_UNSENT_BYTES_MAX: u64 = 256 << 20;
 /// long is given up unless the node knows a leader.
 const LEADERLESS_TIMEOUTS: u32 = 2;
 
+/// The watchers of a keyspace are closed when its events, and so its responses, are so many election timeouts behind.
+const EVENT_DELAY_TIMEOUTS: u32 = 5;
+
 /// The parts of the lane that connections use while they handle an event.
 #[derive(Debug)]
 pub(crate) struct Context<'a> {
@@ -291,12 +294,16 @@ impl Clients {
             match feed.next(ends_turn, may_notify) {
                 Some(Next::Change(change)) => self.notify(cx, keyspace, &change),
                 Some(Next::Response(id, response)) => self.respond(cx, id, response),
-                // Without watchers the rest costs little. It may still end sessions.
-                Some(Next::Later) if ends_turn && feed.is_overloaded() => {
+                Some(Next::Later) => {
+                    let patience = cx.host.election_timeout() * EVENT_DELAY_TIMEOUTS;
+                    is_shedding = ends_turn && feed.on_delayed(cx.now, patience);
+                    if !is_shedding {
+                        self.needs_turn = true;
+                        return;
+                    }
+                    // Without watchers the rest costs little. It may still end sessions.
                     self.close_watchers(cx.out, keyspace);
-                    is_shedding = true;
                 }
-                Some(Next::Later) => return self.needs_turn = true,
                 None => return,
             }
         }

@@ -19,8 +19,8 @@ use std::thread::available_parallelism;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
-/// Each may be building a reply of the largest size, which is charged when it is complete.
-const CONVERTERS_MAX: usize = 4;
+/// The threads for large replies of the HTTP API, and as many for those of DNS. Each may be building one of the largest size.
+const WORKERS_MAX: usize = 4;
 
 /// Starts what runs in the background. Returns the HTTP API, if the node serves it.
 pub(super) fn start(
@@ -31,13 +31,14 @@ pub(super) fn start(
     slots: &ConnectionSlots,
     low_priority: &Handle,
 ) -> Option<Arc<ConsulService>> {
-    dns::serve(tasks, sockets, &config, dispatcher, slots);
+    let cores = available_parallelism().map_or(1, NonZeroUsize::get);
+    let workers = || Workers::new(low_priority.clone(), cores.min(WORKERS_MAX));
+    dns::serve(tasks, sockets, &config, dispatcher, slots, workers());
     if config.listen.is_empty() {
         return None;
     }
-    let cores = available_parallelism().map_or(1, NonZeroUsize::get);
-    let converters = Workers::new(low_priority.clone(), cores.min(CONVERTERS_MAX));
-    let service = Arc::new(ConsulService::new(config, dispatcher, converters));
+
+    let service = Arc::new(ConsulService::new(config, dispatcher, workers()));
     let listed = Arc::clone(&service);
     tasks.spawn(async move { listed.setup.keep_members_listed(|| true).await });
     tasks.spawn(checks::run(Arc::clone(&service)));

@@ -9,6 +9,7 @@ mod udp;
 
 use crate::auth::dispatcher::Dispatcher;
 use crate::config::ConsulConfig;
+use crate::os::watch_runtime::Workers;
 use crate::transport::listen::DnsSockets;
 use crate::transport::slots::ConnectionSlots;
 use resolver::Resolver;
@@ -24,8 +25,9 @@ pub(super) fn serve(
     config: &ConsulConfig,
     dispatcher: &Dispatcher,
     slots: &ConnectionSlots,
+    workers: Workers,
 ) {
-    let resolver = Arc::new(Resolver::new(dispatcher, config));
+    let resolver = Arc::new(Resolver::new(dispatcher, config, workers));
     for DnsSockets { tcp, udp } in sockets {
         match tcp.register().and_then(|(tcp, _)| Ok((tcp, UdpSocket::from_std(udp)?))) {
             Ok((tcp, udp)) => {

@@ -5,28 +5,45 @@ use crate::auth::dispatcher::Dispatcher;
 use crate::config::{ConsulConfig, ConsulSettings};
 use crate::metrics::DnsMetrics;
 use crate::os::clock;
+use crate::os::watch_runtime::Workers;
 use api::dns::{LookupError, Outcome, Resolution, Transport};
-use std::sync::Arc;
-
+use consul::Response;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
 /// The time limit for an answer. Clients commonly wait for five seconds.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// An answer from more rows is built on a thread of low priority, because the threads of the sockets also carry the heartbeats
+/// between nodes. Over TCP it lists all instances, and many connections can ask at once.
+const fn inline_rows_max(transport: Transport) -> usize {
+    match transport {
+        Transport::Udp => 512,
+        Transport::Tcp => 128,
+    }
+}
+
 /// What all of a node's DNS sockets share.
 #[derive(Debug)]
 pub(super) struct Resolver {
     pub(super) dispatcher: Dispatcher,
     catalog: Catalog,
-    settings: ConsulSettings,
+    settings: Arc<ConsulSettings>,
+    /// They build large answers.
+    workers: Workers,
 }
 
 impl Resolver {
-    pub(super) fn new(dispatcher: &Dispatcher, config: &ConsulConfig) -> Self {
+    pub(super) fn new(dispatcher: &Dispatcher, config: &ConsulConfig, workers: Workers) -> Self {
         let catalog = Catalog::new(dispatcher, config.dns_token.clone().unwrap_or_default());
-        Self { dispatcher: dispatcher.clone(), catalog, settings: config.settings.clone() }
+        Self {
+            dispatcher: dispatcher.clone(),
+            catalog,
+            settings: config.settings.clone().into(),
+            workers,
+        }
     }
 
     pub(super) fn metrics(&self) -> &DnsMetrics {
@@ -40,19 +57,15 @@ impl Resolver {
         from: IpAddr,
         transport: Transport,
     ) -> Option<Vec<u8>> {
+        let query = packet.to_vec();
         let outcome = match Resolution::begin(packet, transport, &self.settings) {
             Ok(resolution) => {
-                let found = match resolution.lookup() {
-                    Some(lookup) => timeout(ANSWER_TIMEOUT, self.catalog.look_up(from, lookup))
-                        .await
-                        .unwrap_or(Err(LookupError::Unknown)),
-                    None => Ok(Arc::default()),
-                };
-                resolution.respond(
-                    found.as_deref().map_err(|why| *why),
-                    clock::wall_ms(),
-                    clock::random(),
-                )
+                let answer =
+                    timeout(ANSWER_TIMEOUT, self.answer(&resolution, query, from, transport)).await;
+                answer
+                    .ok()
+                    .flatten()
+                    .unwrap_or_else(|| respond(&resolution, Err(LookupError::Unknown)))
             }
             Err(outcome) => outcome,
         };
@@ -70,4 +83,31 @@ impl Resolver {
             }
         }
     }
+
+    /// `None` if the node stops.
+    async fn answer(
+        &self,
+        resolution: &Resolution<'_>,
+        mut query: Vec<u8>,
+        from: IpAddr,
+        transport: Transport,
+    ) -> Option<Outcome> {
+        let found = match resolution.lookup() {
+            Some(lookup) => self.catalog.look_up(from, lookup).await,
+            None => Ok(Arc::default()),
+        };
+        if !found.as_ref().is_ok_and(|it| it.rows.len() > inline_rows_max(transport)) {
+            return Some(respond(resolution, found));
+        }
+        let settings = Arc::clone(&self.settings);
+        let work = move || match Resolution::begin(&mut query, transport, &settings) {
+            Ok(resolution) => respond(&resolution, found),
+            Err(outcome) => outcome,
+        };
+        self.workers.run(work).await
+    }
+}
+
+fn respond(resolution: &Resolution<'_>, found: Result<Arc<Response>, LookupError>) -> Outcome {
+    resolution.respond(found.as_deref().map_err(|why| *why), clock::wall_ms(), clock::random())
 }

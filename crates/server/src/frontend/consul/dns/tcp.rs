@@ -53,6 +53,8 @@ async fn serve_connection(
         drop(response);
         timeout(IDLE_TIMEOUT, socket.write_all(&frame)).await.ok()?.ok()?;
         drop(frame);
+        // Pipelined queries are answered from a cache, without any wait.
+        tokio::task::yield_now().await;
         query = receive(&mut socket, resolver).await?;
     }
 }

@@ -153,7 +153,6 @@ impl FlowNetwork {
         if at == to {
             return most;
         }
-
         while let Some(number) =
             tried.get(at).and_then(|tried| self.from.get(at)?.get(*tried)).copied()
         {

@@ -79,13 +79,6 @@ impl LogRepair {
         }
     }
 
-    /// Does not wait for a voter that was retired before this replica's id existed. It cannot have got this replica's vote.
-    pub fn on_predecessor(&mut self, id: NodeId) {
-        let report =
-            LogReport { ctx: self.ctx, term: 0, non_voting: true, leads: false, last: Index::ZERO };
-        self.heard.insert(id, report);
-    }
-
     /// Whether the repair is complete. Once true, it stays true.
     pub fn is_complete(&mut self, status: &Status) -> bool {
         self.is_complete |=

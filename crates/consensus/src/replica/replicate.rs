@@ -279,7 +279,6 @@ pub(crate) trait Replicate: Roles {
         let (role, core) = self.parts();
         let followers =
             if let RoleView::Leader(leader) = role { Some(&leader.peers) } else { None };
-
         match checkpoint {
             Some(upto) => core.trim.on_checkpoint(now, core.timing, upto, followers, &mut core.log),
             None => core.trim.forget(now, core.timing, followers, &mut core.log),

@@ -5,7 +5,6 @@ use super::table::{ROW_COST, Table};
 use crate::key;
 use crate::request::{Action, Command, Op, Target, Verb};
 use crate::row::{Pair, Value};
-
 use model::codec::Codec;
 
 /// A row of the catalog, a session or a token comes with links, topics and a timer.
@@ -14,7 +13,7 @@ const LINK_COST: usize = ROW_COST + 96;
 
 pub(crate) fn of_command(table: &Table, command: &Command) -> usize {
     let growth = of_action(table, &command.action);
-    // A new agent is a node and its check. It does not keep a command that adds nothing else out of a full keyspace.
+    // A new agent is a node and its check. It is not counted for a command that adds nothing else, such as a heartbeat.
     let new_agent =
         command.agent.as_ref().filter(|it| growth > 0 && table.get(&key::node(&it.name)).is_none());
     growth + new_agent.map_or(0, |it| 2 * LINKED_ROW_COST + it.footprint())

@@ -26,6 +26,8 @@ const NOTICE_ELECTIONS: u32 = 20;
 
 /// After so many election timeouts without a step, a move is reported as stalled.
 const STALLED_MOVE_ELECTIONS: u32 = 20;
+/// After a move has waited so many election timeouts, a retired voter leaves the shard before its successor votes.
+const RETIRED_VOTER_ELECTIONS: u32 = 5;
 
 /// How far this node has carried out the membership that the metadata describes.
 #[derive(Debug, Default)]
@@ -74,8 +76,9 @@ impl MembershipReconciler {
                 replica.move_wait = None;
             } else {
                 all_match = false;
+                let retired = retired_voter(host, group);
                 host.with_replica(now, out, group, |it, turn| {
-                    propose_next_change(it, turn, &wanted)
+                    propose_next_change(it, turn, &wanted, retired)
                 });
             }
         }
@@ -330,8 +333,19 @@ pub(super) fn has_members(log: &ReplicatedLog, wanted: &DesiredMembers) -> bool 
         && wanted.roles.iter().all(|(node, role)| next_change(members, *node, *role).is_none())
 }
 
+/// A voter of the group that is no member of the cluster any more.
+fn retired_voter(host: &ReplicaHost, group: GroupId) -> Option<NodeId> {
+    let metadata = host.metadata()?;
+    host.groups.get(group)?.log.members().voters().into_iter().find(|id| !metadata.has(*id))
+}
+
 /// If the replica leads, proposes one change towards the wanted configuration.
-fn propose_next_change(replica: &mut Replica, turn: &mut TurnContext<'_>, wanted: &DesiredMembers) {
+fn propose_next_change(
+    replica: &mut Replica,
+    turn: &mut TurnContext<'_>,
+    wanted: &DesiredMembers,
+    retired: Option<NodeId>,
+) {
     let is_shard = replica.log.sender.group > GroupId::DEFAULT;
     if !replica.log.protocol().status().serves {
         // A leader that is cut off from the metadata cannot know that it should report anything.
@@ -359,6 +373,11 @@ fn propose_next_change(replica: &mut Replica, turn: &mut TurnContext<'_>, wanted
         order_move(&mut changes, turn, members, wanted);
     }
     replace_instead_of_removing(&mut changes, members, wanted);
+    // The new replica may be repairing its log, which needs a report from every voter. A retired one never reports.
+    let patience = replica.log.election_timeout * RETIRED_VOTER_ELECTIONS;
+    if replica.move_wait.is_some_and(|it| turn.now.since(it.since) >= patience) {
+        changes.extend(retired.map(members::Change::Remove));
+    }
     for change in &changes {
         if replica.change_members(turn, *change) {
             if matches!(change, members::Change::Replace { .. }) {

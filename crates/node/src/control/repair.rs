@@ -10,7 +10,7 @@ use crate::peer::wire::PeerMessage;
 use crate::replica::Replica;
 use crate::replica::log::pending_changes::pending_changes;
 use alloc::boxed::Box;
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::{GroupId, Incarnation, Lsn, NodeId, Time};
@@ -257,11 +257,9 @@ impl Repair {
         if *stage == RepairStage::CatchingUp && self.markers.is_empty() {
             // No short circuit: each replica remembers the moment at which it was complete.
             let mut complete = true;
-            let predecessors = predecessors(host);
             for Replica { healing, log, .. } in host.groups.all_mut() {
-                let Some(healing) = healing else { continue };
-                predecessors.iter().for_each(|id| healing.on_predecessor(*id));
-                complete &= healing.is_complete(&log.protocol().status());
+                complete &=
+                    healing.as_mut().is_none_or(|it| it.is_complete(&log.protocol().status()));
             }
             // An older copy of the directory lacks the shards that the node has got since.
             if complete && ShardReconciler::has_all(host) {
@@ -284,14 +282,6 @@ impl Repair {
             host.for_all_replicas(now, out, Replica::regain_vote);
         }
     }
-}
-
-/// The retired ids of this node that still vote in one of its groups. They leave it only once this node can vote.
-fn predecessors(host: &ReplicaHost) -> BTreeSet<NodeId> {
-    let Some(metadata) = host.metadata() else { return BTreeSet::new() };
-    let voters =
-        host.groups.range(GroupId::METADATA..).flat_map(|(_, it)| it.log.members().voters());
-    voters.filter(|id| metadata.successor(*id).is_some_and(|it| it.id == host.own.me)).collect()
 }
 
 /// Asks all peers how far their logs are, for each replica under repair. The answer keeps changing, so it asks at

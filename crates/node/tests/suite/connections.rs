@@ -509,11 +509,14 @@ fn watchers_are_closed_when_their_events_are_far_behind() {
     let (writer, watchers) = watched_znode(&mut scene, at, 40);
     scene.write_all(writer, vec![set("/a"); 2000]);
     scene.cluster.run(|it| !it.outputs[&watchers[0].id].is_empty());
-    // The turns are very slow.
-    while scene.cluster.outputs[&writer.id].is_empty() {
-        scene.cluster.now += crate::harness::options("", 0).timing.election * 2;
+    let election_timeout = crate::harness::options("", 0).timing.election;
+    let mut is_closed_after = |timeouts: u32| {
+        scene.cluster.now += election_timeout * timeouts;
         scene.cluster.step(at, Event::Timeout);
-    }
-    let last = scene.cluster.outputs[&watchers[0].id].back();
-    assert!(matches!(last, Some(ClientOutput::Closed(CloseReason::EventsLost))), "{last:?}");
+        let last = scene.cluster.outputs[&watchers[0].id].back();
+        matches!(last, Some(ClientOutput::Closed(CloseReason::EventsLost)))
+    };
+    // A pause counts as one slow turn.
+    assert_eq!([5, 1, 1, 1, 1].map(&mut is_closed_after), [false, false, false, false, true]);
+    assert!(!scene.cluster.outputs[&writer.id].is_empty());
 }

@@ -16,8 +16,9 @@ use model::session::ConnectionId;
 use service::connection::Subscriptions;
 use service::{Change, ServiceResponse};
 
-/// The most that waits for later turns.
+/// The most that waits for later turns, and for how many election timeouts. The responses wait behind it.
 const CHANGE_BYTES_MAX: u64 = 64 << 20;
+const DELAY_TIMEOUTS_MAX: u32 = 5;
 
 /// The feed of one keyspace. It exists while the keyspace has connections here.
 #[derive(Debug)]
@@ -43,11 +44,13 @@ pub(super) struct Feed {
     pub(super) has_failed: bool,
 }
 
-/// The changes up to a revision have waited since a time, as far as they are still there.
+/// How long the changes up to a revision have waited, as far as they are still there.
 #[derive(Clone, Copy, Debug)]
 struct Delay {
-    since: Time,
     upto: Revision,
+    waited: Duration,
+    /// When `waited` was last updated.
+    counted: Time,
 }
 
 /// What comes next.
@@ -141,13 +144,17 @@ impl Feed {
         self.changes.push_back(change);
     }
 
-    /// Notes that changes wait for a later turn. Returns whether they are too many, or one has waited for `patience`.
-    pub(super) fn on_delayed(&mut self, now: Time, patience: Duration) -> bool {
-        let current = self
-            .delay
-            .filter(|it| self.changes.front().is_some_and(|first| first.revision() <= it.upto));
-        let delay = self.delay.insert(current.unwrap_or(Delay { since: now, upto: self.known }));
-        self.change_bytes > CHANGE_BYTES_MAX || now.since(delay.since) >= patience
+    /// Notes that changes wait for a later turn. Returns whether they are too many, or one has waited too long.
+    pub(super) fn on_delayed(&mut self, now: Time, election_timeout: Duration) -> bool {
+        let is_waiting =
+            |it: &Delay| self.changes.front().is_some_and(|first| first.revision() <= it.upto);
+        let new = Delay { upto: self.known, waited: Duration::ZERO, counted: now };
+        let delay = self.delay.insert(self.delay.filter(is_waiting).unwrap_or(new));
+        // A pause of the process is no overload.
+        delay.waited += now.since(delay.counted).min(election_timeout);
+        delay.counted = now;
+        self.change_bytes > CHANGE_BYTES_MAX
+            || delay.waited >= election_timeout * DELAY_TIMEOUTS_MAX
     }
 
     /// Gets the new changes of the local replica, or polls for them. Fails if some are lost.

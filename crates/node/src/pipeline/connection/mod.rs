@@ -46,9 +46,6 @@ const ALL_UNSENT_BYTES_MAX: u64 = 256 << 20;
 /// long is given up unless the node knows a leader.
 const LEADERLESS_TIMEOUTS: u32 = 2;
 
-/// The watchers of a keyspace are closed when its events, and so its responses, are so many election timeouts behind.
-const EVENT_DELAY_TIMEOUTS: u32 = 5;
-
 /// The parts of the lane that connections use while they handle an event.
 #[derive(Debug)]
 pub(crate) struct Context<'a> {
@@ -295,8 +292,7 @@ impl Clients {
                 Some(Next::Change(change)) => self.notify(cx, keyspace, &change),
                 Some(Next::Response(id, response)) => self.respond(cx, id, response),
                 Some(Next::Later) => {
-                    let patience = cx.host.election_timeout() * EVENT_DELAY_TIMEOUTS;
-                    is_shedding = ends_turn && feed.on_delayed(cx.now, patience);
+                    is_shedding = ends_turn && feed.on_delayed(cx.now, cx.host.election_timeout());
                     if !is_shedding {
                         self.needs_turn = true;
                         return;

@@ -4,7 +4,6 @@ use crate::event::{Response, Served};
 use crate::host::ReplicaHost;
 use crate::pipeline::subrequests::{Continuation, ReferringWrite, Subrequests};
 use crate::request::{Body, Request};
-
 use base::{GroupId, Time};
 use core::time::Duration;
 use model::{BadRequest, Shards};

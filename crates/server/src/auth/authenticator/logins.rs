@@ -143,7 +143,6 @@ impl Logins {
             return Err(Status::PASSWORD_TOO_LONG);
         }
         let cost = self.cost;
-
         let hash =
             self.workers.run(move || bcrypt::hash(password, cost)).await.ok_or(Status::STOPPED)?;
         hash.map(Bytes::from).map_err(|why| broken(&why))
@@ -228,7 +227,6 @@ impl Logins {
 
     async fn verify(&self, password: String, hash: Option<Bytes>) -> Result<bool, Status> {
         let cost = self.cost;
-
         let same = move || match hash {
             Some(hash) => bcrypt::verify(password, &String::from_utf8_lossy(&hash)),
             // Spend the same time, so that timing does not reveal which users exist.

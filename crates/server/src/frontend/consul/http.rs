@@ -11,7 +11,6 @@ use crate::transport::identity::Origin;
 use api::consul::{self as consul_api, Call, Context, Exchange, Reply};
 use api::setup::NoKeyspace;
 use axum::body::Body;
-
 use bytes::{Bytes, BytesMut};
 use consul::Refusal;
 use futures_util::FutureExt;
@@ -22,7 +21,6 @@ use ingress::gateway::RequestBody;
 use model::{Forbidden, Unavailable};
 use node::event::RequestError;
 use std::sync::{Arc, PoisonError};
-
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -152,7 +150,6 @@ impl ConsulService {
             NoKeyspace::NoRight(_) => Reply::error(403, format!("Permission denied: {why}")),
             NoKeyspace::OtherModel(_) => Reply::error(500, why.to_string()),
         })?;
-
         let (exchange, step) = Exchange::begin(call);
         let target_bytes = parts.uri.path_and_query().map_or(0, |it| it.as_str().len());
         let held = exchange

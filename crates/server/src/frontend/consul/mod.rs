@@ -19,7 +19,7 @@ use std::thread::available_parallelism;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
-/// The threads for large replies of the HTTP API, and as many for those of DNS. Each may be building one of the largest size.
+/// The threads for large replies of the HTTP API, and as many for each transport of DNS. Each may be building one of the largest size.
 const WORKERS_MAX: usize = 4;
 
 /// Starts what runs in the background. Returns the HTTP API, if the node serves it.
@@ -33,7 +33,7 @@ pub(super) fn start(
 ) -> Option<Arc<ConsulService>> {
     let cores = available_parallelism().map_or(1, NonZeroUsize::get);
     let workers = || Workers::new(low_priority.clone(), cores.min(WORKERS_MAX));
-    dns::serve(tasks, sockets, &config, dispatcher, slots, workers());
+    dns::serve(tasks, sockets, &config, dispatcher, slots, workers);
     if config.listen.is_empty() {
         return None;
     }

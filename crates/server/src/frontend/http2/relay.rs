@@ -3,7 +3,7 @@
 
 use super::response::take_in_time;
 use super::routes;
-use super::unary::{KV, MessageReader};
+use super::unary::MessageReader;
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::probe::Probe;
@@ -53,9 +53,6 @@ const LARGE: [&str; 7] = [
 
 /// Unary calls that wait for other clients.
 const WAITING: [&str; 2] = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"];
-
-const LEASE_WRITES: [&str; 2] =
-    ["/etcdserverpb.Lease/LeaseGrant", "/etcdserverpb.Lease/LeaseRevoke"];
 
 /// The services whose state is in the metadata, whatever the keyspace of the call.
 const OF_METADATA: [&str; 4] = [
@@ -164,7 +161,7 @@ impl Relay {
         };
         // A deadline ends no stream, and a lock must leave its queue even after it.
         let call = call.until(deadline.filter(|_| !is_stream));
-        let demands = Demands::of(&parts, call.keyspace, deadline);
+        let demands = Demands::of(&parts, call.keyspace, is_stream, deadline);
         if kind == "bidi_stream" {
             let messages = MessageStream::new(body, rules, input);
             let dispatcher = Arc::clone(&self.dispatcher);
@@ -300,20 +297,19 @@ struct Demands {
     watches: bool,
     /// Only its client would end the call, so a server that stops must not wait for it.
     is_endless: bool,
-    /// A write that has started must not be reported as having had no effect.
+    /// A unary call may be a write, which once it has started must not be reported as having had no effect.
     goes_on: bool,
 }
 
 impl Demands {
-    fn of(parts: &Parts, keyspace: KeyspaceId, deadline: Option<Instant>) -> Self {
+    fn of(parts: &Parts, keyspace: KeyspaceId, is_stream: bool, deadline: Option<Instant>) -> Self {
         let path = parts.uri.path();
         let is_of_metadata = OF_METADATA.iter().any(|it| path.starts_with(it));
         let keyspace = if is_of_metadata { KeyspaceId::METADATA } else { keyspace };
         let needs_leader_of = leader::is_wanted(&parts.headers).then_some(keyspace);
         let watches = path == watch::PATH;
         let is_endless = watches || path == keep_alive::PATH;
-        let goes_on = is_of_metadata || path.starts_with(KV) || LEASE_WRITES.contains(&path);
-        Self { deadline, needs_leader_of, watches, is_endless, goes_on }
+        Self { deadline, needs_leader_of, watches, is_endless, goes_on: !is_stream }
     }
 }
 
@@ -438,7 +434,7 @@ mod tests {
             (keep_alive::PATH, own),
         ] {
             let request = Request::post(path).header("hasleader", "true").body(()).unwrap();
-            let demands = Demands::of(&request.into_parts().0, own, None);
+            let demands = Demands::of(&request.into_parts().0, own, false, None);
             assert_eq!(demands.needs_leader_of, Some(keyspace), "{path}");
         }
     }

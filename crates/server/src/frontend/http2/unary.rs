@@ -33,7 +33,7 @@ const OPERATION_BYTES: usize = 192;
 const FREE_OPERATIONS: usize = 8;
 
 /// The path prefix of the KV service.
-pub(super) const KV: &str = "/etcdserverpb.KV/";
+const KV: &str = "/etcdserverpb.KV/";
 
 /// The hot calls. Each has one request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -34,8 +34,8 @@ const REQUEST_BYTES_MAX: usize = 4 << 20;
 /// What a request is charged beside its content.
 const REQUEST_COST: usize = 512;
 
-/// How far decoding may take the requests beyond their charge. If that has no room then, the node takes no further frame, and
-/// closes a connection whose one frame has grown by more.
+/// Decoded requests may exceed their charge by this much. Beyond it they must fit into the budget, or the next frame waits. A
+/// single frame that grows by more and does not fit closes its connection.
 const EXPANSION_BYTES_MAX: usize = 128 << 10;
 /// The next part of a `setWatches` waits while requests with so many bytes have no response.
 const PARTS_BYTES_MAX: usize = 128 << 10;
@@ -219,7 +219,7 @@ impl<'a> Client<'a> {
     fn take_frames(&mut self) -> Result<Option<Login>, Disconnect> {
         self.take_steps();
         while self.takes_requests()
-            && self.charge_expansion()
+            && (self.requests.is_empty() || self.charge_expansion())
             && let Some(length) = self
                 .protocol
                 .next_length(&self.input)?
@@ -266,7 +266,6 @@ impl<'a> Client<'a> {
             Step::Ping => 0,
         };
         let cost = REQUEST_COST + length.max(decoded);
-
         let request = match step {
             Step::Write(command) => self.call.request(Body::Write(command.into())),
             Step::Read(query) => self.call.read(query).with(self.reads),
@@ -290,7 +289,6 @@ impl<'a> Client<'a> {
         reader: &mut (impl AsyncRead + Unpin),
     ) -> Result<(), Disconnect> {
         let dispatcher = &self.service.dispatcher;
-
         // A client logs in once on each connection, so only a new one lets it try again.
         let gone = async {
             while self.input.len() < 8 * BUFFER_BYTES {

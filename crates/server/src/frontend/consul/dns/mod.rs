@@ -25,7 +25,7 @@ pub(super) fn serve(
     config: &ConsulConfig,
     dispatcher: &Dispatcher,
     slots: &ConnectionSlots,
-    workers: Workers,
+    workers: impl Fn() -> Workers,
 ) {
     let resolver = Arc::new(Resolver::new(dispatcher, config, workers));
     for DnsSockets { tcp, udp } in sockets {

@@ -31,18 +31,24 @@ pub(super) struct Resolver {
     pub(super) dispatcher: Dispatcher,
     catalog: Catalog,
     settings: Arc<ConsulSettings>,
-    /// They build large answers.
-    workers: Workers,
+    /// They build large answers. The many connections of TCP must not keep UDP waiting.
+    udp_workers: Workers,
+    tcp_workers: Workers,
 }
 
 impl Resolver {
-    pub(super) fn new(dispatcher: &Dispatcher, config: &ConsulConfig, workers: Workers) -> Self {
+    pub(super) fn new(
+        dispatcher: &Dispatcher,
+        config: &ConsulConfig,
+        workers: impl Fn() -> Workers,
+    ) -> Self {
         let catalog = Catalog::new(dispatcher, config.dns_token.clone().unwrap_or_default());
         Self {
             dispatcher: dispatcher.clone(),
             catalog,
             settings: config.settings.clone().into(),
-            workers,
+            udp_workers: workers(),
+            tcp_workers: workers(),
         }
     }
 
@@ -104,7 +110,10 @@ impl Resolver {
             Ok(resolution) => respond(&resolution, found),
             Err(outcome) => outcome,
         };
-        self.workers.run(work).await
+        match transport {
+            Transport::Udp => self.udp_workers.run(work).await,
+            Transport::Tcp => self.tcp_workers.run(work).await,
+        }
     }
 }
 

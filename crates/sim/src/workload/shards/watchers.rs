@@ -102,6 +102,8 @@ impl Workload for ShardWatchWorkload {
             if late.is_none() {
                 break;
             }
+            // A node drops the credit for a watch that it has not opened yet.
+            self.stop(&mut driver.world);
             let end = driver.world.now() + pause;
             while driver.step(self, end) {}
         }

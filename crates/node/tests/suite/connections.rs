@@ -510,13 +510,18 @@ fn watchers_are_closed_when_their_events_are_far_behind() {
     scene.write_all(writer, vec![set("/a"); 2000]);
     scene.cluster.run(|it| !it.outputs[&watchers[0].id].is_empty());
     let election_timeout = crate::harness::options("", 0).timing.election;
-    let mut is_closed_after = |timeouts: u32| {
+    let mut closed_after = |timeouts: u32| {
         scene.cluster.now += election_timeout * timeouts;
         scene.cluster.step(at, Event::Timeout);
-        let last = scene.cluster.outputs[&watchers[0].id].back();
-        matches!(last, Some(ClientOutput::Closed(CloseReason::EventsLost)))
+        match scene.cluster.outputs[&watchers[0].id].back() {
+            Some(ClientOutput::Closed(reason)) => Some(*reason),
+            _ => None,
+        }
     };
     // A pause counts as one slow turn.
-    assert_eq!([5, 1, 1, 1, 1].map(&mut is_closed_after), [false, false, false, false, true]);
-    assert!(!scene.cluster.outputs[&writer.id].is_empty());
+    assert_eq!(
+        [2, 1, 1, 1, 1].map(&mut closed_after),
+        [None, None, None, None, Some(CloseReason::EventsLost)]
+    );
+    assert_eq!(scene.reply(writer).outcomes.len(), 2000);
 }

@@ -76,7 +76,7 @@ impl MembershipReconciler {
                 replica.move_wait = None;
             } else {
                 all_match = false;
-                let retired = retired_voter(host, group);
+                let retired = retired_voter(host, now, group);
                 host.with_replica(now, out, group, |it, turn| {
                     propose_next_change(it, turn, &wanted, retired)
                 });
@@ -333,10 +333,16 @@ pub(super) fn has_members(log: &ReplicatedLog, wanted: &DesiredMembers) -> bool 
         && wanted.roles.iter().all(|(node, role)| next_change(members, *node, *role).is_none())
 }
 
-/// A voter of the group that is no member of the cluster any more.
-fn retired_voter(host: &ReplicaHost, group: GroupId) -> Option<NodeId> {
+/// A voter of the group that is no member of the cluster any more, and does not answer.
+fn retired_voter(host: &ReplicaHost, now: Time, group: GroupId) -> Option<NodeId> {
     let metadata = host.metadata()?;
-    host.groups.get(group)?.log.members().voters().into_iter().find(|id| !metadata.has(*id))
+    host.groups
+        .get(group)?
+        .log
+        .members()
+        .voters()
+        .into_iter()
+        .find(|id| !metadata.has(*id) && !host.reaches(now, *id))
 }
 
 /// If the replica leads, proposes one change towards the wanted configuration.

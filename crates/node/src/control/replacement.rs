@@ -11,6 +11,7 @@
 use super::membership::is_settled;
 use crate::event::{Action, Note, RepairStep, ReplacementObstacle};
 use crate::host::ReplicaHost;
+use crate::host::leaders::RemoteLead;
 use crate::peer::wire::PeerMessage;
 use crate::replica::write::pending::WriteOrigin;
 use alloc::collections::BTreeMap;
@@ -103,7 +104,11 @@ impl Replacements {
         unsettled: &[GroupId],
     ) -> Option<GroupId> {
         let is_up = |other| host.reaches(now, other) && !self.requests.contains_key(&other);
-        let is_in_doubt = |group: &GroupId| host.has_leader(now, *group) != Some(true);
+        // The local replica may have been removed while this node was down, and then knows no leader for ever.
+        let is_in_doubt = |group: &GroupId| {
+            host.has_leader(now, *group) != Some(true)
+                && !matches!(host.remote_lead(now, *group), RemoteLead::Led { .. })
+        };
         let needing = host.metadata()?.shard_that_needs(node, is_up);
         needing.or_else(|| unsettled.iter().copied().find(is_in_doubt))
     }

@@ -118,12 +118,8 @@ impl ReplicaHost {
 
     /// Whether the local replica knows who leads the group. One that is arriving or has been removed does not.
     fn is_informed(&self, group: GroupId) -> bool {
-        // A replica that was removed while its node was down still takes itself for a voter.
-        let shard = self.metadata().and_then(|it| it.keyspaces().shard(group));
-        let is_assigned = shard.is_none_or(|it| it.nodes.contains(&self.own.me));
-        let is_member = |it: &Replica| {
-            it.log.leader().is_some() || is_assigned && it.log.members().votes(it.log.me)
-        };
+        let is_member =
+            |it: &Replica| it.log.leader().is_some() || it.log.members().votes(it.log.me);
         self.holds(group) && self.groups.get(group).is_some_and(is_member)
     }
 

@@ -275,6 +275,8 @@ fn options(at: usize) -> BootOptions {
         repair: node::lane::boot::RepairPolicy::default(),
         segment_bytes: 64 << 20,
         checkpoint_bytes: u64::MAX,
+        large_value_bytes: base::limits::LARGE_VALUE_BYTES,
+        cache_bytes: base::limits::CACHE_BYTES,
         held_bytes: base::limits::HELD_BYTES,
         sweep_per_turn: base::limits::SWEEP_PER_TURN,
         work_per_turn: base::limits::WORK_PER_TURN,

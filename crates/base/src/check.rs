@@ -110,6 +110,18 @@ marks! {
     CheckpointWaited,
     /// A checkpoint kept a chunk of large values from the one that it replaces.
     ValuesKept,
+    /// A checkpoint moved the values of a chunk.
+    ValuesMoved,
+    /// An entry waited for large values to be read.
+    EntryAwaitedValues,
+    /// A response waited for them.
+    ResponseAwaitedValues,
+    /// Watch events waited for them.
+    EventsAwaitedValues,
+    /// A copy of a chunk of values was written from the other one.
+    ValueCopyWritten,
+    /// A peer supplied a value that could not be read.
+    ValueRepairedByPeer,
     /// The disk had no space for a checkpoint.
     CheckpointNoSpace,
     /// The disk had no space for a fetched checkpoint.

@@ -9,6 +9,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
+use core::ops::Range;
 
 /// Bytes of a key.
 pub const KEY_BYTES: usize = 32;
@@ -16,7 +17,8 @@ pub const KEY_BYTES: usize = 32;
 pub const NONCE_BYTES: usize = 12;
 /// Bytes of an authentication tag.
 pub const TAG_BYTES: usize = 16;
-const SALT_BYTES: usize = 32;
+/// Bytes of the salt with which a sealed text begins.
+pub const SALT_BYTES: usize = 32;
 /// A sealed text is encrypted in blocks of this size, so that a part of it can be read alone.
 const BLOCK_BYTES: usize = 16 << 10;
 /// The start of a file that is sealed under a master key. Its last byte is the format.
@@ -88,6 +90,14 @@ impl Eq for Key {}
 #[must_use]
 pub const fn sealed_bytes(plain: usize) -> usize {
     SALT_BYTES + plain + (plain / BLOCK_BYTES + 1) * TAG_BYTES
+}
+
+/// The bytes of a sealed text that [`Key::open_part`] needs for these bytes of the plain one. They may end beyond the text.
+#[must_use]
+pub const fn sealed_part(plain: &Range<usize>) -> Range<usize> {
+    let first = plain.start / BLOCK_BYTES;
+    let end = plain.end.div_ceil(BLOCK_BYTES);
+    SALT_BYTES + first * (BLOCK_BYTES + TAG_BYTES)..SALT_BYTES + end * (BLOCK_BYTES + TAG_BYTES)
 }
 
 /// Each block has its own nonce. The last one is shorter than the others, so a text cannot be cut unnoticed.
@@ -168,11 +178,40 @@ impl Key {
     #[must_use]
     pub fn open(&self, associated: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
         let (salt, blocks) = sealed.split_at_checked(SALT_BYTES)?;
+        let whole = blocks.chunks_exact(BLOCK_BYTES + TAG_BYTES);
+        let last = whole.remainder();
+        self.open_blocks(associated, salt, whole.chain([last]).enumerate(), blocks.len())
+    }
+
+    /// Decrypts the bytes `part` of a plain text, from its salt and the [`sealed_part`]. `None` if anything differs.
+    #[must_use]
+    pub fn open_part(
+        &self,
+        associated: &[u8],
+        salt: &[u8],
+        part: &Range<usize>,
+        sealed: &[u8],
+    ) -> Option<Vec<u8>> {
+        let blocks = (part.start / BLOCK_BYTES..).zip(sealed.chunks(BLOCK_BYTES + TAG_BYTES));
+        let mut plain = self.open_blocks(associated, salt, blocks, sealed.len())?;
+        let start = part.start % BLOCK_BYTES;
+        plain.get(start..start + part.len())?;
+        plain.truncate(start + part.len());
+        plain.drain(..start);
+        Some(plain)
+    }
+
+    /// Decrypts numbered blocks that have `bytes` in all.
+    fn open_blocks<'a>(
+        &self,
+        associated: &[u8],
+        salt: &[u8],
+        blocks: impl Iterator<Item = (usize, &'a [u8])>,
+        bytes: usize,
+    ) -> Option<Vec<u8>> {
         let aead = self.aead("file", salt);
-        let mut plain = Vec::with_capacity(blocks.len());
-        let blocks = blocks.chunks_exact(BLOCK_BYTES + TAG_BYTES);
-        let last = blocks.remainder();
-        for (number, block) in blocks.chain([last]).enumerate() {
+        let mut plain = Vec::with_capacity(bytes);
+        for (number, block) in blocks {
             let (text, tag) = block.split_last_chunk::<TAG_BYTES>()?;
             let start = plain.len();
             plain.extend_from_slice(text);

@@ -191,8 +191,23 @@ pub const PINNED_BYTES_MAX: usize = 128 << 20;
 /// that a state needs fewer.
 pub const CHUNKS_MAX: usize = 280_000;
 
-/// Bytes of data and history that a shard may hold, whatever its quota.
+/// Bytes of data and history that a shard may hold in memory, whatever its quota.
 pub const STATE_BYTES_MAX: u64 = 8 << 30;
+
+/// The same with the large values, which stay on disk.
+pub const SHARD_BYTES_MAX: u64 = 64 << 30;
+
+/// From this size on, a value of etcd's data model stays on disk. A smaller one would save little: its handle takes 200 bytes.
+pub const LARGE_VALUE_BYTES: usize = 1 << 10;
+
+/// The default size of a node's cache of large values.
+pub const CACHE_BYTES: u64 = 128 << 20;
+
+/// Bytes of large values that one request, entry or revision may need in memory at once.
+pub const NEEDED_VALUES_BYTES_MAX: u64 = 512 << 20;
+
+/// Bytes of large values that were read for requests and are not sent yet, beside those in the cache.
+pub const LOADED_VALUES_BYTES_MAX: u64 = 2 * NEEDED_VALUES_BYTES_MAX;
 
 /// Alarms of one kind that a keyspace lists. One suffices to make the kind active.
 pub const ALARMS_MAX: usize = 256;

@@ -200,6 +200,12 @@ mutants! {
     SegmentRecycledAfterRotation,
     /// A rotation drops the former keys while checkpoints still have them.
     KeyDroppedEarly,
+    /// A large value that was read from the disk is not compared with its checksum.
+    ValueNotVerified,
+    /// A replica that nobody waits at leaves large values out of a response that it caches.
+    UnreadValueCached,
+    /// A checkpoint removes the chunks of values that only the other checkpoint lists.
+    OlderValuesRemoved,
     /// A checkpoint's index is one higher than its state.
     CheckpointIndexAhead,
     /// A checkpoint is written before the local log has its entries on disk.

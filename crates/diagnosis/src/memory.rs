@@ -2,7 +2,8 @@
 //!
 //! The peak is at a restart. The node then holds the checkpoint's state and the log since that checkpoint, which grows
 //! to half the size of the state. It holds the written values twice, in the log and in the state. With a nearly full
-//! quota the measured peak is 2.1 to 2.2 times the data (docs/reference/bounds.md).
+//! quota the measured peak is 2.1 to 2.2 times the data (docs/reference/bounds.md). Large values of etcd's API stay on
+//! disk, and count only until a checkpoint has stored them.
 
 /// What a node needs even with no data: the end of the log, requests, buffers and the program.
 const FIXED_BYTES: u64 = 256 << 20;
@@ -24,6 +25,12 @@ pub const fn quota_for(memory_bytes: u64) -> u64 {
 #[must_use]
 pub fn data_limit(memory_bytes: u64) -> u64 {
     quota_for(memory_bytes).max(memory_bytes / 8)
+}
+
+/// The default size of the cache of large values, on a node with this memory.
+#[must_use]
+pub fn cache_for(memory_bytes: Option<u64>, usual_bytes: u64) -> u64 {
+    memory_bytes.map_or(u64::MAX, |it| it / 16).min(usual_bytes)
 }
 
 #[cfg(test)]

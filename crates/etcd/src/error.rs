@@ -23,6 +23,8 @@ pub enum KvError {
     TooManyOps,
     /// A transaction would read or copy more than allowed.
     TxnTooCostly,
+    /// A range that is built in one piece needs more than [`base::limits::NEEDED_VALUES_BYTES_MAX`] of large values.
+    RangeTooLarge,
     /// One branch writes a key twice, or writes one that it also deletes.
     DuplicateKey,
     /// The revision is no longer kept.

@@ -50,6 +50,7 @@ fn assemble(parts: &[&[u8]]) -> Option<Bytes> {
         chunks.push(chunk);
     }
     let contents = Contents {
+        values: Vec::new(),
         group: GroupId(head.keyspace.0),
         index: head.place.index,
         ballot: head.place.ballot,
@@ -89,7 +90,7 @@ fn import(backups: &[Vec<Found>], bump: u64) -> Option<()> {
             Found::Head(head) => importer.open(*head).ok()?,
             Found::Chunk(chunk) => {
                 _ = backup::shards(chunk);
-                importer.add(chunk).ok()?;
+                importer.add(&mut disk, chunk).ok()?;
             }
             Found::End(_) => importer.close(&mut disk).ok()?,
         }

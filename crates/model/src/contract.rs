@@ -4,6 +4,7 @@
 //! Rights and bounds have none.
 
 use crate::chunk::SnapshotError;
+use crate::chunk::value::{Needs, Value};
 use crate::codec::Codec;
 use crate::request::error::{BadRequest, SeveralShards};
 use crate::request::key_range::KeyRange;
@@ -13,7 +14,7 @@ use crate::request::shards::{Route, Shards};
 use crate::request::version::Version;
 use crate::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
 
-use crate::summary::{Alarm, Protection, Summary};
+use crate::summary::{Alarm, LargeValues, Protection, Summary};
 use alloc::vec::Vec;
 use base::Revision;
 use base::codec::Reader;
@@ -134,8 +135,14 @@ pub trait Change: Codec + Clone + Debug {
     /// The revision that it belongs to.
     fn revision(&self) -> Revision;
 
-    /// The bytes of the keys and values that it keeps in memory.
+    /// The bytes of the keys and values that it keeps in memory, or needs there to be sent.
     fn bytes(&self) -> u64;
+
+    /// Asks for its large values.
+    fn need_values(&self, _needs: &mut Needs) {}
+
+    /// Copies its large values, which must be in memory, so that it can be sent.
+    fn fill_values(&mut self) {}
 }
 
 /// Selects the changes that a watch receives. Watches with equal filters share their work.
@@ -156,6 +163,12 @@ pub trait Filter: Codec + Clone + Ord + Debug {
 
     /// The changes of a batch, in order.
     fn changes(events: &Self::Events) -> Vec<Self::Change>;
+
+    /// [`Change::need_values`] for a batch.
+    fn need_values(_events: &Self::Events, _needs: &mut Needs) {}
+
+    /// [`Change::fill_values`] for a batch.
+    fn fill_values(_events: &mut Self::Events) {}
 
     /// A filter that selects all that this one and `other` select, in as much detail. A node that relays several
     /// watches asks for that.
@@ -199,6 +212,8 @@ pub trait DataModel: Checkpoint + Default + Clone + Debug {
     const SERVICE: u8;
     /// Whether a keyspace may have more than one shard. Its requests must then implement [`Operation::route`].
     const SHARDED: bool = false;
+    /// Whether it has large values that stay on disk.
+    const HAS_LARGE_VALUES: bool = false;
     /// Whether it has ACLs of its own. While [`DataModel::protection`] says that they are in use, they also hold against
     /// the commands that administer a cluster without users.
     const HAS_ACLS: bool;
@@ -224,7 +239,17 @@ pub trait DataModel: Checkpoint + Default + Clone + Debug {
         meter: &mut Meter,
     ) -> Executed<Self::Response>;
 
-    /// Reads the state as it is, and charges `meter` in the same way.
+    /// Asks `meter` for the large values that [`DataModel::apply`] would ask for, and changes nothing. Once none is
+    /// missing, and while they are held, applying the command finds all of them in memory.
+    fn rehearse(
+        &self,
+        _command: &Self::Command,
+        _is_awaited: &dyn Fn() -> bool,
+        _meter: &mut Meter,
+    ) {
+    }
+
+    /// Reads the state as it is, and charges `meter` in the same way. The response is void if a large value is missing.
     fn evaluate(&self, query: &Self::Query, meter: &mut Meter) -> Self::Response;
 
     /// The meter for one request to this state.
@@ -232,9 +257,25 @@ pub trait DataModel: Checkpoint + Default + Clone + Debug {
         Meter::new(self.stored_bytes(), Self::RESPONSE_BYTES_MAX)
     }
 
-    /// [`DataModel::evaluate`] with a new meter.
+    /// [`DataModel::evaluate`] with a new meter, for a state whose values are all in memory.
     fn query(&self, query: &Self::Query) -> Self::Response {
-        self.evaluate(query, &mut self.meter())
+        let mut meter = self.meter();
+        let response = self.evaluate(query, &mut meter);
+        base::invariant!(I197, meter.needs.is_met(), "{query:?}");
+        response
+    }
+
+    /// The part of the state that stays on disk.
+    fn large_values(&self) -> LargeValues {
+        LargeValues::default()
+    }
+
+    /// Sets [`crate::Limits::large_value_bytes`]. It must be the same on all replicas.
+    fn set_large_value_bytes(&mut self, _bytes: usize) {}
+
+    /// The value to which another replica gave this [`Value::name`], if it is still kept. The name is untrusted.
+    fn value_named(&self, _name: &[u8]) -> Option<Value> {
+        None
     }
 
     /// The response to a command that needs no log entry, because no state would accept it.
@@ -343,15 +384,18 @@ pub trait Checkpoint: Sized {
     /// Appends what belongs in the first chunk.
     fn put_head(&self, out: &mut Vec<u8>);
 
-    /// Offers the items of an earlier checkpoint's chunk of [`crate::chunk::VALUES`], before the first chunk is taken.
-    /// If the answer is yes, [`Checkpoint::next_chunk`] leaves out the values that it holds, and the caller must list
-    /// it among the new chunks of that kind.
-    fn keep_values(&self, _cursor: &mut Self::Cursor, _items: Reader) -> bool {
-        false
-    }
-
     /// Encodes the next chunk of a frozen state, and may release what it has encoded. `None` after the last.
     fn next_chunk(&mut self, cursor: &mut Self::Cursor) -> Option<Bytes>;
+
+    /// The large values that the chunks have named, in their order. It is called after the last chunk.
+    fn take_values(_cursor: &mut Self::Cursor) -> Vec<Value> {
+        Vec::new()
+    }
+
+    /// The same of a restore, with values that are [`Value::awaited`].
+    fn take_restored_values(_partial: &mut Self::Partial) -> Vec<Value> {
+        Vec::new()
+    }
 
     /// Starts a restore with what [`Checkpoint::put_head`] wrote at this log time. All input is untrusted.
     fn take_head(head: &mut Reader, log_time: u64) -> Result<Self::Partial, SnapshotError>;

@@ -24,6 +24,7 @@ mod summary;
 pub mod tree;
 
 pub use base::consistency::Consistency;
+pub use chunk::value;
 pub use request::envelope::{ClientId, Envelope, WriteNumber};
 pub use request::error::{
     BadRequest, Forbidden, RequestError, SeveralShards, Unavailable, UnknownOutcome,
@@ -34,4 +35,4 @@ pub use request::rights::{Access, Need};
 pub use request::servers;
 pub use request::shards::{Route, Shards};
 pub use request::version::Version;
-pub use summary::{Alarm, AlarmKind, Limits, Protection, Summary};
+pub use summary::{Alarm, AlarmKind, LargeValues, Limits, Protection, Summary};

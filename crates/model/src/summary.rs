@@ -16,6 +16,17 @@ pub struct Limits {
     pub keep_revisions: Option<u64>,
     /// The shortest time to live that a session is granted.
     pub session_ttl_min: Duration,
+    /// From this size on, a new value stays on disk, if the data model has such values.
+    pub large_value_bytes: usize,
+}
+
+/// The part of a state that stays on disk.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct LargeValues {
+    /// Their part of [`Summary::bytes`].
+    pub bytes: u64,
+    /// Their part of [`Summary::history`].
+    pub history: u64,
 }
 
 /// Statistics of a state, for operators and for shard placement.

@@ -3,7 +3,7 @@
 use crate::job::{Job, JobDone};
 pub use crate::request::response::{
     Delays, FollowerCounts, KeyspaceLoad, KeyspaceStatus, Load, MoveObstacle, NO_TERM, Queues,
-    Response, Served, ShardStatus, StalledMove, Status, VersionStatus, WatchEvent,
+    Response, Served, ShardStatus, StalledMove, Status, ValueCounts, VersionStatus, WatchEvent,
 };
 pub use crate::request::{Body, MemberChange, Request, StateQuery, WatchOpen};
 use alloc::boxed::Box;
@@ -22,6 +22,7 @@ use metadata::users::Identity;
 pub use metadata::version::{Supported, Unsupported, Version};
 use model::contract::{Change as _, Response as _};
 pub use model::session::ConnectionId;
+use model::value::Needs;
 pub use model::{
     BadRequest, Consistency, Forbidden, KeyRange, Need, RequestError, Summary, Unavailable,
     UnknownOutcome,
@@ -85,6 +86,14 @@ pub enum Event {
         id: RequestId,
         /// The request, boxed because it is large and moved several times.
         request: Box<Request>,
+    },
+    /// Reads the large values that a scan or a snapshot has asked for. It is answered like a request, with
+    /// [`Response::Values`] or an error.
+    LoadValues {
+        /// Identifies the response; never reused.
+        id: RequestId,
+        /// The values. Whoever has them was allowed to read them.
+        needs: Box<Needs>,
     },
     /// The client has gone and needs no response. The request may still take effect.
     Forget {
@@ -527,6 +536,13 @@ pub enum Note {
     CheckpointDamaged {
         /// The chunk's file.
         file: String,
+    },
+    /// A copy of a chunk of large values is damaged.
+    ValuesDamaged {
+        /// Its file.
+        file: String,
+        /// Whether it was written again from the other copy. Otherwise its values are moved, and peers supply the damaged ones.
+        is_repaired: bool,
     },
     /// The node's damaged log is repaired, and the node votes again.
     Healed,

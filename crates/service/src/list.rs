@@ -4,6 +4,7 @@
 //! `WatchFilter`, `Change` and `Events`.
 
 use base::codec::Reader;
+use base::limits::{SHARD_BYTES_MAX, STATE_BYTES_MAX};
 use model::codec::{Read, invalid};
 use model::contract::DataModel;
 
@@ -119,6 +120,12 @@ impl ServiceKind {
     #[must_use]
     pub const fn has_acls(self) -> bool {
         each!(self => own::Data::HAS_ACLS)
+    }
+
+    /// The most that one shard may hold, whatever its quota.
+    #[must_use]
+    pub const fn shard_bytes_max(self) -> u64 {
+        if each!(self => own::Data::HAS_LARGE_VALUES) { SHARD_BYTES_MAX } else { STATE_BYTES_MAX }
     }
 
     /// Whether its keyspaces may have more than one shard.

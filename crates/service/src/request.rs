@@ -12,6 +12,7 @@ use model::codec::{Codec, Read};
 use model::contract::{self, DataModel, Operation};
 use model::machine::entry;
 use model::session::{SessionQuery, SessionStatus};
+use model::value::Needs;
 pub use model::{BadRequest, Envelope, KeyRange, Need, Route, SeveralShards, Shards, Version};
 
 per_service! {
@@ -212,6 +213,14 @@ impl contract::Change for Change {
     fn bytes(&self) -> u64 {
         each!(Change(it) = self => it.bytes())
     }
+
+    fn need_values(&self, needs: &mut Needs) {
+        each!(Change(it) = self => it.need_values(needs))
+    }
+
+    fn fill_values(&mut self) {
+        each!(Change(it) = self => it.fill_values())
+    }
 }
 
 impl contract::Filter for Filter {
@@ -232,6 +241,14 @@ impl contract::Filter for Filter {
 
     fn changes(events: &Events) -> Vec<Change> {
         each!(Events(it) = events => own::WatchFilter::changes(it).into_iter().map(Change::from).collect())
+    }
+
+    fn need_values(events: &Events, needs: &mut Needs) {
+        each!(Events(it) = events => own::WatchFilter::need_values(it, needs))
+    }
+
+    fn fill_values(events: &mut Events) {
+        each!(Events(it) = events => own::WatchFilter::fill_values(it))
     }
 
     fn cover(&self, other: &Self) -> Self {

@@ -2,6 +2,7 @@
 
 use crate::list::{ServiceKind, each, per_service};
 use crate::request::{Change, Command, Events, Filter, Query, ServiceResponse};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::{Index, KeyspaceId, Revision, Time};
 use bytes::Bytes;
@@ -13,7 +14,8 @@ use model::machine::snapshot::{Frozen, Restore as RestoreOf};
 use model::machine::{Applied, Machine, Policy as _};
 use model::quota::{Admission, Shortage, Space};
 use model::session::{SessionChange, Sessions};
-use model::{Limits, Meter, Metered, Summary, Version};
+use model::value::{Needs, Value, ValueChunk};
+use model::{LargeValues, Limits, Meter, Metered, Summary, Version};
 
 per_service! {
     /// The replicated state of one shard, identical on all replicas at the same applied index.
@@ -58,18 +60,42 @@ impl State {
     }
 
     /// Reads the state as it is; `None` if the query is for another service. Only etcd's API has alarms, so its
-    /// query lists those of every service.
+    /// query lists those of every service. The error names large values that must be read first.
     #[must_use]
-    pub fn query(&self, query: &Query) -> Option<Metered<ServiceResponse>> {
+    pub fn query(&self, query: &Query) -> Option<Result<Metered<ServiceResponse>, Metered<Needs>>> {
         if matches!(query, Query::Etcd(etcd::Query::Alarms)) {
             let value = self.etcd_response(etcd::OpResult::Alarms(self.summary().alarms));
-            return Some(Metered { value, work: Meter::VISIT });
+            return Some(Ok(Metered { value, work: Meter::VISIT }));
         }
         each!(State(it) = self, Query(query) = query => {
             let mut meter = it.meter();
             let value = it.evaluate(query, &mut meter).into();
-            Some(Metered { value, work: Meter::VISIT + meter.work() })
+            let work = Meter::VISIT + meter.work();
+            Some(if meter.needs.is_met() { Ok(Metered { value, work }) } else { Err(Metered { value: meter.needs, work }) })
         }, else None)
+    }
+
+    /// The large values that the next entry needs.
+    #[must_use]
+    pub fn needs(&self, body: &Bytes, is_awaited: &dyn Fn() -> bool) -> Needs {
+        each!(State(it) = self => it.needs(body, is_awaited))
+    }
+
+    /// The part of the state that stays on disk.
+    #[must_use]
+    pub fn large_values(&self) -> LargeValues {
+        each!(State(it) = self => it.large_values())
+    }
+
+    /// Sets the size from which a new value stays on disk.
+    pub fn set_large_value_bytes(&mut self, bytes: usize) {
+        each!(State(it) = self => it.set_large_value_bytes(bytes))
+    }
+
+    /// The large value to which another replica gave this name, if it is still kept.
+    #[must_use]
+    pub fn value_named(&self, name: &[u8]) -> Option<Value> {
+        each!(State(it) = self => it.value_named(name))
     }
 
     /// The work of the last entry.
@@ -298,9 +324,25 @@ impl StateSnapshot {
         each!(StateSnapshot(it) = self => it.summary())
     }
 
-    /// Whether the checkpoint can keep this chunk of an earlier one, instead of writing its values again.
-    pub fn keep_values(&mut self, earlier: &Bytes) -> bool {
-        each!(StateSnapshot(it) = self => it.keep_values(earlier))
+    /// The large values of the next chunk.
+    #[must_use]
+    pub fn needs(&self) -> Needs {
+        each!(StateSnapshot(it) = self => it.needs())
+    }
+
+    /// Passes over the next chunk, and returns its size.
+    pub fn skip_chunk(&mut self) -> Option<usize> {
+        each!(StateSnapshot(it) = self => it.skip_chunk())
+    }
+
+    /// The next chunk of what a node keeps in memory.
+    pub fn next_state_chunk(&mut self) -> Option<Bytes> {
+        each!(StateSnapshot(it) = self => it.next_state_chunk())
+    }
+
+    /// The large values, after the last of those chunks.
+    pub fn take_values(&mut self) -> Vec<Value> {
+        each!(StateSnapshot(it) = self => it.take_values())
     }
 
     /// The next chunk, in canonical order.
@@ -319,6 +361,15 @@ impl Restore {
     /// Adds the next chunk, in canonical order.
     pub fn add(&mut self, chunk: &Bytes) -> Result<(), SnapshotError> {
         each!(Restore(it) = self => it.add(chunk))
+    }
+
+    /// Adds the next chunk of large values, which stay on disk.
+    pub fn add_stored(
+        &mut self,
+        chunk: &Arc<ValueChunk>,
+        content: Option<&[u8]>,
+    ) -> Result<(), SnapshotError> {
+        each!(Restore(it) = self => it.add_stored(chunk, content))
     }
 
     /// Verifies that the snapshot is complete and returns the state.

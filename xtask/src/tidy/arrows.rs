@@ -184,6 +184,7 @@ const OUTSIDE: &[(&str, &[&str])] = &[
     ("consensus", &["bytes", "thiserror"]),
     ("cluster", &[]),
     ("journal", &["bytes", "thiserror"]),
+    ("model", &["bytes", "spin"]),
     ("proto", &["pbjson", "prost", "serde", "tonic", "tonic-prost"]),
     (
         "api",

@@ -65,6 +65,8 @@ statuses! {
     TOO_MANY_OPS = InvalidArgument, "too many operations in txn request";
     /// A transaction would read or copy more than a replica may spend on one entry. Not in etcd.
     TXN_TOO_COSTLY = InvalidArgument, "txn request reads too much data, split it into smaller ones";
+    /// A range that cannot be streamed has more than 512 MiB of large values. Not in etcd.
+    RANGE_TOO_LARGE = InvalidArgument, "range request reads too much data at once, use a limit or a smaller range";
     /// One branch writes a key twice, or writes one that it also deletes.
     DUPLICATE_KEY = InvalidArgument, "duplicate key given in txn request";
     /// A sort order or target that does not exist.
@@ -374,6 +376,7 @@ impl From<KvError> for Status {
             KvError::LeaseNotFound => Self::LEASE_NOT_FOUND,
             KvError::TooManyOps => Self::TOO_MANY_OPS,
             KvError::TxnTooCostly => Self::TXN_TOO_COSTLY,
+            KvError::RangeTooLarge => Self::RANGE_TOO_LARGE,
             KvError::DuplicateKey => Self::DUPLICATE_KEY,
             KvError::Compacted { .. } => Self::COMPACTED,
             KvError::FutureRevision => Self::FUTURE_REVISION,

@@ -25,6 +25,10 @@ pub struct MemberMetrics {
     pub disk: Option<(f64, f64)>,
     /// How many damaged checkpoints it has found at or since its start.
     pub damaged_checkpoints: Option<f64>,
+    /// Bytes of its data that are large values, and so take no memory.
+    pub on_disk: Option<f64>,
+    /// How many awaited values it cannot read.
+    pub unreadable_values: Option<f64>,
     /// The days until its client or peer certificate expires, whichever is first.
     pub certificate: Option<i64>,
     /// The TLS files that it cannot reload: the port, and which file.
@@ -63,6 +67,8 @@ impl MemberMetrics {
             memory: number("process_resident_memory_bytes"),
             disk: number("trimaran_disk_free_bytes").zip(number("trimaran_disk_bytes")),
             damaged_checkpoints: number("trimaran_damaged_checkpoints_total"),
+            on_disk: number("trimaran_value_stored_bytes"),
+            unreadable_values: number("trimaran_values_unreadable"),
             certificate: days_left(page),
             unloaded: raised(page, "trimaran_tls_reload_failed{port=")
                 .filter_map(|labels| labels.split_once("\",file=\""))

@@ -10,10 +10,13 @@ use crate::error::KvError;
 use crate::read::range;
 use crate::request::{Put, RangeQuery};
 use crate::store::Store;
+use crate::store::pair::KeyValue;
 use crate::store::pair::Pair;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::limits::{SEQUENCE_REPLY_BYTES_MAX, TXN_COPY_BYTES_MAX, TXN_OLD_RANGES_MAX};
+use bytes::Bytes;
+use model::value::Needs;
 use model::{KeyRange, Meter};
 
 /// A response with more pairs is too large for the cache of numbered writes, which counts 128 bytes or more for each.
@@ -49,14 +52,26 @@ impl<'a> TxnBudget<'a> {
         visit(self.meter, bytes)
     }
 
+    /// The value of a pair, for a comparison. Empty if it is missing: the plan is then void.
+    pub(crate) fn value(&mut self, kv: &Pair) -> Result<Bytes, KvError> {
+        let value = kv.value(&mut self.meter.needs);
+        refuse_if(self.meter.needs.is_too_large()).map(|()| value)
+    }
+
+    /// Whether a large value was missing.
+    pub(crate) const fn lacks_values(&self) -> bool {
+        !self.meter.needs.is_met()
+    }
+
     /// Counts a put.
     pub(crate) fn put(&mut self, store: &Store, put: &'a Put) -> Result<(), KvError> {
         let bytes = match &put.value {
             Some(value) => (put.key.len() + value.len()) as u64,
             None => {
-                let kept = store.get(&put.key, store.revision()).map_or(0, Pair::bytes);
-                spend(&mut self.copy, kept)?;
-                kept
+                let Some(kept) = store.get(&put.key, store.revision()) else { return Ok(()) };
+                spend(&mut self.copy, kept.bytes())?;
+                self.value(kept)?;
+                kept.bytes()
             }
         };
         self.puts.insert(&put.key, bytes);
@@ -70,6 +85,12 @@ impl<'a> TxnBudget<'a> {
         let fetched = range::fetched(query);
         let reads_values = range::reads_values(query);
         let bytes = |kv: &Pair| if reads_values { kv.bytes() as usize } else { kv.key().len() };
+        if range::sorts_by_value(query) && store.large_values().bytes > 0 {
+            // All of them, because a deletion may bring any one within the limit.
+            store
+                .pairs(range, at)
+                .try_for_each(|kv| self.visit(0).and(self.value(kv).map(drop)))?;
+        }
         match range {
             KeyRange::One(key) => self.visit(store.get(key, at).map_or(0, bytes))?,
             _ if revision.is_none() => {
@@ -116,30 +137,48 @@ pub(crate) struct ResponseBudget<'a> {
     is_awaited: &'a dyn Fn() -> bool,
     /// The result of `is_awaited`, which may be slow and is called at most once.
     awaited: Option<bool>,
+    /// The large values in the response.
+    pub(crate) needs: Needs,
+    /// Some were left out.
+    lacks_values: bool,
 }
 
 impl<'a> ResponseBudget<'a> {
     pub(crate) fn new(is_awaited: &'a dyn Fn() -> bool) -> Self {
-        Self { pairs: 0, is_awaited, awaited: None }
+        Self { pairs: 0, is_awaited, awaited: None, needs: Needs::NONE, lacks_values: false }
     }
 
-    /// Counts pairs that go into the response, and removes those that need not.
-    pub(crate) fn admit(&mut self, pairs: &mut Vec<Pair>) {
+    /// Converts pairs for the response, and leaves out those that it does not need.
+    pub(crate) fn admit(&mut self, mut pairs: Vec<Pair>, keys_only: bool) -> Vec<KeyValue> {
         let room = (PAIRS_CACHED_MAX + 1).saturating_sub(self.pairs);
         self.pairs += pairs.len();
         if self.is_cut() {
             pairs.truncate(base::mutant!(TruncatedResponseCached, room, 0));
-            pairs.shrink_to_fit();
         }
+        pairs.into_iter().map(|kv| self.answer(kv, keys_only)).collect()
+    }
+
+    /// Converts one pair. Large values are read until the response is too large to be cached, and further ones only for a client.
+    pub(crate) fn answer(&mut self, kv: Pair, keys_only: bool) -> KeyValue {
+        let is_large = !keys_only && kv.large().is_some();
+        let cached_max = base::mutant!(UnreadValueCached, SEQUENCE_REPLY_BYTES_MAX + 1, 0);
+        let is_skipped = is_large && self.needs.bytes() >= cached_max && !self.is_awaited();
+        let kv = range::answer(kv, keys_only || is_skipped, &mut self.needs);
+        self.lacks_values |= is_skipped || self.needs.is_too_large();
+        kv
+    }
+
+    fn is_awaited(&mut self) -> bool {
+        *self.awaited.get_or_insert_with(self.is_awaited)
     }
 
     /// Whether further reads can be skipped.
     pub(crate) fn is_cut(&mut self) -> bool {
-        self.pairs > PAIRS_CACHED_MAX && self.is_dropped()
+        self.pairs > PAIRS_CACHED_MAX && !self.is_awaited()
     }
 
     /// Whether the response is thrown away.
     pub(crate) fn is_dropped(&mut self) -> bool {
-        self.pairs > PAIRS_SMALL && !*self.awaited.get_or_insert_with(self.is_awaited)
+        self.lacks_values || self.pairs > PAIRS_SMALL && !self.is_awaited()
     }
 }

@@ -26,7 +26,7 @@ pub(crate) fn run(
 ) -> Result<OpResult, KvError> {
     state.alarms.admit(command)?;
     match command {
-        Command::Put(put) => run_put(state, put),
+        Command::Put(put) => run_put(state, put, response),
         Command::Txn(txn) => run_txn(state, txn, response, meter),
         Command::DeleteRange(delete) => {
             let mut draft = RevisionDraft::begin(state);
@@ -58,10 +58,34 @@ pub(crate) fn run(
     }
 }
 
-fn run_put(state: &mut Data, put: &Put) -> Result<OpResult, KvError> {
+/// Asks for the large values that decide what a command does. Returns whether its response may have values too.
+pub(crate) fn plan_values(state: &Data, command: &Command, meter: &mut Meter) -> bool {
+    match command {
+        Command::Put(put) if put.value.is_none() => {
+            TxnBudget::new(meter).put(&state.store, put).is_ok() && put.want_previous
+        }
+        Command::Put(put) => put.want_previous,
+        Command::DeleteRange(delete) => delete.want_previous,
+        Command::Txn(txn) => {
+            txn::plan(state, txn, &mut TxnBudget::new(meter)).is_ok_and(|it| it.returns_values())
+        }
+        Command::Compact(_)
+        | Command::LeaseGrant(_)
+        | Command::LeaseRevoke { .. }
+        | Command::LeaseExpire { .. }
+        | Command::LeaseRenew { .. }
+        | Command::Alarm(_) => false,
+    }
+}
+
+fn run_put(
+    state: &mut Data,
+    put: &Put,
+    response: &mut ResponseBudget<'_>,
+) -> Result<OpResult, KvError> {
     txn::check_put(state, put)?;
     let mut draft = RevisionDraft::begin(state);
-    let result = txn::run_put(&mut draft, put);
+    let result = txn::run_put(&mut draft, put, response);
     draft.seal();
     Ok(result)
 }
@@ -73,7 +97,12 @@ pub(crate) fn run_txn(
     response: &mut ResponseBudget<'_>,
     meter: &mut Meter,
 ) -> Result<OpResult, KvError> {
-    let plan = txn::plan(state, txn, &mut TxnBudget::new(meter))?;
+    let mut budget = TxnBudget::new(meter);
+    let plan = txn::plan(state, txn, &mut budget)?;
+    if budget.lacks_values() {
+        // The plan is void, and so is this response.
+        return Err(KvError::TxnTooCostly);
+    }
     let mut draft = RevisionDraft::begin(state);
     let result = txn::run(&mut draft, &plan, response);
     draft.seal();

@@ -2,7 +2,7 @@
 
 use super::state::Data;
 use crate::request::Put;
-use crate::store::pair::{Fields, Pair};
+use crate::store::pair::{Fields, KeyValue, Pair};
 use crate::store::{Change, Store};
 use alloc::vec::Vec;
 use base::Revision;
@@ -32,10 +32,11 @@ impl<'a> RevisionDraft<'a> {
     /// Writes a key and returns the previous pair.
     pub(crate) fn put(&mut self, put: &Put) -> Option<Pair> {
         let revision = self.revision();
+        let large_bytes = self.state.store.large_value_bytes;
         let change = self
             .state
             .store
-            .put(&put.key, |old, sub_revision| pair(put, old, revision, sub_revision));
+            .put(&put.key, |old, sub_revision| pair(put, old, revision, sub_revision, large_bytes));
         let previous = change.previous.clone();
         let lease = (previous.as_ref().map_or(0, Pair::lease), change.kv.lease());
         self.state.leases.move_key(&put.key, lease.0, lease.1);
@@ -71,9 +72,17 @@ impl<'a> RevisionDraft<'a> {
 }
 
 /// The pair that results from applying `put` to `old`.
-fn pair(put: &Put, old: Option<&Pair>, revision: Revision, sub_revision: u32) -> Pair {
-    let old = old.map(Pair::fields);
-    let value = put.value.as_deref().or(old.map(|old| old.value));
+fn pair(
+    put: &Put,
+    old: Option<&Pair>,
+    revision: Revision,
+    sub_revision: u32,
+    large_bytes: usize,
+) -> Pair {
+    let kept_value =
+        old.filter(|_| put.value.is_none()).map(|old| KeyValue::from(old.clone()).value);
+    let value = put.value.as_deref().or(kept_value.as_deref());
+    let old = old.map(Pair::metadata);
     let kept = old.map_or(0, |old| old.lease);
     let fields = Fields {
         key: &put.key,
@@ -84,5 +93,5 @@ fn pair(put: &Put, old: Option<&Pair>, revision: Revision, sub_revision: u32) ->
         value: value.unwrap_or_default(),
         extension: old.map_or(&[], |old| old.extension),
     };
-    Pair::new(&fields, sub_revision)
+    Pair::for_store(&fields, sub_revision, large_bytes)
 }

@@ -11,11 +11,12 @@ use crate::read::range::{self, RangeResult};
 use crate::request::{Compare, CompareHow, CompareWith, DeleteRange, Put, RangeQuery, Txn, TxnOp};
 use crate::response::{OpResult, TxnResult};
 use crate::store::Store;
-use crate::store::pair::{Fields, KeyValue, Pair};
+use crate::store::pair::{Fields, Pair};
 use alloc::vec::Vec;
 use base::Revision;
 use core::cmp::Ordering;
 use model::KeyRange;
+use model::value::Needs;
 
 impl Txn {
     /// Whether both branches are read-only, in which case the transaction needs no log entry.
@@ -40,6 +41,18 @@ enum TxnStep<'a> {
     Put(&'a Put),
     Delete(&'a DeleteRange),
     Txn(TxnPlan<'a>),
+}
+
+impl TxnPlan<'_> {
+    /// Whether its response may have values.
+    pub(crate) fn returns_values(&self) -> bool {
+        self.steps.iter().any(|step| match step {
+            TxnStep::Range(query) => !query.count_only && !query.keys_only,
+            TxnStep::Put(put) => put.want_previous,
+            TxnStep::Delete(delete) => delete.want_previous,
+            TxnStep::Txn(plan) => plan.returns_values(),
+        })
+    }
 }
 
 /// Selects the branches, including nested ones, and checks their operations and their cost, all against the initial
@@ -113,18 +126,28 @@ fn run_step(
             let newest = base::mutant!(TxnIgnoresOwnWrites, draft.revision(), before);
             let at = query.revision.unwrap_or(newest);
             let page = draft.store().range(&query.range, at, range::fetched(query));
-            OpResult::Range(range::reply_with(page, query, |pairs| response.admit(pairs)))
+            // The plan holds the values that it is sorted by.
+            let sorted = &mut Needs::default();
+            let result = range::reply_with(page, query, sorted, |pairs| {
+                response.admit(pairs, query.keys_only)
+            });
+            base::invariant!(I197, sorted.is_met(), "{query:?}");
+            OpResult::Range(result)
         }
-        TxnStep::Put(put) => run_put(draft, put),
+        TxnStep::Put(put) => run_put(draft, put, response),
         TxnStep::Delete(delete) => run_delete(draft, delete, response),
         TxnStep::Txn(plan) => OpResult::Txn(run(draft, plan, response)),
     }
 }
 
 /// A put whose checks were made.
-pub(crate) fn run_put(draft: &mut RevisionDraft<'_>, put: &Put) -> OpResult {
+pub(crate) fn run_put(
+    draft: &mut RevisionDraft<'_>,
+    put: &Put,
+    response: &mut ResponseBudget<'_>,
+) -> OpResult {
     let previous = draft.put(put).filter(|_| put.want_previous);
-    OpResult::Put { previous: previous.map(KeyValue::from) }
+    OpResult::Put { previous: previous.map(|kv| response.answer(kv, false)) }
 }
 
 /// A deletion; it has nothing to check.
@@ -135,9 +158,8 @@ pub(crate) fn run_delete(
 ) -> OpResult {
     let gone = draft.delete(&delete.range);
     let deleted = gone.len() as u64;
-    let mut previous = if delete.want_previous { gone } else { Vec::new() };
-    response.admit(&mut previous);
-    OpResult::DeleteRange { deleted, previous: previous.into_iter().map(KeyValue::from).collect() }
+    let previous = if delete.want_previous { response.admit(gone, false) } else { Vec::new() };
+    OpResult::DeleteRange { deleted, previous }
 }
 
 /// Whether a comparison holds for every key of its range. A range without keys counts as one all-zero pair, except
@@ -145,7 +167,13 @@ pub(crate) fn run_delete(
 fn holds(store: &Store, compare: &Compare, budget: &mut TxnBudget<'_>) -> Result<bool, KvError> {
     let operand = if let CompareWith::Value(value) = &compare.with { Some(value) } else { None };
     let mut test = |kv: &Pair| {
-        let kv = kv.fields();
+        let large = kv.large().and(operand).map(|_| budget.value(kv)).transpose()?;
+        // Go on past a missing value, so that one attempt finds all that must be read.
+        if large.as_ref().is_some_and(|it| it.is_empty()) {
+            return Ok(true);
+        }
+        let kv = kv.metadata();
+        let kv = Fields { value: large.as_deref().unwrap_or(kv.value), ..kv };
         budget.visit(kv.key.len() + operand.map_or(0, |it| it.len().min(kv.value.len())))?;
         Ok(holds_for(compare, &kv))
     };

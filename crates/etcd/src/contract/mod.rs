@@ -5,13 +5,13 @@ mod requests;
 
 use crate::apply::budget::ResponseBudget;
 use crate::apply::state::Data;
-use crate::apply::{run, run_txn};
+use crate::apply::{plan_values, run, run_txn};
 use crate::error::KvError;
 use crate::read::watch::{self, Events, WatchFilter};
 use crate::read::{range, scan};
 use crate::request::check::{check, check_range, check_txn};
 use crate::request::quota::cost;
-use crate::request::{AlarmChange, Command, LeaseQuery, LeaseStatus, Query, RangeQuery};
+use crate::request::{AlarmChange, Command, LeaseQuery, LeaseStatus, Query, RangeQuery, Txn};
 use crate::response::{OpResult, Response};
 use crate::store::Change;
 use crate::store::pair::Pair;
@@ -21,7 +21,8 @@ use bytes::Bytes;
 use model::contract::{DataModel, Executed, NotRetained, Page, Response as _};
 use model::digest::digest;
 use model::session::{ALL_SESSIONS, SessionChange, Sessions};
-use model::{Alarm, KeyRange, Meter, Protection, Summary};
+use model::value::{Needs, Value};
+use model::{Alarm, KeyRange, LargeValues, Meter, Protection, Summary};
 
 /// With this factor, a small version costs about [`Meter::WRITE`].
 const WORK_PER_STORED_BYTE: u64 = 4;
@@ -29,6 +30,7 @@ const WORK_PER_STORED_BYTE: u64 = 4;
 impl DataModel for Data {
     const SERVICE: u8 = 1;
     const HAS_ACLS: bool = false;
+    const HAS_LARGE_VALUES: bool = true;
     const SHARDED: bool = true;
     /// The allowance of work bounds a response, because all that is returned was visited.
     const RESPONSE_BYTES_MAX: u64 = u64::MAX;
@@ -49,7 +51,31 @@ impl DataModel for Data {
         let result = check(command).and_then(|()| run(self, command, log_time, &mut budget, meter));
         // Every put and every deletion adds a version.
         meter.charge(WORK_PER_STORED_BYTE * self.bytes_held().saturating_sub(before));
-        Executed { response: self.respond(result), is_dropped: budget.is_dropped() }
+        let is_dropped = budget.is_dropped();
+        meter.needs.add(budget.needs);
+        Executed { response: self.respond(result), is_dropped }
+    }
+
+    /// What a response holds depends on the writes before it in its transaction, so the command runs on a copy.
+    fn rehearse(&self, command: &Command, is_awaited: &dyn Fn() -> bool, meter: &mut Meter) {
+        if plan_values(self, command, meter) && meter.needs.is_met() {
+            let mut of_copy = self.meter();
+            self.clone().apply(command, 0, is_awaited, &mut of_copy);
+            meter.needs.add(of_copy.needs);
+        }
+    }
+
+    fn large_values(&self) -> LargeValues {
+        self.store.large_values()
+    }
+
+    fn set_large_value_bytes(&mut self, bytes: usize) {
+        self.store.large_value_bytes = bytes;
+    }
+
+    fn value_named(&self, name: &[u8]) -> Option<Value> {
+        let named = Pair::named(name);
+        self.store.kept(named.key(), named.modified())?.large().cloned()
     }
 
     fn evaluate(&self, query: &Query, meter: &mut Meter) -> Response {
@@ -57,10 +83,7 @@ impl DataModel for Data {
             Query::Range(query) => self.range(query, meter),
             Query::Txn(txn) => {
                 base::invariant!(I60, txn.is_read());
-                // The copy costs nothing and lets reads and writes share their code.
-                check_txn(txn).and_then(|()| {
-                    run_txn(&mut self.clone(), txn, &mut ResponseBudget::new(&|| true), meter)
-                })
+                check_txn(txn).and_then(|()| self.read_txn(txn, meter))
             }
             Query::LeaseKeys(id, status) => {
                 let keys = self.leases.keys(*id);
@@ -214,7 +237,22 @@ impl Data {
     fn range(&self, query: &RangeQuery, meter: &mut Meter) -> Result<OpResult, KvError> {
         check_range(&query.range).and_then(|()| range::check_window(&self.store, query))?;
         let result = scan::answer_or_scan(&self.store, query, meter);
+        if meter.needs.is_too_large() {
+            meter.needs = Needs::NONE;
+            return Err(KvError::RangeTooLarge);
+        }
         Ok(result.map_or_else(OpResult::Scan, OpResult::Range))
+    }
+
+    /// Runs a transaction that only reads. The copy costs nothing, and lets reads and writes share their code.
+    fn read_txn(&self, txn: &Txn, meter: &mut Meter) -> Result<OpResult, KvError> {
+        let mut budget = ResponseBudget::new(&|| true);
+        let result = run_txn(&mut self.clone(), txn, &mut budget, meter);
+        if budget.is_dropped() {
+            return Err(KvError::TxnTooCostly);
+        }
+        meter.needs.add(budget.needs);
+        result
     }
 
     const fn respond(&self, result: Result<OpResult, KvError>) -> Response {

@@ -1,14 +1,15 @@
 //! Evaluates range queries: collects, filters, sorts and truncates, in that order.
 
 use crate::error::KvError;
-use crate::request::{RangeQuery, SortTarget};
+use crate::request::{RangeQuery, Sort, SortTarget};
 use crate::store::pair::{Fields, KeyValue, Pair};
 use crate::store::{RangePage, Store};
 use alloc::vec;
 use alloc::vec::Vec;
 use base::Revision;
 use bytes::Bytes;
-use core::cmp::Ordering;
+use core::cmp::{Ordering, Reverse};
+use model::value::Needs;
 use model::{KeyRange, Meter};
 
 /// The result of a range query.
@@ -51,43 +52,50 @@ pub(crate) fn evaluate(
         && !filters(query)
     {
         // Nothing to sort and to cut.
-        let kv = store.get(key, at).map(|kv| answer(kv.clone(), query.keys_only));
+        let kv = store.get(key, at).map(|kv| answer(kv.clone(), query.keys_only, &mut meter.needs));
         let kvs = kv.map_or_else(Vec::new, |kv| vec![kv]);
         return RangeResult { more: false, count: kvs.len() as u64, kvs };
     }
     let page = store.range(&query.range, at, fetched(query));
     meter.charge(Meter::VISIT * page.visited);
-    response(page, query)
+    response(page, query, &mut meter.needs)
 }
 
 /// Builds the response from the fetched pairs and their count.
-pub(crate) fn response(page: RangePage, query: &RangeQuery) -> RangeResult {
-    reply_with(page, query, |_| {})
+pub(crate) fn response(page: RangePage, query: &RangeQuery, needs: &mut Needs) -> RangeResult {
+    let mut returned = Needs::default();
+    let answer = |kv| answer(kv, query.keys_only, &mut returned);
+    let result = reply_with(page, query, needs, |pairs| pairs.into_iter().map(answer).collect());
+    needs.add(returned);
+    result
 }
 
-/// Like [`response`]; `admit` may remove pairs before the response is built.
+/// Like [`response`]. `sorted` gets the values that are sorted by, and `answer` converts the selected pairs.
 pub(crate) fn reply_with(
     page: RangePage,
     query: &RangeQuery,
-    admit: impl FnOnce(&mut Vec<Pair>),
+    sorted: &mut Needs,
+    answer: impl FnOnce(Vec<Pair>) -> Vec<KeyValue>,
 ) -> RangeResult {
     let looked = if query.count_only { page.count } else { page.pairs.len() as u64 };
     let count = base::mutant!(CountStopsAtLimit, page.count, looked);
     let mut pairs = page.pairs;
     if filters(query) {
-        pairs.retain(|kv| passes(query, &kv.fields()));
+        pairs.retain(|kv| passes(query, &kv.metadata()));
     }
-    sort(&mut pairs, query);
+    sort(&mut pairs, query, sorted);
     let more = !query.count_only && cut(&mut pairs, query.limit);
-    admit(&mut pairs);
-    let kvs = pairs.into_iter().map(|kv| answer(kv, query.keys_only)).collect();
-    RangeResult { kvs, more, count }
+    RangeResult { kvs: answer(pairs), more, count }
 }
 
 /// Whether the query returns values or sorts by them.
 pub(crate) fn reads_values(query: &RangeQuery) -> bool {
+    !query.count_only && !query.keys_only || sorts_by_value(query)
+}
+
+pub(crate) fn sorts_by_value(query: &RangeQuery) -> bool {
     let target = query.sort.map(|(target, order)| order.map_or(target, |order| order.target));
-    !query.count_only && (!query.keys_only || target == Some(SortTarget::Value))
+    !query.count_only && target == Some(SortTarget::Value)
 }
 
 /// The number of pairs to fetch. Filtering and sorting need all of them, except for order NONE with a non-key target,
@@ -122,26 +130,23 @@ fn passes(query: &RangeQuery, kv: &Fields<'_>) -> bool {
 }
 
 /// Ties stay in key order, in either direction.
-fn sort(pairs: &mut [Pair], query: &RangeQuery) {
-    match query.sort {
-        None => {}
-        Some((target, None)) => pairs.sort_by(|a, b| compare(target, a, b)),
-        Some((_, Some(order))) if order.descending => {
-            pairs.sort_by(|a, b| compare(order.target, b, a));
+fn sort(pairs: &mut [Pair], query: &RangeQuery, needs: &mut Needs) {
+    let Some((target, order)) = query.sort else { return };
+    let Sort { target, descending } = order.unwrap_or(Sort { target, descending: false });
+    let compare: fn(Fields<'_>, Fields<'_>) -> Ordering = match target {
+        SortTarget::Key => |a, b| a.key.cmp(b.key),
+        SortTarget::Version => |a, b| a.version.cmp(&b.version),
+        SortTarget::Create => |a, b| a.create.cmp(&b.create),
+        SortTarget::Modified => |a, b| a.modified.cmp(&b.modified),
+        SortTarget::Value if descending => {
+            return pairs.sort_by_cached_key(|kv| Reverse(kv.value(needs)));
         }
-        Some((_, Some(order))) => pairs.sort_by(|a, b| compare(order.target, a, b)),
-    }
-}
-
-fn compare(target: SortTarget, a: &Pair, b: &Pair) -> Ordering {
-    let a = a.fields();
-    let b = b.fields();
-    match target {
-        SortTarget::Key => a.key.cmp(b.key),
-        SortTarget::Version => a.version.cmp(&b.version),
-        SortTarget::Create => a.create.cmp(&b.create),
-        SortTarget::Modified => a.modified.cmp(&b.modified),
-        SortTarget::Value => a.value.cmp(b.value),
+        SortTarget::Value => return pairs.sort_by_cached_key(|kv| kv.value(needs)),
+    };
+    if descending {
+        pairs.sort_by(|a, b| compare(b.metadata(), a.metadata()));
+    } else {
+        pairs.sort_by(|a, b| compare(a.metadata(), b.metadata()));
     }
 }
 
@@ -155,8 +160,11 @@ fn cut(pairs: &mut Vec<Pair>, limit: u64) -> bool {
     more
 }
 
-pub(crate) fn answer(kv: Pair, keys_only: bool) -> KeyValue {
-    let mut kv = KeyValue::from(kv);
+/// The pair for a response. A large value is empty if `needs` records it as missing.
+pub(crate) fn answer(kv: Pair, keys_only: bool, needs: &mut Needs) -> KeyValue {
+    let mut kv = kv.into_key_value(|value| {
+        (!keys_only).then(|| needs.get(value)).flatten().map(Bytes::from).unwrap_or_default()
+    });
     if keys_only {
         kv.value = Bytes::new();
     }

@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use base::Revision;
 use base::limits::{RANGE_BYTES_AT_ONCE, RANGE_PAIRS_AT_ONCE};
 use bytes::Bytes;
+use model::value::Needs;
 use model::{KeyRange, Meter};
 
 /// A cursor over the unread part of a range. A clone advances independently over the same snapshot.
@@ -61,17 +62,52 @@ impl Scan {
     }
 
     /// Returns the next pairs, stopping once their size reaches `bytes`. Empty at the end.
-    pub fn next_part(&mut self, bytes: u64) -> Vec<KeyValue> {
+    ///
+    /// # Errors
+    /// Large values must be read first. The scan has not moved.
+    pub fn next_part(&mut self, bytes: u64) -> Result<Vec<KeyValue>, Needs> {
+        let part = self.peek(bytes);
+        let mut needs = Needs::default();
+        let kvs = part
+            .iter()
+            .map(|pair| range::answer(pair.clone(), self.keys_only, &mut needs))
+            .collect();
+        if !needs.is_met() {
+            return Err(needs);
+        }
+        self.pass(&part);
+        Ok(kvs)
+    }
+
+    /// The same with zeros in place of large values, so that a response can be measured without reading them.
+    pub fn next_blank_part(&mut self, bytes: u64) -> Vec<KeyValue> {
+        let part = self.peek(bytes);
+        self.pass(&part);
+        let blank = |pair: Pair| {
+            if self.keys_only {
+                range::answer(pair, true, &mut Needs::default())
+            } else {
+                pair.into_blank()
+            }
+        };
+        part.into_iter().map(blank).collect()
+    }
+
+    fn peek(&self, bytes: u64) -> Vec<Pair> {
         let mut part = Vec::new();
         let mut sum = 0;
         for pair in self.store.pairs(&self.range, self.at) {
-            if self.left == 0 || sum >= bytes {
+            if part.len() as u64 == self.left || sum >= bytes {
                 break;
             }
-            self.left -= 1;
-            sum += Pair::bytes(pair).max(1);
+            sum += (pair.bytes() - if self.keys_only { pair.large_bytes() } else { 0 }).max(1);
             part.push(pair.clone());
         }
+        part
+    }
+
+    fn pass(&mut self, part: &[Pair]) {
+        self.left -= part.len() as u64;
         if let Some(last) = part.last() {
             // The immediate successor of the last key.
             let start = Bytes::from([last.key(), &[0]].concat());
@@ -81,7 +117,6 @@ impl Scan {
                 KeyRange::One(_) | KeyRange::From(_) => KeyRange::From(start),
             };
         }
-        part.into_iter().map(|pair| range::answer(pair, self.keys_only)).collect()
     }
 }
 
@@ -111,7 +146,7 @@ pub(crate) fn answer_or_scan(
     if is_large(query, &page.pairs) {
         return Err(Box::new(Scan::new(store, query, at, page.count)));
     }
-    Ok(range::response(page, query))
+    Ok(range::response(page, query, &mut meter.needs))
 }
 
 /// Whether there is too much for one answer.

@@ -11,6 +11,7 @@ use base::codec::{Reader, Writer};
 use base::limits::WATCH_BATCH_BYTES_MAX;
 use model::codec::{Codec, Read, read_flags};
 use model::contract::{Change as _, Filter, NotRetained, Page};
+use model::value::Needs;
 use model::{Access, KeyRange, Need};
 
 /// A batch of watch events: revisions with at least one wanted change, whole and in order.
@@ -98,6 +99,16 @@ impl Filter for WatchFilter {
 
     fn changes(events: &Events) -> Vec<Change> {
         events.iter().flat_map(|it| it.changes.iter().cloned()).collect()
+    }
+
+    fn need_values(events: &Events, needs: &mut Needs) {
+        events.iter().flat_map(|it| it.changes.iter()).for_each(|it| it.need_values(needs));
+    }
+
+    fn fill_values(events: &mut Events) {
+        for Changes { changes, .. } in Arc::make_mut(events) {
+            Arc::make_mut(changes).iter_mut().for_each(Change::fill_values);
+        }
     }
 
     fn cover(&self, other: &Self) -> Self {

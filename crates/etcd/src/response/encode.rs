@@ -108,6 +108,8 @@ fn write_result(out: &mut Vec<u8>, result: &OpResult) {
         // Other nodes never ask for parts, so this does not occur between them.
         OpResult::Scan(scan) => {
             let kvs = scan.clone().next_part(u64::MAX);
+            base::invariant!(I197, kvs.is_ok(), "a scan is encoded");
+            let kvs = kvs.unwrap_or_default();
             let more = scan.more();
             let count = scan.count();
             write_result(out, &OpResult::Range(RangeResult { kvs, more, count }));
@@ -192,6 +194,7 @@ fn write_error(out: &mut Vec<u8>, why: KvError) {
         KvError::Corrupt => (7, None),
         KvError::TooManyOps => (10, None),
         KvError::TxnTooCostly => (8, None),
+        KvError::RangeTooLarge => (9, None),
         KvError::DuplicateKey => (11, None),
         KvError::Compacted { oldest } => (12, Some(oldest.0)),
         KvError::FutureRevision => (13, None),
@@ -211,6 +214,7 @@ fn read_error(reader: &mut Reader) -> Read<KvError> {
         7 => KvError::Corrupt,
         10 => KvError::TooManyOps,
         8 => KvError::TxnTooCostly,
+        9 => KvError::RangeTooLarge,
         11 => KvError::DuplicateKey,
         12 => KvError::Compacted { oldest: Revision(reader.varint()?) },
         13 => KvError::FutureRevision,

@@ -3,16 +3,21 @@
 use crate::apply::state::Data;
 use crate::store::pair::{KeyValue, Pair};
 use crate::store::restore::StoreRestore;
-use crate::store::{RestoredPair, RestoredVersion, Store, VersionCursor};
+use crate::store::{RestoredPair, RestoredValue, RestoredVersion, Store, VersionCursor};
+use alloc::collections::VecDeque;
 use alloc::vec;
 use alloc::vec::Vec;
 use base::Revision;
 use bytes::Bytes;
 use model::chunk::SnapshotError;
 use model::session::Sessions;
+use model::value::Needs;
 
 /// The versions that [`ByRevision`] sorts at one time. It holds up to twice as many, at 32 bytes each.
 const BATCH: usize = if cfg!(test) { 3 } else { 1 << 20 };
+
+/// The bytes of versions whose large values are asked for together.
+const READY_BYTES: u64 = 1 << 20;
 
 /// One version of a key.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -35,9 +40,43 @@ pub struct ByRevision {
     batch: Vec<(Position, Pair)>,
     last: Option<Position>,
     is_last_batch: bool,
+    /// The next versions, with their values.
+    ready: VecDeque<StoredVersion>,
+    is_blank: bool,
 }
 
 impl ByRevision {
+    /// Yields zeros in place of large values, so that their sizes can be measured without reading them.
+    #[must_use]
+    pub fn blank(self) -> Self {
+        Self { is_blank: true, ..self }
+    }
+
+    /// Takes the next versions from the batch, unless a value is missing.
+    fn fill_ready(&mut self) -> Result<(), Needs> {
+        let mut needs = Needs::default();
+        let mut bytes = 0;
+        let fits = |(_, pair): &&(Position, Pair)| {
+            let has_room = bytes < READY_BYTES;
+            bytes += pair.bytes();
+            has_room
+        };
+        let start = self.batch.len() - self.batch.iter().rev().take_while(fits).count();
+        if !self.is_blank {
+            self.batch.iter().skip(start).rev().for_each(|(_, pair)| pair.need_value(&mut needs));
+        }
+        if !needs.is_met() {
+            return Err(needs);
+        }
+        for (position, pair) in self.batch.drain(start..).rev() {
+            self.last = Some(position);
+            let deleted = pair.is_deleted();
+            let kv = if self.is_blank { pair.into_blank() } else { pair.into() };
+            self.ready.push_back(StoredVersion { kv, deleted });
+        }
+        Ok(())
+    }
+
     fn next_batch(&mut self) {
         let mut batch = Vec::new();
         let mut end = None;
@@ -57,16 +96,20 @@ impl ByRevision {
     }
 }
 
+/// After an error it goes on where it was, once the missing values are in memory.
 impl Iterator for ByRevision {
-    type Item = StoredVersion;
+    type Item = Result<StoredVersion, Needs>;
 
-    fn next(&mut self) -> Option<StoredVersion> {
-        if self.batch.is_empty() && !self.is_last_batch {
-            self.next_batch();
+    fn next(&mut self) -> Option<Self::Item> {
+        if self.ready.is_empty() {
+            if self.batch.is_empty() && !self.is_last_batch {
+                self.next_batch();
+            }
+            if let Err(needs) = self.fill_ready() {
+                return Some(Err(needs));
+            }
         }
-        let (position, pair) = self.batch.pop()?;
-        self.last = Some(position);
-        Some(StoredVersion { deleted: pair.is_deleted(), kv: pair.into() })
+        self.ready.pop_front().map(Ok)
     }
 }
 
@@ -75,7 +118,14 @@ impl Data {
     #[must_use]
     pub fn by_revision(&self) -> ByRevision {
         let store = self.store.without_history();
-        ByRevision { store, batch: Vec::new(), last: None, is_last_batch: false }
+        ByRevision {
+            store,
+            batch: Vec::new(),
+            last: None,
+            is_last_batch: false,
+            ready: VecDeque::new(),
+            is_blank: false,
+        }
     }
 
     /// Builds a state from untrusted versions in the order in which they were written, and leases without keys. The
@@ -111,8 +161,13 @@ impl Data {
             let create = kv.create;
             let version = kv.version;
             let extension = Bytes::new();
-            let pair =
-                || RestoredPair { create, version, lease, extension, value: kv.value.clone() };
+            let pair = || RestoredPair {
+                create,
+                version,
+                lease,
+                extension,
+                value: RestoredValue::Imported(kv.value.clone()),
+            };
             let restored =
                 RestoredVersion { revision: kv.modified, sub_revision, kv: (!deleted).then(pair) };
             store.add(restored.pair(&kv.key))?;
@@ -193,7 +248,7 @@ mod tests {
             let mut prng = Prng::new(seed);
             let mut meter = data.meter();
             (0..40).for_each(|_| drop(data.apply(&command(&mut prng), 0, &|| false, &mut meter)));
-            let all: Vec<_> = data.by_revision().collect();
+            let all: Vec<_> = data.by_revision().map(Result::unwrap).collect();
             let revision = Revision(prng.between(0, data.revision().0));
             data.apply(
                 &Command::Compact(Compact { revision, physical: false }),
@@ -201,7 +256,7 @@ mod tests {
                 &|| false,
                 &mut meter,
             );
-            let kept: Vec<_> = data.by_revision().collect();
+            let kept: Vec<_> = data.by_revision().map(Result::unwrap).collect();
             assert!(kept.is_sorted_by_key(|it| it.kv.modified));
             for versions in [all, kept] {
                 let (built, _) = Data::from_versions(

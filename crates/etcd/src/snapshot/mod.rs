@@ -5,8 +5,9 @@
 //! head      revision u64 | compacted revision + 1 u64 | n v, n alarms
 //! leases    for each: id i64 | ttl ms v | log time from which it counts v | fixed u8
 //! keys      the versions that can still be read or watched (`version`)
-//! values    their large values (`values`)
 //! ```
+//!
+//! Of a large value they have the length and the checksum. [`model::chunk::layout`] stores its bytes.
 //!
 //! The chunks do not depend on tree shape, sweep progress, or whether the state was itself restored. Derived data is
 //! not stored: the keys attached to each lease, the changes of each revision, digests and byte counts.
@@ -14,7 +15,7 @@
 mod by_revision;
 mod prefetch;
 mod restore;
-mod values;
+
 mod version;
 
 use crate::apply::state::Data;
@@ -24,12 +25,12 @@ use base::checksum::hash64;
 use base::codec::{Reader, Writer};
 pub use by_revision::{ByRevision, StoredVersion};
 use bytes::Bytes;
-use model::chunk::{FIRST_KIND, SnapshotError, VALUES, fill};
+use model::chunk::{FIRST_KIND, SnapshotError, fill};
 use model::codec::Codec;
 use model::contract::Checkpoint;
+use model::value::Value;
 use prefetch::Prefetch;
 use restore::PartialData;
-use values::ValueWriter;
 
 /// Leases, by id.
 const LEASES: u8 = FIRST_KIND;
@@ -40,7 +41,8 @@ const KEYS: u8 = FIRST_KIND + 1;
 #[derive(Clone, Debug, Default)]
 pub struct Cursor {
     next: Option<Next>,
-    values: ValueWriter,
+    /// The large values so far.
+    values: Vec<Value>,
 }
 
 #[derive(Clone, Debug)]
@@ -49,7 +51,7 @@ enum Next {
     Leases(i64),
     /// Versions, from this one on.
     Keys(VersionCursor),
-    Values,
+    End,
 }
 
 impl Checkpoint for Data {
@@ -66,8 +68,12 @@ impl Checkpoint for Data {
         self.alarms.list().put(out);
     }
 
-    fn keep_values(&self, cursor: &mut Cursor, items: Reader) -> bool {
-        cursor.values.maybe_keep(&self.store, items)
+    fn take_values(cursor: &mut Cursor) -> Vec<Value> {
+        core::mem::take(&mut cursor.values)
+    }
+
+    fn take_restored_values(partial: &mut PartialData) -> Vec<Value> {
+        core::mem::take(&mut partial.values)
     }
 
     /// Releases keys as it encodes them, so overwritten data is held twice only until then.
@@ -75,12 +81,12 @@ impl Checkpoint for Data {
         let (chunk, next) = match cursor.next.as_ref().unwrap_or(&Next::Leases(i64::MIN)) {
             Next::Leases(from) => self.leases_chunk(*from),
             Next::Keys(from) => self.versions_chunk(from, &mut cursor.values),
-            Next::Values => return cursor.values.next_chunk(),
+            Next::End => return None,
         };
         match &next {
             Next::Leases(_) => {}
             Next::Keys(from) => self.store.forget_below(&from.key),
-            Next::Values => self.store = Store::new(),
+            Next::End => self.store = Store::new(),
         }
         cursor.next = Some(next);
         chunk.or_else(|| self.next_chunk(cursor))
@@ -95,9 +101,6 @@ impl Checkpoint for Data {
         kind: u8,
         mut items: Reader,
     ) -> Result<(), SnapshotError> {
-        if kind == VALUES {
-            return partial.waiting.add_values(items);
-        }
         let mut is_first = true;
         while items.left() > 0 {
             match kind {
@@ -128,18 +131,21 @@ impl Data {
     fn versions_chunk(
         &self,
         from: &VersionCursor,
-        values: &mut ValueWriter,
+        values: &mut Vec<Value>,
     ) -> (Option<Bytes>, Next) {
         let (chunk, next) =
             fill(KEYS, Prefetch::new(self.store.kept_from(from)), |out, kept, first| {
                 version::write(out, kept, first);
-                values.add(kept.version);
+                // The version that ends a chunk also begins the next one.
+                let is_new =
+                    |value: &&Value| values.last().is_none_or(|last| !last.is_shared(value));
+                values.extend(kept.version.large().filter(is_new).cloned());
                 kept.version.digest()
             });
         let cursor = next.map(|kept| VersionCursor {
             key: kept.version.key().into(),
             revision: kept.version.modified(),
         });
-        (chunk, cursor.map_or(Next::Values, Next::Keys))
+        (chunk, cursor.map_or(Next::End, Next::Keys))
     }
 }

@@ -1,10 +1,10 @@
 //! Rebuilds the state from untrusted chunks.
 
-use super::values::{RestoredVersion, WaitingVersions};
 use super::version::{self, VersionKey};
 use crate::apply::state::Data;
 use crate::request::AlarmChange;
 use crate::store::Contradiction;
+use model::value::Value;
 
 use crate::store::restore::StoreRestore;
 use alloc::borrow::ToOwned;
@@ -27,7 +27,8 @@ pub struct PartialData {
     store: StoreRestore,
     /// The key of the last version that was read.
     key: Vec<u8>,
-    pub(super) waiting: WaitingVersions,
+    /// The large values so far.
+    pub(super) values: Vec<Value>,
     log_time: u64,
     /// The lease of the current key's newest version, or 0.
     lease: i64,
@@ -49,7 +50,7 @@ impl PartialData {
             data,
             store: StoreRestore::new(revision, compacted),
             key: Vec::new(),
-            waiting: WaitingVersions::default(),
+            values: Vec::new(),
             log_time,
             lease: 0,
             last_lease: None,
@@ -75,15 +76,8 @@ impl PartialData {
                 refuse_if(!opening || self.key != key, "a key continues that did not begin")?;
             }
         }
-        let (version, reference) = version::read(reader, flags)?;
-        let ready = self
-            .waiting
-            .hold(RestoredVersion { is_first, pair: version.pair(&self.key) }, reference);
-        ready.map_or(Ok(()), |version| self.store_version(version))
-    }
-
-    fn store_version(&mut self, restored: RestoredVersion) -> Checked {
-        let RestoredVersion { is_first, pair: version } = restored;
+        let version = version::read(reader, flags)?.pair(&self.key);
+        self.values.extend(version.large().cloned());
         if is_first {
             self.attach_to_lease()?;
             self.store.begin(version.key())?;
@@ -103,9 +97,6 @@ impl PartialData {
     }
 
     pub(super) fn finish(mut self) -> Result<Data, SnapshotError> {
-        for version in core::mem::take(&mut self.waiting).finish()? {
-            self.store_version(version)?;
-        }
         self.attach_to_lease()?;
         self.data.store = self.store.finish()?;
         Ok(self.data)

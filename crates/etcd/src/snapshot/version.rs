@@ -3,19 +3,20 @@
 //! ```text
 //! version   flags u8 | key b, unless SAME | revision v | sub-revision v?
 //!           | revision - create v?, version v? | lease i64? | extension b?
-//!           | nothing if DELETED; value length v, digest u64 if LARGE; else value b
+//!           | nothing if DELETED; value length v, hash u64 if LARGE; else value b
 //! ```
 //!
 //! Optional fields take no bytes at their defaults: first change of the revision, first version of the key, no lease,
 //! no extension.
 
-use super::values::{self, ValueReference};
-use crate::store::{KeptVersion, RestoredPair, RestoredVersion};
+use crate::store::{KeptVersion, RestoredPair, RestoredValue, RestoredVersion};
 use alloc::vec::Vec;
 use base::Revision;
 use base::codec::{Reader, Writer};
+use base::limits::ENTRY_BYTES_MAX;
 use bytes::Bytes;
 use model::codec::{Read, invalid};
+use model::value::{Checksum, Value};
 
 /// It is of the same key as the version before it in the chunk.
 const SAME: u8 = 1;
@@ -26,7 +27,7 @@ const SUB_REVISION: u8 = 8;
 const CREATED: u8 = 16;
 const LEASE: u8 = 32;
 const EXTENSION: u8 = 64;
-/// The value is in a chunk of `values`.
+/// The value is in a chunk of values.
 const LARGE: u8 = 128;
 
 /// The key that a version belongs to.
@@ -42,12 +43,12 @@ pub(super) enum VersionKey {
 
 pub(super) fn write(out: &mut Vec<u8>, kept: &KeptVersion<'_>, opening: bool) {
     let same = !kept.first && !opening;
-    let kv = kept.version.fields();
+    let kv = kept.version.metadata();
     let lives = !kept.version.is_deleted();
     let created = lives && (kv.create != kv.modified || kv.version != 1);
     let leased = kv.lease != 0;
     let extended = !kv.extension.is_empty();
-    let is_large = values::is_large(kv.value);
+    let large = kept.version.large().map(Value::checksum);
     out.put_u8(
         flag(same, SAME)
             | flag(!kept.first && opening, CONTINUED)
@@ -56,7 +57,7 @@ pub(super) fn write(out: &mut Vec<u8>, kept: &KeptVersion<'_>, opening: bool) {
             | flag(created, CREATED)
             | flag(leased, LEASE)
             | flag(extended, EXTENSION)
-            | flag(is_large, LARGE),
+            | flag(large.is_some(), LARGE),
     );
     if !same {
         out.put_bytes(kv.key);
@@ -75,9 +76,9 @@ pub(super) fn write(out: &mut Vec<u8>, kept: &KeptVersion<'_>, opening: bool) {
     if extended {
         out.put_bytes(kv.extension);
     }
-    if is_large {
-        out.put_varint(kv.value.len() as u64);
-        out.put_u64(kept.version.digest());
+    if let Some(Checksum { bytes, hash }) = large {
+        out.put_varint(bytes.into());
+        out.put_u64(hash);
     } else if lives {
         out.put_bytes(kv.value);
     }
@@ -98,15 +99,12 @@ pub(super) fn read_key(reader: &mut Reader) -> Read<(u8, VersionKey)> {
     Ok((flags, version_key))
 }
 
-/// The rest of a version. A large one has an empty value, and comes with the reference to its real one.
-pub(super) fn read(
-    reader: &mut Reader,
-    flags: u8,
-) -> Read<(RestoredVersion, Option<ValueReference>)> {
+/// The rest of a version.
+pub(super) fn read(reader: &mut Reader, flags: u8) -> Read<RestoredVersion> {
     let revision = Revision(reader.varint()?);
     let sub_revision = if flags & SUB_REVISION == 0 { 0 } else { read_sub_revision(reader)? };
     if flags & DELETED != 0 {
-        return Ok((RestoredVersion { revision, sub_revision, kv: None }, None));
+        return Ok(RestoredVersion { revision, sub_revision, kv: None });
     }
     let (age, version) = match flags & CREATED {
         0 => (0, 1),
@@ -118,14 +116,21 @@ pub(super) fn read(
     };
     let lease = if flags & LEASE == 0 { 0 } else { read_lease(reader)? };
     let extension = if flags & EXTENSION == 0 { Bytes::new() } else { read_extension(reader)? };
-    let (value, reference) = match flags & LARGE {
-        0 => (reader.bytes()?, None),
-        _ => {
-            (Bytes::new(), Some(ValueReference { bytes: reader.varint()?, digest: reader.u64()? }))
-        }
+    let value = match flags & LARGE {
+        0 => RestoredValue::Small(reader.bytes()?),
+        _ => RestoredValue::Large(read_checksum(reader)?),
     };
     let kv = RestoredPair { create, version, lease, extension, value };
-    Ok((RestoredVersion { revision, sub_revision, kv: Some(kv) }, reference))
+    Ok(RestoredVersion { revision, sub_revision, kv: Some(kv) })
+}
+
+fn read_checksum(reader: &mut Reader) -> Read<Checksum> {
+    match reader.varint()? {
+        bytes if bytes == 0 || bytes > ENTRY_BYTES_MAX as u64 => {
+            invalid("length of a value", bytes)
+        }
+        bytes => Ok(Checksum { bytes: bytes as u32, hash: reader.u64()? }),
+    }
 }
 
 // An optional field must not hold its default value, so that each state has exactly one encoding.

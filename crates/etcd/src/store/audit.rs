@@ -1,6 +1,7 @@
 //! Checks the store's invariants with a full scan.
 
 use super::cost;
+use super::kept::VersionCursor;
 use super::key_versions::KeyVersions;
 use super::page::REVISION_EMPTY;
 use super::record::{Change, Sums};
@@ -16,14 +17,16 @@ impl super::Store {
         let written = self.validate_history();
         let floor = self.compacted.unwrap_or(Revision::ZERO);
         let (digest, bytes) = self.state_at(floor);
-        base::invariant!(I58, (digest, bytes) == (self.floor.live, self.floor.live_bytes));
+        base::invariant!(I58, (digest, bytes) == (self.floor.at.live, self.floor.at.live_bytes));
         let (digest, bytes) = self.state_at(self.revision);
         base::invariant!(I58, (digest, bytes) == (self.sums.live, self.sums.live_bytes));
         base::invariant!(I58, self.sampled.at(self.revision, &self.history) == self.sums);
         let counted = self.sums.written.wrapping_sub(self.floor.written_before);
         base::invariant!(I58, written.written == counted);
-        let counted = self.sums.written_bytes - self.floor.written_bytes;
+        let counted = self.sums.written_bytes - self.floor.at.written_bytes;
         base::invariant!(I58, written.written_bytes == counted);
+        let large = self.kept_from(&VersionCursor::default()).map(|it| it.version.large_bytes());
+        base::invariant!(I58, large.sum::<u64>() == self.large_values().bytes);
     }
 
     /// Asserts that the history has no gaps, reaches back to the compacted revision, and has a stored version for
@@ -84,7 +87,7 @@ impl super::Store {
         let mut digest = 0u64;
         let mut bytes = 0;
         for kv in self.index.iter().filter_map(|entry| entry.at(at)) {
-            let fields = kv.fields();
+            let fields = kv.metadata();
             base::invariant!(I51, fields.create <= fields.modified && fields.modified <= at);
             base::invariant!(I52, fields.version >= 1);
             digest = digest.wrapping_add(kv.computed_digest());

@@ -3,7 +3,9 @@
 use super::pair::{Fields, Pair};
 use alloc::vec::Vec;
 use base::Revision;
+use base::limits::LARGE_VALUE_BYTES;
 use bytes::Bytes;
+use model::value::Checksum;
 
 /// A version that can still be read or watched.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +35,14 @@ impl RestoredVersion {
         else {
             return Pair::deletion(key, modified, sub_revision);
         };
-        Pair::new(&Fields { key, create, modified, version, lease, value, extension }, sub_revision)
+        let fields = Fields { key, create, modified, version, lease, value: &[], extension };
+        match value {
+            RestoredValue::Small(value) => Pair::new(&Fields { value, ..fields }, sub_revision),
+            RestoredValue::Large(checksum) => Pair::awaiting(&fields, *checksum, sub_revision),
+            RestoredValue::Imported(value) => {
+                Pair::for_store(&Fields { value, ..fields }, sub_revision, LARGE_VALUE_BYTES)
+            }
+        }
     }
 }
 
@@ -44,7 +53,17 @@ pub(crate) struct RestoredPair {
     pub(crate) version: u64,
     pub(crate) lease: i64,
     pub(crate) extension: Bytes,
-    pub(crate) value: Bytes,
+    pub(crate) value: RestoredValue,
+}
+
+/// The value of a decoded version.
+#[derive(Debug)]
+pub(crate) enum RestoredValue {
+    Small(Bytes),
+    /// Its bytes are in a later chunk.
+    Large(Checksum),
+    /// It comes from etcd, and may be either.
+    Imported(Bytes),
 }
 
 /// The key and revision at which an iteration over versions resumes.

@@ -32,12 +32,15 @@ use alloc::vec::Vec;
 use base::Revision;
 use core::mem::size_of;
 
-pub(crate) use kept::{Contradiction, KeptVersion, RestoredPair, RestoredVersion, VersionCursor};
+use base::limits::LARGE_VALUE_BYTES;
+pub(crate) use kept::{
+    Contradiction, KeptVersion, RestoredPair, RestoredValue, RestoredVersion, VersionCursor,
+};
 use key_versions::{KeyVersions, Older};
-use model::KeyRange;
 use model::digest::digest;
 use model::tree;
 use model::tree::Tree;
+use model::{KeyRange, LargeValues};
 pub use page::{REVISION_EMPTY, RangePage};
 pub use record::{Change, Changes};
 pub(crate) use record::{RecordedChanges, RevisionRecord};
@@ -74,19 +77,18 @@ pub struct Store {
     compacted: Option<Revision>,
     floor: CompactedSums,
     sweep: Sweep,
+    /// From this size on, a new value stays on disk.
+    pub(crate) large_value_bytes: usize,
 }
 
 /// The totals at the compacted revision, which give the digest and size of the retained data in constant time. They
 /// do not depend on sweep progress.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct CompactedSums {
-    /// The digest and the bytes of the pairs that existed then.
-    live: u64,
-    live_bytes: u64,
+    /// The sums up to and including it.
+    at: Sums,
     /// The digest of all changes before it. Those at it are kept for watches.
     written_before: u64,
-    /// The bytes of all changes up to it.
-    written_bytes: u64,
 }
 
 impl Default for Store {
@@ -109,6 +111,7 @@ impl Store {
             compacted: None,
             floor: CompactedSums::default(),
             sweep: Sweep::default(),
+            large_value_bytes: LARGE_VALUE_BYTES,
         }
     }
 
@@ -277,12 +280,7 @@ impl Store {
         base::invariant!(I61, self.compacted.is_none_or(|last| last < revision));
         let before = self.sums_at(revision.prev());
         let at = self.sums_at(revision);
-        self.floor = CompactedSums {
-            live: at.live,
-            live_bytes: at.live_bytes,
-            written_before: before.written,
-            written_bytes: at.written_bytes,
-        };
+        self.floor = CompactedSums { at, written_before: before.written };
         self.sampled.begin_at(revision, at);
         if self.is_swept() {
             self.sweep.clear_debt();
@@ -297,10 +295,10 @@ impl Store {
     /// Jumps to a later `revision`, which has no changes, and compacts there. Only a compacted revision may be empty.
     pub fn jump_to(&mut self, revision: Revision) {
         base::invariant!(I61, revision > self.revision);
-        let sums @ Sums { live, live_bytes, written, written_bytes } = self.sums;
+        let sums = self.sums;
         self.history.insert(RevisionRecord { revision, changes: Vec::new().into() });
         self.sampled.begin_at(revision, sums);
-        self.floor = CompactedSums { live, live_bytes, written_before: written, written_bytes };
+        self.floor = CompactedSums { at: sums, written_before: sums.written };
         self.revision = revision;
         self.newest = revision;
         self.compacted = Some(revision);
@@ -353,7 +351,7 @@ impl Store {
     /// The accounted bytes of data and history (see `cost`). They depend only on the history, so replicas agree.
     #[must_use]
     pub const fn bytes_held(&self) -> u64 {
-        self.floor.live_bytes + self.sums.written_bytes - self.floor.written_bytes
+        self.floor.at.live_bytes + self.sums.written_bytes - self.floor.at.written_bytes
     }
 
     /// The part of [`Store::bytes_held`] that is uncompacted history rather than live pairs.
@@ -362,13 +360,21 @@ impl Store {
         self.bytes_held() - self.sums.live_bytes
     }
 
+    /// The part of [`Store::bytes_held`] that stays on disk.
+    #[must_use]
+    pub const fn large_values(&self) -> LargeValues {
+        let bytes =
+            self.floor.at.live_large + self.sums.written_large - self.floor.at.written_large;
+        LargeValues { bytes, history: bytes - self.sums.live_large }
+    }
+
     /// The revision at which a compaction halves the bytes of the history.
     #[must_use]
     pub fn middle(&self) -> Revision {
         let oldest = self.compacted.unwrap_or_default().max(REVISION_EMPTY).min(self.revision);
         let mut low = oldest;
         let mut high = self.revision;
-        let half = self.floor.written_bytes.midpoint(self.sums.written_bytes);
+        let half = self.floor.at.written_bytes.midpoint(self.sums.written_bytes);
         while low.next() < high {
             let middle = Revision(low.0.midpoint(high.0));
             if self.sums_at(middle).written_bytes < half {
@@ -398,12 +404,12 @@ impl Store {
         let sums = self.sums_at(at);
         let compacted = self.compacted.map_or(0, |revision| revision.next().0);
         let written = sums.written.wrapping_sub(self.floor.written_before);
-        digest(&[at.0, compacted, self.floor.live, written])
+        digest(&[at.0, compacted, self.floor.at.live, written])
     }
 }
 
 fn check(kv: &Pair, revision: Revision) {
-    let kv = kv.fields();
+    let kv = kv.metadata();
     base::invariant!(I51, kv.create <= kv.modified && kv.modified == revision);
     base::invariant!(I52, kv.version >= 1);
 }

@@ -6,9 +6,12 @@
 //!           | key | extension | value
 //! ```
 //!
+//! A large value is not in that allocation: the pair is then the handle of the value, whose name is all the rest.
+//!
 //! A store holds millions of small pairs and reads few of them. Optional fields therefore take no bytes at their
 //! default value, and a [`KeyValue`] is built only on demand, from slices of the same allocation.
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use base::Revision;
 use base::checksum::hash64;
@@ -16,6 +19,7 @@ use bytes::{Buf, Bytes};
 use core::fmt;
 use core::iter::repeat_n;
 use model::digest::digest;
+use model::value::{Checksum, Needs, Value};
 
 /// The version is a tombstone.
 const DELETED: u8 = 1;
@@ -54,7 +58,13 @@ pub struct KeyValue {
 
 /// One version of a key. A clone shares its bytes.
 #[derive(Clone)]
-pub struct Pair(Arc<[u8]>);
+pub struct Pair(Layout);
+
+#[derive(Clone)]
+enum Layout {
+    Inline(Arc<[u8]>),
+    Large(Value),
+}
 
 /// A borrowed view of a pair's decoded fields.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -76,7 +86,7 @@ pub struct Fields<'a> {
 }
 
 /// One version's contribution to the store's digest.
-fn digest_of(kv: &Fields<'_>, deleted: bool) -> u64 {
+fn digest_of(kv: &Fields<'_>, value_hash: u64, deleted: bool) -> u64 {
     digest(&[
         u64::from(deleted),
         kv.modified.0,
@@ -84,7 +94,7 @@ fn digest_of(kv: &Fields<'_>, deleted: bool) -> u64 {
         kv.version,
         kv.lease.cast_unsigned(),
         hash64(kv.key),
-        hash64(kv.value),
+        value_hash,
         hash64(kv.extension),
     ])
 }
@@ -93,6 +103,29 @@ impl Pair {
     /// Creates the pair for change number `sub_revision` of its revision.
     pub(crate) fn new(fields: &Fields<'_>, sub_revision: u32) -> Self {
         Self::of(fields, sub_revision, 0)
+    }
+
+    /// The same, with a value that stays on disk if it has `large_bytes` or more.
+    pub(crate) fn for_store(fields: &Fields<'_>, sub_revision: u32, large_bytes: usize) -> Self {
+        if fields.value.len() < large_bytes.max(1) {
+            return Self::new(fields, sub_revision);
+        }
+        let checksum = Checksum::of(fields.value);
+        Self(Layout::Large(Value::new(
+            name(fields, checksum, sub_revision),
+            checksum,
+            fields.value,
+        )))
+    }
+
+    /// The same, with a large value that a restore supplies later. That of `fields` is ignored.
+    pub(crate) fn awaiting(fields: &Fields<'_>, checksum: Checksum, sub_revision: u32) -> Self {
+        Self(Layout::Large(Value::awaited(name(fields, checksum, sub_revision), checksum)))
+    }
+
+    /// A pair without a value, from the untrusted name of a large one.
+    pub(crate) fn named(name: &[u8]) -> Self {
+        Self(Layout::Inline(name.into()))
     }
 
     /// Creates the tombstone for change number `sub_revision` of its revision.
@@ -109,32 +142,13 @@ impl Pair {
     /// Copies key and value. A slice would pin the whole entry body: one byte from a large transaction would keep all
     /// of it alive after log truncation, unseen by memory accounting.
     fn of(fields: &Fields<'_>, sub_revision: u32, deleted: u8) -> Self {
-        let Fields { key, create, modified, version, lease, value, extension } = *fields;
-        let written = create != modified || version != 1;
-        let flags = deleted
-            | flag(sub_revision != 0, SUB_REVISION)
-            | flag(written, WRITTEN)
-            | flag(lease != 0, LEASE)
-            | flag(!extension.is_empty(), EXTENSION);
-        let mut head = HeadWriter { bytes: [0; HEAD_BYTES_MAX], len: 0 };
-        head.put(&[flags]);
-        head.put(&modified.0.to_le_bytes());
-        head.put(&digest_of(fields, deleted != 0).to_le_bytes());
-        head.varint(key.len() as u64);
-        if sub_revision != 0 {
-            head.varint(u64::from(sub_revision));
-        }
-        if written {
-            head.varint(modified.0.wrapping_sub(create.0));
-            head.varint(version);
-        }
-        if lease != 0 {
-            head.put(&lease.to_le_bytes());
-        }
-        if !extension.is_empty() {
-            head.varint(extension.len() as u64);
-        }
-        Self(concatenate([head.written(), key, extension, value]))
+        let head = encode_head(fields, hash64(fields.value), sub_revision, deleted);
+        Self(Layout::Inline(concatenate([
+            head.written(),
+            fields.key,
+            fields.extension,
+            fields.value,
+        ])))
     }
 
     /// The key.
@@ -175,12 +189,77 @@ impl Pair {
 
     /// Recomputes the digest from the fields.
     pub(crate) fn computed_digest(&self) -> u64 {
-        digest_of(&self.fields(), self.is_deleted())
+        digest_of(&self.metadata(), self.checksum().hash, self.is_deleted())
     }
 
-    /// Decodes all fields.
+    fn checksum(&self) -> Checksum {
+        self.large().map_or_else(|| Checksum::of(self.metadata().value), Value::checksum)
+    }
+
+    /// Its value, if that is large.
+    #[must_use]
+    pub const fn large(&self) -> Option<&Value> {
+        if let Layout::Large(value) = &self.0 { Some(value) } else { None }
+    }
+
+    /// The size of its value, if that is large; otherwise 0.
+    pub(crate) fn large_bytes(&self) -> u64 {
+        self.large().map_or(0, Value::bytes)
+    }
+
+    /// Asks for its value, if that is large.
+    pub(crate) fn need_value(&self, needs: &mut Needs) {
+        self.large().into_iter().for_each(|value| _ = needs.get(value));
+    }
+
+    /// Its value, wherever it is. Empty if `needs` records it as missing.
+    pub(crate) fn value(&self, needs: &mut Needs) -> Bytes {
+        self.clone()
+            .into_key_value(|value| needs.get(value).map(Bytes::from).unwrap_or_default())
+            .value
+    }
+
+    /// Replaces a large value, which must be in memory, by a copy in the pair.
+    pub(crate) fn fill_value(&mut self) {
+        if let Some(value) = self.large() {
+            *self =
+                Self::new(&Fields { value: &held(value), ..self.metadata() }, self.sub_revision());
+        }
+    }
+
+    /// The pair for a response. Key and value keep a small pair alive. `bytes_of` gives those of a large value.
+    pub(crate) fn into_key_value(self, bytes_of: impl FnOnce(&Value) -> Bytes) -> KeyValue {
+        let modified = self.modified();
+        let PairHeader { key, age, version, lease, extension, rest, .. } = self.head();
+        let create = Revision(modified.0.wrapping_sub(age));
+        // A response may be cached for long, and must not keep a chunk on disk. So it does not hold the handle.
+        let (mut rest, large) = if let Some(value) = self.large() {
+            (Bytes::copy_from_slice(rest), Some(bytes_of(value)))
+        } else {
+            let skipped = self.as_ref().len() - rest.len();
+            let mut all = Bytes::from_owner(self);
+            all.advance(skipped);
+            (all, None)
+        };
+        let key = rest.split_to(key);
+        let extension = if extension == 0 { Bytes::new() } else { rest.split_to(extension) };
+        KeyValue { key, create, modified, version, lease, value: large.unwrap_or(rest), extension }
+    }
+
+    /// The same with zeros in place of a large value, to measure a response.
+    pub(crate) fn into_blank(self) -> KeyValue {
+        self.into_key_value(|value| alloc::vec![0; value.bytes() as usize].into())
+    }
+
+    /// Decodes all fields of a pair that has left its store, and so has its value.
     #[must_use]
     pub fn fields(&self) -> Fields<'_> {
+        base::invariant!(I197, self.large().is_none(), "{self:?} is read without its value");
+        self.metadata()
+    }
+
+    /// Decodes all fields, except that a large value is empty.
+    pub(crate) fn metadata(&self) -> Fields<'_> {
         let head = self.head();
         let modified = self.modified();
         let (key, rest) = head.rest.split_at_checked(head.key).unwrap_or_default();
@@ -198,31 +277,34 @@ impl Pair {
 
     /// How many bytes key, value and extension have.
     pub(crate) fn bytes(&self) -> u64 {
-        self.head().rest.len() as u64
+        self.head().rest.len() as u64 + self.large_bytes()
     }
 
     /// Whether both share one allocation.
     pub(crate) fn is_shared(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
+        core::ptr::eq(self.as_ref(), other.as_ref())
     }
 
     /// The memory that dropping this reference would free, in bytes.
     #[must_use]
     pub fn unshared_bytes(&self) -> usize {
-        if Arc::strong_count(&self.0) == 1 { self.0.len() } else { 0 }
+        match &self.0 {
+            Layout::Inline(bytes) if Arc::strong_count(bytes) == 1 => bytes.len(),
+            _ => 0,
+        }
     }
 
     fn flags(&self) -> u8 {
-        self.0.first().copied().unwrap_or_default()
+        self.as_ref().first().copied().unwrap_or_default()
     }
 
     fn number(&self, at: usize) -> u64 {
-        TrustedReader(self.0.get(at..).unwrap_or_default()).u64()
+        TrustedReader(self.as_ref().get(at..).unwrap_or_default()).u64()
     }
 
     fn head(&self) -> PairHeader<'_> {
         let flags = self.flags();
-        let mut reader = TrustedReader(self.0.get(FIXED_BYTES..).unwrap_or_default());
+        let mut reader = TrustedReader(self.as_ref().get(FIXED_BYTES..).unwrap_or_default());
         let key = reader.length();
         let sub_revision = if flags & SUB_REVISION == 0 { 0 } else { reader.varint() as u32 };
         let (age, version) =
@@ -231,6 +313,41 @@ impl Pair {
         let extension = if flags & EXTENSION == 0 { 0 } else { reader.length() };
         PairHeader { key, sub_revision, age, version, lease, extension, rest: reader.0 }
     }
+}
+
+fn encode_head(fields: &Fields<'_>, value_hash: u64, sub_revision: u32, deleted: u8) -> HeadWriter {
+    let Fields { key, create, modified, version, lease, extension, .. } = *fields;
+    let written = create != modified || version != 1;
+    let flags = deleted
+        | flag(sub_revision != 0, SUB_REVISION)
+        | flag(written, WRITTEN)
+        | flag(lease != 0, LEASE)
+        | flag(!extension.is_empty(), EXTENSION);
+    let mut head = HeadWriter { bytes: [0; HEAD_BYTES_MAX], len: 0 };
+    head.put(&[flags]);
+    head.put(&modified.0.to_le_bytes());
+    head.put(&digest_of(fields, value_hash, deleted != 0).to_le_bytes());
+    head.varint(key.len() as u64);
+    if sub_revision != 0 {
+        head.varint(u64::from(sub_revision));
+    }
+    if written {
+        head.varint(modified.0.wrapping_sub(create.0));
+        head.varint(version);
+    }
+    if lease != 0 {
+        head.put(&lease.to_le_bytes());
+    }
+    if !extension.is_empty() {
+        head.varint(extension.len() as u64);
+    }
+    head
+}
+
+/// The name of a large value: its pair without it.
+fn name(fields: &Fields<'_>, checksum: Checksum, sub_revision: u32) -> Box<[u8]> {
+    let head = encode_head(fields, checksum.hash, sub_revision, 0);
+    [head.written(), fields.key, fields.extension].concat().into()
 }
 
 /// The decoded header. `rest` holds the key, extension and value.
@@ -314,24 +431,26 @@ impl TrustedReader<'_> {
 }
 
 impl AsRef<[u8]> for Pair {
+    #[inline]
     fn as_ref(&self) -> &[u8] {
-        &self.0
+        match &self.0 {
+            Layout::Inline(bytes) => bytes,
+            Layout::Large(value) => value.name(),
+        }
     }
 }
 
-/// Key and value are slices that keep the whole pair alive.
+/// The bytes of a value that somebody holds in memory.
+fn held(value: &Value) -> Bytes {
+    let loaded = value.loaded();
+    base::invariant!(I197, loaded.is_some(), "{value:?} is not held");
+    loaded.map(Bytes::from).unwrap_or_default()
+}
+
+/// A large value must be in memory.
 impl From<Pair> for KeyValue {
     fn from(pair: Pair) -> Self {
-        let modified = pair.modified();
-        let head = pair.head();
-        let PairHeader { key, age, version, lease, extension, rest, .. } = head;
-        let create = Revision(modified.0.wrapping_sub(age));
-        let skipped = pair.0.len() - rest.len();
-        let mut value = Bytes::from_owner(pair);
-        value.advance(skipped);
-        let key = value.split_to(key);
-        let extension = if extension == 0 { Bytes::new() } else { value.split_to(extension) };
-        Self { key, create, modified, version, lease, value, extension }
+        pair.into_key_value(held)
     }
 }
 
@@ -361,10 +480,15 @@ impl KeyValue {
     }
 }
 
-/// Compares the fields and ignores the sub-revision.
+/// Compares the fields and ignores the sub-revision. Large values are compared by their checksums, so this is only for tests.
 impl PartialEq for Pair {
     fn eq(&self, other: &Self) -> bool {
-        self.fields() == other.fields()
+        let [one, two] = [self, other].map(Self::metadata);
+        if self.large().or(other.large()).is_none() {
+            return one == two;
+        }
+        Fields { value: &[], ..one } == Fields { value: &[], ..two }
+            && self.checksum() == other.checksum()
     }
 }
 
@@ -372,7 +496,7 @@ impl Eq for Pair {}
 
 impl fmt::Debug for Pair {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        KeyValue::from(self.clone()).fmt(f)
+        self.clone().into_key_value(|value| alloc::format!("{value:?}").into()).fmt(f)
     }
 }
 
@@ -411,10 +535,15 @@ mod tests {
             prop_assert_eq!(pair.fields(), fields);
             prop_assert_eq!((pair.key(), pair.modified(), pair.lease()), (key, modified, lease));
             prop_assert_eq!((pair.sub_revision(), pair.is_deleted()), (sub_revision, false));
-            prop_assert_eq!(pair.digest(), digest_of(&fields, false));
+            prop_assert_eq!(pair.digest(), digest_of(&fields, hash64(value), false));
             let kv = KeyValue::from(pair.clone());
             prop_assert_eq!(kv.fields(), fields);
-            prop_assert_eq!(Pair::from(kv), pair);
+            prop_assert_eq!(Pair::from(kv.clone()), pair.clone());
+            let mut large = Pair::for_store(&fields, sub_revision, 1);
+            prop_assert_eq!((large.digest(), large.computed_digest(), large.bytes()), (pair.digest(), pair.digest(), pair.bytes()));
+            prop_assert_eq!(KeyValue::from(large.clone()), kv);
+            large.fill_value();
+            prop_assert_eq!(large.as_ref(), pair.as_ref());
         }
     }
 
@@ -440,8 +569,9 @@ mod tests {
             Fields { value: b"x", ..kv },
             Fields { extension: b"x", ..kv },
         ];
-        let mut digests: BTreeSet<u64> = kvs.iter().map(|kv| digest_of(kv, false)).collect();
-        digests.insert(digest_of(&kv, true));
+        let mut digests: BTreeSet<u64> =
+            kvs.iter().map(|kv| digest_of(kv, hash64(kv.value), false)).collect();
+        digests.insert(digest_of(&kv, hash64(b""), true));
         assert_eq!(digests.len(), kvs.len() + 1);
     }
 
@@ -453,7 +583,7 @@ mod tests {
             (pair.key(), pair.modified(), pair.sub_revision()),
             (&b"k"[..], Revision(9), 300)
         );
-        assert_eq!(pair.digest(), digest_of(&pair.fields(), true));
+        assert_eq!(pair.digest(), digest_of(&pair.fields(), hash64(b""), true));
     }
 
     /// A usual pair: what stands beside key and value is less than half a line

@@ -6,6 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Revision;
 use model::tree::{Item, Tree};
+use model::value::Needs;
 
 /// The running totals are stored after this many changes. Those in between are computed from the changes.
 const CHANGES_PER_SAMPLE: usize = 32;
@@ -42,6 +43,14 @@ impl model::contract::Change for Change {
     fn bytes(&self) -> u64 {
         self.kv.bytes().saturating_add(self.previous.as_ref().map_or(0, Pair::bytes))
     }
+
+    fn need_values(&self, needs: &mut Needs) {
+        self.previous.iter().chain([&self.kv]).for_each(|pair| pair.need_value(needs));
+    }
+
+    fn fill_values(&mut self) {
+        self.previous.iter_mut().chain([&mut self.kv]).for_each(Pair::fill_value);
+    }
 }
 
 /// Prefix sums up to a revision. Subtracting two gives the totals of any interval of the history without a scan.
@@ -55,6 +64,10 @@ pub(super) struct Sums {
     pub(super) written_bytes: u64,
     /// The accounted bytes of the live pairs.
     pub(super) live_bytes: u64,
+    /// The part of `written_bytes` that is large values.
+    pub(super) written_large: u64,
+    /// The same of `live_bytes`.
+    pub(super) live_large: u64,
 }
 
 /// A version's contribution to the sums.
@@ -62,11 +75,12 @@ pub(super) struct Sums {
 pub(super) struct Contribution {
     pub(super) digest: u64,
     bytes: u64,
+    large: u64,
 }
 
 impl Contribution {
     pub(super) fn of(kv: &Pair) -> Self {
-        Self { digest: kv.digest(), bytes: cost::of_version(kv) }
+        Self { digest: kv.digest(), bytes: cost::of_version(kv), large: kv.large_bytes() }
     }
 }
 
@@ -83,6 +97,7 @@ impl Sums {
         if let Some(over) = over {
             self.live = self.live.wrapping_sub(over.digest);
             self.live_bytes -= over.bytes;
+            self.live_large -= over.large;
         }
         if !deleted {
             self.add_live(new);
@@ -92,11 +107,13 @@ impl Sums {
     pub(super) const fn add_written(&mut self, new: Contribution) {
         self.written = self.written.wrapping_add(new.digest);
         self.written_bytes += new.bytes + cost::CHANGE;
+        self.written_large += new.large;
     }
 
     pub(super) const fn add_live(&mut self, new: Contribution) {
         self.live = self.live.wrapping_add(new.digest);
         self.live_bytes += new.bytes;
+        self.live_large += new.large;
     }
 }
 

@@ -126,8 +126,8 @@ impl StoreRestore {
         let before = self.open.as_ref().and_then(KeyVersions::now);
         let follows = match deleted {
             true => before.is_some() || revision == compacted,
-            false if revision <= compacted => is_plausible(&version.fields()),
-            false => follows(&version.fields(), before.map(Pair::fields)),
+            false if revision <= compacted => is_plausible(&version.metadata()),
+            false => follows(&version.metadata(), before.map(Pair::metadata)),
         };
         check(follows, "a version does not follow on the one before")
     }
@@ -161,14 +161,10 @@ impl StoreRestore {
             sums,
             sampled,
             compacted: self.compacted,
-            floor: CompactedSums {
-                live: self.floor.live,
-                live_bytes: self.floor.live_bytes,
-                // The restored sums start at the compacted revision.
-                written_before: 0,
-                written_bytes: self.floor.written_bytes,
-            },
+            // The restored sums start at the compacted revision.
+            floor: CompactedSums { at: self.floor, written_before: 0 },
             sweep: Sweep::through(compacted),
+            ..Store::new()
         })
     }
 

@@ -61,7 +61,7 @@ fn is_the_same_in_parts(machine: &Machine, query: &RangeQuery, bytes: u64) {
             let Ok(OpResult::Scan(mut scan)) = response.result else { unreachable!() };
             let more = scan.more();
             let count = scan.count();
-            let part = || Some(scan.next_part(bytes)).filter(|part| !part.is_empty());
+            let part = || Some(scan.next_part(bytes).unwrap()).filter(|part| !part.is_empty());
             (std::iter::from_fn(part).collect::<Vec<_>>(), more, count)
         }
     };

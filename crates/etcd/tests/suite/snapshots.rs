@@ -275,63 +275,10 @@ fn cached_responses_stay_bound_to_their_user_after_restore() {
     assert_eq!(callers.map(|it| write(&mut restored, it)), wanted);
 }
 
-/// A checkpoint that keeps what it can of `earlier`, and the bytes that it has to write.
-fn incremental(machine: &Machine, earlier: &[Bytes]) -> (Vec<Bytes>, usize) {
-    let mut frozen = Frozen::of(machine);
-    let kept: Vec<_> = earlier.iter().rev().filter(|it| frozen.keep_values(it)).cloned().collect();
-    let new: Vec<_> = std::iter::from_fn(|| frozen.next_chunk()).collect();
-    let written = size(&new);
-    let (values, others): (Vec<_>, Vec<_>) = new.into_iter().partition(|it| holds_values(it));
-    (others.into_iter().chain(kept.into_iter().rev()).chain(values).collect(), written)
-}
-
-fn size(chunks: &[Bytes]) -> usize {
-    chunks.iter().map(Bytes::len).sum()
-}
-
-const OBJECTS: u64 = 600;
 const OBJECT_BYTES: usize = 15_000;
 
-/// Writes these objects, each beside a small key, and compacts all history.
-fn update(machine: &mut Machine, numbers: impl Iterator<Item = u64>) {
-    for number in numbers {
-        let content = machine.revision().0 as u8;
-        write(machine, &format!("/object/{number:03}"), vec![content; OBJECT_BYTES]);
-        write(machine, &format!("/object/{number:03}/status"), vec![content; 9]);
-    }
-    let revision = machine.revision();
-    apply(machine, &Command::Compact(Compact { revision, physical: false }), None);
-}
-
 #[test]
-#[ignore = "long"]
-fn incremental_checkpoint_writes_changed_values_with_bounded_overhead() {
-    let mut machine = Machine::new(KeyspaceId(0));
-    let mut prng = Prng::new(3);
-    update(&mut machine, 0..OBJECTS);
-    let mut stored = chunks(&machine);
-    let mut written = Vec::new();
-    for round in 0..60 {
-        update(&mut machine, (0..30).map(|_| prng.below(OBJECTS)));
-        while round % 2 == 0 && machine.sweep(100) {}
-        let bytes;
-        (stored, bytes) = incremental(&machine, &stored);
-        written.push(bytes);
-        let restored = restore(&stored).unwrap();
-        restored.validate();
-        assert_eq!(restored.hash(), machine.hash());
-        assert!(size(&stored) as u64 <= machine.summary().bytes * 3 / 2, "round {round}");
-        if round % 7 == 0 {
-            machine = restored;
-        }
-    }
-    let changed = 30 * OBJECT_BYTES;
-    assert!(written[..10].iter().all(|bytes| *bytes < changed * 5 / 4), "{written:?}");
-    assert!(written.iter().sum::<usize>() < 60 * changed * 3, "{written:?}");
-}
-
-#[test]
-fn foreign_missing_or_duplicate_value_chunks_are_not_reused_or_restored() {
+fn foreign_missing_or_duplicate_value_chunks_are_not_restored() {
     let [mut machine, mut other] = [(); 2].map(|()| Machine::new(KeyspaceId(0)));
     for number in 0..200 {
         write(&mut machine, &format!("/{number}"), vec![1; OBJECT_BYTES]);
@@ -339,11 +286,10 @@ fn foreign_missing_or_duplicate_value_chunks_are_not_reused_or_restored() {
     }
     let told = chunks(&machine);
     let foreign = chunks(&other);
-    assert_eq!(incremental(&machine, &foreign).0, told);
-    assert_eq!(incremental(&machine, &[&told[..], &told[..]].concat()).0, told);
+    assert_eq!(restore(&told).unwrap().hash(), machine.hash());
     let keys = told.iter().position(|it| holds_values(it)).unwrap();
     assert!(restore(&[&told[..keys], &foreign[keys..]].concat()).is_err());
-    for at in keys..told.len() {
+    for at in keys - 1..told.len() {
         assert!(restore(&[&told[..at], &told[at + 1..]].concat()).is_err(), "without {at}");
         assert!(restore(&[&told[..=at], &told[at..]].concat()).is_err(), "{at} twice");
     }

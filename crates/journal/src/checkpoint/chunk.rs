@@ -71,8 +71,11 @@ impl SlotFiles {
     /// The name of a chunk's file. An encrypted one has the id of its key and a keyed hash in place of its own id, so that
     /// names do not show which contents are equal.
     #[must_use]
-    pub fn chunk_name(&self, mut id: ChunkId) -> String {
-        let prefix = format!("state-{}-{}-", self.group.0, self.slot.letter());
+    pub fn chunk_name(&self, id: ChunkId) -> String {
+        self.name_with(&format!("state-{}-{}-", self.group.0, self.slot.letter()), id)
+    }
+
+    pub(super) fn name_with(&self, prefix: &str, mut id: ChunkId) -> String {
         if let Some(key) = self.key.secret() {
             id.0 = key.derive("chunk name", &[prefix.as_bytes(), &id.0].concat());
             id.0.iter_mut().zip(key.id().0.to_be_bytes()).for_each(|(place, byte)| *place = byte);
@@ -83,17 +86,28 @@ impl SlotFiles {
     /// Returns the operation that writes a chunk. It is idempotent, because the name determines the payload.
     #[must_use]
     pub fn write_chunk(&self, id: ChunkId, plain: &Bytes) -> DiskOp {
-        invariant!(I38, plain.len() <= CHUNK_BYTES_MAX, "a chunk of {} bytes", plain.len());
-        let mut out = Vec::with_capacity(CHUNK_HEAD_BYTES + self.payload_bytes(plain.len()));
+        DiskOp::Replace { file: self.chunk_name(id), content: self.encode_chunk(id, plain) }
+    }
+
+    /// The header of a chunk's file.
+    pub(super) fn chunk_head(&self, plain_bytes: u32) -> Vec<u8> {
+        let mut out = Vec::with_capacity(CHUNK_HEAD_BYTES);
         put_needs(MAGIC, Needs { features: 0, key: self.key.id() }, self.owner.cluster, &mut out);
         out.put_u64(self.group.0);
-        out.put_u32(plain.len() as u32);
+        out.put_u32(plain_bytes);
         out.put_u32(crc32c(&out));
+        out
+    }
+
+    pub(super) fn encode_chunk(&self, id: ChunkId, plain: &Bytes) -> Bytes {
+        invariant!(I38, plain.len() <= CHUNK_BYTES_MAX, "a chunk of {} bytes", plain.len());
+        let mut out = self.chunk_head(plain.len() as u32);
+        out.reserve_exact(self.payload_bytes(plain.len()));
         match self.key.secret() {
             Some(key) => key.seal(&[&out[..], &id.0].concat(), plain, &mut out),
             None => out.extend_from_slice(plain),
         }
-        DiskOp::Replace { file: self.chunk_name(id), content: out.into() }
+        out.into()
     }
 
     /// Reads the whole file of a chunk.

@@ -20,7 +20,7 @@ pub struct Chunk {
     pub bytes: u32,
 }
 
-/// The description of a checkpoint, identical on every replica of the group.
+/// The description of a checkpoint. It is identical on every replica of the group, except for where large values are.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Contents {
     /// The group.
@@ -31,8 +31,10 @@ pub struct Contents {
     pub ballot: Ballot,
     /// The log time of that entry.
     pub log_time: u64,
-    /// The chunks of the state, in order; at most [`CHUNKS_MAX`].
+    /// The chunks of the state, in order. With `values`, at most [`CHUNKS_MAX`].
     pub chunks: Vec<Chunk>,
+    /// The chunks of its large values, which belong to neither slot ([`super::ValueFiles`]).
+    pub values: Vec<Chunk>,
     /// The group's data model, as numbered by `service`; 0 for the metadata group.
     pub service: u8,
     /// The group's protocol, as numbered by `consensus`.
@@ -45,21 +47,21 @@ impl Contents {
     /// Returns the canonical encoding, used in both manifests and messages.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut out = Vec::with_capacity(64 + self.chunks.len() * LISTED_BYTES);
+        let mut out =
+            Vec::with_capacity(64 + (self.chunks.len() + self.values.len()) * LISTED_BYTES);
         out.put_u16(FORMAT);
         out.put_u64(self.group.0);
         out.put_u64(self.index.0);
         out.put_u64(self.ballot.round);
         out.put_u64(self.ballot.node.0);
         out.put_u64(self.log_time);
-        out.put_varint(self.chunks.len() as u64);
-        for chunk in &self.chunks {
-            out.extend_from_slice(&chunk.id.0);
-            out.put_u32(chunk.bytes);
-        }
+        put_list(&self.chunks, &mut out);
         out.put_u8(self.service);
         out.put_u8(self.protocol);
         out.put_bytes(&self.members);
+        if !self.values.is_empty() {
+            put_list(&self.values, &mut out);
+        }
         out.into()
     }
 
@@ -72,18 +74,19 @@ impl Contents {
         let index = Index(reader.u64()?);
         let ballot = Ballot::new(reader.u64()?, NodeId(reader.u64()?));
         let log_time = reader.u64()?;
-        let count = reader.varint()?;
-        refuse("count of chunks", count, count > CHUNKS_MAX as u64)?;
-        let wanted = count as usize * LISTED_BYTES;
-        if wanted > reader.left() {
-            return Err(CodecError::Short { wanted, left: reader.left() });
-        }
-        let chunks = (0..count).map(|_| listed(&mut reader)).collect::<Result<_, _>>()?;
+        let chunks = take_list(&mut reader, CHUNKS_MAX)?;
         let service = reader.u8()?;
         let protocol = reader.u8()?;
         let members = reader.bytes()?;
+        let has_values = reader.left() > 0;
+        let values = if has_values {
+            take_list(&mut reader, CHUNKS_MAX - chunks.len())?
+        } else {
+            Vec::new()
+        };
+        refuse("count of chunks of values", 0, has_values && values.is_empty())?;
         reader.finish()?;
-        Ok(Self { group, index, ballot, log_time, chunks, service, protocol, members })
+        Ok(Self { group, index, ballot, log_time, chunks, values, service, protocol, members })
     }
 
     /// Fails if [`Contents::decode`] would refuse their encoding.
@@ -97,11 +100,35 @@ impl Contents {
         content_id(&self.encode())
     }
 
-    /// The total payload size of all chunks.
+    /// The total payload size of `values`.
+    #[must_use]
+    pub fn value_bytes(&self) -> u64 {
+        self.values.iter().map(|chunk| u64::from(chunk.bytes)).sum()
+    }
+
+    /// The total payload size of `chunks`.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.chunks.iter().map(|chunk| u64::from(chunk.bytes)).sum()
     }
+}
+
+fn put_list(chunks: &[Chunk], out: &mut Vec<u8>) {
+    out.put_varint(chunks.len() as u64);
+    for chunk in chunks {
+        out.extend_from_slice(&chunk.id.0);
+        out.put_u32(chunk.bytes);
+    }
+}
+
+fn take_list(reader: &mut Reader, count_max: usize) -> Result<Vec<Chunk>, CodecError> {
+    let count = reader.varint()?;
+    refuse("count of chunks", count, count > count_max as u64)?;
+    let wanted = count as usize * LISTED_BYTES;
+    if wanted > reader.left() {
+        return Err(CodecError::Short { wanted, left: reader.left() });
+    }
+    (0..count).map(|_| listed(reader)).collect()
 }
 
 fn listed(reader: &mut Reader) -> Result<Chunk, CodecError> {
@@ -135,6 +162,7 @@ mod tests {
             ballot: Ballot::new(5, NodeId(3)),
             log_time: 77,
             chunks: plain.iter().map(chunk).collect(),
+            values: Vec::new(),
             service: 1,
             protocol: 1,
             members: Bytes::new(),
@@ -161,7 +189,10 @@ mod tests {
         for cut in 0..whole.len() {
             assert!(Contents::decode(whole.slice(..cut)).is_err(), "cut at {cut}");
         }
-        let longer = [&whole[..], &[0]].concat();
+        assert!(Contents::decode([&whole[..], &[0]].concat().into()).is_err());
+        let with_values = Contents { values: contents().chunks, ..contents() };
+        assert_eq!(Contents::decode(with_values.encode()), Ok(with_values.clone()));
+        let longer = [&with_values.encode()[..], &[0]].concat();
         assert_eq!(Contents::decode(longer.into()), Err(CodecError::Trailing { left: 1 }));
     }
 

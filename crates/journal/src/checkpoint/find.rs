@@ -3,6 +3,7 @@
 use super::contents::{Chunk, Contents};
 use super::manifest::{self, Manifest, manifest_name, manifest_of};
 use super::slot::{Slot, SlotFiles};
+use super::values::{self, ValueFiles};
 use crate::disk::{Disk, DiskError, DiskOp};
 use crate::format::keyring::{DataKey, Keyring};
 use crate::format::record::Owner;
@@ -118,7 +119,18 @@ fn name_prefix(group: GroupId) -> String {
 
 /// The group of the manifest or chunk that has exactly this name.
 pub(crate) fn group_of(name: &str) -> Option<GroupId> {
-    manifest_of(name).or_else(|| chunk_of(name)).map(|(group, _)| group)
+    manifest_of(name)
+        .or_else(|| chunk_of(name))
+        .map(|(group, _)| group)
+        .or_else(|| group_of_values(name))
+}
+
+/// The group of the chunk of values that has exactly this name.
+#[must_use]
+pub fn group_of_values(name: &str) -> Option<GroupId> {
+    let (start, rest) = name.split_once("-values-")?;
+    let (group, copy) = chunk_of(&format!("{start}-{rest}"))?;
+    name.starts_with(&values::name_prefix(group, copy)).then_some(group)
 }
 
 /// The group and the slot of the chunk that has exactly this name.
@@ -171,10 +183,10 @@ pub fn find(
     for op in forget(&files, &orphans(&files, &manifests)) {
         disk.sync(op)?;
     }
-    let sizes: BTreeMap<String, u64> = files.into_iter().collect();
+
     let mut found: BTreeMap<GroupId, Vec<FoundCheckpoint>> = BTreeMap::new();
     for (group, slot) in manifests {
-        let one = check_slot(disk, owner, keys, group, slot, &sizes)?;
+        let one = check_slot(disk, owner, keys, group, slot, &files)?;
         found.entry(group).or_default().push(one);
     }
     for all in found.values_mut() {
@@ -207,7 +219,7 @@ fn check_slot(
     keys: &Keyring,
     group: GroupId,
     slot: Slot,
-    sizes: &BTreeMap<String, u64>,
+    listing: &[(String, u64)],
 ) -> Result<FoundCheckpoint, CheckpointError> {
     let file = manifest_name(group, slot);
     // Sync before reading: a crashed process may have left the file in the page cache only.
@@ -236,7 +248,12 @@ fn check_slot(
         return Ok(FoundCheckpoint::Damaged { slot, file, why: FileDefect::Misnamed });
     }
     let files = SlotFiles { owner: *owner, group, slot, key };
-    let wrong = contents.chunks.iter().find_map(|chunk| wrong_file(&files, chunk, sizes));
+    let wrong =
+        contents.chunks.iter().find_map(|chunk| wrong_file(&files, chunk, listing)).or_else(|| {
+            let values = ValueFiles::new(*owner, keys);
+            let missing = contents.values.iter().find(|it| !values.has(listing, group, **it))?;
+            Some((values.all(group, *missing).next()?.name().into(), FileDefect::Missing))
+        });
     Ok(match wrong {
         None => FoundCheckpoint::Good { slot, key: files.key, contents },
         Some((file, why)) => FoundCheckpoint::Damaged { slot, file, why },
@@ -246,11 +263,12 @@ fn check_slot(
 fn wrong_file(
     files: &SlotFiles,
     chunk: &Chunk,
-    sizes: &BTreeMap<String, u64>,
+    listing: &[(String, u64)],
 ) -> Option<(String, FileDefect)> {
     let file = files.chunk_name(chunk.id);
     let expected = files.file_bytes(chunk);
-    match sizes.get(&file) {
+    let found = listing.binary_search_by(|(name, _)| name.cmp(&file)).ok();
+    match found.and_then(|at| listing.get(at)).map(|(_, bytes)| bytes) {
         None => Some((file, FileDefect::Missing)),
         Some(got) if *got != expected => Some((file, FileDefect::Length { expected, got: *got })),
         Some(_) => None,

@@ -11,14 +11,17 @@ mod contents;
 mod find;
 mod manifest;
 mod slot;
+mod values;
 
 pub(crate) use chunk::key_of_chunk;
 pub use chunk::{CHUNK_HEAD_BYTES, ChunkError};
 pub use contents::{Chunk, Contents};
 pub use find::{
-    CheckpointError, FileDefect, FoundCheckpoint, find, forget, list, list_all, remove,
+    CheckpointError, FileDefect, FoundCheckpoint, find, forget, group_of_values, list, list_all,
+    remove,
 };
 pub(crate) use find::{chunk_of, group_of};
 pub(crate) use manifest::{Manifest, decode as decode_manifest, manifest_of};
 pub use manifest::{manifest_name, write_first_manifests};
 pub use slot::{Slot, SlotFiles};
+pub use values::{ChunkFile, ValueFiles};

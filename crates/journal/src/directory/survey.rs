@@ -1,7 +1,7 @@
 //! Finds the checkpoints and quarantined logs that are not under the current data key. It asks the disk, not the node's
 //! memory, so it also finds what a crash or an abandoned fetch has left. The log knows its own files.
 
-use crate::checkpoint::{Slot, chunk_of, key_of_chunk, manifest_of};
+use crate::checkpoint::{Slot, chunk_of, group_of_values, key_of_chunk, manifest_of};
 use crate::directory::{lost, names};
 use crate::disk::DiskOp;
 use crate::format::reserved::{OWNER_HEADER_BYTES, key_in};
@@ -16,7 +16,9 @@ use base::cipher::KeyId;
 pub struct Findings {
     /// The slots that have a file under another key.
     pub slots: BTreeSet<(GroupId, Slot)>,
-    /// Bytes of those files.
+    /// The groups that have a chunk of values under another key.
+    pub values: BTreeSet<GroupId>,
+    /// Bytes of all those files.
     pub checkpoint_bytes: u64,
     /// Bytes of quarantined logs, which stay until the node is repaired.
     pub quarantined_bytes: u64,
@@ -55,6 +57,10 @@ impl Survey {
                 self.findings.quarantined_bytes += bytes.max(&1);
             } else if key_of_chunk(name) != Some(self.current) {
                 self.add(chunk_of(name), *bytes);
+                if let Some(group) = group_of_values(name) {
+                    self.findings.values.insert(group);
+                    self.findings.checkpoint_bytes += bytes.max(&1);
+                }
             }
         }
         files.retain(|(name, _)| manifest_of(name).is_some());

@@ -91,6 +91,12 @@ impl Keyring {
         self.former.iter().any(|it| Arc::strong_count(&it.0) > 1)
     }
 
+    /// All keys, the current one first. [`Self::is_former_in_use`] does not count the others.
+    pub(crate) fn for_reading(&self) -> impl Iterator<Item = DataKey> {
+        let former = self.former.iter().map(|it| DataKey(Arc::new(it.secret().cloned())));
+        [self.current.clone()].into_iter().chain(former)
+    }
+
     pub(crate) fn find(&self, id: KeyId) -> Option<&DataKey> {
         [&self.current].into_iter().chain(&self.former).find(|it| it.id() == id)
     }

@@ -32,6 +32,7 @@ fn chunk(plain: &Bytes) -> Chunk {
 /// A checkpoint of these chunks, with nothing on the disk yet.
 fn contents(index: u64, chunks: &[u64]) -> Contents {
     Contents {
+        values: Vec::new(),
         group: GROUP,
         index: Index(index),
         ballot: Ballot::new(5, NodeId(3)),

@@ -380,8 +380,17 @@ impl Life {
         let chunks = vec![chunk];
         let protocol = 0;
         let members = Bytes::new();
-        let contents =
-            Contents { group, index, ballot, log_time, chunks, service: 1, protocol, members };
+        let contents = Contents {
+            group,
+            index,
+            ballot,
+            log_time,
+            chunks,
+            values: Vec::new(),
+            service: 1,
+            protocol,
+            members,
+        };
         let owner = crate::kit::options().owner;
         let write = slot_files(&owner, group, slot).write_chunk(chunk.id, &plain);
         let manifest = write_manifest(&owner, slot, &contents);

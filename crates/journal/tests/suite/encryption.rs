@@ -49,6 +49,7 @@ fn shows_secret(disk: &MemoryDisk) -> bool {
 fn checkpoint(disk: &mut MemoryDisk, files: &SlotFiles) -> Chunk {
     let chunk = Chunk { id: content_id(SECRET), bytes: SECRET.len() as u32 };
     let contents = Contents {
+        values: Vec::new(),
         group: files.group,
         index: Index(1),
         ballot: Ballot::new(5, NodeId(3)),

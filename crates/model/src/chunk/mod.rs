@@ -13,12 +13,15 @@
 //! boundary, old and new boundaries realign at the next one that both allow.
 
 mod error;
+pub mod layout;
+pub mod value;
 
 use alloc::vec::Vec;
 use base::checksum::hash64;
 use base::codec::{Reader, Writer};
 use base::limits::{
-    CHUNK_BYTES_AIM, CHUNK_BYTES_MAX, CHUNKS_MAX, SEQUENCE_BYTES_MAX, STATE_BYTES_MAX,
+    CHUNK_BYTES_AIM, CHUNK_BYTES_MAX, CHUNKS_MAX, SEQUENCE_BYTES_MAX, SHARD_BYTES_MAX,
+    STATE_BYTES_MAX,
 };
 use bytes::Bytes;
 pub use error::SnapshotError;
@@ -35,9 +38,10 @@ pub(crate) const HEAD: u8 = 1;
 pub(crate) const SEQUENCES: u8 = 2;
 /// The first kind that a data model may use. Kinds must not decrease from chunk to chunk.
 pub const FIRST_KIND: u8 = 3;
-/// Large values, apart from their keys. These chunks come last, and later checkpoints may keep them
-/// ([`crate::contract::Checkpoint::keep_values`]).
-pub const VALUES: u8 = u8::MAX;
+/// Where the large values are ([`layout`]). These chunks follow those of the data model.
+pub(crate) const PLACES: u8 = 253;
+/// The large values. These chunks come last.
+pub(crate) const VALUES: u8 = 254;
 
 /// Magic, format and kind.
 const HEAD_BYTES: usize = MAGIC.len() + 2;
@@ -47,36 +51,28 @@ const CHECK_BYTES: usize = 8;
 /// The minimum chunk size for a content-defined boundary.
 const LEAST_BYTES: usize = 64 << 10;
 
-/// The same for chunks of [`VALUES`], which gain nothing from being small.
-pub const VALUES_LEAST_BYTES: usize = 512 << 10;
-
-/// How many chunks of [`VALUES`] below that size a checkpoint keeps of earlier ones. Every checkpoint ends with one.
-pub const SMALL_VALUES_KEPT_MAX: usize = 16;
-
 /// An item of this size always qualifies as a boundary.
 const MEAN_BYTES: u64 = 256 << 10;
 
-const _: () =
-    assert!(VALUES_LEAST_BYTES + (MEAN_BYTES as usize) < CHUNK_BYTES_AIM, "few cuts are forced");
+const _: () = assert!(LEAST_BYTES + (MEAN_BYTES as usize) < CHUNK_BYTES_AIM, "few cuts are forced");
 
-/// The most chunks that a state of these accounted bytes has, whatever its items and their hashes are.
+/// The most chunks that a state with these accounted bytes in memory and on disk has, whatever its items and their hashes are.
 ///
 /// A chunk is below its least size only if it is the last of its kind, or if the next item forces a cut. In the second
 /// case it exceeds [`CHUNK_BYTES_AIM`] together with the next chunk. So chunks have their least size on average.
-const fn chunks_max(state_bytes: u64) -> u64 {
-    // A data model accounts for at least the bytes of each item. A key may be in two items: one of them is its value.
+const fn chunks_max(state_bytes: u64, value_bytes: u64) -> u64 {
+    // A data model accounts for at least the bytes of each item, and of the place of its value.
     let items = (state_bytes + SEQUENCE_BYTES_MAX) / LEAST_BYTES as u64;
-    // Kept chunks waste at most half the size of the state.
-    let values = (state_bytes + state_bytes / 2) / VALUES_LEAST_BYTES as u64;
+    // Up to half of them is garbage while checkpoints cannot keep up with moving values.
+    let values = 2 * value_bytes / layout::VALUES_BYTES_AIM as u64;
     let last_of_kind = u8::MAX as u64;
-    items + values + last_of_kind + SMALL_VALUES_KEPT_MAX as u64
+    items + values + last_of_kind + layout::SMALL_CHUNKS_MAX as u64
 }
 
-const _: () =
-    assert!(2 * VALUES_LEAST_BYTES <= CHUNK_BYTES_AIM && LEAST_BYTES <= VALUES_LEAST_BYTES);
 // Writes in flight, and those that a full keyspace still takes, may exceed the quota.
 const _: () = assert!(
-    chunks_max(STATE_BYTES_MAX + STATE_BYTES_MAX / 2) <= CHUNKS_MAX as u64,
+    chunks_max(STATE_BYTES_MAX + STATE_BYTES_MAX / 2, SHARD_BYTES_MAX + STATE_BYTES_MAX / 2)
+        <= CHUNKS_MAX as u64,
     "a manifest lists every state"
 );
 
@@ -86,17 +82,19 @@ pub(crate) struct ChunkBuilder {
     pub(crate) bytes: Vec<u8>,
     /// The offset of the item being written.
     kept: usize,
-    least_bytes: usize,
 }
 
 impl ChunkBuilder {
     pub(crate) fn begin(kind: u8) -> Self {
-        let mut bytes = Vec::with_capacity(CHUNK_BYTES_AIM);
+        Self::with_capacity(kind, CHUNK_BYTES_AIM)
+    }
+
+    fn with_capacity(kind: u8, capacity: usize) -> Self {
+        let mut bytes = Vec::with_capacity(capacity);
         bytes.extend_from_slice(MAGIC);
         bytes.put_u8(FORMAT);
         bytes.put_u8(kind);
-        let least_bytes = if kind == VALUES { VALUES_LEAST_BYTES } else { LEAST_BYTES };
-        Self { bytes, kept: HEAD_BYTES, least_bytes }
+        Self { bytes, kept: HEAD_BYTES }
     }
 
     /// Whether nothing is in it yet.
@@ -118,7 +116,7 @@ impl ChunkBuilder {
 
     fn is_cut(&self, hash: u64, size: usize) -> bool {
         let drawn = (u128::from(hash) * u128::from(MEAN_BYTES)) >> 64;
-        let by_hash = self.kept >= self.least_bytes && drawn < size as u128;
+        let by_hash = self.kept >= LEAST_BYTES && drawn < size as u128;
         by_hash || self.bytes.len() + CHECK_BYTES > CHUNK_BYTES_AIM
     }
 
@@ -151,10 +149,20 @@ pub fn fill<T>(
     (chunk, None)
 }
 
-/// Whether a chunk is of the kind [`VALUES`]. Its content is not checked.
+/// Whether a chunk holds large values. Its content is not checked.
 #[must_use]
 pub fn holds_values(chunk: &[u8]) -> bool {
-    chunk.starts_with(MAGIC) && chunk.get(MAGIC.len()..HEAD_BYTES) == Some(&[FORMAT, VALUES])
+    is_of_kind(chunk, VALUES)
+}
+
+/// Whether a chunk says where large values are, which differs between replicas. Its content is not checked.
+#[must_use]
+pub fn holds_places(chunk: &[u8]) -> bool {
+    is_of_kind(chunk, PLACES)
+}
+
+fn is_of_kind(chunk: &[u8], kind: u8) -> bool {
+    chunk.starts_with(MAGIC) && chunk.get(MAGIC.len()..HEAD_BYTES) == Some(&[FORMAT, kind])
 }
 
 /// The kind of a chunk, and a reader of its items.

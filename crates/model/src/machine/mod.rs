@@ -8,6 +8,7 @@ pub mod entry;
 mod sequences;
 pub mod snapshot;
 
+use crate::chunk::value::Needs;
 use crate::codec::{Codec, Read, invalid};
 use crate::contract::{Command, DataModel, Executed, Response};
 use crate::digest::digest;
@@ -97,6 +98,23 @@ impl<M: DataModel> Machine<M> {
         }
     }
 
+    /// The large values that the next entry needs. It can be applied once none is missing, while they are held.
+    pub fn needs(&self, body: &Bytes, is_awaited: &dyn Fn() -> bool) -> Needs {
+        if self.data.large_values().bytes == 0 {
+            return Needs::NONE;
+        }
+        let mut meter = self.data.meter();
+        if let Ok((_, Payload::Command(command))) = self.decode(body) {
+            self.data.rehearse(&command, is_awaited, &mut meter);
+        }
+        meter.needs
+    }
+
+    /// Calls [`DataModel::set_large_value_bytes`].
+    pub fn set_large_value_bytes(&mut self, bytes: usize) {
+        self.data.set_large_value_bytes(bytes);
+    }
+
     /// Applies the entry at `index`, which the leader stamped with `log_time`. A rejected command also counts as
     /// applied. A large response is built only if `is_awaited` says that a client of this node may wait for it.
     ///
@@ -140,6 +158,7 @@ impl<M: DataModel> Machine<M> {
     ) -> Executed<M::Response> {
         let mut meter = self.data.meter();
         let executed = self.data.apply(command, self.log_time, is_awaited, &mut meter);
+        base::invariant!(I197, meter.needs.is_met(), "{command:?}");
         self.last_work += meter.work();
         executed
     }

@@ -4,20 +4,24 @@
 //! head       keyspace u64 | applied u64 | log time u64 | fence u64 | hash u64 | the data model's head
 //!            | the shortage, if there is one
 //! sequences  for each client: user u64 | id u64 | sequence v | user since v | index v | 0, or 1 and the response
-//! others     the data model's chunks
+//! others     the data model's chunks, and then the places and the bytes of its large values (`chunk::layout`)
 //! ```
 //!
 //! The hash in the head detects a missing or substituted chunk.
 
 use super::Machine;
 use super::sequences::{LastWrite, Sequences};
-use crate::chunk::{self, ChunkBuilder, HEAD, SEQUENCES, SnapshotError, VALUES, refuse_if};
+use crate::chunk::layout::{Layout, LayoutRestore};
+use crate::chunk::value::{Needs, Value, ValueChunk};
+use crate::chunk::{self, ChunkBuilder, HEAD, PLACES, SEQUENCES, SnapshotError, VALUES, refuse_if};
 use crate::codec::{Codec, read_number};
 use crate::contract::DataModel;
 use crate::quota::Shortage;
 use crate::request::envelope::ClientId;
 use crate::summary::Summary;
 use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
 use base::checksum::hash64;
 use base::codec::{Reader, Writer};
 use base::{Index, KeyspaceId, mutant};
@@ -41,6 +45,7 @@ enum NextChunk {
     /// Last writes, from this client on.
     Sequences(ClientId),
     Data,
+    Values(Layout),
 }
 
 impl<M: DataModel> Frozen<M> {
@@ -76,16 +81,39 @@ impl<M: DataModel> Frozen<M> {
         chunk.seal()
     }
 
-    /// Calls [`crate::contract::Checkpoint::keep_values`].
-    pub fn keep_values(&mut self, earlier: &Bytes) -> bool {
-        let (NextChunk::Head, Ok((VALUES, items))) = (&self.next, chunk::open(earlier)) else {
-            return false;
-        };
-        self.machine.data.keep_values(&mut self.cursor, items)
+    /// The large values of the next chunk. [`Frozen::next_chunk`] may be called once none is missing, while they are held.
+    pub fn needs(&self) -> Needs {
+        if let NextChunk::Values(layout) = &self.next { layout.needs() } else { Needs::NONE }
     }
 
     /// Encodes the next chunk; `None` after the last. No work happens between calls.
     pub fn next_chunk(&mut self) -> Option<Bytes> {
+        self.next_chunk_before_values().or_else(|| Some(self.layout()?.next_values()?.0))
+    }
+
+    /// Passes over the next chunk, and returns its size. It needs no large value.
+    pub fn skip_chunk(&mut self) -> Option<usize> {
+        self.next_chunk_before_values().map(|it| it.len()).or_else(|| self.layout()?.skip_values())
+    }
+
+    fn next_chunk_before_values(&mut self) -> Option<Bytes> {
+        self.next_state_chunk().or_else(|| self.layout()?.next_places())
+    }
+
+    fn layout(&mut self) -> Option<&mut Layout> {
+        if matches!(self.next, NextChunk::Data) {
+            self.next = NextChunk::Values(Layout::whole(self.take_values()));
+        }
+        if let NextChunk::Values(layout) = &mut self.next { Some(layout) } else { None }
+    }
+
+    /// The large values, after the last [`Frozen::next_state_chunk`]. A checkpoint gives them a [`Layout`] of its own.
+    pub fn take_values(&mut self) -> Vec<Value> {
+        M::take_values(&mut self.cursor)
+    }
+
+    /// Encodes the next chunk of what a node keeps in memory; `None` after the last.
+    pub fn next_state_chunk(&mut self) -> Option<Bytes> {
         match &mut self.next {
             NextChunk::Head => {
                 self.next = NextChunk::Sequences(ClientId::default());
@@ -98,9 +126,10 @@ impl<M: DataModel> Frozen<M> {
                     hash64(&last.client.id.to_le_bytes())
                 });
                 self.next = next.map_or(NextChunk::Data, |last| NextChunk::Sequences(last.client));
-                chunk.or_else(|| self.next_chunk())
+                chunk.or_else(|| self.next_state_chunk())
             }
             NextChunk::Data => self.machine.data.next_chunk(&mut self.cursor),
+            NextChunk::Values(_) => None,
         }
     }
 }
@@ -126,6 +155,8 @@ struct PartialMachine<M: DataModel> {
     /// Everything but the data.
     machine: Machine<M>,
     data: M::Partial,
+    /// `None` while the chunks of the data model come.
+    values: Option<LayoutRestore>,
     hash: u64,
     /// The kind of the last chunk.
     kind: u8,
@@ -138,9 +169,23 @@ impl<M: DataModel> Restore<M> {
         Self { keyspace, partial: Ok(None) }
     }
 
-    /// Adds the next chunk, in the order in which [`Frozen`] yields them.
+    /// Adds the next chunk, in the order in which [`Frozen`] yields them. Its large values are copied into memory.
     pub fn add(&mut self, chunk: &Bytes) -> Result<(), SnapshotError> {
         self.try_add(chunk).inspect_err(|why| self.partial = Err(*why))
+    }
+
+    /// Adds the next chunk of large values, which stay on disk. They are verified if its `content` is given.
+    pub fn add_stored(
+        &mut self,
+        chunk: &Arc<ValueChunk>,
+        content: Option<&[u8]>,
+    ) -> Result<(), SnapshotError> {
+        let partial = self.partial.as_mut().map_err(|why| *why)?.as_mut();
+        let added = partial.ok_or(SnapshotError::OutOfOrder { kind: VALUES }).and_then(|partial| {
+            partial.kind = VALUES;
+            partial.values().add_stored(chunk, content)
+        });
+        added.inspect_err(|why| self.partial = Err(*why))
     }
 
     fn try_add(&mut self, chunk: &Bytes) -> Result<(), SnapshotError> {
@@ -151,7 +196,7 @@ impl<M: DataModel> Restore<M> {
                 Ok(())
             }
             (Some(partial), (kind, items)) if kind != HEAD && kind >= partial.kind => {
-                partial.add(kind, items)
+                partial.add(kind, items, chunk)
             }
             (_, (kind, _)) => Err(SnapshotError::OutOfOrder { kind }),
         }
@@ -159,8 +204,9 @@ impl<M: DataModel> Restore<M> {
 
     /// Verifies that the snapshot is complete and returns the machine.
     pub fn finish(self) -> Result<Machine<M>, SnapshotError> {
-        let PartialMachine { machine, data, hash, .. } =
-            *self.partial?.ok_or(SnapshotError::Incomplete)?;
+        let mut partial = self.partial?.ok_or(SnapshotError::Incomplete)?;
+        partial.values().finish()?;
+        let PartialMachine { machine, data, hash, .. } = *partial;
         let machine = Machine { data: M::finish(data)?, ..machine };
         if machine.hash() == hash { Ok(machine) } else { Err(SnapshotError::Incomplete) }
     }
@@ -180,15 +226,26 @@ impl<M: DataModel> PartialMachine<M> {
         let shortage = (head.left() > 0).then(|| Shortage::take(&mut head)).transpose()?;
         head.finish()?;
         let machine = Machine { applied, log_time, fence, shortage, ..Machine::new(keyspace) };
-        Ok(Self { machine, data, hash, kind: HEAD })
+        Ok(Self { machine, data, values: None, hash, kind: HEAD })
     }
 
-    fn add(&mut self, kind: u8, mut items: Reader) -> Result<(), SnapshotError> {
+    fn values(&mut self) -> &mut LayoutRestore {
+        self.values
+            .get_or_insert_with(|| LayoutRestore::new(M::take_restored_values(&mut self.data)))
+    }
+
+    fn add(&mut self, kind: u8, items: Reader, chunk: &[u8]) -> Result<(), SnapshotError> {
         self.kind = kind;
         refuse_if(items.left() == 0, "a chunk is empty")?;
-        if kind != SEQUENCES {
-            return M::add_chunk(&mut self.data, kind, items);
+        match kind {
+            SEQUENCES => self.add_sequences(items),
+            PLACES => self.values().add_places(items),
+            VALUES => self.values().add_values(chunk),
+            _ => M::add_chunk(&mut self.data, kind, items),
         }
+    }
+
+    fn add_sequences(&mut self, mut items: Reader) -> Result<(), SnapshotError> {
         while items.left() > 0 {
             let last = LastWrite::take(&mut items)?;
             refuse_if(last.index > self.machine.applied, "a client's last write is in the future")?;

@@ -3,6 +3,7 @@
 //! The unit of work is one byte that is read or copied, which takes about half a nanosecond. All costs are constants, so
 //! every replica counts alike, and refuses the same commands.
 
+use crate::chunk::value::Needs;
 use base::limits::TXN_READ_BYTES;
 
 /// The limit that a request has exceeded.
@@ -37,6 +38,8 @@ pub struct Meter {
     allowance: Allowance,
     response_bytes: u64,
     response_bytes_max: u64,
+    /// The large values that it has asked for.
+    pub needs: Needs,
 }
 
 impl Meter {
@@ -51,7 +54,7 @@ impl Meter {
     #[must_use]
     pub const fn new(stored_bytes: u64, response_bytes_max: u64) -> Self {
         let allowance = Allowance(0i64.saturating_add_unsigned(TXN_READ_BYTES + stored_bytes));
-        Self { work: 0, allowance, response_bytes: 0, response_bytes_max }
+        Self { work: 0, allowance, response_bytes: 0, response_bytes_max, needs: Needs::NONE }
     }
 
     /// Counts work.

@@ -17,6 +17,7 @@ mod repair;
 pub(crate) mod replacement;
 pub(crate) mod rotation;
 pub(crate) mod scheduler;
+mod scrub;
 pub(crate) mod shards;
 mod strict_check;
 

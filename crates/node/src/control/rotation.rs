@@ -14,6 +14,7 @@ use alloc::vec::Vec;
 use base::cipher::KeyId;
 use base::{GroupId, Time};
 use core::time::Duration;
+use journal::checkpoint::ValueFiles;
 use journal::disk::DiskError;
 use journal::keyring::{KEYS_MAX, Keyring};
 use journal::survey::{Findings, Survey};
@@ -138,6 +139,7 @@ impl KeyRotation {
                 .progress
                 .filter(|_| keys.is_rotating() && keys.current() == self.keys.current());
             host.wal.set_keys(&keys);
+            host.values.files = ValueFiles::new(host.own.owner, &keys);
             self.keys = keys;
         }
         match result {

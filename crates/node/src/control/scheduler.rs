@@ -1,6 +1,7 @@
 //! Starts the background jobs of a lane, and passes on their results.
 
 use super::rotation::KeyRotation;
+use super::scrub::Scrub;
 use crate::control::ControlPlane;
 use crate::control::failure_detector::send_heartbeats;
 use crate::disk::fetch::Fetch;
@@ -12,6 +13,7 @@ use crate::replica::Replica;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use base::{GroupId, Time};
+use journal::checkpoint::Slot;
 use journal::disk::DiskError;
 use journal::keyring::Keyring;
 use journal::survey::Findings;
@@ -20,6 +22,7 @@ use journal::survey::Findings;
 #[derive(Debug)]
 pub(crate) struct JobScheduler {
     pub(crate) rotation: KeyRotation,
+    scrub: Scrub,
     /// The older checkpoints that the node started with have been given to a job.
     verification_started: bool,
     /// Some group has wanted a checkpoint.
@@ -30,9 +33,10 @@ pub(crate) struct JobScheduler {
 }
 
 impl JobScheduler {
-    pub(crate) const fn new(keys: Keyring) -> Self {
+    pub(crate) fn new(keys: Keyring) -> Self {
         Self {
             rotation: KeyRotation::new(keys),
+            scrub: Scrub::default(),
             verification_started: false,
             checkpoint_wanted: false,
             round: VecDeque::new(),
@@ -67,6 +71,7 @@ impl JobScheduler {
         {
             self.start_checkpoint(host, now, out);
         }
+        self.scrub.advance(host, now, out);
         self.rotation.advance(host, now, out);
     }
 
@@ -122,10 +127,14 @@ impl JobScheduler {
             Outcome::DiskFull { wanted, why } => {
                 self.on_disk_full(host, control, now, wanted, why, out)
             }
-            Outcome::Checkpoint(kept) => {
+            Outcome::ValuesRead { job, values } => {
+                host.values.on_read(now, host.election_timeout(), job, values)
+            }
+            Outcome::Checked(checked) => self.scrub.on_done(host, now, Some(checked), out),
+            Outcome::Checkpoint(kept, values) => {
                 let group = kept.contents.group;
                 host.space.on_checkpoint(group);
-                host.with_replica(now, out, group, |it, turn| it.on_checkpoint(turn, kept));
+                host.with_replica(now, out, group, |it, turn| it.on_checkpoint(turn, kept, values));
             }
             Outcome::Created(all) => control.on_shards_created(host, now, all, out),
             Outcome::Cancelled(group) => {
@@ -134,7 +143,7 @@ impl JobScheduler {
             Outcome::Verified(damaged) => {
                 for (group, slot, id) in damaged {
                     host.with_replica(now, out, group, |it, turn| {
-                        it.checkpoints.on_unreadable(turn, slot, id);
+                        it.checkpoints.on_unreadable(turn, Some(slot), id);
                     });
                 }
             }
@@ -174,7 +183,7 @@ impl JobScheduler {
             }
             Outcome::Balanced(changes) => control.on_balanced(host, now, changes, out),
             Outcome::KeysStored => self.rotation.on_stored(host, Ok(()), out),
-            Outcome::Surveyed(found) => self.on_surveyed(host, now, &found, out),
+            Outcome::Surveyed(found) => self.on_surveyed(host, now, found, out),
             Outcome::Nothing => {}
         }
         if was_full {
@@ -187,10 +196,16 @@ impl JobScheduler {
         &mut self,
         host: &mut ReplicaHost,
         now: Time,
-        found: &Findings,
+        mut found: Findings,
         out: &mut Vec<Action>,
     ) {
-        let mut groups = self.rotation.on_surveyed(host, now, found, out);
+        // Checkpoints remove the chunks of values that are not in use, and give the others to the scrub.
+        if !self.scrub.is_busy() {
+            found
+                .slots
+                .extend(found.values.iter().flat_map(|group| Slot::ALL.map(|slot| (*group, slot))));
+        }
+        let mut groups = self.rotation.on_surveyed(host, now, &found, out);
         self.round.iter().for_each(|group| _ = groups.remove(group));
         self.round.extend(groups);
     }
@@ -213,6 +228,7 @@ impl JobScheduler {
                 host.space.on_log_full(now, timeout);
             }
             FailedWrite::Keys => return self.rotation.on_stored(host, Err(why), out),
+            FailedWrite::ValueCopy => return self.scrub.on_done(host, now, None, out),
             FailedWrite::Marker => return control.repair.on_marked(false),
             FailedWrite::Checkpoint(group) => {
                 base::sometimes!(CheckpointNoSpace);
@@ -245,8 +261,7 @@ impl JobScheduler {
 fn belongs_in_round(host: &ReplicaHost, replica: &Replica) -> bool {
     let Replica { checkpoints, log, .. } = replica;
     let group = log.sender.group;
-    let is_useful =
-        checkpoints.is_outdated(replica.machine().applied()) || host.wal.is_held_back_by(group);
+    let is_useful = checkpoints.is_outdated(replica.machine()) || host.wal.is_held_back_by(group);
     let is_worth_its_cost = || {
         checkpoints.cost(replica.machine())
             <= host.wal.bytes_kept_by(group).max(host.wal.segment_bytes())
@@ -259,7 +274,7 @@ fn belongs_in_round(host: &ReplicaHost, replica: &Replica) -> bool {
 /// would begin.
 fn can_free_log(host: &ReplicaHost, replica: &Replica) -> bool {
     host.space.is_short()
-        && replica.checkpoints.is_outdated(replica.machine().applied())
+        && replica.checkpoints.is_outdated(replica.machine())
         && replica.checkpoints.cost(replica.machine()) > host.wal.segment_bytes()
         && host.wal.is_held_back_by(replica.log.sender.group)
 }

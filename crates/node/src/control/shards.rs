@@ -71,7 +71,17 @@ impl Creation {
         let index = Index::ZERO;
         let ballot = Ballot::ZERO;
         let chunks = Vec::new();
-        Contents { group, index, ballot, log_time: 0, chunks, service, protocol, members }
+        Contents {
+            group,
+            index,
+            ballot,
+            log_time: 0,
+            chunks,
+            values: Vec::new(),
+            service,
+            protocol,
+            members,
+        }
     }
 }
 
@@ -251,7 +261,11 @@ impl ShardReconciler {
         group: GroupId,
         out: &mut Vec<Action>,
     ) -> bool {
-        if host.groups.get(group).is_none_or(|replica| !replica.checkpoints.is_idle()) {
+        if host
+            .groups
+            .get(group)
+            .is_none_or(|it| !it.checkpoints.is_idle() || it.checkpoints.is_scrubbed)
+        {
             return false;
         }
         let Some(mut replica) = host.groups.remove(group) else { return false };

@@ -1,6 +1,7 @@
 //! Tracks a group's checkpoints on disk, and the log growth that triggers the next one.
 
 use crate::job::StoredCheckpoint;
+use crate::job::values::ValueChunks;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::{ChunkId, Index};
@@ -23,6 +24,10 @@ pub(crate) struct StoredCheckpoints {
     writing: Option<CheckpointInProgress>,
     /// Log bytes written since the newest checkpoint.
     since: u64,
+    /// The chunks of large values that the state, or what is left of an earlier one, may use.
+    pub(crate) value_chunks: ValueChunks,
+    /// Large values must be written again, although the state may not have changed.
+    pub(crate) has_values_to_write: bool,
 }
 
 /// A checkpoint that is being made.
@@ -32,23 +37,13 @@ struct CheckpointInProgress {
     since: u64,
     /// Cancels its job.
     cancelled: Arc<AtomicBool>,
+    has_values_to_write: bool,
 }
 
 impl StoredCheckpoints {
     /// Starts with the checkpoint that the state was restored from, and its fallback if that is usable.
-    pub(crate) const fn found(
-        newest: Option<StoredCheckpoint>,
-        older: Option<StoredCheckpoint>,
-    ) -> Self {
-        Self {
-            newest,
-            older,
-            damaged: Vec::new(),
-            under_former_key: Vec::new(),
-            lacks_fallback: false,
-            writing: None,
-            since: 0,
-        }
+    pub(crate) fn found(newest: Option<StoredCheckpoint>, older: Option<StoredCheckpoint>) -> Self {
+        Self { newest, older, ..Self::default() }
     }
 
     /// Records, at a start, that the log has no entries up to `base`.
@@ -89,6 +84,7 @@ impl StoredCheckpoints {
             && holds(&self.older)
             && !self.is_damaged()
             && self.under_former_key.is_empty()
+            && !self.has_values_to_write
     }
 
     /// Records that a slot must be written again for a rotation of the data key to end.
@@ -122,7 +118,9 @@ impl StoredCheckpoints {
     /// Starts a checkpoint of the current state and returns its cancellation flag. The slot's old checkpoint stays
     /// valid until the manifest is replaced.
     pub(crate) fn begin(&mut self) -> Arc<AtomicBool> {
-        let writing = self.writing.insert(CheckpointInProgress::default());
+        let has_values_to_write = core::mem::take(&mut self.has_values_to_write);
+        let writing =
+            self.writing.insert(CheckpointInProgress { has_values_to_write, ..Default::default() });
         Arc::clone(&writing.cancelled)
     }
 
@@ -135,7 +133,7 @@ impl StoredCheckpoints {
 
     /// Forgets an unfinished checkpoint. The stored ones are unchanged.
     pub(crate) fn abandon(&mut self) {
-        self.writing = None;
+        self.has_values_to_write |= self.writing.take().is_some_and(|it| it.has_values_to_write);
     }
 
     /// The checkpoint that the next one replaces. `None` if the slot has no tracked checkpoint, even if
@@ -195,6 +193,22 @@ impl StoredCheckpoints {
             let chunk = kept.contents.chunks.iter().find(|chunk| chunk.id == id)?;
             Some((kept, *chunk))
         })
+    }
+
+    /// A chunk of values that a kept checkpoint lists.
+    pub(crate) fn find_values(&self, id: ChunkId) -> Option<Chunk> {
+        let kept = [&self.newest, &self.older].into_iter().flatten();
+        kept.flat_map(|it| &it.contents.values).find(|it| it.id == id).copied()
+    }
+
+    /// The size of the chunks of values in the kept checkpoint that has most.
+    pub(crate) fn value_bytes(&self) -> u64 {
+        [&self.newest, &self.older]
+            .into_iter()
+            .flatten()
+            .map(|it| it.value_bytes)
+            .max()
+            .unwrap_or(0)
     }
 
     /// The table of contents with this id.

@@ -299,6 +299,7 @@ mod tests {
             ballot,
             log_time: 0,
             chunks,
+            values: Vec::new(),
             service: 1,
             protocol: 1,
             members,

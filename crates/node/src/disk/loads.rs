@@ -18,9 +18,7 @@ pub(crate) struct Loads {
 impl Loads {
     /// Queues a chunk read. Returns false if the queue is full.
     pub(crate) fn add(&mut self, load: Load) -> bool {
-        let same = |it: &Load| {
-            (it.to, it.files.group, it.chunk.id) == (load.to, load.files.group, load.chunk.id)
-        };
+        let same = |it: &Load| (it.to, it.group, it.id) == (load.to, load.group, load.id);
         if self.waiting.iter().any(same) {
             return true;
         }

@@ -1,9 +1,11 @@
 //! What a node knows about its disk: which checkpoints it holds, sends and fetches, and whether the disk is full or has
 //! stalled. It may use `job` and `state`.
 
+mod cache;
 pub(crate) mod checkpoints;
 pub(crate) mod fetch;
 pub(crate) mod loads;
 pub mod restore;
 pub(crate) mod space;
 pub(crate) mod stall;
+pub(crate) mod values;

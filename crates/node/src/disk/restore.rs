@@ -2,6 +2,7 @@
 
 use crate::disk::checkpoints::StoredCheckpoints;
 use crate::job::StoredCheckpoint;
+use crate::job::values::ValueChunks;
 use crate::state::machine::GroupMachine;
 use crate::state::restore::StateRestore;
 use alloc::format;
@@ -12,7 +13,7 @@ use bytes::Bytes;
 use consensus::entry::Place;
 use consensus::kind::ProtocolKind;
 use consensus::members::Members;
-use journal::checkpoint::{self, Chunk, Contents, FoundCheckpoint, SlotFiles};
+use journal::checkpoint::{self, ChunkFile, Contents, FoundCheckpoint, ValueFiles};
 use journal::disk::{Disk, DiskDone, DiskError};
 use journal::record::Owner;
 use metadata::keyspace::ServiceKind;
@@ -34,6 +35,15 @@ pub struct Restored {
     pub(crate) stored: StoredCheckpoints,
     /// Descriptions of unusable checkpoints, for operators.
     pub(crate) damaged: Vec<String>,
+}
+
+/// Where a restored state has its large values.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum LargeValuesIn<'a> {
+    /// They are not read.
+    Disk,
+    /// They are read from these files, so that the state does not depend on its directory.
+    Memory(&'a ValueFiles),
 }
 
 /// Why a node must not start from its checkpoints.
@@ -59,6 +69,7 @@ pub(crate) fn restore(
     owner: &Owner,
     group: GroupId,
     found: Vec<FoundCheckpoint>,
+    values: LargeValuesIn<'_>,
 ) -> Result<Restored, RestoreError> {
     let mut damaged = Vec::new();
     let mut found = found.into_iter();
@@ -67,10 +78,13 @@ pub(crate) fn restore(
             base::sometimes!(CheckpointFellBack);
             continue;
         };
-        match read(disk, owner, &kept)? {
+        let mut value_chunks = ValueChunks::default();
+        match read(disk, owner, &kept, values, &mut value_chunks)? {
             Ok(machine) => {
                 let older = found.next().and_then(|it| usable(it, &mut damaged));
-                return Ok(restored(machine, kept, older, damaged));
+                let mut restored = restored(machine, kept, older, damaged);
+                restored.stored.value_chunks = value_chunks;
+                return Ok(restored);
             }
             Err(why) => {
                 base::sometimes!(CheckpointFellBack);
@@ -118,7 +132,7 @@ pub(crate) fn restored(
 fn usable(found: FoundCheckpoint, damaged: &mut Vec<String>) -> Option<StoredCheckpoint> {
     match found {
         FoundCheckpoint::Good { slot, key, contents } => {
-            Some(StoredCheckpoint { contents, slot, key })
+            Some(StoredCheckpoint::in_slot(slot, key, contents))
         }
         FoundCheckpoint::Damaged { file, why, .. } => {
             damaged.push(format!("{file}: {why}"));
@@ -128,18 +142,13 @@ fn usable(found: FoundCheckpoint, damaged: &mut Vec<String>) -> Option<StoredChe
 }
 
 /// The verified content of a chunk, or what is wrong with it.
-fn read_chunk(
-    disk: &mut dyn Disk,
-    files: &SlotFiles,
-    chunk: &Chunk,
-) -> Result<Result<Bytes, String>, DiskError> {
-    let file = match disk.perform(files.read_chunk(chunk)) {
+fn read_chunk(disk: &mut dyn Disk, file: &ChunkFile) -> Result<Result<Bytes, String>, DiskError> {
+    let content = match disk.perform(file.read()) {
         DiskDone::Read(file) => file,
         DiskDone::Failed(error) => return Err(error),
         DiskDone::Listed(_) | DiskDone::Synced => Bytes::new(),
     };
-    let plain = files.open_chunk(chunk, &file);
-    Ok(plain.map_err(|why| format!("{}: {why}", files.chunk_name(chunk.id))))
+    Ok(file.open(&content).map_err(|why| format!("{}: {why}", file.name())))
 }
 
 /// The state of one checkpoint, or what is wrong with it.
@@ -147,13 +156,15 @@ fn read(
     disk: &mut dyn Disk,
     owner: &Owner,
     kept: &StoredCheckpoint,
+    values: LargeValuesIn<'_>,
+    value_chunks: &mut ValueChunks,
 ) -> Result<Result<GroupMachine, String>, RestoreError> {
     let StoredCheckpoint { contents, slot, .. } = kept;
     let files = kept.files(*owner);
     let mut restoring = StateRestore::new(contents.group, contents.service);
     for chunk in &contents.chunks {
         let name = || files.chunk_name(chunk.id);
-        let plain = match read_chunk(disk, &files, chunk)? {
+        let plain = match read_chunk(disk, &files.file(*chunk))? {
             Ok(plain) => plain,
             Err(why) => return Ok(Err(why)),
         };
@@ -163,6 +174,26 @@ fn read(
     }
     // All chunks are intact, so the remaining errors are attributed to the manifest.
     let name = || checkpoint::manifest_name(contents.group, *slot);
+    for chunk in &contents.values {
+        let added = match values {
+            LargeValuesIn::Disk => {
+                restoring.add_stored(&value_chunks.add(contents.group, *chunk), None)
+            }
+            LargeValuesIn::Memory(files) => {
+                let mut copies = files.all(contents.group, *chunk);
+                let Some(plain) = copies.find_map(|it| read_chunk(disk, &it).ok()?.ok()) else {
+                    return Ok(Err(format!(
+                        "{}: no copy of a chunk of its values is whole",
+                        name()
+                    )));
+                };
+                restoring.add(&plain)
+            }
+        };
+        if let Err(why) = added {
+            return Ok(Err(format!("{}: {why}", name())));
+        }
+    }
     if !contents.members.is_empty()
         && let Err(why) = Members::decode(&contents.members)
     {

@@ -12,6 +12,7 @@ mod status;
 use crate::disk::loads::Loads;
 use crate::disk::space::DiskSpace;
 use crate::disk::stall::Stall;
+use crate::disk::values::ValueLoader;
 use crate::event::{Action, Delays, Halt, KeyspaceLoad, Load, Note, Request, Served};
 use crate::host::factory::Factory;
 use crate::host::groups::{Groups, Selection};
@@ -63,6 +64,8 @@ pub(crate) struct ReplicaHost {
     pub(crate) stall: Stall,
     /// Checkpoint chunks to read for other nodes.
     pub(crate) loads: Loads,
+    /// Reads and caches large values.
+    pub(crate) values: ValueLoader,
     pub(crate) peers: Peers,
     pub(crate) connectivity: Connectivity,
     pub(crate) round_trips: RoundTrips,
@@ -82,12 +85,18 @@ pub(crate) struct ReplicaHost {
     pub(crate) halt: Option<Halt>,
 }
 
+/// What writes and reads the data directory.
+pub(crate) struct HostDisk {
+    pub(crate) wal: Wal,
+    pub(crate) values: ValueLoader,
+}
+
 impl ReplicaHost {
     pub(crate) fn new(
         own: LocalNode,
         groups: Groups,
         factory: Factory,
-        wal: Wal,
+        HostDisk { wal, values }: HostDisk,
         request_timeout: Duration,
         mut prng: Prng,
         now: Time,
@@ -105,6 +114,7 @@ impl ReplicaHost {
             quotas: Quotas::new(factory.space),
             stall: Stall::new(timing.election),
             loads: Loads::default(),
+            values,
             connectivity: Connectivity::new(timing.heartbeat, lately(timing), now),
             round_trips: RoundTrips::new(prng.next()),
             outgoing: Outgoing::default(),
@@ -137,6 +147,7 @@ impl ReplicaHost {
             wal: &mut self.wal,
             outgoing: &mut self.outgoing,
             loads: &mut self.loads,
+            values: &mut self.values,
             space: &mut self.space,
             stall: &self.stall,
             requests: &mut self.requests,
@@ -197,8 +208,11 @@ impl ReplicaHost {
         self.groups.wake_if(now, |node| self.connectivity.heard(node), matches);
     }
 
-    /// Goes on with the entries and reads that have waited for this turn.
+    /// Goes on with the work that has waited for large values, or for this turn.
     pub(crate) fn resume_replicas(&mut self, now: Time, out: &mut Vec<Action>) {
+        for group in core::mem::take(&mut self.values.woken) {
+            self.with_replica(now, out, group, Replica::on_values_loaded);
+        }
         while self.halt.is_none()
             && let Some((group, kind)) = self.budget.next_waiting()
         {
@@ -321,6 +335,16 @@ impl ReplicaHost {
         // A quiescent leader would not compact.
         for group in self.quotas.with_too_much_history(&self.groups) {
             self.with_replica(now, out, group, |_, _| ());
+        }
+        let released = self
+            .groups
+            .iter()
+            .find(|(_, it)| it.checkpoints.can_remove_held_values())
+            .map(|(group, _)| group);
+        if let Some(group) = self.quotas.with_too_many_unsaved_values(&self.groups).or(released) {
+            self.with_replica(now, out, group, |it, _| {
+                it.checkpoints.stored.has_values_to_write = true
+            });
         }
         let is_heard = |peer| self.connectivity.hears(now, peer);
         self.quotas.tick(&mut self.groups, self.requests.all_growth(), is_heard, out);

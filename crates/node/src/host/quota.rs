@@ -64,12 +64,14 @@ impl Quotas {
         let keyspace = groups.metadata().and_then(|it| it.keyspaces().of_shard(group));
         let whole = keyspace.and_then(|it| it.quota).or(self.limits.quota).unwrap_or(u64::MAX);
         let shards = keyspace.map_or(1, |it| it.shards.len().max(1));
-        (whole / shards as u64).min(STATE_BYTES_MAX)
+        let service = keyspace.map(|it| it.service).unwrap_or_default();
+        (whole / shards as u64).min(service.shard_bytes_max())
     }
 
     /// What the shard of a local replica may hold. Every replica must store what is committed, so one without memory
     /// stops the growth of the shard.
-    pub(crate) fn space_of(&self, groups: &Groups, Replica { log, .. }: &Replica) -> Space {
+    pub(crate) fn space_of(&self, groups: &Groups, replica: &Replica) -> Space {
+        let log = &replica.log;
         let group = log.sender.group;
         let holds = |node: NodeId| log.members().votes(node) || log.members().learns(node);
         let peers = self.short_peers.iter().filter(|(node, _)| holds(**node));
@@ -77,7 +79,9 @@ impl Quotas {
             [(log.me, self.memory())].into_iter().chain(peers.map(|(node, it)| (*node, *it)));
         Space {
             node: log.me,
-            quota: self.quota_of(groups, group),
+            quota: self
+                .quota_of(groups, group)
+                .min(STATE_BYTES_MAX + replica.machine().large_values().bytes),
             is_sharded: is_sharded(groups, group),
             history_max: holders.clone().filter_map(|(_, it)| it.history_max).min(),
             out_of_memory: holders.find(|(_, it)| it.is_full).map(|(node, _)| node),
@@ -118,6 +122,18 @@ impl Quotas {
         led.filter(|(_, it)| has_too_much(it)).map(|(group, _)| group).collect()
     }
 
+    /// The group that should write a checkpoint early, because the large values that wait for one take much of a small memory.
+    pub(crate) fn with_too_many_unsaved_values(&self, groups: &Groups) -> Option<GroupId> {
+        let unsaved = groups
+            .iter()
+            .filter(|(_, it)| it.checkpoints.is_idle())
+            .map(|(group, it)| (unsaved_bytes(it), group));
+        let unsaved: Vec<_> = unsaved.filter(|(bytes, _)| *bytes > 0).collect();
+        let is_too_much =
+            unsaved.iter().map(|(bytes, _)| bytes).sum::<u64>() > self.limits.data_bytes? / 8;
+        unsaved.into_iter().max().filter(|_| is_too_much).map(|(_, group)| group)
+    }
+
     /// Measures the replicas, reports the alarms that began or ended, and tells the awake replicas their space.
     pub(crate) fn tick(
         &mut self,
@@ -133,9 +149,11 @@ impl Quotas {
         let mut longest = 0;
         for (group, replica) in groups.range(GroupId::DEFAULT..) {
             let summary = replica.machine().summary();
-            self.used += summary.bytes;
+            let large = replica.machine().large_values();
+
+            self.used += summary.bytes - large.bytes + unsaved_bytes(replica);
             if summary.history > 0 && !replica.is_dormant && self.compacts(groups, group) {
-                history += summary.history;
+                history += summary.history - large.history;
                 longest = longest.max(summary.history);
             }
             let is_alarmed = summary.is_read_only() && !replica.is_dormant;
@@ -153,6 +171,11 @@ impl Quotas {
             groups.get_mut(group).into_iter().for_each(|it| it.state.space = Some(space));
         }
     }
+}
+
+/// At most the bytes of a replica's large values that are in memory because no checkpoint has them yet.
+fn unsaved_bytes(replica: &Replica) -> u64 {
+    replica.machine().large_values().bytes.min(replica.checkpoints.stored.since())
 }
 
 /// Whether a group's keyspace has other shards. Without the metadata it may, and its alarm must not wait for a command

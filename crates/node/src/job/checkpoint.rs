@@ -2,22 +2,22 @@
 //! manifest, and removes obsolete chunks.
 //!
 //! A chunk of the slot's previous checkpoint is kept only after it was read and verified. Chunks of the other slot are
-//! never used: a sector that goes bad must not take both checkpoints with it.
+//! never used: a sector that goes bad must not take both checkpoints with it. Large values are not read at all (`values::write`).
 
 use super::outcome::{FailedWrite, Outcome, StoredCheckpoint};
+use super::values::{ValueContext, ValueWriter};
 use crate::request::snapshot::Source;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
+
 use base::checksum::content_id;
 use base::limits::CHUNK_BYTES_MAX;
 use bytes::Bytes;
 use core::sync::atomic::{AtomicBool, Ordering};
 use journal::checkpoint::{self, Chunk, Contents, SlotFiles};
 use journal::disk::{DiskError, DiskOp};
-use model::chunk::holds_values;
 
 /// A checkpoint that is being written.
 #[derive(Clone, Debug)]
@@ -28,8 +28,7 @@ pub(crate) struct Checkpoint {
     older: Option<StoredCheckpoint>,
     /// Those of its chunks that can be kept, and have not been read yet.
     unread: BTreeSet<Chunk>,
-    /// Their chunks of values that are kept and not listed yet, the last one first.
-    kept: Vec<Chunk>,
+    values: ValueWriter,
     source: Source,
     stage: CheckpointStage,
     /// Set when the disk or the manifest is full: the chunks written so far are then removed.
@@ -41,9 +40,11 @@ pub(crate) struct Checkpoint {
 
 #[derive(Clone, Debug)]
 enum CheckpointStage {
-    /// The previous checkpoint's chunks of values are offered to the state, from its end on. This many chunks are left.
-    Offer(usize),
     Chunks,
+    /// The values that are moved are being read.
+    Moves,
+    /// The new chunks of values are being written.
+    Values,
     /// The slot should have this chunk already, and its file is being read.
     Verify(Chunk, Bytes),
     /// The slot lacks this chunk.
@@ -65,16 +66,16 @@ impl Checkpoint {
         older: Option<StoredCheckpoint>,
         contents: Contents,
         source: Source,
+        values: ValueContext,
     ) -> Self {
-        let stage = CheckpointStage::Offer(reusable(older.as_ref(), &files).len());
         Self {
+            unread: reusable(older.as_ref(), &files).iter().copied().collect(),
             files,
             contents,
             older,
-            unread: Default::default(),
-            kept: Default::default(),
+            values: ValueWriter::new(values),
             source,
-            stage,
+            stage: CheckpointStage::Chunks,
             full: Default::default(),
             cancelled: Default::default(),
         }
@@ -92,24 +93,27 @@ impl Checkpoint {
         let group = self.contents.group;
         loop {
             self.stage = match &mut self.stage {
-                &mut CheckpointStage::Offer(left) => match self.offered(left) {
-                    Some(chunk) => return Some(self.files.read_chunk(&chunk)),
+                CheckpointStage::Chunks => match self.source.next_state_chunk() {
+                    Some(plain) => self.add_chunk(plain),
                     None => {
-                        self.unread =
-                            reusable(self.older.as_ref(), &self.files).iter().copied().collect();
-                        CheckpointStage::Chunks
+                        self.values.begin(self.source.take_values());
+                        CheckpointStage::Moves
                     }
                 },
-                CheckpointStage::Chunks => match self.source.next_chunk() {
+                CheckpointStage::Moves => match self.values.next_read() {
+                    Some(op) => return Some(op),
+                    None => CheckpointStage::Values,
+                },
+                CheckpointStage::Values => match self.values.next_places() {
                     Some(plain) => self.add_chunk(plain),
-                    None => return Some(self.commit()),
+                    None => return self.values.next_write().or_else(|| Some(self.commit())),
                 },
                 CheckpointStage::Verify(chunk, _) => {
                     return Some(self.files.read_chunk(chunk));
                 }
                 CheckpointStage::Write(chunk, plain) => {
                     let op = self.files.write_chunk(chunk.id, plain);
-                    self.stage = CheckpointStage::Chunks;
+                    self.stage = self.stage_after_chunk();
                     return Some(op);
                 }
                 CheckpointStage::List => return Some(checkpoint::list(group)),
@@ -118,17 +122,14 @@ impl Checkpoint {
         }
     }
 
-    /// The last one of the previous checkpoint's first `left` chunks.
-    fn offered(&self, left: usize) -> Option<Chunk> {
-        reusable(self.older.as_ref(), &self.files).get(left.checked_sub(1)?).copied()
+    const fn stage_after_chunk(&self) -> CheckpointStage {
+        if self.values.is_writing() { CheckpointStage::Values } else { CheckpointStage::Chunks }
     }
 
     /// Lists a chunk, and returns what to do with it.
     fn add_chunk(&mut self, plain: Bytes) -> CheckpointStage {
         base::invariant!(I78, plain.len() <= CHUNK_BYTES_MAX, "a chunk of {}", plain.len());
-        if holds_values(&plain) {
-            self.list_kept();
-        }
+
         let bytes = u32::try_from(plain.len()).unwrap_or(u32::MAX);
         let chunk = Chunk { id: content_id(&plain), bytes };
         self.contents.chunks.push(chunk);
@@ -138,12 +139,8 @@ impl Checkpoint {
         }
     }
 
-    fn list_kept(&mut self) {
-        self.contents.chunks.extend(self.kept.drain(..).rev());
-    }
-
     fn commit(&mut self) -> DiskOp {
-        self.list_kept();
+        self.contents.values = self.values.listed();
         self.stage = CheckpointStage::List;
         let group = self.contents.group;
         if let Err(why) = self.contents.check() {
@@ -156,34 +153,36 @@ impl Checkpoint {
         self.files.write_manifest(&self.contents)
     }
 
-    /// A chunk of the previous checkpoint was read. If it is damaged, its content is written again.
+    /// Values were read, or a chunk of the previous checkpoint. If that is damaged, its content is written again.
     pub(super) fn on_read(&mut self, file: &Bytes) {
-        let open = |chunk: &Chunk| self.files.open_chunk(chunk, file).ok();
-        self.stage = match core::mem::replace(&mut self.stage, CheckpointStage::Chunks) {
-            CheckpointStage::Offer(left) => {
-                match self.offered(left).and_then(|chunk| Some((chunk, open(&chunk)?))) {
-                    Some((_, plain)) if !holds_values(&plain) => CheckpointStage::Offer(0),
-                    intact => {
-                        let kept = intact.filter(|(_, plain)| self.source.keep_values(plain));
-                        self.kept.extend(kept.map(|(chunk, _)| chunk));
-                        CheckpointStage::Offer(left.saturating_sub(1))
-                    }
-                }
+        match &self.stage {
+            CheckpointStage::Verify(chunk, _) if self.files.open_chunk(chunk, file).is_ok() => {
+                self.stage = self.stage_after_chunk()
             }
-            CheckpointStage::Verify(chunk, _) if open(&chunk).is_some() => CheckpointStage::Chunks,
-            CheckpointStage::Verify(chunk, plain) => CheckpointStage::Write(chunk, plain),
-            other => other,
-        };
+            CheckpointStage::Verify(chunk, plain) => {
+                self.stage = CheckpointStage::Write(*chunk, plain.clone())
+            }
+            _ => self.values.on_read(file.clone()),
+        }
     }
 
     pub(super) fn on_listed(&mut self, files: &[(String, u64)]) {
-        let leftovers = match (&self.full, &self.older) {
+        let mut leftovers = match (&self.full, &self.older) {
             (Some(_), Some(older)) => {
                 older.files(self.files.owner).leftovers(files, &older.contents.chunks)
             }
             (Some(_), None) => self.files.leftovers(files, &[]),
             (None, _) => self.files.leftovers(files, &self.contents.chunks),
         };
+        if self.full.is_none() {
+            self.values.on_committed();
+        }
+        let retained = if self.full.is_none() {
+            Some(&self.contents)
+        } else {
+            self.older.as_ref().map(|it| &it.contents)
+        };
+        leftovers.extend(self.values.leftovers(files, retained.map_or(&[], |it| &it.values)));
         let mut ops: VecDeque<DiskOp> = checkpoint::remove(&leftovers).collect();
         let manifest = checkpoint::manifest_name(self.files.group, self.files.slot);
         let useless = self.full.is_some() && self.older.is_none();
@@ -198,12 +197,15 @@ impl Checkpoint {
     /// for the log, including a checkpoint that is not retained (manifest first).
     pub(super) fn on_failed(&mut self, error: DiskError) -> Option<DiskError> {
         match self.stage {
-            CheckpointStage::Offer(_) | CheckpointStage::Verify(..) => {
+            CheckpointStage::Moves | CheckpointStage::Verify(..) => {
                 self.on_read(&Bytes::new());
                 return None;
             }
             CheckpointStage::Remove(_) => return Some(error),
-            CheckpointStage::Chunks | CheckpointStage::Write(..) | CheckpointStage::List => {}
+            CheckpointStage::Chunks
+            | CheckpointStage::Values
+            | CheckpointStage::Write(..)
+            | CheckpointStage::List => {}
         }
         if !error.full || self.full.is_some() {
             return Some(error);
@@ -213,13 +215,17 @@ impl Checkpoint {
         None
     }
 
-    pub(super) fn finish(self) -> Outcome {
+    pub(super) fn finish(mut self) -> Outcome {
         if let Some(why) = self.full {
             return Outcome::DiskFull { wanted: FailedWrite::Checkpoint(self.contents.group), why };
         }
         match self.stage {
             CheckpointStage::List | CheckpointStage::Remove(_) => {
-                Outcome::Checkpoint(StoredCheckpoint::new(self.files, self.contents))
+                self.values.on_committed();
+                Outcome::Checkpoint(
+                    StoredCheckpoint::new(self.files, self.contents),
+                    self.values.result,
+                )
             }
             _ => Outcome::Cancelled(self.contents.group),
         }
@@ -242,6 +248,17 @@ mod tests {
     const OWNER: Owner =
         Owner { cluster: ClusterId(1), node: NodeId(2), incarnation: Incarnation(3) };
 
+    fn no_values() -> ValueContext {
+        let files = journal::checkpoint::ValueFiles::new(OWNER, &Default::default());
+        ValueContext {
+            group: GROUP,
+            files,
+            in_use: Default::default(),
+            of_other_slot: Vec::new(),
+            is_disk_short: false,
+        }
+    }
+
     /// A checkpoint of an empty keyspace, in the place of one with these chunks.
     fn make(disk: &mut MemoryDisk, older: Option<StoredCheckpoint>) -> Outcome {
         let ballot = Ballot::new(1, NodeId(2));
@@ -251,6 +268,7 @@ mod tests {
             ballot,
             log_time: 0,
             chunks: Vec::new(),
+            values: Vec::new(),
             service: 1,
             protocol: 1,
             members: Bytes::new(),
@@ -258,7 +276,7 @@ mod tests {
         let source = GroupMachine::new(GROUP, ServiceKind::Etcd).freeze();
         let files =
             SlotFiles { owner: OWNER, group: GROUP, slot: Slot::A, key: Default::default() };
-        let mut job = Job::checkpoint(Checkpoint::new(files, older, contents, source));
+        let mut job = Job::checkpoint(Checkpoint::new(files, older, contents, source, no_values()));
         while let Some(op) = job.next_op() {
             job.on_done(disk.perform(op));
         }
@@ -275,13 +293,13 @@ mod tests {
     #[test]
     fn a_cancelled_checkpoint_stops_and_leaves_the_previous_one_intact() {
         let mut disk = MemoryDisk::new();
-        let Outcome::Checkpoint(kept) = make(&mut disk, None) else { panic!("there is room") };
+        let Outcome::Checkpoint(kept, _) = make(&mut disk, None) else { panic!("there is room") };
         let before = files(&mut disk);
         let contents = kept.contents.clone();
         let source = GroupMachine::new(GROUP, ServiceKind::Etcd).freeze();
 
         let cancelled = Arc::default();
-        let job = Checkpoint::new(kept.files(OWNER), Some(kept), contents, source)
+        let job = Checkpoint::new(kept.files(OWNER), Some(kept), contents, source, no_values())
             .unless(Arc::clone(&cancelled));
         let mut job = Job::checkpoint(job);
         let chunk = job.next_op().expect("a chunk");
@@ -298,7 +316,7 @@ mod tests {
     #[test]
     fn a_full_disk_leaves_a_kept_checkpoint_intact_and_removes_an_unkept_one_entirely() {
         let mut disk = MemoryDisk::new();
-        let Outcome::Checkpoint(kept) = make(&mut disk, None) else { panic!("there is room") };
+        let Outcome::Checkpoint(kept, _) = make(&mut disk, None) else { panic!("there is room") };
         let before = files(&mut disk);
         assert!(before.len() > 1, "{before:?}");
         disk.limit(Some(disk.used()));
@@ -313,7 +331,7 @@ mod tests {
     #[test]
     fn a_checkpoint_that_could_not_be_read_leaves_the_previous_one_intact() {
         let mut disk = MemoryDisk::new();
-        let Outcome::Checkpoint(kept) = make(&mut disk, None) else { panic!("there is room") };
+        let Outcome::Checkpoint(kept, _) = make(&mut disk, None) else { panic!("there is room") };
         let manifest = checkpoint::manifest_name(GROUP, kept.slot);
         let before = (files(&mut disk), disk.read(&manifest, 4096));
 
@@ -321,8 +339,13 @@ mod tests {
         let chunks = vec![kept.contents.chunks[0]; base::limits::CHUNKS_MAX];
         let contents = Contents { chunks, ..kept.contents.clone() };
         let source = GroupMachine::new(GROUP, ServiceKind::Etcd).freeze();
-        let mut job =
-            Job::checkpoint(Checkpoint::new(kept.files(OWNER), Some(kept), contents, source));
+        let mut job = Job::checkpoint(Checkpoint::new(
+            kept.files(OWNER),
+            Some(kept),
+            contents,
+            source,
+            no_values(),
+        ));
         while let Some(op) = job.next_op() {
             job.on_done(disk.perform(op));
         }

@@ -1,14 +1,17 @@
 //! The job that installs a fetched checkpoint: it builds the state and writes the manifest. Each chunk is read back
-//! and verified, so the state matches what is on disk.
+//! and verified, so the state matches what is on disk. Chunks of values must only exist: reading all of them for each
+//! attempt would keep a follower from ever catching up. They were verified when they arrived, and the scrub reads them next.
 
-use super::outcome::{InstallError, Outcome, StoredCheckpoint};
+use super::outcome::{BuiltState, InstallError, Outcome, StoredCheckpoint};
+use super::values::ValueChunks;
 use crate::state::machine::GroupMachine;
 use crate::state::restore::{StateRestore, StateRestoreError};
 use alloc::boxed::Box;
+use alloc::string::String;
 use alloc::vec::Vec;
 use base::GroupId;
 use bytes::Bytes;
-use journal::checkpoint::{Chunk, Contents, SlotFiles};
+use journal::checkpoint::{self, Chunk, Contents, SlotFiles, ValueFiles};
 use journal::disk::{DiskError, DiskOp};
 
 /// The steps that a job performs. A large state is installed by two jobs, and the old one is freed between them.
@@ -27,6 +30,9 @@ pub(crate) enum InstallSteps {
 pub(crate) struct Install {
     files: SlotFiles,
     contents: Contents,
+    /// `None` once the chunks of values were looked for.
+    value_files: Option<ValueFiles>,
+    value_chunks: ValueChunks,
     /// How many chunks were read.
     read: usize,
     damaged: Vec<Chunk>,
@@ -47,12 +53,30 @@ enum InstallStage {
 
 impl Install {
     /// Expects a file for each chunk of `contents` among `files`; their content is not yet verified.
-    pub(crate) fn new(files: SlotFiles, contents: Contents, steps: InstallSteps) -> Self {
+    pub(crate) fn new(
+        files: SlotFiles,
+        values: &ValueFiles,
+        contents: Contents,
+        steps: InstallSteps,
+    ) -> Self {
         let state = InstallStage::Building(StateRestore::new(contents.group, contents.service));
-        Self { files, contents, read: 0, damaged: Vec::new(), steps, state }
+        let value_files = (!contents.values.is_empty()).then(|| values.clone());
+        Self {
+            files,
+            contents,
+            value_files,
+            value_chunks: ValueChunks::default(),
+            read: 0,
+            damaged: Vec::new(),
+            steps,
+            state,
+        }
     }
 
     pub(super) fn next(&mut self) -> Option<DiskOp> {
+        if self.value_files.is_some() {
+            return Some(checkpoint::list(self.contents.group));
+        }
         if let Some(chunk) = self.contents.chunks.get(self.read) {
             return Some(self.files.read_chunk(chunk));
         }
@@ -61,6 +85,13 @@ impl Install {
         let Self { files, contents, steps, state, .. } = self;
         let is_complete = matches!(state, InstallStage::Built(_) | InstallStage::Verified);
         (is_complete && *steps != InstallSteps::Build).then(|| files.write_manifest(contents))
+    }
+
+    pub(super) fn on_listed(&mut self, listing: &[(String, u64)]) {
+        let Contents { group, values, .. } = &self.contents;
+        if let Some(files) = self.value_files.take() {
+            self.damaged.extend(values.iter().filter(|it| !files.has(listing, *group, **it)));
+        }
     }
 
     pub(super) fn on_read(&mut self, file: &Bytes) {
@@ -83,6 +114,9 @@ impl Install {
     /// A chunk that cannot be read is fetched again, like a damaged one: it is
     /// written to another file then.
     pub(super) fn on_failed(&mut self, error: DiskError) -> Option<DiskError> {
+        if self.value_files.is_some() {
+            return Some(error);
+        }
         let (InstallStage::Building(_) | InstallStage::Unreadable(_)) = self.state else {
             return Some(error);
         };
@@ -97,7 +131,7 @@ impl Install {
     }
 
     fn build(&mut self) {
-        let InstallStage::Building(restoring) =
+        let InstallStage::Building(mut restoring) =
             core::mem::replace(&mut self.state, InstallStage::Failed)
         else {
             return;
@@ -109,7 +143,11 @@ impl Install {
             self.state = InstallStage::Verified;
             return;
         }
-        self.state = match restoring.finish(self.contents.index) {
+        let Contents { group, index, values, .. } = &self.contents;
+        let added = values
+            .iter()
+            .try_for_each(|it| restoring.add_stored(&self.value_chunks.add(*group, *it), None));
+        self.state = match added.and_then(|()| restoring.finish(*index)) {
             Ok(machine) => InstallStage::Built(Box::new(machine)),
             Err(why) => InstallStage::Unreadable(why),
         };
@@ -119,7 +157,9 @@ impl Install {
         let group = self.contents.group;
         let kept = StoredCheckpoint::new(self.files, self.contents);
         let result = match self.state {
-            InstallStage::Built(machine) => Ok((kept, machine)),
+            InstallStage::Built(machine) => {
+                Ok(BuiltState { kept, machine, value_chunks: self.value_chunks })
+            }
             InstallStage::Verified => return Outcome::Fetched(kept),
             InstallStage::Unreadable(why) => Err(InstallError::Unreadable(why)),
             InstallStage::Building(_) | InstallStage::Failed => {

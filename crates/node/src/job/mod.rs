@@ -13,13 +13,16 @@ mod install;
 mod outcome;
 mod plan;
 mod transfer;
+pub(crate) mod values;
 mod verify;
 
 pub(crate) use checkpoint::Checkpoint;
 pub(crate) use install::{Install, InstallSteps};
-pub(crate) use outcome::{FailedWrite, InstallError, Outcome, StoredCheckpoint};
+pub(crate) use outcome::{BuiltState, FailedWrite, InstallError, Outcome, StoredCheckpoint};
 pub(crate) use plan::{PlanScope, Planning};
 pub(crate) use transfer::{ChunkSearch, Load, Save};
+pub use values::read_values;
+use values::{ChunkCheck, ValueReads};
 pub(crate) use verify::Verification;
 
 use crate::state::machine::GroupMachine;
@@ -52,6 +55,10 @@ enum JobKind {
     Create(Vec<StoredCheckpoint>, Option<DiskOp>),
     /// Reads the older checkpoints after a start.
     Verify(Verification),
+    /// Reads large values. It has a number.
+    ReadValues(u64, Box<ValueReads>),
+    /// Verifies and completes the copies of a chunk of values.
+    Check(ChunkCheck),
     /// Reads a chunk for another node.
     Load(Load),
     /// Finds the chunks that must be fetched.
@@ -97,7 +104,7 @@ impl Job {
 
     pub(crate) fn create(owner: &Owner, key: &DataKey, all: Vec<Contents>) -> Self {
         let op = kept::write_first_manifests(owner, key, &all);
-        let stored = |contents| StoredCheckpoint { contents, slot: Slot::A, key: key.clone() };
+        let stored = |contents| StoredCheckpoint::in_slot(Slot::A, key.clone(), contents);
         Self::new(JobKind::Create(all.into_iter().map(stored).collect(), Some(op)))
     }
 
@@ -111,6 +118,20 @@ impl Job {
 
     pub(crate) const fn verify(job: Verification) -> Self {
         Self::new(JobKind::Verify(job))
+    }
+
+    pub(crate) fn read_values(number: u64, job: ValueReads) -> Self {
+        Self::new(JobKind::ReadValues(number, Box::new(job)))
+    }
+
+    pub(crate) const fn check(job: ChunkCheck) -> Self {
+        Self::new(JobKind::Check(job))
+    }
+
+    /// Whether it only reads, and somebody waits for it. It should not queue behind jobs that sync.
+    #[must_use]
+    pub const fn is_urgent_read(&self) -> bool {
+        matches!(self.kind, JobKind::ReadValues(..))
     }
 
     pub(crate) const fn load(job: Load) -> Self {
@@ -164,6 +185,8 @@ impl Job {
             JobKind::Checkpoint(job) => job.next(),
             JobKind::Verify(job) => job.next(),
             JobKind::Load(job) => job.next(),
+            JobKind::ReadValues(_, job) => job.next(),
+            JobKind::Check(job) => job.next(),
             JobKind::ChunkSearch(job) => job.next(),
             JobKind::Save(job) => job.next(),
             JobKind::Install(job) => job.next(),
@@ -200,6 +223,9 @@ impl Job {
             (DiskDone::Read(file), JobKind::Checkpoint(job)) => job.on_read(&file),
             (DiskDone::Read(file), JobKind::Verify(job)) => job.on_read(&file),
             (DiskDone::Read(file), JobKind::Load(job)) => job.on_read(&file),
+            (DiskDone::Read(bytes), JobKind::ReadValues(_, job)) => job.on_read(bytes),
+            (DiskDone::Read(file), JobKind::Check(job)) => job.on_read(Some(&file)),
+            (DiskDone::Listed(files), JobKind::Install(job)) => job.on_listed(&files),
             (DiskDone::Read(file), JobKind::Install(job)) => job.on_read(&file),
             _ => {}
         }
@@ -220,6 +246,8 @@ impl Job {
             JobKind::Create(all, _) => Outcome::Created(all),
             JobKind::Verify(job) => job.finish(),
             JobKind::Load(job) => job.finish(),
+            JobKind::ReadValues(job, reads) => Outcome::ValuesRead { job, values: reads.finish() },
+            JobKind::Check(job) => Outcome::Checked(job.finish()),
             JobKind::ChunkSearch(job) => job.finish(),
             JobKind::Save(job) => job.finish(),
             JobKind::Install(job) => job.finish(),
@@ -240,7 +268,18 @@ impl JobKind {
     /// full disk goes on to clean up.
     fn on_failed(&mut self, error: DiskError) -> Option<DiskError> {
         match self {
-            Self::Load(_) => None,
+            Self::Load(job) => {
+                job.on_read(&Bytes::new());
+                None
+            }
+            Self::ReadValues(_, job) => {
+                job.on_read(Bytes::new());
+                None
+            }
+            Self::Check(job) if job.is_reading() => {
+                job.on_read(None);
+                None
+            }
             Self::Verify(job) => {
                 job.on_read(&Bytes::new());
                 None
@@ -265,6 +304,7 @@ impl JobKind {
             Self::Mark(_) => Some(FailedWrite::Marker),
             Self::Save(job) => Some(FailedWrite::Save(job.files.group)),
             Self::StoreKeys(_) => Some(FailedWrite::Keys),
+            Self::Check(_) => Some(FailedWrite::ValueCopy),
             Self::Install(job) => Some(FailedWrite::Install(job.group())),
             _ => None,
         }

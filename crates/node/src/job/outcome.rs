@@ -1,5 +1,6 @@
 //! The results that background jobs report to the lane.
 
+use super::values::{CheckedChunk, ReadValue, StoredValues, ValueChunks};
 use crate::state::machine::GroupMachine;
 use crate::state::restore::StateRestoreError;
 use alloc::boxed::Box;
@@ -23,15 +24,19 @@ pub(crate) enum Outcome {
     /// Log file maintenance is complete.
     Maintenance,
     /// A checkpoint is on disk and current.
-    Checkpoint(StoredCheckpoint),
+    Checkpoint(StoredCheckpoint, StoredValues),
+    /// The values of the job with this number were read.
+    ValuesRead { job: u64, values: Vec<ReadValue> },
+    /// A chunk of values was checked.
+    Checked(CheckedChunk),
     /// The first checkpoints of these new replicas are on disk.
     Created(Vec<StoredCheckpoint>),
     /// A checkpoint of this group was not needed any more.
     Cancelled(GroupId),
     /// The older checkpoints were read, and these chunks of them are damaged.
     Verified(Vec<(GroupId, Slot, ChunkId)>),
-    /// A chunk for `to`; nothing if it cannot be read any more.
-    Loaded { group: GroupId, to: NodeId, id: ChunkId, slot: Slot, plain: Option<Bytes> },
+    /// A chunk for `to`; nothing if it cannot be read any more. A chunk of values has no slot.
+    Loaded { group: GroupId, to: NodeId, id: ChunkId, slot: Option<Slot>, plain: Option<Bytes> },
     /// The chunks that are missing from the local disk.
     MissingChunks { group: GroupId, lacking: Vec<Chunk> },
     /// A fetched chunk was written, or (unless `good`) did not match its id.
@@ -39,10 +44,7 @@ pub(crate) enum Outcome {
     /// A fetched checkpoint is on disk and current; its state is still to be built.
     Fetched(StoredCheckpoint),
     /// A fetched checkpoint was installed, or could not be.
-    Installed {
-        group: GroupId,
-        result: Result<(StoredCheckpoint, Box<GroupMachine>), InstallError>,
-    },
+    Installed { group: GroupId, result: Result<BuiltState, InstallError> },
     /// The disk is full. No retained data has changed.
     DiskFull { wanted: FailedWrite, why: DiskError },
     /// This node may vote again.
@@ -65,6 +67,14 @@ pub(crate) enum Outcome {
     Nothing,
 }
 
+/// A fetched checkpoint and its state.
+#[derive(Clone, Debug)]
+pub(crate) struct BuiltState {
+    pub(crate) kept: StoredCheckpoint,
+    pub(crate) machine: Box<GroupMachine>,
+    pub(crate) value_chunks: ValueChunks,
+}
+
 /// The write that failed because the disk was full.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum FailedWrite {
@@ -76,6 +86,8 @@ pub(crate) enum FailedWrite {
     Marker,
     /// The key file.
     Keys,
+    /// A copy of a chunk of values.
+    ValueCopy,
     /// A chunk fetched from another node.
     Save(GroupId),
     /// The manifest that makes another node's checkpoint current.
@@ -88,11 +100,17 @@ pub(crate) struct StoredCheckpoint {
     pub(crate) contents: Contents,
     pub(crate) slot: Slot,
     pub(crate) key: DataKey,
+    /// [`Contents::value_bytes`].
+    pub(crate) value_bytes: u64,
 }
 
 impl StoredCheckpoint {
     pub(crate) fn new(files: SlotFiles, contents: Contents) -> Self {
-        Self { contents, slot: files.slot, key: files.key }
+        Self::in_slot(files.slot, files.key, contents)
+    }
+
+    pub(crate) fn in_slot(slot: Slot, key: DataKey, contents: Contents) -> Self {
+        Self { value_bytes: contents.value_bytes(), contents, slot, key }
     }
 
     pub(crate) fn files(&self, owner: Owner) -> SlotFiles {

@@ -1,47 +1,53 @@
 //! The jobs of a checkpoint transfer: reading a chunk for a peer, finding missing chunks, and saving a fetched chunk.
 
 use super::outcome::Outcome;
-use alloc::collections::BTreeMap;
+use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::NodeId;
 use base::checksum::content_id;
+use base::{ChunkId, GroupId};
 use bytes::Bytes;
-use journal::checkpoint::{self, Chunk, SlotFiles};
+use journal::checkpoint::{self, Chunk, ChunkFile, Slot, SlotFiles, ValueFiles};
 use journal::disk::DiskOp;
+use model::chunk::holds_values;
 
 /// Reads a chunk for another node.
 #[derive(Clone, Debug)]
 pub(crate) struct Load {
-    pub(crate) files: SlotFiles,
-    pub(crate) chunk: Chunk,
+    pub(crate) group: GroupId,
+    pub(crate) id: ChunkId,
+    /// `None` for a chunk of values, and for a list of chunks.
+    pub(crate) slot: Option<Slot>,
+    /// The files that are not tried yet.
+    pub(crate) files: VecDeque<ChunkFile>,
     /// The requesting node.
     pub(crate) to: NodeId,
     pub(crate) plain: Option<Bytes>,
-    pub(crate) begun: bool,
 }
 
 impl Load {
-    pub(super) fn next(&mut self) -> Option<DiskOp> {
-        let begun = core::mem::replace(&mut self.begun, true);
-        (!begun).then(|| self.files.read_chunk(&self.chunk))
+    pub(super) fn next(&self) -> Option<DiskOp> {
+        self.files.front().filter(|_| self.plain.is_none()).map(ChunkFile::read)
     }
 
-    pub(super) fn on_read(&mut self, file: &Bytes) {
-        self.plain = self.files.open_chunk(&self.chunk, file).ok();
+    pub(super) fn on_read(&mut self, content: &Bytes) {
+        self.plain = self.files.pop_front().and_then(|file| file.open(content).ok());
     }
 
     pub(super) fn finish(self) -> Outcome {
-        let Self { files: SlotFiles { group, slot, .. }, to, plain, chunk, .. } = self;
-        Outcome::Loaded { group, to, id: chunk.id, slot, plain }
+        let Self { group, id, slot, to, plain, .. } = self;
+        Outcome::Loaded { group, to, id, slot, plain }
     }
 }
 
-/// Finds the chunks of a checkpoint that a slot lacks.
+/// Finds the chunks of a checkpoint that a node lacks.
 #[derive(Clone, Debug)]
 pub(crate) struct ChunkSearch {
     pub(crate) files: SlotFiles,
+    pub(crate) value_files: ValueFiles,
     pub(crate) wanted: Vec<Chunk>,
+    pub(crate) wanted_values: Vec<Chunk>,
     pub(crate) begun: bool,
 }
 
@@ -51,20 +57,18 @@ impl ChunkSearch {
         (!begun).then(|| checkpoint::list(self.files.group))
     }
 
-    /// A file with the right name and size counts as there: it is read and
-    /// checked when the state is built.
-    pub(super) fn on_listed(&mut self, files: &[(String, u64)]) {
-        let files: BTreeMap<&str, u64> =
-            files.iter().map(|(name, size)| (&**name, *size)).collect();
-
-        self.wanted.retain(|chunk| {
-            let name = self.files.chunk_name(chunk.id);
-            files.get(&*name) != Some(&self.files.file_bytes(chunk))
-        });
+    /// A file with the right name and size counts as there: it is checked when it is read.
+    pub(super) fn on_listed(&mut self, listing: &[(String, u64)]) {
+        self.wanted.retain(|chunk| !self.files.file(*chunk).is_in(listing));
+        self.wanted_values.retain(|chunk| !self.value_files.has(listing, self.files.group, *chunk));
     }
 
+    /// Values come first. Most of them are also in the source's later checkpoints, while its keys are soon replaced.
     pub(super) fn finish(self) -> Outcome {
-        Outcome::MissingChunks { group: self.files.group, lacking: self.wanted }
+        Outcome::MissingChunks {
+            group: self.files.group,
+            lacking: [self.wanted_values, self.wanted].concat(),
+        }
     }
 }
 
@@ -72,6 +76,7 @@ impl ChunkSearch {
 #[derive(Clone, Debug)]
 pub(crate) struct Save {
     pub(crate) files: SlotFiles,
+    pub(crate) value_files: ValueFiles,
     pub(crate) chunk: Chunk,
     /// The received payload; taken when it is written.
     pub(crate) plain: Option<Bytes>,
@@ -83,7 +88,10 @@ impl Save {
         let plain = self.plain.take()?;
         let Self { files, chunk, .. } = self;
         self.good = plain.len() == chunk.bytes as usize && content_id(&plain) == chunk.id;
-        self.good.then(|| files.write_chunk(chunk.id, &plain))
+        // A chunk of values gets its second copy after the next checkpoint.
+        let of_values =
+            self.value_files.current(files.group, *chunk).next().filter(|_| holds_values(&plain));
+        self.good.then(|| of_values.unwrap_or_else(|| files.file(*chunk)).write(&plain))
     }
 
     pub(super) fn finish(self) -> Outcome {

@@ -9,6 +9,7 @@ use crate::peer::wire;
 use crate::peer::wire::{GroupMessage, PeerCall, PeerMessage};
 use crate::pipeline::router::quiescent;
 use crate::pipeline::router::remote::IncomingCall;
+use crate::pipeline::values::on_peer_value;
 use crate::replica::rollback::Rollback;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
@@ -98,6 +99,10 @@ impl Lane {
             }
             PeerMessage::ResponsePartRequest { call_id, part } => {
                 router.remote.on_part_request(host, call(call_id), group, part);
+            }
+            PeerMessage::ValueRequest { name } => self.values.on_request(host, from, group, name),
+            PeerMessage::ValueResponse { name, value } => {
+                on_peer_value(host, now, group, name, &value)
             }
             PeerMessage::QuiescenceQuery { call_id, groups } => {
                 quiescent::on_query(host, from, call_id, &groups);

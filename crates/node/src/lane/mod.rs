@@ -31,6 +31,7 @@ use crate::pipeline::connection::{Clients, Context};
 use crate::pipeline::revocations::Revocations;
 use crate::pipeline::router::Router;
 use crate::pipeline::subrequests::Subrequests;
+use crate::pipeline::values::{self, ValueWaits};
 use crate::pipeline::watch_table::WatchTable;
 use crate::replica::Replica;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -53,6 +54,7 @@ pub struct Lane {
     revocations: Revocations,
     subrequests: Subrequests,
     watches: WatchTable,
+    values: ValueWaits,
     clients: Clients,
     detector: FailureDetector,
     scheduler: JobScheduler,
@@ -83,6 +85,7 @@ impl Lane {
             revocations: Revocations::default(),
             subrequests: Subrequests::default(),
             watches: WatchTable::default(),
+            values: ValueWaits::default(),
             clients: Clients::default(),
             detector: FailureDetector::new(host.factory.timing),
             scheduler: JobScheduler::new(keys),
@@ -137,7 +140,15 @@ impl Lane {
             Event::Client { id, input } => {
                 self.with_clients(now, out, |clients, cx| clients.on_input(cx, id, input));
             }
-            Event::Forget { id } => host.requests.abandon(id),
+            Event::LoadValues { id, needs } => host.requests.respond(
+                id,
+                host.served_locally(GroupId::METADATA),
+                Response::Values(*needs),
+            ),
+            Event::Forget { id } => {
+                host.requests.abandon(id);
+                self.values.forget(id);
+            }
             Event::Frame { from, frame } => self.on_frame(now, from, frame, out),
             Event::Disk(done) => host.on_disk(now, done, out),
             Event::TurnEnd => self.end_turn(now, out),
@@ -219,6 +230,7 @@ impl Lane {
             self.detector.tick(&mut self.host, now, out);
             self.control.tick(&mut self.host, &mut self.watches, now, out);
             self.watches.tick(&mut self.host, now, out);
+            self.values.tick(&mut self.host, now);
             self.retry_requests(now, out);
             confirm_rights(&mut self.host, now);
             self.with_clients(now, out, Clients::tick);
@@ -273,6 +285,11 @@ impl Lane {
             out.push(Action::Note(Note::VersionRaised(self.host.version)));
         }
         self.clients.begin_turn_end();
+        if core::mem::take(&mut self.host.values.has_news) {
+            self.values.resume(&mut self.host);
+            self.router.remote.resume_parts(&mut self.host);
+        }
+        values::ask_peers(&mut self.host, now);
         self.host.resume_replicas(now, out);
         self.host.for_replicas(Selection::Touched, now, out, Replica::end_turn);
         if self.authorizer.resume_confirmed(&mut self.host, &mut self.subrequests, now) {
@@ -293,6 +310,7 @@ impl Lane {
         self.router.quiescent.end_turn(&mut self.host, now);
         self.flush_frames(out);
         let host = &mut self.host;
+        host.values.end_turn(out);
         host.requests.forget_finished();
         host.quiesce_replicas(now, out);
         self.authorizer.publish_identity(host, out);
@@ -336,7 +354,13 @@ impl Lane {
     /// Stops for good. Every waiting request and watch gets an error.
     fn halt(&mut self, why: Halt, out: &mut Vec<Action>) {
         self.lifecycle = Lifecycle::Halted;
-        for id in self.host.requests.drain() {
+        for id in self
+            .host
+            .requests
+            .drain()
+            .into_iter()
+            .chain(self.values.drain().filter(|id| !Subrequests::is_subrequest(*id)))
+        {
             out.push(Action::Respond {
                 id,
                 served: None,
@@ -351,7 +375,7 @@ impl Lane {
 
 fn reject_after_halt(event: &Event, out: &mut Vec<Action>) {
     match event {
-        Event::Request { id, .. } => {
+        Event::Request { id, .. } | Event::LoadValues { id, .. } => {
             let response = Response::Error(RequestError::Unknown(UnknownOutcome::Stopped));
             out.push(Action::Respond { id: *id, served: None, response });
         }

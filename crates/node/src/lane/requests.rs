@@ -51,6 +51,9 @@ impl Lane {
             Ok(Some(Response::Status(mut status))) => {
                 self.watches.count(&mut status.queues);
                 status.queues.watches += self.clients.watches();
+                let stored =
+                    self.host.groups.iter().map(|(_, it)| it.machine().large_values().bytes);
+                status.queues.values = self.host.values.counts(stored.sum());
                 status.queues.part_bytes = self.router.remote.part_bytes();
                 Response::Status(status)
             }
@@ -168,8 +171,12 @@ impl Lane {
 
     /// Passes each response to its client, or to the continuation of its subrequest.
     pub(super) fn deliver_responses(&mut self, now: Time, out: &mut Vec<Action>) {
-        while let Some(QueuedResponse { id, served, response }) = self.host.requests.next_response()
-        {
+        while let Some(queued) = self.host.requests.next_response() {
+            let Some(QueuedResponse { id, served, response }) =
+                self.values.complete(&mut self.host, now, queued)
+            else {
+                continue;
+            };
             if !Subrequests::is_subrequest(id) {
                 out.push(Action::Respond { id, served, response });
             } else if let Some(continuation) = self.subrequests.complete(id) {

@@ -99,7 +99,9 @@ impl Outgoing {
             PeerMessage::ResponsePart { .. } | PeerMessage::ResponsePartRequest { .. } => {
                 Class::Bulk
             }
-            PeerMessage::Part { .. } => Class::Checkpoints,
+            PeerMessage::Part { .. }
+            | PeerMessage::ValueRequest { .. }
+            | PeerMessage::ValueResponse { .. } => Class::Checkpoints,
         };
         self.send_over(class, sender, to, message);
     }

@@ -116,8 +116,10 @@ fn what(message: PeerMessage) -> What {
             What::QuiescentRead
         }
         PeerMessage::Offer(offer) => What::Offer(offer.index),
-        PeerMessage::ChunkRequest { .. } => What::Want,
-        PeerMessage::Part { plain, .. } => What::Part { bytes: plain.len() },
+        PeerMessage::ChunkRequest { .. } | PeerMessage::ValueRequest { .. } => What::Want,
+        PeerMessage::Part { plain, .. } | PeerMessage::ValueResponse { value: plain, .. } => {
+            What::Part { bytes: plain.len() }
+        }
         PeerMessage::Gone { .. } => What::Gone,
         PeerMessage::IncarnationQuery | PeerMessage::IncarnationResponse { .. } => {
             What::Eligibility

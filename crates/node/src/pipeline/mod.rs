@@ -9,4 +9,5 @@ mod relays;
 pub(crate) mod revocations;
 pub(crate) mod router;
 pub(crate) mod subrequests;
+pub(crate) mod values;
 pub(crate) mod watch_table;

@@ -357,7 +357,7 @@ impl WatchTable {
         host.for_replicas(Selection::Touched, now, out, |replica, turn| {
             let Replica { watches, state, log, .. } = replica;
             let Some(service) = state.service() else { return };
-            for closed in watches.fill(turn.group_time, service, log.term(), turn.out) {
+            for closed in watches.fill(service, log.term(), log.sender.group, turn) {
                 self.all.remove(&closed);
             }
             if !watches.polls.is_empty() {

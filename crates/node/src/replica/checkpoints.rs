@@ -5,18 +5,29 @@ use super::log::ReplicatedLog;
 use super::state::AppliedState;
 use crate::disk::checkpoints::StoredCheckpoints;
 use crate::disk::fetch::{Fetch, FetchStep, FetchedPart, Offer};
+use crate::disk::values::{ValueLoad, Waiter};
 use crate::event::{Action, Note};
+use crate::job::values::{StoredValues, ValueChunks, ValueContext};
 use crate::job::{self, InstallError, InstallSteps, Job, StoredCheckpoint};
 use crate::peer::wire::PeerMessage;
 use crate::replica::turn::TurnContext;
 use crate::state::machine::GroupMachine;
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use base::GroupId;
 use base::{ChunkId, Index, NodeId, Time};
 use bytes::Bytes;
 use consensus::coordinator::ElectionCoordinator;
 use consensus::entry::Place;
 use core::time::Duration;
-use journal::checkpoint::{Chunk, Contents, Slot, SlotFiles};
+use journal::checkpoint::{Contents, Slot, SlotFiles};
+use model::value::Needs;
+
+/// Large writes wait while the log since the newest checkpoint is so many times what makes the next one due.
+const BEHIND_FACTOR: u64 = 4;
+
+/// That log may always have so many bytes, and chunks of values so many of garbage.
+const SLACK_BYTES: u64 = 4 << 10;
 
 /// The checkpoints of one group on this node.
 #[derive(Debug)]
@@ -30,16 +41,30 @@ pub(crate) struct Checkpointer {
     interval_bytes: u64,
     /// The size of the state when the fetch began.
     state_bytes: u64,
+    /// The large values that the last checkpoint could not move, while they are tried again and peers are asked.
+    unreadable: Option<ValueLoad>,
+    /// The chunks that the last checkpoint could not remove because they were held, if they are many.
+    held: Option<ValueChunks>,
+    /// The scrub has a job for one of its chunks.
+    pub(crate) is_scrubbed: bool,
 }
 
 impl Checkpointer {
     pub(super) const fn new(stored: StoredCheckpoints, interval_bytes: u64) -> Self {
-        Self { stored, needed_by_follower: false, fetch: None, interval_bytes, state_bytes: 0 }
+        Self {
+            stored,
+            needed_by_follower: false,
+            fetch: None,
+            interval_bytes,
+            state_bytes: 0,
+            unreadable: None,
+            held: None,
+            is_scrubbed: false,
+        }
     }
 
-    /// The bytes of log that are worth a checkpoint: half the size of the newest one, because the job reads all of that. The
-    /// size of the state counts if it is smaller: the checkpoint may hold compacted values, and a restart needs memory for
-    /// the log after it.
+    /// The bytes of log that are worth a checkpoint: half the size of the newest one without its large values, because the job
+    /// reads all of that. The size of the state counts if it is smaller: a restart needs memory for the log after it.
     pub(crate) fn cost(&self, machine: &GroupMachine) -> u64 {
         let newest = self.stored.newest().map_or(0, |kept| kept.contents.bytes());
         newest.min(machine.service().map_or(u64::MAX, |state| state.summary().bytes)) / 2
@@ -50,14 +75,38 @@ impl Checkpointer {
         let since = self.stored.since();
         self.needed_by_follower
             || self.stored.is_damaged()
+            || self.stored.has_values_to_write
+            || self.is_wasteful(machine)
             || since > self.interval_bytes
                 && since > self.cost(machine)
                 && !self.stored.is_settled(machine.applied())
     }
 
+    /// Whether most of the large values on disk are compacted. Deleting them takes little log, so that makes nothing due.
+    fn is_wasteful(&self, machine: &GroupMachine) -> bool {
+        let slack = self.interval_bytes.saturating_add(SLACK_BYTES);
+        self.stored.value_bytes().saturating_sub(slack) > 2 * machine.large_values().bytes
+            && self.unreadable.is_none()
+    }
+
+    /// Whether a checkpoint would remove the chunks that the last one had to leave.
+    pub(crate) fn can_remove_held_values(&self) -> bool {
+        self.held.as_ref().is_some_and(|it| it.in_use().next().is_none()) && self.is_idle()
+    }
+
+    /// Whether large values come faster than checkpoints store them.
+    pub(super) fn is_far_behind(&self, machine: &GroupMachine) -> bool {
+        let share = self.stored.since().min(machine.large_values().bytes) / BEHIND_FACTOR;
+        share > self.interval_bytes.max(SLACK_BYTES)
+            && share > self.cost(machine)
+            && self.is_due(machine)
+    }
+
     /// Whether another checkpoint would change anything.
-    pub(crate) fn is_outdated(&self, applied: Index) -> bool {
-        self.needed_by_follower || !self.stored.is_settled(applied)
+    pub(crate) fn is_outdated(&self, machine: &GroupMachine) -> bool {
+        self.needed_by_follower
+            || !self.stored.is_settled(machine.applied())
+            || self.is_wasteful(machine)
     }
 
     /// Whether no checkpoint is being written or fetched.
@@ -107,7 +156,7 @@ impl Checkpointer {
             return false;
         }
         self.needed_by_follower = false;
-        if !self.is_idle() || index == Index::ZERO || self.stored.is_settled(index) {
+        if !self.is_idle() || index == Index::ZERO || !self.is_outdated(&state.machine) {
             return false;
         }
         base::invariant!(I80, state.place.index == index, "{} and {index}", state.place.index);
@@ -118,6 +167,7 @@ impl Checkpointer {
             ballot: state.place.ballot,
             log_time: state.log_time,
             chunks: Vec::new(),
+            values: Vec::new(),
             service: state.machine.kind().map_or(0, |it| it as u8),
             protocol: protocol.kind() as u8,
             // With flexible quorums the members cannot change.
@@ -125,7 +175,18 @@ impl Checkpointer {
         };
         let files = self.next_files(turn, log);
         let older = self.stored.next_in_place_of();
-        let job = job::Checkpoint::new(files, older, contents, state.machine.freeze());
+        let values = ValueContext {
+            group: contents.group,
+            files: turn.values.files.clone(),
+            in_use: self.stored.value_chunks.clone(),
+            of_other_slot: self
+                .stored
+                .newest()
+                .map(|it| it.contents.values.clone())
+                .unwrap_or_default(),
+            is_disk_short: turn.space.is_short(),
+        };
+        let job = job::Checkpoint::new(files, older, contents, state.machine.freeze(), values);
         turn.out.push(Action::Job(Job::checkpoint(job.unless(self.stored.begin()))));
         true
     }
@@ -135,6 +196,32 @@ impl Checkpointer {
         let group = kept.contents.group;
         self.stored.on_written(kept);
         turn.wal.release(group, self.stored.released());
+    }
+
+    /// Takes what that checkpoint has done with large values.
+    pub(super) fn on_values_stored(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        group: GroupId,
+        values: StoredValues,
+    ) {
+        let StoredValues { chunks, saved, unreadable, incomplete, held, has_damage } = values;
+        let held_bytes: u64 = held.in_use().map(|it| u64::from(it.bytes)).sum();
+        self.held = Some(held).filter(|_| held_bytes > self.interval_bytes);
+        self.stored.value_chunks.extend(chunks);
+        turn.values.cache(saved);
+        turn.values.suspects.extend(incomplete);
+        let mut needs = Needs::default();
+        unreadable.iter().for_each(|it| _ = needs.get(it));
+        self.stored.has_values_to_write |= has_damage && needs.is_met();
+        self.unreadable =
+            (!needs.is_met()).then(|| turn.values.load(needs, Waiter::Replica(group)));
+    }
+
+    /// Has the values moved that could not be read before, once all have come.
+    pub(super) fn on_values_loaded(&mut self, turn: &TurnContext<'_>) {
+        self.stored.has_values_to_write |=
+            self.unreadable.take_if(|it| turn.values.has_ended(it)).is_some();
     }
 
     /// Offers the newest checkpoint to followers that need trimmed entries, if the log continues from it.
@@ -154,7 +241,11 @@ impl Checkpointer {
             self.needed_by_follower = true;
             return;
         };
-        let offer = Offer { id: contents.id(), index: contents.index, bytes: contents.bytes() };
+        let offer = Offer {
+            id: contents.id(),
+            index: contents.index,
+            bytes: contents.bytes() + contents.value_bytes(),
+        };
         for (peer, _) in behind.into_iter().filter(|(_, has)| *has < offer.index) {
             log.send(turn, peer, PeerMessage::Offer(offer));
         }
@@ -168,27 +259,39 @@ impl Checkpointer {
         from: NodeId,
         id: ChunkId,
     ) {
-        let chunk =
-            self.stored.find(id).map(|(kept, chunk)| (kept.files(turn.own.owner), chunk, None));
-        // The list is in memory, but it queues behind the chunks that were requested earlier. If it overtook
-        // them, the other node would take them for lost.
-        let found = chunk.or_else(|| {
-            let plain = self.stored.contents(id)?.encode();
-            let bytes = u32::try_from(plain.len()).unwrap_or(u32::MAX);
-            Some((self.next_files(turn, log), Chunk { id, bytes }, Some(plain)))
-        });
-        let queued = found.is_some_and(|(files, chunk, plain)| {
-            let begun = plain.is_some();
-            turn.loads.add(job::Load { files, chunk, to: from, plain, begun })
-        });
-        if !queued {
+        let group = log.sender.group;
+        let mut load =
+            job::Load { group, id, slot: None, files: VecDeque::new(), to: from, plain: None };
+        if let Some((kept, chunk)) = self.stored.find(id) {
+            load.slot = Some(kept.slot);
+            load.files.push_back(kept.files(turn.own.owner).file(chunk));
+        } else if let Some(chunk) = self.stored.find_values(id) {
+            load.files.extend(turn.values.files.all(group, chunk));
+        } else {
+            // The list is in memory, but it queues behind the chunks that were requested earlier. If it overtook
+            // them, the other node would take them for lost.
+            load.plain = self.stored.contents(id).map(Contents::encode);
+        }
+        let is_found = load.plain.is_some() || !load.files.is_empty();
+        if !(is_found && turn.loads.add(load)) {
             // The other node resumes with the next offer, and keeps the chunks that it has.
             log.send(turn, from, PeerMessage::Gone { id });
         }
     }
 
     /// A chunk could not be read. If a checkpoint still needs it, that one is replaced.
-    pub(crate) fn on_unreadable(&mut self, turn: &mut TurnContext<'_>, slot: Slot, id: ChunkId) {
+    pub(crate) fn on_unreadable(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        slot: Option<Slot>,
+        id: ChunkId,
+    ) {
+        let Some(slot) = slot else {
+            return turn
+                .values
+                .suspects
+                .extend(self.stored.value_chunks.in_use().filter(|it| it.id == id));
+        };
         if let Some(kept) = self.stored.on_unreadable(slot, id) {
             let file = kept.files(turn.own.owner).chunk_name(id);
             turn.out.push(Action::Note(Note::CheckpointDamaged { file }));
@@ -247,15 +350,21 @@ impl Checkpointer {
         plain: Bytes,
     ) {
         let files = self.next_files(turn, log);
+        let value_files = turn.values.files.clone();
         let Some(fetch) = self.fetch_from(from) else { return };
         let job = match fetch.on_part(turn.group_time, id, &plain) {
             FetchedPart::ChunkSearch(contents) => {
-                let wanted = contents.chunks;
-                let begun = false;
-                Job::search_chunks(job::ChunkSearch { files, wanted, begun })
+                let Contents { chunks: wanted, values: wanted_values, .. } = contents;
+                Job::search_chunks(job::ChunkSearch {
+                    files,
+                    value_files,
+                    wanted,
+                    wanted_values,
+                    begun: false,
+                })
             }
             FetchedPart::Save(chunk) => {
-                Job::save(job::Save { files, chunk, plain: Some(plain), good: false })
+                Job::save(job::Save { files, value_files, chunk, plain: Some(plain), good: false })
             }
             FetchedPart::Nothing => return self.continue_fetch(turn, log, applied),
         };
@@ -327,7 +436,12 @@ impl Checkpointer {
                     // A small state goes on serving reads while the new one is built beside it.
                     let is_small = self.state_bytes <= self.interval_bytes / 4;
                     let steps = if is_small { InstallSteps::All } else { InstallSteps::Store };
-                    let job = job::Install::new(self.next_files(turn, log), contents, steps);
+                    let job = job::Install::new(
+                        self.next_files(turn, log),
+                        &turn.values.files,
+                        contents,
+                        steps,
+                    );
                     turn.out.push(Action::Job(Job::install(job)));
                 } else {
                     // The chunks stay on disk for the next offer.

@@ -51,6 +51,15 @@ impl Replica {
         let another =
             base::mutant!(NewReplicaVotesAsOld, named != 0 && incarnation.0 != named, false);
         match message {
+            // Entries cannot be applied without their values, so the follower takes no more, as if its link had lost them.
+            PeerMessage::ProtocolMessage(message)
+                if message.is_bulk() && log.unapplied.is_full() && !log.leads() =>
+            {
+                turn.out.push(Action::Note(Note::Dropped {
+                    from,
+                    why: "entries wait for large values",
+                }));
+            }
             PeerMessage::ProtocolMessage(message) => {
                 if let Some(message) = if another { message.of_another() } else { Some(message) } {
                     log.step(turn, Input::ProtocolMessage { from, message });
@@ -117,6 +126,8 @@ impl Replica {
             | PeerMessage::RemoteResponse { .. }
             | PeerMessage::ResponsePart { .. }
             | PeerMessage::ResponsePartRequest { .. }
+            | PeerMessage::ValueRequest { .. }
+            | PeerMessage::ValueResponse { .. }
             | PeerMessage::VerifyRemoval { .. }
             | PeerMessage::ReplacementRequest
             | PeerMessage::ReplacementRefused(_)

@@ -22,10 +22,12 @@ pub(crate) mod write;
 
 use crate::disk::fetch::Fetch;
 use crate::disk::restore::Restored;
+use crate::disk::values::Waiter;
 use crate::event::{
     Action, Class, Halt, Note, Queues, RequestError, Response, Status, VersionStatus,
 };
-use crate::job::{Install, InstallError, InstallSteps, Job, StoredCheckpoint};
+use crate::job::values::StoredValues;
+use crate::job::{BuiltState, Install, InstallError, InstallSteps, Job, StoredCheckpoint};
 use crate::replica::log::retained_vote::RetainedVote;
 use crate::replica::quiescence::Quiescence;
 use crate::replica::read::pending::ReadOrigin;
@@ -36,7 +38,8 @@ use crate::request::response::MoveObstacle;
 use crate::request::snapshot::Snapshot;
 use crate::state::budget::WorkKind;
 use crate::state::machine::GroupMachine;
-use alloc::boxed::Box;
+use model::value::Needs;
+
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::limits::SWEEP_SLICE_MAX;
@@ -44,7 +47,7 @@ use base::{Index, NodeId, RequestId, Time};
 use bytes::Bytes;
 use checkpoints::Checkpointer;
 use consensus::contract::{Input, InputResponse, Lead, Setup};
-use consensus::entry::{Entry, EntryKind, Place};
+use consensus::entry::{EntryKind, Place};
 use consensus::members::{self, Members};
 use consensus::repair::LogRepair;
 use core::time::Duration;
@@ -156,8 +159,16 @@ impl Replica {
         }
     }
 
-    /// Writes a command to the group's log, through the leader. `owner` gets the outcome.
+    /// Writes a command to the group's log, through the leader. `owner` gets the outcome. A large value waits while too many are
+    /// in memory for want of a checkpoint.
     pub(crate) fn write(&mut self, turn: &mut TurnContext<'_>, owner: WriteOrigin, body: Bytes) {
+        let is_large = body.len() >= self.state.limits.large_value_bytes;
+        if is_large
+            && matches!(owner, WriteOrigin::Client(_))
+            && self.checkpoints.is_far_behind(&self.state.machine)
+        {
+            return self.writes.pending.park(owner, body);
+        }
         self.writes.write(turn, &mut self.log, &self.state.machine, owner, body);
         self.advance(turn);
     }
@@ -242,7 +253,15 @@ impl Replica {
         }
     }
 
-    /// Applies entries up to `commit`, as far as the budget of this turn allows.
+    /// Large values that this replica has waited for are in memory. Its watches look at the end of the turn.
+    pub(crate) fn on_values_loaded(&mut self, turn: &mut TurnContext<'_>) {
+        self.checkpoints.on_values_loaded(turn);
+        if self.state.awaited.is_some() {
+            self.resume(turn, WorkKind::Entries);
+        }
+    }
+
+    /// Applies entries up to `commit`, as far as the budget of this turn allows and their large values are in memory.
     fn apply(&mut self, turn: &mut TurnContext<'_>, commit: Index) {
         let Self { log, state, writes, watches, .. } = self;
         let group = log.sender.group;
@@ -254,6 +273,10 @@ impl Replica {
                 .extend(indexes.map_while(|it| log.protocol().entry(it).cloned()));
         }
         while state.machine.applied() < commit {
+            if state.awaited.as_ref().is_some_and(|(load, _)| !turn.values.has_ended(load)) {
+                log.defer(turn.now, state.machine.applied(), commit);
+                break;
+            }
             if !turn.budget.allows(group, WorkKind::Entries)
                 && !self.replaying
                 && !log.unapplied.is_full()
@@ -263,6 +286,16 @@ impl Replica {
                 break;
             }
             let index = state.machine.applied().next();
+            let next = log.unapplied.first().or_else(|| log.protocol().entry(index));
+            let needs = next.map_or(Needs::NONE, |entry| {
+                state.machine.needs(entry, &|| writes.pending.awaits(entry))
+            });
+            if !needs.is_met() {
+                base::sometimes!(EntryAwaitedValues);
+                state.awaited = Some((turn.values.load(needs, Waiter::Entry(group)), turn.now));
+                continue;
+            }
+            state.awaited = None;
             let deferred = log.unapplied.pop();
             let Some(entry) = deferred.as_ref().or_else(|| log.protocol().entry(index)) else {
                 base::invariant!(I75, false, "{index} is committed and not in the log");
@@ -462,13 +495,19 @@ impl Replica {
     }
 
     /// A checkpoint of this replica is on disk.
-    pub(crate) fn on_checkpoint(&mut self, turn: &mut TurnContext<'_>, kept: StoredCheckpoint) {
+    pub(crate) fn on_checkpoint(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        kept: StoredCheckpoint,
+        values: StoredValues,
+    ) {
         base::sometimes!(CheckpointMade);
         let Contents { group, index, .. } = kept.contents;
-        let chunks = kept.contents.chunks.len();
-        let bytes = kept.contents.bytes();
+        let chunks = kept.contents.chunks.len() + kept.contents.values.len();
+        let bytes = kept.contents.bytes() + kept.value_bytes;
         turn.out.push(Action::Note(Note::Checkpoint { group, index, chunks, bytes }));
         self.checkpoints.on_written(turn, kept);
+        self.checkpoints.on_values_stored(turn, group, values);
         self.step(turn, Input::Trim { upto: index });
     }
 
@@ -494,9 +533,15 @@ impl Replica {
             return self.checkpoints.on_written(turn, kept);
         }
         self.log.unapplied = Unapplied::default();
+        self.state.awaited = None;
         let old = self.state.machine.unload(group, index);
         turn.out.extend(old.map(|old| Action::Job(Job::drop_state(old))));
-        let job = Install::new(kept.files(turn.own.owner), kept.contents, InstallSteps::Build);
+        let job = Install::new(
+            kept.files(turn.own.owner),
+            &turn.values.files,
+            kept.contents,
+            InstallSteps::Build,
+        );
         turn.out.push(Action::Job(Job::install(job)));
     }
 
@@ -505,11 +550,14 @@ impl Replica {
     pub(crate) fn install(
         &mut self,
         turn: &mut TurnContext<'_>,
-        built: Result<(StoredCheckpoint, Box<GroupMachine>), InstallError>,
+        built: Result<BuiltState, InstallError>,
     ) {
         let Self { log, state, checkpoints, writes, .. } = self;
         let (kept, machine) = match built {
-            Ok((kept, machine)) => (kept, *machine),
+            Ok(BuiltState { kept, machine, value_chunks }) => {
+                checkpoints.stored.value_chunks.extend(value_chunks);
+                (kept, *machine)
+            }
             Err(why) if state.machine.is_loaded() => {
                 return checkpoints.on_install_failed(turn, log, state.machine.applied(), why);
             }
@@ -519,7 +567,7 @@ impl Replica {
         checkpoints.fetch = None;
         let Contents { group, index, ballot, log_time, .. } = kept.contents;
         let place = Place { ballot, index };
-        let bytes = kept.contents.bytes();
+        let bytes = kept.contents.bytes() + kept.value_bytes;
         // Otherwise the log has caught up meanwhile, and the checkpoint is as good as a local one.
         let restores_log = log.protocol().takes(place);
         if !restores_log && state.machine.is_loaded() {
@@ -532,7 +580,13 @@ impl Replica {
         state.service().into_iter().for_each(|service| self.watches.on_installed(service));
         writes.pending.on_skipped(index, &mut writes.outcomes);
         if let GroupMachine::Unloaded(unloaded) = old {
-            self.apply_deferred(turn, &unloaded.committed);
+            // These entries were committed meanwhile.
+            unloaded
+                .committed
+                .into_iter()
+                .for_each(|entry| self.log.unapplied.push(entry, turn.now));
+            self.apply(turn, self.log.unapplied.last_index().unwrap_or_default());
+            self.log.dirty = true;
         } else {
             turn.out.push(Action::Job(Job::drop_state(old)));
         }
@@ -550,27 +604,6 @@ impl Replica {
         turn.out.push(Action::Note(Note::Installed { group, index, bytes }));
     }
 
-    /// Applies the entries that were committed while the state was unloaded.
-    fn apply_deferred(&mut self, turn: &mut TurnContext<'_>, entries: &[Entry]) {
-        let Self { log, state, writes, watches, .. } = self;
-        for entry in entries {
-            let group = log.sender.group;
-            let index = entry.index;
-            let Ok(response) =
-                state.apply(entry, turn.group_time, &|| writes.pending.awaits(entry))
-            else {
-                return *turn.halt = Some(Halt::UnknownCommand { group, index });
-            };
-            writes.pending.on_applied(index, entry.ballot, response, &mut writes.outcomes);
-            state.service().into_iter().for_each(|service| watches.on_changed(service));
-        }
-        writes.resolve_old_writes(turn.group_time, log, state);
-        log.dirty = true;
-        if !entries.is_empty() {
-            self.broadcast_timeline(turn);
-        }
-    }
-
     pub(crate) const fn machine(&self) -> &GroupMachine {
         &self.state.machine
     }
@@ -579,6 +612,7 @@ impl Replica {
     pub(crate) fn is_caught_up(&self) -> bool {
         self.log.leads()
             || !self.is_dormant
+                && !self.state.is_stuck
                 && self.checkpoints.fetch.is_none()
                 && self.log.members().votes(self.log.me)
     }
@@ -590,11 +624,13 @@ impl Replica {
         lagging
     }
 
-    /// Whether the local state is no fallback without a leader: it is unloaded, its log is being repaired, or it is
+    /// Whether the local state is no fallback without a leader: it is unloaded, it may still be replaying its log,
+    /// its log is being repaired, or it is
     /// empty and on a new disk. Only the peers of such a node know whether the cluster is new too.
     fn lacks_state(&self) -> bool {
         let machine = &self.state.machine;
         !machine.is_loaded()
+            || self.state.awaited.is_some() && !self.reads.serves_weak_reads()
             || self.healing.is_some()
             || (self.non_voting && machine.applied() == Index::ZERO)
     }

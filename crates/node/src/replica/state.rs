@@ -1,5 +1,6 @@
 //! The state of one group: the result of applying its log.
 
+use crate::disk::values::ValueLoad;
 use crate::event::{RequestError, Response};
 use crate::replica::read::pending::ReadOrigin;
 use crate::request::StateQuery;
@@ -34,10 +35,23 @@ pub(crate) struct AppliedState {
     pub(super) limits: Limits,
     /// What the shard might hold at the last tick at which it was awake.
     pub(crate) space: Option<Space>,
+    /// The large values that the next entry waits for, and since when by the node's clock.
+    pub(super) awaited: Option<(ValueLoad, Time)>,
+    /// It has waited so long that other replicas should lead and serve.
+    pub(super) is_stuck: bool,
 }
 
 impl AppliedState {
-    pub(super) fn new(machine: GroupMachine, place: Place, log_time: u64, limits: Limits) -> Self {
+    pub(super) fn new(
+        mut machine: GroupMachine,
+        place: Place,
+        log_time: u64,
+        limits: Limits,
+    ) -> Self {
+        machine
+            .service_mut()
+            .into_iter()
+            .for_each(|it| it.set_large_value_bytes(limits.large_value_bytes));
         let policy = machine.kind().map(|it| Policy::new(it, limits));
         let sessions = SessionLeader::default();
         Self {
@@ -49,6 +63,8 @@ impl AppliedState {
             sessions,
             limits,
             space: None,
+            awaited: None,
+            is_stuck: false,
         }
     }
 
@@ -87,6 +103,11 @@ impl AppliedState {
             core::mem::replace(&mut self.machine, machine),
             machine
         );
+        self.awaited = None;
+        self.machine
+            .service_mut()
+            .into_iter()
+            .for_each(|it| it.set_large_value_bytes(self.limits.large_value_bytes));
         // A damaged disk does not record the service of a group. The checkpoint does.
         if self.machine.kind() != old.kind() {
             self.policy = self.machine.kind().map(|it| Policy::new(it, self.limits));

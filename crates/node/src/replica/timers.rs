@@ -61,11 +61,13 @@ impl Replica {
         if self.log.check_queue_stuck(turn) {
             self.transfer_leadership(turn, None);
         }
-        if self.leadership.check_commit_stuck(turn, &self.log) {
+        let waited = self.state.awaited.as_ref().map(|(_, since)| turn.now.since(*since));
+        self.state.is_stuck = waited > Some(self.log.election_timeout);
+        if self.leadership.check_commit_stuck(turn, &self.log) || self.state.is_stuck {
             self.transfer_leadership(turn, None);
         }
         let mut own = self.leadership.own(turn.group_time, &self.log);
-        own.candidate &= !turn.stall.is_stalled();
+        own.candidate &= !turn.stall.is_stalled() && !self.state.is_stuck;
         if let Some(input) = self.leadership.update_deferral(turn, &self.log, &own) {
             self.step(turn, input);
         }

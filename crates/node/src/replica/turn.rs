@@ -3,6 +3,7 @@
 use crate::disk::loads::Loads;
 use crate::disk::space::DiskSpace;
 use crate::disk::stall::Stall;
+use crate::disk::values::ValueLoader;
 use crate::event::{Action, Delays, Halt};
 use crate::peer::connectivity::Connectivity;
 use crate::peer::outgoing::Outgoing;
@@ -29,6 +30,7 @@ pub(crate) struct TurnContext<'a> {
     pub(crate) wal: &'a mut Wal,
     pub(crate) outgoing: &'a mut Outgoing,
     pub(crate) loads: &'a mut Loads,
+    pub(crate) values: &'a mut ValueLoader,
     pub(crate) space: &'a mut DiskSpace,
     pub(crate) stall: &'a Stall,
     pub(crate) requests: &'a mut Requests,

@@ -2,6 +2,7 @@
 //! This folder uses no other one of the crate.
 
 pub(crate) mod admission;
+pub(crate) mod deferred;
 pub(crate) mod forwarding;
 pub mod poll;
 pub mod response;

@@ -1,5 +1,6 @@
 //! Defines responses and watch events.
 
+use crate::request::deferred::DeferredRead;
 use crate::request::poll::PollResponse;
 use crate::request::snapshot::Snapshot;
 use alloc::boxed::Box;
@@ -15,6 +16,7 @@ use metadata::state::ChangeOutcome;
 use metadata::users::{UsersError, UsersResponse};
 use metadata::version::{Supported, Version, VersionReport};
 use model::servers::ServerList;
+use model::value::Needs;
 pub use model::{BadRequest, RequestError, Summary};
 use service::connection::WatchReport;
 use service::{Events, ServiceResponse};
@@ -95,6 +97,10 @@ pub enum Response {
     Snapshot(Snapshot),
     /// Changes for the watches of another node.
     Changes(Box<PollResponse>),
+    /// Large values that are in memory while this is held.
+    Values(Needs),
+    /// A read that waits for large values. It does not leave the lane.
+    Deferred(Box<DeferredRead>),
     /// The request succeeded and has no data to return.
     Done,
     /// The request failed, or its outcome is unknown.
@@ -401,6 +407,27 @@ pub struct Queues {
     pub watch_stalls: u64,
     /// Bytes of changes that watches have yet to receive, at most [`base::limits::WATCH_BACKLOG_BYTES_MAX`].
     pub watch_backlog_bytes: u64,
+    /// The reads of large values.
+    pub values: ValueCounts,
+}
+
+/// How a node reads large values.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct ValueCounts {
+    /// Bytes of the large values of its replicas.
+    pub stored_bytes: u64,
+    /// Bytes in the cache.
+    pub cache_bytes: u64,
+    /// Bytes that were read from the disk and are in memory, in the cache or on their way to a client.
+    pub loaded_bytes: u64,
+    /// Requests, entries and watches that wait for their reads to begin.
+    pub waiting: usize,
+    /// Values that were read from the disk since the lane started.
+    pub reads: u64,
+    /// Values that somebody waits for, and that neither copy and no peer has given so far.
+    pub unreadable: usize,
+    /// Values that peers have supplied since the lane started.
+    pub repaired: u64,
 }
 
 /// A notification to a watch.

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use consensus::entry::Place;
 use consensus::kind::ProtocolKind;
 use model::codec::{Read, invalid, read_flags};
+use model::value::{Needs, Value};
 use service::{ServiceKind, StateSnapshot};
 
 /// The state of a keyspace at one log position. Chunks are encoded lazily, preferably on a separate thread.
@@ -76,7 +77,21 @@ impl Snapshot {
         self.source.size().1
     }
 
-    /// The next chunk in canonical order, identical on every replica at this position.
+    /// The large values of the next chunk. [`crate::event::Event::LoadValues`] reads those that are missing.
+    #[must_use]
+    pub fn needs(&self) -> Needs {
+        if let Source::Service(frozen) = &self.source { frozen.needs() } else { Needs::NONE }
+    }
+
+    /// Passes over the next chunk, and returns its size. It needs no large value.
+    pub fn skip_chunk(&mut self) -> Option<usize> {
+        match &mut self.source {
+            Source::Service(frozen) => frozen.skip_chunk(),
+            other => other.next_chunk().map(|it| it.len()),
+        }
+    }
+
+    /// The next chunk in canonical order, identical on every replica at this position. Its [`Self::needs`] must be held.
     pub fn next_chunk(&mut self) -> Option<Bytes> {
         self.source.next_chunk()
     }
@@ -168,12 +183,14 @@ impl Source {
         }
     }
 
-    /// Whether a checkpoint can keep this chunk of an earlier one, instead of writing its values again.
-    pub(crate) fn keep_values(&mut self, earlier: &Bytes) -> bool {
-        match self {
-            Self::Service(frozen) => frozen.keep_values(earlier),
-            Self::Metadata(_) | Self::Received { .. } => false,
-        }
+    /// The next chunk of what a node keeps in memory.
+    pub fn next_state_chunk(&mut self) -> Option<Bytes> {
+        if let Self::Service(frozen) = self { frozen.next_state_chunk() } else { self.next_chunk() }
+    }
+
+    /// The large values, after the last of those chunks.
+    pub fn take_values(&mut self) -> Vec<Value> {
+        if let Self::Service(frozen) = self { frozen.take_values() } else { Vec::new() }
     }
 
     /// The next chunk, in canonical order.

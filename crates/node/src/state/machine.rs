@@ -1,6 +1,7 @@
 //! Dispatches to a group's state machine: the cluster metadata or a service.
 
 use crate::request::StateQuery;
+use crate::request::deferred::DeferredRead;
 use crate::request::response::Response;
 use crate::request::rights::check_change;
 use crate::request::snapshot::Source;
@@ -12,7 +13,9 @@ use bytes::Bytes;
 use consensus::entry::{Entry, EntryKind};
 use metadata::state::change::Change;
 use metadata::state::{LocalNode, Metadata};
+use model::LargeValues;
 use model::machine::entry;
+use model::value::Needs;
 use model::{BadRequest, Metered, Summary, Version, WriteNumber};
 use service::{ServiceKind, State};
 
@@ -37,6 +40,7 @@ pub struct Unloaded {
     fence: u64,
     hash: u64,
     summary: Summary,
+    large_values: LargeValues,
     /// The index of the checkpoint.
     checkpoint: Index,
     /// The entries after the checkpoint that were committed meanwhile: the log may evict them. It is empty unless
@@ -78,6 +82,7 @@ impl GroupMachine {
             fence: state.fence(),
             hash: state.hash(),
             summary: state.summary(),
+            large_values: state.large_values(),
             checkpoint,
             committed: Vec::new(),
         };
@@ -124,6 +129,20 @@ impl GroupMachine {
             Self::Unloaded(unloaded) => unloaded.fence,
             _ => self.service().map_or(0, State::fence),
         }
+    }
+
+    /// The part of a service's state that stays on disk.
+    pub(crate) fn large_values(&self) -> LargeValues {
+        match self {
+            Self::Unloaded(unloaded) => unloaded.large_values,
+            _ => self.service().map(State::large_values).unwrap_or_default(),
+        }
+    }
+
+    /// The large values that the next entry needs. It can be applied once none is missing, while they are held.
+    pub(crate) fn needs(&self, entry: &Entry, is_awaited: &dyn Fn() -> bool) -> Needs {
+        let state = self.service().filter(|_| entry.kind == EntryKind::Command);
+        state.map_or(Needs::NONE, |it| it.needs(&entry.body, is_awaited))
     }
 
     /// Applies one committed entry. `is_awaited` says whether a client of this node may wait for its response.
@@ -188,9 +207,16 @@ impl GroupMachine {
     /// Reads the current state. A query for another kind of machine gets [`RequestError::Bad(BadRequest::NoSuchKeyspace)`].
     pub(super) fn query(&self, query: &StateQuery) -> Metered<Response> {
         if let (Self::Service(state), StateQuery::Service(query)) = (self, query)
-            && let Some(Metered { value, work }) = state.query(query)
+            && let Some(result) = state.query(query)
         {
-            return Metered { value: Response::Service(value), work };
+            return match result {
+                Ok(Metered { value, work }) => Metered { value: Response::Service(value), work },
+                Err(Metered { value: needs, work }) => {
+                    let read =
+                        DeferredRead { state: State::clone(state), query: query.clone(), needs };
+                    Metered { value: Response::Deferred(Box::new(read)), work }
+                }
+            };
         }
         let value = match (self, query) {
             (Self::Metadata(metadata), StateQuery::Members) => {

@@ -1,12 +1,14 @@
 //! Rebuilds a group's state from checkpoint chunks.
 
 use crate::state::machine::GroupMachine;
+use alloc::sync::Arc;
 use base::codec::CodecError;
 use base::{GroupId, Index, KeyspaceId};
 use bytes::Bytes;
 use core::fmt;
 use metadata::state::Metadata;
-use model::chunk::SnapshotError;
+use model::chunk::{SnapshotError, refuse_if};
+use model::value::ValueChunk;
 use service::{Restore, ServiceKind};
 
 /// A state that is being rebuilt from chunks.
@@ -72,6 +74,21 @@ impl StateRestore {
             Self::Unknown(service) => Err(StateRestoreError::Unknown(*service)),
             Self::Service(restore) => restore.add(chunk).map_err(StateRestoreError::Service),
         }
+    }
+
+    /// Adds the next chunk of large values, which stay on disk. They are verified if its `content` is given.
+    pub fn add_stored(
+        &mut self,
+        chunk: &Arc<ValueChunk>,
+        content: Option<&[u8]>,
+    ) -> Result<(), StateRestoreError> {
+        match self {
+            Self::Service(restore) => restore.add_stored(chunk, content),
+            Self::Metadata(_) | Self::Unknown(_) => {
+                refuse_if(true, "this group has no large values")
+            }
+        }
+        .map_err(StateRestoreError::Service)
     }
 
     /// The state, which must have applied everything up to `expected` and no more.

@@ -14,7 +14,7 @@ use node::event::{
     ServiceResponse, StateQuery, WatchEvent, WatchOpen,
 };
 use node::lane::boot::{BootError, BootOptions, boot};
-use recovery::backup::{BackupError, Encoder, Found, Reading, Writing};
+use recovery::backup::{BackupError, Found, Reading, Writing};
 use recovery::import::{ImportError, ImportOptions, Imported, Importer};
 
 fn options(name: &str, seed: u64) -> BootOptions {
@@ -52,7 +52,7 @@ fn backup(cluster: &mut Cluster, at: usize) -> Vec<u8> {
     let mut writing = Writing::new(made_in, KEYSPACE, snapshot);
     let mut file = Vec::new();
     let mut sum = Sha256::new();
-    while let Some(part) = writing.next_part() {
+    while let Some(part) = cluster.next_part(at, &mut writing) {
         sum.update(&part);
         file.extend_from_slice(&part);
     }
@@ -71,7 +71,7 @@ fn restore(
     loop {
         match reading.take(&rest.split_to(reading.wants())).unwrap() {
             Some(Found::Head(head)) => founding.open(head)?,
-            Some(Found::Chunk(chunk)) => founding.add(&chunk)?,
+            Some(Found::Chunk(chunk)) => founding.add(disk, &chunk)?,
             Some(Found::End(_)) => break,
             None => {}
         }
@@ -276,7 +276,7 @@ fn a_restore_with_missing_chunks_fails() {
     let mut disk = MemoryDisk::new();
     let mut founding = Importer::begin(&mut disk, &found_options("a", "restored")).unwrap();
     founding.open(head).unwrap();
-    founding.add(&snapshot.next_chunk().unwrap()).unwrap();
+    founding.add(&mut disk, &snapshot.next_chunk().unwrap()).unwrap();
     let ended = founding.close(&mut disk);
     assert!(matches!(ended, Err(ImportError::State(_))), "{ended:?}");
     assert_eq!(reading.take(&Bytes::new()), Err(BackupError::Short));

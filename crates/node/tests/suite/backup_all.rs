@@ -10,7 +10,7 @@ use metadata::bootstrap::QuorumSpec;
 use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use node::event::{Body, Consistency, Response, ServiceResponse, StateQuery};
 use node::lane::boot::BootOptions;
-use recovery::backup::{Encoder, Found, Reading, Writing, shards};
+use recovery::backup::{Found, Reading, Writing, shards};
 use recovery::import::{ImportError, ImportOptions, Importer};
 
 const KEYS: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
@@ -80,7 +80,7 @@ pub(crate) fn backup(cluster: &mut Cluster, group: GroupId) -> Vec<Found> {
     let mut writing = Writing::new(made_in, keyspace, snapshot);
     let mut reading = Reading::new();
     let mut file = Vec::new();
-    while let Some(part) = writing.next_part() {
+    while let Some(part) = cluster.next_part(at, &mut writing) {
         file.extend_from_slice(&part);
     }
     let mut rest = Bytes::from(file);
@@ -117,7 +117,7 @@ fn restore(
         for found in backup {
             match found {
                 Found::Head(head) => founding.open(*head)?,
-                Found::Chunk(chunk) => founding.add(chunk)?,
+                Found::Chunk(chunk) => founding.add(&mut disk, chunk)?,
                 Found::End(_) => {}
             }
         }

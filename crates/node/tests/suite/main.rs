@@ -49,5 +49,6 @@ mod turnover;
 mod upgrade;
 mod upkeep;
 mod users;
+mod values;
 mod watches;
 mod writes;

@@ -11,6 +11,7 @@ use base::{ClusterId, GroupId, KeyspaceId};
 use bytes::Bytes;
 use consensus::entry::Place;
 use journal::checkpoint::{Chunk, Contents};
+use model::value::Needs;
 use node::request::snapshot::Snapshot;
 
 /// Makes a file part by part, so that it never exists as a whole. The SHA-256 at its end is left to the caller.
@@ -18,7 +19,11 @@ pub trait Encoder: Send {
     /// Measures one more part. After the last, returns the size of the whole file including the final SHA-256.
     fn measure(&mut self) -> Option<u64>;
 
-    /// Returns the next part of the file, or `None` when only the final SHA-256 remains. Call it after measuring.
+    /// The large values of the next part. Once the missing ones are read, all must be held until it is made.
+    fn needs(&mut self) -> Needs;
+
+    /// Returns the next part of the file, which may be empty, or `None` when only the final SHA-256 remains. Call it after
+    /// measuring.
     fn next_part(&mut self) -> Option<Bytes>;
 }
 
@@ -68,13 +73,17 @@ impl Writing {
 
 impl Encoder for Writing {
     fn measure(&mut self) -> Option<u64> {
-        if let Some(chunk) = self.ahead.as_mut().and_then(Snapshot::next_chunk) {
-            self.ahead_bytes += (LISTED_BYTES + chunk.len()) as u64;
+        if let Some(bytes) = self.ahead.as_mut().and_then(Snapshot::skip_chunk) {
+            self.ahead_bytes += (LISTED_BYTES + bytes) as u64;
             return None;
         }
         self.ahead = None;
         let end = self.ahead_bytes + 4 + TOTALS_BYTES as u64;
         Some(end + padding(end) as u64 + SHA256_BYTES as u64)
+    }
+
+    fn needs(&mut self) -> Needs {
+        if self.stage == WriteStage::Chunks { self.snapshot.needs() } else { Needs::NONE }
     }
 
     fn next_part(&mut self) -> Option<Bytes> {
@@ -127,6 +136,7 @@ pub(super) fn contents(head: &Head) -> Contents {
         ballot,
         log_time: head.log_time,
         chunks: Vec::new(),
+        values: Vec::new(),
         service: head.service.map_or(0, |it| it as u8),
         protocol: head.protocol as u8,
         members: Bytes::new(),

@@ -16,10 +16,11 @@ use bytes::Bytes;
 use core::iter::from_fn;
 use core::mem::take;
 use etcd::store::REVISION_EMPTY;
-use etcd::{Data, StoredVersion};
+use etcd::{ByRevision, Data, StoredVersion};
 use metadata::users::Users;
 use model::chunk::SnapshotError;
 use model::machine::snapshot::Restore;
+use model::value::Needs;
 use node::request::snapshot::{Snapshot, Source};
 use prost::Message;
 use proto::mvccpb::KeyValue;
@@ -32,7 +33,8 @@ const PART_BYTES: usize = 256 << 10;
 /// at its start, and etcd 3.5 does not read it.
 const SCHEMA_VERSION: &str = "3.6.0";
 
-type Elements = Box<dyn Iterator<Item = Element> + Send>;
+/// After an error it goes on, once the missing values are in memory.
+type Elements = Box<dyn Iterator<Item = Result<Element, Needs>> + Send>;
 
 /// A snapshot for etcd that is being made. Its first pages describe the last ones, so all pages are made twice.
 pub struct EtcdExport {
@@ -46,6 +48,8 @@ pub struct EtcdExport {
 struct Pass {
     buckets: VecDeque<(&'static str, Elements)>,
     pages: PageWriter,
+    /// The values that the next element waits for.
+    needs: Needs,
 }
 
 impl EtcdExport {
@@ -67,8 +71,16 @@ impl EtcdExport {
     }
 
     pub(super) fn new(data: &Data, index: Index, users: &Users) -> Self {
-        let pass = || Pass { buckets: buckets(data, index, users), pages: PageWriter::new() };
-        Self { ahead: pass(), first_pages: None, pass: pass() }
+        let pass = |versions| Pass {
+            buckets: buckets(data, versions, index, users),
+            pages: PageWriter::new(),
+            needs: Needs::NONE,
+        };
+        Self {
+            ahead: pass(data.by_revision().blank()),
+            first_pages: None,
+            pass: pass(data.by_revision()),
+        }
     }
 }
 
@@ -82,6 +94,10 @@ impl Encoder for EtcdExport {
         let (first_pages, bytes) = self.ahead.pages.finish();
         self.first_pages = Some(first_pages.into());
         Some(bytes + SHA256_BYTES as u64)
+    }
+
+    fn needs(&mut self) -> Needs {
+        take(&mut self.pass.needs)
     }
 
     fn next_part(&mut self) -> Option<Bytes> {
@@ -102,7 +118,8 @@ impl Pass {
             && let Some((name, elements)) = self.buckets.front_mut()
         {
             match elements.next() {
-                Some((key, value)) => self.pages.add(key, value),
+                Some(Ok((key, value))) => self.pages.add(key, value),
+                Some(Err(needs)) => return self.needs = needs,
                 None => {
                     self.pages.end_bucket(name);
                     self.buckets.pop_front();
@@ -113,8 +130,13 @@ impl Pass {
 }
 
 /// All buckets that etcd expects, in the order of their names. A restore replaces the members.
-fn buckets(data: &Data, index: Index, users: &Users) -> VecDeque<(&'static str, Elements)> {
-    let listed = |elements: Vec<Element>| -> Elements { Box::new(elements.into_iter()) };
+fn buckets(
+    data: &Data,
+    by_revision: ByRevision,
+    index: Index,
+    users: &Users,
+) -> VecDeque<(&'static str, Elements)> {
+    let listed = |elements: Vec<Element>| -> Elements { Box::new(elements.into_iter().map(Ok)) };
     let number = |key: &str, number: u64| (key.into(), number.to_be_bytes().into());
     let auth = [
         (AUTH_ENABLED.into(), [users.enabled().into()].into()),
@@ -132,7 +154,7 @@ fn buckets(data: &Data, index: Index, users: &Users) -> VecDeque<(&'static str, 
         (ROLES, listed(role_records(users))),
         (USERS, listed(user_records(users))),
         ("cluster", listed(Vec::new())),
-        (VERSIONS, versions(data)),
+        (VERSIONS, versions(by_revision, data.store.revision())),
         (LEASES, leases(data)),
         ("members", listed(Vec::new())),
         ("members_removed", listed(Vec::new())),
@@ -140,16 +162,18 @@ fn buckets(data: &Data, index: Index, users: &Users) -> VecDeque<(&'static str, 
     ])
 }
 
-fn versions(data: &Data) -> Elements {
-    let mut versions = data.by_revision();
-    let newest = data.store.revision();
+fn versions(mut versions: ByRevision, newest: Revision) -> Elements {
     let mut last = REVISION_EMPTY;
     let mut place = 0;
     Box::new(from_fn(move || {
-        let Some(StoredVersion { kv, deleted }) = versions.next() else {
+        let Some(next) = versions.next() else {
             // etcdutl takes the last key for the revision. An empty value is how it marks one without changes.
             let is_empty = core::mem::replace(&mut last, newest) < newest;
-            return is_empty.then(|| (revision_key(newest, 0, false), Vec::new()));
+            return is_empty.then(|| Ok((revision_key(newest, 0, false), Vec::new())));
+        };
+        let StoredVersion { kv, deleted } = match next {
+            Ok(version) => version,
+            Err(needs) => return Some(Err(needs)),
         };
         place = if kv.modified == last { place + 1 } else { 0 };
         last = kv.modified;
@@ -165,7 +189,7 @@ fn versions(data: &Data) -> Elements {
                 value: kv.value,
             },
         };
-        Some((revision_key(last, place, deleted), value.encode_to_vec()))
+        Some(Ok((revision_key(last, place, deleted), value.encode_to_vec())))
     }))
 }
 
@@ -181,5 +205,5 @@ fn leases(data: &Data) -> Elements {
             Some((lease.id.to_be_bytes().into(), stored.encode_to_vec()))
         })
     };
-    Box::new(between(Some(0), i64::MAX).chain(between(Some(i64::MIN), -1)))
+    Box::new(between(Some(0), i64::MAX).chain(between(Some(i64::MIN), -1)).map(Ok))
 }

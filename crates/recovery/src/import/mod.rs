@@ -13,6 +13,7 @@ use crate::backup::Head;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::checksum::content_id;
 use base::cipher::MasterKeys;
@@ -24,6 +25,7 @@ use consensus::members::Members;
 use consensus::protocol::{Protocol, ProtocolKind};
 use consensus::quorum::Voters;
 pub use error::ImportError;
+use journal::checkpoint::ValueFiles;
 use journal::checkpoint::{Chunk, Contents, Slot, SlotFiles};
 use journal::disk::{Disk, DiskError, DiskOp};
 use journal::identity;
@@ -36,7 +38,11 @@ use metadata::keyspace::{Keyspace, Partition, ServiceKind, Shard};
 use metadata::state::Metadata;
 use metadata::state::change::Change;
 use metadata::users::Users;
+use model::chunk::holds_values;
+use model::chunk::layout::Layout;
+use model::value::ValueChunk;
 use node::lane::boot::{new_identity, read_groups};
+use node::request::snapshot::Source;
 use node::state::FIRST_ERA;
 use node::state::machine::GroupMachine;
 use node::state::restore::StateRestore;
@@ -191,8 +197,17 @@ impl Importer {
         let chunks = Vec::new();
         let service = head.service.map_or(0, |it| it as u8);
         let protocol = protocol as u8;
-        let contents =
-            Contents { group, index, ballot, log_time, chunks, service, protocol, members };
+        let contents = Contents {
+            group,
+            index,
+            ballot,
+            log_time,
+            chunks,
+            values: Vec::new(),
+            service,
+            protocol,
+            members,
+        };
         let here = self.metadata.keyspaces().shard(group);
         if here.is_none_or(|shard| shard.nodes.contains(&self.directory.owner.node)) {
             let restoring = StateRestore::new(group, service);
@@ -212,10 +227,18 @@ impl Importer {
         self.only.is_none() || self.only.as_deref() == name
     }
 
-    /// Adds the next chunk of the state, in canonical order.
-    pub fn add(&mut self, chunk: &Bytes) -> Result<(), ImportError> {
+    /// Adds the next chunk of the state, in canonical order. Large values go straight to the disk.
+    pub fn add(&mut self, disk: &mut dyn Disk, chunk: &Bytes) -> Result<(), ImportError> {
         // A shard that only other members replicate, or that is not selected, is skipped.
-        Ok(self.open.as_mut().map_or(Ok(()), |open| open.restoring.add(chunk))?)
+        let Some(PendingState { replica, restoring, .. }) = &mut self.open else { return Ok(()) };
+        if !holds_values(chunk) {
+            return Ok(restoring.add(chunk)?);
+        }
+        let group = replica.contents.group;
+        let listed = listed(chunk);
+        restoring
+            .add_stored(&Arc::new(ValueChunk::new(group, listed.id, listed.bytes)), Some(chunk))?;
+        Ok(self.directory.write_values(disk, group, listed, chunk)?)
     }
 
     /// Completes the current state. The caller has verified its backup.
@@ -252,10 +275,9 @@ impl Importer {
         }
         self.hashes.insert(contents.group, state.hash());
         // The frozen state frees its keys as it encodes them.
-        let mut frozen = state.freeze();
+        let frozen = Source::Service(state.freeze().into());
         drop(state);
-        contents.chunks =
-            self.directory.write_chunks(disk, contents.group, || frozen.next_chunk())?;
+        self.directory.write_state(disk, frozen, contents)?;
         self.directory.write_manifest(disk, contents)?;
         self.groups.push(replica);
         Ok(())
@@ -352,8 +374,14 @@ impl Importer {
             self;
         let owner = directory.owner;
         directory.begin_log(disk, segment_bytes, &groups)?;
-        let stored =
-            read_groups(disk, owner, master_keys.as_ref(), bootstrap.protocol, segment_bytes);
+        let stored = read_groups(
+            disk,
+            owner,
+            master_keys.as_ref(),
+            bootstrap.protocol,
+            segment_bytes,
+            false,
+        );
         let stored = stored.map_err(|why| ImportError::ReadBack(why.to_string()))?;
         let hash = |group| Some(stored.groups.get(group)?.0.machine.service()?.hash());
         let differs = hashes.iter().find(|(group, written)| hash(group) != Some(**written));
@@ -378,8 +406,17 @@ impl Importer {
         let log_time = 0;
         let protocol = protocol as u8;
         let members = Bytes::new();
-        let contents =
-            Contents { group, index, ballot, log_time, chunks, service: 0, protocol, members };
+        let contents = Contents {
+            group,
+            index,
+            ballot,
+            log_time,
+            chunks,
+            values: Vec::new(),
+            service: 0,
+            protocol,
+            members,
+        };
         self.directory.write_manifest(disk, &contents)?;
         self.groups.push(NewReplica {
             contents,
@@ -388,6 +425,10 @@ impl Importer {
         });
         Ok(())
     }
+}
+
+fn listed(plain: &Bytes) -> Chunk {
+    Chunk { id: content_id(plain), bytes: u32::try_from(plain.len()).unwrap_or(u32::MAX) }
 }
 
 /// A data directory that is being filled.
@@ -424,8 +465,42 @@ impl NewDirectory {
         disk.sync(self.files(contents.group).write_manifest(contents))
     }
 
+    /// Writes the chunks of a state, and lists them in `contents`. Its large values are in memory, or in this directory already.
+    pub(crate) fn write_state(
+        &self,
+        disk: &mut dyn Disk,
+        mut source: Source,
+        contents: &mut Contents,
+    ) -> Result<(), DiskError> {
+        let group = contents.group;
+        contents.chunks = self.write_chunks(disk, group, || source.next_state_chunk())?;
+        let mut layout = Layout::incremental(source.take_values(), &[]);
+        contents.chunks.extend(self.write_chunks(disk, group, || layout.next_places())?);
+        contents.values =
+            layout.kept().iter().map(|it| Chunk { id: it.id, bytes: it.bytes }).collect();
+        while let Some((plain, _)) = layout.next_values() {
+            let chunk = listed(&plain);
+            self.write_values(disk, group, chunk, &plain)?;
+            contents.values.push(chunk);
+        }
+        Ok(())
+    }
+
+    /// Writes both copies of a chunk of values.
+    fn write_values(
+        &self,
+        disk: &mut dyn Disk,
+        group: GroupId,
+        chunk: Chunk,
+        plain: &Bytes,
+    ) -> Result<(), DiskError> {
+        ValueFiles::new(self.owner, &self.keys)
+            .current(group, chunk)
+            .try_for_each(|file| disk.sync(file.write(plain)))
+    }
+
     /// Writes the chunks of a checkpoint, several with each sync.
-    pub(crate) fn write_chunks(
+    fn write_chunks(
         &self,
         disk: &mut dyn Disk,
         group: GroupId,
@@ -433,19 +508,18 @@ impl NewDirectory {
     ) -> Result<Vec<Chunk>, DiskError> {
         let slot = self.files(group);
         let mut all = core::iter::from_fn(next_chunk).fuse();
-        let mut listed = Vec::new();
+        let mut written = Vec::new();
         loop {
             let mut files = Vec::new();
             for chunk in all.by_ref().take(CHUNKS_PER_SYNC) {
-                let id = content_id(&chunk);
-                let bytes = u32::try_from(chunk.len()).unwrap_or(u32::MAX);
-                listed.push(Chunk { id, bytes });
-                if let DiskOp::Replace { file, content } = slot.write_chunk(id, &chunk) {
+                let listed = listed(&chunk);
+                written.push(listed);
+                if let DiskOp::Replace { file, content } = slot.write_chunk(listed.id, &chunk) {
                     files.push((file, content));
                 }
             }
             if files.is_empty() {
-                return Ok(listed);
+                return Ok(written);
             }
             disk.sync(DiskOp::CreateAll { files })?;
         }

@@ -104,10 +104,21 @@ fn write_state(
         GroupMachine::Metadata(state) => *state = metadata.clone(),
         other => other.service_mut().into_iter().for_each(|state| state.raise(raise)),
     }
-    let mut source = machine.freeze();
-    let chunks = directory.write_chunks(disk, group, || source.next_chunk())?;
+
     let ballot = Ballot::ZERO;
     let members = Bytes::new();
     let service = machine.kind().map_or(0, |it| it as u8);
-    Ok(Contents { group, index, ballot, log_time, chunks, service, protocol, members })
+    let mut contents = Contents {
+        group,
+        index,
+        ballot,
+        log_time,
+        chunks: Vec::new(),
+        values: Vec::new(),
+        service,
+        protocol,
+        members,
+    };
+    directory.write_state(disk, machine.freeze(), &mut contents)?;
+    Ok(contents)
 }

@@ -56,7 +56,7 @@ pub fn look(
     let protocol = ProtocolKind::from_u8(number).ok_or(RescueError::Protocol(number))?;
     let unreadable = |why: BootError| RescueError::Unreadable(format!("{why}"));
     let StoredGroups { groups, damage } =
-        read_groups(&mut disk, known.owner, master_keys, protocol, segment_bytes)
+        read_groups(&mut disk, known.owner, master_keys, protocol, segment_bytes, true)
             .map_err(unreadable)?;
     let copy = |(group, (state, stable))| (group, GroupCopy::new(group, protocol, state, stable));
     let cluster = known.owner.cluster;

@@ -35,6 +35,8 @@ pub(super) fn failure(response: &Response) -> Option<Status> {
         | Response::Status(_)
         | Response::KeyspaceStatus(_)
         | Response::Snapshot(_)
+        | Response::Values(_)
+        | Response::Deferred(_)
         | Response::Done => None,
     }
 }

@@ -126,6 +126,8 @@ pub struct ServerConfig {
     /// Log bytes since the last checkpoint that trigger the next one, provided that they exceed half the size of the
     /// last one.
     pub checkpoint_bytes: u64,
+    /// The size of the cache of large values; `None` chooses it by the memory limit.
+    pub cache_bytes: Option<u64>,
     /// HTTP/2 keepalive settings for client connections.
     pub keepalive: Keepalive,
     /// The kind of token issued at login.
@@ -389,6 +391,7 @@ impl ServerConfig {
             },
             segment_bytes: base::limits::SEGMENT_BYTES,
             checkpoint_bytes: base::limits::CHECKPOINT_BYTES,
+            cache_bytes: None,
             keepalive: Keepalive::default(),
             token_kind: TokenKind::default(),
             password_cost: 10,

@@ -182,7 +182,9 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
             format!("{peer} has committed other entries of {group} from {index} on"),
         ),
         Note::Diverged { why } => ("diverged", format!("stopped serving: {why}")),
-        Note::CheckpointDamaged { file } => ("damaged", format!("{file} cannot be read")),
+        Note::CheckpointDamaged { file } | Note::ValuesDamaged { file, .. } => {
+            ("damaged", format!("{file} cannot be read"))
+        }
         Note::Healed => ("healed", "the log was repaired from peers".into()),
         Note::Left => ("left", "no longer leads any group, and may stop".into()),
         Note::VersionRaised(version) => ("upgraded", format!("the cluster version is {version}")),

@@ -7,6 +7,7 @@ use api::etcd::VERSION;
 use api::zookeeper::Figure;
 use base::NodeId;
 use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX, WATCHES_MAX};
+use node::event::ValueCounts;
 use node::event::{Class, Delays, KeyspaceLoad, Queues, Status, VersionStatus};
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
@@ -171,9 +172,47 @@ impl Scrape {
             ("trimaran_watch_stalls", "How often a watch waited for its client", lane.watch_stalls),
             ("trimaran_watch_backlog_bytes", "Changes kept for watches", lane.watch_backlog_bytes),
         ]);
+        self.add_values(lane.values);
         let frames = Class::ALL.into_iter().zip(inbox.frame_bytes);
         let frames = frames.map(|(class, bytes)| ([("class", class_name(class))], bytes as i64));
         self.labelled("trimaran_inbox_frame_bytes", "Peer frames that wait for the lane", frames);
+    }
+
+    fn add_values(&mut self, values: ValueCounts) {
+        self.numbers([
+            (
+                "trimaran_value_stored_bytes",
+                "Large values, which stay on disk",
+                values.stored_bytes,
+            ),
+            ("trimaran_value_cache_bytes", "Large values in the cache", values.cache_bytes),
+            (
+                "trimaran_value_loaded_bytes",
+                "Large values that were read and are in memory",
+                values.loaded_bytes,
+            ),
+            (
+                "trimaran_value_loads_waiting",
+                "Requests whose large values are not being read yet",
+                values.waiting as u64,
+            ),
+            (
+                "trimaran_values_unreadable",
+                "Awaited values that neither the disk nor a peer gives",
+                values.unreadable as u64,
+            ),
+        ]);
+        let counters = [
+            ("trimaran_value_reads", "Large values that were read from the disk", values.reads),
+            (
+                "trimaran_values_repaired",
+                "Unreadable values that a peer has supplied",
+                values.repaired,
+            ),
+        ];
+        for (name, help, value) in counters {
+            self.0.register(name, help, ConstCounter::new(value));
+        }
     }
 
     /// A few series for each keyspace, and one for each of the busiest shards.

@@ -312,7 +312,7 @@ fn import_own(
     let mut backup = read(path, progress, |next| {
         match next {
             Found::Head(head) => importer.open(*head),
-            Found::Chunk(chunk) => importer.add(chunk),
+            Found::Chunk(chunk) => importer.add(disk, chunk),
             Found::End(_) => importer.close(disk),
         }
         .map_err(BackupFault::Found)

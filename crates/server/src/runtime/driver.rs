@@ -50,6 +50,7 @@ pub(crate) struct Driver {
     pub(crate) lane: Lane,
     pub(crate) log: SyncSender<DiskOp>,
     pub(crate) work: Sender<Job>,
+    pub(crate) reads: Sender<Job>,
     pub(crate) peers: Arc<PeerConnections>,
     pub(crate) node_view: Arc<NodeView>,
     pub(crate) authenticator: Arc<Authenticator>,
@@ -147,6 +148,7 @@ impl Driver {
                     self.waiting.times.begin_disk_op();
                     drop(self.log.send(op));
                 }
+                Action::Job(work) if work.is_urgent_read() => drop(self.reads.send(work)),
                 Action::Job(work) => drop(self.work.send(work)),
                 Action::Send { to, class, frame } => self.peers.send(execution, to, class, frame),
                 Action::Identity(identity) => self.authenticator.set(identity),
@@ -210,7 +212,9 @@ impl Driver {
             Note::Failover(failover) => self.node_view.failovers.record(failover),
             Note::Dropped { why, .. } => self.metrics.counted.dropped(why),
             Note::FalseAlarm { peer, .. } => self.metrics.counted.false_alarm(*peer),
-            Note::CheckpointDamaged { .. } => _ = self.metrics.counted.damaged_checkpoints.inc(),
+            Note::CheckpointDamaged { .. } | Note::ValuesDamaged { .. } => {
+                _ = self.metrics.counted.damaged_checkpoints.inc()
+            }
             Note::Encryption(status) => self.on_encryption(status),
             Note::Left => self.left.send_modify(|left| *left = true),
             Note::Joining => {
@@ -350,6 +354,15 @@ impl Driver {
             Note::CheckpointDamaged { file } => {
                 warn!(file, "a checkpoint is damaged: writing a new one")
             }
+            Note::ValuesDamaged { file, is_repaired: true } => {
+                warn!(file, "a chunk of values was damaged: written again from its other copy")
+            }
+            Note::ValuesDamaged { file, is_repaired: false } => {
+                error!(
+                    file,
+                    "no copy of a chunk of values is whole: moving them, and asking peers for the damaged ones"
+                );
+            }
             Note::Healed => info!("the log was repaired from peers, and this node votes again"),
             Note::Left => info!("no longer leads any group"),
             // Test containers for etcd wait for the message, or for the field.
@@ -381,6 +394,10 @@ impl Waiters {
                 self.requests
                     .insert(id, (responder, self.times.begin_request(&request, bytes, queued)));
                 Event::Request { id, request }
+            }
+            InboxItem::Values { id, needs, responder } => {
+                self.requests.insert(id, (responder, None));
+                Event::LoadValues { id, needs }
             }
             InboxItem::Forget(id) => {
                 self.finish(id, "abandoned");

@@ -222,6 +222,8 @@ impl Server {
             breakdown.clone(),
         )
         .map_err(ServerError::Threads)?;
+        let (reads, mut threads) =
+            work_thread::start_readers(&disk, &inbox, &breakdown).map_err(ServerError::Threads)?;
         let (log, log_thread) =
             log_thread::start(disk, Arc::clone(&inbox), Arc::clone(&metrics), breakdown.clone())
                 .map_err(ServerError::Threads)?;
@@ -229,6 +231,7 @@ impl Server {
             lane,
             log,
             work,
+            reads,
             peers,
             node_view,
             authenticator,
@@ -245,6 +248,7 @@ impl Server {
         driver.on_encryption(&driver.lane.encryption());
         let end = LaneEnd::new(&inbox, driver);
         let lane_thread = start_lane(end, breakdown).map_err(ServerError::Threads)?;
+        threads.splice(..0, [lane_thread, log_thread, work_thread]);
         Ok(Self {
             inbox,
             closing: watch::Sender::new(false),
@@ -254,7 +258,7 @@ impl Server {
             probe: None,
             agent: None,
             bootstrap_guard,
-            threads: vec![lane_thread, log_thread, work_thread],
+            threads,
             services: None,
             runtime: None,
             watch_runtime: None,
@@ -419,6 +423,11 @@ fn boot_options(config: &ServerConfig, master_keys: Option<MasterKeys>) -> BootO
         segment_bytes: config.segment_bytes,
         checkpoint_bytes: config.checkpoint_bytes,
         held_bytes: base::limits::HELD_BYTES,
+        large_value_bytes: base::limits::LARGE_VALUE_BYTES,
+        cache_bytes: config.cache_bytes.unwrap_or(diagnosis::memory::cache_for(
+            config.memory_limit,
+            base::limits::CACHE_BYTES,
+        )),
         sweep_per_turn: base::limits::SWEEP_PER_TURN,
         work_per_turn: base::limits::WORK_PER_TURN,
         pending_bytes: base::limits::LOG_PENDING_BYTES_MAX,

@@ -1,4 +1,5 @@
-//! The thread that runs the lane's background jobs round-robin, one disk operation at a time.
+//! The thread that runs the lane's background jobs round-robin, one disk operation at a time, and the threads that read
+//! large values. Those never wait for a sync.
 
 use crate::lane::inbox::Inbox;
 use crate::lane::item::InboxItem;
@@ -11,11 +12,39 @@ use node::event::Event;
 use node::job::Job;
 use std::collections::VecDeque;
 use std::io;
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
-/// Starts the thread. When the sender is dropped, it finishes the current operation and exits. The lane bounds the
+/// The threads that read large values. A disk serves several reads at a time.
+const READERS: usize = 4;
+
+/// Starts those threads. They exit when the sender is dropped.
+pub(crate) fn start_readers(
+    disk: &RealDisk,
+    inbox: &Arc<Inbox>,
+    breakdown: &Breakdown,
+) -> io::Result<(Sender<Job>, Vec<Handle>)> {
+    let (reads, waiting) = channel::<Job>();
+    let waiting = Arc::new(Mutex::new(waiting));
+    let start = |_| {
+        let mut disk = disk.new_handle();
+        let inbox = Arc::clone(inbox);
+        let waiting = Arc::clone(&waiting);
+        let next = move || waiting.lock().unwrap_or_else(PoisonError::into_inner).recv();
+        threads::spawn("read", breakdown.clone(), move || {
+            while let Ok(mut job) = next() {
+                while let Some(op) = job.next_op() {
+                    job.on_done(disk.perform(op));
+                }
+                inbox.push(InboxItem::Event(Event::JobDone(job.finish())));
+            }
+        })
+    };
+    Ok((reads, (0..READERS).map(start).collect::<io::Result<_>>()?))
+}
+
+/// Starts the thread for all other jobs. When the sender is dropped, it finishes the current operation and exits. The lane bounds the
 /// number of queued jobs.
 pub(crate) fn start(
     disk: RealDisk,

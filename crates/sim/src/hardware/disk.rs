@@ -6,10 +6,10 @@ use base::cipher::MasterKeys;
 use base::prng::Prng;
 use base::{GroupId, Time};
 use core::time::Duration;
-use journal::checkpoint::{Contents, Slot, SlotFiles, manifest_name};
+use journal::checkpoint::{Contents, Slot, SlotFiles, group_of_values, manifest_name};
 use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
 use journal::memory::{CrashLosses, MemoryDisk, OpId};
-use model::chunk::holds_values;
+use model::chunk::holds_places;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The groups that still have data on a node's disk.
@@ -80,6 +80,8 @@ pub struct SimDisk {
     disk_fault: Option<(DiskFault, Time)>,
     /// Reads until one fails, when a node reads its log back.
     misread: Option<u64>,
+    /// The reads in flight that give a wrong bit, with a number that chooses it.
+    flipped: Vec<(OpId, u64)>,
     /// Writes lost or torn by power losses since the last start.
     pub(crate) crash_losses: CrashLosses,
 }
@@ -124,6 +126,7 @@ impl SimDisk {
             left: None,
             disk_fault: None,
             misread: None,
+            flipped: Vec::new(),
             crash_losses,
         }
     }
@@ -171,9 +174,33 @@ impl SimDisk {
         let usual = if reads { usual.min(READ_MAX) } else { usual };
         let answered = (usual * slow).min(usual + SLOW_MAX);
         let lie = (self.params.lies && matches!(op, DiskOp::Write { .. })).then(|| answered * 100);
-        let fails = prng.chance(self.params.fails, 10_000);
+        let mut fails = prng.chance(self.params.fails, 10_000);
         let switches = self.note_switch(&op);
-        PendingDiskOp { op_id: self.memory.begin(op), answered, lie, fails, switches }
+        let mut flipped = None;
+        if let DiskOp::Read { file, offset, length } = &op
+            && self.params.bad_value_reads > 0
+            && group_of_values(file).is_some()
+            && prng.chance(self.params.bad_value_reads, 10_000)
+        {
+            match prng.below(3) {
+                0 => fails = true,
+                1 => flipped = Some(prng.next()),
+                _ => self.rot_one_copy(file, offset + prng.below(*length as u64)),
+            }
+        }
+        let op_id = self.memory.begin(op);
+        self.flipped.extend(flipped.map(|it| (op_id, it)));
+        PendingDiskOp { op_id, answered, lie, fails, switches }
+    }
+
+    /// Damages the first copy of a chunk of values for good, if the second is known to be whole.
+    fn rot_one_copy(&mut self, file: &str, at: u64) {
+        let other = file.replace("-values-a-", "-values-b-");
+        if other != file
+            && self.memory.content(file).is_some_and(|it| Some(it) == self.memory.content(&other))
+        {
+            self.memory.rot(file, at, 1);
+        }
     }
 
     fn note_switch(&mut self, op: &DiskOp) -> bool {
@@ -201,17 +228,18 @@ impl SimDisk {
         self.switched.get(&format!("state-{}", group.0))
     }
 
-    /// The hash of the stored checkpoint whose contents have the hash `whole`, without its chunks of values. Those
-    /// differ between replicas, and the chunks of keys have the digest of each value.
+    /// The hash of the stored checkpoint whose contents have the hash `whole`, without its large values and their places. Those
+    /// differ between replicas, and the chunks of keys have the checksum of each value.
     #[must_use]
     pub fn canonical_hash(&self, group: GroupId, whole: u64) -> Option<u64> {
         Slot::ALL.into_iter().find_map(|slot| {
             let (files, mut contents) =
                 self.memory.checkpoint(self.master_keys.as_ref(), group, slot)?;
             (hash64(&contents.encode()) == whole).then_some(())?;
+            contents.values.clear();
             contents.chunks.retain(|chunk| {
                 let file = self.memory.content(&files.chunk_name(chunk.id)).unwrap_or_default();
-                !files.open_chunk(chunk, &file.to_vec().into()).is_ok_and(|it| holds_values(&it))
+                !files.open_chunk(chunk, &file.to_vec().into()).is_ok_and(|it| holds_places(&it))
             });
             Some(hash64(&contents.encode()))
         })
@@ -314,7 +342,16 @@ impl SimDisk {
 
     /// Ends an operation.
     pub fn finish(&mut self, op_id: OpId) -> DiskDone {
-        self.memory.finish(op_id)
+        let flipped = self.flipped.extract_if(.., |(it, _)| *it == op_id).next();
+        match (self.memory.finish(op_id), flipped) {
+            (DiskDone::Read(bytes), Some((_, number))) if !bytes.is_empty() => {
+                let mut bytes = bytes.to_vec();
+                let at = (number % bytes.len() as u64) as usize;
+                bytes.get_mut(at).into_iter().for_each(|it| *it ^= 1);
+                DiskDone::Read(bytes.into())
+            }
+            (done, _) => done,
+        }
     }
 
     /// Ends an operation badly.
@@ -325,6 +362,7 @@ impl SimDisk {
     /// No operation that begins from now on fails.
     pub const fn heal(&mut self) {
         self.params.fails = 0;
+        self.params.bad_value_reads = 0;
         self.disk_fault = None;
         self.misread = None;
         self.free();
@@ -361,6 +399,7 @@ impl SimDisk {
 
     /// The node crashes.
     pub fn crash(&mut self, crash: Crash, prng: &mut Prng) {
+        self.flipped.clear();
         if crash == Crash::Power {
             let CrashLosses { lost, torn } = self.memory.crash(prng);
             self.crash_losses = CrashLosses {

@@ -363,6 +363,8 @@ fn options(params: &Params, node: usize) -> BootOptions {
         segment_bytes: params.segment_bytes,
         checkpoint_bytes: params.checkpoint_bytes,
         held_bytes: base::limits::HELD_BYTES,
+        large_value_bytes: params.large_value_bytes,
+        cache_bytes: params.cache_bytes,
         sweep_per_turn: params.sweep_per_turn,
         work_per_turn: params.work_per_turn,
         // A disk that hangs is far behind soon.

@@ -39,6 +39,14 @@ impl fmt::Display for Params {
             "  clocks off by {clocks} of 1000, quota {quota:?}, history kept for {keep_history:?}"
         )?;
         write!(f, "{}", self.encryption)?;
+        if self.large_value_bytes < base::limits::LARGE_VALUE_BYTES {
+            let Self { large_value_bytes, cache_bytes, .. } = self;
+            let bad = self.disk.bad_value_reads;
+            writeln!(
+                f,
+                "  values of {large_value_bytes} bytes stay on disk, with a cache of {cache_bytes}; {bad} of 10000 reads are bad"
+            )?;
+        }
         if self.churn > 0 {
             writeln!(f, "  keyspaces of up to {} shards are created and deleted", self.churn)?;
         }
@@ -53,7 +61,7 @@ impl fmt::Display for Params {
                 "  tcp    round trips to {trip:.1?}, {rate} bytes/s, send queue of {queue_bytes} bytes, {late} of 10000 frames retransmitted by the kernel, timeout {timeout:.1?}"
             )?;
         }
-        let DiskParams { min, max, slow, fails, lies } = self.disk;
+        let DiskParams { min, max, slow, fails, lies, .. } = self.disk;
         let honest = if lies { "lying" } else { "honest" };
         writeln!(
             f,

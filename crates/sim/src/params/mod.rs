@@ -133,6 +133,10 @@ pub struct Params {
     pub segment_bytes: u64,
     /// Bytes of the log that make a checkpoint due.
     pub checkpoint_bytes: u64,
+    /// From this size on, a value stays on disk.
+    pub large_value_bytes: usize,
+    /// The size of the cache of such values.
+    pub cache_bytes: u64,
     /// Changes that one turn takes out of a compacted keyspace.
     pub sweep_per_turn: usize,
     /// The work of a keyspace in one turn. With 1, every further entry and read waits for the next turn.
@@ -193,6 +197,8 @@ pub struct DiskParams {
     pub slow: u64,
     /// Operations that fail, and stop the lane.
     pub fails: u64,
+    /// Reads of large values that fail, give a wrong bit, or find one copy damaged for good.
+    pub bad_value_reads: u64,
     /// The disk says "synced" when a write was only begun.
     pub lies: bool,
 }
@@ -320,6 +326,8 @@ impl Params {
             request_timeout: election * some(prng.between(2, 6)),
             segment_bytes: one_of(prng, &[16 << 10, 32 << 10, 64 << 10]),
             checkpoint_bytes: one_of(prng, &[4 << 10, 16 << 10, 1 << 30]),
+            large_value_bytes: base::limits::LARGE_VALUE_BYTES,
+            cache_bytes: base::limits::CACHE_BYTES,
             sweep_per_turn: one_of(prng, &[1, 10, 2_048]),
             work_per_turn: base::limits::WORK_PER_TURN,
             encryption: Encryption::Never,
@@ -371,6 +379,16 @@ impl Params {
             (true, 4) => Encryption::AtRestart,
             _ => Encryption::Never,
         };
+    }
+
+    /// With two seeds of three from 100 on, nearly all values stay on disk, and hardly one fits in the cache. With every other of
+    /// those, reads of values fail or give damaged bytes.
+    pub(crate) fn choose_values_on_disk(&mut self, seed: u64) {
+        if seed >= 100 && !seed.is_multiple_of(3) {
+            self.large_value_bytes = if seed.is_multiple_of(5) { 16 } else { 2 };
+            self.cache_bytes = if seed.is_multiple_of(7) { 0 } else { 1 << 10 };
+            self.disk.bad_value_reads = if seed % 3 == 1 { 1_500 } else { 0 };
+        }
     }
 
     /// Whether members are replaced.
@@ -442,7 +460,7 @@ impl DiskParams {
         let min = prng.span(us(20), ms(1));
         let slow = one_of(prng, &[0, 10, 100]);
         let fails = one_of(prng, &[0, 0, 0, 0, 0, 20]);
-        Self { min, max: min + prng.span(us(10), ms(6)), slow, fails, lies }
+        Self { min, max: min + prng.span(us(10), ms(6)), slow, fails, bad_value_reads: 0, lies }
     }
 }
 

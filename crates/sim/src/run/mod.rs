@@ -98,6 +98,7 @@ impl Options {
             params.draw_pipelining(self.seed);
             params.choose_turn_budget(self.seed);
             params.choose_encryption(self.seed);
+            params.choose_values_on_disk(self.seed);
         }
         params.count_equally();
         if self.flexible && params.protocol.takes_any_quorums() {

@@ -1,7 +1,7 @@
 //! Simulates an operator that transfers leadership, stops nodes gracefully and takes backups during the run.
 
 use super::{Signal, Workload};
-use crate::check::etcd::backup;
+use crate::check::etcd::backup::{self, Backup};
 use crate::hardware::disk::{Crash, Moment};
 use crate::workload::etcd::wire::KEYSPACE;
 use crate::workload::generate;
@@ -10,7 +10,7 @@ use crate::world::{Message, Observed, World};
 use base::prng::Prng;
 use base::{GroupId, RequestId, Revision};
 use core::time::Duration;
-use node::event::{Body, Request, Response, StateQuery};
+use node::event::{Body, Event, Request, Response, StateQuery};
 use std::collections::BTreeMap;
 
 /// The timer of the next action.
@@ -27,6 +27,8 @@ pub(crate) struct Operator {
     newest: Revision,
     /// What was asked: which node, and the newest revision at that moment.
     waiting: BTreeMap<RequestId, (usize, Revision)>,
+    /// The backups that wait for large values, and their nodes.
+    backups: BTreeMap<RequestId, (usize, Backup)>,
 }
 
 impl Workload for Operator {
@@ -64,7 +66,8 @@ impl Operator {
         let leader = None;
         let newest = Revision::ZERO;
         let waiting = BTreeMap::new();
-        let mut operator = Self { prng, stopped: scripted, leader, newest, waiting };
+        let mut operator =
+            Self { prng, stopped: scripted, leader, newest, waiting, backups: BTreeMap::new() };
         operator.schedule_next(world);
         operator
     }
@@ -83,17 +86,31 @@ impl Operator {
     }
 
     fn on_response(&mut self, id: RequestId, answer: &Response, world: &mut World) {
-        let Some((node, acknowledged)) = self.waiting.remove(&id) else { return };
-        if let Response::Snapshot(snapshot) = answer {
-            world.violations.extend(backup::lacks(snapshot, acknowledged));
-            match backup::restore(snapshot.clone(), KEYSPACE) {
-                Ok((index, hash)) => {
-                    world.counts.backups += 1;
-                    let agreement = &mut world.invariants.agreement;
-                    world.violations.extend(agreement.state(node, GroupId::DEFAULT, index, hash));
-                }
-                Err(violation) => world.violations.push(violation),
+        match (answer, self.waiting.remove(&id), self.backups.remove(&id)) {
+            (Response::Snapshot(snapshot), Some((node, acknowledged)), _) => {
+                world.violations.extend(backup::lacks(snapshot, acknowledged));
+                self.continue_backup(node, Backup::new(snapshot.clone(), KEYSPACE), world);
             }
+            (Response::Values(_), _, Some((node, backup))) => {
+                self.continue_backup(node, backup, world)
+            }
+            _ => {}
+        }
+    }
+
+    fn continue_backup(&mut self, node: usize, mut backup: Backup, world: &mut World) {
+        if let Some(needs) = backup.advance() {
+            let id = RequestId(world.number());
+            self.backups.insert(id, (node, backup));
+            return world.deliver(node, Event::LoadValues { id, needs: needs.into() });
+        }
+        match backup::finish(backup) {
+            Ok((index, hash)) => {
+                world.counts.backups += 1;
+                let agreement = &mut world.invariants.agreement;
+                world.violations.extend(agreement.state(node, GroupId::DEFAULT, index, hash));
+            }
+            Err(violation) => world.violations.push(violation),
         }
     }
 

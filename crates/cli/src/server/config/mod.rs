@@ -175,6 +175,9 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
     if let Some(text) = settings.of(&args.checkpoint_bytes, "checkpoint-bytes") {
         config.checkpoint_bytes = bytes("checkpoint-bytes", &text, 1)?;
     }
+    if let Some(text) = settings.of(&args.cache_bytes, "cache-bytes") {
+        config.cache_bytes = Some(bytes("cache-bytes", &text, 0)?);
+    }
     if let Some(text) = settings.of(&args.segment_bytes, "segment-bytes") {
         config.segment_bytes = bytes("segment-bytes", &text, SEGMENT_BYTES_MIN)?;
     }

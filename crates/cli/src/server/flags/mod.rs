@@ -112,7 +112,7 @@ pub(crate) struct ServerArgs {
     #[arg(long, value_name = "MS")]
     pub(crate) election_timeout: Option<String>,
     /// Size limit for the data and history of each keyspace that has no quota of its own; 0 means the default, a negative
-    /// number the maximum of 8 GiB for each shard [default: 2147483648]
+    /// number the maximum of 64 GiB for each shard, of which 8 GiB may be in memory [default: 2147483648]
     #[arg(long, value_name = "BYTES", allow_hyphen_values = true)]
     pub(crate) quota_backend_bytes: Option<String>,
     /// Memory that the node may use; its shards refuse to grow before they need more [default: that of the machine, or the
@@ -165,9 +165,13 @@ pub(crate) struct ServerArgs {
     /// Allow listeners that other machines can reach without authentication; anyone who reaches them has full access
     #[arg(long)]
     pub(crate) insecure: bool,
-    /// Write a checkpoint when the log has grown by this much and by half the data size [default: 67108864]
+    /// Write a checkpoint when the log has grown by this much and by half the data in memory [default: 67108864]
     #[arg(long, value_name = "BYTES")]
     pub(crate) checkpoint_bytes: Option<String>,
+    /// Memory for recently used values of 1 KiB or more, which stay on disk [default: 134217728, or a sixteenth of a smaller
+    /// memory]
+    #[arg(long, value_name = "BYTES")]
+    pub(crate) cache_bytes: Option<String>,
     /// Size of a log segment, at least 65536 [default: 67108864]
     #[arg(long, value_name = "BYTES")]
     pub(crate) segment_bytes: Option<String>,

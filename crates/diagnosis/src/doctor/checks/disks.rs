@@ -60,7 +60,13 @@ pub(super) fn checkpoints(cluster: &ClusterFacts) -> Found {
         let remedy = "check or replace that disk; the node's log names the file, and a restart clears this finding";
         Finding::new(Severity::Warning, problem, impact, remedy)
     });
-    Some(findings.collect())
+    let unreadable = cluster.with_metrics().filter(|(_, it)| it.unreadable_values > Some(0.0)).map(|(node, _)| {
+        let problem = format!("{} has values that neither its disk nor a peer can give", node.name());
+        let impact = "requests for them time out there, and a write that compares one stops the shard on that member";
+        let remedy = "start the members that are down; if there are none, overwrite those keys and compact, or restore a backup";
+        Finding::new(Severity::Critical, problem, impact, remedy)
+    });
+    Some(unreadable.chain(findings).collect())
 }
 
 /// Members that are close to their limit of open files.

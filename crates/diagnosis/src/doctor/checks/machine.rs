@@ -166,7 +166,11 @@ pub(super) fn memory(machine: &MachineFacts) -> Found {
     let quota = machine.quota;
     one((memory < needed_for(quota)).then(|| {
         let problem = format!("only {} of memory is available", size(memory));
-        let impact = format!("a full quota of {} needs {}", size(quota), size(needed_for(quota)));
+        let impact = format!(
+            "a full quota of {} needs {}, unless its values are large",
+            size(quota),
+            size(needed_for(quota))
+        );
         let remedy = match quota_for(memory) {
             0 => "give it more memory".to_owned(),
             quota => format!("start every member with --quota-backend-bytes {quota}"),

@@ -199,7 +199,7 @@ pub(super) fn quota(cluster: &ClusterFacts) -> Found {
 }
 
 /// Members whose machine or control group has too little memory for what they may hold: `default` at its quota, and
-/// their other shards as they are.
+/// their other shards as they are. The share of large values, which stay on disk, is taken to remain.
 pub(super) fn memory(cluster: &ClusterFacts) -> Found {
     let mut findings = Vec::new();
     for (node, status) in cluster.responding() {
@@ -207,9 +207,11 @@ pub(super) fn memory(cluster: &ClusterFacts) -> Found {
         let name = node.name();
         let limit = cluster.metrics.get(&id)?.memory_limit? as u64;
         let shards = cluster.health.cluster_status.as_ref().map_or(0, |it| it.bytes_at(id));
-        let needed = |bytes: i64| {
-            needed_for(u64::try_from(bytes).unwrap_or_default().saturating_add(shards))
-        };
+        let with_shards =
+            |bytes: i64| u64::try_from(bytes).unwrap_or_default().saturating_add(shards);
+        let on_disk = cluster.metrics.get(&id)?.on_disk.unwrap_or_default();
+        let in_memory = (1.0 - on_disk / with_shards(status.db_size_in_use).max(1) as f64).max(0.0);
+        let needed = |bytes: i64| needed_for((with_shards(bytes) as f64 * in_memory) as u64);
         if limit >= needed(status.db_size_quota) {
             continue;
         }
@@ -222,12 +224,13 @@ pub(super) fn memory(cluster: &ClusterFacts) -> Found {
         let needed = size(needed(status.db_size_quota));
         let problem =
             format!("{name} may use {limit_text} of memory, and needs {needed} at its quota");
-        let remedy = match quota_for(limit).saturating_sub(shards) {
-            0 => "give it more memory".to_owned(),
-            quota => format!(
-                "give it more memory, or start every member with --quota-backend-bytes {quota}"
-            ),
-        };
+        let remedy =
+            match ((quota_for(limit) as f64 / in_memory.max(0.01)) as u64).saturating_sub(shards) {
+                0 => "give it more memory".to_owned(),
+                quota => format!(
+                    "give it more memory, or start every member with --quota-backend-bytes {quota}"
+                ),
+            };
         findings.push(Finding::new(
             severity,
             problem,

@@ -3,6 +3,7 @@
 
 mod encoding;
 mod naive;
+mod on_disk;
 mod snapshot;
 mod strategy;
 

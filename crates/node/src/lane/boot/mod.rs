@@ -8,13 +8,15 @@ mod resolve;
 
 use crate::control::eligibility::Eligibility;
 use crate::control::{ControlPlane, Repair};
+use crate::disk::restore::LargeValuesIn;
 use crate::disk::restore::{Restored, restore};
+use crate::disk::values::ValueLoader;
 use crate::event::Member;
 pub use crate::event::{Joining, Peer};
-use crate::host::ReplicaHost;
 use crate::host::factory::{Factory, NewReplica};
 use crate::host::groups::Groups;
 use crate::host::quota::SpaceLimits;
+use crate::host::{HostDisk, ReplicaHost};
 use crate::lane::Lane;
 use crate::peer::addresses;
 use crate::replica::Limits;
@@ -34,6 +36,7 @@ use consensus::quorum::{Quorum, Voters};
 use core::time::Duration;
 pub use error::BootError;
 use journal::checkpoint;
+use journal::checkpoint::ValueFiles;
 use journal::disk::Disk;
 use journal::identity::{self, Identity};
 pub use journal::keyring::FILE as KEY_FILE;
@@ -141,6 +144,10 @@ pub struct BootOptions {
     pub checkpoint_bytes: u64,
     /// Bytes of the log after that checkpoint that stay in memory once all replicas have them.
     pub held_bytes: usize,
+    /// See [`base::limits::LARGE_VALUE_BYTES`]. It must be the same on all nodes.
+    pub large_value_bytes: usize,
+    /// The size of the cache of large values.
+    pub cache_bytes: u64,
     /// How many discarded changes one turn frees.
     pub sweep_per_turn: usize,
     /// See [`base::limits::WORK_PER_TURN`]. At least 1.
@@ -196,7 +203,7 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
         .as_ref()
         .map_or(Incarnation(options.incarnation.max(1)), |known| known.owner.incarnation);
     let owner = Owner { cluster, node: me, incarnation };
-    let mut states = restore_all(disk, &owner, &keys)?;
+    let mut states = restore_all(disk, &owner, &keys, LargeValuesIn::Disk)?;
     let has_peers = bootstrap.members.len() > 1;
     let segment_bytes = options.segment_bytes;
     let must_exist = known.is_some() && !rejoins;
@@ -251,6 +258,7 @@ fn restore_all(
     disk: &mut dyn Disk,
     owner: &Owner,
     keys: &Keyring,
+    values: LargeValuesIn<'_>,
 ) -> Result<BTreeMap<GroupId, Restored>, BootError> {
     let mut found = checkpoint::find(disk, owner, keys).map_err(BootError::Checkpoint)?;
     let mut states = BTreeMap::new();
@@ -258,7 +266,7 @@ fn restore_all(
     found.entry(GroupId::METADATA).or_default();
     found.entry(GroupId::DEFAULT).or_default();
     for (group, found) in found {
-        states.insert(group, restore(disk, owner, group, found)?);
+        states.insert(group, restore(disk, owner, group, found, values)?);
     }
     Ok(states)
 }
@@ -302,16 +310,20 @@ pub struct StoredGroups {
     pub damage: Option<String>,
 }
 
-/// Reads all groups as a start would, without running them. Like a start, it may write to `disk`.
+/// Reads all groups as a start would, without running them. Like a start, it may write to `disk`. With `reads_values`, the
+/// states have their large values in memory, and can be used without the directory.
 pub fn read_groups(
     disk: &mut dyn Disk,
     owner: Owner,
     master_keys: Option<&MasterKeys>,
     protocol: ProtocolKind,
     segment_bytes: u64,
+    reads_values: bool,
 ) -> Result<StoredGroups, BootError> {
     let keys = journal::keys::read(disk, master_keys).map_err(BootError::Keys)?;
-    let mut states = restore_all(disk, &owner, &keys)?;
+    let files = ValueFiles::new(owner, &keys);
+    let values = if reads_values { LargeValuesIn::Memory(&files) } else { LargeValuesIn::Disk };
+    let mut states = restore_all(disk, &owner, &keys, values)?;
     let opener = LogOpener {
         keys: &keys,
         protocol,
@@ -402,6 +414,7 @@ fn assemble(
                 session_ttl_min: session_ttl_min(options.timing.election),
                 keep_history: options.keep_history,
                 keep_revisions: options.keep_revisions,
+                large_value_bytes: options.large_value_bytes,
             },
             checkpoint_bytes: options.checkpoint_bytes,
             sweep_per_turn: options.sweep_per_turn,
@@ -438,7 +451,9 @@ fn assemble(
         servers: options.servers.clone(),
     };
     let groups = Groups::new(groups);
-    let host = ReplicaHost::new(own, groups, factory, wal, options.request_timeout, prng, now);
+    let values = ValueLoader::new(ValueFiles::new(owner, &keys), options.cache_bytes);
+    let disk = HostDisk { wal, values };
+    let host = ReplicaHost::new(own, groups, factory, disk, options.request_timeout, prng, now);
     let repair = Repair::new(eligibility, healing, divergence);
     Ok(Lane::new(host, ControlPlane::new(options.repair, retained_votes, repair), keys))
 }

@@ -126,6 +126,18 @@ pub(crate) enum PeerMessage {
         /// The bytes.
         plain: Bytes,
     },
+    /// Asks for a large value that the sender cannot read. There is no answer if the receiver cannot either.
+    ValueRequest {
+        /// Its name in the data model.
+        name: Bytes,
+    },
+    /// That value.
+    ValueResponse {
+        /// The name in the request.
+        name: Bytes,
+        /// Its bytes.
+        value: Bytes,
+    },
     /// The requested part no longer exists.
     Gone {
         /// Its content id.

@@ -65,6 +65,8 @@ const KIND_LIVENESS_RESPONSE: u8 = 43;
 const KIND_REPLACEMENT_REQUEST: u8 = 44;
 const KIND_REPLACEMENT_REFUSED: u8 = 45;
 const KIND_SUCCESSOR: u8 = 46;
+const KIND_VALUE_REQUEST: u8 = 47;
+const KIND_VALUE_RESPONSE: u8 = 48;
 
 /// In nanoseconds.
 const MICROSECOND: u64 = 1000;
@@ -145,6 +147,11 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
             put_bytes(frame, plain, KIND_PART)
         }
         PeerMessage::Gone { id } => put_bytes(frame, &id.0, KIND_GONE),
+        PeerMessage::ValueRequest { name } => put_bytes(frame, name, KIND_VALUE_REQUEST),
+        PeerMessage::ValueResponse { name, value } => {
+            frame.put_bytes(name);
+            put_bytes(frame, value, KIND_VALUE_RESPONSE)
+        }
         PeerMessage::IncarnationQuery => KIND_INCARNATION_QUERY,
         PeerMessage::IncarnationResponse { asked, known } => {
             put_two(frame, [asked.0, known.unwrap_or_default().0], KIND_INCARNATION_RESPONSE)
@@ -484,6 +491,10 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
         KIND_CHUNK_REQUEST => PeerMessage::ChunkRequest { id: take_id(body)? },
         KIND_PART => PeerMessage::Part { id: take_id(body)?, plain: body.rest() },
         KIND_GONE => PeerMessage::Gone { id: take_id(body)? },
+        KIND_VALUE_REQUEST => PeerMessage::ValueRequest { name: body.rest() },
+        KIND_VALUE_RESPONSE => {
+            PeerMessage::ValueResponse { name: body.bytes()?, value: body.rest() }
+        }
         KIND_INCARNATION_QUERY => PeerMessage::IncarnationQuery,
         KIND_INCARNATION_RESPONSE => PeerMessage::IncarnationResponse {
             asked: Incarnation(body.u64()?),
@@ -628,6 +639,8 @@ mod tests {
             envelope(PeerMessage::ChunkRequest { id }),
             envelope(PeerMessage::Part { id, plain: Bytes::from_static(b"chunk") }),
             envelope(PeerMessage::Gone { id }),
+            envelope(PeerMessage::ValueRequest { name: "name".into() }),
+            envelope(PeerMessage::ValueResponse { name: "name".into(), value: "value".into() }),
             envelope(PeerMessage::ReplacementRequest),
             envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::DuplicateProcess)),
             envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::FixedMembership)),

@@ -199,7 +199,7 @@ impl Router {
                 && let Some((served, response)) = execute::read_if_fresh(host, now, &part)
             {
                 host.count(now, &part, Load { reads: 1, ..Load::default() });
-                self.gather(host, number, served, response);
+                self.gather_local(host, subrequests, number, served, response);
             } else {
                 subrequests.submit_to(group, (*part).clone(), Continuation::Part(number));
             }
@@ -240,7 +240,7 @@ impl Router {
     ) {
         for (read, is_confirmed) in self.quiescent.on_response(host, from, call_id, groups) {
             if is_confirmed && host.budget.allows(read.group, WorkKind::Reads) {
-                self.serve_confirmed(host, now, &read);
+                self.serve_confirmed(host, subrequests, now, &read);
             } else {
                 self.read_awake(host, subrequests, now, read);
             }
@@ -259,7 +259,33 @@ impl Router {
         }
     }
 
-    fn serve_confirmed(&mut self, host: &mut ReplicaHost, now: Time, read: &QuiescentRead) {
+    /// Adds a part that was read without a subrequest. It gets one after all if it must wait for large values.
+    fn gather_local(
+        &mut self,
+        host: &mut ReplicaHost,
+        subrequests: &mut Subrequests,
+        number: u64,
+        served: Option<Served>,
+        response: Response,
+    ) {
+        if matches!(response, Response::Deferred(_)) {
+            host.requests.respond(
+                subrequests.register(Continuation::Part(number)),
+                served,
+                response,
+            );
+        } else {
+            self.gather(host, number, served, response);
+        }
+    }
+
+    fn serve_confirmed(
+        &mut self,
+        host: &mut ReplicaHost,
+        subrequests: &mut Subrequests,
+        now: Time,
+        read: &QuiescentRead,
+    ) {
         let Some(replica) = host.groups.get(read.group) else { return };
         let mut serve = |auth_revision, query| {
             execute::read_state(
@@ -282,7 +308,7 @@ impl Router {
                     let (served, response) = serve(part.auth_revision.unwrap_or_default(), query);
                     part.keyspace = KeyspaceId(read.group.0);
                     host.count(now, part, Load { reads: 1, ..Load::default() });
-                    self.gather(host, *number, served, response);
+                    self.gather_local(host, subrequests, *number, served, response);
                 }
             }
         }

@@ -3,6 +3,7 @@
 //! The receiver requests each part when it has the one before, so a large response does not fill the connection that
 //! it shares with the entries of the logs.
 
+use crate::disk::values::{ValueLoad, ValueLoader, Waiter};
 use crate::peer::wire::{CallId, PartId, PeerCall, PeerMessage};
 use crate::request::snapshot::Snapshot;
 use alloc::collections::BTreeMap;
@@ -11,6 +12,7 @@ use base::codec::Writer;
 use base::limits::{ENTRY_BYTES_MAX, PROTOCOL_MESSAGE_BYTES_MAX};
 use base::{NodeId, Time};
 use bytes::Bytes;
+use model::value::Needs;
 
 /// The most bytes of a response in one message.
 pub(super) const PART_BYTES_MAX: usize = 2 << 20;
@@ -41,9 +43,17 @@ struct Sending {
     rest: Bytes,
     /// Its chunks follow `rest`.
     snapshot: Option<Snapshot>,
+    /// The large values of its next chunk, while they are read for the next part.
+    load: Option<ValueLoad>,
     bytes: usize,
     /// The receiver has given up by then.
     deadline: Time,
+}
+
+impl Sending {
+    const fn next_part(&self) -> PartId {
+        PartId { number: self.part.0.number + 1, ..self.part.0 }
+    }
 }
 
 #[derive(Debug)]
@@ -109,7 +119,7 @@ impl Parts {
         }
         let id = PartId { response, number: 0 };
         let part = (id, rest.split_to(rest.len().min(PART_BYTES_MAX)));
-        self.sending.insert(call, Sending { part, rest, snapshot, bytes, deadline });
+        self.sending.insert(call, Sending { part, rest, snapshot, load: None, bytes, deadline });
         self.part(call, id)
     }
 
@@ -117,13 +127,44 @@ impl Parts {
         self.sending.contains_key(&call)
     }
 
+    /// Whether the wanted part must wait for large values. [`Self::loaded`] names it when they have come.
+    pub(super) fn must_wait(
+        &mut self,
+        call: PeerCall,
+        wanted: PartId,
+        values: &mut ValueLoader,
+    ) -> bool {
+        let is_next = |it: &&mut Sending| it.rest.is_empty() && wanted == it.next_part();
+        let Some(Sending { rest, snapshot, load, .. }) =
+            self.sending.get_mut(&call).filter(is_next)
+        else {
+            return false;
+        };
+        if load.as_ref().is_some_and(|it| !values.has_ended(it)) {
+            return true;
+        }
+        let next = next_chunks(snapshot);
+        *load = None;
+        match next {
+            Ok(chunks) => *rest = chunks,
+            Err(needs) => *load = Some(values.load(needs, Waiter::Stream)),
+        }
+        load.is_some()
+    }
+
+    /// The parts whose values have come.
+    pub(super) fn loaded(&self, values: &ValueLoader) -> Vec<(PeerCall, PartId)> {
+        let loaded = self
+            .sending
+            .iter()
+            .filter(|(_, it)| it.load.as_ref().is_some_and(|it| values.has_ended(it)));
+        loaded.map(|(call, it)| (*call, it.next_part())).collect()
+    }
+
     /// The part that is wanted if it is the next one, and otherwise the newest again. `None` if the response is gone.
     pub(super) fn part(&mut self, call: PeerCall, wanted: PartId) -> Option<PeerMessage> {
         let Sending { part: (part, body), rest, snapshot, .. } = self.sending.get_mut(&call)?;
         if wanted == (PartId { number: part.number + 1, ..*part }) {
-            if rest.is_empty() {
-                *rest = next_chunks(snapshot);
-            }
             *part = wanted;
             *body = rest.split_to(rest.len().min(PART_BYTES_MAX));
         }
@@ -179,18 +220,23 @@ impl Parts {
     }
 }
 
-/// Encodes some chunks of a snapshot, each with its length. The snapshot is dropped after its last one.
-fn next_chunks(snapshot: &mut Option<Snapshot>) -> Bytes {
+/// Encodes some chunks of a snapshot, each with its length. The snapshot is dropped after its last one. Fails if the first
+/// needs large values that are not in memory.
+fn next_chunks(snapshot: &mut Option<Snapshot>) -> Result<Bytes, Needs> {
     let mut bytes = Vec::new();
     while bytes.len() < PART_BYTES_MAX / 4
         && let Some(source) = snapshot
     {
+        let needs = source.needs();
+        if !needs.is_met() {
+            return if bytes.is_empty() { Err(needs) } else { Ok(bytes.into()) };
+        }
         match source.next_chunk() {
             Some(chunk) => bytes.put_bytes(&chunk),
             None => *snapshot = None,
         }
     }
-    bytes.into()
+    Ok(bytes.into())
 }
 
 #[cfg(test)]

@@ -335,12 +335,22 @@ impl RemoteCalls {
         part: PartId,
     ) {
         let is_under_way = self.executing.contains_key(&call) || self.parts.is_sending(call);
-        if part == PartId::PROBE && is_under_way {
+        if part == PartId::PROBE && is_under_way
+            || self.parts.must_wait(call, part, &mut host.values)
+        {
             return;
         }
         let message = self.parts.part(call, part);
         let lost = || error_message(call.id, UnknownOutcome::OutcomeLost.into());
         host.outgoing.send(host.factory.sender(group), call.peer, message.unwrap_or_else(lost));
+    }
+
+    /// Sends the parts that have waited for large values.
+    pub(crate) fn resume_parts(&mut self, host: &mut ReplicaHost) {
+        for (call, part) in self.parts.loaded(&host.values) {
+            // The receiver finds the call by its id alone.
+            self.on_part_request(host, call, GroupId::METADATA, part);
+        }
     }
 
     /// The link to a peer is down. Idempotent calls go to another node; the outcome of the others is unknown.

@@ -22,6 +22,10 @@ impl Unapplied {
         self.entries.push_back((entry, now));
     }
 
+    pub(crate) fn first(&self) -> Option<&Entry> {
+        self.entries.front().map(|(entry, _)| entry)
+    }
+
     pub(crate) fn pop(&mut self) -> Option<Entry> {
         let (entry, since) = self.entries.pop_front()?;
         self.taken_since.get_or_insert(since);

@@ -15,16 +15,20 @@ mod limiter;
 pub(crate) mod polls;
 pub(crate) mod relay;
 
+use crate::disk::values::{ValueLoad, Waiter};
 use crate::event::{Action, Queues, WatchEvent, WatchOpen};
+use crate::replica::turn::TurnContext;
 use crate::request::poll::Poll;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use base::GroupId;
 use base::limits::{WATCH_BACKLOG_BYTES_MAX, WATCH_BATCH_REVISIONS_MAX};
 use base::{RequestId, Revision, Time, WatchKey, sometimes};
 use cohorts::{CohortBatch, CohortId, Cohorts, WatchCursor};
 use feeds::{FeedId, Feeds};
-use limiter::RateLimiter;
-use model::contract::{Change as _, NotRetained, Page};
+use limiter::{RateLimiter, WORK_PER_TURN};
+use model::contract::{Change as _, Filter as _, NotRetained, Page};
+use model::value::Needs;
 use polls::{Answer, Polls};
 use service::{Change, Events, Filter, State};
 
@@ -70,6 +74,14 @@ impl From<WatchOpen> for WatchStart {
     }
 }
 
+/// A page whose large values are not in memory. Its cohort stays dequeued meanwhile.
+#[derive(Debug)]
+struct WaitingPage<T> {
+    cohort: CohortId,
+    page: Page<Events>,
+    values: T,
+}
+
 /// The watches of one group.
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
@@ -82,6 +94,9 @@ pub(crate) struct Watches {
     progress_requests: Vec<(WatchKey, Vec<WatchKey>)>,
     /// The watches that ended since the last `fill`.
     ended: Vec<WatchKey>,
+    /// The pages whose values are not requested yet, and those whose values are being read.
+    unrequested: Vec<WaitingPage<Needs>>,
+    loading: Vec<WaitingPage<ValueLoad>>,
     limiter: RateLimiter,
     /// The number of watches without credit. `stalls` counts how often one ran out.
     stalled: usize,
@@ -243,11 +258,12 @@ impl Watches {
     /// Notifies as many watches as the turn's budget allows. Returns those that ended.
     pub(crate) fn fill(
         &mut self,
-        now: Time,
         state: &State,
         term: u64,
-        out: &mut Vec<Action>,
+        group: GroupId,
+        turn: &mut TurnContext<'_>,
     ) -> Vec<WatchKey> {
+        self.loading.retain(|it| self.cohorts.cursor(it.cohort).is_some());
         // A cohort whose last watch was closed stays due until it is taken, and would keep the timer running.
         if self.open.is_empty() && self.progress_requests.is_empty() && !self.cohorts.any_due() {
             return core::mem::take(&mut self.ended);
@@ -255,7 +271,28 @@ impl Watches {
         let history = &mut |_, filter: &Filter, from| {
             Some(state.changes(filter, from, WATCH_BATCH_REVISIONS_MAX))
         };
-        self.fill_from(now, history, state.revision(), term, out)
+        let loaded: Vec<_> =
+            self.loading.extract_if(.., |it| turn.values.has_ended(&it.values)).collect();
+        for WaitingPage { cohort, page, values: _held } in loaded {
+            self.on_page(
+                cohort,
+                Ok(page),
+                state.revision(),
+                term,
+                &mut { WORK_PER_TURN },
+                turn.out,
+            );
+        }
+        let ended = self.fill_from(turn.group_time, history, state.revision(), term, turn.out);
+        for WaitingPage { cohort, page, values } in self.unrequested.drain(..) {
+            sometimes!(EventsAwaitedValues);
+            self.loading.push(WaitingPage {
+                cohort,
+                page,
+                values: turn.values.load(values, Waiter::Replica(group)),
+            });
+        }
+        ended
     }
 
     /// The same with any history, whose newest revision is `revision`.
@@ -304,9 +341,19 @@ impl Watches {
         out: &mut Vec<Action>,
     ) {
         let Some((feed, from)) = self.cohorts.cursor(cohort) else { return };
+        let mut needs = Needs::default();
+        page.iter().for_each(|it| Filter::need_values(&it.events, &mut needs));
         match page {
+            // One revision, which the watch can learn of only by reading the state again.
+            Ok(Page { next: oldest, .. }) if needs.is_too_large() => {
+                self.on_not_retained(cohort, oldest, term, work, out)
+            }
+            Ok(page) if !needs.is_met() => {
+                *work -= 1;
+                self.unrequested.push(WaitingPage { cohort, page, values: needs });
+            }
             Err(NotRetained { oldest }) => self.on_not_retained(cohort, oldest, term, work, out),
-            Ok(Page { events: changes, next, visited }) => {
+            Ok(Page { events: mut changes, next, visited }) => {
                 base::invariant!(I72, next > from, "{next:?} after {from:?}");
                 if changes.is_empty() {
                     *work -= 1;
@@ -316,6 +363,9 @@ impl Watches {
                             .for_each(|key| self.set_position(*key, WatchPosition::InCohort(to)));
                     }
                 } else {
+                    if needs.bytes() > 0 {
+                        Filter::fill_values(&mut changes);
+                    }
                     let page = CohortBatch { changes, next, full: next <= revision };
                     self.cohorts.keep(cohort, page.clone());
                     self.notify(cohort, &page, term, work, out);
@@ -425,7 +475,6 @@ impl Watches {
 mod tests {
     use super::*;
     use etcd::{KeyRange, WatchFilter};
-    use model::contract::Filter as _;
 
     const KEY: WatchKey = WatchKey(1);
 

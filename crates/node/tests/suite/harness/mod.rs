@@ -15,6 +15,7 @@ use journal::memory::MemoryDisk;
 use links::Links;
 use metadata::bootstrap::MemberSpec;
 use model::UnknownOutcome;
+use model::value::Needs;
 use node::event::{
     self, Action, Body, Caller, Class, Connections, Consistency, Event, Halt, Member, Note, Reason,
     Request, RequestError, Response, ServiceResponse, Status, Unsupported, WatchEvent,
@@ -22,6 +23,7 @@ use node::event::{
 use node::lane::boot::{
     BootOptions, Booted, Joining, ProtocolKind, RepairPolicy, Site, Supported, Timing, boot,
 };
+use recovery::backup::Encoder;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -69,6 +71,8 @@ pub(crate) fn options(name: &str, seed: u64) -> BootOptions {
         },
         segment_bytes: 1 << 15,
         checkpoint_bytes: 1 << 15,
+        large_value_bytes: base::limits::LARGE_VALUE_BYTES,
+        cache_bytes: base::limits::CACHE_BYTES,
         held_bytes: base::limits::HELD_BYTES,
         sweep_per_turn: base::limits::SWEEP_PER_TURN,
         work_per_turn: base::limits::WORK_PER_TURN,
@@ -561,6 +565,23 @@ impl Cluster {
 
     pub(crate) fn put(&mut self, at: usize, key: &'static str, value: &'static str) -> Response {
         self.answer(at, put(key, value))
+    }
+
+    /// Has a node read large values.
+    pub(crate) fn load(&mut self, at: usize, needs: Needs) -> Response {
+        self.asks += 1;
+        let id = RequestId(self.asks);
+        self.step(at, Event::LoadValues { id, needs: needs.into() });
+        self.run(|cluster| cluster.responses.contains_key(&id));
+        self.responses.remove(&id).unwrap()
+    }
+
+    /// The next part of a backup that a node has given.
+    pub(crate) fn next_part(&mut self, at: usize, backup: &mut dyn Encoder) -> Option<Bytes> {
+        let needs = backup.needs();
+        let held = if needs.is_met() { Response::Values(needs) } else { self.load(at, needs) };
+        assert!(matches!(held, Response::Values(_)), "{held:?}");
+        backup.next_part()
     }
 
     /// How a node is, as it says.

@@ -58,8 +58,14 @@ fn site_options(name: &str, seed: u64) -> BootOptions {
     BootOptions { repair, quota: Some(QUOTA), work_per_turn: WORK_PER_TURN, ..options(name, seed) }
 }
 
+/// Nearly all values of etcd's keyspaces stay on disk, and the cache holds two.
 fn encrypted_options(name: &str, seed: u64) -> BootOptions {
-    BootOptions { master_keys: master(1, &[]), ..site_options(name, seed) }
+    BootOptions {
+        master_keys: master(1, &[]),
+        large_value_bytes: 2,
+        cache_bytes: 300,
+        ..site_options(name, seed)
+    }
 }
 
 impl Site {

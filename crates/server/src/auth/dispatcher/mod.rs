@@ -30,6 +30,7 @@ use encryption::KeySource;
 use etcd::{LeaseQuery, Query};
 use metadata::users::{Need, UsersQuery, UsersResponse};
 use model::contract::Response as _;
+use model::value::Needs;
 use model::{Unavailable, UnknownOutcome};
 use node::event::KeyspaceStatus;
 use node::event::{
@@ -256,6 +257,28 @@ impl Dispatcher {
         match response {
             Response::Error(why) => Err(why),
             response => Ok((response, served)),
+        }
+    }
+
+    /// Has the missing values of a scan or a snapshot read. They are in memory while the result is held.
+    pub(crate) async fn load_values(&self, needs: Needs) -> Result<Needs, RequestError> {
+        if needs.is_met() {
+            return Ok(needs);
+        }
+        let id = RequestId(self.number());
+        let (sender, responded) = oneshot::channel();
+        self.inbox.push(InboxItem::Values {
+            id,
+            needs: Box::new(needs),
+            responder: Responder::Caller(sender),
+        });
+        let mut waiting = ForgetGuard { inbox: &self.inbox, id, responded: false };
+        let outcome = responded.await;
+        waiting.responded = true;
+        match outcome.map(|it| it.response) {
+            Ok(Response::Values(loaded)) => Ok(loaded),
+            Ok(Response::Error(why)) => Err(why),
+            _ => Err(UnknownOutcome::Stopped.into()),
         }
     }
 

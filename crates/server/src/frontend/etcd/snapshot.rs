@@ -124,7 +124,7 @@ async fn serve(
     _permit: OwnedSemaphorePermit,
 ) {
     let end = tokio::select! {
-        end = send_blobs(backup, &blobs) => end,
+        end = send_blobs(backup, &blobs, &dispatcher) => end,
         () = dispatcher.closing() => Err(Status::STOPPED),
         () = blobs.closed() => return,
     };
@@ -137,10 +137,12 @@ async fn serve(
     }
 }
 
-/// The first blob carries the total size, so all chunks are built twice. That is cheaper than keeping them.
+/// The first blob carries the total size, so all chunks but those of large values are built twice. That is cheaper than keeping
+/// them.
 async fn send_blobs(
     mut backup: BackupWriter,
     blobs: &mpsc::Sender<BlobResult>,
+    dispatcher: &Dispatcher,
 ) -> Result<(), Status> {
     let size = loop {
         if let Some(size) = backup.run_blocking(|encoder| encoder.measure()).await? {
@@ -149,6 +151,8 @@ async fn send_blobs(
     };
     let mut cutting = Some(Blobs::new(size));
     while let Some(mut cut) = cutting.take() {
+        let needs = backup.0.as_mut().map(|it| it.needs()).unwrap_or_default();
+        let held = dispatcher.load_values(needs).await.map_err(unreadable)?;
         let (next, encoded) = backup
             .run_blocking(move |writing| match writing.next_part() {
                 Some(part) => {
@@ -158,6 +162,7 @@ async fn send_blobs(
                 None => (None, cut.finish()),
             })
             .await?;
+        drop(held);
         for blob in encoded.ok_or(Status::WRONG_RESPONSE)? {
             // Do not pin the snapshot for a client that has stopped reading.
             match timeout(STALL_TIMEOUT, blobs.send(Ok(blob))).await {
@@ -179,6 +184,15 @@ async fn send_blobs(
         cutting = next;
     }
     Ok(())
+}
+
+/// etcd's client would retry some errors for ever.
+fn unreadable(why: RequestError) -> Status {
+    let text = format!(
+        "etcdserver: this member cannot read a value from its disk ({}); save the snapshot from another one",
+        Status::from(why).text
+    );
+    Status { code: Code::FailedPrecondition, text: text.into() }
 }
 
 /// A backup that is built on blocking threads. It is dropped there too, because it may hold the last reference to a

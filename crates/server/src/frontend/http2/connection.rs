@@ -526,7 +526,8 @@ impl Connection {
         response.iter().for_each(|it| it.count(&self.shared.dispatcher.metrics().counted));
         let response = match response {
             Ok(response) if response.bytes() > SMALL_BYTES => {
-                return self.slow.push(Box::pin(response.deliver(unary).map(|()| Slow::Ended)));
+                let delivery = response.deliver(unary, Arc::clone(&self.shared.dispatcher));
+                return self.slow.push(Box::pin(delivery.map(|()| Slow::Ended)));
             }
             response => response,
         };

@@ -3,6 +3,7 @@
 
 use super::pieces::{self, Pieces};
 use super::unary::{Method, UnaryCall};
+use crate::auth::dispatcher::Dispatcher;
 use crate::config::bounds::TRANSFER_TIMEOUT;
 use crate::frontend::grpc::deadline;
 use crate::frontend::grpc::frame::{HEAD_BYTES, head, outgoing};
@@ -132,7 +133,7 @@ impl UnaryResponse {
     }
 
     /// Sends the response until it is complete or cancelled.
-    pub(super) async fn deliver(self, mut unary: UnaryCall) {
+    pub(super) async fn deliver(self, mut unary: UnaryCall, dispatcher: Arc<Dispatcher>) {
         let share = Arc::clone(&unary.share);
         let bytes = self.bytes();
         let deadline = unary.call.deadline;
@@ -167,8 +168,12 @@ impl UnaryResponse {
         unary.charge.resize(charged);
         // An error means that the client has gone.
         let _ = match self {
-            Self::Parts(scan, rest) => send_parts(unary, scan, rest, reserved.into()).await,
-            Self::Scan(scan, header) => send_scan(unary, *scan, header, reserved.into()).await,
+            Self::Parts(scan, rest) => {
+                send_parts(unary, scan, rest, reserved.into(), &dispatcher).await
+            }
+            Self::Scan(scan, header) => {
+                send_scan(unary, *scan, header, reserved.into(), &dispatcher).await
+            }
             // The budget counts only a part of it, so it must not be copied as a whole.
             huge if bytes + unencoded > reserved.amount() => {
                 send_pieces(unary, bytes, huge.into_pieces(), reserved.into()).await
@@ -273,12 +278,13 @@ async fn send_pieces(
     unary.end(stream)
 }
 
-/// A message starts with its length, so the range is read twice: once to measure it.
+/// A message starts with its length, so the range is read twice: once to measure it, without its large values.
 async fn send_scan(
     mut unary: UnaryCall,
     mut scan: Scan,
     header: Header,
     reserved: Arc<Reservation>,
+    dispatcher: &Dispatcher,
 ) -> Result<(), h2::Error> {
     // Protobuf allows a message to be encoded in parts; these are in field order.
     let header = Some(header.at(scan.revision()).wire());
@@ -288,7 +294,7 @@ async fn send_scan(
     let last = wire::RangeResponse { more, count, ..Default::default() };
     let mut bytes = first.encoded_len() + last.encoded_len();
     let mut measured = scan.clone();
-    while let Some(part) = next_part(&mut measured) {
+    while let Some(part) = wire_part(measured.next_blank_part(PART_BYTES)) {
         bytes += part.encoded_len();
         yield_now().await;
     }
@@ -304,7 +310,12 @@ async fn send_scan(
     let mut buffer = BytesMut::with_capacity(HEAD_BYTES + first.encoded_len());
     buffer.extend_from_slice(&head);
     first.encode_raw(&mut buffer);
-    while let Some(part) = next_part(&mut scan) {
+    loop {
+        let part = match next_part(&mut scan, dispatcher).await {
+            Ok(Some(part)) => part,
+            Ok(None) => break,
+            Err(why) => return unary.abort(stream, &why),
+        };
         buffer.reserve(part.encoded_len());
         part.encode_raw(&mut buffer);
         drop(part);
@@ -322,10 +333,11 @@ async fn send_parts(
     mut scan: Option<Box<Scan>>,
     mut last: wire::RangeResponse,
     reserved: Arc<Reservation>,
+    dispatcher: &Dispatcher,
 ) -> Result<(), h2::Error> {
     let mut stream = unary.begin()?;
     let mut pairs = std::mem::take(&mut last.kvs).into_iter();
-    let mut next_kvs = move || {
+    let mut next_kvs = async move || {
         let mut kvs = Vec::new();
         let mut bytes = 0;
         while bytes < PART_BYTES as usize
@@ -334,11 +346,22 @@ async fn send_parts(
             bytes += kv.encoded_len();
             kvs.push(kv);
         }
-        scan.as_mut().and_then(|scan| next_part(scan)).map_or(kvs, |part| part.kvs)
+        match &mut scan {
+            Some(scan) => {
+                next_part(scan, dispatcher).await.map(|it| it.map_or(kvs, |part| part.kvs))
+            }
+            None => Ok(kvs),
+        }
     };
-    let mut kvs = next_kvs();
+    let mut kvs = match next_kvs().await {
+        Ok(kvs) => kvs,
+        Err(why) => return unary.abort(stream, &why),
+    };
     loop {
-        let following = next_kvs();
+        let following = match next_kvs().await {
+            Ok(kvs) => kvs,
+            Err(why) => return unary.abort(stream, &why),
+        };
         let is_last = following.is_empty();
         let rest = if is_last { std::mem::take(&mut last) } else { wire::RangeResponse::default() };
         let part =
@@ -355,7 +378,21 @@ async fn send_parts(
     }
 }
 
-fn next_part(scan: &mut Scan) -> Option<wire::RangeResponse> {
-    let kvs: Vec<_> = scan.next_part(PART_BYTES).into_iter().map(pair).collect();
+/// The next pairs of a scan, once their large values are read.
+async fn next_part(
+    scan: &mut Scan,
+    dispatcher: &Dispatcher,
+) -> Result<Option<wire::RangeResponse>, Status> {
+    let mut _held = None;
+    loop {
+        match scan.next_part(PART_BYTES) {
+            Ok(kvs) => return Ok(wire_part(kvs)),
+            Err(needs) => _held = Some(dispatcher.load_values(needs).await?),
+        }
+    }
+}
+
+fn wire_part(kvs: Vec<etcd::KeyValue>) -> Option<wire::RangeResponse> {
+    let kvs: Vec<_> = kvs.into_iter().map(pair).collect();
     (!kvs.is_empty()).then(|| wire::RangeResponse { kvs, ..Default::default() })
 }

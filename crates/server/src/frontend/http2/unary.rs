@@ -155,6 +155,16 @@ impl UnaryCall {
         stream.send_trailers(trailers::ok())
     }
 
+    /// Ends a response that cannot be completed. A message that is cut off fails the call, whatever the trailers say.
+    pub(super) fn abort(
+        mut self,
+        mut stream: SendStream<Bytes>,
+        why: &Status,
+    ) -> Result<(), h2::Error> {
+        self.counted.code = why.code as i32;
+        stream.send_trailers(trailers::refusal(why).into_parts().0.headers)
+    }
+
     /// Whether the deadline has passed or the client has cancelled the call.
     pub(super) fn ended(&mut self, now: Instant, context: &mut Context<'_>) -> bool {
         self.call.deadline.is_some_and(|deadline| deadline <= now)

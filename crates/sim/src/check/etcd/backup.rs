@@ -3,6 +3,7 @@
 use crate::record::Violation;
 use base::{Index, KeyspaceId, Revision};
 use model::machine::snapshot::Restore;
+use model::value::Needs;
 use node::request::snapshot::Snapshot;
 
 /// Checks that a backup not marked as partial contains every write acknowledged before it was requested.
@@ -18,13 +19,39 @@ pub fn lacks(snapshot: &Snapshot, acknowledged: Revision) -> Option<Violation> {
     })
 }
 
-/// Restores a backup. Returns its log index and state hash, for comparison with the replicas.
-pub fn restore(mut snapshot: Snapshot, keyspace: KeyspaceId) -> Result<(Index, u64), Violation> {
-    let mut restore = Restore::<etcd::Data>::new(keyspace);
-    let wrong = |what: String| Violation::new("backup", what);
-    while let Some(chunk) = snapshot.next_chunk() {
-        restore.add(&chunk).map_err(|why| wrong(why.to_string()))?;
+/// A backup that is being restored.
+#[derive(Debug)]
+pub struct Backup {
+    snapshot: Snapshot,
+    restore: Restore<etcd::Data>,
+}
+
+fn wrong(what: String) -> Violation {
+    Violation::new("backup", what)
+}
+
+impl Backup {
+    /// Begins to restore it.
+    #[must_use]
+    pub const fn new(snapshot: Snapshot, keyspace: KeyspaceId) -> Self {
+        Self { snapshot, restore: Restore::new(keyspace) }
     }
+
+    /// Restores chunks to the end, or until one needs large values that its node must read first.
+    pub fn advance(&mut self) -> Option<Needs> {
+        loop {
+            let needs = self.snapshot.needs();
+            if !needs.is_met() {
+                return Some(needs);
+            }
+            // The end reports an error.
+            self.restore.add(&self.snapshot.next_chunk()?).ok()?;
+        }
+    }
+}
+
+/// Returns the log index and state hash of a restored backup, for comparison with the replicas.
+pub fn finish(Backup { snapshot, restore }: Backup) -> Result<(Index, u64), Violation> {
     let machine = restore.finish().map_err(|why| wrong(why.to_string()))?;
     machine.validate();
     let got = machine.applied();

@@ -1,0 +1,406 @@
+//! Arranges the large values of a state in chunks, and finds them there again.
+//!
+//! ```text
+//! places    for each large value, in the order of the data model: number of its chunk v | offset v
+//! values    the bytes of the values, one after the other
+//! ```
+//!
+//! A chunk of values never changes. A checkpoint lists those of its predecessor again without reading them, and writes only
+//! new values and those of the chunks that it gives up, as in a log-structured file system (Rosenblum and Ousterhout, 1992).
+
+use super::value::{Loaded, Needs, Place, Value, ValueChunk};
+use super::{
+    CHECK_BYTES, ChunkBuilder, HEAD_BYTES, PLACES, SnapshotError, VALUES, fill, refuse_if,
+};
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
+use alloc::vec::{IntoIter, Vec};
+use base::codec::{Reader, Writer};
+use base::limits::{CHUNK_BYTES_MAX, CHUNKS_MAX};
+use bytes::Bytes;
+
+/// A chunk of values ends once it has this size.
+pub(super) const VALUES_BYTES_AIM: usize = 2 << 20;
+
+/// Each checkpoint ends with a chunk that is not full. When so many have less than a quarter, they are merged.
+pub(super) const SMALL_CHUNKS_MAX: usize = 16;
+
+/// A checkpoint moves this many bytes of old values, and as many more as it has new ones.
+const MOVED_BYTES: u64 = 32 << 20;
+
+/// Numbers chunks in the order in which they are first seen. Two of them may have the same content.
+#[derive(Default)]
+struct ChunkNumbers(BTreeMap<usize, usize>);
+
+impl ChunkNumbers {
+    fn of(&mut self, chunk: &Arc<ValueChunk>) -> usize {
+        let next = self.0.len();
+        *self.0.entry(Arc::as_ptr(chunk).addr()).or_insert(next)
+    }
+
+    fn has(&self, chunk: &Arc<ValueChunk>) -> bool {
+        self.0.contains_key(&Arc::as_ptr(chunk).addr())
+    }
+}
+
+/// A chunk, and the values in it that a state still has.
+#[derive(Clone, Debug)]
+pub struct ChunkUse {
+    /// The chunk.
+    pub chunk: Arc<ValueChunk>,
+    /// The values, in the order of their offsets.
+    pub values: Vec<Value>,
+    live_bytes: u64,
+}
+
+impl ChunkUse {
+    fn all_bytes(&self) -> u64 {
+        u64::from(self.chunk.bytes).saturating_sub((HEAD_BYTES + CHECK_BYTES) as u64).max(1)
+    }
+
+    fn garbage_bytes(&self) -> u64 {
+        self.all_bytes().saturating_sub(self.live_bytes)
+    }
+
+    fn is_small(&self) -> bool {
+        self.all_bytes() < VALUES_BYTES_AIM as u64 / 4
+    }
+}
+
+/// The chunks that a checkpoint of these values should give up: damaged ones, those that are three quarters garbage, the
+/// emptiest others while garbage is more than half the size of the values, and small ones. With `is_disk_short`, only one.
+#[must_use]
+pub fn chunks_to_move(values: &[Value], is_disk_short: bool) -> Vec<ChunkUse> {
+    let mut numbers = ChunkNumbers::default();
+    let mut chunks = Vec::new();
+    let mut unsaved_bytes = 0;
+    for value in values {
+        let Some(Place { chunk, .. }) = value.place() else {
+            unsaved_bytes += value.bytes();
+            continue;
+        };
+        let number = numbers.of(&chunk);
+        if number == chunks.len() {
+            chunks.push(ChunkUse { chunk, values: Vec::new(), live_bytes: 0 });
+        }
+        if let Some(ChunkUse { values, live_bytes, .. }) = chunks.get_mut(number) {
+            values.push(value.clone());
+            *live_bytes += value.bytes();
+        }
+    }
+    let garbage_max = values.iter().map(Value::bytes).sum::<u64>() / 2;
+    let mut garbage: u64 = chunks.iter().map(ChunkUse::garbage_bytes).sum();
+    let merges = chunks.iter().filter(|it| it.is_small()).count() > SMALL_CHUNKS_MAX;
+    let budget = if is_disk_short { 0 } else { MOVED_BYTES + unsaved_bytes };
+    let mut moved = 0;
+    chunks
+        .sort_by_cached_key(|it| (!it.chunk.is_damaged(), (it.live_bytes << 20) / it.all_bytes()));
+    chunks.retain(|it| {
+        let is_wasteful = 4 * it.live_bytes < it.all_bytes() || garbage > garbage_max;
+        let is_wanted = it.chunk.is_damaged() || is_wasteful || merges && it.is_small();
+        let moves = is_wanted && (moved == 0 || moved + it.live_bytes <= budget);
+        if moves {
+            moved += it.live_bytes;
+            garbage -= it.garbage_bytes();
+        }
+        moves
+    });
+    chunks
+}
+
+/// A value in a chunk that is being written.
+#[derive(Clone, Debug)]
+pub struct PlacedValue {
+    /// The value.
+    pub value: Value,
+    /// Its first byte in the chunk.
+    pub offset: u32,
+    /// Its bytes, if they come from a chunk that is given up.
+    _moved: Option<Loaded>,
+}
+
+#[derive(Clone, Default, Debug)]
+struct UnwrittenChunk {
+    values: Vec<PlacedValue>,
+    /// Its size without the checksum.
+    end: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Position {
+    /// Its number among the kept or the new chunks.
+    chunk: u32,
+    is_kept: bool,
+    offset: u32,
+}
+
+/// The place of each large value in a snapshot. It yields the chunks of places, and then the new chunks of values.
+#[derive(Clone, Debug)]
+pub struct Layout {
+    kept: Vec<Arc<ValueChunk>>,
+    positions: IntoIter<Position>,
+    unwritten: VecDeque<UnwrittenChunk>,
+}
+
+impl Layout {
+    /// The layout of a backup, which has all values, and is the same on every replica.
+    #[must_use]
+    pub fn whole(values: Vec<Value>) -> Self {
+        Self::new(values, |_| Err(None))
+    }
+
+    /// The layout of a checkpoint. Values stay where they are, except those of the `moved` chunks that are in memory.
+    #[must_use]
+    pub fn incremental(values: Vec<Value>, moved: &[ChunkUse]) -> Self {
+        let mut numbers = ChunkNumbers::default();
+        moved.iter().for_each(|it| _ = numbers.of(&it.chunk));
+        Self::new(values, |value| {
+            let place = value.place().ok_or(None)?;
+            let loaded = numbers.has(&place.chunk).then(|| value.loaded()).flatten();
+            loaded.map_or(Ok(place), |it| Err(Some(it)))
+        })
+    }
+
+    /// `kept_place` gives the place at which a value stays, or else its bytes if they must be held until it is written.
+    fn new(
+        values: Vec<Value>,
+        kept_place: impl Fn(&Value) -> Result<Place, Option<Loaded>>,
+    ) -> Self {
+        let mut numbers = ChunkNumbers::default();
+        let mut kept = Vec::new();
+        let mut unwritten = VecDeque::new();
+        let position = |value: Value| match kept_place(&value) {
+            Ok(Place { chunk, offset }) => {
+                let number = numbers.of(&chunk);
+                if number == kept.len() {
+                    base::sometimes!(ValuesKept);
+                    kept.push(chunk);
+                }
+                Position { chunk: number as u32, is_kept: true, offset }
+            }
+            Err(moved) => append(&mut unwritten, value, moved),
+        };
+        let positions = values.into_iter().map(position).collect::<Vec<_>>().into_iter();
+        Self { kept, positions, unwritten }
+    }
+
+    /// The chunks that exist already. They come before the new ones.
+    #[must_use]
+    pub fn kept(&self) -> &[Arc<ValueChunk>] {
+        &self.kept
+    }
+
+    /// Encodes the next chunk of places; `None` after the last.
+    pub fn next_places(&mut self) -> Option<Bytes> {
+        let kept = self.kept.len() as u64;
+        let (chunk, next) =
+            fill(PLACES, self.positions.as_slice().iter().enumerate(), |out, (_, it), _| {
+                out.put_varint(u64::from(it.chunk) + if it.is_kept { 0 } else { kept });
+                out.put_varint(it.offset.into());
+                // They change with every checkpoint, so a boundary by content would gain nothing.
+                u64::MAX
+            });
+        let written = next.map_or(self.positions.len(), |(written, _)| written);
+        self.positions.by_ref().take(written).for_each(drop);
+        chunk
+    }
+
+    /// The values of the next chunk, once the places are encoded.
+    #[must_use]
+    pub fn needs(&self) -> Needs {
+        let mut needs = Needs::default();
+        let next = self.unwritten.front().filter(|_| self.positions.len() == 0);
+        next.iter().flat_map(|it| &it.values).for_each(|it| _ = needs.get(&it.value));
+        needs
+    }
+
+    /// Encodes the next chunk of values, which must be in memory. Returns it with these values; `None` after the last.
+    pub fn next_values(&mut self) -> Option<(Bytes, Vec<PlacedValue>)> {
+        let UnwrittenChunk { values, end } = self.unwritten.pop_front()?;
+        let mut chunk = ChunkBuilder::with_capacity(VALUES, end + CHECK_BYTES);
+        for PlacedValue { value, .. } in &values {
+            let loaded = value.loaded();
+            base::invariant!(I197, loaded.is_some(), "{value:?} is encoded");
+            loaded.iter().for_each(|it| chunk.bytes.extend_from_slice(it.as_ref()));
+        }
+        Some((chunk.seal(), values))
+    }
+
+    /// Passes over the next chunk of values, and returns its size.
+    pub fn skip_values(&mut self) -> Option<usize> {
+        self.unwritten.pop_front().map(|it| it.end + CHECK_BYTES)
+    }
+}
+
+/// Adds a value to the last chunk, or to a new one.
+fn append(chunks: &mut VecDeque<UnwrittenChunk>, value: Value, moved: Option<Loaded>) -> Position {
+    let bytes = value.bytes() as usize;
+    let has_room = |it: &mut UnwrittenChunk| {
+        it.end < VALUES_BYTES_AIM && it.end + bytes + CHECK_BYTES <= CHUNK_BYTES_MAX
+    };
+    let last = chunks.back_mut().is_some_and(has_room).then(|| chunks.pop_back()).flatten();
+    let mut chunk = last.unwrap_or(UnwrittenChunk { values: Vec::new(), end: HEAD_BYTES });
+    let position =
+        Position { chunk: chunks.len() as u32, is_kept: false, offset: chunk.end as u32 };
+    chunk.values.push(PlacedValue { value, offset: position.offset, _moved: moved });
+    chunk.end += bytes;
+    chunks.push_back(chunk);
+    position
+}
+
+/// Gives the values of a restored state their places or their bytes. All input is untrusted.
+#[derive(Debug)]
+pub(crate) struct LayoutRestore {
+    unplaced: IntoIter<Value>,
+    /// By the number of each chunk that has not come yet.
+    awaited: BTreeMap<u64, UnwrittenChunk>,
+    next_chunk: u64,
+}
+
+impl LayoutRestore {
+    pub(crate) fn new(values: Vec<Value>) -> Self {
+        Self { unplaced: values.into_iter(), awaited: BTreeMap::new(), next_chunk: 0 }
+    }
+
+    pub(crate) fn add_places(&mut self, mut items: Reader) -> Result<(), SnapshotError> {
+        while items.left() > 0 {
+            let number = items.varint()?;
+            let offset = items.varint()?;
+            let value = self
+                .unplaced
+                .next()
+                .ok_or(SnapshotError::Contradiction { what: "a place has no value" })?;
+            refuse_if(
+                number >= CHUNKS_MAX as u64 || offset >= CHUNK_BYTES_MAX as u64,
+                "a place does not exist",
+            )?;
+            let chunk = self.awaited.entry(number).or_default();
+            refuse_if((offset as usize) < chunk.end.max(HEAD_BYTES), "two values overlap")?;
+            chunk.end = value.range_at(offset as u32).end;
+            chunk.values.push(PlacedValue { value, offset: offset as u32, _moved: None });
+        }
+        Ok(())
+    }
+
+    /// The values of the next chunk, which has `bytes`.
+    fn next_values(&mut self, bytes: usize) -> Result<Vec<PlacedValue>, SnapshotError> {
+        refuse_if(self.unplaced.len() > 0, "a value has no place")?;
+        let chunk = self.awaited.remove(&self.next_chunk);
+        let chunk =
+            chunk.ok_or(SnapshotError::Contradiction { what: "no key needs a chunk of values" })?;
+        self.next_chunk += 1;
+        refuse_if(chunk.end + CHECK_BYTES > bytes, "a value ends after its chunk")
+            .map(|()| chunk.values)
+    }
+
+    /// Copies the values of the next chunk into memory.
+    pub(crate) fn add_values(&mut self, chunk: &[u8]) -> Result<(), SnapshotError> {
+        self.next_values(chunk.len())?.iter().try_for_each(
+            |PlacedValue { value, offset, .. }| {
+                let supplied = chunk.get(value.range_at(*offset)).and_then(|it| value.supply(it));
+                refuse_if(supplied.is_none(), "a value does not fit its key")
+            },
+        )
+    }
+
+    /// Leaves the values of the next chunk on disk. They are compared with its `content`, if that is given.
+    pub(crate) fn add_stored(
+        &mut self,
+        chunk: &Arc<ValueChunk>,
+        content: Option<&[u8]>,
+    ) -> Result<(), SnapshotError> {
+        for PlacedValue { value, offset, .. } in self.next_values(chunk.bytes as usize)? {
+            let differs = |content: &[u8]| {
+                content.get(value.range_at(offset)).map(super::value::Checksum::of)
+                    != Some(value.checksum())
+            };
+            refuse_if(content.is_some_and(differs), "a value does not fit its key")?;
+            drop(value.store_at(Place { chunk: Arc::clone(chunk), offset }));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn finish(&self) -> Result<(), SnapshotError> {
+        refuse_if(self.unplaced.len() > 0 || !self.awaited.is_empty(), "a value is missing")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::chunk::value::{Checksum, LoadedBytes};
+    use base::GroupId;
+    use base::checksum::content_id;
+    use base::prng::Prng;
+
+    fn value(number: u64, bytes: usize) -> Value {
+        let bytes = vec![number as u8; bytes];
+        Value::new(number.to_le_bytes().into(), Checksum::of(&bytes), &bytes)
+    }
+
+    /// Writes a checkpoint. Returns the bytes of its new chunks, and the sizes of all.
+    fn checkpoint(values: &[Value]) -> (u64, Vec<u64>) {
+        let moved = chunks_to_move(values, false);
+        let read = |it: &Value| {
+            it.load(&vec![it.name()[0]; it.bytes() as usize], &LoadedBytes::default()).unwrap()
+        };
+        let _held: Vec<_> = moved.iter().flat_map(|it| &it.values).map(read).collect();
+        let mut layout = Layout::incremental(values.to_vec(), &moved);
+        let mut sizes: Vec<u64> = layout.kept().iter().map(|it| it.bytes.into()).collect();
+        let mut written = 0;
+        while let Some((content, placed)) = layout.next_values() {
+            let chunk = Arc::new(ValueChunk::new(
+                GroupId::DEFAULT,
+                content_id(&content[..64]),
+                content.len() as u32,
+            ));
+            for PlacedValue { value, offset, .. } in placed {
+                assert_eq!(Checksum::of(&content[value.range_at(offset)]), value.checksum());
+                drop(value.store_at(Place { chunk: Arc::clone(&chunk), offset }));
+            }
+            written += content.len() as u64;
+            sizes.push(content.len() as u64);
+        }
+        (written, sizes)
+    }
+
+    #[test]
+    fn random_updates_leave_bounded_garbage_and_write_each_value_about_twice() {
+        const BYTES: usize = 32 << 10;
+        let mut prng = Prng::new(1);
+        let mut values: Vec<_> = (0..640).map(|it| value(it, BYTES)).collect();
+        let live = (values.len() * BYTES) as u64;
+        checkpoint(&values);
+        assert_eq!(checkpoint(&values).0, 0, "nothing has changed");
+        let mut written = 0;
+        for _ in 0..40 {
+            (0..64).for_each(|it| values[prng.below(640) as usize] = value(it, BYTES));
+            let (new, sizes) = checkpoint(&values);
+            written += new;
+            assert!(sizes.iter().sum::<u64>() <= live * 3 / 2 + 4096);
+        }
+        assert!(written <= 2 * 40 * 64 * BYTES as u64, "{written}");
+    }
+
+    #[test]
+    fn the_small_chunks_of_many_checkpoints_are_merged() {
+        let mut values = Vec::new();
+        for number in 0..100 {
+            values.push(value(number, 100));
+            assert!(checkpoint(&values).1.len() <= SMALL_CHUNKS_MAX + 1);
+        }
+    }
+
+    #[test]
+    fn a_value_that_cannot_be_read_keeps_its_damaged_chunk_and_the_others_move() {
+        let values = [value(1, 100), value(2, 100)];
+        checkpoint(&values);
+        values[0].place().unwrap().chunk.mark_damaged();
+        let moved = chunks_to_move(&values, true);
+        let _held = values[1].load(&[2; 100], &LoadedBytes::default());
+        let mut layout = Layout::incremental(values.to_vec(), &moved);
+        assert_eq!(layout.kept().len(), 1);
+        let (_, placed) = layout.next_values().unwrap();
+        assert!(matches!(&placed[..], [only] if only.value.is_shared(&values[1])));
+    }
+}

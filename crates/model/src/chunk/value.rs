@@ -1,0 +1,380 @@
+//! Large values, whose bytes need not be in memory (docs/decisions/0085-values-on-disk.md).
+//!
+//! A state holds a [`Value`]: a name, a length and a checksum, which never change and are equal on all replicas. Where the
+//! bytes are is the business of one node, and changes behind the handle:
+//!
+//! ```text
+//! written --> unsaved, in memory --checkpoint--> in a chunk on disk <--> also in memory, while somebody holds a `Loaded`
+//! ```
+//!
+//! Whoever holds a value also holds its chunk, so the file stays for a backup or a watch that is behind the state.
+
+use alloc::boxed::Box;
+use alloc::sync::{Arc, Weak};
+use alloc::vec::Vec;
+use base::checksum::hash64;
+use base::limits::NEEDED_VALUES_BYTES_MAX;
+use base::{ChunkId, GroupId};
+use bytes::Bytes;
+use core::fmt;
+use core::ops::Range;
+use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use spin::mutex::SpinMutex;
+
+/// A chunk of values on this node's disk.
+#[derive(Debug)]
+pub struct ValueChunk {
+    /// The group whose checkpoints list it.
+    pub group: GroupId,
+    /// The hash of its content.
+    pub id: ChunkId,
+    /// The size of its content.
+    pub bytes: u32,
+    is_damaged: AtomicBool,
+}
+
+impl ValueChunk {
+    /// A chunk that is durable.
+    #[must_use]
+    pub const fn new(group: GroupId, id: ChunkId, bytes: u32) -> Self {
+        Self { group, id, bytes, is_damaged: AtomicBool::new(false) }
+    }
+
+    /// Whether no copy of it is whole. The next checkpoint then moves its values.
+    pub fn is_damaged(&self) -> bool {
+        self.is_damaged.load(Ordering::Relaxed)
+    }
+
+    /// Records that no copy is whole. Returns whether that is news.
+    pub fn mark_damaged(&self) -> bool {
+        !self.is_damaged.swap(true, Ordering::Relaxed)
+    }
+}
+
+/// Where a value is on disk.
+#[derive(Clone, Debug)]
+pub struct Place {
+    /// Its chunk.
+    pub chunk: Arc<ValueChunk>,
+    /// Its first byte in that chunk.
+    pub offset: u32,
+}
+
+/// Counts the bytes of the values that were read from a disk and are still in memory.
+#[derive(Clone, Default, Debug)]
+pub struct LoadedBytes(Arc<AtomicU64>);
+
+impl LoadedBytes {
+    /// The present count.
+    #[must_use]
+    pub fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+struct Content {
+    bytes: Bytes,
+    /// Set by every use, and cleared by the cache.
+    was_used: AtomicBool,
+    counted_in: Option<LoadedBytes>,
+}
+
+impl Drop for Content {
+    fn drop(&mut self) {
+        if let Some(LoadedBytes(count)) = &self.counted_in {
+            count.fetch_sub(self.bytes.len() as u64, Ordering::Relaxed);
+        }
+    }
+}
+
+/// The verified bytes of a value. They stay in memory while a clone exists.
+#[derive(Clone)]
+pub struct Loaded(Arc<Content>);
+
+impl Loaded {
+    /// Copies the bytes, because a slice would keep all of an entry or a read alive.
+    fn new(bytes: &[u8], counted_in: Option<LoadedBytes>) -> Self {
+        if let Some(LoadedBytes(count)) = &counted_in {
+            count.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        }
+        let bytes = Bytes::copy_from_slice(bytes);
+        Self(Arc::new(Content { bytes, was_used: AtomicBool::new(false), counted_in }))
+    }
+
+    /// Whether it was used since the last call.
+    #[must_use]
+    pub fn take_use(&self) -> bool {
+        self.0.was_used.swap(false, Ordering::Relaxed)
+    }
+}
+
+impl AsRef<[u8]> for Loaded {
+    fn as_ref(&self) -> &[u8] {
+        &self.0.bytes
+    }
+}
+
+impl From<Loaded> for Bytes {
+    fn from(loaded: Loaded) -> Self {
+        Self::from_owner(loaded)
+    }
+}
+
+impl fmt::Debug for Loaded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Loaded({} bytes)", self.0.bytes.len())
+    }
+}
+
+/// The length and the checksum of a value. They find damage, and never decide whether a client's value is equal.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Checksum {
+    /// The length.
+    pub bytes: u32,
+    /// [`hash64`] of the value.
+    pub hash: u64,
+}
+
+impl Checksum {
+    /// That of these bytes.
+    #[must_use]
+    pub fn of(bytes: &[u8]) -> Self {
+        Self { bytes: u32::try_from(bytes.len()).unwrap_or(u32::MAX), hash: hash64(bytes) }
+    }
+}
+
+/// The handle of a large value. Clones share its location.
+#[derive(Clone)]
+pub struct Value(Arc<Shared>);
+
+struct Shared {
+    name: Box<[u8]>,
+    checksum: Checksum,
+    /// It is locked only to copy or swap a pointer.
+    location: SpinMutex<Location>,
+}
+
+#[derive(Default)]
+struct Location {
+    memory: Weak<Content>,
+    home: Home,
+}
+
+/// What keeps the bytes from being lost.
+#[derive(Default)]
+enum Home {
+    /// Nothing yet: a restore has not come to them.
+    #[default]
+    Awaited,
+    Unsaved(Loaded),
+    Stored(Place),
+}
+
+impl Value {
+    /// A new value with this checksum. It stays in memory until a checkpoint has stored it.
+    #[must_use]
+    pub fn new(name: Box<[u8]>, checksum: Checksum, bytes: &[u8]) -> Self {
+        let value = Self::awaited(name, checksum);
+        value.keep_in_memory(bytes);
+        value
+    }
+
+    /// A value that is being restored. A later chunk has its bytes or its place.
+    #[must_use]
+    pub fn awaited(name: Box<[u8]>, checksum: Checksum) -> Self {
+        Self(Arc::new(Shared { name, checksum, location: SpinMutex::default() }))
+    }
+
+    /// What its data model calls it. With that, another replica finds the same value.
+    #[must_use]
+    pub fn name(&self) -> &[u8] {
+        &self.0.name
+    }
+
+    /// Its length and checksum.
+    #[must_use]
+    pub fn checksum(&self) -> Checksum {
+        self.0.checksum
+    }
+
+    /// Its length.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.0.checksum.bytes.into()
+    }
+
+    /// Whether both are the same handle.
+    #[must_use]
+    pub fn is_shared(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    /// Its bytes, if they are in memory.
+    #[must_use]
+    pub fn loaded(&self) -> Option<Loaded> {
+        let content = self.0.location.lock().memory.upgrade()?;
+        content.was_used.store(true, Ordering::Relaxed);
+        Some(Loaded(content))
+    }
+
+    /// Where it is on disk, unless it is unsaved.
+    #[must_use]
+    pub fn place(&self) -> Option<Place> {
+        match &self.0.location.lock().home {
+            Home::Stored(place) => Some(place.clone()),
+            Home::Awaited | Home::Unsaved(_) => None,
+        }
+    }
+
+    /// Its bytes in the chunk of a place.
+    #[must_use]
+    pub fn range_at(&self, offset: u32) -> Range<usize> {
+        offset as usize..offset as usize + self.0.checksum.bytes as usize
+    }
+
+    /// Takes what was read from its place. `None` if that is damaged.
+    #[must_use]
+    pub fn load(&self, bytes: &[u8], count: &LoadedBytes) -> Option<Loaded> {
+        base::mutant!(ValueNotVerified, Checksum::of(bytes) == self.checksum(), true)
+            .then_some(())?;
+        let new = Loaded::new(bytes, Some(count.clone()));
+        let mut location = self.0.location.lock();
+        let old = location.memory.upgrade().map(Loaded);
+        if old.is_none() {
+            location.memory = Arc::downgrade(&new.0);
+        }
+        drop(location);
+        old.or(Some(new))
+    }
+
+    /// Takes its bytes from a backup or a peer, and gives up its place. `None` if they are damaged.
+    #[must_use]
+    pub fn supply(&self, bytes: &[u8]) -> Option<Loaded> {
+        (Checksum::of(bytes) == self.checksum()).then(|| self.keep_in_memory(bytes))
+    }
+
+    fn keep_in_memory(&self, bytes: &[u8]) -> Loaded {
+        let loaded = Loaded::new(bytes, None);
+        let new =
+            Location { memory: Arc::downgrade(&loaded.0), home: Home::Unsaved(loaded.clone()) };
+        // The old location is dropped after the lock.
+        let _old = core::mem::replace(&mut *self.0.location.lock(), new);
+        loaded
+    }
+
+    /// Records that it is durable at this place. Returns its bytes if it was unsaved.
+    #[must_use]
+    pub fn store_at(&self, place: Place) -> Option<Loaded> {
+        let old = core::mem::replace(&mut self.0.location.lock().home, Home::Stored(place));
+        if let Home::Unsaved(loaded) = old { Some(loaded) } else { None }
+    }
+}
+
+impl fmt::Debug for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Value({:?})", self.checksum())
+    }
+}
+
+/// The large values that some work has asked for. Those that were in memory stay there while this exists.
+///
+/// If one was missing, the result of the work is void. The node loads the missing ones, and does the work again.
+#[derive(Clone, Default, Debug)]
+pub struct Needs {
+    /// The values that must be read.
+    pub missing: Vec<Value>,
+    /// The others.
+    pub held: Vec<Loaded>,
+    bytes: u64,
+}
+
+impl Needs {
+    /// No value.
+    pub const NONE: Self = Self { missing: Vec::new(), held: Vec::new(), bytes: 0 };
+
+    /// The bytes of a value. If they are not in memory, it is recorded as missing unless the needs are too large.
+    pub fn get(&mut self, value: &Value) -> Option<Loaded> {
+        self.bytes += value.bytes();
+        let loaded = value.loaded();
+        match &loaded {
+            Some(loaded) => self.held.push(loaded.clone()),
+            None if self.is_too_large() => {}
+            None => self.missing.push(value.clone()),
+        }
+        loaded
+    }
+
+    /// Whether nothing must be read.
+    #[must_use]
+    pub const fn is_met(&self) -> bool {
+        self.missing.is_empty()
+    }
+
+    /// Bytes of all values that were asked for, wherever they are.
+    #[must_use]
+    pub const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Whether they exceed [`NEEDED_VALUES_BYTES_MAX`]. The work must then be refused, because values are left out.
+    #[must_use]
+    pub const fn is_too_large(&self) -> bool {
+        self.bytes > NEEDED_VALUES_BYTES_MAX
+    }
+
+    /// Adds the values of other work.
+    pub fn add(&mut self, mut other: Self) {
+        self.missing.append(&mut other.missing);
+        self.held.append(&mut other.held);
+        self.bytes += other.bytes;
+    }
+}
+
+/// Needs are equal if the same values are missing.
+impl PartialEq for Needs {
+    fn eq(&self, other: &Self) -> bool {
+        self.missing.iter().map(Value::name).eq(other.missing.iter().map(Value::name))
+    }
+}
+
+impl Eq for Needs {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stored(bytes: &[u8]) -> Value {
+        let value = Value::new(Box::default(), Checksum::of(bytes), bytes);
+        let chunk = Arc::new(ValueChunk::new(GroupId::DEFAULT, ChunkId([0; 32]), 100));
+        assert!(value.loaded().is_some());
+        drop(value.store_at(Place { chunk, offset: 8 }));
+        value
+    }
+
+    #[test]
+    fn a_stored_value_is_in_memory_only_while_somebody_holds_its_bytes() {
+        let value = stored(b"value");
+        let count = LoadedBytes::default();
+        let mut needs = Needs::default();
+        assert!(needs.get(&value).is_none() && !needs.is_met());
+
+        let loaded = value.load(b"value", &count).unwrap();
+        let mut needs = Needs::default();
+        assert!(needs.get(&value).is_some() && needs.is_met());
+        drop(loaded);
+        assert_eq!((value.loaded().unwrap().as_ref(), count.get()), (&b"value"[..], 5));
+        drop(needs);
+        assert!(value.loaded().is_none() && count.get() == 0);
+    }
+
+    #[test]
+    fn damaged_bytes_are_never_taken() {
+        let value = stored(b"value");
+        for wrong in [&b"valuf"[..], b"valu", b""] {
+            assert!(value.load(wrong, &LoadedBytes::default()).is_none());
+            assert!(value.supply(wrong).is_none() && value.place().is_some());
+        }
+        drop(value.supply(b"value"));
+        assert!(value.loaded().is_some() && value.place().is_none());
+    }
+}

@@ -1,0 +1,92 @@
+//! Decides which chunk of large values is checked next: one that lacks a copy or has failed a read at once, and all others
+//! slowly, so that damage is found while the second copy is still good.
+
+use crate::event::{Action, Note};
+use crate::host::ReplicaHost;
+use crate::job::Job;
+use crate::job::values::{CheckedChunk, ChunkCheck};
+use alloc::collections::BTreeMap;
+use alloc::sync::{Arc, Weak};
+use alloc::vec::Vec;
+use base::{ChunkId, GroupId, Time};
+use model::value::ValueChunk;
+
+/// Election timeouts before the first pass after a start, between two chunks of a pass, and between the starts of two passes.
+/// With the default timeout, a pass reads 2 MiB a second, and there is one a day.
+const FIRST_PASS_TIMEOUTS: u32 = 10;
+const CHUNK_TIMEOUTS: u32 = 2;
+const PASS_TIMEOUTS: u32 = 86_400;
+
+/// The scrub of one node. It has one job at a time.
+#[derive(Default, Debug)]
+pub(super) struct Scrub {
+    urgent: BTreeMap<(GroupId, ChunkId), Weak<ValueChunk>>,
+    /// The chunks that the running pass has left.
+    pass: Vec<Weak<ValueChunk>>,
+    next_pass: Option<Time>,
+    next_chunk: Time,
+    running: Option<GroupId>,
+}
+
+impl Scrub {
+    /// Whether chunks wait for their copies.
+    pub(super) fn is_busy(&self) -> bool {
+        !self.urgent.is_empty() || self.running.is_some()
+    }
+
+    /// Starts the next job, if one is due.
+    pub(super) fn advance(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+        for chunk in host.values.suspects.drain(..).filter(|it| !it.is_damaged()) {
+            self.urgent.insert((chunk.group, chunk.id), Arc::downgrade(&chunk));
+        }
+        let timeout = host.election_timeout();
+        if *self.next_pass.get_or_insert(now + timeout * FIRST_PASS_TIMEOUTS) <= now
+            && self.pass.is_empty()
+        {
+            self.next_pass = Some(now + timeout * PASS_TIMEOUTS);
+            let chunks =
+                host.groups.iter().flat_map(|(_, it)| it.checkpoints.stored.value_chunks.in_use());
+            self.pass.extend(chunks.map(|it| Arc::downgrade(&it)));
+        }
+        while self.running.is_none() && !host.space.is_short() {
+            let urgent = self.urgent.pop_first().map(|(_, chunk)| chunk);
+            let Some(next) = urgent.or_else(|| self.pass.pop_if(|_| self.next_chunk <= now)) else {
+                return;
+            };
+            if let Some(chunk) = next.upgrade()
+                && let Some(replica) = host.groups.get_mut(chunk.group)
+            {
+                replica.checkpoints.is_scrubbed = true;
+                self.running = Some(chunk.group);
+                self.next_chunk = now + timeout * CHUNK_TIMEOUTS;
+                out.push(Action::Job(Job::check(ChunkCheck::new(&host.values.files, chunk))));
+            }
+        }
+    }
+
+    /// The job has ended, without a result if the disk is full. The next checkpoint then finds the chunk again.
+    pub(super) fn on_done(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        checked: Option<CheckedChunk>,
+        out: &mut Vec<Action>,
+    ) {
+        let replica = self.running.take().and_then(|group| host.groups.get_mut(group));
+        replica.into_iter().for_each(|it| it.checkpoints.is_scrubbed = false);
+        let Some(CheckedChunk { chunk, damaged, is_intact }) = checked else {
+            return self.urgent.clear();
+        };
+        out.extend(
+            damaged
+                .into_iter()
+                .map(|file| Action::Note(Note::ValuesDamaged { file, is_repaired: is_intact })),
+        );
+        if !is_intact
+            && chunk.mark_damaged()
+            && let Some(replica) = host.wake(now, chunk.group)
+        {
+            replica.checkpoints.stored.has_values_to_write = true;
+        }
+    }
+}

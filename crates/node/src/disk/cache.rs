@@ -1,0 +1,73 @@
+//! Keeps recently used large values in memory. A value is found through its handle, so the cache only decides what stays.
+//!
+//! It is the clock algorithm (Corbató, 1968): a value that was used since the hand last passed it gets another round.
+
+use alloc::collections::VecDeque;
+use model::value::Loaded;
+
+/// What an entry takes beside its bytes.
+const ENTRY_BYTES: u64 = 128;
+
+/// The cache of one node, for all its replicas.
+#[derive(Debug)]
+pub(crate) struct ValueCache {
+    values: VecDeque<Loaded>,
+    bytes: u64,
+    bytes_max: u64,
+}
+
+fn cost(value: &Loaded) -> u64 {
+    ENTRY_BYTES + value.as_ref().len() as u64
+}
+
+impl ValueCache {
+    pub(crate) const fn new(bytes_max: u64) -> Self {
+        Self { values: VecDeque::new(), bytes: 0, bytes_max }
+    }
+
+    pub(crate) const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub(crate) fn add(&mut self, value: Loaded) {
+        if cost(&value) > self.bytes_max {
+            return;
+        }
+        self.bytes += cost(&value);
+        // Other threads use values meanwhile, so the hand could go round for ever.
+        let mut spared_max = self.values.len();
+        while self.bytes > self.bytes_max
+            && let Some(oldest) = self.values.pop_front()
+        {
+            if spared_max > 0 && oldest.take_use() {
+                spared_max -= 1;
+                self.values.push_back(oldest);
+            } else {
+                self.bytes -= cost(&oldest);
+            }
+        }
+        self.values.push_back(value);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::sync::Arc;
+    use base::{ChunkId, GroupId};
+    use model::value::{Checksum, Place, Value, ValueChunk};
+
+    #[test]
+    fn a_value_that_is_used_outlives_any_number_that_are_not() {
+        let mut cache = ValueCache::new(4 * (ENTRY_BYTES + 5));
+        let mut cached = || {
+            let value = Value::new(Box::default(), Checksum::of(b"value"), b"value");
+            let chunk = Arc::new(ValueChunk::new(GroupId::DEFAULT, ChunkId([0; 32]), 100));
+            cache.add(value.store_at(Place { chunk, offset: 8 }).unwrap());
+            value
+        };
+        let hot = cached();
+        let cold: Vec<_> = (0..100).map(|_| hot.loaded().map(|_| cached()).unwrap()).collect();
+        assert_eq!(cold.iter().filter(|it| it.loaded().is_some()).count(), 3);
+    }
+}

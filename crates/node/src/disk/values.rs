@@ -1,0 +1,340 @@
+//! Brings large values into memory for those who wait for them: from the disk, and from a peer if no copy has them.
+//!
+//! A few jobs read at a time. Entries come first. Small and large loads then take turns, and large ones run one after the
+//! other, so that none takes the memory of all. A value that cannot be read is tried again for as long as somebody waits.
+
+use super::cache::ValueCache;
+use crate::event::Action;
+use crate::job::Job;
+use crate::job::values::{ReadValue, ValueReads};
+use crate::request::response::ValueCounts;
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::sync::{Arc, Weak};
+use alloc::vec::Vec;
+use base::limits::LOADED_VALUES_BYTES_MAX;
+use base::{GroupId, Time};
+use bytes::Bytes;
+use core::time::Duration;
+use journal::checkpoint::ValueFiles;
+use model::value::{Loaded, LoadedBytes, Needs, Value, ValueChunk};
+
+/// The jobs that read at one time.
+const JOBS_MAX: usize = 8;
+
+/// A job takes values until it has so many bytes.
+const JOB_BYTES: u64 = 256 << 10;
+
+/// A load of more is large.
+const SMALL_BYTES_MAX: u64 = 1 << 20;
+
+/// The pause before an unreadable value is tried again doubles so often, from an eighth of an election timeout.
+const PAUSE_DOUBLINGS_MAX: u32 = 4;
+
+/// Who waits for a load.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Waiter {
+    /// The next entry of a replica.
+    Entry(GroupId),
+    /// A watch or a checkpoint of a replica.
+    Replica(GroupId),
+    /// The response to a read.
+    Read,
+    /// A list or a backup. Its values are not cached.
+    Stream,
+    /// A peer that cannot read the value. It is tried once, or two nodes would ask each other for ever.
+    Peer,
+}
+
+/// Values that are being loaded. Dropping it cancels that, or lets them leave the memory in the next turn.
+#[derive(Debug)]
+pub(crate) struct ValueLoad(Arc<u64>);
+
+#[derive(Debug)]
+struct LoadState {
+    owner: Weak<u64>,
+    waiter: Waiter,
+    /// The values that no job has yet, the last one first.
+    unread: Vec<Value>,
+    /// How many values are not in `held`.
+    missing: usize,
+    held: Vec<Loaded>,
+    /// The memory that it needs; 0 once it has begun.
+    bytes: u64,
+    /// A single value is cached. More are a list, which would only displace others.
+    is_cached: bool,
+}
+
+/// A value of a load.
+#[derive(Debug)]
+struct Wanted {
+    load: u64,
+    value: Value,
+    failures: u32,
+}
+
+/// A value that could not be read.
+#[derive(Debug)]
+struct Unreadable {
+    wanted: Wanted,
+    retry_at: Time,
+}
+
+/// A value that a peer should be asked for.
+#[derive(Debug)]
+pub(crate) struct PeerQuestion {
+    pub(crate) group: GroupId,
+    pub(crate) name: Bytes,
+    /// How often that was done before.
+    pub(crate) attempt: u32,
+}
+
+/// The loads of one node.
+#[derive(Debug)]
+pub(crate) struct ValueLoader {
+    /// It follows the keys of the directory.
+    pub(crate) files: ValueFiles,
+    cache: ValueCache,
+    loaded_bytes: LoadedBytes,
+    loads: BTreeMap<u64, LoadState>,
+    small: VecDeque<u64>,
+    large: VecDeque<u64>,
+    jobs: BTreeMap<u64, Vec<Wanted>>,
+    unreadable: BTreeMap<(GroupId, Bytes), Vec<Unreadable>>,
+    retried: VecDeque<Wanted>,
+    last_load: u64,
+    last_job: u64,
+    /// The loads that have ended, and that somebody may still hold.
+    ended: Vec<u64>,
+    /// Whether one has ended since the lane last looked.
+    pub(crate) has_news: bool,
+    /// The replicas among their waiters.
+    pub(crate) woken: BTreeSet<GroupId>,
+    pub(crate) questions: Vec<PeerQuestion>,
+    /// The chunks of which a copy has failed.
+    pub(crate) suspects: Vec<Arc<ValueChunk>>,
+    reads: u64,
+    repaired: u64,
+}
+
+impl ValueLoader {
+    pub(crate) fn new(files: ValueFiles, cache_bytes: u64) -> Self {
+        Self {
+            files,
+            cache: ValueCache::new(cache_bytes),
+            loaded_bytes: LoadedBytes::default(),
+            loads: BTreeMap::new(),
+            small: VecDeque::new(),
+            large: VecDeque::new(),
+            jobs: BTreeMap::new(),
+            unreadable: BTreeMap::new(),
+            retried: VecDeque::new(),
+            last_load: 0,
+            last_job: 0,
+            ended: Vec::new(),
+            has_news: false,
+            woken: BTreeSet::new(),
+            questions: Vec::new(),
+            suspects: Vec::new(),
+            reads: 0,
+            repaired: 0,
+        }
+    }
+
+    /// Begins to load the missing values, of which there must be one. All of `needs` stay in memory while the result exists.
+    pub(crate) fn load(&mut self, needs: Needs, waiter: Waiter) -> ValueLoad {
+        self.last_load += 1;
+        let load = ValueLoad(Arc::new(self.last_load));
+        let Needs { missing: mut unread, held, .. } = needs;
+        unread.reverse();
+        let bytes = unread.iter().map(Value::bytes).sum();
+        match waiter {
+            Waiter::Entry(_) => self.small.push_front(self.last_load),
+            _ if bytes <= SMALL_BYTES_MAX => self.small.push_back(self.last_load),
+            _ => self.large.push_back(self.last_load),
+        }
+        let is_cached = unread.len() == 1 && !matches!(waiter, Waiter::Stream | Waiter::Peer);
+        let owner = Arc::downgrade(&load.0);
+        self.loads.insert(
+            self.last_load,
+            LoadState { owner, waiter, missing: unread.len(), unread, held, bytes, is_cached },
+        );
+        load
+    }
+
+    /// Whether a load has ended. Its values are then in memory, unless it was for a peer.
+    pub(crate) fn has_ended(&self, load: &ValueLoad) -> bool {
+        self.loads.get(&*load.0).is_none_or(|it| it.missing == 0)
+    }
+
+    /// Caches values that a checkpoint has stored.
+    pub(crate) fn cache(&mut self, values: Vec<Loaded>) {
+        for value in values {
+            // That it was written says nothing about how often it is read.
+            let _ = value.take_use();
+            self.cache.add(value);
+        }
+    }
+
+    /// Releases the loads that were dropped, and starts the jobs that there is room for.
+    pub(crate) fn end_turn(&mut self, out: &mut Vec<Action>) {
+        let Self { loads, ended, .. } = self;
+        ended.retain(|load| {
+            let is_held = loads.get(load).is_some_and(|it| it.owner.strong_count() > 0);
+            if !is_held {
+                loads.remove(load);
+            }
+            is_held
+        });
+        while self.jobs.len() < JOBS_MAX {
+            let wanted = self.next_job();
+            if wanted.is_empty() {
+                return;
+            }
+            self.last_job += 1;
+            let values = wanted.iter().map(|it| it.value.clone());
+            let reads = ValueReads::new(self.files.clone(), self.loaded_bytes.clone(), values);
+            out.push(Action::Job(Job::read_values(self.last_job, reads)));
+            self.jobs.insert(self.last_job, wanted);
+        }
+    }
+
+    fn next_job(&mut self) -> Vec<Wanted> {
+        let mut job = Vec::new();
+        let mut bytes = 0;
+        let prefers_large = self.last_job % 2 == 1;
+        while bytes < JOB_BYTES {
+            let next = self.next_value(prefers_large).or_else(|| self.next_value(!prefers_large));
+            let Some(wanted) = next.or_else(|| self.retried.pop_front()) else { break };
+            bytes += wanted.value.bytes();
+            job.push(wanted);
+        }
+        job
+    }
+
+    /// The next value of the first small or large load, unless that must wait for memory.
+    fn next_value(&mut self, is_large: bool) -> Option<Wanted> {
+        let queue = if is_large { &mut self.large } else { &mut self.small };
+        loop {
+            let load = *queue.front()?;
+            let state = self.loads.get_mut(&load).filter(|it| it.owner.strong_count() > 0);
+            if let Some(state) = state.filter(|it| !it.unread.is_empty()) {
+                let has_room = self.loaded_bytes.get() + state.bytes
+                    <= self.cache.bytes() + LOADED_VALUES_BYTES_MAX;
+                if !has_room && state.bytes > 0 && !matches!(state.waiter, Waiter::Entry(_)) {
+                    return None;
+                }
+                state.bytes = 0;
+                return state.unread.pop().map(|value| Wanted { load, value, failures: 0 });
+            }
+            queue.pop_front();
+        }
+    }
+
+    /// Takes the results of a job.
+    pub(crate) fn on_read(
+        &mut self,
+        now: Time,
+        election_timeout: Duration,
+        job: u64,
+        values: Vec<ReadValue>,
+    ) {
+        let mut wanted: Vec<_> = self.jobs.remove(&job).into_iter().flatten().map(Some).collect();
+        for ReadValue { number, loaded, suspect } in values {
+            let Some(wanted) = wanted.get_mut(number).and_then(Option::take) else { continue };
+            self.reads += 1;
+            let waiter = self.loads.get(&wanted.load).map(|it| it.waiter);
+            match (loaded, &suspect) {
+                (None, Some(chunk)) if waiter.is_some_and(|it| it != Waiter::Peer) => {
+                    let name = Bytes::copy_from_slice(wanted.value.name());
+                    self.questions.push(PeerQuestion {
+                        group: chunk.group,
+                        name: name.clone(),
+                        attempt: wanted.failures,
+                    });
+                    let retry_at = now
+                        + election_timeout / 8 * (1 << wanted.failures.min(PAUSE_DOUBLINGS_MAX));
+                    self.unreadable
+                        .entry((chunk.group, name))
+                        .or_default()
+                        .push(Unreadable { wanted, retry_at });
+                }
+                (loaded, _) => self.on_value(wanted.load, loaded),
+            }
+            self.suspects.extend(suspect);
+        }
+    }
+
+    fn on_value(&mut self, load: u64, loaded: Option<Loaded>) {
+        let Some(state) = self.loads.get_mut(&load) else { return };
+        loaded.iter().filter(|_| state.is_cached).for_each(|it| self.cache.add(it.clone()));
+        state.held.extend(loaded);
+        state.missing -= 1;
+        if state.missing == 0 {
+            self.ended.push(load);
+            self.has_news = true;
+            if let Waiter::Entry(group) | Waiter::Replica(group) = state.waiter {
+                self.woken.insert(group);
+            }
+        }
+    }
+
+    /// A peer has sent a value. Returns whether it was needed: a checkpoint must then store it.
+    pub(crate) fn on_peer_value(&mut self, group: GroupId, name: Bytes, bytes: &[u8]) -> bool {
+        let key = (group, name);
+        let mut is_repaired = false;
+        for unreadable in self.unreadable.remove(&key).unwrap_or_default() {
+            let Wanted { load, value, .. } = &unreadable.wanted;
+            let supplied =
+                if value.place().is_some() { value.supply(bytes) } else { value.loaded() };
+            match supplied {
+                Some(loaded) => {
+                    is_repaired = true;
+                    self.on_value(*load, Some(loaded));
+                }
+                None => self.unreadable.entry(key.clone()).or_default().push(unreadable),
+            }
+        }
+        if is_repaired {
+            base::sometimes!(ValueRepairedByPeer);
+            self.repaired += 1;
+        }
+        is_repaired
+    }
+
+    /// Forgets the loads that were dropped before their end, and tries unreadable values again. Runs once per heartbeat interval.
+    pub(crate) fn tick(&mut self, now: Time) {
+        let Self { loads, unreadable, retried, .. } = self;
+        loads.retain(|_, it| it.owner.strong_count() > 0);
+        retried.retain(|it| loads.contains_key(&it.load));
+        unreadable.retain(|_, all| {
+            all.retain(|it| loads.contains_key(&it.wanted.load));
+            let due = all.extract_if(.., |it| it.retry_at <= now);
+            retried.extend(
+                due.map(|it| Wanted {
+                    failures: it.wanted.failures.saturating_add(1),
+                    ..it.wanted
+                }),
+            );
+            !all.is_empty()
+        });
+        // A queue whose first load waits for memory does not move.
+        [&mut self.small, &mut self.large]
+            .into_iter()
+            .for_each(|queue| queue.retain(|it| loads.contains_key(it)));
+    }
+
+    /// Its counts, beside the `stored_bytes` of all replicas.
+    pub(crate) fn counts(&self, stored_bytes: u64) -> ValueCounts {
+        let is_retried = |it: &&Wanted| it.failures > 0;
+        let retried = self.retried.len() + self.jobs.values().flatten().filter(is_retried).count();
+        ValueCounts {
+            stored_bytes,
+            cache_bytes: self.cache.bytes(),
+            loaded_bytes: self.loaded_bytes.get(),
+            waiting: self.small.len() + self.large.len(),
+            reads: self.reads,
+            unreadable: self.unreadable.len() + retried,
+            repaired: self.repaired,
+        }
+    }
+}

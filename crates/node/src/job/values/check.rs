@@ -1,0 +1,87 @@
+//! The job that gives a chunk of values two good copies under the current key, from any good one. It is the scrub, the
+//! repair, the rotation of the key, and the second copy of a fetched chunk.
+
+use super::chunks::listed;
+use alloc::collections::VecDeque;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use bytes::Bytes;
+use journal::checkpoint::{ChunkFile, ValueFiles};
+use journal::disk::DiskOp;
+use model::value::ValueChunk;
+
+/// A chunk whose files are being read.
+#[derive(Debug)]
+pub(crate) struct ChunkCheck {
+    result: CheckedChunk,
+    /// The files under the current key, and then those under former ones.
+    unread: VecDeque<ChunkFile>,
+    /// How many of these are under the current key.
+    current: usize,
+    plain: Option<Bytes>,
+    unwritten: Vec<ChunkFile>,
+    /// Files under former keys.
+    obsolete: Vec<String>,
+}
+
+/// What a check has found.
+#[derive(Clone, Debug)]
+pub(crate) struct CheckedChunk {
+    pub(crate) chunk: Arc<ValueChunk>,
+    /// The files that exist and were damaged.
+    pub(crate) damaged: Vec<String>,
+    /// Whether a copy was whole. All are so now.
+    pub(crate) is_intact: bool,
+}
+
+impl ChunkCheck {
+    pub(crate) fn new(files: &ValueFiles, chunk: Arc<ValueChunk>) -> Self {
+        Self {
+            unread: files.all(chunk.group, listed(&chunk)).collect(),
+            current: files.current(chunk.group, listed(&chunk)).count(),
+            plain: None,
+            unwritten: Vec::new(),
+            obsolete: Vec::new(),
+            result: CheckedChunk { chunk, damaged: Vec::new(), is_intact: false },
+        }
+    }
+
+    pub(crate) fn next(&mut self) -> Option<DiskOp> {
+        if let Some(file) = self.unread.front() {
+            return Some(file.read());
+        }
+        let plain = self.plain.as_ref()?;
+        if let Some(file) = self.unwritten.pop() {
+            base::sometimes!(ValueCopyWritten);
+            return Some(file.write(plain));
+        }
+        (!self.obsolete.is_empty())
+            .then(|| DiskOp::Remove { files: core::mem::take(&mut self.obsolete) })
+    }
+
+    pub(crate) fn is_reading(&self) -> bool {
+        !self.unread.is_empty()
+    }
+
+    /// `content` is `None` if the read has failed.
+    pub(crate) fn on_read(&mut self, content: Option<&Bytes>) {
+        let Some(file) = self.unread.pop_front() else { return };
+        let plain = content.and_then(|it| file.open(it).ok());
+        if plain.is_none() && content.is_none_or(|it| !it.is_empty()) {
+            self.result.damaged.push(file.name().into());
+        }
+        match self.current.checked_sub(1) {
+            Some(left) => {
+                self.current = left;
+                self.unwritten.extend(plain.is_none().then_some(file));
+            }
+            None => self.obsolete.push(file.name().into()),
+        }
+        self.plain = self.plain.take().or(plain);
+    }
+
+    pub(crate) fn finish(self) -> CheckedChunk {
+        CheckedChunk { is_intact: self.plain.is_some(), ..self.result }
+    }
+}

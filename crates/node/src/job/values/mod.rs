@@ -1,0 +1,12 @@
+//! The jobs that read large values and keep two good copies of their chunks (docs/decisions/0085-values-on-disk.md).
+
+mod check;
+mod chunks;
+mod read;
+mod write;
+
+pub(crate) use check::{CheckedChunk, ChunkCheck};
+pub(crate) use chunks::ValueChunks;
+pub use read::read_values;
+pub(crate) use read::{ReadValue, ValueReads};
+pub(crate) use write::{StoredValues, ValueContext, ValueWriter};

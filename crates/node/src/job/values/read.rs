@@ -1,0 +1,176 @@
+//! Reads large values, each from the first copy of its chunk that has it intact. Neighbours are read together.
+
+use super::chunks::listed;
+use alloc::collections::VecDeque;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use bytes::Bytes;
+use core::ops::Range;
+use journal::checkpoint::{ChunkFile, ValueFiles};
+use journal::disk::{Disk, DiskDone, DiskOp};
+use model::value::{Loaded, LoadedBytes, Needs, Place, Value, ValueChunk};
+
+/// Two values are read together if at most this many bytes are between them.
+const GAP_BYTES_MAX: usize = 32 << 10;
+
+/// The result for one value.
+#[derive(Clone, Debug)]
+pub(crate) struct ReadValue {
+    /// Its position among the values of the job.
+    pub(crate) number: usize,
+    /// `None` if no copy has it.
+    pub(crate) loaded: Option<Loaded>,
+    /// Its chunk, if the first copy did not have it.
+    pub(crate) suspect: Option<Arc<ValueChunk>>,
+}
+
+#[derive(Clone, Debug)]
+struct Wanted {
+    number: usize,
+    value: Value,
+    range: Range<usize>,
+}
+
+/// Values of one chunk, in the order of their offsets.
+#[derive(Clone, Debug)]
+struct Run {
+    chunk: Arc<ValueChunk>,
+    values: Vec<Wanted>,
+    /// How many files were tried.
+    tried: usize,
+}
+
+impl Run {
+    fn range(&self) -> Range<usize> {
+        let start = self.values.first().map_or(0, |it| it.range.start);
+        start..self.values.last().map_or(start, |it| it.range.end)
+    }
+}
+
+/// The reads of a run from one file.
+#[derive(Clone, Debug)]
+struct Attempt {
+    run: Run,
+    file: ChunkFile,
+    ops: VecDeque<DiskOp>,
+    results: Vec<Bytes>,
+}
+
+/// Values that are being read.
+#[derive(Clone, Debug)]
+pub(crate) struct ValueReads {
+    files: ValueFiles,
+    count: LoadedBytes,
+    runs: VecDeque<Run>,
+    attempt: Option<Attempt>,
+    done: Vec<ReadValue>,
+}
+
+impl ValueReads {
+    pub(crate) fn new(
+        files: ValueFiles,
+        count: LoadedBytes,
+        values: impl Iterator<Item = Value>,
+    ) -> Self {
+        let mut reads =
+            Self { files, count, runs: VecDeque::new(), attempt: None, done: Vec::new() };
+        values.enumerate().for_each(|(number, value)| reads.add(number, value));
+        reads
+    }
+
+    fn add(&mut self, number: usize, value: Value) {
+        // The place comes first: a value that loses it is in memory from then on.
+        let (Some(Place { chunk, offset }), None) = (value.place(), value.loaded()) else {
+            if let Some(loaded) = value.loaded() {
+                return self.done.push(ReadValue { number, loaded: Some(loaded), suspect: None });
+            }
+            // Another thread has just stored or dropped it.
+            return self.add(number, value);
+        };
+        let wanted = Wanted { number, range: value.range_at(offset), value };
+        let follows = |run: &&mut Run| {
+            let gap = wanted.range.start.checked_sub(run.range().end);
+            Arc::ptr_eq(&run.chunk, &chunk) && gap.is_some_and(|it| it <= GAP_BYTES_MAX)
+        };
+        match self.runs.back_mut().filter(follows) {
+            Some(run) => run.values.push(wanted),
+            None => self.runs.push_back(Run { chunk, values: Vec::from([wanted]), tried: 0 }),
+        }
+    }
+
+    pub(crate) fn next(&mut self) -> Option<DiskOp> {
+        while self.attempt.is_none() {
+            let run = self.runs.pop_front()?;
+            match self.files.all(run.chunk.group, listed(&run.chunk)).nth(run.tried) {
+                Some(file) => {
+                    let ops = file.read_part(&run.range()).into();
+                    self.attempt = Some(Attempt { run, file, ops, results: Vec::new() });
+                }
+                // One bad sector fails a whole read, so each value gets its own.
+                None if run.values.len() > 1 => {
+                    let alone = |it| Run {
+                        chunk: Arc::clone(&run.chunk),
+                        values: Vec::from([it]),
+                        tried: 0,
+                    };
+                    self.runs.extend(run.values.into_iter().map(alone));
+                }
+                None => {
+                    let failed = |it: &Wanted| ReadValue {
+                        number: it.number,
+                        loaded: None,
+                        suspect: Some(Arc::clone(&run.chunk)),
+                    };
+                    self.done.extend(run.values.iter().map(failed));
+                }
+            }
+        }
+        self.attempt.as_mut()?.ops.pop_front()
+    }
+
+    /// `bytes` is empty if the read has failed.
+    pub(crate) fn on_read(&mut self, bytes: Bytes) {
+        self.attempt.iter_mut().for_each(|it| it.results.push(bytes.clone()));
+        let Some(Attempt { mut run, file, results, .. }) =
+            self.attempt.take_if(|it| it.ops.is_empty() || bytes.is_empty())
+        else {
+            return;
+        };
+        let whole = run.range();
+        let plain = file.open_part(&whole, &results).unwrap_or_default();
+        run.values.retain(|Wanted { number, value, range }| {
+            let bytes = plain.get(range.start - whole.start..range.end - whole.start);
+            let Some(loaded) = bytes.and_then(|it| value.load(it, &self.count)) else {
+                return true;
+            };
+            let suspect = (run.tried > 0).then(|| Arc::clone(&run.chunk));
+            self.done.push(ReadValue { number: *number, loaded: Some(loaded), suspect });
+            false
+        });
+        if !run.values.is_empty() {
+            self.runs.push_front(Run { tried: run.tried + 1, ..run });
+        }
+    }
+
+    /// The result for each value, in any order.
+    pub(crate) fn finish(self) -> Vec<ReadValue> {
+        self.done
+    }
+}
+
+/// Reads the missing values of `needs` at once, where no lane runs. They are in memory while the result is held. `None` if
+/// one cannot be read.
+pub fn read_values(disk: &mut dyn Disk, files: &ValueFiles, mut needs: Needs) -> Option<Needs> {
+    let mut reads = ValueReads::new(files.clone(), LoadedBytes::default(), needs.missing.drain(..));
+    while let Some(op) = reads.next() {
+        reads.on_read(if let DiskDone::Read(bytes) = disk.perform(op) {
+            bytes
+        } else {
+            Bytes::new()
+        });
+    }
+    for read in reads.finish() {
+        needs.held.push(read.loaded?);
+    }
+    Some(needs)
+}

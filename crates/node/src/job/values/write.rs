@@ -1,0 +1,191 @@
+//! The part of a checkpoint that stores large values: it reads those that it moves, writes both copies of the new chunks, and
+//! afterwards finds the files that nobody needs.
+
+use super::chunks::{ValueChunks, listed};
+use super::read::ValueReads;
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use base::GroupId;
+use base::checksum::content_id;
+use bytes::Bytes;
+use journal::checkpoint::{Chunk, ChunkFile, ValueFiles, group_of_values};
+use journal::disk::DiskOp;
+use model::chunk::layout::{ChunkUse, Layout, PlacedValue, chunks_to_move};
+use model::value::{Loaded, LoadedBytes, Place, Value, ValueChunk};
+
+/// What a checkpoint must know of its replica's large values.
+#[derive(Clone, Debug)]
+pub(crate) struct ValueContext {
+    pub(crate) group: GroupId,
+    pub(crate) files: ValueFiles,
+    pub(crate) in_use: ValueChunks,
+    /// The chunks that the checkpoint in the other slot lists.
+    pub(crate) of_other_slot: Vec<Chunk>,
+    pub(crate) is_disk_short: bool,
+}
+
+/// What a checkpoint has done with large values.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct StoredValues {
+    /// The new chunks.
+    pub(crate) chunks: ValueChunks,
+    /// The bytes of the new values, for the cache.
+    pub(crate) saved: Vec<Loaded>,
+    /// The values that were to be moved, and could not be read.
+    pub(crate) unreadable: Vec<Value>,
+    /// The chunks that lack a copy, or have one under a former key.
+    pub(crate) incomplete: Vec<Arc<ValueChunk>>,
+    /// The chunks that no checkpoint lists, and that a backup or a watch still holds.
+    pub(crate) held: ValueChunks,
+    /// Whether a damaged chunk is left for the next checkpoint.
+    pub(crate) has_damage: bool,
+}
+
+/// The large values of a checkpoint that is being written.
+#[derive(Clone, Debug)]
+pub(crate) struct ValueWriter {
+    context: ValueContext,
+    stage: Stage,
+    /// The files of the newest chunk that are not written yet, and its content.
+    unwritten: Vec<(ChunkFile, Bytes)>,
+    written: Vec<(Chunk, Vec<PlacedValue>)>,
+    pub(crate) result: StoredValues,
+}
+
+#[derive(Clone, Debug)]
+enum Stage {
+    NotBegun,
+    Reading { values: Vec<Value>, moved: Vec<ChunkUse>, reads: ValueReads },
+    Writing(Layout),
+}
+
+impl ValueWriter {
+    pub(crate) fn new(context: ValueContext) -> Self {
+        Self {
+            context,
+            stage: Stage::NotBegun,
+            unwritten: Vec::new(),
+            written: Vec::new(),
+            result: StoredValues::default(),
+        }
+    }
+
+    /// Takes all large values of the state, and chooses those to move.
+    pub(crate) fn begin(&mut self, values: Vec<Value>) {
+        let moved = chunks_to_move(&values, self.context.is_disk_short);
+        let wanted = moved.iter().flat_map(|it| &it.values).cloned();
+        let reads = ValueReads::new(self.context.files.clone(), LoadedBytes::default(), wanted);
+        self.stage = Stage::Reading { values, moved, reads };
+    }
+
+    /// The next read of values that are moved. After the last one, all values have their places.
+    pub(crate) fn next_read(&mut self) -> Option<DiskOp> {
+        if let Stage::Reading { reads, .. } = &mut self.stage
+            && let Some(op) = reads.next()
+        {
+            return Some(op);
+        }
+        if let Stage::Reading { values, moved, reads } =
+            core::mem::replace(&mut self.stage, Stage::NotBegun)
+        {
+            let _held = reads.finish();
+            let wanted =
+                moved.iter().flat_map(|it| &it.values).inspect(|_| base::sometimes!(ValuesMoved));
+            self.result.unreadable = wanted.filter(|it| it.loaded().is_none()).cloned().collect();
+            let layout = Layout::incremental(values, &moved);
+            self.result.has_damage = layout.kept().iter().any(|it| it.is_damaged());
+            self.stage = Stage::Writing(layout);
+        }
+        None
+    }
+
+    pub(crate) fn on_read(&mut self, bytes: Bytes) {
+        if let Stage::Reading { reads, .. } = &mut self.stage {
+            reads.on_read(bytes);
+        }
+    }
+
+    /// Whether all values have their places.
+    pub(crate) const fn is_writing(&self) -> bool {
+        matches!(self.stage, Stage::Writing(_))
+    }
+
+    /// The next chunk of places, which belongs in the slot.
+    pub(crate) fn next_places(&mut self) -> Option<Bytes> {
+        if let Stage::Writing(layout) = &mut self.stage { layout.next_places() } else { None }
+    }
+
+    /// The next write of a new chunk; `None` after the last.
+    pub(crate) fn next_write(&mut self) -> Option<DiskOp> {
+        if self.unwritten.is_empty()
+            && let Stage::Writing(layout) = &mut self.stage
+        {
+            let (plain, values) = layout.next_values()?;
+            let chunk = Chunk { id: content_id(&plain), bytes: plain.len() as u32 };
+            let files = self.context.files.current(self.context.group, chunk);
+            self.unwritten.extend(files.map(|file| (file, plain.clone())));
+            self.written.push((chunk, values));
+        }
+        self.unwritten.pop().map(|(file, plain)| file.write(&plain))
+    }
+
+    /// The chunks for the manifest.
+    pub(crate) fn listed(&self) -> Vec<Chunk> {
+        let kept = if let Stage::Writing(layout) = &self.stage { layout.kept() } else { &[] };
+        kept.iter()
+            .map(|it| listed(it))
+            .chain(self.written.iter().map(|(chunk, _)| *chunk))
+            .collect()
+    }
+
+    /// The manifest is durable, so the values can leave the memory.
+    pub(crate) fn on_committed(&mut self) {
+        self.stage = Stage::NotBegun;
+        for (chunk, values) in self.written.drain(..) {
+            let chunk = self.result.chunks.add(self.context.group, chunk);
+            for PlacedValue { value, offset, .. } in values {
+                self.result
+                    .saved
+                    .extend(value.store_at(Place { chunk: Arc::clone(&chunk), offset }));
+            }
+        }
+    }
+
+    /// The files in a listing that nobody needs. `of_own_slot` is what the checkpoint in this slot lists.
+    pub(crate) fn leftovers(
+        &mut self,
+        listing: &[(String, u64)],
+        of_own_slot: &[Chunk],
+    ) -> Vec<String> {
+        let ValueContext { group, files, in_use, of_other_slot, .. } = &self.context;
+        let of_other_slot = base::mutant!(OlderValuesRemoved, &of_other_slot[..], &[]);
+        let mut chunks: BTreeSet<Chunk> =
+            of_own_slot.iter().chain(of_other_slot).copied().collect();
+        for chunk in in_use.in_use().chain(self.result.chunks.in_use()) {
+            let id = listed(&chunk);
+            if chunks.insert(id) {
+                self.result.held.push(&chunk);
+            }
+            let exists = |file: ChunkFile| {
+                listing.binary_search_by(|(name, _)| name.as_str().cmp(file.name())).is_ok()
+            };
+            let is_complete = files.current(*group, id).all(|it| it.is_in(listing))
+                && !files.former(*group, id).any(exists);
+            if !is_complete && !chunk.is_damaged() {
+                self.result.incomplete.push(chunk);
+            }
+        }
+        let needed: BTreeSet<String> = chunks
+            .into_iter()
+            .flat_map(|it| files.all(*group, it))
+            .map(|it| it.name().into())
+            .collect();
+        let names = listing.iter().map(|(name, _)| name);
+        names
+            .filter(|name| !needed.contains(*name) && group_of_values(name) == Some(*group))
+            .cloned()
+            .collect()
+    }
+}

@@ -1,0 +1,243 @@
+//! Holds back responses until their large values are in memory, and exchanges values with peers that cannot read them.
+
+use crate::disk::values::{PeerQuestion, ValueLoad, Waiter};
+use crate::event::{Class, Response, Served};
+use crate::host::ReplicaHost;
+use crate::peer::wire::PeerMessage;
+use crate::request::admission::QueuedResponse;
+use crate::request::deferred::DeferredRead;
+use crate::state::budget::WorkKind;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use base::limits::REQUESTS_MAX;
+use base::{GroupId, NodeId, RequestId, Time};
+use bytes::Bytes;
+use model::contract::Change as _;
+use model::value::{Needs, Value};
+use model::{BadRequest, Metered, Unavailable, UnknownOutcome};
+
+/// The values that are read for peers at one time. A peer asks again.
+const PEER_VALUES_MAX: usize = 256;
+
+#[derive(Debug)]
+struct HeldResponse {
+    served: Option<Served>,
+    response: Response,
+    load: ValueLoad,
+    deadline: Time,
+}
+
+/// A value that is being read for a peer.
+#[derive(Debug)]
+struct PeerValue {
+    to: NodeId,
+    group: GroupId,
+    name: Bytes,
+    value: Value,
+    load: ValueLoad,
+}
+
+/// What waits for large values outside the replicas.
+#[derive(Default, Debug)]
+pub(crate) struct ValueWaits {
+    responses: BTreeMap<RequestId, HeldResponse>,
+    peers: Vec<PeerValue>,
+}
+
+impl ValueWaits {
+    /// Returns the response if it is complete, and otherwise holds it.
+    #[inline]
+    pub(crate) fn complete(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        queued: QueuedResponse,
+    ) -> Option<QueuedResponse> {
+        if !matches!(
+            queued.response,
+            Response::Deferred(_) | Response::Changes(_) | Response::Values(_)
+        ) {
+            return Some(queued);
+        }
+        self.complete_by(host, now + host.requests.timeout(), queued)
+    }
+
+    fn complete_by(
+        &mut self,
+        host: &mut ReplicaHost,
+        deadline: Time,
+        queued: QueuedResponse,
+    ) -> Option<QueuedResponse> {
+        let QueuedResponse { id, served, mut response } = queued;
+        let Some((needs, waiter)) = fill(host, served.as_ref(), &mut response) else {
+            let served = served.filter(|_| !matches!(response, Response::Error(_)));
+            return Some(QueuedResponse { id, served, response });
+        };
+        if self.responses.len() >= REQUESTS_MAX {
+            return Some(QueuedResponse {
+                id,
+                served: None,
+                response: Response::Error(Unavailable::TooManyRequests.into()),
+            });
+        }
+        base::sometimes!(ResponseAwaitedValues);
+        let load = host.values.load(needs, waiter);
+        self.responses.insert(id, HeldResponse { served, response, load, deadline });
+        None
+    }
+
+    /// Queues the responses whose values have come, and sends those for peers.
+    pub(crate) fn resume(&mut self, host: &mut ReplicaHost) {
+        let ended = self.responses.iter().filter(|(_, it)| host.values.has_ended(&it.load));
+        for id in ended.map(|(id, _)| *id).collect::<Vec<_>>() {
+            let Some(HeldResponse { served, response, load: _held, deadline }) =
+                self.responses.remove(&id)
+            else {
+                continue;
+            };
+            if let Some(it) =
+                self.complete_by(host, deadline, QueuedResponse { id, served, response })
+            {
+                host.requests.respond(it.id, it.served, it.response);
+            }
+        }
+        for PeerValue { to, group, name, value, .. } in
+            self.peers.extract_if(.., |it| host.values.has_ended(&it.load)).collect::<Vec<_>>()
+        {
+            send_value(host, to, group, name, &value);
+        }
+    }
+
+    /// Fails the responses that have waited too long. Runs once per heartbeat interval.
+    pub(crate) fn tick(&mut self, host: &mut ReplicaHost, now: Time) {
+        self.responses.retain(|id, it| {
+            if it.deadline <= now {
+                host.requests.reject(*id, UnknownOutcome::TimedOut);
+            }
+            now < it.deadline
+        });
+        host.values.tick(now);
+    }
+
+    /// The client has gone.
+    pub(crate) fn forget(&mut self, id: RequestId) {
+        self.responses.remove(&id);
+    }
+
+    /// Drops all responses, and returns their requests.
+    pub(crate) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<> {
+        core::mem::take(&mut self.responses).into_keys()
+    }
+
+    /// A peer cannot read a value.
+    pub(crate) fn on_request(
+        &mut self,
+        host: &mut ReplicaHost,
+        to: NodeId,
+        group: GroupId,
+        name: Bytes,
+    ) {
+        let found = host.groups.get(group).and_then(|it| it.state.service()?.value_named(&name));
+        let Some(value) = found.filter(|_| self.peers.len() < PEER_VALUES_MAX) else { return };
+        let mut needs = Needs::default();
+        if needs.get(&value).is_some() {
+            return send_value(host, to, group, name, &value);
+        }
+        let load = host.values.load(needs, Waiter::Peer);
+        self.peers.push(PeerValue { to, group, name, value, load });
+    }
+}
+
+/// Gives a response the values that it lacks. If some are not in memory, returns what to load.
+fn fill(
+    host: &mut ReplicaHost,
+    served: Option<&Served>,
+    response: &mut Response,
+) -> Option<(Needs, Waiter)> {
+    let mut needs = Needs::default();
+    match response {
+        Response::Deferred(read) => {
+            let DeferredRead { state, query, needs: first } = &mut **read;
+            if !first.is_met() {
+                return Some((core::mem::take(first), Waiter::Read));
+            }
+            match state.query(query)? {
+                Ok(Metered { value, work }) => {
+                    served
+                        .iter()
+                        .for_each(|it| host.budget.charge(it.group, WorkKind::Reads, work));
+                    *response = Response::Service(value);
+                    None
+                }
+                Err(Metered { value: needs, .. }) => Some((needs, Waiter::Read)),
+            }
+        }
+        Response::Changes(poll) => {
+            let (changes, _) = poll.changes.as_mut().ok()?;
+            changes.iter().for_each(|it| it.need_values(&mut needs));
+            if needs.is_too_large() {
+                *response = Response::Error(BadRequest::TooLarge.into());
+            } else if needs.is_met() {
+                changes.iter_mut().for_each(|it| it.fill_values());
+            } else {
+                return Some((needs, Waiter::Read));
+            }
+            None
+        }
+        Response::Values(wanted) => {
+            needs.held = core::mem::take(&mut wanted.held);
+            core::mem::take(&mut wanted.missing).iter().for_each(|it| _ = needs.get(it));
+            *wanted = needs.clone();
+            (!needs.is_met()).then_some((needs, Waiter::Stream))
+        }
+        _ => None,
+    }
+}
+
+fn send_value(host: &mut ReplicaHost, to: NodeId, group: GroupId, name: Bytes, value: &Value) {
+    if let Some(loaded) =
+        value.loaded().filter(|_| host.connectivity.has_capacity(to, Class::Checkpoints))
+    {
+        host.outgoing.send(
+            host.factory.sender(group),
+            to,
+            PeerMessage::ValueResponse { name, value: loaded.into() },
+        );
+    }
+}
+
+/// Asks for each value that could not be read. Its attempts go round the replicas that are heard.
+pub(crate) fn ask_peers(host: &mut ReplicaHost, now: Time) {
+    for PeerQuestion { group, name, attempt } in core::mem::take(&mut host.values.questions) {
+        let mut peers = host.groups.get(group).map(|it| it.log.participants()).unwrap_or_default();
+        peers.retain(|it| *it != host.own.me);
+        peers.iter().for_each(|it| host.monitor(now, *it));
+        peers.retain(|it| {
+            host.connectivity.hears(now, *it)
+                && host.connectivity.has_capacity(*it, Class::Checkpoints)
+        });
+        if let Some(peer) = (attempt as usize).checked_rem(peers.len()).and_then(|at| peers.get(at))
+        {
+            host.outgoing.send(
+                host.factory.sender(group),
+                *peer,
+                PeerMessage::ValueRequest { name },
+            );
+        }
+    }
+}
+
+/// A peer has sent a value.
+pub(crate) fn on_peer_value(
+    host: &mut ReplicaHost,
+    now: Time,
+    group: GroupId,
+    name: Bytes,
+    value: &[u8],
+) {
+    if host.values.on_peer_value(group, name, value)
+        && let Some(replica) = host.wake(now, group)
+    {
+        replica.checkpoints.stored.has_values_to_write = true;
+    }
+}

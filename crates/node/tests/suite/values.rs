@@ -1,0 +1,429 @@
+//! Large values stay on disk: what is read and written when, and what happens when a copy is damaged.
+
+use crate::encryption::{file_with, is_encrypted, master, rotate};
+use crate::harness::{Cluster, KEYSPACE, options, pair, plain, put, result, revision};
+use crate::scaling::{lane, wait};
+use base::{GroupId, Revision, WatchKey};
+use bytes::Bytes;
+use etcd::{
+    Command, Compact, Compare, CompareHow, CompareWith, DeleteRange, KeyRange, OpResult, Query,
+    RangeQuery, Txn, TxnOp, WatchFilter,
+};
+use journal::disk::{Disk, DiskOp};
+use model::UnknownOutcome;
+use model::machine::snapshot::Restore;
+use node::event::{
+    Body, Caller, Consistency, Event, Events, Note, Request, Response, StateQuery, WatchEvent,
+    WatchOpen,
+};
+use node::lane::boot::BootOptions;
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+const KEYS: usize = 60;
+const VALUE_BYTES: usize = 4_000;
+const CACHED: u64 = 4;
+
+fn small_cache(name: &str, seed: u64) -> BootOptions {
+    BootOptions { cache_bytes: CACHED * (VALUE_BYTES as u64 + 200), ..options(name, seed) }
+}
+
+fn encrypted(name: &str, seed: u64) -> BootOptions {
+    BootOptions { master_keys: master(1, &[]), ..small_cache(name, seed) }
+}
+
+fn key(number: usize) -> String {
+    format!("k{number:03}")
+}
+
+fn value(number: usize) -> String {
+    format!("value {number:04}").repeat(VALUE_BYTES / 10)
+}
+
+fn all() -> KeyRange {
+    KeyRange::Span { start: "k".into(), end: "l".into() }
+}
+
+fn write(command: Command) -> Request {
+    plain(Body::Write(command.into()))
+}
+
+fn read(query: RangeQuery) -> Request {
+    plain(Body::Read(Query::Range(query).into())).with(Consistency::EVENTUAL)
+}
+
+fn one(number: usize) -> RangeQuery {
+    RangeQuery::of(KeyRange::One(key(number).into()))
+}
+
+/// The harness keeps responses, and these would keep their values in memory.
+fn answer(cluster: &mut Cluster, at: usize, request: Request) -> Response {
+    let response = cluster.answer(at, request);
+    cluster.responses.clear();
+    response
+}
+
+fn assert_reads(cluster: &mut Cluster, at: usize, numbers: impl IntoIterator<Item = usize>) {
+    for number in numbers {
+        let OpResult::Range(range) = result(answer(cluster, at, read(one(number)))) else {
+            panic!()
+        };
+        assert!(range.kvs[0].value == value(number), "{number} at {at}");
+    }
+}
+
+/// Writes small values until every node has written two more checkpoints.
+fn write_checkpoints(cluster: &mut Cluster) {
+    for _ in 0..100 {
+        revision(&answer(cluster, 0, put("filler", &"f".repeat(900))));
+    }
+    wait(cluster, Duration::from_secs(1));
+}
+
+fn filled(nodes: usize, options: fn(&str, u64) -> BootOptions) -> Cluster {
+    let mut cluster = Cluster::founded(nodes, options);
+    cluster.run(Cluster::led);
+    (0..KEYS).for_each(|it| _ = revision(&answer(&mut cluster, 0, put(&key(it), &value(it)))));
+    write_checkpoints(&mut cluster);
+    cluster
+}
+
+fn restart(cluster: &mut Cluster, at: usize) {
+    cluster.kill(at);
+    cluster.start(at);
+    cluster.run(Cluster::led);
+    revision(&answer(cluster, at, put("restarted", "")));
+}
+
+fn value_files(cluster: &Cluster, at: usize) -> Vec<String> {
+    cluster.disks[at]
+        .contents()
+        .map(|(name, _)| name.to_owned())
+        .filter(|it| it.contains("-values-"))
+        .collect()
+}
+
+fn value_bytes(cluster: &Cluster, at: usize) -> usize {
+    cluster.disks[at]
+        .contents()
+        .filter(|(name, _)| name.contains("-values-"))
+        .map(|(_, it)| it.len())
+        .sum()
+}
+
+/// Flips a bit of one value in each of these copies.
+fn damage(cluster: &mut Cluster, at: usize, number: usize, copies: &[&str]) {
+    let wanted = &value(number)[..10];
+    for file in value_files(cluster, at)
+        .iter()
+        .filter(|it| copies.iter().any(|copy| it.contains(&format!("-values-{copy}-"))))
+    {
+        let content = cluster.disks[at].content(file).unwrap();
+        if let Some(offset) = content.windows(wanted.len()).position(|it| it == wanted.as_bytes()) {
+            assert!(cluster.disks[at].rot(file, offset as u64 + 20, 1));
+        }
+    }
+}
+
+/// Counts the operations on chunks of values at a node from now on.
+fn count_ops(cluster: &mut Cluster, node: usize) -> Rc<Cell<usize>> {
+    let count = Rc::new(Cell::new(0));
+    let counted = Rc::clone(&count);
+    cluster.sick = Some(Box::new(move |at, op, _| {
+        if let DiskOp::Read { file, .. } | DiskOp::Replace { file, .. } = op {
+            counted.set(counted.get() + usize::from(at == node && file.contains("-values-")));
+        }
+        false
+    }));
+    count
+}
+
+fn compact(cluster: &mut Cluster) {
+    let revision = revision(&answer(cluster, 0, put("compacted", "")));
+    answer(cluster, 0, write(Command::Compact(Compact { revision, physical: true })));
+}
+
+fn compare_and_put(number: usize) -> Request {
+    let with = CompareWith::Value(value(number).into());
+    let compare =
+        vec![Compare { range: KeyRange::One(key(number).into()), how: CompareHow::Equal, with }];
+    write(Command::Txn(Txn {
+        compare,
+        success: vec![TxnOp::Put(pair("equal", "yes"))],
+        failure: vec![],
+    }))
+}
+
+#[test]
+fn a_start_and_a_checkpoint_touch_no_large_value() {
+    let mut cluster = filled(1, small_cache);
+    cluster.kill(0);
+    let mut without_values = cluster.disks[0].clone();
+    for file in value_files(&cluster, 0) {
+        without_values.put(&file, &vec![0; cluster.disks[0].content(&file).unwrap().len()]);
+    }
+    let booted =
+        node::lane::boot::boot(&mut without_values, &small_cache("a", 9), cluster.now).unwrap();
+    assert_eq!(booted.damaged, Vec::<String>::new());
+
+    let ops = count_ops(&mut cluster, 0);
+    cluster.start(0);
+    cluster.run(Cluster::led);
+    write_checkpoints(&mut cluster);
+    assert_eq!(ops.get(), 0);
+    assert_reads(&mut cluster, 0, 0..KEYS);
+    assert_eq!(ops.get(), KEYS);
+    let values = cluster.status(0).queues.values;
+    assert_eq!(
+        (values.stored_bytes, values.loaded_bytes),
+        ((KEYS * VALUE_BYTES) as u64, CACHED * VALUE_BYTES as u64)
+    );
+}
+
+#[test]
+fn a_list_does_not_displace_the_cache() {
+    let mut cluster = filled(1, small_cache);
+    restart(&mut cluster, 0);
+    assert_reads(&mut cluster, 0, [7]);
+    let OpResult::Range(list) = result(answer(&mut cluster, 0, read(RangeQuery::of(all())))) else {
+        panic!()
+    };
+    assert!(list.kvs.into_iter().map(|it| it.value).eq((0..KEYS).map(|it| Bytes::from(value(it)))));
+    wait(&mut cluster, Duration::from_millis(100));
+    let ops = count_ops(&mut cluster, 0);
+    assert_reads(&mut cluster, 0, [7]);
+    assert_eq!((ops.get(), cluster.status(0).queues.values.loaded_bytes), (0, VALUE_BYTES as u64));
+}
+
+#[test]
+fn a_watch_from_the_past_gets_values_and_previous_values_from_the_disk() {
+    let mut cluster = filled(1, encrypted);
+    (0..KEYS).for_each(|it| _ = answer(&mut cluster, 0, put(&key(it), &value(KEYS + it))));
+    write_checkpoints(&mut cluster);
+    restart(&mut cluster, 0);
+    let filter =
+        WatchFilter { range: all(), no_put: false, no_delete: false, want_previous: true }.into();
+    let open = WatchOpen {
+        caller: Caller::Anonymous,
+        keyspace: KEYSPACE,
+        shard: None,
+        filter,
+        from: Some(Revision(1)),
+        credit: 100,
+    };
+    cluster.step(0, Event::Watch { key: WatchKey(1), open });
+    let changes = |cluster: &Cluster| -> Vec<etcd::Change> {
+        let batches = cluster.watched.iter().filter_map(|(_, event)| match event {
+            WatchEvent::Changes { changes: Events::Etcd(batch), .. } => Some(batch),
+            _ => None,
+        });
+        batches.flat_map(|it| it.iter().flat_map(|it| it.changes.to_vec())).collect()
+    };
+    cluster.run(|it| changes(it).len() == 2 * KEYS);
+    for (number, change) in changes(&cluster).iter().enumerate() {
+        assert_eq!(change.kv.fields().value, value(number).as_bytes());
+        assert_eq!(
+            change.previous.as_ref().map(|it| it.fields().value.to_vec()),
+            number.checked_sub(KEYS).map(|it| value(it).into_bytes())
+        );
+    }
+}
+
+#[test]
+fn a_damaged_copy_is_written_again_after_a_read_or_by_the_scrub() {
+    for copy in ["a", "b"] {
+        let mut cluster = filled(1, small_cache);
+        let intact = cluster.disks[0].clone();
+        damage(&mut cluster, 0, 5, &[copy]);
+        restart(&mut cluster, 0);
+        // No reader comes to the second copy.
+        assert_reads(&mut cluster, 0, [5]);
+        cluster.run(|it| {
+            it.notes
+                .iter()
+                .any(|(_, note)| matches!(note, Note::ValuesDamaged { is_repaired: true, .. }))
+        });
+        assert!(
+            value_files(&cluster, 0)
+                .iter()
+                .all(|it| cluster.disks[0].content(it) == intact.content(it))
+        );
+    }
+}
+
+#[test]
+fn a_value_without_a_good_copy_comes_from_a_peer_for_a_read_an_entry_and_the_scrub() {
+    let mut cluster = filled(3, small_cache);
+    [5, 25, 45].into_iter().for_each(|it| damage(&mut cluster, 2, it, &["a", "b"]));
+    restart(&mut cluster, 2);
+    assert_reads(&mut cluster, 2, [5]);
+    assert!(
+        matches!(result(answer(&mut cluster, 2, compare_and_put(25))), OpResult::Txn(it) if it.succeeded)
+    );
+    wait(&mut cluster, Duration::from_secs(30));
+    assert_eq!(cluster.status(2).queues.values.repaired, 3);
+
+    [0, 1].into_iter().for_each(|at| cluster.kill(at));
+    cluster.kill(2);
+    cluster.start(2);
+    assert_reads(&mut cluster, 2, 0..KEYS);
+}
+
+#[test]
+fn a_value_that_is_lost_everywhere_fails_its_reads_and_no_others() {
+    let mut cluster = filled(1, small_cache);
+    damage(&mut cluster, 0, 5, &["a", "b"]);
+    restart(&mut cluster, 0);
+    assert_eq!(
+        answer(&mut cluster, 0, read(one(5))),
+        Response::Error(UnknownOutcome::TimedOut.into())
+    );
+    assert_reads(&mut cluster, 0, (0..KEYS).filter(|it| *it != 5));
+    assert!(cluster.status(0).queues.values.unreadable > 0);
+
+    answer(&mut cluster, 0, put(&key(5), &value(5)));
+    compact(&mut cluster);
+    wait(&mut cluster, Duration::from_secs(10));
+    assert_eq!(cluster.status(0).queues.values.unreadable, 0);
+}
+
+#[test]
+fn a_leader_that_cannot_read_hands_over_and_catches_up_later() {
+    let mut cluster = filled(3, small_cache);
+    let leader = cluster.leader();
+    let follower = (leader + 1) % 3;
+    (0..3).for_each(|at| assert_reads(&mut cluster, at, 20..40));
+    // Its peers cannot help either.
+    assert_reads(&mut cluster, follower, [5]);
+    assert_reads(&mut cluster, (leader + 2) % 3, [5]);
+    cluster.sick = Some(Box::new(move |at, op, _| {
+        at == leader && matches!(op, DiskOp::Read { file, .. } if file.contains("-values-"))
+    }));
+    cluster.step(
+        leader,
+        Event::Capacity {
+            peer: crate::scaling::id(&cluster, follower),
+            class: node::event::Class::Checkpoints,
+            free: false,
+        },
+    );
+    cluster.step(
+        leader,
+        Event::Capacity {
+            peer: crate::scaling::id(&cluster, (leader + 2) % 3),
+            class: node::event::Class::Checkpoints,
+            free: false,
+        },
+    );
+    assert!(
+        matches!(result(answer(&mut cluster, follower, compare_and_put(5))), OpResult::Txn(it) if it.succeeded)
+    );
+    cluster.run(|it| !lane(it, leader).leads(GroupId::DEFAULT) && it.led());
+    assert_eq!(cluster.get(leader, "equal"), Some("yes".into()), "another replica serves");
+
+    cluster.sick = None;
+    cluster.run(|it| {
+        lane(it, leader).applied(GroupId::DEFAULT) == lane(it, follower).applied(GroupId::DEFAULT)
+    });
+}
+
+#[test]
+fn compacted_values_leave_the_disk_unless_a_backup_still_needs_them() {
+    let mut cluster = filled(1, small_cache);
+    restart(&mut cluster, 0);
+    let Response::Snapshot(mut snapshot) =
+        answer(&mut cluster, 0, plain(Body::Read(StateQuery::Snapshot { partial: false })))
+    else {
+        panic!()
+    };
+    answer(
+        &mut cluster,
+        0,
+        write(Command::DeleteRange(DeleteRange { range: all(), want_previous: false })),
+    );
+    compact(&mut cluster);
+    write_checkpoints(&mut cluster);
+
+    let mut restore = Restore::<etcd::Data>::new(KEYSPACE);
+    while let (Response::Values(_held), Some(chunk)) =
+        (cluster.load(0, snapshot.needs()), snapshot.next_chunk())
+    {
+        restore.add(&chunk).unwrap();
+    }
+    assert!(restore.finish().unwrap().summary().keys > KEYS as u64);
+    drop(snapshot);
+    wait(&mut cluster, Duration::from_secs(5));
+    assert_eq!(value_bytes(&cluster, 0), 0);
+}
+
+#[test]
+fn an_idle_group_frees_the_disk_after_most_values_are_deleted() {
+    let mut cluster = filled(1, small_cache);
+    for number in (0..KEYS).filter(|it| it % 10 != 0) {
+        answer(
+            &mut cluster,
+            0,
+            write(Command::DeleteRange(DeleteRange {
+                range: one(number).range,
+                want_previous: false,
+            })),
+        );
+    }
+    compact(&mut cluster);
+    cluster.run(|it| value_bytes(it, 0) < 4 * KEYS / 10 * VALUE_BYTES);
+    restart(&mut cluster, 0);
+    assert_reads(&mut cluster, 0, (0..KEYS).step_by(10));
+}
+
+#[test]
+fn a_follower_that_fetches_a_checkpoint_gets_two_copies_of_each_chunk() {
+    let mut cluster = Cluster::founded(3, encrypted);
+    cluster.run(Cluster::led);
+    cluster.kill(2);
+    cluster.run(Cluster::led);
+    (0..KEYS).for_each(|it| _ = revision(&answer(&mut cluster, 0, put(&key(it), &value(it)))));
+    write_checkpoints(&mut cluster);
+    cluster.start(2);
+    cluster.run(|it| {
+        it.notes.iter().any(|(at, note)| *at == 2 && matches!(note, Note::Installed { .. }))
+    });
+    wait(&mut cluster, Duration::from_secs(1));
+    cluster.kill(2);
+    let files =
+        value_files(&cluster, 2).into_iter().filter(|it| it.contains("-values-a-")).collect();
+    cluster.disks[2].sync(DiskOp::Remove { files }).unwrap();
+    cluster.start(2);
+    assert!(!lane(&cluster, 2).is_healing());
+    assert_reads(&mut cluster, 2, 0..KEYS);
+    assert_eq!(cluster.status(2).queues.values.repaired, 0);
+}
+
+#[test]
+fn values_follow_a_conversion_and_a_rotation_of_the_key() {
+    let mut cluster = filled(1, small_cache);
+    cluster.options = encrypted;
+    restart(&mut cluster, 0);
+    cluster.run(is_encrypted);
+    assert_eq!(file_with(&cluster.disks[0], b"value 00"), None);
+    let before = value_files(&cluster, 0);
+    rotate(&mut cluster, 0, 1);
+    cluster.run(is_encrypted);
+    assert!(value_files(&cluster, 0).iter().all(|it| !before.contains(it)));
+    restart(&mut cluster, 0);
+    assert_reads(&mut cluster, 0, 0..KEYS);
+}
+
+#[test]
+fn a_node_with_little_memory_holds_many_times_as_much_in_large_values() {
+    let mut cluster = Cluster::founded(1, |name, seed| BootOptions {
+        data_bytes_max: Some(200_000),
+        checkpoint_bytes: 1 << 30,
+        ..small_cache(name, seed)
+    });
+    cluster.run(Cluster::led);
+    for number in 0..30 {
+        revision(&answer(&mut cluster, 0, put(&key(number), &value(number).repeat(10))));
+        wait(&mut cluster, Duration::from_millis(200));
+    }
+}

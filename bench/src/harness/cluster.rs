@@ -19,7 +19,7 @@ use xtask::{Result, shell};
 
 pub(crate) const NODES: usize = 3;
 /// The flag for stores that may exceed the default quota of 2 GiB.
-pub(crate) const LARGEST_QUOTA: &str = "--quota-backend-bytes 8589934592";
+pub(crate) const LARGEST_QUOTA: &str = "--quota-backend-bytes 68719476736";
 const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The ports of a node. For Trimaran and etcd: clients, peers, and up to two further listeners.
@@ -100,6 +100,17 @@ impl Cluster {
         flags: &str,
         listeners: &[&str],
     ) -> Result<Self> {
+        Self::of_size(NODES, setup, system, flags, listeners)
+    }
+
+    /// The same with this many members.
+    pub(crate) fn of_size(
+        nodes: usize,
+        setup: &Setup,
+        system: System<'_>,
+        flags: &str,
+        listeners: &[&str],
+    ) -> Result<Self> {
         let trimaran = setup.trimaran()?;
         let (program, args) = match system {
             System::Trimaran => (trimaran.clone(), vec!["server"]),
@@ -111,7 +122,7 @@ impl Cluster {
         let mut cluster = Self::empty(system.name())?;
         cluster.trimaran = trimaran;
         cluster.program = (program, args);
-        let ports = free_ports(NODES)?;
+        let ports = free_ports(nodes)?;
         let members =
             (1..).zip(&ports).map(|(at, [_, peer, ..])| format!("n{at}=http://{}", address(*peer)));
         let members = members.collect::<Vec<_>>().join(",");
@@ -246,6 +257,15 @@ impl Cluster {
         Ok(index)
     }
 
+    /// Kills all members, and then starts them again.
+    pub(crate) fn restart_all(&mut self) -> Result {
+        self.nodes.iter_mut().for_each(Node::kill);
+        for node in &mut self.nodes {
+            node.child = node.command.spawn()?;
+        }
+        Ok(())
+    }
+
     /// Replaces the data of every member by a backup, and starts them again.
     pub(crate) fn restore(&mut self, backup: &Path) -> Result {
         const FLAGS: [&str; 4] =
@@ -365,8 +385,23 @@ pub(crate) fn memory(pid: u32) -> u64 {
     status_field(&status, "VmRSS:") << 10
 }
 
+/// The same without the pages of mapped files, which the kernel can take back.
+pub(crate) fn anonymous_memory(pid: u32) -> u64 {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    status_field(&status, "RssAnon:") << 10
+}
+
 /// Runs `work` and samples the peak resident memory of each process meanwhile.
 pub(crate) fn peak_memory<T>(pids: &[u32], work: impl FnOnce() -> T) -> (T, Vec<u64>) {
+    peak_of(memory, pids, work)
+}
+
+/// The same with another measure of memory.
+pub(crate) fn peak_of<T>(
+    memory: fn(u32) -> u64,
+    pids: &[u32],
+    work: impl FnOnce() -> T,
+) -> (T, Vec<u64>) {
     let (running, ended) = mpsc::channel::<()>();
     thread::scope(|scope| {
         let sampler = scope.spawn(move || {

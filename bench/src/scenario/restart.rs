@@ -1,21 +1,22 @@
-//! Compares a large store with etcd's: its memory, the time from a start to serving, and the bytes that updates write.
+//! Compares a large store with etcd's: its memory, the time from a start to serving, the bytes that updates write, and reads.
 //!
-//! The systems run one after the other. Each is filled and restarted, then updated at random and restarted again.
+//! The systems run one after the other. Each is filled and restarted, then updated at random and restarted again, and
+//! then read. Memory is that which the kernel cannot take back: both systems also use its page cache.
 
 use crate::harness::cluster::{
-    Cluster, LARGEST_QUOTA, NODES, System, mean_mib, memory, peak_memory,
+    Cluster, LARGEST_QUOTA, NODES, System, anonymous_memory, mean_mib, peak_of,
 };
 use crate::harness::results::{format_ratio, median};
 use crate::harness::setup::{Setup, Subject};
 use crate::load::plan::Plan;
-use crate::load::request::workload::{put, range, value};
+use crate::load::request::workload::{all_keys, distinct, put, range, value};
 use crate::load::run::block_on;
 use crate::load::stats::timing::Timing;
 use crate::load::worker::channel::Channel;
 use crate::load::worker::clients::{Clients, Turn, Until, check_count};
 use base::prng::Prng;
 use clap::value_parser;
-use client::wire::CompactionRequest;
+use client::wire::{CompactionRequest, RangeRequest};
 use std::cell::RefCell;
 use std::process::Command;
 use std::thread;
@@ -25,10 +26,19 @@ use xtask::{Result, shell};
 /// How long the servers are idle before their memory is read.
 const SETTLE: Duration = Duration::from_secs(5);
 
+/// How long each kind of read is measured.
+const READ_TIME: Duration = Duration::from_secs(10);
+
+/// A list has pages of the size that Kubernetes asks for, and a few clients.
+const PAGE_KEYS: i64 = 500;
+const LIST_CLIENTS: usize = 4;
+
 #[derive(clap::Args)]
 #[command(after_help = "Examples:
   bench restart --updates 0                         a million keys of 256 bytes
-  bench restart --keys 200000 --val-size 15000      3 GB under updates")]
+  bench restart --keys 200000 --val-size 15000      3 GB under updates
+  bench restart --keys 1070000 --val-size 15000 --nodes 1 --encrypted --updates 0
+                                                    16 GB, which need 33 GB of disk")]
 pub(crate) struct Args {
     /// Number of keys
     #[arg(long, default_value_t = 1_000_000)]
@@ -49,6 +59,12 @@ pub(crate) struct Args {
     /// Restarts whose median counts, before and after the updates
     #[arg(long, default_value_t = 3)]
     times: usize,
+    /// Number of members
+    #[arg(long, default_value_t = NODES)]
+    nodes: usize,
+    /// Encrypt Trimaran's data directories
+    #[arg(long)]
+    encrypted: bool,
     /// Measure only one system
     #[arg(long, value_enum, value_name = "SYSTEM")]
     only: Option<Subject>,
@@ -74,7 +90,13 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     for subject in Subject::selected(args.only) {
         let system = subject.pick([System::Trimaran, System::Etcd]);
         eprintln!("{}: writing {} keys", system.name(), args.keys);
-        let mut cluster = Cluster::start_with(setup, system, LARGEST_QUOTA)?;
+        let mut flags = LARGEST_QUOTA.to_owned();
+        if args.encrypted && matches!(system, System::Trimaran) {
+            let file = Cluster::empty("key")?.dir.with_extension("hex");
+            std::fs::write(&file, "5a".repeat(32))?;
+            flags = format!("{flags} --encryption-key-file {}", file.display());
+        }
+        let mut cluster = Cluster::of_size(args.nodes, setup, system, &flags, &[])?;
         let measured = measure(&mut cluster, args, subject.pick(both.each_mut()));
         measured.map_err(|error| format!("{error}\n{}", cluster.log_tails()))?;
     }
@@ -90,28 +112,47 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
 
 fn measure(cluster: &mut Cluster, args: &Args, figures: &mut Figures) -> Result {
     let filling = plan(cluster, args)?;
-    block_on(async { Clients::connect(filling).await?.fill().await })?;
+    let (filled, peaks) = peak_of(anonymous_memory, &cluster.pids(), || {
+        block_on(async { Clients::connect(filling).await?.fill().await })
+    });
+    filled?;
+    figures.add("peak memory of a node while it is filled, MiB", mean_mib(&peaks));
     thread::sleep(SETTLE);
-    let idle: Vec<_> = cluster.pids().into_iter().map(memory).collect();
+    let idle: Vec<_> = cluster.pids().into_iter().map(anonymous_memory).collect();
     figures.add("memory of an idle node, MiB", mean_mib(&idle));
-    figures.add("from a follower's start to serving, s", restart_seconds(cluster, args)?);
-    if args.updates == 0 {
-        return Ok(());
+    figures.add("from the kill of all nodes until they serve, s", restart_seconds(cluster, args)?);
+    if args.updates > 0 {
+        measure_updates(cluster, args, figures)?;
     }
+    let plans = [plan(cluster, args)?, Plan { clients: LIST_CLIENTS, ..plan(cluster, args)? }];
+    let (timings, peaks) =
+        peak_of(anonymous_memory, &cluster.pids(), || block_on(read(plans, args)));
+    let [gets, lists] = timings?;
+    figures.add("random gets per second", gets.per_second);
+    figures.add("pages of 500 keys per second", lists.per_second);
+    figures.add("peak memory of a node during the reads, MiB", mean_mib(&peaks));
+    let usage = shell::capture(Command::new("du").arg("-sm").arg(&cluster.leader()?.data))?;
+    figures.add("files of a node, MiB", usage.split('\t').next().unwrap_or_default().parse()?);
+    Ok(())
+}
+
+fn measure_updates(cluster: &mut Cluster, args: &Args, figures: &mut Figures) -> Result {
     let plan = plan(cluster, args)?;
     let before = cluster.device_bytes()?;
-    let (timing, peaks) = peak_memory(&cluster.pids(), || block_on(update(plan, args)));
+    let (timing, peaks) =
+        peak_of(anonymous_memory, &cluster.pids(), || block_on(update(plan, args)));
     let timing = timing?;
     // A checkpoint that the last updates have caused counts too.
     thread::sleep(SETTLE);
-    let put = args.updates as f64 * (args.val_size * NODES) as f64;
+    let put = args.updates as f64 * (args.val_size * args.nodes) as f64;
     figures.add("bytes that a node writes per byte put", (cluster.device_bytes()? - before) / put);
     figures.add("updates per second", timing.per_second);
     figures.add("slowest update, ms", timing.latency_us.max / 1e3);
     figures.add("peak memory of a node during the updates, MiB", mean_mib(&peaks));
-    figures.add("from start to serving after the updates, s", restart_seconds(cluster, args)?);
-    let usage = shell::capture(Command::new("du").arg("-sm").arg(&cluster.follower()?.data))?;
-    figures.add("files of a node, MiB", usage.split('\t').next().unwrap_or_default().parse()?);
+    figures.add(
+        "from the kill until they serve, after the updates, s",
+        restart_seconds(cluster, args)?,
+    );
     Ok(())
 }
 
@@ -128,7 +169,7 @@ async fn update(plan: Plan, args: &Args) -> Result<Timing> {
     let random = RefCell::new(Prng::new(plan.seed));
     let operation = async |Turn { channel, number, .. }: Turn<'_>| {
         let key = random.borrow_mut().below(args.keys);
-        let revision = channel.put(&put(key, &value)).await?;
+        let revision = channel.put(&put(key, &distinct(&value, number))).await?;
         if (number + 1) % args.compact_every == 0 {
             eprintln!("  {} of {} updates", number + 1, args.updates);
             channel.call(&CompactionRequest { revision, physical: false }).await?;
@@ -138,21 +179,43 @@ async fn update(plan: Plan, args: &Args) -> Result<Timing> {
     Clients::connect(plan).await?.run(Until::Count(args.updates), operation).await
 }
 
-/// Kills and starts a follower. Returns the median time until it serves a linearizable get; it must have all keys.
+/// Gets random keys, and then lists pages from random keys on.
+async fn read([gets, lists]: [Plan; 2], args: &Args) -> Result<[Timing; 2]> {
+    let random = RefCell::new(Prng::new(gets.seed));
+    let any_key = || range(random.borrow_mut().below(args.keys), false);
+    let read = async |channel: &Channel, request: RangeRequest| -> Result {
+        let kvs = channel.call(&request).await?.kvs;
+        let is_whole = !kvs.is_empty() && kvs.iter().all(|it| it.value.len() == args.val_size);
+        is_whole.then_some(()).ok_or_else(|| "a read lacks a value".into())
+    };
+    let get = async |turn: Turn<'_>| read(turn.channel, any_key()).await;
+    let list = async |turn: Turn<'_>| {
+        read(turn.channel, RangeRequest { key: any_key().key, limit: PAGE_KEYS, ..all_keys() })
+            .await
+    };
+    let gets = Clients::connect(gets).await?.run(Until::Elapsed(READ_TIME), get).await?;
+    Ok([gets, Clients::connect(lists).await?.run(Until::Elapsed(READ_TIME), list).await?])
+}
+
+/// Kills and starts all nodes. Returns the median time until each serves a linearizable get; it must have all keys.
 fn restart_seconds(cluster: &mut Cluster, args: &Args) -> Result<f64> {
     let mut times = Vec::new();
     for _ in 0..args.times {
         cluster.wait_until_converged()?;
-        let follower = cluster.follower()?;
-        let pid = follower.pid();
-        let endpoint = follower.endpoint.clone();
-        cluster.restart(pid)?;
+        cluster.restart_all()?;
         let start = Instant::now();
-        // The client library would add its pauses between retries to the time.
-        let get = async || Ok(Channel::dial(&endpoint, None).await?.call(&range(0, false)).await?);
-        cluster.wait("serve", || block_on(get()).ok())?;
+        for endpoint in cluster.endpoints() {
+            // The client library would add its pauses between retries to the time.
+            let get =
+                async || Ok(Channel::dial(&endpoint, None).await?.call(&range(0, false)).await?);
+            cluster.wait("serve", || block_on(get()).ok())?;
+        }
         times.push(start.elapsed().as_secs_f64());
-        block_on(async { check_count(&Channel::dial(&endpoint, None).await?, args.keys).await })?;
+        for endpoint in cluster.endpoints() {
+            block_on(async {
+                check_count(&Channel::dial(&endpoint, None).await?, args.keys).await
+            })?;
+        }
     }
     eprintln!("  starts took {times:.2?} s");
     Ok(median(times))

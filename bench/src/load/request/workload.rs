@@ -200,6 +200,13 @@ pub(crate) fn put_all(numbers: impl IntoIterator<Item = u64>, value: &Bytes) -> 
     TxnRequest { success: numbers.into_iter().map(write).collect(), ..TxnRequest::default() }
 }
 
+/// A copy of `value` that begins with this number. A store would keep equal values only once.
+pub(crate) fn distinct(value: &Bytes, number: u64) -> Bytes {
+    let mut copy = value.to_vec();
+    copy.iter_mut().zip(format!("{number:x}.").bytes()).for_each(|(place, digit)| *place = digit);
+    copy.into()
+}
+
 /// A linearizable read of all keys of the load generator.
 pub(crate) fn all_keys() -> RangeRequest {
     let range_end = client::prefix_end(PREFIX).into();

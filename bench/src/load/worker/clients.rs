@@ -2,7 +2,7 @@
 
 use super::channel::Channel;
 use crate::load::plan::Plan;
-use crate::load::request::workload::{all_keys, put_all, value};
+use crate::load::request::workload::{all_keys, distinct, put_all, value};
 use crate::load::stats::timing::{Stopwatch, Timing};
 use client::wire::RangeRequest;
 use futures_util::future::try_join_all;
@@ -98,7 +98,7 @@ impl Clients {
         let value = value(val_size, false);
         let write = async |Turn { channel, number, .. }: Turn<'_>| {
             let numbers = number * batch..keys.min((number + 1) * batch);
-            Ok(channel.call(&put_all(numbers, &value)).await.map(drop)?)
+            Ok(channel.call(&put_all(numbers, &distinct(&value, number))).await.map(drop)?)
         };
         self.run_with(FILL_CLIENTS, Until::Count(keys.div_ceil(batch)), write).await.map(drop)
     }

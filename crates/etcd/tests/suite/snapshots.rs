@@ -37,8 +37,10 @@ fn write(machine: &mut Machine, key: &str, value: Vec<u8>) {
 }
 
 /// Some thousand keys with values of many sizes.
+/// Its values stay with their keys, whatever their size.
 fn large() -> Machine {
     let mut machine = Machine::new(KeyspaceId(0));
+    machine.set_large_value_bytes(usize::MAX);
     let mut prng = Prng::new(7);
     for number in 0..20_000u64 {
         let value = vec![number as u8; prng.below(500) as usize];

@@ -110,6 +110,7 @@ impl JobScheduler {
     }
 
     /// Passes the result of a job to the component that waits for it.
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind of result")]
     pub(crate) fn on_done(
         &mut self,
         host: &mut ReplicaHost,

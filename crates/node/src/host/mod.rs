@@ -339,7 +339,7 @@ impl ReplicaHost {
         let released = self
             .groups
             .iter()
-            .find(|(_, it)| it.checkpoints.can_remove_held_values())
+            .find(|(_, it)| it.checkpoints.can_remove_values(it.machine()))
             .map(|(group, _)| group);
         if let Some(group) = self.quotas.with_too_many_unsaved_values(&self.groups).or(released) {
             self.with_replica(now, out, group, |it, _| {

@@ -42,11 +42,17 @@ pub(crate) struct Checkpointer {
     /// The size of the state when the fetch began.
     state_bytes: u64,
     /// The large values that the last checkpoint could not move, while they are tried again and peers are asked.
-    unreadable: Option<ValueLoad>,
+    unreadable: Option<UnreadableValues>,
     /// The chunks that the last checkpoint could not remove because they were held, if they are many.
     held: Option<ValueChunks>,
     /// The scrub has a job for one of its chunks.
     pub(crate) is_scrubbed: bool,
+}
+
+#[derive(Debug)]
+struct UnreadableValues {
+    load: ValueLoad,
+    first_name: Bytes,
 }
 
 impl Checkpointer {
@@ -89,9 +95,16 @@ impl Checkpointer {
             && self.unreadable.is_none()
     }
 
-    /// Whether a checkpoint would remove the chunks that the last one had to leave.
-    pub(crate) fn can_remove_held_values(&self) -> bool {
-        self.held.as_ref().is_some_and(|it| it.in_use().next().is_none()) && self.is_idle()
+    /// Whether a checkpoint would remove the chunks that the last one had to leave: because they were held, or for an
+    /// unreadable value that is compacted now.
+    pub(crate) fn can_remove_values(&self, machine: &GroupMachine) -> bool {
+        let is_compacted = |it: &UnreadableValues| {
+            machine.service().is_some_and(|state| state.value_named(&it.first_name).is_none())
+        };
+        let is_released = |it: &ValueChunks| it.in_use().next().is_none();
+        (self.unreadable.as_ref().is_some_and(is_compacted)
+            || self.held.as_ref().is_some_and(is_released))
+            && self.is_idle()
     }
 
     /// Whether large values come faster than checkpoints store them.
@@ -214,14 +227,17 @@ impl Checkpointer {
         let mut needs = Needs::default();
         unreadable.iter().for_each(|it| _ = needs.get(it));
         self.stored.has_values_to_write |= has_damage && needs.is_met();
-        self.unreadable =
-            (!needs.is_met()).then(|| turn.values.load(needs, Waiter::Replica(group)));
+        let first_name = needs.missing.first().map(|it| Bytes::copy_from_slice(it.name()));
+        self.unreadable = first_name.map(|first_name| UnreadableValues {
+            load: turn.values.load(needs, Waiter::Replica(group)),
+            first_name,
+        });
     }
 
     /// Has the values moved that could not be read before, once all have come.
     pub(super) fn on_values_loaded(&mut self, turn: &TurnContext<'_>) {
         self.stored.has_values_to_write |=
-            self.unreadable.take_if(|it| turn.values.has_ended(it)).is_some();
+            self.unreadable.take_if(|it| turn.values.has_ended(&it.load)).is_some();
     }
 
     /// Offers the newest checkpoint to followers that need trimmed entries, if the log continues from it.

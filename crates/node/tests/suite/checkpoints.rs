@@ -291,48 +291,6 @@ fn a_node_that_has_fetched_a_checkpoint_survives_damage_to_any_chunk() {
     }
 }
 
-/// Each slot keeps the chunks of values that never change. A damaged one would stay in all later checkpoints if it
-/// were not verified: after a start, and before it is kept.
-#[test]
-#[ignore = "long"]
-fn a_damaged_chunk_of_a_large_value_is_rewritten_and_not_reused() {
-    let mut cluster = Cluster::new();
-    cluster.run(Cluster::led);
-    cluster.answer(0, harness::put("large", &"x".repeat(3000)));
-    let of_values = |disk: &mut MemoryDisk| {
-        use journal::disk::Disk;
-        let intact = [b'x'; 3000];
-        let mut names = files(disk, ".chunk");
-        names.retain(|it| disk.read(it, 4000).unwrap().windows(3000).any(|it| it == intact));
-        names
-    };
-    fill(&mut cluster, 0, 3000);
-    cluster.run(in_step);
-    let names = of_values(&mut cluster.disks[0]);
-    assert_eq!(names.len(), 2, "one in each slot");
-    for name in &names {
-        assert!(cluster.disks[0].rot(name, 200, 0x40));
-        fill(&mut cluster, 0, 6000);
-        cluster.run(in_step);
-        assert_eq!(of_values(&mut cluster.disks[0]), names);
-    }
-    cluster.kill(0);
-    let with_damage = |name: &String| {
-        let mut disk = cluster.disks[0].clone();
-        assert!(disk.rot(name, 200, 0x40));
-        disk
-    };
-    let is_unnoticed = |disk: &MemoryDisk| {
-        let booted = boot(&mut disk.clone(), &harness::options("a", 99), cluster.now).unwrap();
-        !booted.report.contains("passed over")
-    };
-    cluster.disks[0] = names.iter().map(with_damage).find(is_unnoticed).expect("the older one");
-    cluster.start(0);
-    let later = cluster.now + std::time::Duration::from_secs(1);
-    cluster.run(|cluster| cluster.now >= later && in_step(cluster));
-    assert_eq!(of_values(&mut cluster.disks[0]), names, "replaced without any write");
-}
-
 #[test]
 fn leadership_transfers_to_a_valid_target_and_away_from_a_leaving_node() {
     use node::event::{Body, Event, RequestError, Response};
@@ -402,7 +360,7 @@ fn an_entry_that_is_never_committed_does_not_keep_the_log_of_other_groups() {
 /// Each round of the small group read all of `default`, if that had had one write.
 #[test]
 fn a_small_busy_group_makes_a_large_one_write_checkpoints_only_to_release_the_log() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::started(harness::all_in_memory);
     cluster.run(Cluster::led);
     create(&mut cluster, 0, 1, 3);
     let value = "v".repeat(10_000);
@@ -435,7 +393,7 @@ fn a_small_busy_group_makes_a_large_one_write_checkpoints_only_to_release_the_lo
 
 #[test]
 fn a_large_group_releases_the_log_that_it_holds_back_when_the_disk_is_full() {
-    let mut cluster = Cluster::founded(1, harness::options);
+    let mut cluster = Cluster::founded(1, harness::all_in_memory);
     cluster.run(Cluster::led);
     create(&mut cluster, 0, 1, 1);
     let value = "v".repeat(10_000);

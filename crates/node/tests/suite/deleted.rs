@@ -56,6 +56,8 @@ fn the_log_floor_does_not_grow_with_deleted_shards() {
     cluster.run(Cluster::led);
     for _ in 0..4 {
         make_and_delete(&mut cluster, 25);
+        // The votes are dropped at the next tick.
+        crate::scaling::wait(&mut cluster, std::time::Duration::from_millis(100));
         turn_the_log_over(&mut cluster);
     }
     let floor =

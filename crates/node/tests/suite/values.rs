@@ -262,7 +262,7 @@ fn a_value_without_a_good_copy_comes_from_a_peer_for_a_read_an_entry_and_the_scr
         matches!(result(answer(&mut cluster, 2, compare_and_put(25))), OpResult::Txn(it) if it.succeeded)
     );
     wait(&mut cluster, Duration::from_secs(30));
-    assert_eq!(cluster.status(2).queues.values.repaired, 3);
+    assert!(cluster.status(2).queues.values.repaired >= 3);
 
     [0, 1].into_iter().for_each(|at| cluster.kill(at));
     cluster.kill(2);

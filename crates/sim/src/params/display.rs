@@ -17,6 +17,20 @@ impl fmt::Display for Encryption {
     }
 }
 
+impl Params {
+    fn describe_values(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.large_value_bytes < base::limits::LARGE_VALUE_BYTES {
+            let Self { large_value_bytes, cache_bytes, .. } = self;
+            let bad = self.disk.bad_value_reads;
+            writeln!(
+                f,
+                "  values of {large_value_bytes} bytes stay on disk, with a cache of {cache_bytes}; {bad} of 10000 reads are bad"
+            )?;
+        }
+        Ok(())
+    }
+}
+
 impl fmt::Display for Params {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { theme, nodes, fault_time, heartbeat, election, segment_bytes, turn, .. } = self;
@@ -39,14 +53,7 @@ impl fmt::Display for Params {
             "  clocks off by {clocks} of 1000, quota {quota:?}, history kept for {keep_history:?}"
         )?;
         write!(f, "{}", self.encryption)?;
-        if self.large_value_bytes < base::limits::LARGE_VALUE_BYTES {
-            let Self { large_value_bytes, cache_bytes, .. } = self;
-            let bad = self.disk.bad_value_reads;
-            writeln!(
-                f,
-                "  values of {large_value_bytes} bytes stay on disk, with a cache of {cache_bytes}; {bad} of 10000 reads are bad"
-            )?;
-        }
+        self.describe_values(f)?;
         if self.churn > 0 {
             writeln!(f, "  keyspaces of up to {} shards are created and deleted", self.churn)?;
         }

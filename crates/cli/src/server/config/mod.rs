@@ -172,6 +172,16 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
     config.repair = scaling::repair(args, settings, config.repair)?;
     config.strict_reconfig_check =
         settings.switch(&args.strict_reconfig_check, "strict-reconfig-check")?.unwrap_or(true);
+    storage(&mut config, args, settings)?;
+    Ok(config)
+}
+
+/// The sizes of checkpoints, the cache and segments.
+fn storage(
+    config: &mut ServerConfig,
+    args: &ServerArgs,
+    settings: &Settings<'_>,
+) -> Result<(), String> {
     if let Some(text) = settings.of(&args.checkpoint_bytes, "checkpoint-bytes") {
         config.checkpoint_bytes = bytes("checkpoint-bytes", &text, 1)?;
     }
@@ -181,7 +191,7 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
     if let Some(text) = settings.of(&args.segment_bytes, "segment-bytes") {
         config.segment_bytes = bytes("segment-bytes", &text, SEGMENT_BYTES_MIN)?;
     }
-    Ok(config)
+    Ok(())
 }
 
 /// The JSON gateway and the dashboard.

@@ -50,9 +50,8 @@ impl Replica {
         let read = needs.missing.iter().map(|value| {
             let Place { chunk, offset } = value.place().unwrap();
             self.read_bytes += value.bytes();
-            value
-                .load(&self.disk[&chunk.id][value.range_at(offset)], &LoadedBytes::default())
-                .unwrap()
+            let content = self.disk.get(&chunk.id).unwrap();
+            value.load(&content.slice(value.range_at(offset)), &LoadedBytes::default()).unwrap()
         });
         read.chain(needs.held).collect()
     }

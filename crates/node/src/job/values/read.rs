@@ -74,7 +74,9 @@ impl ValueReads {
     ) -> Self {
         let mut reads =
             Self { files, count, runs: VecDeque::new(), attempt: None, done: Vec::new() };
-        values.enumerate().for_each(|(number, value)| reads.add(number, value));
+        let mut values: Vec<_> = values.enumerate().collect();
+        values.sort_by_cached_key(|(_, value)| value.place().map(|it| (it.chunk.id, it.offset)));
+        values.into_iter().for_each(|(number, value)| reads.add(number, value));
         reads
     }
 

@@ -3,6 +3,7 @@
 
 use super::chunks::{ValueChunks, listed};
 use super::read::ValueReads;
+use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -57,7 +58,7 @@ pub(crate) struct ValueWriter {
 #[derive(Clone, Debug)]
 enum Stage {
     NotBegun,
-    Reading { values: Vec<Value>, moved: Vec<ChunkUse>, reads: ValueReads },
+    Reading { values: Vec<Value>, moved: Vec<ChunkUse>, reads: Box<ValueReads> },
     Writing(Layout),
 }
 
@@ -77,7 +78,7 @@ impl ValueWriter {
         let moved = chunks_to_move(&values, self.context.is_disk_short);
         let wanted = moved.iter().flat_map(|it| &it.values).cloned();
         let reads = ValueReads::new(self.context.files.clone(), LoadedBytes::default(), wanted);
-        self.stage = Stage::Reading { values, moved, reads };
+        self.stage = Stage::Reading { values, moved, reads: Box::new(reads) };
     }
 
     /// The next read of values that are moved. After the last one, all values have their places.

@@ -83,6 +83,11 @@ pub(crate) fn options(name: &str, seed: u64) -> BootOptions {
     }
 }
 
+/// For tests of what data in memory costs. With small values they would need too many writes.
+pub(crate) fn all_in_memory(name: &str, seed: u64) -> BootOptions {
+    BootOptions { large_value_bytes: usize::MAX, ..options(name, seed) }
+}
+
 /// What the groups of every test speak: Raft, or what `TRIMARAN_SOAK_PROTOCOL` says.
 pub(crate) fn protocol() -> ProtocolKind {
     let named = std::env::var("TRIMARAN_SOAK_PROTOCOL").ok();

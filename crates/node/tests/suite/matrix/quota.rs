@@ -267,7 +267,7 @@ fn shards_stop_growing_when_one_of_their_nodes_reaches_its_memory_limit() {
     let site = &mut Site::new(History::Founded);
     let options = |name: &str, seed| {
         let data_bytes_max = (name == "c").then_some(QUOTA / 4);
-        BootOptions { data_bytes_max, ..crate::harness::options(name, seed) }
+        BootOptions { data_bytes_max, ..crate::harness::all_in_memory(name, seed) }
     };
     site.cluster.options = options;
     for at in site.running() {
@@ -328,7 +328,7 @@ fn history_is_compacted_before_it_fills_the_memory_of_any_holder() {
     let site = &mut Site::founded(3);
     site.cluster.options = |name: &str, seed| {
         let data_bytes_max = (name == "c").then_some(LIMIT);
-        BootOptions { data_bytes_max, ..crate::harness::options(name, seed) }
+        BootOptions { data_bytes_max, ..crate::harness::all_in_memory(name, seed) }
     };
     for at in site.running() {
         site.cluster.kill(at);
@@ -350,7 +350,7 @@ fn memory_alarm_lasts_if_the_limit_is_reached_between_two_ticks() {
         let site = &mut Site::founded(1);
         site.cluster.options = |name: &str, seed| BootOptions {
             data_bytes_max: Some(QUOTA / 4),
-            ..crate::harness::options(name, seed)
+            ..crate::harness::all_in_memory(name, seed)
         };
         site.cluster.kill(0);
         site.cluster.start(0);

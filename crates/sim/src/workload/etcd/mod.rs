@@ -289,7 +289,7 @@ impl EtcdWorkload {
         while driver.step(self, end) {}
         // What a node itself proposed just now is on its way to the others.
         driver.run_until(self, end + limit, |_, world| world.all_caught_up());
-        // A standby needs round trips for its watches, and its holder may change.
+        // A standby needs round trips for its watches, and its holder may change. Large values need reads.
         let end = driver.world.now() + limit;
         while driver.world.now() < end
             && self.any_lags(
@@ -308,10 +308,13 @@ impl EtcdWorkload {
         complete
     }
 
-    /// Whether watches are relayed, and one of these watch histories lacks events.
+    /// Whether watches are relayed or need the disk, and one of these watch histories lacks events.
     fn any_lags(&self, indexes: impl Iterator<Item = usize>, world: &World) -> bool {
         let mut lanes = world.hosts.iter().filter_map(|host| host.lane.as_ref());
-        if !world.violations.is_empty() || !lanes.any(|it| it.is_relaying(GroupId::DEFAULT)) {
+        let needs_disk = world.params.cache_bytes < base::limits::CACHE_BYTES;
+        if !world.violations.is_empty()
+            || !needs_disk && !lanes.any(|it| it.is_relaying(GroupId::DEFAULT))
+        {
             return false;
         }
         let mut histories = indexes.filter_map(|index| self.history.watch_histories.get(index));

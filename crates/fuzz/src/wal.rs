@@ -48,7 +48,7 @@ pub(crate) fn run(input: &[u8]) -> Option<()> {
     // This decodes the votes and the entries. What a group's log holds depends on its protocol.
     for protocol in ProtocolKind::ALL {
         let mut view = journal::disk_view::DiskView::new(&mut disk);
-        _ = node::lane::boot::read_groups(&mut view, owner, None, *protocol, SEGMENT_BYTES, true);
+        _ = node::lane::boot::read_groups(&mut view, owner, None, *protocol, SEGMENT_BYTES);
     }
     (first.report.records > 0).then_some(())
 }

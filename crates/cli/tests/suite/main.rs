@@ -71,6 +71,7 @@ mod tls;
 mod tokens;
 mod torture;
 mod users;
+mod values;
 mod verbs;
 mod watches;
 mod zoo_cfg;

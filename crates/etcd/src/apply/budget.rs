@@ -139,13 +139,24 @@ pub(crate) struct ResponseBudget<'a> {
     awaited: Option<bool>,
     /// The large values in the response.
     pub(crate) needs: Needs,
+    /// Up to so many bytes of them are read even if nobody waits.
+    cached_bytes: u64,
     /// Some were left out.
     lacks_values: bool,
 }
 
 impl<'a> ResponseBudget<'a> {
-    pub(crate) fn new(is_awaited: &'a dyn Fn() -> bool) -> Self {
-        Self { pairs: 0, is_awaited, awaited: None, needs: Needs::NONE, lacks_values: false }
+    pub(crate) fn new(is_awaited: &'a dyn Fn() -> bool, meter: &Meter) -> Self {
+        let is_cached = base::mutant!(UnreadValueCached, meter.keeps_response, false);
+        let cached_bytes = if is_cached { SEQUENCE_REPLY_BYTES_MAX + 1 } else { 0 };
+        Self {
+            pairs: 0,
+            is_awaited,
+            awaited: None,
+            needs: Needs::NONE,
+            cached_bytes,
+            lacks_values: false,
+        }
     }
 
     /// Converts pairs for the response, and leaves out those that it does not need.
@@ -161,8 +172,7 @@ impl<'a> ResponseBudget<'a> {
     /// Converts one pair. Large values are read until the response is too large to be cached, and further ones only for a client.
     pub(crate) fn answer(&mut self, kv: Pair, keys_only: bool) -> KeyValue {
         let is_large = !keys_only && kv.large().is_some();
-        let cached_max = base::mutant!(UnreadValueCached, SEQUENCE_REPLY_BYTES_MAX + 1, 0);
-        let is_skipped = is_large && self.needs.bytes() >= cached_max && !self.is_awaited();
+        let is_skipped = is_large && self.needs.bytes() >= self.cached_bytes && !self.is_awaited();
         let kv = range::answer(kv, keys_only || is_skipped, &mut self.needs);
         self.lacks_values |= is_skipped || self.needs.is_too_large();
         kv

@@ -46,7 +46,7 @@ impl DataModel for Data {
         is_awaited: &dyn Fn() -> bool,
         meter: &mut Meter,
     ) -> Executed<Response> {
-        let mut budget = ResponseBudget::new(is_awaited);
+        let mut budget = ResponseBudget::new(is_awaited, meter);
         let before = self.bytes_held();
         let result = check(command).and_then(|()| run(self, command, log_time, &mut budget, meter));
         // Every put and every deletion adds a version.
@@ -60,6 +60,7 @@ impl DataModel for Data {
     fn rehearse(&self, command: &Command, is_awaited: &dyn Fn() -> bool, meter: &mut Meter) {
         if plan_values(self, command, meter) && meter.needs.is_met() {
             let mut of_copy = self.meter();
+            of_copy.keeps_response = meter.keeps_response;
             self.clone().apply(command, 0, is_awaited, &mut of_copy);
             meter.needs.add(of_copy.needs);
         }
@@ -246,7 +247,7 @@ impl Data {
 
     /// Runs a transaction that only reads. The copy costs nothing, and lets reads and writes share their code.
     fn read_txn(&self, txn: &Txn, meter: &mut Meter) -> Result<OpResult, KvError> {
-        let mut budget = ResponseBudget::new(&|| true);
+        let mut budget = ResponseBudget::new(&|| true, meter);
         let result = run_txn(&mut self.clone(), txn, &mut budget, meter);
         if budget.is_dropped() {
             return Err(KvError::TxnTooCostly);

@@ -61,7 +61,8 @@ impl Policy {
             }
             Some(Shortage::Memory(_)) | None => false,
         };
-        let crowds_memory = space.history_max.is_some_and(|most| history > most);
+        let in_memory = history - machine.store.large_values().history;
+        let crowds_memory = space.history_max.is_some_and(|most| in_memory > most);
         (is_in_the_way || crowds_memory || is_history_too_large(space.quota, held, history)).then(
             || {
                 base::sometimes!(HistoryCompactedForSpace);

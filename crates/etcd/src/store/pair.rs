@@ -219,11 +219,10 @@ impl Pair {
             .value
     }
 
-    /// Replaces a large value, which must be in memory, by a copy in the pair.
+    /// Makes the pair keep a large value, which must be in memory, there.
     pub(crate) fn fill_value(&mut self) {
-        if let Some(value) = self.large() {
-            *self =
-                Self::new(&Fields { value: &held(value), ..self.metadata() }, self.sub_revision());
+        if let Some(pinned) = self.large().and_then(Value::pin) {
+            self.0 = Layout::Large(pinned);
         }
     }
 
@@ -254,8 +253,9 @@ impl Pair {
     /// Decodes all fields of a pair that has left its store, and so has its value.
     #[must_use]
     pub fn fields(&self) -> Fields<'_> {
-        base::invariant!(I197, self.large().is_none(), "{self:?} is read without its value");
-        self.metadata()
+        let Some(large) = self.large() else { return self.metadata() };
+        base::invariant!(I197, large.pinned().is_some(), "{self:?} is read without its value");
+        Fields { value: large.pinned().unwrap_or_default(), ..self.metadata() }
     }
 
     /// Decodes all fields, except that a large value is empty.
@@ -543,7 +543,7 @@ mod tests {
             prop_assert_eq!((large.digest(), large.computed_digest(), large.bytes()), (pair.digest(), pair.digest(), pair.bytes()));
             prop_assert_eq!(KeyValue::from(large.clone()), kv);
             large.fill_value();
-            prop_assert_eq!(large.as_ref(), pair.as_ref());
+            prop_assert_eq!(large.fields(), fields);
         }
     }
 

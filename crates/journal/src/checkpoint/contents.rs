@@ -20,6 +20,14 @@ pub struct Chunk {
     pub bytes: u32,
 }
 
+impl Chunk {
+    /// The chunk with this payload.
+    #[must_use]
+    pub fn of(plain: &[u8]) -> Self {
+        Self { id: content_id(plain), bytes: u32::try_from(plain.len()).unwrap_or(u32::MAX) }
+    }
+}
+
 /// The description of a checkpoint. It is identical on every replica of the group, except for where large values are.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Contents {

@@ -47,7 +47,7 @@ impl fmt::Display for SnapshotError {
             Self::NotOurs => write!(f, "not a chunk of a keyspace"),
             Self::Damaged => write!(f, "the chunk is damaged"),
             Self::Format { got } => write!(f, "chunk format {got} is not that of this build"),
-            Self::Kind { got } => write!(f, "chunk kind {got} is newer than this build"),
+            Self::Kind { got } => write!(f, "chunk kind {got} is not known to this build"),
             Self::OutOfOrder { kind } => write!(f, "unexpected chunk of kind {kind}"),
             Self::Keyspace { got } => write!(f, "the state belongs to keyspace {got}"),
             Self::Field(why) => write!(f, "invalid chunk: {why}"),

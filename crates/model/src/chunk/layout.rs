@@ -68,7 +68,8 @@ impl ChunkUse {
 }
 
 /// The chunks that a checkpoint of these values should give up: damaged ones, those that are three quarters garbage, the
-/// emptiest others while garbage is more than half the size of the values, and small ones. With `is_disk_short`, only one.
+/// emptiest others while garbage is more than half the size of the values, and small ones. With `is_disk_short`, only one
+/// damaged chunk and one other.
 #[must_use]
 pub fn chunks_to_move(values: &[Value], is_disk_short: bool) -> Vec<ChunkUse> {
     let mut numbers = ChunkNumbers::default();
@@ -93,13 +94,17 @@ pub fn chunks_to_move(values: &[Value], is_disk_short: bool) -> Vec<ChunkUse> {
     let merges = chunks.iter().filter(|it| it.is_small()).count() > SMALL_CHUNKS_MAX;
     let budget = if is_disk_short { 0 } else { MOVED_BYTES + unsaved_bytes };
     let mut moved = 0;
+    let mut last_was_damaged = None;
     chunks
         .sort_by_cached_key(|it| (!it.chunk.is_damaged(), (it.live_bytes << 20) / it.all_bytes()));
     chunks.retain(|it| {
         let is_wasteful = 4 * it.live_bytes < it.all_bytes() || garbage > garbage_max;
-        let is_wanted = it.chunk.is_damaged() || is_wasteful || merges && it.is_small();
-        let moves = is_wanted && (moved == 0 || moved + it.live_bytes <= budget);
+        let is_damaged = it.chunk.is_damaged();
+        let is_wanted = is_damaged || is_wasteful || merges && it.is_small();
+        let is_first = last_was_damaged != Some(is_damaged);
+        let moves = is_wanted && (is_first || moved + it.live_bytes <= budget);
         if moves {
+            last_was_damaged = Some(is_damaged);
             moved += it.live_bytes;
             garbage -= it.garbage_bytes();
         }

@@ -150,6 +150,8 @@ pub struct Value(Arc<Shared>);
 struct Shared {
     name: Box<[u8]>,
     checksum: Checksum,
+    /// The bytes, in a handle from [`Value::pin`].
+    pinned: Option<Loaded>,
     /// It is locked only to copy or swap a pointer.
     location: SpinMutex<Location>,
 }
@@ -182,7 +184,27 @@ impl Value {
     /// A value that is being restored. A later chunk has its bytes or its place.
     #[must_use]
     pub fn awaited(name: Box<[u8]>, checksum: Checksum) -> Self {
-        Self(Arc::new(Shared { name, checksum, location: SpinMutex::default() }))
+        Self(Arc::new(Shared { name, checksum, pinned: None, location: SpinMutex::default() }))
+    }
+
+    /// A separate handle that keeps the bytes in memory, and no chunk on disk. `None` if they are not in memory.
+    #[must_use]
+    pub fn pin(&self) -> Option<Self> {
+        let loaded = self.loaded()?;
+        let location =
+            Location { memory: Arc::downgrade(&loaded.0), home: Home::Unsaved(loaded.clone()) };
+        Some(Self(Arc::new(Shared {
+            name: self.name().into(),
+            checksum: self.checksum(),
+            pinned: Some(loaded),
+            location: SpinMutex::new(location),
+        })))
+    }
+
+    /// The bytes of such a handle.
+    #[must_use]
+    pub fn pinned(&self) -> Option<&[u8]> {
+        self.0.pinned.as_ref().map(Loaded::as_ref)
     }
 
     /// What its data model calls it. With that, another replica finds the same value.
@@ -254,11 +276,13 @@ impl Value {
     }
 
     fn keep_in_memory(&self, bytes: &[u8]) -> Loaded {
-        let loaded = Loaded::new(bytes, None);
-        let new =
-            Location { memory: Arc::downgrade(&loaded.0), home: Home::Unsaved(loaded.clone()) };
-        // The old location is dropped after the lock.
-        let _old = core::mem::replace(&mut *self.0.location.lock(), new);
+        let new = Loaded::new(bytes, None);
+        let mut location = self.0.location.lock();
+        // Whoever holds the bytes already relies on finding them here.
+        let loaded = location.memory.upgrade().map_or_else(|| new.clone(), Loaded);
+        location.memory = Arc::downgrade(&loaded.0);
+        let _old = core::mem::replace(&mut location.home, Home::Unsaved(loaded.clone()));
+        drop(location);
         loaded
     }
 

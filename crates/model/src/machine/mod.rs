@@ -104,7 +104,8 @@ impl<M: DataModel> Machine<M> {
             return Needs::NONE;
         }
         let mut meter = self.data.meter();
-        if let Ok((_, Payload::Command(command))) = self.decode(body) {
+        if let Ok((envelope, Payload::Command(command))) = self.decode(body) {
+            meter.keeps_response = envelope.number().is_some();
             self.data.rehearse(&command, is_awaited, &mut meter);
         }
         meter.needs
@@ -144,19 +145,21 @@ impl<M: DataModel> Machine<M> {
             Payload::Refusal(refusal) if envelope.auth_revision >= self.fence => {
                 self.execute_once(&envelope, |it| it.refuse(refusal)).map(Some)
             }
-            Payload::Command(command) if self.is_authorized(&envelope, &command) => {
-                self.execute_once(&envelope, |it| it.execute(&command, is_awaited)).map(Some)
-            }
+            Payload::Command(command) if self.is_authorized(&envelope, &command) => self
+                .execute_once(&envelope, |it| it.execute(&envelope, &command, is_awaited))
+                .map(Some),
             Payload::Refusal(_) | Payload::Command(_) => Err(Unavailable::RightsChanged.into()),
         })
     }
 
     fn execute(
         &mut self,
+        envelope: &Envelope,
         command: &M::Command,
         is_awaited: &dyn Fn() -> bool,
     ) -> Executed<M::Response> {
         let mut meter = self.data.meter();
+        meter.keeps_response = envelope.number().is_some();
         let executed = self.data.apply(command, self.log_time, is_awaited, &mut meter);
         base::invariant!(I197, meter.needs.is_met(), "{command:?}");
         self.last_work += meter.work();

@@ -40,6 +40,8 @@ pub struct Meter {
     response_bytes_max: u64,
     /// The large values that it has asked for.
     pub needs: Needs,
+    /// Whether the response is kept for a repetition of the request, so that every replica must build it.
+    pub keeps_response: bool,
 }
 
 impl Meter {
@@ -54,7 +56,14 @@ impl Meter {
     #[must_use]
     pub const fn new(stored_bytes: u64, response_bytes_max: u64) -> Self {
         let allowance = Allowance(0i64.saturating_add_unsigned(TXN_READ_BYTES + stored_bytes));
-        Self { work: 0, allowance, response_bytes: 0, response_bytes_max, needs: Needs::NONE }
+        Self {
+            work: 0,
+            allowance,
+            response_bytes: 0,
+            response_bytes_max,
+            needs: Needs::NONE,
+            keeps_response: false,
+        }
     }
 
     /// Counts work.

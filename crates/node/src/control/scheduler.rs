@@ -202,9 +202,11 @@ impl JobScheduler {
     ) {
         // Checkpoints remove the chunks of values that are not in use, and give the others to the scrub.
         if !self.scrub.is_busy() {
-            found
-                .slots
-                .extend(found.values.iter().flat_map(|group| Slot::ALL.map(|slot| (*group, slot))));
+            let can_move = |group: &&GroupId| {
+                host.groups.get(**group).is_some_and(|it| !it.checkpoints.has_unreadable_values())
+            };
+            let groups = found.values.iter().filter(can_move);
+            found.slots.extend(groups.flat_map(|group| Slot::ALL.map(|slot| (*group, slot))));
         }
         let mut groups = self.rotation.on_surveyed(host, now, &found, out);
         self.round.iter().for_each(|group| _ = groups.remove(group));

@@ -47,6 +47,9 @@ impl Scrub {
             let chunks =
                 host.groups.iter().flat_map(|(_, it)| it.checkpoints.stored.value_chunks.in_use());
             self.pass.extend(chunks.map(|it| Arc::downgrade(&it)));
+            // Or a node that is often restarted would never come to the last ones.
+            let first = (now.0 as usize).checked_rem(self.pass.len()).unwrap_or(0);
+            self.pass.rotate_left(first);
         }
         while self.running.is_none() && !host.space.is_short() {
             let urgent = self.urgent.pop_first().map(|(_, chunk)| chunk);
@@ -56,7 +59,11 @@ impl Scrub {
             if let Some(chunk) = next.upgrade()
                 && let Some(replica) = host.groups.get_mut(chunk.group)
             {
-                replica.checkpoints.is_scrubbed = true;
+                if replica.checkpoints.stored.is_writing_without(host.wal.key().id()) {
+                    self.urgent.insert((chunk.group, chunk.id), next);
+                    return;
+                }
+                replica.checkpoints.is_being_scrubbed = true;
                 self.running = Some(chunk.group);
                 self.next_chunk = now + timeout * CHUNK_TIMEOUTS;
                 out.push(Action::Job(Job::check(ChunkCheck::new(&host.values.files, chunk))));
@@ -73,7 +80,7 @@ impl Scrub {
         out: &mut Vec<Action>,
     ) {
         let replica = self.running.take().and_then(|group| host.groups.get_mut(group));
-        replica.into_iter().for_each(|it| it.checkpoints.is_scrubbed = false);
+        replica.into_iter().for_each(|it| it.checkpoints.is_being_scrubbed = false);
         let Some(CheckedChunk { chunk, damaged, is_intact }) = checked else {
             return self.urgent.clear();
         };
@@ -86,7 +93,7 @@ impl Scrub {
             && chunk.mark_damaged()
             && let Some(replica) = host.wake(now, chunk.group)
         {
-            replica.checkpoints.stored.has_values_to_write = true;
+            replica.checkpoints.stored.request();
         }
     }
 }

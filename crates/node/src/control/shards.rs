@@ -264,7 +264,7 @@ impl ShardReconciler {
         if host
             .groups
             .get(group)
-            .is_none_or(|it| !it.checkpoints.is_idle() || it.checkpoints.is_scrubbed)
+            .is_none_or(|it| !it.checkpoints.is_idle() || it.checkpoints.is_being_scrubbed)
         {
             return false;
         }

@@ -4,6 +4,7 @@ use crate::job::StoredCheckpoint;
 use crate::job::values::ValueChunks;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use base::cipher::KeyId;
 use base::{ChunkId, Index};
 use core::sync::atomic::{AtomicBool, Ordering};
 use journal::checkpoint::{Chunk, Contents, Slot};
@@ -26,18 +27,19 @@ pub(crate) struct StoredCheckpoints {
     since: u64,
     /// The chunks of large values that the state, or what is left of an earlier one, may use.
     pub(crate) value_chunks: ValueChunks,
-    /// Large values must be written again, although the state may not have changed.
-    pub(crate) has_values_to_write: bool,
+    /// A checkpoint must store or remove large values, although the state may not have changed.
+    is_requested: bool,
 }
 
 /// A checkpoint that is being made.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 struct CheckpointInProgress {
     /// Log bytes written since it started.
     since: u64,
     /// Cancels its job.
     cancelled: Arc<AtomicBool>,
-    has_values_to_write: bool,
+    was_requested: bool,
+    key: KeyId,
 }
 
 impl StoredCheckpoints {
@@ -59,7 +61,11 @@ impl StoredCheckpoints {
 
     /// Counts an appended entry with `body` bytes. Includes the record overhead, which dominates for small writes.
     pub(crate) const fn on_entry(&mut self, body: usize) {
-        let bytes = journal::record::stored_bytes(body) as u64;
+        self.on_bytes(journal::record::stored_bytes(body) as u64);
+    }
+
+    /// Counts bytes as if they were written to the log.
+    pub(crate) const fn on_bytes(&mut self, bytes: u64) {
         self.since = self.since.saturating_add(bytes);
         if let Some(writing) = &mut self.writing {
             writing.since = writing.since.saturating_add(bytes);
@@ -84,7 +90,21 @@ impl StoredCheckpoints {
             && holds(&self.older)
             && !self.is_damaged()
             && self.under_former_key.is_empty()
-            && !self.has_values_to_write
+            && !self.is_requested
+    }
+
+    /// Makes a checkpoint due, so that it stores or removes large values.
+    pub(crate) const fn request(&mut self) {
+        self.is_requested = true;
+    }
+
+    pub(crate) const fn is_requested(&self) -> bool {
+        self.is_requested
+    }
+
+    /// Whether the running checkpoint began under another key. It would remove the files under this one as leftovers.
+    pub(crate) fn is_writing_without(&self, key: KeyId) -> bool {
+        self.writing.as_ref().is_some_and(|it| it.key != key)
     }
 
     /// Records that a slot must be written again for a rotation of the data key to end.
@@ -117,10 +137,14 @@ impl StoredCheckpoints {
 
     /// Starts a checkpoint of the current state and returns its cancellation flag. The slot's old checkpoint stays
     /// valid until the manifest is replaced.
-    pub(crate) fn begin(&mut self) -> Arc<AtomicBool> {
-        let has_values_to_write = core::mem::take(&mut self.has_values_to_write);
-        let writing =
-            self.writing.insert(CheckpointInProgress { has_values_to_write, ..Default::default() });
+    pub(crate) fn begin(&mut self, key: KeyId) -> Arc<AtomicBool> {
+        let was_requested = core::mem::take(&mut self.is_requested);
+        let writing = self.writing.insert(CheckpointInProgress {
+            since: 0,
+            cancelled: Arc::default(),
+            was_requested,
+            key,
+        });
         Arc::clone(&writing.cancelled)
     }
 
@@ -133,7 +157,7 @@ impl StoredCheckpoints {
 
     /// Forgets an unfinished checkpoint. The stored ones are unchanged.
     pub(crate) fn abandon(&mut self) {
-        self.has_values_to_write |= self.writing.take().is_some_and(|it| it.has_values_to_write);
+        self.is_requested |= self.writing.take().is_some_and(|it| it.was_requested);
     }
 
     /// The checkpoint that the next one replaces. `None` if the slot has no tracked checkpoint, even if

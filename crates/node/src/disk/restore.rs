@@ -13,7 +13,7 @@ use bytes::Bytes;
 use consensus::entry::Place;
 use consensus::kind::ProtocolKind;
 use consensus::members::Members;
-use journal::checkpoint::{self, ChunkFile, Contents, FoundCheckpoint, ValueFiles};
+use journal::checkpoint::{self, ChunkFile, Contents, FoundCheckpoint};
 use journal::disk::{Disk, DiskDone, DiskError};
 use journal::record::Owner;
 use metadata::keyspace::ServiceKind;
@@ -35,15 +35,6 @@ pub struct Restored {
     pub(crate) stored: StoredCheckpoints,
     /// Descriptions of unusable checkpoints, for operators.
     pub(crate) damaged: Vec<String>,
-}
-
-/// Where a restored state has its large values.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum LargeValuesIn<'a> {
-    /// They are not read.
-    Disk,
-    /// They are read from these files, so that the state does not depend on its directory.
-    Memory(&'a ValueFiles),
 }
 
 /// Why a node must not start from its checkpoints.
@@ -69,7 +60,6 @@ pub(crate) fn restore(
     owner: &Owner,
     group: GroupId,
     found: Vec<FoundCheckpoint>,
-    values: LargeValuesIn<'_>,
 ) -> Result<Restored, RestoreError> {
     let mut damaged = Vec::new();
     let mut found = found.into_iter();
@@ -79,7 +69,7 @@ pub(crate) fn restore(
             continue;
         };
         let mut value_chunks = ValueChunks::default();
-        match read(disk, owner, &kept, values, &mut value_chunks)? {
+        match read(disk, owner, &kept, &mut value_chunks)? {
             Ok(machine) => {
                 let older = found.next().and_then(|it| usable(it, &mut damaged));
                 let mut restored = restored(machine, kept, older, damaged);
@@ -156,7 +146,7 @@ fn read(
     disk: &mut dyn Disk,
     owner: &Owner,
     kept: &StoredCheckpoint,
-    values: LargeValuesIn<'_>,
+
     value_chunks: &mut ValueChunks,
 ) -> Result<Result<GroupMachine, String>, RestoreError> {
     let StoredCheckpoint { contents, slot, .. } = kept;
@@ -175,22 +165,7 @@ fn read(
     // All chunks are intact, so the remaining errors are attributed to the manifest.
     let name = || checkpoint::manifest_name(contents.group, *slot);
     for chunk in &contents.values {
-        let added = match values {
-            LargeValuesIn::Disk => {
-                restoring.add_stored(&value_chunks.add(contents.group, *chunk), None)
-            }
-            LargeValuesIn::Memory(files) => {
-                let mut copies = files.all(contents.group, *chunk);
-                let Some(plain) = copies.find_map(|it| read_chunk(disk, &it).ok()?.ok()) else {
-                    return Ok(Err(format!(
-                        "{}: no copy of a chunk of its values is whole",
-                        name()
-                    )));
-                };
-                restoring.add(&plain)
-            }
-        };
-        if let Err(why) = added {
+        if let Err(why) = restoring.add_stored(&value_chunks.add(contents.group, *chunk), None) {
             return Ok(Err(format!("{}: {why}", name())));
         }
     }

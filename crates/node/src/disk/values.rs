@@ -1,6 +1,6 @@
 //! Brings large values into memory for those who wait for them: from the disk, and from a peer if no copy has them.
 //!
-//! A few jobs read at a time. Entries come first. Small and large loads then take turns, and large ones run one after the
+//! A few jobs read at a time. Small and large loads take turns. Entries go before other small ones, and large ones run one after the
 //! other, so that none takes the memory of all. A value that cannot be read is tried again for as long as somebody waits.
 
 use super::cache::ValueCache;
@@ -12,7 +12,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::{Arc, Weak};
 use alloc::vec::Vec;
 use base::limits::LOADED_VALUES_BYTES_MAX;
-use base::{GroupId, Time};
+use base::{GroupId, RequestId, Time};
 use bytes::Bytes;
 use core::time::Duration;
 use journal::checkpoint::ValueFiles;
@@ -27,6 +27,9 @@ const JOB_BYTES: u64 = 256 << 10;
 /// A load of more is large.
 const SMALL_BYTES_MAX: u64 = 1 << 20;
 
+/// However small the memory is, loads may have so many bytes.
+const LOADED_BYTES_MIN: u64 = 16 << 20;
+
 /// The pause before an unreadable value is tried again doubles so often, from an eighth of an election timeout.
 const PAUSE_DOUBLINGS_MAX: u32 = 4;
 
@@ -38,9 +41,9 @@ pub(crate) enum Waiter {
     /// A watch or a checkpoint of a replica.
     Replica(GroupId),
     /// The response to a read.
-    Read,
-    /// A list or a backup. Its values are not cached.
-    Stream,
+    Read(RequestId),
+    /// A piece of a list or a backup, with its request unless it is for another node. Its values are not cached.
+    Stream(Option<RequestId>),
     /// A peer that cannot read the value. It is tried once, or two nodes would ask each other for ever.
     Peer,
 }
@@ -62,6 +65,8 @@ struct LoadState {
     bytes: u64,
     /// A single value is cached. More are a list, which would only displace others.
     is_cached: bool,
+    /// Some value could not be read at the first attempt.
+    has_failed: bool,
 }
 
 /// A value of a load.
@@ -95,6 +100,8 @@ pub(crate) struct ValueLoader {
     pub(crate) files: ValueFiles,
     cache: ValueCache,
     loaded_bytes: LoadedBytes,
+    /// The limit of those bytes beside the cache, for all loads but those of entries.
+    pub(crate) loaded_bytes_max: u64,
     loads: BTreeMap<u64, LoadState>,
     small: VecDeque<u64>,
     large: VecDeque<u64>,
@@ -109,6 +116,8 @@ pub(crate) struct ValueLoader {
     pub(crate) has_news: bool,
     /// The replicas among their waiters.
     pub(crate) woken: BTreeSet<GroupId>,
+    /// The requests among them.
+    pub(crate) completed: Vec<RequestId>,
     pub(crate) questions: Vec<PeerQuestion>,
     /// The chunks of which a copy has failed.
     pub(crate) suspects: Vec<Arc<ValueChunk>>,
@@ -117,11 +126,15 @@ pub(crate) struct ValueLoader {
 }
 
 impl ValueLoader {
-    pub(crate) fn new(files: ValueFiles, cache_bytes: u64) -> Self {
+    /// `data_bytes_max` is the memory that the node's replicas may hold.
+    pub(crate) fn new(files: ValueFiles, cache_bytes: u64, data_bytes_max: Option<u64>) -> Self {
         Self {
             files,
             cache: ValueCache::new(cache_bytes),
             loaded_bytes: LoadedBytes::default(),
+            loaded_bytes_max: data_bytes_max
+                .unwrap_or(u64::MAX)
+                .clamp(LOADED_BYTES_MIN, LOADED_VALUES_BYTES_MAX),
             loads: BTreeMap::new(),
             small: VecDeque::new(),
             large: VecDeque::new(),
@@ -133,6 +146,7 @@ impl ValueLoader {
             ended: Vec::new(),
             has_news: false,
             woken: BTreeSet::new(),
+            completed: Vec::new(),
             questions: Vec::new(),
             suspects: Vec::new(),
             reads: 0,
@@ -149,14 +163,25 @@ impl ValueLoader {
         let bytes = unread.iter().map(Value::bytes).sum();
         match waiter {
             Waiter::Entry(_) => self.small.push_front(self.last_load),
-            _ if bytes <= SMALL_BYTES_MAX => self.small.push_back(self.last_load),
-            _ => self.large.push_back(self.last_load),
+            Waiter::Read(_) | Waiter::Replica(_) if bytes > SMALL_BYTES_MAX => {
+                self.large.push_back(self.last_load)
+            }
+            _ => self.small.push_back(self.last_load),
         }
-        let is_cached = unread.len() == 1 && !matches!(waiter, Waiter::Stream | Waiter::Peer);
+        let is_cached = unread.len() == 1 && !matches!(waiter, Waiter::Stream(_) | Waiter::Peer);
         let owner = Arc::downgrade(&load.0);
         self.loads.insert(
             self.last_load,
-            LoadState { owner, waiter, missing: unread.len(), unread, held, bytes, is_cached },
+            LoadState {
+                owner,
+                waiter,
+                missing: unread.len(),
+                unread,
+                held,
+                bytes,
+                is_cached,
+                has_failed: false,
+            },
         );
         load
     }
@@ -164,6 +189,11 @@ impl ValueLoader {
     /// Whether a load has ended. Its values are then in memory, unless it was for a peer.
     pub(crate) fn has_ended(&self, load: &ValueLoad) -> bool {
         self.loads.get(&*load.0).is_none_or(|it| it.missing == 0)
+    }
+
+    /// Whether a load waits for a value that could not be read.
+    pub(crate) fn is_failing(&self, load: &ValueLoad) -> bool {
+        self.loads.get(&*load.0).is_some_and(|it| it.has_failed && it.missing > 0)
     }
 
     /// Caches values that a checkpoint has stored.
@@ -203,8 +233,8 @@ impl ValueLoader {
         let mut bytes = 0;
         let prefers_large = self.last_job % 2 == 1;
         while bytes < JOB_BYTES {
-            let next = self.next_value(prefers_large).or_else(|| self.next_value(!prefers_large));
-            let Some(wanted) = next.or_else(|| self.retried.pop_front()) else { break };
+            let next = self.retried.pop_front().or_else(|| self.next_value(prefers_large));
+            let Some(wanted) = next.or_else(|| self.next_value(!prefers_large)) else { break };
             bytes += wanted.value.bytes();
             job.push(wanted);
         }
@@ -218,8 +248,8 @@ impl ValueLoader {
             let load = *queue.front()?;
             let state = self.loads.get_mut(&load).filter(|it| it.owner.strong_count() > 0);
             if let Some(state) = state.filter(|it| !it.unread.is_empty()) {
-                let has_room = self.loaded_bytes.get() + state.bytes
-                    <= self.cache.bytes() + LOADED_VALUES_BYTES_MAX;
+                let has_room = self.loaded_bytes.get() + state.bytes.min(self.loaded_bytes_max / 2)
+                    <= self.cache.bytes() + self.loaded_bytes_max;
                 if !has_room && state.bytes > 0 && !matches!(state.waiter, Waiter::Entry(_)) {
                     return None;
                 }
@@ -245,6 +275,10 @@ impl ValueLoader {
             let waiter = self.loads.get(&wanted.load).map(|it| it.waiter);
             match (loaded, &suspect) {
                 (None, Some(chunk)) if waiter.is_some_and(|it| it != Waiter::Peer) => {
+                    self.loads.entry(wanted.load).and_modify(|it| it.has_failed = true);
+                    if let Some(Waiter::Replica(group)) = waiter {
+                        self.woken.insert(group);
+                    }
                     let name = Bytes::copy_from_slice(wanted.value.name());
                     self.questions.push(PeerQuestion {
                         group: chunk.group,
@@ -272,8 +306,10 @@ impl ValueLoader {
         if state.missing == 0 {
             self.ended.push(load);
             self.has_news = true;
-            if let Waiter::Entry(group) | Waiter::Replica(group) = state.waiter {
-                self.woken.insert(group);
+            match state.waiter {
+                Waiter::Entry(group) | Waiter::Replica(group) => _ = self.woken.insert(group),
+                Waiter::Read(id) | Waiter::Stream(Some(id)) => self.completed.push(id),
+                Waiter::Stream(None) | Waiter::Peer => {}
             }
         }
     }

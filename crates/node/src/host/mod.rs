@@ -342,9 +342,7 @@ impl ReplicaHost {
             .find(|(_, it)| it.checkpoints.can_remove_values(it.machine()))
             .map(|(group, _)| group);
         if let Some(group) = self.quotas.with_too_many_unsaved_values(&self.groups).or(released) {
-            self.with_replica(now, out, group, |it, _| {
-                it.checkpoints.stored.has_values_to_write = true
-            });
+            self.with_replica(now, out, group, |it, _| it.checkpoints.stored.request());
         }
         let is_heard = |peer| self.connectivity.hears(now, peer);
         self.quotas.tick(&mut self.groups, self.requests.all_growth(), is_heard, out);

@@ -114,7 +114,7 @@ impl Quotas {
         }
         let has_too_much = |replica: &Replica| {
             let most = self.space_of(groups, replica).history_max;
-            most.is_some_and(|most| replica.machine().summary().history > most)
+            most.is_some_and(|most| history_in_memory(replica) > most)
         };
         let led = groups
             .range(GroupId::DEFAULT..)
@@ -149,12 +149,12 @@ impl Quotas {
         let mut longest = 0;
         for (group, replica) in groups.range(GroupId::DEFAULT..) {
             let summary = replica.machine().summary();
-            let large = replica.machine().large_values();
-
-            self.used += summary.bytes - large.bytes + unsaved_bytes(replica);
+            self.used +=
+                summary.bytes - replica.machine().large_values().bytes + unsaved_bytes(replica);
             if summary.history > 0 && !replica.is_dormant && self.compacts(groups, group) {
-                history += summary.history - large.history;
-                longest = longest.max(summary.history);
+                let own = history_in_memory(replica);
+                history += own;
+                longest = longest.max(own);
             }
             let is_alarmed = summary.is_read_only() && !replica.is_dormant;
             if is_alarmed && self.alarmed.insert(group) {
@@ -171,6 +171,10 @@ impl Quotas {
             groups.get_mut(group).into_iter().for_each(|it| it.state.space = Some(space));
         }
     }
+}
+
+fn history_in_memory(replica: &Replica) -> u64 {
+    replica.machine().summary().history - replica.machine().large_values().history
 }
 
 /// At most the bytes of a replica's large values that are in memory because no checkpoint has them yet.

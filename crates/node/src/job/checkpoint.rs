@@ -11,8 +11,6 @@ use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
-
-use base::checksum::content_id;
 use base::limits::CHUNK_BYTES_MAX;
 use bytes::Bytes;
 use core::sync::atomic::{AtomicBool, Ordering};
@@ -130,8 +128,7 @@ impl Checkpoint {
     fn add_chunk(&mut self, plain: Bytes) -> CheckpointStage {
         base::invariant!(I78, plain.len() <= CHUNK_BYTES_MAX, "a chunk of {}", plain.len());
 
-        let bytes = u32::try_from(plain.len()).unwrap_or(u32::MAX);
-        let chunk = Chunk { id: content_id(&plain), bytes };
+        let chunk = Chunk::of(&plain);
         self.contents.chunks.push(chunk);
         match self.unread.remove(&chunk) {
             true => CheckpointStage::Verify(chunk, plain),
@@ -254,7 +251,7 @@ mod tests {
             group: GROUP,
             files,
             in_use: Default::default(),
-            of_other_slot: Vec::new(),
+            of_others: Vec::new(),
             is_disk_short: false,
         }
     }

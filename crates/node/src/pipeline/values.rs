@@ -69,16 +69,18 @@ impl ValueWaits {
         queued: QueuedResponse,
     ) -> Option<QueuedResponse> {
         let QueuedResponse { id, served, mut response } = queued;
-        let Some((needs, waiter)) = fill(host, served.as_ref(), &mut response) else {
+        let Some((needs, waiter)) = fill(host, id, served.as_ref(), &mut response) else {
             let served = served.filter(|_| !matches!(response, Response::Error(_)));
             return Some(QueuedResponse { id, served, response });
         };
-        if self.responses.len() >= REQUESTS_MAX {
-            return Some(QueuedResponse {
-                id,
-                served: None,
-                response: Response::Error(Unavailable::TooManyRequests.into()),
-            });
+        let missing: u64 = needs.missing.iter().map(Value::bytes).sum();
+        let refusal = if missing > host.values.loaded_bytes_max {
+            Some(BadRequest::TooLarge.into())
+        } else {
+            (self.responses.len() >= REQUESTS_MAX).then(|| Unavailable::TooManyRequests.into())
+        };
+        if let Some(why) = refusal {
+            return Some(QueuedResponse { id, served: None, response: Response::Error(why) });
         }
         base::sometimes!(ResponseAwaitedValues);
         let load = host.values.load(needs, waiter);
@@ -88,8 +90,7 @@ impl ValueWaits {
 
     /// Queues the responses whose values have come, and sends those for peers.
     pub(crate) fn resume(&mut self, host: &mut ReplicaHost) {
-        let ended = self.responses.iter().filter(|(_, it)| host.values.has_ended(&it.load));
-        for id in ended.map(|(id, _)| *id).collect::<Vec<_>>() {
+        for id in core::mem::take(&mut host.values.completed) {
             let Some(HeldResponse { served, response, load: _held, deadline }) =
                 self.responses.remove(&id)
             else {
@@ -151,6 +152,7 @@ impl ValueWaits {
 /// Gives a response the values that it lacks. If some are not in memory, returns what to load.
 fn fill(
     host: &mut ReplicaHost,
+    id: RequestId,
     served: Option<&Served>,
     response: &mut Response,
 ) -> Option<(Needs, Waiter)> {
@@ -159,7 +161,7 @@ fn fill(
         Response::Deferred(read) => {
             let DeferredRead { state, query, needs: first } = &mut **read;
             if !first.is_met() {
-                return Some((core::mem::take(first), Waiter::Read));
+                return Some((core::mem::take(first), Waiter::Read(id)));
             }
             match state.query(query)? {
                 Ok(Metered { value, work }) => {
@@ -169,7 +171,7 @@ fn fill(
                     *response = Response::Service(value);
                     None
                 }
-                Err(Metered { value: needs, .. }) => Some((needs, Waiter::Read)),
+                Err(Metered { value: needs, .. }) => Some((needs, Waiter::Read(id))),
             }
         }
         Response::Changes(poll) => {
@@ -180,7 +182,7 @@ fn fill(
             } else if needs.is_met() {
                 changes.iter_mut().for_each(|it| it.fill_values());
             } else {
-                return Some((needs, Waiter::Read));
+                return Some((needs, Waiter::Read(id)));
             }
             None
         }
@@ -188,7 +190,7 @@ fn fill(
             needs.held = core::mem::take(&mut wanted.held);
             core::mem::take(&mut wanted.missing).iter().for_each(|it| _ = needs.get(it));
             *wanted = needs.clone();
-            (!needs.is_met()).then_some((needs, Waiter::Stream))
+            (!needs.is_met()).then_some((needs, Waiter::Stream(Some(id))))
         }
         _ => None,
     }
@@ -238,6 +240,6 @@ pub(crate) fn on_peer_value(
     if host.values.on_peer_value(group, name, value)
         && let Some(replica) = host.wake(now, group)
     {
-        replica.checkpoints.stored.has_values_to_write = true;
+        replica.checkpoints.stored.request();
     }
 }

@@ -285,7 +285,7 @@ impl WatchTable {
             let is_held = host.holds(group);
             let conditions = poll_conditions(host, group);
             let Some(replica) = host.groups.get_mut(group) else { continue };
-            if !is_held {
+            if !is_held || replica.is_left_behind() {
                 self.relay(group, &mut replica.watches);
             }
             let answers = replica.watches.polls.answer(now, replica.state.service(), conditions);
@@ -414,7 +414,8 @@ impl WatchTable {
 /// The service of a shard if a new watch of it must be relayed. A shard's replica that is catching up is no source.
 fn relayed_service(host: &ReplicaHost, group: GroupId, open: &WatchOpen) -> Option<ServiceKind> {
     if group == GroupId::DEFAULT {
-        return (!host.holds(group)).then(ServiceKind::default);
+        let is_behind = host.groups.get(group).is_some_and(Replica::is_left_behind);
+        return (!host.holds(group) || is_behind).then(ServiceKind::default);
     }
     let is_here = host.holds(group) && host.groups.get(group).is_some_and(Replica::is_caught_up);
     host.keyspace(open.keyspace).filter(|_| !is_here).map(|it| it.service)

@@ -12,7 +12,7 @@ use crate::job::{self, InstallError, InstallSteps, Job, StoredCheckpoint};
 use crate::peer::wire::PeerMessage;
 use crate::replica::turn::TurnContext;
 use crate::state::machine::GroupMachine;
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use base::GroupId;
 use base::{ChunkId, Index, NodeId, Time};
@@ -21,7 +21,7 @@ use consensus::coordinator::ElectionCoordinator;
 use consensus::entry::Place;
 use core::time::Duration;
 use journal::checkpoint::{Contents, Slot, SlotFiles};
-use model::value::Needs;
+use model::value::{Needs, Value};
 
 /// Large writes wait while the log since the newest checkpoint is so many times what makes the next one due.
 const BEHIND_FACTOR: u64 = 4;
@@ -45,14 +45,18 @@ pub(crate) struct Checkpointer {
     unreadable: Option<UnreadableValues>,
     /// The chunks that the last checkpoint could not remove because they were held, if they are many.
     held: Option<ValueChunks>,
+    /// The checkpoint that was last being fetched. Its chunks of values stay for the next attempt, until the state is as far.
+    fetched: Option<Contents>,
     /// The scrub has a job for one of its chunks.
-    pub(crate) is_scrubbed: bool,
+    pub(crate) is_being_scrubbed: bool,
 }
 
 #[derive(Debug)]
 struct UnreadableValues {
     load: ValueLoad,
     first_name: Bytes,
+    /// The size of the chunks that they keep on disk.
+    chunk_bytes: u64,
 }
 
 impl Checkpointer {
@@ -65,7 +69,8 @@ impl Checkpointer {
             state_bytes: 0,
             unreadable: None,
             held: None,
-            is_scrubbed: false,
+            fetched: None,
+            is_being_scrubbed: false,
         }
     }
 
@@ -81,7 +86,7 @@ impl Checkpointer {
         let since = self.stored.since();
         self.needed_by_follower
             || self.stored.is_damaged()
-            || self.stored.has_values_to_write
+            || self.stored.is_requested()
             || self.is_wasteful(machine)
             || since > self.interval_bytes
                 && since > self.cost(machine)
@@ -90,9 +95,14 @@ impl Checkpointer {
 
     /// Whether most of the large values on disk are compacted. Deleting them takes little log, so that makes nothing due.
     fn is_wasteful(&self, machine: &GroupMachine) -> bool {
-        let slack = self.interval_bytes.saturating_add(SLACK_BYTES);
+        let immovable = self.unreadable.as_ref().map_or(0, |it| it.chunk_bytes);
+        let slack = self.interval_bytes.saturating_add(SLACK_BYTES + immovable);
         self.stored.value_bytes().saturating_sub(slack) > 2 * machine.large_values().bytes
-            && self.unreadable.is_none()
+    }
+
+    /// Whether the last checkpoint could not move some large values, and they have not come since.
+    pub(crate) const fn has_unreadable_values(&self) -> bool {
+        self.unreadable.is_some()
     }
 
     /// Whether a checkpoint would remove the chunks that the last one had to leave: because they were held, or for an
@@ -188,19 +198,18 @@ impl Checkpointer {
         };
         let files = self.next_files(turn, log);
         let older = self.stored.next_in_place_of();
+        self.fetched.take_if(|it| it.index <= index || turn.space.is_short());
+        let others = self.stored.newest().map(|it| &it.contents).into_iter().chain(&self.fetched);
         let values = ValueContext {
             group: contents.group,
             files: turn.values.files.clone(),
             in_use: self.stored.value_chunks.clone(),
-            of_other_slot: self
-                .stored
-                .newest()
-                .map(|it| it.contents.values.clone())
-                .unwrap_or_default(),
+            of_others: others.flat_map(|it| it.values.iter().copied()).collect(),
             is_disk_short: turn.space.is_short(),
         };
         let job = job::Checkpoint::new(files, older, contents, state.machine.freeze(), values);
-        turn.out.push(Action::Job(Job::checkpoint(job.unless(self.stored.begin()))));
+        let cancelled = self.stored.begin(turn.wal.key().id());
+        turn.out.push(Action::Job(Job::checkpoint(job.unless(cancelled))));
         true
     }
 
@@ -226,18 +235,25 @@ impl Checkpointer {
         turn.values.suspects.extend(incomplete);
         let mut needs = Needs::default();
         unreadable.iter().for_each(|it| _ = needs.get(it));
-        self.stored.has_values_to_write |= has_damage && needs.is_met();
+        if has_damage && needs.is_met() {
+            self.stored.request();
+        }
+        let places = needs.missing.iter().filter_map(Value::place);
+        let sizes: BTreeMap<_, _> =
+            places.map(|it| (it.chunk.id, u64::from(it.chunk.bytes))).collect();
         let first_name = needs.missing.first().map(|it| Bytes::copy_from_slice(it.name()));
         self.unreadable = first_name.map(|first_name| UnreadableValues {
             load: turn.values.load(needs, Waiter::Replica(group)),
             first_name,
+            chunk_bytes: sizes.values().sum(),
         });
     }
 
     /// Has the values moved that could not be read before, once all have come.
     pub(super) fn on_values_loaded(&mut self, turn: &TurnContext<'_>) {
-        self.stored.has_values_to_write |=
-            self.unreadable.take_if(|it| turn.values.has_ended(&it.load)).is_some();
+        if self.unreadable.take_if(|it| turn.values.has_ended(&it.load)).is_some() {
+            self.stored.request();
+        }
     }
 
     /// Offers the newest checkpoint to followers that need trimmed entries, if the log continues from it.
@@ -370,6 +386,7 @@ impl Checkpointer {
         let Some(fetch) = self.fetch_from(from) else { return };
         let job = match fetch.on_part(turn.group_time, id, &plain) {
             FetchedPart::ChunkSearch(contents) => {
+                self.fetched = Some(contents.clone()).filter(|it| !it.values.is_empty());
                 let Contents { chunks: wanted, values: wanted_values, .. } = contents;
                 Job::search_chunks(job::ChunkSearch {
                     files,

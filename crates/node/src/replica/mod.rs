@@ -261,9 +261,22 @@ impl Replica {
         }
     }
 
+    /// Ends the wait of an entry whose missing values only its client wanted, if that has left.
+    fn reconsider_wait(&mut self, turn: &mut TurnContext<'_>) {
+        let Self { log, state, writes, .. } = self;
+        let needs = log
+            .unapplied
+            .first()
+            .map(|entry| state.machine.needs(entry, &|| writes.pending.awaits(entry)));
+        if let Some(_held) = needs.filter(Needs::is_met) {
+            state.awaited = None;
+            self.resume(turn, WorkKind::Entries);
+        }
+    }
+
     /// Applies entries up to `commit`, as far as the budget of this turn allows and their large values are in memory.
     fn apply(&mut self, turn: &mut TurnContext<'_>, commit: Index) {
-        let Self { log, state, writes, watches, .. } = self;
+        let Self { log, state, writes, watches, checkpoints, .. } = self;
         let group = log.sender.group;
         let ballot = state.place.ballot;
         if let GroupMachine::Unloaded(unloaded) = &mut state.machine {
@@ -302,17 +315,20 @@ impl Replica {
                 return;
             };
             base::invariant!(I75, entry.index == index, "{} is applied as {index}", entry.index);
+            let large_before = (needs.bytes() > 0).then(|| state.machine.large_values().bytes);
             let Ok(response) =
                 state.apply(entry, turn.group_time, &|| writes.pending.awaits(entry))
             else {
                 *turn.halt = Some(Halt::UnknownCommand { group, index });
                 return;
             };
-            turn.budget.charge(
-                group,
-                WorkKind::Entries,
-                state.service().map_or(0, service::State::last_work),
-            );
+            if let Some(before) = large_before {
+                // A put that keeps its value copies it, and the copy needs a checkpoint as if it were in the log.
+                let added = state.machine.large_values().bytes.saturating_sub(before);
+                checkpoints.stored.on_bytes(added.saturating_sub(entry.body.len() as u64));
+            }
+            let work = state.service().map_or(0, service::State::last_work);
+            turn.budget.charge(group, WorkKind::Entries, work);
             writes.pending.on_applied(index, entry.ballot, response, &mut writes.outcomes);
             // Before the next entry, which may discard these changes.
             state.service().into_iter().for_each(|service| watches.on_changed(service));
@@ -484,9 +500,13 @@ impl Replica {
             .forget(|(origin, _)| matches!(origin, ReadOrigin::Client(id) if expired.contains(id)));
         self.leadership.transfers.retain(|(id, _)| !expired.contains(id));
         let failed = self.writes.forget(expired);
+        let is_throttled =
+            self.log.leader().is_some() && self.checkpoints.is_far_behind(&self.state.machine);
+        let unproposed =
+            if is_throttled { Unavailable::TooManyRequests } else { Unavailable::NoLeader };
         for id in expired {
             let why = if failed.contains(id) {
-                RequestError::Unavailable(Unavailable::NoLeader)
+                RequestError::Unavailable(unproposed)
             } else {
                 RequestError::Unknown(UnknownOutcome::TimedOut)
             };
@@ -615,6 +635,11 @@ impl Replica {
                 && !self.state.is_stuck
                 && self.checkpoints.fetch.is_none()
                 && self.log.members().votes(self.log.me)
+    }
+
+    /// Whether this follower has long waited for the large values of an entry, so that the others are ahead.
+    pub(crate) fn is_left_behind(&self) -> bool {
+        self.state.is_stuck && self.log.leader().is_some() && !self.log.leads()
     }
 
     /// The voters that lack entries which this leader wrote a while ago.

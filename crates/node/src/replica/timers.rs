@@ -11,6 +11,9 @@ use consensus::contract::{Input, Status};
 use consensus::coordinator::Heartbeat;
 use core::time::Duration;
 
+/// Election timeouts for which a replica leads although it was waiting for large values when it was elected.
+const STUCK_LEADER_TIMEOUTS: u32 = 30;
+
 impl Replica {
     /// When [`Replica::on_timeout`] has work to do, by the group's clock.
     pub(crate) fn deadline(&self) -> Option<Time> {
@@ -61,9 +64,8 @@ impl Replica {
         if self.log.check_queue_stuck(turn) {
             self.transfer_leadership(turn, None);
         }
-        let waited = self.state.awaited.as_ref().map(|(_, since)| turn.now.since(*since));
-        self.state.is_stuck = waited > Some(self.log.election_timeout);
-        if self.leadership.check_commit_stuck(turn, &self.log) || self.state.is_stuck {
+        let hands_over = self.check_values_stuck(turn);
+        if self.leadership.check_commit_stuck(turn, &self.log) || hands_over {
             self.transfer_leadership(turn, None);
         }
         let mut own = self.leadership.own(turn.group_time, &self.log);
@@ -75,6 +77,20 @@ impl Replica {
             self.step(turn, Input::Reach { quorum });
         }
         (activity, self.leadership.coordinator.heartbeat(turn.group_time, &own))
+    }
+
+    /// Finds out whether the next entry has waited too long for its large values. Returns whether another replica should lead.
+    /// All may wait for the same value, so one that was elected during the wait tries for much longer.
+    fn check_values_stuck(&mut self, turn: &mut TurnContext<'_>) -> bool {
+        if self.state.is_stuck && self.state.awaited.is_some() {
+            self.reconsider_wait(turn);
+        }
+        let timeout = self.log.election_timeout;
+        let since = self.state.awaited.as_ref().map(|(_, since)| *since);
+        self.state.is_stuck = since.is_some_and(|it| turn.now.since(it) > timeout);
+        self.state.is_stuck
+            && (Some(self.log.lead_since) <= since
+                || turn.now.since(self.log.lead_since) > timeout * STUCK_LEADER_TIMEOUTS)
     }
 
     /// The nodes that get this replica's heartbeats, if they get the node's.

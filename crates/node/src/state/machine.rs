@@ -140,7 +140,8 @@ impl GroupMachine {
     }
 
     /// The large values that the next entry needs. It can be applied once none is missing, while they are held.
-    pub(crate) fn needs(&self, entry: &Entry, is_awaited: &dyn Fn() -> bool) -> Needs {
+    #[must_use]
+    pub fn needs(&self, entry: &Entry, is_awaited: &dyn Fn() -> bool) -> Needs {
         let state = self.service().filter(|_| entry.kind == EntryKind::Command);
         state.map_or(Needs::NONE, |it| it.needs(&entry.body, is_awaited))
     }

@@ -573,7 +573,10 @@ fn rescued(cluster: &mut Cluster, left: &[usize]) -> (Cluster, Vec<usize>) {
     let soon = cluster.now + std::time::Duration::from_secs(1);
     cluster.run(|cluster| cluster.now >= soon);
     let survivors: Vec<Survivor> = { left.iter() }
-        .map(|at| rescue::look(&mut cluster.disks[*at], None, 1 << 15).expect("it can be read"))
+        .map(|at| {
+            rescue::look(Box::new(cluster.disks[*at].clone()), None, 1 << 15)
+                .expect("it can be read")
+        })
         .collect();
     let chosen = rescue::choose(&survivors).unwrap();
     let lost = chosen.iter().filter(|it| it.keyspace == ORDERS && it.held.is_none());

@@ -474,7 +474,8 @@ fn a_rescue_keeps_the_writes_of_a_group_when_another_has_no_usable_checkpoint() 
     {
         assert!(cluster.disks[0].rot(chunk, 70, 0x40));
     }
-    let survivors = [0, 2].map(|at| rescue::look(&mut cluster.disks[at], None, 1 << 15).unwrap());
+    let survivors =
+        [0, 2].map(|at| rescue::look(Box::new(cluster.disks[at].clone()), None, 1 << 15).unwrap());
     assert!(survivors[0].damage().is_some());
     assert_eq!(rescue::choose(&survivors).unwrap()[0].held.as_ref().unwrap().revision, last);
     assert!(matches!(rescue::choose(&survivors[..1]), Err(rescue::RescueError::Damaged(_))));

@@ -348,9 +348,10 @@ fn a_rescue_distinguishes_voters_former_voters_and_standbys() {
     cluster.run(|cluster| metadata(cluster).has_role(old, Role::Standby) && is_settled(cluster));
     wait(&mut cluster, Duration::from_secs(1));
     let standby = (3..5).find(|at| !lane(&cluster, *at).holds(GroupId::DEFAULT)).unwrap();
-    let mut default_of = |left: &[usize]| {
-        let look =
-            |at: &usize| recovery::rescue::look(&mut cluster.disks[*at], None, 1 << 15).unwrap();
+    let default_of = |left: &[usize]| {
+        let look = |at: &usize| {
+            recovery::rescue::look(Box::new(cluster.disks[*at].clone()), None, 1 << 15).unwrap()
+        };
         let chosen = recovery::rescue::choose(&left.iter().map(look).collect::<Vec<_>>()).unwrap();
         (chosen[0].held.is_some(), chosen[0].is_outdated)
     };

@@ -6,10 +6,12 @@ use crate::scaling::{lane, wait};
 use base::{GroupId, Revision, WatchKey};
 use bytes::Bytes;
 use etcd::{
-    Command, Compact, Compare, CompareHow, CompareWith, DeleteRange, KeyRange, OpResult, Query,
-    RangeQuery, Txn, TxnOp, WatchFilter,
+    Command, Compact, Compare, CompareHow, CompareWith, DeleteRange, KeyRange, OpResult, Put,
+    Query, RangeQuery, Txn, TxnOp, WatchFilter,
 };
 use journal::disk::{Disk, DiskOp};
+use journal::memory::MemoryDisk;
+use metadata::bootstrap::MemberSpec;
 use model::UnknownOutcome;
 use model::machine::snapshot::Restore;
 use node::event::{
@@ -17,6 +19,7 @@ use node::event::{
     WatchOpen,
 };
 use node::lane::boot::BootOptions;
+use recovery::rescue::{self, RescueOptions};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -155,6 +158,28 @@ fn compare_and_put(number: usize) -> Request {
     }))
 }
 
+fn watch(cluster: &mut Cluster, at: usize, from: Option<Revision>) {
+    let filter =
+        WatchFilter { range: all(), no_put: false, no_delete: false, want_previous: true }.into();
+    let open = WatchOpen {
+        caller: Caller::Anonymous,
+        keyspace: KEYSPACE,
+        shard: None,
+        filter,
+        from,
+        credit: 100,
+    };
+    cluster.step(at, Event::Watch { key: WatchKey(1), open });
+}
+
+fn changes(cluster: &Cluster) -> Vec<etcd::Change> {
+    let batches = cluster.watched.iter().filter_map(|(_, event)| match event {
+        WatchEvent::Changes { changes: Events::Etcd(batch), .. } => Some(batch),
+        _ => None,
+    });
+    batches.flat_map(|it| it.iter().flat_map(|it| it.changes.to_vec())).collect()
+}
+
 #[test]
 fn a_start_and_a_checkpoint_touch_no_large_value() {
     let mut cluster = filled(1, small_cache);
@@ -202,24 +227,7 @@ fn a_watch_from_the_past_gets_values_and_previous_values_from_the_disk() {
     (0..KEYS).for_each(|it| _ = answer(&mut cluster, 0, put(&key(it), &value(KEYS + it))));
     write_checkpoints(&mut cluster);
     restart(&mut cluster, 0);
-    let filter =
-        WatchFilter { range: all(), no_put: false, no_delete: false, want_previous: true }.into();
-    let open = WatchOpen {
-        caller: Caller::Anonymous,
-        keyspace: KEYSPACE,
-        shard: None,
-        filter,
-        from: Some(Revision(1)),
-        credit: 100,
-    };
-    cluster.step(0, Event::Watch { key: WatchKey(1), open });
-    let changes = |cluster: &Cluster| -> Vec<etcd::Change> {
-        let batches = cluster.watched.iter().filter_map(|(_, event)| match event {
-            WatchEvent::Changes { changes: Events::Etcd(batch), .. } => Some(batch),
-            _ => None,
-        });
-        batches.flat_map(|it| it.iter().flat_map(|it| it.changes.to_vec())).collect()
-    };
+    watch(&mut cluster, 0, Some(Revision(1)));
     cluster.run(|it| changes(it).len() == 2 * KEYS);
     for (number, change) in changes(&cluster).iter().enumerate() {
         assert_eq!(change.kv.fields().value, value(number).as_bytes());
@@ -425,5 +433,130 @@ fn a_node_with_little_memory_holds_many_times_as_much_in_large_values() {
     for number in 0..30 {
         revision(&answer(&mut cluster, 0, put(&key(number), &value(number).repeat(10))));
         wait(&mut cluster, Duration::from_millis(200));
+        assert!(
+            value_bytes(&cluster, 0) >= 2 * (number + 1) * 10 * VALUE_BYTES,
+            "they have left the memory"
+        );
     }
+}
+
+/// The scrub gave the chunks the new key, and the checkpoint removed these files because it did not know their names.
+#[test]
+fn a_checkpoint_that_began_before_a_rotation_removes_no_value() {
+    let mut cluster = filled(1, encrypted);
+    restart(&mut cluster, 0);
+    cluster.pauses_job_at =
+        Some(|op| matches!(op, DiskOp::Replace { file, .. } if file.starts_with("state-1-")));
+    while cluster.pauses_job_at.is_some() {
+        answer(&mut cluster, 0, put("filler", &"f".repeat(900)));
+    }
+    rotate(&mut cluster, 0, 1);
+    assert_reads(&mut cluster, 0, 0..KEYS);
+    wait(&mut cluster, Duration::from_secs(2));
+    cluster.resume_job();
+    cluster.run(is_encrypted);
+    restart(&mut cluster, 0);
+    assert_reads(&mut cluster, 0, 0..KEYS);
+}
+
+#[test]
+fn a_rotation_that_waits_for_a_lost_value_writes_no_further_checkpoints() {
+    let mut cluster = filled(1, small_cache);
+    damage(&mut cluster, 0, 5, &["a", "b"]);
+    cluster.options = encrypted;
+    restart(&mut cluster, 0);
+    wait(&mut cluster, Duration::from_secs(20));
+    cluster.notes.clear();
+    wait(&mut cluster, Duration::from_secs(5));
+    assert!(!cluster.notes.iter().any(|(_, note)| matches!(note, Note::Checkpoint { .. })));
+    assert!(!is_encrypted(&cluster));
+
+    answer(&mut cluster, 0, put(&key(5), ""));
+    compact(&mut cluster);
+    cluster.run(is_encrypted);
+}
+
+#[test]
+fn the_copies_of_puts_that_keep_their_value_make_a_checkpoint_due() {
+    let mut cluster = filled(1, small_cache);
+    let before = value_bytes(&cluster, 0);
+    for _ in 0..KEYS {
+        revision(&answer(
+            &mut cluster,
+            0,
+            write(Command::Put(Put { value: None, ..pair(&key(5), "") })),
+        ));
+    }
+    wait(&mut cluster, Duration::from_secs(1));
+    assert!(value_bytes(&cluster, 0) > before * 3 / 2);
+}
+
+#[test]
+fn a_write_that_only_returns_a_lost_value_stops_its_shard_until_its_client_has_left() {
+    let mut cluster = filled(1, small_cache);
+    damage(&mut cluster, 0, 5, &["a", "b"]);
+    restart(&mut cluster, 0);
+    let replace = write(Command::Put(Put { want_previous: true, ..pair(&key(5), "new") }));
+    assert_eq!(answer(&mut cluster, 0, replace), Response::Error(UnknownOutcome::TimedOut.into()));
+    assert_eq!(cluster.get(0, "k005"), Some("new".into()));
+}
+
+#[test]
+fn replicas_that_all_wait_for_a_value_do_not_pass_the_leadership_round() {
+    let mut cluster = filled(3, small_cache);
+    for at in 0..3 {
+        damage(&mut cluster, at, 5, &["a", "b"]);
+        restart(&mut cluster, at);
+    }
+    let before = cluster.status(0).term;
+    answer(&mut cluster, 0, compare_and_put(5));
+    assert!(cluster.status(0).term <= before + 2, "{} after {before}", cluster.status(0).term);
+}
+
+#[test]
+fn watches_go_on_at_a_follower_that_waits_for_a_value_which_its_peers_have_compacted() {
+    let mut cluster = filled(3, small_cache);
+    let stuck = if cluster.leader() == 2 { 1 } else { 2 };
+    damage(&mut cluster, stuck, 5, &["a", "b"]);
+    cluster.kill(stuck);
+    answer(&mut cluster, 0, compare_and_put(5));
+    answer(&mut cluster, 0, put(&key(5), ""));
+    compact(&mut cluster);
+    cluster.start(stuck);
+    wait(&mut cluster, Duration::from_secs(5));
+    assert!(cluster.status(stuck).queues.values.unreadable > 0);
+
+    watch(&mut cluster, stuck, None);
+    wait(&mut cluster, Duration::from_secs(1));
+    answer(&mut cluster, 0, put(&key(6), "news"));
+    cluster.run(|it| changes(it).iter().any(|it| it.kv.fields().value == b"news"));
+}
+
+#[test]
+fn a_watch_that_waits_for_a_lost_value_ends_when_that_is_compacted() {
+    let mut cluster = filled(1, small_cache);
+    damage(&mut cluster, 0, 5, &["a", "b"]);
+    restart(&mut cluster, 0);
+    watch(&mut cluster, 0, Some(Revision(1)));
+    wait(&mut cluster, Duration::from_secs(1));
+    compact(&mut cluster);
+    cluster.run(|it| it.watched.iter().any(|(_, it)| matches!(it, WatchEvent::NotRetained { .. })));
+}
+
+#[test]
+fn a_rescue_reads_each_value_from_the_copy_that_has_it() {
+    let mut cluster = filled(1, small_cache);
+    answer(&mut cluster, 0, compare_and_put(5));
+    damage(&mut cluster, 0, 5, &["a"]);
+    damage(&mut cluster, 0, 6, &["b"]);
+    let survivor = rescue::look(Box::new(cluster.disks[0].clone()), None, 1 << 15).unwrap();
+    let member = MemberSpec { name: "a".into(), peer_urls: vec!["http://a:2380".into()] };
+    let options =
+        RescueOptions { member, raise: 1, segment_bytes: 1 << 15, seed: 9, master_keys: None };
+    let mut disk = MemoryDisk::new();
+    rescue::make(&mut disk, &[survivor], &options).unwrap();
+    let mut rescued = Cluster::alone(disk);
+    rescued.run(Cluster::led);
+    assert_eq!(rescued.get(0, "equal"), Some("yes".into()));
+    assert_reads(&mut rescued, 0, 0..KEYS);
 }

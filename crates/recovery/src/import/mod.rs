@@ -15,7 +15,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use base::checksum::content_id;
+
 use base::cipher::MasterKeys;
 use base::limits::VOTERS_MAX;
 use base::{ClusterId, GroupId, Incarnation, Index, KeyspaceId, NodeId, Revision, Time};
@@ -40,7 +40,7 @@ use metadata::state::change::Change;
 use metadata::users::Users;
 use model::chunk::holds_values;
 use model::chunk::layout::Layout;
-use model::value::ValueChunk;
+use model::value::{Needs, Value, ValueChunk};
 use node::lane::boot::{new_identity, read_groups};
 use node::request::snapshot::Source;
 use node::state::FIRST_ERA;
@@ -235,7 +235,7 @@ impl Importer {
             return Ok(restoring.add(chunk)?);
         }
         let group = replica.contents.group;
-        let listed = listed(chunk);
+        let listed = Chunk::of(chunk);
         restoring
             .add_stored(&Arc::new(ValueChunk::new(group, listed.id, listed.bytes)), Some(chunk))?;
         Ok(self.directory.write_values(disk, group, listed, chunk)?)
@@ -374,14 +374,8 @@ impl Importer {
             self;
         let owner = directory.owner;
         directory.begin_log(disk, segment_bytes, &groups)?;
-        let stored = read_groups(
-            disk,
-            owner,
-            master_keys.as_ref(),
-            bootstrap.protocol,
-            segment_bytes,
-            false,
-        );
+        let stored =
+            read_groups(disk, owner, master_keys.as_ref(), bootstrap.protocol, segment_bytes);
         let stored = stored.map_err(|why| ImportError::ReadBack(why.to_string()))?;
         let hash = |group| Some(stored.groups.get(group)?.0.machine.service()?.hash());
         let differs = hashes.iter().find(|(group, written)| hash(group) != Some(**written));
@@ -427,10 +421,6 @@ impl Importer {
     }
 }
 
-fn listed(plain: &Bytes) -> Chunk {
-    Chunk { id: content_id(plain), bytes: u32::try_from(plain.len()).unwrap_or(u32::MAX) }
-}
-
 /// A data directory that is being filled.
 #[derive(Debug)]
 pub(crate) struct NewDirectory {
@@ -466,20 +456,33 @@ impl NewDirectory {
     }
 
     /// Writes the chunks of a state, and lists them in `contents`. Its large values are in memory, or in this directory already.
-    pub(crate) fn write_state(
+    fn write_state(
+        &self,
+        disk: &mut dyn Disk,
+        source: Source,
+        contents: &mut Contents,
+    ) -> Result<(), DiskError> {
+        let layout = |values| Layout::incremental(values, &[]);
+        self.write_state_with(disk, source, contents, layout, Ok)
+    }
+
+    /// The same for a state whose large values `load` brings into memory, and `layout` arranges.
+    pub(crate) fn write_state_with<E: From<DiskError>>(
         &self,
         disk: &mut dyn Disk,
         mut source: Source,
         contents: &mut Contents,
-    ) -> Result<(), DiskError> {
+        layout: impl FnOnce(Vec<Value>) -> Layout,
+        load: impl Fn(Needs) -> Result<Needs, E>,
+    ) -> Result<(), E> {
         let group = contents.group;
         contents.chunks = self.write_chunks(disk, group, || source.next_state_chunk())?;
-        let mut layout = Layout::incremental(source.take_values(), &[]);
+        let mut layout = layout(source.take_values());
         contents.chunks.extend(self.write_chunks(disk, group, || layout.next_places())?);
         contents.values =
             layout.kept().iter().map(|it| Chunk { id: it.id, bytes: it.bytes }).collect();
-        while let Some((plain, _)) = layout.next_values() {
-            let chunk = listed(&plain);
+        while let (_held, Some((plain, _))) = (load(layout.needs())?, layout.next_values()) {
+            let chunk = Chunk::of(&plain);
             self.write_values(disk, group, chunk, &plain)?;
             contents.values.push(chunk);
         }
@@ -512,7 +515,7 @@ impl NewDirectory {
         loop {
             let mut files = Vec::new();
             for chunk in all.by_ref().take(CHUNKS_PER_SYNC) {
-                let listed = listed(&chunk);
+                let listed = Chunk::of(&chunk);
                 written.push(listed);
                 if let DiskOp::Replace { file, content } = slot.write_chunk(listed.id, &chunk) {
                     files.push((file, content));

@@ -25,7 +25,7 @@ pub fn state_of(
     let mut best = BestCopies::of(survivors)?;
     let chosen = report(&best)?.into_iter().find(|it| it.keyspace == keyspace);
     let current = chosen.filter(|it| it.held.is_some() && !it.is_outdated);
-    Ok(current.and_then(|it| best.groups.remove(&it.group)).map(|(_, copy)| copy.into_state().0))
+    Ok(current.and_then(|it| best.groups.remove(&it.group)).map(|(_, copy)| copy.to_state().0))
 }
 
 fn report(best: &BestCopies) -> Result<Vec<Chosen>, RescueError> {

@@ -1,8 +1,10 @@
 //! One data directory's copy of a group, and the merging of several copies.
 
 use super::report::{CopySummary, RescueError};
+use super::values::SurvivingValues;
 use alloc::collections::BTreeMap;
 use alloc::format;
+use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::{Ballot, GroupId, Index};
@@ -10,6 +12,7 @@ use consensus::contract::Stable;
 use consensus::entry::{Entry, Place};
 use consensus::kind::ProtocolKind;
 use metadata::keyspace::ServiceKind;
+use model::value::Needs;
 use node::disk::restore::Restored;
 use node::state::machine::GroupMachine;
 
@@ -25,6 +28,8 @@ pub(super) struct GroupCopy {
     initialized: bool,
     /// The entries, each with the ballot under which it was last accepted.
     entries: Vec<(Ballot, Entry)>,
+    /// Where the large values of the state are; `None` for an empty one.
+    values: Option<Rc<SurvivingValues>>,
 }
 
 impl GroupCopy {
@@ -34,6 +39,7 @@ impl GroupCopy {
         protocol: ProtocolKind,
         state: Restored,
         stable: Stable,
+        values: Rc<SurvivingValues>,
     ) -> Self {
         let protocol = state.protocol.unwrap_or(protocol);
         let Restored { machine, place, log_time, members, .. } = state;
@@ -42,7 +48,7 @@ impl GroupCopy {
         let entry =
             |(entry, accepted): (Entry, Option<Ballot>)| (accepted.unwrap_or(entry.ballot), entry);
         let entries = stable.entries.into_iter().zip(accepted).map(entry).collect();
-        Self { protocol, machine, place, log_time, initialized, entries }
+        Self { protocol, machine, place, log_time, initialized, entries, values: Some(values) }
     }
 
     /// An empty state, for a group of which no copy survived.
@@ -51,7 +57,15 @@ impl GroupCopy {
         let index = machine.applied().next();
         machine.service_mut().into_iter().for_each(|it| it.skip(index));
         let place = Place { index, ..Place::default() };
-        Self { protocol, machine, place, log_time: 0, initialized: false, entries: Vec::new() }
+        Self {
+            protocol,
+            machine,
+            place,
+            log_time: 0,
+            initialized: false,
+            entries: Vec::new(),
+            values: None,
+        }
     }
 
     /// The last log position, ordered as in elections.
@@ -64,8 +78,16 @@ impl GroupCopy {
         &self.machine
     }
 
-    pub(super) fn into_state(self) -> (GroupMachine, Index, u64) {
-        (self.machine, self.place.index, self.log_time)
+    pub(super) fn to_state(&self) -> (GroupMachine, Index, u64) {
+        (self.machine.clone(), self.place.index, self.log_time)
+    }
+
+    /// Reads large values of the state.
+    pub(super) fn load(&self, needs: Needs) -> Result<Needs, RescueError> {
+        match &self.values {
+            Some(values) => values.load(needs),
+            None => Ok(needs),
+        }
     }
 
     /// Whether nothing was ever written.
@@ -95,6 +117,11 @@ impl GroupCopy {
             let unknown = |_| {
                 RescueError::Unreadable(format!("a newer version wrote the command at {index}"))
             };
+            let mut held = self.machine.needs(&entry, &|| false);
+            while !held.is_met() {
+                let _read = self.load(held)?;
+                held = self.machine.needs(&entry, &|| false);
+            }
             self.machine.apply(&entry, &|| false).map_err(unknown)?;
             self.place = entry.place(self.place.ballot);
             self.log_time = self.log_time.max(entry.log_time);

@@ -21,6 +21,7 @@ use journal::record::Owner;
 use metadata::bootstrap::Bootstrap;
 use metadata::member::Member;
 use metadata::state::Metadata;
+use model::chunk::layout::Layout;
 use node::lane::boot::new_identity;
 use node::state::machine::GroupMachine;
 
@@ -66,7 +67,7 @@ pub fn make(
             false => copy,
         };
         let (ballot, promise) = Protocol::bootstrap(copy.protocol);
-        let contents = write_state(disk, &directory, group, copy, &metadata, options.raise)?;
+        let contents = write_state(disk, &directory, group, &copy, &metadata, options.raise)?;
         let members = match metadata.keyspaces().shard(group) {
             Some(_) => members.clone().since(incarnation.0),
             None => members.clone(),
@@ -94,12 +95,12 @@ fn write_state(
     disk: &mut dyn Disk,
     directory: &NewDirectory,
     group: GroupId,
-    copy: GroupCopy,
+    copy: &GroupCopy,
     metadata: &Metadata,
     raise: u64,
 ) -> Result<Contents, RescueError> {
     let protocol = copy.protocol as u8;
-    let (mut machine, index, log_time) = copy.into_state();
+    let (mut machine, index, log_time) = copy.to_state();
     match &mut machine {
         GroupMachine::Metadata(state) => *state = metadata.clone(),
         other => other.service_mut().into_iter().for_each(|state| state.raise(raise)),
@@ -119,6 +120,8 @@ fn write_state(
         protocol,
         members,
     };
-    directory.write_state(disk, machine.freeze(), &mut contents)?;
+    directory.write_state_with(disk, machine.freeze(), &mut contents, Layout::whole, |needs| {
+        copy.load(needs)
+    })?;
     Ok(contents)
 }

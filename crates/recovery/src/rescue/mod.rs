@@ -15,6 +15,7 @@ mod copy;
 mod make;
 mod report;
 mod survivor;
+mod values;
 
 pub use best::{choose, state_of};
 pub use make::make;

@@ -2,12 +2,16 @@
 
 use super::copy::GroupCopy;
 use super::report::RescueError;
+use super::values::SurvivingValues;
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::format;
+use alloc::rc::Rc;
 use alloc::string::String;
 use base::cipher::MasterKeys;
 use base::{ClusterId, GroupId};
 use consensus::kind::ProtocolKind;
+use core::cell::RefCell;
 use journal::disk::Disk;
 use journal::disk_view::DiskView;
 use journal::identity;
@@ -45,20 +49,27 @@ impl Survivor {
 
 /// Reads the data directory of a stopped node without modifying it.
 pub fn look(
-    disk: &mut dyn Disk,
+    mut directory: Box<dyn Disk>,
     master_keys: Option<&MasterKeys>,
     segment_bytes: u64,
 ) -> Result<Survivor, RescueError> {
-    let mut disk = DiskView::new(disk);
+    let mut disk = DiskView::new(&mut *directory);
     let known =
         identity::load(&mut disk).map_err(RescueError::Identity)?.ok_or(RescueError::Empty)?;
     let number = known.bootstrap.protocol;
     let protocol = ProtocolKind::from_u8(number).ok_or(RescueError::Protocol(number))?;
     let unreadable = |why: BootError| RescueError::Unreadable(format!("{why}"));
-    let StoredGroups { groups, damage } =
-        read_groups(&mut disk, known.owner, master_keys, protocol, segment_bytes, true)
+    let StoredGroups { groups, value_files, damage } =
+        read_groups(&mut disk, known.owner, master_keys, protocol, segment_bytes)
             .map_err(unreadable)?;
-    let copy = |(group, (state, stable))| (group, GroupCopy::new(group, protocol, state, stable));
+    let values = Rc::new(SurvivingValues {
+        node: known.name.clone(),
+        disk: RefCell::new(directory),
+        files: value_files,
+    });
+    let copy = |(group, (state, stable))| {
+        (group, GroupCopy::new(group, protocol, state, stable, Rc::clone(&values)))
+    };
     let cluster = known.owner.cluster;
     let copies = groups.into_iter().map(copy).collect();
     Ok(Survivor { name: known.name, cluster, protocol, copies, damage })

@@ -53,8 +53,8 @@ pub fn look(
         if !layout::has_node(path) {
             return Err(RescueFault::NoNode(path.clone()));
         }
-        let mut disk = RealDisk::open(path).map_err(RescueFault::Server)?;
-        let looked = rescue::look(&mut disk, master_keys, base::limits::SEGMENT_BYTES);
+        let disk = RealDisk::open(path).map_err(RescueFault::Server)?;
+        let looked = rescue::look(Box::new(disk), master_keys, base::limits::SEGMENT_BYTES);
         looked.map_err(|why| RescueFault::Unfit { path: path.clone(), why })
     };
     directories.iter().map(look).collect()

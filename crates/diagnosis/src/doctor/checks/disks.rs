@@ -63,7 +63,7 @@ pub(super) fn checkpoints(cluster: &ClusterFacts) -> Found {
     let unreadable = cluster.with_metrics().filter(|(_, it)| it.unreadable_values > Some(0.0)).map(|(node, _)| {
         let problem = format!("{} has values that neither its disk nor a peer can give", node.name());
         let impact = "requests for them time out there, and a write that compares one stops the shard on that member";
-        let remedy = "start the members that are down; if there are none, overwrite those keys and compact, or restore a backup";
+        let remedy = "start the members that are down. If another member reads those keys, replace this one; otherwise overwrite them and compact, or restore a backup";
         Finding::new(Severity::Critical, problem, impact, remedy)
     });
     Some(unreadable.chain(findings).collect())
@@ -87,9 +87,11 @@ pub(super) fn files(cluster: &ClusterFacts) -> Found {
 /// Members whose disks will soon be full.
 pub(super) fn space(cluster: &ClusterFacts) -> Found {
     let known = cluster.responding().filter_map(|(node, status)| {
-        let (free, all) =
-            cluster.metrics.get(&node.member.id)?.disk.filter(|(_, all)| *all > 0.0)?;
-        Some((node.name(), free, all, status.db_size_in_use as f64))
+        let metrics = cluster.metrics.get(&node.member.id)?;
+        let (free, all) = metrics.disk.filter(|(_, all)| *all > 0.0)?;
+        // A checkpoint does not write large values again.
+        let data = status.db_size_in_use as f64 - metrics.on_disk.unwrap_or_default();
+        Some((node.name(), free, all, data.max(0.0)))
     });
     let mut known = known.peekable();
     known.peek()?;

@@ -81,13 +81,15 @@ impl ValueReads {
     }
 
     fn add(&mut self, number: usize, value: Value) {
-        // The place comes first: a value that loses it is in memory from then on.
-        let (Some(Place { chunk, offset }), None) = (value.place(), value.loaded()) else {
-            if let Some(loaded) = value.loaded() {
-                return self.done.push(ReadValue { number, loaded: Some(loaded), suspect: None });
-            }
-            // Another thread has just stored or dropped it.
-            return self.add(number, value);
+        // The place comes first: a value that loses it is in memory from then on. One that has neither was just stored.
+        let place = value.place();
+        let loaded = value.loaded();
+        let Some(Place { chunk, offset }) =
+            place.or_else(|| value.place()).filter(|_| loaded.is_none())
+        else {
+            let loaded = loaded.or_else(|| value.loaded());
+            base::invariant!(I197, loaded.is_some(), "{value:?} is nowhere");
+            return self.done.push(ReadValue { number, loaded, suspect: None });
         };
         let wanted = Wanted { number, range: value.range_at(offset), value };
         let follows = |run: &&mut Run| {

@@ -9,7 +9,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::GroupId;
-use base::checksum::content_id;
+
 use bytes::Bytes;
 use journal::checkpoint::{Chunk, ChunkFile, ValueFiles, group_of_values};
 use journal::disk::DiskOp;
@@ -22,8 +22,8 @@ pub(crate) struct ValueContext {
     pub(crate) group: GroupId,
     pub(crate) files: ValueFiles,
     pub(crate) in_use: ValueChunks,
-    /// The chunks that the checkpoint in the other slot lists.
-    pub(crate) of_other_slot: Vec<Chunk>,
+    /// The chunks that the checkpoint in the other slot lists, or one that was partly fetched.
+    pub(crate) of_others: Vec<Chunk>,
     pub(crate) is_disk_short: bool,
 }
 
@@ -124,7 +124,7 @@ impl ValueWriter {
             && let Stage::Writing(layout) = &mut self.stage
         {
             let (plain, values) = layout.next_values()?;
-            let chunk = Chunk { id: content_id(&plain), bytes: plain.len() as u32 };
+            let chunk = Chunk::of(&plain);
             let files = self.context.files.current(self.context.group, chunk);
             self.unwritten.extend(files.map(|file| (file, plain.clone())));
             self.written.push((chunk, values));
@@ -160,10 +160,9 @@ impl ValueWriter {
         listing: &[(String, u64)],
         of_own_slot: &[Chunk],
     ) -> Vec<String> {
-        let ValueContext { group, files, in_use, of_other_slot, .. } = &self.context;
-        let of_other_slot = base::mutant!(OlderValuesRemoved, &of_other_slot[..], &[]);
-        let mut chunks: BTreeSet<Chunk> =
-            of_own_slot.iter().chain(of_other_slot).copied().collect();
+        let ValueContext { group, files, in_use, of_others, .. } = &self.context;
+        let of_others = base::mutant!(OlderValuesRemoved, &of_others[..], &[]);
+        let mut chunks: BTreeSet<Chunk> = of_own_slot.iter().chain(of_others).copied().collect();
         for chunk in in_use.in_use().chain(self.result.chunks.in_use()) {
             let id = listed(&chunk);
             if chunks.insert(id) {

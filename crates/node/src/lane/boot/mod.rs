@@ -8,7 +8,7 @@ mod resolve;
 
 use crate::control::eligibility::Eligibility;
 use crate::control::{ControlPlane, Repair};
-use crate::disk::restore::LargeValuesIn;
+
 use crate::disk::restore::{Restored, restore};
 use crate::disk::values::ValueLoader;
 use crate::event::Member;
@@ -203,7 +203,7 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
         .as_ref()
         .map_or(Incarnation(options.incarnation.max(1)), |known| known.owner.incarnation);
     let owner = Owner { cluster, node: me, incarnation };
-    let mut states = restore_all(disk, &owner, &keys, LargeValuesIn::Disk)?;
+    let mut states = restore_all(disk, &owner, &keys)?;
     let has_peers = bootstrap.members.len() > 1;
     let segment_bytes = options.segment_bytes;
     let must_exist = known.is_some() && !rejoins;
@@ -258,7 +258,6 @@ fn restore_all(
     disk: &mut dyn Disk,
     owner: &Owner,
     keys: &Keyring,
-    values: LargeValuesIn<'_>,
 ) -> Result<BTreeMap<GroupId, Restored>, BootError> {
     let mut found = checkpoint::find(disk, owner, keys).map_err(BootError::Checkpoint)?;
     let mut states = BTreeMap::new();
@@ -266,7 +265,7 @@ fn restore_all(
     found.entry(GroupId::METADATA).or_default();
     found.entry(GroupId::DEFAULT).or_default();
     for (group, found) in found {
-        states.insert(group, restore(disk, owner, group, found, values)?);
+        states.insert(group, restore(disk, owner, group, found)?);
     }
     Ok(states)
 }
@@ -306,24 +305,22 @@ fn report(
 pub struct StoredGroups {
     /// Each group's checkpointed state, and its log after that.
     pub groups: BTreeMap<GroupId, (Restored, Stable)>,
+    /// Where their large values are: see [`crate::job::read_values`].
+    pub value_files: ValueFiles,
     /// What is damaged, if anything. A group whose log is affected has only its checkpoint.
     pub damage: Option<String>,
 }
 
-/// Reads all groups as a start would, without running them. Like a start, it may write to `disk`. With `reads_values`, the
-/// states have their large values in memory, and can be used without the directory.
+/// Reads all groups as a start would, without running them. Like a start, it may write to `disk`.
 pub fn read_groups(
     disk: &mut dyn Disk,
     owner: Owner,
     master_keys: Option<&MasterKeys>,
     protocol: ProtocolKind,
     segment_bytes: u64,
-    reads_values: bool,
 ) -> Result<StoredGroups, BootError> {
     let keys = journal::keys::read(disk, master_keys).map_err(BootError::Keys)?;
-    let files = ValueFiles::new(owner, &keys);
-    let values = if reads_values { LargeValuesIn::Memory(&files) } else { LargeValuesIn::Disk };
-    let mut states = restore_all(disk, &owner, &keys, values)?;
+    let mut states = restore_all(disk, &owner, &keys)?;
     let opener = LogOpener {
         keys: &keys,
         protocol,
@@ -337,7 +334,8 @@ pub fn read_groups(
         |(group, state)| (group, (state, log.stables.remove(&group).unwrap_or_default()));
     let damage =
         log.healing.into_iter().chain(log.skipped).reduce(|all, it| format!("{all}; {it}"));
-    Ok(StoredGroups { groups: states.into_iter().map(with_log).collect(), damage })
+    let groups = states.into_iter().map(with_log).collect();
+    Ok(StoredGroups { groups, value_files: ValueFiles::new(owner, &keys), damage })
 }
 
 /// The content of the identity file of a new data directory.
@@ -451,7 +449,8 @@ fn assemble(
         servers: options.servers.clone(),
     };
     let groups = Groups::new(groups);
-    let values = ValueLoader::new(ValueFiles::new(owner, &keys), options.cache_bytes);
+    let files = ValueFiles::new(owner, &keys);
+    let values = ValueLoader::new(files, options.cache_bytes, options.data_bytes_max);
     let disk = HostDisk { wal, values };
     let host = ReplicaHost::new(own, groups, factory, disk, options.request_timeout, prng, now);
     let repair = Repair::new(eligibility, healing, divergence);

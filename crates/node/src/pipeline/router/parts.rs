@@ -147,7 +147,7 @@ impl Parts {
         *load = None;
         match next {
             Ok(chunks) => *rest = chunks,
-            Err(needs) => *load = Some(values.load(needs, Waiter::Stream)),
+            Err(needs) => *load = Some(values.load(needs, Waiter::Stream(None))),
         }
         load.is_some()
     }

@@ -271,18 +271,7 @@ impl Watches {
         let history = &mut |_, filter: &Filter, from| {
             Some(state.changes(filter, from, WATCH_BATCH_REVISIONS_MAX))
         };
-        let loaded: Vec<_> =
-            self.loading.extract_if(.., |it| turn.values.has_ended(&it.values)).collect();
-        for WaitingPage { cohort, page, values: _held } in loaded {
-            self.on_page(
-                cohort,
-                Ok(page),
-                state.revision(),
-                term,
-                &mut { WORK_PER_TURN },
-                turn.out,
-            );
-        }
+        self.resume_pages(state, term, turn);
         let ended = self.fill_from(turn.group_time, history, state.revision(), term, turn.out);
         for WaitingPage { cohort, page, values } in self.unrequested.drain(..) {
             sometimes!(EventsAwaitedValues);
@@ -293,6 +282,28 @@ impl Watches {
             });
         }
         ended
+    }
+
+    /// Delivers the pages whose values have come. One that cannot be read is given up when it is compacted, because no peer
+    /// has it then.
+    fn resume_pages(&mut self, state: &State, term: u64, turn: &mut TurnContext<'_>) {
+        let mut work = WORK_PER_TURN;
+        for waiting in core::mem::take(&mut self.loading) {
+            let cursor = self
+                .cohorts
+                .cursor(waiting.cohort)
+                .filter(|_| turn.values.is_failing(&waiting.values));
+            let start = cursor.and_then(|(feed, next)| self.feeds.unread(feed, next));
+            let page = match start.and_then(|(_, from)| state.check_retained(from).err()) {
+                Some(compacted) => Err(compacted),
+                None if turn.values.has_ended(&waiting.values) => Ok(waiting.page),
+                None => {
+                    self.loading.push(waiting);
+                    continue;
+                }
+            };
+            self.on_page(waiting.cohort, page, state.revision(), term, &mut work, turn.out);
+        }
     }
 
     /// The same with any history, whose newest revision is `revision`.

@@ -20,6 +20,7 @@ use node::event::{
     self, Action, Body, Caller, Class, Connections, Consistency, Event, Halt, Member, Note, Reason,
     Request, RequestError, Response, ServiceResponse, Status, Unsupported, WatchEvent,
 };
+use node::job::Job;
 use node::lane::boot::{
     BootOptions, Booted, Joining, ProtocolKind, RepairPolicy, Site, Supported, Timing, boot,
 };
@@ -123,6 +124,9 @@ pub(crate) struct Cluster {
     /// Nodes whose log's disks do nothing, and what they should have done.
     pub(crate) stalled: BTreeSet<usize>,
     held: Vec<(usize, DiskOp)>,
+    /// The next job that comes to such an operation waits for [`Cluster::resume_job`].
+    pub(crate) pauses_job_at: Option<fn(&DiskOp) -> bool>,
+    paused_job: Option<(usize, Job, DiskOp)>,
     /// A node that no message reaches or leaves.
     pub(crate) cut: Option<usize>,
     /// A node whose messages all come twice.
@@ -155,6 +159,22 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
+    fn run_job(&mut self, at: usize, mut job: Job) {
+        while let Some(op) = job.next_op() {
+            if self.pauses_job_at.take_if(|pauses| pauses(&op)).is_some() {
+                return self.paused_job = Some((at, job, op));
+            }
+            job.on_done(self.perform(at, op));
+        }
+        self.outgoing.push_back((at, Event::JobDone(job.finish())));
+    }
+
+    pub(crate) fn resume_job(&mut self) {
+        let (at, mut job, op) = self.paused_job.take().expect("a job is paused");
+        job.on_done(self.perform(at, op));
+        self.run_job(at, job);
+    }
+
     pub(crate) fn new() -> Self {
         Self::on((0..3).map(|_| MemoryDisk::new()).collect())
     }
@@ -206,6 +226,8 @@ impl Cluster {
             watched: Vec::new(),
             outputs: BTreeMap::new(),
             disks_work: true,
+            pauses_job_at: None,
+            paused_job: None,
             sick: None,
             halts: Vec::new(),
             stalled: BTreeSet::new(),
@@ -368,13 +390,7 @@ impl Cluster {
                         DiskError { what: "write".into(), why: "broken".into(), full: false };
                     self.outgoing.push_back((at, Event::Disk(DiskDone::Failed(error))));
                 }
-                Action::Job(mut work) => {
-                    while let Some(op) = work.next_op() {
-                        let done = self.perform(at, op);
-                        work.on_done(done);
-                    }
-                    self.outgoing.push_back((at, Event::JobDone(work.finish())));
-                }
+                Action::Job(job) => self.run_job(at, job),
                 Action::Send { to, frame, class } => {
                     self.traffic.iter_mut().for_each(|all| all.push(frame.clone()));
                     self.send(at, to, class, Event::Frame { from: me, frame });

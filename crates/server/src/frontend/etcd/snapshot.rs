@@ -189,7 +189,7 @@ async fn send_blobs(
 /// etcd's client would retry some errors for ever.
 fn unreadable(why: RequestError) -> Status {
     let text = format!(
-        "etcdserver: this member cannot read a value from its disk ({}); save the snapshot from another one",
+        "etcdserver: this member could not read values from its disk in time ({}); save the snapshot from another one",
         Status::from(why).text
     );
     Status { code: Code::FailedPrecondition, text: text.into() }

@@ -1,0 +1,33 @@
+//! Reads large values from a surviving directory when they are needed, so that a store need not fit in memory.
+
+use super::report::RescueError;
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::String;
+use core::cell::RefCell;
+use core::fmt;
+use journal::checkpoint::ValueFiles;
+use journal::disk::Disk;
+use model::value::Needs;
+
+/// The large values in one directory. It is only read.
+pub(super) struct SurvivingValues {
+    pub(super) node: String,
+    pub(super) disk: RefCell<Box<dyn Disk>>,
+    pub(super) files: ValueFiles,
+}
+
+impl SurvivingValues {
+    /// Reads the missing values. They stay in memory while the result is held.
+    pub(super) fn load(&self, needs: Needs) -> Result<Needs, RescueError> {
+        node::job::read_values(&mut **self.disk.borrow_mut(), &self.files, needs).ok_or_else(|| {
+            RescueError::Unreadable(format!("both copies of a large value are damaged in the directory of {}; leave that one out, or restore a backup", self.node))
+        })
+    }
+}
+
+impl fmt::Debug for SurvivingValues {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SurvivingValues").field("node", &self.node).finish_non_exhaustive()
+    }
+}

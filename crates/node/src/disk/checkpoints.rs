@@ -1,13 +1,17 @@
 //! Tracks a group's checkpoints on disk, and the log growth that triggers the next one.
 
-use crate::job::StoredCheckpoint;
 use crate::job::values::ValueChunks;
+use crate::job::{CheckpointControl, StoredCheckpoint};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::cipher::KeyId;
 use base::{ChunkId, Index};
-use core::sync::atomic::{AtomicBool, Ordering};
+use core::sync::atomic::Ordering;
 use journal::checkpoint::{Chunk, Contents, Slot};
+
+/// For a byte of a new value, a checkpoint writes two, and reads one and writes two that it moves. With a higher rate of
+/// exchange than that, the next checkpoint is smaller.
+const WORK_PER_LOG_BYTE: u64 = 8;
 
 /// The checkpoints of one group.
 #[derive(Clone, Debug, Default)]
@@ -36,8 +40,7 @@ pub(crate) struct StoredCheckpoints {
 struct CheckpointInProgress {
     /// Log bytes written since it started.
     since: u64,
-    /// Cancels its job.
-    cancelled: Arc<AtomicBool>,
+    control: Arc<CheckpointControl>,
     was_requested: bool,
     key: KeyId,
 }
@@ -102,6 +105,14 @@ impl StoredCheckpoints {
         self.is_requested
     }
 
+    /// The log bytes since the running checkpoint began that its progress has not made up for.
+    pub(crate) fn unpaced_bytes(&self) -> u64 {
+        let earned = |it: &CheckpointInProgress| {
+            it.control.done_bytes.load(Ordering::Relaxed) / WORK_PER_LOG_BYTE
+        };
+        self.writing.as_ref().map_or(0, |it| it.since.saturating_sub(earned(it)))
+    }
+
     /// Whether the running checkpoint began under another key. It would remove the files under this one as leftovers.
     pub(crate) fn is_writing_without(&self, key: KeyId) -> bool {
         self.writing.as_ref().is_some_and(|it| it.key != key)
@@ -135,23 +146,23 @@ impl StoredCheckpoints {
         self.newest.as_ref().map_or(Slot::A, |newest| newest.slot.other())
     }
 
-    /// Starts a checkpoint of the current state and returns its cancellation flag. The slot's old checkpoint stays
+    /// Starts a checkpoint of the current state and returns what controls its job. The slot's old checkpoint stays
     /// valid until the manifest is replaced.
-    pub(crate) fn begin(&mut self, key: KeyId) -> Arc<AtomicBool> {
+    pub(crate) fn begin(&mut self, key: KeyId) -> Arc<CheckpointControl> {
         let was_requested = core::mem::take(&mut self.is_requested);
         let writing = self.writing.insert(CheckpointInProgress {
             since: 0,
-            cancelled: Arc::default(),
+            control: Arc::default(),
             was_requested,
             key,
         });
-        Arc::clone(&writing.cancelled)
+        Arc::clone(&writing.control)
     }
 
     /// Cancels the checkpoint in progress. Its job ends soon.
     pub(crate) fn cancel(&self) {
         if let Some(writing) = &self.writing {
-            writing.cancelled.store(true, Ordering::Relaxed);
+            writing.control.is_cancelled.store(true, Ordering::Relaxed);
         }
     }
 

@@ -65,7 +65,7 @@ struct LoadState {
     bytes: u64,
     /// A single value is cached. More are a list, which would only displace others.
     is_cached: bool,
-    /// Some value could not be read at the first attempt.
+    /// Some value could not be read in many attempts.
     has_failed: bool,
 }
 
@@ -191,7 +191,7 @@ impl ValueLoader {
         self.loads.get(&*load.0).is_none_or(|it| it.missing == 0)
     }
 
-    /// Whether a load waits for a value that could not be read.
+    /// Whether a load has waited for election timeouts for a value that cannot be read.
     pub(crate) fn is_failing(&self, load: &ValueLoad) -> bool {
         self.loads.get(&*load.0).is_some_and(|it| it.has_failed && it.missing > 0)
     }
@@ -275,8 +275,10 @@ impl ValueLoader {
             let waiter = self.loads.get(&wanted.load).map(|it| it.waiter);
             match (loaded, &suspect) {
                 (None, Some(chunk)) if waiter.is_some_and(|it| it != Waiter::Peer) => {
-                    self.loads.entry(wanted.load).and_modify(|it| it.has_failed = true);
-                    if let Some(Waiter::Replica(group)) = waiter {
+                    if let Some(Waiter::Replica(group)) =
+                        waiter.filter(|_| wanted.failures > PAUSE_DOUBLINGS_MAX)
+                    {
+                        self.loads.entry(wanted.load).and_modify(|it| it.has_failed = true);
                         self.woken.insert(group);
                     }
                     let name = Bytes::copy_from_slice(wanted.value.name());

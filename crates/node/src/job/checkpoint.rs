@@ -13,7 +13,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use base::limits::CHUNK_BYTES_MAX;
 use bytes::Bytes;
-use core::sync::atomic::{AtomicBool, Ordering};
+use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use journal::checkpoint::{self, Chunk, Contents, SlotFiles};
 use journal::disk::{DiskError, DiskOp};
 
@@ -31,9 +31,17 @@ pub(crate) struct Checkpoint {
     stage: CheckpointStage,
     /// Set when the disk or the manifest is full: the chunks written so far are then removed.
     full: Option<DiskError>,
+    control: Arc<CheckpointControl>,
+}
+
+/// What the job shares with its replica.
+#[derive(Default, Debug)]
+pub(crate) struct CheckpointControl {
     /// Set when the checkpoint is no longer needed. The written chunks stay, because chunks fetched from another node
     /// may be among them; the next checkpoint in this slot removes the rest.
-    cancelled: Arc<AtomicBool>,
+    pub(crate) is_cancelled: AtomicBool,
+    /// What the job has read and written so far.
+    pub(crate) done_bytes: AtomicU64,
 }
 
 #[derive(Clone, Debug)]
@@ -75,19 +83,29 @@ impl Checkpoint {
             source,
             stage: CheckpointStage::Chunks,
             full: Default::default(),
-            cancelled: Default::default(),
+            control: Default::default(),
         }
     }
 
-    /// Makes the job end early once `cancelled` is set.
-    pub(crate) fn unless(self, cancelled: Arc<AtomicBool>) -> Self {
-        Self { cancelled, ..self }
+    pub(crate) fn controlled_by(self, control: Arc<CheckpointControl>) -> Self {
+        Self { control, ..self }
     }
 
     pub(super) fn next(&mut self) -> Option<DiskOp> {
-        if self.cancelled.load(Ordering::Relaxed) && self.full.is_none() {
+        if self.control.is_cancelled.load(Ordering::Relaxed) && self.full.is_none() {
             return None;
         }
+        let op = self.next_op()?;
+        let bytes = match &op {
+            DiskOp::Read { length, .. } => *length,
+            DiskOp::Replace { content, .. } => content.len(),
+            _ => 0,
+        };
+        self.control.done_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        Some(op)
+    }
+
+    fn next_op(&mut self) -> Option<DiskOp> {
         let group = self.contents.group;
         loop {
             self.stage = match &mut self.stage {
@@ -295,13 +313,13 @@ mod tests {
         let contents = kept.contents.clone();
         let source = GroupMachine::new(GROUP, ServiceKind::Etcd).freeze();
 
-        let cancelled = Arc::default();
+        let control = Arc::default();
         let job = Checkpoint::new(kept.files(OWNER), Some(kept), contents, source, no_values())
-            .unless(Arc::clone(&cancelled));
+            .controlled_by(Arc::clone(&control));
         let mut job = Job::checkpoint(job);
         let chunk = job.next_op().expect("a chunk");
         job.on_done(disk.perform(chunk));
-        cancelled.store(true, Ordering::Relaxed);
+        control.is_cancelled.store(true, Ordering::Relaxed);
         assert_eq!(job.next_op(), None);
         assert!(matches!(job.finish().0, Ok(Outcome::Cancelled(GROUP))));
         assert_eq!(files(&mut disk), before);

@@ -16,7 +16,7 @@ mod transfer;
 pub(crate) mod values;
 mod verify;
 
-pub(crate) use checkpoint::Checkpoint;
+pub(crate) use checkpoint::{Checkpoint, CheckpointControl};
 pub(crate) use install::{Install, InstallSteps};
 pub(crate) use outcome::{BuiltState, FailedWrite, InstallError, Outcome, StoredCheckpoint};
 pub(crate) use plan::{PlanScope, Planning};

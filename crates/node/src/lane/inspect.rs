@@ -82,6 +82,12 @@ impl Lane {
         self.host.holds(group)
     }
 
+    /// How many large values it has read from its disk.
+    #[must_use]
+    pub fn value_reads(&self) -> u64 {
+        self.host.values.counts(0).reads
+    }
+
     /// The cluster's metadata, as far as this node has applied it.
     #[must_use]
     pub fn metadata(&self) -> Option<&metadata::state::Metadata> {

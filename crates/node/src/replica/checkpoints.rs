@@ -117,9 +117,11 @@ impl Checkpointer {
             && self.is_idle()
     }
 
-    /// Whether large values come faster than checkpoints store them.
+    /// Whether large values come faster than checkpoints store them. A running checkpoint lets writes in as it proceeds, so
+    /// that they slow down evenly, and do not stop until its end.
     pub(super) fn is_far_behind(&self, machine: &GroupMachine) -> bool {
-        let share = self.stored.since().min(machine.large_values().bytes) / BEHIND_FACTOR;
+        let share = (self.stored.since() / BEHIND_FACTOR).max(2 * self.stored.unpaced_bytes());
+        let share = share.min(machine.large_values().bytes / BEHIND_FACTOR);
         share > self.interval_bytes.max(SLACK_BYTES)
             && share > self.cost(machine)
             && self.is_due(machine)
@@ -208,8 +210,8 @@ impl Checkpointer {
             is_disk_short: turn.space.is_short(),
         };
         let job = job::Checkpoint::new(files, older, contents, state.machine.freeze(), values);
-        let cancelled = self.stored.begin(turn.wal.key().id());
-        turn.out.push(Action::Job(Job::checkpoint(job.unless(cancelled))));
+        let control = self.stored.begin(turn.wal.key().id());
+        turn.out.push(Action::Job(Job::checkpoint(job.controlled_by(control))));
         true
     }
 

@@ -393,7 +393,19 @@ fn a_small_busy_group_makes_a_large_one_write_checkpoints_only_to_release_the_lo
 
 #[test]
 fn a_large_group_releases_the_log_that_it_holds_back_when_the_disk_is_full() {
-    let mut cluster = Cluster::founded(1, harness::all_in_memory);
+    // The disk has no room for a changed chunk of the values in memory.
+    let nothing =
+        etcd::DeleteRange { range: etcd::KeyRange::One("none".into()), want_previous: false };
+    fill_the_disk_after(Command::DeleteRange(nothing), harness::all_in_memory);
+}
+
+#[test]
+fn a_group_with_large_values_releases_the_log_when_the_disk_is_full() {
+    fill_the_disk_after(Command::Put(pair("small", "change")), harness::options);
+}
+
+fn fill_the_disk_after(change: Command, options: fn(&str, u64) -> node::lane::boot::BootOptions) {
+    let mut cluster = Cluster::founded(1, options);
     cluster.run(Cluster::led);
     create(&mut cluster, 0, 1, 1);
     let value = "v".repeat(10_000);
@@ -416,7 +428,7 @@ fn a_large_group_releases_the_log_that_it_holds_back_when_the_disk_is_full() {
         }
     };
     churn(&mut cluster);
-    cluster.put(0, "small", "change");
+    cluster.answer(0, harness::plain(Body::Write(change.into())));
     let used = cluster.disks[0].used();
     cluster.disks[0].limit(Some(used + 500_000));
     churn(&mut cluster);

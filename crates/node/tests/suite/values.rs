@@ -480,11 +480,12 @@ fn a_rotation_that_waits_for_a_lost_value_writes_no_further_checkpoints() {
 fn the_copies_of_puts_that_keep_their_value_make_a_checkpoint_due() {
     let mut cluster = filled(1, small_cache);
     let before = value_bytes(&cluster, 0);
-    for _ in 0..KEYS {
+    // In another order, or the new chunks would be equal to the old ones.
+    for number in (0..KEYS).map(|it| 7 * it % KEYS) {
         revision(&answer(
             &mut cluster,
             0,
-            write(Command::Put(Put { value: None, ..pair(&key(5), "") })),
+            write(Command::Put(Put { value: None, ..pair(&key(number), "") })),
         ));
     }
     wait(&mut cluster, Duration::from_secs(1));

@@ -311,9 +311,8 @@ impl EtcdWorkload {
     /// Whether watches are relayed or need the disk, and one of these watch histories lacks events.
     fn any_lags(&self, indexes: impl Iterator<Item = usize>, world: &World) -> bool {
         let mut lanes = world.hosts.iter().filter_map(|host| host.lane.as_ref());
-        let needs_disk = world.params.cache_bytes < base::limits::CACHE_BYTES;
         if !world.violations.is_empty()
-            || !needs_disk && !lanes.any(|it| it.is_relaying(GroupId::DEFAULT))
+            || !lanes.any(|it| it.is_relaying(GroupId::DEFAULT) || it.value_reads() > 0)
         {
             return false;
         }

@@ -13,7 +13,6 @@ use crate::request::rights::Need;
 use crate::request::shards::{Route, Shards};
 use crate::request::version::Version;
 use crate::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
-
 use crate::summary::{Alarm, LargeValues, Protection, Summary};
 use alloc::vec::Vec;
 use base::Revision;

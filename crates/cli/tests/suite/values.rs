@@ -38,8 +38,12 @@ fn assert_has_all(endpoint: &str) {
     Runtime::new().expect("a runtime").block_on(async {
         let client = client(endpoint);
         for first in (0..KEYS).step_by(200) {
-            let page =
-                RangeRequest { key: key(first), range_end: key(first + 200), ..Default::default() };
+            let page = RangeRequest {
+                key: key(first),
+                range_end: key(first + 200),
+                serializable: true,
+                ..Default::default()
+            };
             let pairs = client.send(page).await.expect("it serves").kvs;
             assert!(
                 pairs.into_iter().map(|it| it.value).eq((first..first + 200).map(value)),
@@ -47,6 +51,11 @@ fn assert_has_all(endpoint: &str) {
             );
         }
     });
+}
+
+fn metric(cluster: &Cluster, node: &str, name: &str) -> Option<u64> {
+    let page = crate::harness::http::page(&cluster.node(node).endpoint, "/metrics");
+    page.lines().find_map(|it| it.strip_prefix(name)?.trim().parse().ok())
 }
 
 fn peak_bytes(cluster: &Cluster, name: &str) -> u64 {
@@ -83,10 +92,15 @@ fn a_store_larger_than_memory_is_served_restarted_backed_up_and_copied() {
     std::thread::scope(|scope| {
         scope.spawn(|| write(&first, 0..KEYS / 4, &is_over));
         cluster.dev(&["join"]).ok();
-        let stored = || crate::harness::http::page(&cluster.node("n2").endpoint, "/metrics");
-        wait_until("it has values", || !stored().contains("trimaran_value_stored_bytes 0"));
+        wait_until("it has the values", || {
+            metric(&cluster, "n2", "trimaran_value_stored_bytes") >= Some(KEYS * VALUE_BYTES as u64)
+        });
         is_over.store(true, Ordering::Relaxed);
     });
     assert_has_all(&cluster.node("n2").endpoint);
+    assert!(
+        metric(&cluster, "n2", "trimaran_value_reads_total") > Some(KEYS / 2),
+        "it has served them itself"
+    );
     assert_is_small("n2");
 }

@@ -17,7 +17,6 @@ use crate::store::Change;
 use crate::store::pair::Pair;
 use base::Revision;
 use bytes::Bytes;
-
 use model::contract::{DataModel, Executed, NotRetained, Page, Response as _};
 use model::digest::digest;
 use model::session::{ALL_SESSIONS, SessionChange, Sessions};

@@ -4,8 +4,6 @@ use super::version::{self, VersionKey};
 use crate::apply::state::Data;
 use crate::request::AlarmChange;
 use crate::store::Contradiction;
-use model::value::Value;
-
 use crate::store::restore::StoreRestore;
 use alloc::borrow::ToOwned;
 use alloc::vec::Vec;
@@ -16,6 +14,7 @@ use model::Alarm;
 use model::chunk::{SnapshotError, refuse_if};
 use model::codec::{Codec, read_number};
 use model::session::SessionTime;
+use model::value::Value;
 
 type Checked = Result<(), SnapshotError>;
 

@@ -30,9 +30,8 @@ use self::pair::Pair;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::Revision;
-use core::mem::size_of;
-
 use base::limits::LARGE_VALUE_BYTES;
+use core::mem::size_of;
 pub(crate) use kept::{
     Contradiction, KeptVersion, RestoredPair, RestoredValue, RestoredVersion, VersionCursor,
 };

@@ -187,10 +187,13 @@ impl Value {
         Self(Arc::new(Shared { name, checksum, pinned: None, location: SpinMutex::default() }))
     }
 
-    /// A separate handle that keeps the bytes in memory, and no chunk on disk. `None` if they are not in memory.
+    /// A separate handle that keeps the bytes in memory, and no chunk on disk. `None` if they are not in memory. Its holder may
+    /// be slow, so it gets a copy of bytes that count against the limit of reads.
     #[must_use]
     pub fn pin(&self) -> Option<Self> {
         let loaded = self.loaded()?;
+        let loaded =
+            if loaded.0.counted_in.is_some() { Loaded::new(loaded.as_ref(), None) } else { loaded };
         let location =
             Location { memory: Arc::downgrade(&loaded.0), home: Home::Unsaved(loaded.clone()) };
         Some(Self(Arc::new(Shared {

@@ -186,6 +186,10 @@ impl ValueLoader {
         load
     }
 
+    pub(crate) const fn has_loaded(&self) -> bool {
+        self.last_load > 0
+    }
+
     /// Whether a load has ended. Its values are then in memory, unless it was for a peer.
     pub(crate) fn has_ended(&self, load: &ValueLoad) -> bool {
         self.loads.get(&*load.0).is_none_or(|it| it.missing == 0)

@@ -82,10 +82,10 @@ impl Lane {
         self.host.holds(group)
     }
 
-    /// How many large values it has read from its disk.
+    /// Whether it has had to read a large value from its disk.
     #[must_use]
-    pub fn value_reads(&self) -> u64 {
-        self.host.values.counts(0).reads
+    pub const fn has_loaded_values(&self) -> bool {
+        self.host.values.has_loaded()
     }
 
     /// The cluster's metadata, as far as this node has applied it.

@@ -74,7 +74,10 @@ impl ValueWaits {
             return Some(QueuedResponse { id, served, response });
         };
         let missing: u64 = needs.missing.iter().map(Value::bytes).sum();
-        let refusal = if missing > host.values.loaded_bytes_max {
+        // A poll serves many watches, which cannot ask for less.
+        let is_too_large =
+            missing > host.values.loaded_bytes_max && matches!(response, Response::Deferred(_));
+        let refusal = if is_too_large {
             Some(BadRequest::TooLarge.into())
         } else {
             (self.responses.len() >= REQUESTS_MAX).then(|| Unavailable::TooManyRequests.into())

@@ -38,8 +38,6 @@ use crate::request::response::MoveObstacle;
 use crate::request::snapshot::Snapshot;
 use crate::state::budget::WorkKind;
 use crate::state::machine::GroupMachine;
-use model::value::Needs;
-
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::limits::SWEEP_SLICE_MAX;
@@ -56,6 +54,7 @@ use log::ReplicatedLog;
 use log::failover::FailoverTimer;
 use log::leadership::LeadershipPolicy;
 use log::unapplied::Unapplied;
+use model::value::Needs;
 use model::{Unavailable, UnknownOutcome};
 use read::ReadPath;
 use state::{AppliedState, session_table};

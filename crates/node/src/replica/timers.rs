@@ -12,7 +12,7 @@ use consensus::coordinator::Heartbeat;
 use core::time::Duration;
 
 /// Election timeouts for which a replica leads although it was waiting for large values when it was elected.
-const STUCK_LEADER_TIMEOUTS: u32 = 30;
+const STUCK_LEADER_TIMEOUTS: u32 = 10;
 
 impl Replica {
     /// When [`Replica::on_timeout`] has work to do, by the group's clock.

@@ -545,17 +545,23 @@ fn a_watch_that_waits_for_a_lost_value_ends_when_that_is_compacted() {
 }
 
 #[test]
-fn a_rescue_reads_each_value_from_the_copy_that_has_it() {
-    let mut cluster = filled(1, small_cache);
+fn a_rescue_reads_each_value_from_the_copy_or_the_directory_that_has_it() {
+    let mut cluster = filled(3, small_cache);
     answer(&mut cluster, 0, compare_and_put(5));
-    damage(&mut cluster, 0, 5, &["a"]);
-    damage(&mut cluster, 0, 6, &["b"]);
-    let survivor = rescue::look(Box::new(cluster.disks[0].clone()), None, 1 << 15).unwrap();
+    wait(&mut cluster, Duration::from_secs(1));
+    for at in 0..2 {
+        damage(&mut cluster, at, 5, &["a"]);
+        damage(&mut cluster, at, 6, &["b"]);
+        damage(&mut cluster, at, 7 + at, &["a", "b"]);
+    }
+    let survivors =
+        [0, 1].map(|at| rescue::look(Box::new(cluster.disks[at].clone()), None, 1 << 15).unwrap());
     let member = MemberSpec { name: "a".into(), peer_urls: vec!["http://a:2380".into()] };
     let options =
         RescueOptions { member, raise: 1, segment_bytes: 1 << 15, seed: 9, master_keys: None };
     let mut disk = MemoryDisk::new();
-    rescue::make(&mut disk, &[survivor], &options).unwrap();
+    assert!(rescue::make(&mut MemoryDisk::new(), &survivors[..1], &options).is_err());
+    rescue::make(&mut disk, &survivors, &options).unwrap();
     let mut rescued = Cluster::alone(disk);
     rescued.run(Cluster::led);
     assert_eq!(rescued.get(0, "equal"), Some("yes".into()));

@@ -15,7 +15,6 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-
 use base::cipher::MasterKeys;
 use base::limits::VOTERS_MAX;
 use base::{ClusterId, GroupId, Incarnation, Index, KeyspaceId, NodeId, Revision, Time};

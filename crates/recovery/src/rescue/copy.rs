@@ -12,7 +12,7 @@ use consensus::contract::Stable;
 use consensus::entry::{Entry, Place};
 use consensus::kind::ProtocolKind;
 use metadata::keyspace::ServiceKind;
-use model::value::Needs;
+use model::value::{Loaded, Needs, Value};
 use node::disk::restore::Restored;
 use node::state::machine::GroupMachine;
 
@@ -30,6 +30,8 @@ pub(super) struct GroupCopy {
     entries: Vec<(Ballot, Entry)>,
     /// Where the large values of the state are; `None` for an empty one.
     values: Option<Rc<SurvivingValues>>,
+    /// If it was chosen, all copies. Another may have a value that this one cannot read.
+    others: Vec<Self>,
 }
 
 impl GroupCopy {
@@ -48,7 +50,16 @@ impl GroupCopy {
         let entry =
             |(entry, accepted): (Entry, Option<Ballot>)| (accepted.unwrap_or(entry.ballot), entry);
         let entries = stable.entries.into_iter().zip(accepted).map(entry).collect();
-        Self { protocol, machine, place, log_time, initialized, entries, values: Some(values) }
+        Self {
+            protocol,
+            machine,
+            place,
+            log_time,
+            initialized,
+            entries,
+            values: Some(values),
+            others: Vec::new(),
+        }
     }
 
     /// An empty state, for a group of which no copy survived.
@@ -65,6 +76,7 @@ impl GroupCopy {
             initialized: false,
             entries: Vec::new(),
             values: None,
+            others: Vec::new(),
         }
     }
 
@@ -84,10 +96,26 @@ impl GroupCopy {
 
     /// Reads large values of the state.
     pub(super) fn load(&self, needs: Needs) -> Result<Needs, RescueError> {
-        match &self.values {
-            Some(values) => values.load(needs),
-            None => Ok(needs),
+        let Some(values) = &self.values else { return Ok(needs) };
+        if let Some(held) = values.load(needs.clone()) {
+            return Ok(held);
         }
+        let mut held = needs;
+        for value in core::mem::take(&mut held.missing) {
+            let of_other = |other: &Self| {
+                value.supply(
+                    other.read(&other.machine.service()?.value_named(value.name())?)?.as_ref(),
+                )
+            };
+            let found = self.read(&value).or_else(|| self.others.iter().find_map(of_other));
+            held.held.push(found.ok_or_else(|| values.unreadable())?);
+        }
+        Ok(held)
+    }
+
+    fn read(&self, value: &Value) -> Option<Loaded> {
+        let mut needs = Needs::default();
+        needs.get(value).or_else(|| self.values.as_ref()?.load(needs)?.held.pop())
     }
 
     /// Whether nothing was ever written.
@@ -139,11 +167,12 @@ pub(super) fn best(
     let Some((node, longest)) = copies.iter().max_by_key(|(_, copy)| copy.last()) else {
         return Ok(None);
     };
+    let others: Vec<_> = copies.iter().map(|(_, copy)| (*copy).clone()).collect();
     if !longest.protocol.has_gaps() {
-        return Ok(Some(((*node).into(), (*longest).clone().apply()?)));
+        return Ok(Some(((*node).into(), GroupCopy { others, ..(*longest).clone() }.apply()?)));
     }
     let base = copies.iter().map(|(_, copy)| *copy).max_by_key(|copy| copy.place.index);
-    let mut best = base.unwrap_or(longest).clone();
+    let mut best = GroupCopy { others, ..base.unwrap_or(longest).clone() };
     let mut entries: BTreeMap<Index, (Ballot, Entry)> = BTreeMap::new();
     for (ballot, entry) in copies.iter().flat_map(|(_, copy)| &copy.entries) {
         let known = entries.get(&entry.index).map(|(known, _)| *known);

@@ -18,11 +18,16 @@ pub(super) struct SurvivingValues {
 }
 
 impl SurvivingValues {
-    /// Reads the missing values. They stay in memory while the result is held.
-    pub(super) fn load(&self, needs: Needs) -> Result<Needs, RescueError> {
-        node::job::read_values(&mut **self.disk.borrow_mut(), &self.files, needs).ok_or_else(|| {
-            RescueError::Unreadable(format!("both copies of a large value are damaged in the directory of {}; leave that one out, or restore a backup", self.node))
-        })
+    /// Reads the missing values. They stay in memory while the result is held. `None` if one cannot be read.
+    pub(super) fn load(&self, needs: Needs) -> Option<Needs> {
+        node::job::read_values(&mut **self.disk.borrow_mut(), &self.files, needs)
+    }
+
+    pub(super) fn unreadable(&self) -> RescueError {
+        RescueError::Unreadable(format!(
+            "both copies of a large value are damaged in the directory of {}, and no other directory has it; add one, or restore a backup",
+            self.node
+        ))
     }
 }
 

@@ -43,7 +43,6 @@ use ingress::task;
 use metadata::bootstrap::MemberSpec;
 use node::event::Event;
 use node::lane::Lane;
-
 use node::lane::boot::{BootOptions, Booted, Supported, Timing, boot};
 use std::io;
 use std::mem::take;

@@ -9,7 +9,6 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::GroupId;
-
 use bytes::Bytes;
 use journal::checkpoint::{Chunk, ChunkFile, ValueFiles, group_of_values};
 use journal::disk::DiskOp;

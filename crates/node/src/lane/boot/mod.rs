@@ -8,7 +8,6 @@ mod resolve;
 
 use crate::control::eligibility::Eligibility;
 use crate::control::{ControlPlane, Repair};
-
 use crate::disk::restore::{Restored, restore};
 use crate::disk::values::ValueLoader;
 use crate::event::Member;

@@ -312,7 +312,7 @@ impl EtcdWorkload {
     fn any_lags(&self, indexes: impl Iterator<Item = usize>, world: &World) -> bool {
         let mut lanes = world.hosts.iter().filter_map(|host| host.lane.as_ref());
         if !world.violations.is_empty()
-            || !lanes.any(|it| it.is_relaying(GroupId::DEFAULT) || it.value_reads() > 0)
+            || !lanes.any(|it| it.is_relaying(GroupId::DEFAULT) || it.has_loaded_values())
         {
             return false;
         }

@@ -121,7 +121,8 @@ fn node_at_its_memory_limit_refuses_growth_until_keys_are_deleted() {
     let cluster = Cluster::up_with("quota-memory", 1, &["--with", "memory-limit=8000000"]);
     let endpoint = &cluster.endpoints()[0];
     let put = |key: &str, value: &str| at(endpoint, &["put", key, value]).code == Some(0);
-    fill(put);
+    // Large values would go to the disk, but keys do not.
+    fill(|key, value| put(&format!("{key}{value}"), ""));
     assert!(at(endpoint, &["alarm", "list"]).ok().contains("alarm:NOSPACE"));
     remedy(endpoint, "n1 has reached its memory limit");
     remedy(endpoint, "delete keys, or restart n1 with more memory");

@@ -285,13 +285,13 @@ impl Pair {
         core::ptr::eq(self.as_ref(), other.as_ref())
     }
 
-    /// The memory that dropping this reference may free, in bytes.
+    /// The memory that dropping this reference would free, in bytes.
     #[must_use]
     pub fn unshared_bytes(&self) -> usize {
         match &self.0 {
             Layout::Inline(bytes) if Arc::strong_count(bytes) == 1 => bytes.len(),
             Layout::Inline(_) => 0,
-            Layout::Large(value) => value.pinned().map_or(0, <[u8]>::len),
+            Layout::Large(value) => value.unshared_bytes(),
         }
     }
 
@@ -545,6 +545,7 @@ mod tests {
             prop_assert_eq!(KeyValue::from(large.clone()), kv);
             large.fill_value();
             prop_assert_eq!(large.fields(), fields);
+
             prop_assert!(large.unshared_bytes() >= value.len());
         }
     }

@@ -63,6 +63,9 @@ pub enum FileDefect {
     /// The chunk file is missing.
     #[error("it is not there")]
     Missing,
+    /// The manifest lists a chunk of values that has no file of the right length.
+    #[error("both copies of a chunk of its large values are missing")]
+    ValuesMissing,
     /// The chunk file has the wrong length.
     #[error("it has {got} bytes, not {expected}")]
     Length {
@@ -251,8 +254,8 @@ fn check_slot(
     let wrong =
         contents.chunks.iter().find_map(|chunk| wrong_file(&files, chunk, listing)).or_else(|| {
             let values = ValueFiles::new(*owner, keys);
-            let missing = contents.values.iter().find(|it| !values.has(listing, group, **it))?;
-            Some((values.all(group, *missing).next()?.name().into(), FileDefect::Missing))
+            let lacks = contents.values.iter().any(|it| !values.has(listing, group, *it));
+            lacks.then_some((file, FileDefect::ValuesMissing))
         });
     Ok(match wrong {
         None => FoundCheckpoint::Good { slot, key: files.key, contents },

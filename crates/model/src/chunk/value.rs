@@ -204,6 +204,14 @@ impl Value {
         })))
     }
 
+    /// The size of the bytes if nothing but such a handle keeps them, and otherwise 0.
+    #[must_use]
+    pub fn unshared_bytes(&self) -> usize {
+        // It has them twice: in `pinned`, and as its home.
+        let own = self.0.pinned.as_ref().filter(|it| Arc::strong_count(&it.0) == 2);
+        own.map_or(0, |it| it.as_ref().len())
+    }
+
     /// The bytes of such a handle.
     #[must_use]
     pub fn pinned(&self) -> Option<&[u8]> {

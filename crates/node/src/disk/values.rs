@@ -21,8 +21,9 @@ use model::value::{Loaded, LoadedBytes, Needs, Value, ValueChunk};
 /// The jobs that read at one time.
 const JOBS_MAX: usize = 8;
 
-/// A job takes values until it has so many bytes.
+/// A job takes values until it has so many bytes, or so many values: it reads one after the other.
 const JOB_BYTES: u64 = 256 << 10;
+const JOB_VALUES_MAX: usize = 64;
 
 /// A load of more is large.
 const SMALL_BYTES_MAX: u64 = 1 << 20;
@@ -236,7 +237,7 @@ impl ValueLoader {
         let mut job = Vec::new();
         let mut bytes = 0;
         let prefers_large = self.last_job % 2 == 1;
-        while bytes < JOB_BYTES {
+        while bytes < JOB_BYTES && job.len() < JOB_VALUES_MAX {
             let next = self.retried.pop_front().or_else(|| self.next_value(prefers_large));
             let Some(wanted) = next.or_else(|| self.next_value(!prefers_large)) else { break };
             bytes += wanted.value.bytes();

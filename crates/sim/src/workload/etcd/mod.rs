@@ -289,8 +289,9 @@ impl EtcdWorkload {
         while driver.step(self, end) {}
         // What a node itself proposed just now is on its way to the others.
         driver.run_until(self, end + limit, |_, world| world.all_caught_up());
-        // A standby needs round trips for its watches, and its holder may change. Large values need reads.
-        let end = driver.world.now() + limit;
+        // A standby needs round trips for its watches, and its holder may change. Large values need a read each, of a disk that may take seconds.
+        let end =
+            driver.world.now() + limit * if has_loaded_values(&driver.world) { 10 } else { 1 };
         while driver.world.now() < end
             && self.any_lags(
                 complete.iter().copied().chain(self.watchers.still_open(&open)),
@@ -312,7 +313,7 @@ impl EtcdWorkload {
     fn any_lags(&self, indexes: impl Iterator<Item = usize>, world: &World) -> bool {
         let mut lanes = world.hosts.iter().filter_map(|host| host.lane.as_ref());
         if !world.violations.is_empty()
-            || !lanes.any(|it| it.is_relaying(GroupId::DEFAULT) || it.has_loaded_values())
+            || !(has_loaded_values(world) || lanes.any(|it| it.is_relaying(GroupId::DEFAULT)))
         {
             return false;
         }
@@ -320,6 +321,10 @@ impl EtcdWorkload {
         let replay = Replay::new(world.invariants.logs.of(GroupId::DEFAULT));
         replay.is_ok_and(|replay| histories.any(|it| watch::whole(it, &replay).is_some()))
     }
+}
+
+fn has_loaded_values(world: &World) -> bool {
+    world.hosts.iter().any(|host| host.lane.as_ref().is_some_and(|it| it.has_loaded_values()))
 }
 
 /// Whether all nodes have confirmed their copy of the users, for the time up to `until`.

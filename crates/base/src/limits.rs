@@ -206,6 +206,9 @@ pub const CACHE_BYTES: u64 = 128 << 20;
 /// Bytes of large values that one request, entry or revision may need in memory at once.
 pub const NEEDED_VALUES_BYTES_MAX: u64 = 512 << 20;
 
+/// Bytes of large values that one transaction may compare, sort by or keep. Every replica reads them, and again at a start.
+pub const TXN_VALUES_BYTES_MAX: u64 = 64 << 20;
+
 /// Bytes of large values that were read for requests and are not sent yet, beside those in the cache.
 pub const LOADED_VALUES_BYTES_MAX: u64 = 2 * NEEDED_VALUES_BYTES_MAX;
 

@@ -277,6 +277,11 @@ pub trait DataModel: Checkpoint + Default + Clone + Debug {
         None
     }
 
+    /// The value of this name, in words for an operator.
+    fn describe_value(&self, _name: &[u8]) -> alloc::string::String {
+        Default::default()
+    }
+
     /// The response to a command that needs no log entry, because no state would accept it.
     fn rejection(&self, command: &Self::Command) -> Option<Self::Response>;
 

@@ -544,6 +544,13 @@ pub enum Note {
         /// Whether it was written again from the other copy. Otherwise its values are moved, and peers supply the damaged ones.
         is_repaired: bool,
     },
+    /// Neither the disk nor a peer gives a large value that somebody waits for.
+    ValueUnreadable {
+        /// Its shard.
+        group: GroupId,
+        /// Its key and revision, for an operator.
+        value: String,
+    },
     /// The node's damaged log is repaired, and the node votes again.
     Healed,
     /// After [`Event::Leave`], the leadership transfers have finished or timed out. The node may stop.

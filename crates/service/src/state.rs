@@ -98,6 +98,12 @@ impl State {
         each!(State(it) = self => it.value_named(name))
     }
 
+    /// That value, in words for an operator.
+    #[must_use]
+    pub fn describe_value(&self, name: &[u8]) -> alloc::string::String {
+        each!(State(it) = self => it.describe_value(name))
+    }
+
     /// The work of the last entry.
     #[must_use]
     pub fn last_work(&self) -> u64 {

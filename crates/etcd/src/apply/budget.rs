@@ -14,7 +14,9 @@ use crate::store::pair::KeyValue;
 use crate::store::pair::Pair;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use base::limits::{SEQUENCE_REPLY_BYTES_MAX, TXN_COPY_BYTES_MAX, TXN_OLD_RANGES_MAX};
+use base::limits::{
+    SEQUENCE_REPLY_BYTES_MAX, TXN_COPY_BYTES_MAX, TXN_OLD_RANGES_MAX, TXN_VALUES_BYTES_MAX,
+};
 use bytes::Bytes;
 use model::value::Needs;
 use model::{KeyRange, Meter};
@@ -25,12 +27,20 @@ const PAIRS_CACHED_MAX: usize = SEQUENCE_REPLY_BYTES_MAX as usize / 128;
 /// A response with at most this many pairs is kept without asking whether somebody waits for it.
 const PAIRS_SMALL: usize = 16;
 
+/// See [`TxnBudget::look_ahead`].
+const LOOK_AHEAD_BYTES: u64 = 256 << 10;
+
 /// What a transaction may still do.
 pub(crate) struct TxnBudget<'a> {
     /// It counts the pairs that its comparisons and ranges visit.
     meter: &'a mut Meter,
     /// Bytes of the values that its puts keep.
     copy: u64,
+    /// Bytes of the large values that it compares, sorts by or keeps.
+    values: u64,
+    /// Bytes of missing values that it may still pass. They grow with those that it finds, so that it reads few in vain, and
+    /// needs few attempts.
+    look_ahead: u64,
     /// Ranges at a named revision. Each may pass over deleted keys that are not swept yet, which cannot be counted.
     old_ranges: u64,
     /// The bytes that it has put so far, by key: later ranges read them too.
@@ -42,6 +52,8 @@ impl<'a> TxnBudget<'a> {
         Self {
             meter,
             copy: TXN_COPY_BYTES_MAX,
+            values: TXN_VALUES_BYTES_MAX,
+            look_ahead: LOOK_AHEAD_BYTES,
             old_ranges: TXN_OLD_RANGES_MAX,
             puts: BTreeMap::new(),
         }
@@ -52,10 +64,17 @@ impl<'a> TxnBudget<'a> {
         visit(self.meter, bytes)
     }
 
-    /// The value of a pair, for a comparison. Empty if it is missing: the plan is then void.
+    /// The value of a pair, for a comparison. Empty if it is missing: the plan, or the error, is then void.
     pub(crate) fn value(&mut self, kv: &Pair) -> Result<Bytes, KvError> {
+        let bytes = kv.large_bytes();
+        spend(&mut self.values, bytes)?;
         let value = kv.value(&mut self.meter.needs);
-        refuse_if(self.meter.needs.is_too_large()).map(|()| value)
+        if value.is_empty() {
+            spend(&mut self.look_ahead, bytes)?;
+        } else {
+            self.look_ahead += bytes;
+        }
+        Ok(value)
     }
 
     /// Whether a large value was missing.

@@ -78,6 +78,11 @@ impl DataModel for Data {
         self.store.kept(named.key(), named.modified())?.large().cloned()
     }
 
+    fn describe_value(&self, name: &[u8]) -> alloc::string::String {
+        let named = Pair::named(name);
+        alloc::format!("{} at revision {}", named.key().escape_ascii(), named.modified().0)
+    }
+
     fn evaluate(&self, query: &Query, meter: &mut Meter) -> Response {
         let response = self.respond(match query {
             Query::Range(query) => self.range(query, meter),

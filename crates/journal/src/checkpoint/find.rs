@@ -192,7 +192,26 @@ pub fn find(
         let one = check_slot(disk, owner, keys, group, slot, &files)?;
         found.entry(group).or_default().push(one);
     }
-    for all in found.values_mut() {
+    let values = ValueFiles::new(*owner, keys);
+    for (group, all) in &mut found {
+        // A node does without missing values, and asks its peers for them, unless it can start from a complete checkpoint.
+        let lacks = |one: &FoundCheckpoint| match one {
+            FoundCheckpoint::Good { slot, contents, .. } => {
+                contents.values.iter().any(|it| !values.has(&files, *group, *it)).then_some(*slot)
+            }
+            FoundCheckpoint::Damaged { .. } => None,
+        };
+        if all.iter().any(|it| matches!(it, FoundCheckpoint::Good { .. }) && lacks(it).is_none()) {
+            for one in all.iter_mut() {
+                if let Some(slot) = lacks(one) {
+                    *one = FoundCheckpoint::Damaged {
+                        slot,
+                        file: manifest_name(*group, slot),
+                        why: FileDefect::ValuesMissing,
+                    };
+                }
+            }
+        }
         all.sort_by_key(|one| Reverse(one.index()));
     }
     Ok(found)
@@ -251,12 +270,7 @@ fn check_slot(
         return Ok(FoundCheckpoint::Damaged { slot, file, why: FileDefect::Misnamed });
     }
     let files = SlotFiles { owner: *owner, group, slot, key };
-    let wrong =
-        contents.chunks.iter().find_map(|chunk| wrong_file(&files, chunk, listing)).or_else(|| {
-            let values = ValueFiles::new(*owner, keys);
-            let lacks = contents.values.iter().any(|it| !values.has(listing, group, *it));
-            lacks.then_some((file, FileDefect::ValuesMissing))
-        });
+    let wrong = contents.chunks.iter().find_map(|chunk| wrong_file(&files, chunk, listing));
     Ok(match wrong {
         None => FoundCheckpoint::Good { slot, key: files.key, contents },
         Some((file, why)) => FoundCheckpoint::Damaged { slot, file, why },

@@ -345,6 +345,12 @@ impl Needs {
         self.missing.is_empty()
     }
 
+    /// Bytes of the values that must be read.
+    #[must_use]
+    pub fn missing_bytes(&self) -> u64 {
+        self.missing.iter().map(Value::bytes).sum()
+    }
+
     /// Bytes of all values that were asked for, wherever they are.
     #[must_use]
     pub const fn bytes(&self) -> u64 {

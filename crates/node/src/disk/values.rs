@@ -187,6 +187,11 @@ impl ValueLoader {
         load
     }
 
+    /// Whether one revision has too many values for a watch, which needs them as they are read, in its events, and encoded.
+    pub(crate) fn is_too_much_for_events(&self, needs: &Needs) -> bool {
+        needs.is_too_large() || needs.missing_bytes() > self.loaded_bytes_max / 3
+    }
+
     pub(crate) const fn has_loaded(&self) -> bool {
         self.last_load > 0
     }
@@ -248,13 +253,16 @@ impl ValueLoader {
 
     /// The next value of the first small or large load, unless that must wait for memory.
     fn next_value(&mut self, is_large: bool) -> Option<Wanted> {
+        // A client may keep a large response unread. That must not stop single gets, lists and backups.
+        let bytes_max =
+            if is_large { self.loaded_bytes_max } else { self.loaded_bytes_max * 7 / 4 };
         let queue = if is_large { &mut self.large } else { &mut self.small };
         loop {
             let load = *queue.front()?;
             let state = self.loads.get_mut(&load).filter(|it| it.owner.strong_count() > 0);
             if let Some(state) = state.filter(|it| !it.unread.is_empty()) {
                 let has_room = self.loaded_bytes.get() + state.bytes.min(self.loaded_bytes_max / 2)
-                    <= self.cache.bytes() + self.loaded_bytes_max;
+                    <= self.cache.bytes() + bytes_max;
                 if !has_room && state.bytes > 0 && !matches!(state.waiter, Waiter::Entry(_)) {
                     return None;
                 }
@@ -366,12 +374,14 @@ impl ValueLoader {
             .for_each(|queue| queue.retain(|it| loads.contains_key(it)));
     }
 
-    /// Its counts, beside the `stored_bytes` of all replicas.
-    pub(crate) fn counts(&self, stored_bytes: u64) -> ValueCounts {
+    /// Its counts, beside those of the replicas.
+    pub(crate) fn counts(&self, stored_bytes: u64, stuck_shards: usize) -> ValueCounts {
         let is_retried = |it: &&Wanted| it.failures > 0;
         let retried = self.retried.len() + self.jobs.values().flatten().filter(is_retried).count();
         ValueCounts {
             stored_bytes,
+            stuck_shards,
+
             cache_bytes: self.cache.bytes(),
             loaded_bytes: self.loaded_bytes.get(),
             waiting: self.small.len() + self.large.len(),

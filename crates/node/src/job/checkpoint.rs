@@ -197,7 +197,11 @@ impl Checkpoint {
         } else {
             self.older.as_ref().map(|it| &it.contents)
         };
-        leftovers.extend(self.values.leftovers(files, retained.map_or(&[], |it| &it.values)));
+        leftovers.extend(self.values.leftovers(
+            files,
+            retained.map_or(&[], |it| &it.values),
+            self.full.is_some(),
+        ));
         let mut ops: VecDeque<DiskOp> = checkpoint::remove(&leftovers).collect();
         let manifest = checkpoint::manifest_name(self.files.group, self.files.slot);
         let useless = self.full.is_some() && self.older.is_none();

@@ -289,7 +289,7 @@ impl Lane {
             self.values.resume(&mut self.host);
             self.router.remote.resume_parts(&mut self.host);
         }
-        values::ask_peers(&mut self.host, now);
+        values::ask_peers(&mut self.host, now, out);
         self.host.resume_replicas(now, out);
         self.host.for_replicas(Selection::Touched, now, out, Replica::end_turn);
         if self.authorizer.resume_confirmed(&mut self.host, &mut self.subrequests, now) {

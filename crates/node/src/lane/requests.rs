@@ -53,7 +53,8 @@ impl Lane {
                 status.queues.watches += self.clients.watches();
                 let stored =
                     self.host.groups.iter().map(|(_, it)| it.machine().large_values().bytes);
-                status.queues.values = self.host.values.counts(stored.sum());
+                let stuck = self.host.groups.iter().filter(|(_, it)| it.is_stuck()).count();
+                status.queues.values = self.host.values.counts(stored.sum(), stuck);
                 status.queues.part_bytes = self.router.remote.part_bytes();
                 Response::Status(status)
             }

@@ -445,7 +445,12 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
             stored: replica.machine().service().map_or(bytes, State::stored_bytes),
             out_of_memory: out_of_memory(replica),
             protection: replica.protection(),
-            stalled: host.stall.of(host.own.me, members),
+            stalled: host
+                .stall
+                .of(host.own.me, members)
+                .into_iter()
+                .chain((replica.is_stuck() && !host.stall.is_stalled()).then_some(host.own.me))
+                .collect(),
             behind: replica.lagging_voters(now),
             full: host.space.full_of(host.own.me, members),
             weights: if voters.is_majority() { Vec::new() } else { voters.votes().to_vec() },

@@ -1,7 +1,7 @@
 //! Holds back responses until their large values are in memory, and exchanges values with peers that cannot read them.
 
 use crate::disk::values::{PeerQuestion, ValueLoad, Waiter};
-use crate::event::{Class, Response, Served};
+use crate::event::{Action, Class, Note, Response, Served};
 use crate::host::ReplicaHost;
 use crate::peer::wire::PeerMessage;
 use crate::request::admission::QueuedResponse;
@@ -12,9 +12,12 @@ use alloc::vec::Vec;
 use base::limits::REQUESTS_MAX;
 use base::{GroupId, NodeId, RequestId, Time};
 use bytes::Bytes;
-use model::contract::Change as _;
+use model::contract::{Change as _, NotRetained};
 use model::value::{Needs, Value};
 use model::{BadRequest, Metered, Unavailable, UnknownOutcome};
+
+/// After so many attempts, the log names a value that cannot be read.
+const REPORTED_ATTEMPT: u32 = 3;
 
 /// The values that are read for peers at one time. A peer asks again.
 const PEER_VALUES_MAX: usize = 256;
@@ -73,11 +76,7 @@ impl ValueWaits {
             let served = served.filter(|_| !matches!(response, Response::Error(_)));
             return Some(QueuedResponse { id, served, response });
         };
-        let missing: u64 = needs.missing.iter().map(Value::bytes).sum();
-        // A poll serves many watches, which cannot ask for less.
-        let is_too_large =
-            missing > host.values.loaded_bytes_max && matches!(response, Response::Deferred(_));
-        let refusal = if is_too_large {
+        let refusal = if needs.missing_bytes() > host.values.loaded_bytes_max {
             Some(BadRequest::TooLarge.into())
         } else {
             (self.responses.len() >= REQUESTS_MAX).then(|| Unavailable::TooManyRequests.into())
@@ -178,10 +177,11 @@ fn fill(
             }
         }
         Response::Changes(poll) => {
-            let (changes, _) = poll.changes.as_mut().ok()?;
+            let (changes, next) = poll.changes.as_mut().ok()?;
             changes.iter().for_each(|it| it.need_values(&mut needs));
-            if needs.is_too_large() {
-                *response = Response::Error(BadRequest::TooLarge.into());
+            if host.values.is_too_much_for_events(&needs) {
+                // Each watch then asks for that history with its own filter, so only those end that want all of it.
+                poll.changes = Err(NotRetained { oldest: *next });
             } else if needs.is_met() {
                 changes.iter_mut().for_each(|it| it.fill_values());
             } else {
@@ -212,8 +212,16 @@ fn send_value(host: &mut ReplicaHost, to: NodeId, group: GroupId, name: Bytes, v
 }
 
 /// Asks for each value that could not be read. Its attempts go round the replicas that are heard.
-pub(crate) fn ask_peers(host: &mut ReplicaHost, now: Time) {
+pub(crate) fn ask_peers(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
     for PeerQuestion { group, name, attempt } in core::mem::take(&mut host.values.questions) {
+        let state = host
+            .groups
+            .get(group)
+            .and_then(|it| it.state.service())
+            .filter(|_| attempt == REPORTED_ATTEMPT);
+        out.extend(state.map(|it| {
+            Action::Note(Note::ValueUnreadable { group, value: it.describe_value(&name) })
+        }));
         let mut peers = host.groups.get(group).map(|it| it.log.participants()).unwrap_or_default();
         peers.retain(|it| *it != host.own.me);
         peers.iter().for_each(|it| host.monitor(now, *it));

@@ -275,15 +275,25 @@ impl Replica {
 
     /// Applies entries up to `commit`, as far as the budget of this turn allows and their large values are in memory.
     fn apply(&mut self, turn: &mut TurnContext<'_>, commit: Index) {
-        let Self { log, state, writes, watches, checkpoints, .. } = self;
-        let group = log.sender.group;
-        let ballot = state.place.ballot;
-        if let GroupMachine::Unloaded(unloaded) = &mut state.machine {
+        if let GroupMachine::Unloaded(unloaded) = &mut self.state.machine {
             let indexes = (unloaded.next_index().0..=commit.0).map(Index);
             return unloaded
                 .committed
-                .extend(indexes.map_while(|it| log.protocol().entry(it).cloned()));
+                .extend(indexes.map_while(|it| self.log.protocol().entry(it).cloned()));
         }
+        let ballot = self.state.place.ballot;
+        self.apply_entries(turn, commit);
+        if turn.halt.is_none() {
+            self.writes.resolve_old_writes(turn.group_time, &self.log, &self.state);
+        }
+        if self.state.place.ballot != ballot {
+            self.broadcast_timeline(turn);
+        }
+    }
+
+    fn apply_entries(&mut self, turn: &mut TurnContext<'_>, commit: Index) {
+        let Self { log, state, writes, watches, checkpoints, .. } = self;
+        let group = log.sender.group;
         while state.machine.applied() < commit {
             if state.awaited.as_ref().is_some_and(|(load, _)| !turn.values.has_ended(load)) {
                 log.defer(turn.now, state.machine.applied(), commit);
@@ -299,9 +309,15 @@ impl Replica {
             }
             let index = state.machine.applied().next();
             let next = log.unapplied.first().or_else(|| log.protocol().entry(index));
-            let needs = next.map_or(Needs::NONE, |entry| {
-                state.machine.needs(entry, &|| writes.pending.awaits(entry))
-            });
+            let needs_if = |may_respond| {
+                next.map_or(Needs::NONE, |entry| {
+                    state.machine.needs(entry, &|| may_respond && writes.pending.awaits(entry))
+                })
+            };
+            let needs = needs_if(true);
+            // The outcome of a write is unknown if its response does not fit in memory.
+            let may_respond = needs.missing_bytes() <= turn.values.loaded_bytes_max;
+            let needs = if may_respond { needs } else { needs_if(false) };
             if !needs.is_met() {
                 base::sometimes!(EntryAwaitedValues);
                 state.awaited = Some((turn.values.load(needs, Waiter::Entry(group)), turn.now));
@@ -315,8 +331,8 @@ impl Replica {
             };
             base::invariant!(I75, entry.index == index, "{} is applied as {index}", entry.index);
             let large_before = (needs.bytes() > 0).then(|| state.machine.large_values().bytes);
-            let Ok(response) =
-                state.apply(entry, turn.group_time, &|| writes.pending.awaits(entry))
+            let Ok(response) = state
+                .apply(entry, turn.group_time, &|| may_respond && writes.pending.awaits(entry))
             else {
                 *turn.halt = Some(Halt::UnknownCommand { group, index });
                 return;
@@ -336,10 +352,6 @@ impl Replica {
             {
                 while service.sweep(SWEEP_SLICE_MAX) {}
             }
-        }
-        writes.resolve_old_writes(turn.group_time, log, state);
-        if state.place.ballot != ballot {
-            self.broadcast_timeline(turn);
         }
     }
 
@@ -634,6 +646,11 @@ impl Replica {
                 && !self.state.is_stuck
                 && self.checkpoints.fetch.is_none()
                 && self.log.members().votes(self.log.me)
+    }
+
+    /// Whether it has long waited for the large values of an entry.
+    pub(crate) const fn is_stuck(&self) -> bool {
+        self.state.is_stuck
     }
 
     /// Whether this follower has long waited for the large values of an entry, so that the others are ahead.

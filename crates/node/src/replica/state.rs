@@ -39,6 +39,8 @@ pub(crate) struct AppliedState {
     pub(super) awaited: Option<(ValueLoad, Time)>,
     /// It has waited so long that other replicas should lead and serve.
     pub(super) is_stuck: bool,
+    /// When it last began to give up a leadership for that reason.
+    pub(super) handed_over: Option<Time>,
 }
 
 impl AppliedState {
@@ -65,6 +67,7 @@ impl AppliedState {
             space: None,
             awaited: None,
             is_stuck: false,
+            handed_over: None,
         }
     }
 

@@ -11,7 +11,7 @@ use consensus::contract::{Input, Status};
 use consensus::coordinator::Heartbeat;
 use core::time::Duration;
 
-/// Election timeouts for which a replica leads although it was waiting for large values when it was elected.
+/// A replica that waits for large values gives up one leadership in so many election timeouts.
 const STUCK_LEADER_TIMEOUTS: u32 = 10;
 
 impl Replica {
@@ -80,7 +80,7 @@ impl Replica {
     }
 
     /// Finds out whether the next entry has waited too long for its large values. Returns whether another replica should lead.
-    /// All may wait for the same value, so one that was elected during the wait tries for much longer.
+    /// All may wait for the same value, so one that is soon elected again stays.
     fn check_values_stuck(&mut self, turn: &mut TurnContext<'_>) -> bool {
         if self.state.is_stuck && self.state.awaited.is_some() {
             self.reconsider_wait(turn);
@@ -88,9 +88,11 @@ impl Replica {
         let timeout = self.log.election_timeout;
         let since = self.state.awaited.as_ref().map(|(_, since)| *since);
         self.state.is_stuck = since.is_some_and(|it| turn.now.since(it) > timeout);
-        self.state.is_stuck
-            && (Some(self.log.lead_since) <= since
-                || turn.now.since(self.log.lead_since) > timeout * STUCK_LEADER_TIMEOUTS)
+        if !(self.state.is_stuck && self.log.leads()) {
+            return false;
+        }
+        self.state.handed_over.take_if(|it| turn.now.since(*it) > timeout * STUCK_LEADER_TIMEOUTS);
+        *self.state.handed_over.get_or_insert(turn.now) >= self.log.lead_since
     }
 
     /// The nodes that get this replica's heartbeats, if they get the node's.

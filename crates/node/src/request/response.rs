@@ -418,6 +418,8 @@ pub struct ValueCounts {
     pub stored_bytes: u64,
     /// Bytes in the cache.
     pub cache_bytes: u64,
+    /// The replicas whose next entry has long waited for a value.
+    pub stuck_shards: usize,
     /// Bytes that were read from the disk and are in memory, in the cache or on their way to a client.
     pub loaded_bytes: u64,
     /// Requests, entries and watches that wait for their reads to begin.

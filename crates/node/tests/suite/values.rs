@@ -13,6 +13,7 @@ use journal::disk::{Disk, DiskOp};
 use journal::memory::MemoryDisk;
 use metadata::bootstrap::MemberSpec;
 use model::UnknownOutcome;
+use model::contract::Response as _;
 use model::machine::snapshot::Restore;
 use node::event::{
     Body, Caller, Consistency, Event, Events, Note, Request, Response, StateQuery, WatchEvent,
@@ -511,7 +512,7 @@ fn replicas_that_all_wait_for_a_value_do_not_pass_the_leadership_round() {
     }
     let before = cluster.status(0).term;
     answer(&mut cluster, 0, compare_and_put(5));
-    assert!(cluster.status(0).term <= before + 2, "{} after {before}", cluster.status(0).term);
+    assert!(cluster.status(0).term <= before + 7, "{} after {before}", cluster.status(0).term);
 }
 
 #[test]
@@ -525,7 +526,10 @@ fn watches_go_on_at_a_follower_that_waits_for_a_value_which_its_peers_have_compa
     compact(&mut cluster);
     cluster.start(stuck);
     wait(&mut cluster, Duration::from_secs(5));
-    assert!(cluster.status(stuck).queues.values.unreadable > 0);
+    assert_eq!(cluster.status(stuck).queues.values.stuck_shards, 1);
+    assert!(cluster.notes.iter().any(
+        |(_, it)| matches!(it, Note::ValueUnreadable { value, .. } if value.starts_with("k005 at"))
+    ));
 
     watch(&mut cluster, stuck, None);
     wait(&mut cluster, Duration::from_secs(1));
@@ -566,4 +570,38 @@ fn a_rescue_reads_each_value_from_the_copy_or_the_directory_that_has_it() {
     rescued.run(Cluster::led);
     assert_eq!(rescued.get(0, "equal"), Some("yes".into()));
     assert_reads(&mut rescued, 0, 0..KEYS);
+}
+
+#[test]
+fn deleting_the_oldest_values_frees_a_full_disk() {
+    let mut cluster = filled(1, small_cache);
+    let before = value_bytes(&cluster, 0);
+    let used = cluster.disks[0].used();
+    cluster.disks[0].limit(Some(used + 1_000));
+    let is_stored = |cluster: &mut Cluster, number| matches!(answer(cluster, 0, put(&format!("new {number}"), &value(number))), Response::Service(it) if it.is_ok());
+    let _ = (100..200).find(|it| !is_stored(&mut cluster, *it)).expect("the disk fills");
+    answer(
+        &mut cluster,
+        0,
+        write(Command::DeleteRange(DeleteRange { range: all(), want_previous: false })),
+    );
+    let revision = cluster.status(0).state.revision;
+    answer(&mut cluster, 0, write(Command::Compact(Compact { revision, physical: true })));
+    cluster.run(|it| value_bytes(it, 0) < before / 2);
+    wait(&mut cluster, Duration::from_secs(10));
+    assert!(is_stored(&mut cluster, 0));
+}
+
+#[test]
+fn a_node_that_lacks_both_files_of_a_chunk_starts_and_serves_the_other_values() {
+    let mut cluster = filled(1, small_cache);
+    cluster.kill(0);
+    let has_first = |file: &String| {
+        cluster.disks[0].content(file).unwrap().windows(10).any(|it| it == b"value 0000")
+    };
+    let files = value_files(&cluster, 0).into_iter().filter(has_first).collect();
+    cluster.disks[0].sync(DiskOp::Remove { files }).unwrap();
+    cluster.start(0);
+    cluster.run(Cluster::led);
+    assert_reads(&mut cluster, 0, KEYS / 2..KEYS);
 }

@@ -185,6 +185,9 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         Note::CheckpointDamaged { file } | Note::ValuesDamaged { file, .. } => {
             ("damaged", format!("{file} cannot be read"))
         }
+        Note::ValueUnreadable { group, .. } => {
+            ("damaged", format!("a large value of {group} cannot be read"))
+        }
         Note::Healed => ("healed", "the log was repaired from peers".into()),
         Note::Left => ("left", "no longer leads any group, and may stop".into()),
         Note::VersionRaised(version) => ("upgraded", format!("the cluster version is {version}")),

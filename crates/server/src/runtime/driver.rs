@@ -354,6 +354,9 @@ impl Driver {
             Note::CheckpointDamaged { file } => {
                 warn!(file, "a checkpoint is damaged: writing a new one")
             }
+            Note::ValueUnreadable { group, value } => {
+                error!(%group, value, "neither the disk nor a peer gives a large value")
+            }
             Note::ValuesDamaged { file, is_repaired: true } => {
                 warn!(file, "a chunk of values was damaged: written again from its other copy")
             }

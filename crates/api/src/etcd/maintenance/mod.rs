@@ -22,6 +22,9 @@ const DISK_FULL: &str = "the disk of this member is full";
 
 const DISK_STALLED: &str = "the disk has not answered for";
 
+const LACKS_VALUE: &str =
+    "a shard has stopped on this member: a write needs a large value that it cannot read";
+
 const HEALING: &str =
     "this member lost part of its log and is left out of quorums until the log is repaired";
 
@@ -61,6 +64,8 @@ pub struct NodeStatus {
     pub disk_full: bool,
     /// How long the disk has been stalled, if it is.
     pub disk_stalled: Option<Duration>,
+    /// Whether one of its replicas cannot go on, because an entry needs a large value that it cannot read.
+    pub lacks_value: bool,
     /// The part of the log that this member lost. Until it is repaired, the member neither votes nor counts towards a
     /// quorum.
     pub healing: Option<String>,
@@ -159,7 +164,15 @@ fn errors(status: &NodeStatus) -> Vec<String> {
     // A repair and a learner's role already explain the missing vote.
     let non_voting = (status.non_voting && !status.learner).then(|| NON_VOTING.to_string());
     let healing = healing.or(non_voting);
-    leaderless.into_iter().chain(disk_full).chain(stalled).chain(healing).chain(alarms).collect()
+    let lacks_value = status.lacks_value.then(|| LACKS_VALUE.to_string());
+    leaderless
+        .into_iter()
+        .chain(disk_full)
+        .chain(stalled)
+        .chain(lacks_value)
+        .chain(healing)
+        .chain(alarms)
+        .collect()
 }
 
 #[cfg(test)]
@@ -187,6 +200,7 @@ mod tests {
             alarms: Vec::new(),
             disk_full: false,
             disk_stalled: None,
+            lacks_value: false,
             learner: true,
             non_voting: false,
             healing: None,

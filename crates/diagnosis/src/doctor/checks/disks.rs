@@ -63,7 +63,7 @@ pub(super) fn checkpoints(cluster: &ClusterFacts) -> Found {
     let unreadable = cluster.with_metrics().filter(|(_, it)| it.unreadable_values > Some(0.0)).map(|(node, _)| {
         let problem = format!("{} has values that neither its disk nor a peer can give", node.name());
         let impact = "requests for them time out there, and a write that compares one stops the shard on that member";
-        let remedy = "start the members that are down. If another member reads those keys, replace this one; otherwise overwrite them and compact, or restore a backup";
+        let remedy = "start the members that are down. If another member reads the keys that this one's log names, replace this one. Otherwise overwrite them and compact; if the shard has stopped, restore a backup";
         Finding::new(Severity::Critical, problem, impact, remedy)
     });
     Some(unreadable.chain(findings).collect())

@@ -140,3 +140,21 @@ fn a_range_with_a_limit_finds_the_values_that_a_deletion_before_it_uncovers() {
     }
     assert_eq!(replica.read_bytes, 1);
 }
+
+#[test]
+fn a_comparison_of_a_range_reads_little_beyond_its_first_difference_and_has_a_bound() {
+    let mut replica = Replica::new(true);
+    for number in 0..66 {
+        let value = Some(vec![1; 1 << 20].into());
+        replica.apply(&Command::Put(Put { value, ..put(&format!("{number}"), "") }), None).unwrap();
+    }
+    let mut compare = |how| {
+        let compare =
+            vec![etcd::Compare { range: all(), how, with: etcd::CompareWith::Value("x".into()) }];
+        let txn =
+            etcd::Txn { compare, success: vec![etcd::TxnOp::Put(put("k", ""))], failure: vec![] };
+        (replica.apply(&Command::Txn(txn), None).unwrap().result.is_ok(), replica.read_bytes >> 20)
+    };
+    assert_eq!(compare(etcd::CompareHow::Equal), (true, 1));
+    assert_eq!(compare(etcd::CompareHow::NotEqual), (false, 65));
+}

@@ -154,16 +154,22 @@ impl ValueWriter {
     }
 
     /// The files in a listing that nobody needs. `of_own_slot` is what the checkpoint in this slot lists.
+    ///
+    /// If the disk `is_full`, a chunk whose values are all compacted keeps only one copy. That makes room for the checkpoints
+    /// that no longer list it.
     pub(crate) fn leftovers(
         &mut self,
         listing: &[(String, u64)],
         of_own_slot: &[Chunk],
+        is_full: bool,
     ) -> Vec<String> {
         let ValueContext { group, files, in_use, of_others, .. } = &self.context;
         let of_others = base::mutant!(OlderValuesRemoved, &of_others[..], &[]);
         let mut chunks: BTreeSet<Chunk> = of_own_slot.iter().chain(of_others).copied().collect();
+        let mut live = BTreeSet::new();
         for chunk in in_use.in_use().chain(self.result.chunks.in_use()) {
             let id = listed(&chunk);
+            live.insert(id);
             if chunks.insert(id) {
                 self.result.held.push(&chunk);
             }
@@ -176,11 +182,17 @@ impl ValueWriter {
                 self.result.incomplete.push(chunk);
             }
         }
-        let needed: BTreeSet<String> = chunks
-            .into_iter()
-            .flat_map(|it| files.all(*group, it))
-            .map(|it| it.name().into())
-            .collect();
+        let mut needed = BTreeSet::<String>::new();
+        for chunk in chunks {
+            let only = files
+                .all(*group, chunk)
+                .filter(|it| is_full && !live.contains(&chunk) && it.is_in(listing))
+                .last();
+            match only {
+                Some(file) => _ = needed.insert(file.name().into()),
+                None => needed.extend(files.all(*group, chunk).map(|it| it.name().into())),
+            }
+        }
         let names = listing.iter().map(|(name, _)| name);
         names
             .filter(|name| !needed.contains(*name) && group_of_values(name) == Some(*group))

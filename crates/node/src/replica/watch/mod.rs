@@ -272,8 +272,19 @@ impl Watches {
             Some(state.changes(filter, from, WATCH_BATCH_REVISIONS_MAX))
         };
         self.resume_pages(state, term, turn);
-        let ended = self.fill_from(turn.group_time, history, state.revision(), term, turn.out);
-        for WaitingPage { cohort, page, values } in self.unrequested.drain(..) {
+        let mut ended = self.fill_from(turn.group_time, history, state.revision(), term, turn.out);
+        for WaitingPage { cohort, page, values } in core::mem::take(&mut self.unrequested) {
+            if turn.values.is_too_much_for_events(&values) {
+                self.on_page(
+                    cohort,
+                    Err(NotRetained { oldest: page.next }),
+                    state.revision(),
+                    term,
+                    &mut { WORK_PER_TURN },
+                    turn.out,
+                );
+                continue;
+            }
             sometimes!(EventsAwaitedValues);
             self.loading.push(WaitingPage {
                 cohort,
@@ -281,6 +292,7 @@ impl Watches {
                 values: turn.values.load(values, Waiter::Replica(group)),
             });
         }
+        ended.append(&mut self.ended);
         ended
     }
 

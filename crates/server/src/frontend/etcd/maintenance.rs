@@ -187,6 +187,7 @@ fn to_api(status: &event::Status) -> NodeStatus {
         alarms: status.state.alarms_with_disks(&status.full_disks),
         disk_full: status.disk_full,
         disk_stalled: status.disk_stalled,
+        lacks_value: status.queues.values.stuck_shards > 0,
         healing: status.healing.as_deref().map(String::from),
         diverged: status.diverged.as_deref().map(String::from),
     }

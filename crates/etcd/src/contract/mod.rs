@@ -79,8 +79,14 @@ impl DataModel for Data {
     }
 
     fn describe_value(&self, name: &[u8]) -> alloc::string::String {
+        const DESCRIBED_KEY_BYTES: usize = 512;
         let named = Pair::named(name);
-        alloc::format!("{} at revision {}", named.key().escape_ascii(), named.modified().0)
+        let key = named.key();
+        alloc::format!(
+            "{} at revision {}",
+            key.get(..DESCRIBED_KEY_BYTES).unwrap_or(key).escape_ascii(),
+            named.modified().0
+        )
     }
 
     fn evaluate(&self, query: &Query, meter: &mut Meter) -> Response {

@@ -208,7 +208,11 @@ impl Value {
     #[must_use]
     pub fn unshared_bytes(&self) -> usize {
         // It has them twice: in `pinned`, and as its home.
-        let own = self.0.pinned.as_ref().filter(|it| Arc::strong_count(&it.0) == 2);
+        let own = self
+            .0
+            .pinned
+            .as_ref()
+            .filter(|it| Arc::strong_count(&it.0) == 2 && Arc::strong_count(&self.0) == 1);
         own.map_or(0, |it| it.as_ref().len())
     }
 

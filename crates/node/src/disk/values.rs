@@ -374,10 +374,16 @@ impl ValueLoader {
             .for_each(|queue| queue.retain(|it| loads.contains_key(it)));
     }
 
+    /// How many awaited values have failed to be read.
+    pub(crate) fn unreadable(&self) -> usize {
+        let is_retried = |it: &&Wanted| it.failures > 0;
+        self.unreadable.len()
+            + self.retried.len()
+            + self.jobs.values().flatten().filter(is_retried).count()
+    }
+
     /// Its counts, beside those of the replicas.
     pub(crate) fn counts(&self, stored_bytes: u64, stuck_shards: usize) -> ValueCounts {
-        let is_retried = |it: &&Wanted| it.failures > 0;
-        let retried = self.retried.len() + self.jobs.values().flatten().filter(is_retried).count();
         ValueCounts {
             stored_bytes,
             stuck_shards,
@@ -386,7 +392,7 @@ impl ValueLoader {
             loaded_bytes: self.loaded_bytes.get(),
             waiting: self.small.len() + self.large.len(),
             reads: self.reads,
-            unreadable: self.unreadable.len() + retried,
+            unreadable: self.unreadable(),
             repaired: self.repaired,
         }
     }

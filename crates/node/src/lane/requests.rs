@@ -53,7 +53,12 @@ impl Lane {
                 status.queues.watches += self.clients.watches();
                 let stored =
                     self.host.groups.iter().map(|(_, it)| it.machine().large_values().bytes);
-                let stuck = self.host.groups.iter().filter(|(_, it)| it.is_stuck()).count();
+                let stuck = self
+                    .host
+                    .groups
+                    .iter()
+                    .filter(|(_, it)| it.lacks_value(&self.host.values))
+                    .count();
                 status.queues.values = self.host.values.counts(stored.sum(), stuck);
                 status.queues.part_bytes = self.router.remote.part_bytes();
                 Response::Status(status)

@@ -449,7 +449,10 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
                 .stall
                 .of(host.own.me, members)
                 .into_iter()
-                .chain((replica.is_stuck() && !host.stall.is_stalled()).then_some(host.own.me))
+                .chain(
+                    (replica.lacks_value(&host.values) && !host.stall.is_stalled())
+                        .then_some(host.own.me),
+                )
                 .collect(),
             behind: replica.lagging_voters(now),
             full: host.space.full_of(host.own.me, members),

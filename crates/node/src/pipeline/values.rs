@@ -18,6 +18,7 @@ use model::{BadRequest, Metered, Unavailable, UnknownOutcome};
 
 /// After so many attempts, the log names a value that cannot be read.
 const REPORTED_ATTEMPT: u32 = 3;
+const REPORTED_PER_TURN_MAX: usize = 4;
 
 /// The values that are read for peers at one time. A peer asks again.
 const PEER_VALUES_MAX: usize = 256;
@@ -213,12 +214,14 @@ fn send_value(host: &mut ReplicaHost, to: NodeId, group: GroupId, name: Bytes, v
 
 /// Asks for each value that could not be read. Its attempts go round the replicas that are heard.
 pub(crate) fn ask_peers(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+    let mut reported = 0;
     for PeerQuestion { group, name, attempt } in core::mem::take(&mut host.values.questions) {
         let state = host
             .groups
             .get(group)
             .and_then(|it| it.state.service())
-            .filter(|_| attempt == REPORTED_ATTEMPT);
+            .filter(|_| attempt == REPORTED_ATTEMPT && reported < REPORTED_PER_TURN_MAX);
+        reported += usize::from(state.is_some());
         out.extend(state.map(|it| {
             Action::Note(Note::ValueUnreadable { group, value: it.describe_value(&name) })
         }));

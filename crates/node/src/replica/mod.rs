@@ -22,7 +22,7 @@ pub(crate) mod write;
 
 use crate::disk::fetch::Fetch;
 use crate::disk::restore::Restored;
-use crate::disk::values::Waiter;
+use crate::disk::values::{ValueLoader, Waiter};
 use crate::event::{
     Action, Class, Halt, Note, Queues, RequestError, Response, Status, VersionStatus,
 };
@@ -648,9 +648,9 @@ impl Replica {
                 && self.log.members().votes(self.log.me)
     }
 
-    /// Whether it has long waited for the large values of an entry.
-    pub(crate) const fn is_stuck(&self) -> bool {
-        self.state.is_stuck
+    /// Whether it has long waited for the large values of an entry, and not just for a slow disk.
+    pub(crate) fn lacks_value(&self, values: &ValueLoader) -> bool {
+        self.state.is_stuck && values.unreadable() > 0
     }
 
     /// Whether this follower has long waited for the large values of an entry, so that the others are ahead.

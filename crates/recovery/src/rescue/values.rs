@@ -25,7 +25,7 @@ impl SurvivingValues {
 
     pub(super) fn unreadable(&self) -> RescueError {
         RescueError::Unreadable(format!(
-            "both copies of a large value are damaged in the directory of {}, and no other directory has it; add one, or restore a backup",
+            "both copies of a large value are damaged in the directory of {}, and no other directory's checkpoint has it; leave that one out, or restore a backup",
             self.node
         ))
     }

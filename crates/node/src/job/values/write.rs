@@ -185,7 +185,7 @@ impl ValueWriter {
         let mut needed = BTreeSet::<String>::new();
         for chunk in chunks {
             let only = files
-                .all(*group, chunk)
+                .current(*group, chunk)
                 .filter(|it| is_full && !live.contains(&chunk) && it.is_in(listing))
                 .last();
             match only {

@@ -66,10 +66,7 @@ pub(crate) fn response(page: RangePage, query: &RangeQuery, needs: &mut Needs) -
     let mut returned = Needs::default();
     let answer = |kv| answer(kv, query.keys_only, &mut returned);
     let result = reply_with(page, query, needs, |pairs| pairs.into_iter().map(answer).collect());
-    // Otherwise they are among those that were sorted.
-    if !sorts_by_value(query) {
-        needs.add(returned);
-    }
+    needs.add(returned);
     result
 }
 

@@ -577,7 +577,8 @@ fn deleting_the_oldest_values_frees_a_full_disk() {
     let mut cluster = filled(1, small_cache);
     let before = value_bytes(&cluster, 0);
     let used = cluster.disks[0].used();
-    cluster.disks[0].limit(Some(used + 1_000));
+    // The log has room, and a checkpoint of what is written to it has none.
+    cluster.disks[0].limit(Some(used + 70_000));
     let is_stored = |cluster: &mut Cluster, number| matches!(answer(cluster, 0, put(&format!("new {number}"), &value(number))), Response::Service(it) if it.is_ok());
     let _ = (100..200).find(|it| !is_stored(&mut cluster, *it)).expect("the disk fills");
     answer(
@@ -586,7 +587,7 @@ fn deleting_the_oldest_values_frees_a_full_disk() {
         write(Command::DeleteRange(DeleteRange { range: all(), want_previous: false })),
     );
     let revision = cluster.status(0).state.revision;
-    answer(&mut cluster, 0, write(Command::Compact(Compact { revision, physical: true })));
+    result(answer(&mut cluster, 0, write(Command::Compact(Compact { revision, physical: true }))));
     cluster.run(|it| value_bytes(it, 0) < before / 2);
     wait(&mut cluster, Duration::from_secs(10));
     assert!(is_stored(&mut cluster, 0));

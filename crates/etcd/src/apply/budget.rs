@@ -10,10 +10,15 @@ use crate::error::KvError;
 use crate::read::range;
 use crate::request::{Put, RangeQuery};
 use crate::store::Store;
+use crate::store::pair::KeyValue;
 use crate::store::pair::Pair;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use base::limits::{SEQUENCE_REPLY_BYTES_MAX, TXN_COPY_BYTES_MAX, TXN_OLD_RANGES_MAX};
+use base::limits::{
+    SEQUENCE_REPLY_BYTES_MAX, TXN_COPY_BYTES_MAX, TXN_OLD_RANGES_MAX, TXN_VALUES_BYTES_MAX,
+};
+use bytes::Bytes;
+use model::value::Needs;
 use model::{KeyRange, Meter};
 
 /// A response with more pairs is too large for the cache of numbered writes, which counts 128 bytes or more for each.
@@ -22,12 +27,20 @@ const PAIRS_CACHED_MAX: usize = SEQUENCE_REPLY_BYTES_MAX as usize / 128;
 /// A response with at most this many pairs is kept without asking whether somebody waits for it.
 const PAIRS_SMALL: usize = 16;
 
+/// See [`TxnBudget::look_ahead`].
+const LOOK_AHEAD_BYTES: u64 = 256 << 10;
+
 /// What a transaction may still do.
 pub(crate) struct TxnBudget<'a> {
     /// It counts the pairs that its comparisons and ranges visit.
     meter: &'a mut Meter,
     /// Bytes of the values that its puts keep.
     copy: u64,
+    /// Bytes of the large values that it compares, sorts by or keeps.
+    values: u64,
+    /// Bytes of missing values that it may still pass. They grow with those that it finds, so that it reads few in vain, and
+    /// needs few attempts.
+    look_ahead: u64,
     /// Ranges at a named revision. Each may pass over deleted keys that are not swept yet, which cannot be counted.
     old_ranges: u64,
     /// The bytes that it has put so far, by key: later ranges read them too.
@@ -39,6 +52,8 @@ impl<'a> TxnBudget<'a> {
         Self {
             meter,
             copy: TXN_COPY_BYTES_MAX,
+            values: TXN_VALUES_BYTES_MAX,
+            look_ahead: LOOK_AHEAD_BYTES,
             old_ranges: TXN_OLD_RANGES_MAX,
             puts: BTreeMap::new(),
         }
@@ -49,14 +64,33 @@ impl<'a> TxnBudget<'a> {
         visit(self.meter, bytes)
     }
 
+    /// The value of a pair, for a comparison. Empty if it is missing: the plan, or the error, is then void.
+    pub(crate) fn value(&mut self, kv: &Pair) -> Result<Bytes, KvError> {
+        let bytes = kv.large_bytes();
+        spend(&mut self.values, bytes)?;
+        let value = kv.value(&mut self.meter.needs);
+        if value.is_empty() {
+            spend(&mut self.look_ahead, bytes)?;
+        } else {
+            self.look_ahead += bytes;
+        }
+        Ok(value)
+    }
+
+    /// Whether a large value was missing.
+    pub(crate) const fn lacks_values(&self) -> bool {
+        !self.meter.needs.is_met()
+    }
+
     /// Counts a put.
     pub(crate) fn put(&mut self, store: &Store, put: &'a Put) -> Result<(), KvError> {
         let bytes = match &put.value {
             Some(value) => (put.key.len() + value.len()) as u64,
             None => {
-                let kept = store.get(&put.key, store.revision()).map_or(0, Pair::bytes);
-                spend(&mut self.copy, kept)?;
-                kept
+                let Some(kept) = store.get(&put.key, store.revision()) else { return Ok(()) };
+                spend(&mut self.copy, kept.bytes())?;
+                self.value(kept)?;
+                kept.bytes()
             }
         };
         self.puts.insert(&put.key, bytes);
@@ -70,6 +104,12 @@ impl<'a> TxnBudget<'a> {
         let fetched = range::fetched(query);
         let reads_values = range::reads_values(query);
         let bytes = |kv: &Pair| if reads_values { kv.bytes() as usize } else { kv.key().len() };
+        if range::sorts_by_value(query) && store.large_values().bytes > 0 {
+            // All of them, because a deletion may bring any one within the limit.
+            store
+                .pairs(range, at)
+                .try_for_each(|kv| self.visit(0).and(self.value(kv).map(drop)))?;
+        }
         match range {
             KeyRange::One(key) => self.visit(store.get(key, at).map_or(0, bytes))?,
             _ if revision.is_none() => {
@@ -116,30 +156,58 @@ pub(crate) struct ResponseBudget<'a> {
     is_awaited: &'a dyn Fn() -> bool,
     /// The result of `is_awaited`, which may be slow and is called at most once.
     awaited: Option<bool>,
+    /// The large values in the response.
+    pub(crate) needs: Needs,
+    /// Up to so many bytes of them are read even if nobody waits.
+    cached_bytes: u64,
+    /// Some were left out.
+    lacks_values: bool,
 }
 
 impl<'a> ResponseBudget<'a> {
-    pub(crate) fn new(is_awaited: &'a dyn Fn() -> bool) -> Self {
-        Self { pairs: 0, is_awaited, awaited: None }
+    pub(crate) fn new(is_awaited: &'a dyn Fn() -> bool, meter: &Meter) -> Self {
+        let is_cached = base::mutant!(UnreadValueCached, meter.keeps_response, false);
+        let cached_bytes = if is_cached { SEQUENCE_REPLY_BYTES_MAX + 1 } else { 0 };
+        Self {
+            pairs: 0,
+            is_awaited,
+            awaited: None,
+            needs: Needs::NONE,
+            cached_bytes,
+            lacks_values: false,
+        }
     }
 
-    /// Counts pairs that go into the response, and removes those that need not.
-    pub(crate) fn admit(&mut self, pairs: &mut Vec<Pair>) {
+    /// Converts pairs for the response, and leaves out those that it does not need.
+    pub(crate) fn admit(&mut self, mut pairs: Vec<Pair>, keys_only: bool) -> Vec<KeyValue> {
         let room = (PAIRS_CACHED_MAX + 1).saturating_sub(self.pairs);
         self.pairs += pairs.len();
         if self.is_cut() {
             pairs.truncate(base::mutant!(TruncatedResponseCached, room, 0));
-            pairs.shrink_to_fit();
         }
+        pairs.into_iter().map(|kv| self.answer(kv, keys_only)).collect()
+    }
+
+    /// Converts one pair. Large values are read until the response is too large to be cached, and further ones only for a client.
+    pub(crate) fn answer(&mut self, kv: Pair, keys_only: bool) -> KeyValue {
+        let is_large = !keys_only && kv.large().is_some();
+        let is_skipped = is_large && self.needs.bytes() >= self.cached_bytes && !self.is_awaited();
+        let kv = range::answer(kv, keys_only || is_skipped, &mut self.needs);
+        self.lacks_values |= is_skipped || self.needs.is_too_large();
+        kv
+    }
+
+    fn is_awaited(&mut self) -> bool {
+        *self.awaited.get_or_insert_with(self.is_awaited)
     }
 
     /// Whether further reads can be skipped.
     pub(crate) fn is_cut(&mut self) -> bool {
-        self.pairs > PAIRS_CACHED_MAX && self.is_dropped()
+        self.pairs > PAIRS_CACHED_MAX && !self.is_awaited()
     }
 
     /// Whether the response is thrown away.
     pub(crate) fn is_dropped(&mut self) -> bool {
-        self.pairs > PAIRS_SMALL && !*self.awaited.get_or_insert_with(self.is_awaited)
+        self.lacks_values || self.pairs > PAIRS_SMALL && !self.is_awaited()
     }
 }

@@ -8,6 +8,7 @@ pub mod entry;
 mod sequences;
 pub mod snapshot;
 
+use crate::chunk::value::Needs;
 use crate::codec::{Codec, Read, invalid};
 use crate::contract::{Command, DataModel, Executed, Response};
 use crate::digest::digest;
@@ -97,6 +98,24 @@ impl<M: DataModel> Machine<M> {
         }
     }
 
+    /// The large values that the next entry needs. It can be applied once none is missing, while they are held.
+    pub fn needs(&self, body: &Bytes, is_awaited: &dyn Fn() -> bool) -> Needs {
+        if self.data.large_values().bytes == 0 {
+            return Needs::NONE;
+        }
+        let mut meter = self.data.meter();
+        if let Ok((envelope, Payload::Command(command))) = self.decode(body) {
+            meter.keeps_response = envelope.number().is_some();
+            self.data.rehearse(&command, is_awaited, &mut meter);
+        }
+        meter.needs
+    }
+
+    /// Calls [`DataModel::set_large_value_bytes`].
+    pub fn set_large_value_bytes(&mut self, bytes: usize) {
+        self.data.set_large_value_bytes(bytes);
+    }
+
     /// Applies the entry at `index`, which the leader stamped with `log_time`. A rejected command also counts as
     /// applied. A large response is built only if `is_awaited` says that a client of this node may wait for it.
     ///
@@ -126,20 +145,23 @@ impl<M: DataModel> Machine<M> {
             Payload::Refusal(refusal) if envelope.auth_revision >= self.fence => {
                 self.execute_once(&envelope, |it| it.refuse(refusal)).map(Some)
             }
-            Payload::Command(command) if self.is_authorized(&envelope, &command) => {
-                self.execute_once(&envelope, |it| it.execute(&command, is_awaited)).map(Some)
-            }
+            Payload::Command(command) if self.is_authorized(&envelope, &command) => self
+                .execute_once(&envelope, |it| it.execute(&envelope, &command, is_awaited))
+                .map(Some),
             Payload::Refusal(_) | Payload::Command(_) => Err(Unavailable::RightsChanged.into()),
         })
     }
 
     fn execute(
         &mut self,
+        envelope: &Envelope,
         command: &M::Command,
         is_awaited: &dyn Fn() -> bool,
     ) -> Executed<M::Response> {
         let mut meter = self.data.meter();
+        meter.keeps_response = envelope.number().is_some();
         let executed = self.data.apply(command, self.log_time, is_awaited, &mut meter);
+        base::invariant!(I197, meter.needs.is_met(), "{command:?}");
         self.last_work += meter.work();
         executed
     }

@@ -1,11 +1,17 @@
 //! Tracks a group's checkpoints on disk, and the log growth that triggers the next one.
 
-use crate::job::StoredCheckpoint;
+use crate::job::values::ValueChunks;
+use crate::job::{CheckpointControl, StoredCheckpoint};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use base::cipher::KeyId;
 use base::{ChunkId, Index};
-use core::sync::atomic::{AtomicBool, Ordering};
+use core::sync::atomic::Ordering;
 use journal::checkpoint::{Chunk, Contents, Slot};
+
+/// For a byte of a new value, a checkpoint writes two, and reads one and writes two that it moves. With a higher rate of
+/// exchange than that, the next checkpoint is smaller.
+const WORK_PER_LOG_BYTE: u64 = 8;
 
 /// The checkpoints of one group.
 #[derive(Clone, Debug, Default)]
@@ -23,32 +29,26 @@ pub(crate) struct StoredCheckpoints {
     writing: Option<CheckpointInProgress>,
     /// Log bytes written since the newest checkpoint.
     since: u64,
+    /// The chunks of large values that the state, or what is left of an earlier one, may use.
+    pub(crate) value_chunks: ValueChunks,
+    /// A checkpoint must store or remove large values, although the state may not have changed.
+    is_requested: bool,
 }
 
 /// A checkpoint that is being made.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 struct CheckpointInProgress {
     /// Log bytes written since it started.
     since: u64,
-    /// Cancels its job.
-    cancelled: Arc<AtomicBool>,
+    control: Arc<CheckpointControl>,
+    was_requested: bool,
+    key: KeyId,
 }
 
 impl StoredCheckpoints {
     /// Starts with the checkpoint that the state was restored from, and its fallback if that is usable.
-    pub(crate) const fn found(
-        newest: Option<StoredCheckpoint>,
-        older: Option<StoredCheckpoint>,
-    ) -> Self {
-        Self {
-            newest,
-            older,
-            damaged: Vec::new(),
-            under_former_key: Vec::new(),
-            lacks_fallback: false,
-            writing: None,
-            since: 0,
-        }
+    pub(crate) fn found(newest: Option<StoredCheckpoint>, older: Option<StoredCheckpoint>) -> Self {
+        Self { newest, older, ..Self::default() }
     }
 
     /// Records, at a start, that the log has no entries up to `base`.
@@ -64,7 +64,11 @@ impl StoredCheckpoints {
 
     /// Counts an appended entry with `body` bytes. Includes the record overhead, which dominates for small writes.
     pub(crate) const fn on_entry(&mut self, body: usize) {
-        let bytes = journal::record::stored_bytes(body) as u64;
+        self.on_bytes(journal::record::stored_bytes(body) as u64);
+    }
+
+    /// Counts bytes as if they were written to the log.
+    pub(crate) const fn on_bytes(&mut self, bytes: u64) {
         self.since = self.since.saturating_add(bytes);
         if let Some(writing) = &mut self.writing {
             writing.since = writing.since.saturating_add(bytes);
@@ -89,6 +93,29 @@ impl StoredCheckpoints {
             && holds(&self.older)
             && !self.is_damaged()
             && self.under_former_key.is_empty()
+            && !self.is_requested
+    }
+
+    /// Makes a checkpoint due, so that it stores or removes large values.
+    pub(crate) const fn request(&mut self) {
+        self.is_requested = true;
+    }
+
+    pub(crate) const fn is_requested(&self) -> bool {
+        self.is_requested
+    }
+
+    /// The log bytes since the running checkpoint began that its progress has not made up for.
+    pub(crate) fn unpaced_bytes(&self) -> u64 {
+        let earned = |it: &CheckpointInProgress| {
+            it.control.done_bytes.load(Ordering::Relaxed) / WORK_PER_LOG_BYTE
+        };
+        self.writing.as_ref().map_or(0, |it| it.since.saturating_sub(earned(it)))
+    }
+
+    /// Whether the running checkpoint began under another key. It would remove the files under this one as leftovers.
+    pub(crate) fn is_writing_without(&self, key: KeyId) -> bool {
+        self.writing.as_ref().is_some_and(|it| it.key != key)
     }
 
     /// Records that a slot must be written again for a rotation of the data key to end.
@@ -119,23 +146,29 @@ impl StoredCheckpoints {
         self.newest.as_ref().map_or(Slot::A, |newest| newest.slot.other())
     }
 
-    /// Starts a checkpoint of the current state and returns its cancellation flag. The slot's old checkpoint stays
+    /// Starts a checkpoint of the current state and returns what controls its job. The slot's old checkpoint stays
     /// valid until the manifest is replaced.
-    pub(crate) fn begin(&mut self) -> Arc<AtomicBool> {
-        let writing = self.writing.insert(CheckpointInProgress::default());
-        Arc::clone(&writing.cancelled)
+    pub(crate) fn begin(&mut self, key: KeyId) -> Arc<CheckpointControl> {
+        let was_requested = core::mem::take(&mut self.is_requested);
+        let writing = self.writing.insert(CheckpointInProgress {
+            since: 0,
+            control: Arc::default(),
+            was_requested,
+            key,
+        });
+        Arc::clone(&writing.control)
     }
 
     /// Cancels the checkpoint in progress. Its job ends soon.
     pub(crate) fn cancel(&self) {
         if let Some(writing) = &self.writing {
-            writing.cancelled.store(true, Ordering::Relaxed);
+            writing.control.is_cancelled.store(true, Ordering::Relaxed);
         }
     }
 
     /// Forgets an unfinished checkpoint. The stored ones are unchanged.
     pub(crate) fn abandon(&mut self) {
-        self.writing = None;
+        self.is_requested |= self.writing.take().is_some_and(|it| it.was_requested);
     }
 
     /// The checkpoint that the next one replaces. `None` if the slot has no tracked checkpoint, even if
@@ -195,6 +228,22 @@ impl StoredCheckpoints {
             let chunk = kept.contents.chunks.iter().find(|chunk| chunk.id == id)?;
             Some((kept, *chunk))
         })
+    }
+
+    /// A chunk of values that a kept checkpoint lists.
+    pub(crate) fn find_values(&self, id: ChunkId) -> Option<Chunk> {
+        let kept = [&self.newest, &self.older].into_iter().flatten();
+        kept.flat_map(|it| &it.contents.values).find(|it| it.id == id).copied()
+    }
+
+    /// The size of the chunks of values in the kept checkpoint that has most.
+    pub(crate) fn value_bytes(&self) -> u64 {
+        [&self.newest, &self.older]
+            .into_iter()
+            .flatten()
+            .map(|it| it.value_bytes)
+            .max()
+            .unwrap_or(0)
     }
 
     /// The table of contents with this id.

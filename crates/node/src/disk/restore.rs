@@ -2,6 +2,7 @@
 
 use crate::disk::checkpoints::StoredCheckpoints;
 use crate::job::StoredCheckpoint;
+use crate::job::values::ValueChunks;
 use crate::state::machine::GroupMachine;
 use crate::state::restore::StateRestore;
 use alloc::format;
@@ -12,7 +13,7 @@ use bytes::Bytes;
 use consensus::entry::Place;
 use consensus::kind::ProtocolKind;
 use consensus::members::Members;
-use journal::checkpoint::{self, Chunk, Contents, FoundCheckpoint, SlotFiles};
+use journal::checkpoint::{self, ChunkFile, Contents, FoundCheckpoint};
 use journal::disk::{Disk, DiskDone, DiskError};
 use journal::record::Owner;
 use metadata::keyspace::ServiceKind;
@@ -67,10 +68,13 @@ pub(crate) fn restore(
             base::sometimes!(CheckpointFellBack);
             continue;
         };
-        match read(disk, owner, &kept)? {
+        let mut value_chunks = ValueChunks::default();
+        match read(disk, owner, &kept, &mut value_chunks)? {
             Ok(machine) => {
                 let older = found.next().and_then(|it| usable(it, &mut damaged));
-                return Ok(restored(machine, kept, older, damaged));
+                let mut restored = restored(machine, kept, older, damaged);
+                restored.stored.value_chunks = value_chunks;
+                return Ok(restored);
             }
             Err(why) => {
                 base::sometimes!(CheckpointFellBack);
@@ -118,7 +122,7 @@ pub(crate) fn restored(
 fn usable(found: FoundCheckpoint, damaged: &mut Vec<String>) -> Option<StoredCheckpoint> {
     match found {
         FoundCheckpoint::Good { slot, key, contents } => {
-            Some(StoredCheckpoint { contents, slot, key })
+            Some(StoredCheckpoint::in_slot(slot, key, contents))
         }
         FoundCheckpoint::Damaged { file, why, .. } => {
             damaged.push(format!("{file}: {why}"));
@@ -128,18 +132,13 @@ fn usable(found: FoundCheckpoint, damaged: &mut Vec<String>) -> Option<StoredChe
 }
 
 /// The verified content of a chunk, or what is wrong with it.
-fn read_chunk(
-    disk: &mut dyn Disk,
-    files: &SlotFiles,
-    chunk: &Chunk,
-) -> Result<Result<Bytes, String>, DiskError> {
-    let file = match disk.perform(files.read_chunk(chunk)) {
+fn read_chunk(disk: &mut dyn Disk, file: &ChunkFile) -> Result<Result<Bytes, String>, DiskError> {
+    let content = match disk.perform(file.read()) {
         DiskDone::Read(file) => file,
         DiskDone::Failed(error) => return Err(error),
         DiskDone::Listed(_) | DiskDone::Synced => Bytes::new(),
     };
-    let plain = files.open_chunk(chunk, &file);
-    Ok(plain.map_err(|why| format!("{}: {why}", files.chunk_name(chunk.id))))
+    Ok(file.open(&content).map_err(|why| format!("{}: {why}", file.name())))
 }
 
 /// The state of one checkpoint, or what is wrong with it.
@@ -147,13 +146,15 @@ fn read(
     disk: &mut dyn Disk,
     owner: &Owner,
     kept: &StoredCheckpoint,
+
+    value_chunks: &mut ValueChunks,
 ) -> Result<Result<GroupMachine, String>, RestoreError> {
     let StoredCheckpoint { contents, slot, .. } = kept;
     let files = kept.files(*owner);
     let mut restoring = StateRestore::new(contents.group, contents.service);
     for chunk in &contents.chunks {
         let name = || files.chunk_name(chunk.id);
-        let plain = match read_chunk(disk, &files, chunk)? {
+        let plain = match read_chunk(disk, &files.file(*chunk))? {
             Ok(plain) => plain,
             Err(why) => return Ok(Err(why)),
         };
@@ -163,6 +164,11 @@ fn read(
     }
     // All chunks are intact, so the remaining errors are attributed to the manifest.
     let name = || checkpoint::manifest_name(contents.group, *slot);
+    for chunk in &contents.values {
+        if let Err(why) = restoring.add_stored(&value_chunks.add(contents.group, *chunk), None) {
+            return Ok(Err(format!("{}: {why}", name())));
+        }
+    }
     if !contents.members.is_empty()
         && let Err(why) = Members::decode(&contents.members)
     {

@@ -82,6 +82,12 @@ impl Lane {
         self.host.holds(group)
     }
 
+    /// Whether it has had to read a large value from its disk.
+    #[must_use]
+    pub const fn has_loaded_values(&self) -> bool {
+        self.host.values.has_loaded()
+    }
+
     /// The cluster's metadata, as far as this node has applied it.
     #[must_use]
     pub fn metadata(&self) -> Option<&metadata::state::Metadata> {

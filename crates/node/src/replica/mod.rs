@@ -22,10 +22,12 @@ pub(crate) mod write;
 
 use crate::disk::fetch::Fetch;
 use crate::disk::restore::Restored;
+use crate::disk::values::{ValueLoader, Waiter};
 use crate::event::{
     Action, Class, Halt, Note, Queues, RequestError, Response, Status, VersionStatus,
 };
-use crate::job::{Install, InstallError, InstallSteps, Job, StoredCheckpoint};
+use crate::job::values::StoredValues;
+use crate::job::{BuiltState, Install, InstallError, InstallSteps, Job, StoredCheckpoint};
 use crate::replica::log::retained_vote::RetainedVote;
 use crate::replica::quiescence::Quiescence;
 use crate::replica::read::pending::ReadOrigin;
@@ -36,7 +38,6 @@ use crate::request::response::MoveObstacle;
 use crate::request::snapshot::Snapshot;
 use crate::state::budget::WorkKind;
 use crate::state::machine::GroupMachine;
-use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::limits::SWEEP_SLICE_MAX;
@@ -44,7 +45,7 @@ use base::{Index, NodeId, RequestId, Time};
 use bytes::Bytes;
 use checkpoints::Checkpointer;
 use consensus::contract::{Input, InputResponse, Lead, Setup};
-use consensus::entry::{Entry, EntryKind, Place};
+use consensus::entry::{EntryKind, Place};
 use consensus::members::{self, Members};
 use consensus::repair::LogRepair;
 use core::time::Duration;
@@ -53,6 +54,7 @@ use log::ReplicatedLog;
 use log::failover::FailoverTimer;
 use log::leadership::LeadershipPolicy;
 use log::unapplied::Unapplied;
+use model::value::Needs;
 use model::{Unavailable, UnknownOutcome};
 use read::ReadPath;
 use state::{AppliedState, session_table};
@@ -156,8 +158,16 @@ impl Replica {
         }
     }
 
-    /// Writes a command to the group's log, through the leader. `owner` gets the outcome.
+    /// Writes a command to the group's log, through the leader. `owner` gets the outcome. A large value waits while too many are
+    /// in memory for want of a checkpoint.
     pub(crate) fn write(&mut self, turn: &mut TurnContext<'_>, owner: WriteOrigin, body: Bytes) {
+        let is_large = body.len() >= self.state.limits.large_value_bytes;
+        if is_large
+            && matches!(owner, WriteOrigin::Client(_))
+            && self.checkpoints.is_far_behind(&self.state.machine)
+        {
+            return self.writes.pending.park(owner, body);
+        }
         self.writes.write(turn, &mut self.log, &self.state.machine, owner, body);
         self.advance(turn);
     }
@@ -242,18 +252,53 @@ impl Replica {
         }
     }
 
-    /// Applies entries up to `commit`, as far as the budget of this turn allows.
+    /// Large values that this replica has waited for are in memory. Its watches look at the end of the turn.
+    pub(crate) fn on_values_loaded(&mut self, turn: &mut TurnContext<'_>) {
+        self.checkpoints.on_values_loaded(turn);
+        if self.state.awaited.is_some() {
+            self.resume(turn, WorkKind::Entries);
+        }
+    }
+
+    /// Ends the wait of an entry whose missing values only its client wanted, if that has left.
+    fn reconsider_wait(&mut self, turn: &mut TurnContext<'_>) {
+        let Self { log, state, writes, .. } = self;
+        let needs = log
+            .unapplied
+            .first()
+            .map(|entry| state.machine.needs(entry, &|| writes.pending.awaits(entry)));
+        if let Some(_held) = needs.filter(Needs::is_met) {
+            state.awaited = None;
+            self.resume(turn, WorkKind::Entries);
+        }
+    }
+
+    /// Applies entries up to `commit`, as far as the budget of this turn allows and their large values are in memory.
     fn apply(&mut self, turn: &mut TurnContext<'_>, commit: Index) {
-        let Self { log, state, writes, watches, .. } = self;
-        let group = log.sender.group;
-        let ballot = state.place.ballot;
-        if let GroupMachine::Unloaded(unloaded) = &mut state.machine {
+        if let GroupMachine::Unloaded(unloaded) = &mut self.state.machine {
             let indexes = (unloaded.next_index().0..=commit.0).map(Index);
             return unloaded
                 .committed
-                .extend(indexes.map_while(|it| log.protocol().entry(it).cloned()));
+                .extend(indexes.map_while(|it| self.log.protocol().entry(it).cloned()));
         }
+        let ballot = self.state.place.ballot;
+        self.apply_entries(turn, commit);
+        if turn.halt.is_none() {
+            self.writes.resolve_old_writes(turn.group_time, &self.log, &self.state);
+        }
+        if self.state.place.ballot != ballot {
+            self.broadcast_timeline(turn);
+        }
+    }
+
+    fn apply_entries(&mut self, turn: &mut TurnContext<'_>, commit: Index) {
+        let Self { log, state, writes, watches, checkpoints, .. } = self;
+        let group = log.sender.group;
         while state.machine.applied() < commit {
+            if state.awaited.as_ref().is_some_and(|(load, _)| !turn.values.has_ended(load)) {
+                log.defer(turn.now, state.machine.applied(), commit);
+                break;
+            }
             if !turn.budget.allows(group, WorkKind::Entries)
                 && !self.replaying
                 && !log.unapplied.is_full()
@@ -263,23 +308,42 @@ impl Replica {
                 break;
             }
             let index = state.machine.applied().next();
+            let next = log.unapplied.first().or_else(|| log.protocol().entry(index));
+            let needs_if = |may_respond| {
+                next.map_or(Needs::NONE, |entry| {
+                    state.machine.needs(entry, &|| may_respond && writes.pending.awaits(entry))
+                })
+            };
+            let needs = needs_if(true);
+            // The outcome of a write is unknown if its response does not fit in memory.
+            let may_respond = needs.missing_bytes() <= turn.values.loaded_bytes_max;
+            let needs = if may_respond { needs } else { needs_if(false) };
+            if !needs.is_met() {
+                base::sometimes!(EntryAwaitedValues);
+                state.awaited = Some((turn.values.load(needs, Waiter::Entry(group)), turn.now));
+                continue;
+            }
+            state.awaited = None;
             let deferred = log.unapplied.pop();
             let Some(entry) = deferred.as_ref().or_else(|| log.protocol().entry(index)) else {
                 base::invariant!(I75, false, "{index} is committed and not in the log");
                 return;
             };
             base::invariant!(I75, entry.index == index, "{} is applied as {index}", entry.index);
-            let Ok(response) =
-                state.apply(entry, turn.group_time, &|| writes.pending.awaits(entry))
+            let large_before = (needs.bytes() > 0).then(|| state.machine.large_values().bytes);
+            let Ok(response) = state
+                .apply(entry, turn.group_time, &|| may_respond && writes.pending.awaits(entry))
             else {
                 *turn.halt = Some(Halt::UnknownCommand { group, index });
                 return;
             };
-            turn.budget.charge(
-                group,
-                WorkKind::Entries,
-                state.service().map_or(0, service::State::last_work),
-            );
+            if let Some(before) = large_before {
+                // A put that keeps its value copies it, and the copy needs a checkpoint as if it were in the log.
+                let added = state.machine.large_values().bytes.saturating_sub(before);
+                checkpoints.stored.on_bytes(added.saturating_sub(entry.body.len() as u64));
+            }
+            let work = state.service().map_or(0, service::State::last_work);
+            turn.budget.charge(group, WorkKind::Entries, work);
             writes.pending.on_applied(index, entry.ballot, response, &mut writes.outcomes);
             // Before the next entry, which may discard these changes.
             state.service().into_iter().for_each(|service| watches.on_changed(service));
@@ -288,10 +352,6 @@ impl Replica {
             {
                 while service.sweep(SWEEP_SLICE_MAX) {}
             }
-        }
-        writes.resolve_old_writes(turn.group_time, log, state);
-        if state.place.ballot != ballot {
-            self.broadcast_timeline(turn);
         }
     }
 
@@ -451,9 +511,13 @@ impl Replica {
             .forget(|(origin, _)| matches!(origin, ReadOrigin::Client(id) if expired.contains(id)));
         self.leadership.transfers.retain(|(id, _)| !expired.contains(id));
         let failed = self.writes.forget(expired);
+        let is_throttled =
+            self.log.leader().is_some() && self.checkpoints.is_far_behind(&self.state.machine);
+        let unproposed =
+            if is_throttled { Unavailable::TooManyRequests } else { Unavailable::NoLeader };
         for id in expired {
             let why = if failed.contains(id) {
-                RequestError::Unavailable(Unavailable::NoLeader)
+                RequestError::Unavailable(unproposed)
             } else {
                 RequestError::Unknown(UnknownOutcome::TimedOut)
             };
@@ -462,13 +526,19 @@ impl Replica {
     }
 
     /// A checkpoint of this replica is on disk.
-    pub(crate) fn on_checkpoint(&mut self, turn: &mut TurnContext<'_>, kept: StoredCheckpoint) {
+    pub(crate) fn on_checkpoint(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        kept: StoredCheckpoint,
+        values: StoredValues,
+    ) {
         base::sometimes!(CheckpointMade);
         let Contents { group, index, .. } = kept.contents;
-        let chunks = kept.contents.chunks.len();
-        let bytes = kept.contents.bytes();
+        let chunks = kept.contents.chunks.len() + kept.contents.values.len();
+        let bytes = kept.contents.bytes() + kept.value_bytes;
         turn.out.push(Action::Note(Note::Checkpoint { group, index, chunks, bytes }));
         self.checkpoints.on_written(turn, kept);
+        self.checkpoints.on_values_stored(turn, group, values);
         self.step(turn, Input::Trim { upto: index });
     }
 
@@ -494,9 +564,15 @@ impl Replica {
             return self.checkpoints.on_written(turn, kept);
         }
         self.log.unapplied = Unapplied::default();
+        self.state.awaited = None;
         let old = self.state.machine.unload(group, index);
         turn.out.extend(old.map(|old| Action::Job(Job::drop_state(old))));
-        let job = Install::new(kept.files(turn.own.owner), kept.contents, InstallSteps::Build);
+        let job = Install::new(
+            kept.files(turn.own.owner),
+            &turn.values.files,
+            kept.contents,
+            InstallSteps::Build,
+        );
         turn.out.push(Action::Job(Job::install(job)));
     }
 
@@ -505,11 +581,14 @@ impl Replica {
     pub(crate) fn install(
         &mut self,
         turn: &mut TurnContext<'_>,
-        built: Result<(StoredCheckpoint, Box<GroupMachine>), InstallError>,
+        built: Result<BuiltState, InstallError>,
     ) {
         let Self { log, state, checkpoints, writes, .. } = self;
         let (kept, machine) = match built {
-            Ok((kept, machine)) => (kept, *machine),
+            Ok(BuiltState { kept, machine, value_chunks }) => {
+                checkpoints.stored.value_chunks.extend(value_chunks);
+                (kept, *machine)
+            }
             Err(why) if state.machine.is_loaded() => {
                 return checkpoints.on_install_failed(turn, log, state.machine.applied(), why);
             }
@@ -519,7 +598,7 @@ impl Replica {
         checkpoints.fetch = None;
         let Contents { group, index, ballot, log_time, .. } = kept.contents;
         let place = Place { ballot, index };
-        let bytes = kept.contents.bytes();
+        let bytes = kept.contents.bytes() + kept.value_bytes;
         // Otherwise the log has caught up meanwhile, and the checkpoint is as good as a local one.
         let restores_log = log.protocol().takes(place);
         if !restores_log && state.machine.is_loaded() {
@@ -532,7 +611,13 @@ impl Replica {
         state.service().into_iter().for_each(|service| self.watches.on_installed(service));
         writes.pending.on_skipped(index, &mut writes.outcomes);
         if let GroupMachine::Unloaded(unloaded) = old {
-            self.apply_deferred(turn, &unloaded.committed);
+            // These entries were committed meanwhile.
+            unloaded
+                .committed
+                .into_iter()
+                .for_each(|entry| self.log.unapplied.push(entry, turn.now));
+            self.apply(turn, self.log.unapplied.last_index().unwrap_or_default());
+            self.log.dirty = true;
         } else {
             turn.out.push(Action::Job(Job::drop_state(old)));
         }
@@ -550,27 +635,6 @@ impl Replica {
         turn.out.push(Action::Note(Note::Installed { group, index, bytes }));
     }
 
-    /// Applies the entries that were committed while the state was unloaded.
-    fn apply_deferred(&mut self, turn: &mut TurnContext<'_>, entries: &[Entry]) {
-        let Self { log, state, writes, watches, .. } = self;
-        for entry in entries {
-            let group = log.sender.group;
-            let index = entry.index;
-            let Ok(response) =
-                state.apply(entry, turn.group_time, &|| writes.pending.awaits(entry))
-            else {
-                return *turn.halt = Some(Halt::UnknownCommand { group, index });
-            };
-            writes.pending.on_applied(index, entry.ballot, response, &mut writes.outcomes);
-            state.service().into_iter().for_each(|service| watches.on_changed(service));
-        }
-        writes.resolve_old_writes(turn.group_time, log, state);
-        log.dirty = true;
-        if !entries.is_empty() {
-            self.broadcast_timeline(turn);
-        }
-    }
-
     pub(crate) const fn machine(&self) -> &GroupMachine {
         &self.state.machine
     }
@@ -579,8 +643,19 @@ impl Replica {
     pub(crate) fn is_caught_up(&self) -> bool {
         self.log.leads()
             || !self.is_dormant
+                && !self.state.is_stuck
                 && self.checkpoints.fetch.is_none()
                 && self.log.members().votes(self.log.me)
+    }
+
+    /// Whether it has long waited for the large values of an entry, and not just for a slow disk.
+    pub(crate) fn lacks_value(&self, values: &ValueLoader) -> bool {
+        self.state.is_stuck && values.unreadable() > 0
+    }
+
+    /// Whether this follower has long waited for the large values of an entry, so that the others are ahead.
+    pub(crate) fn is_left_behind(&self) -> bool {
+        self.state.is_stuck && self.log.leader().is_some() && !self.log.leads()
     }
 
     /// The voters that lack entries which this leader wrote a while ago.
@@ -590,11 +665,13 @@ impl Replica {
         lagging
     }
 
-    /// Whether the local state is no fallback without a leader: it is unloaded, its log is being repaired, or it is
+    /// Whether the local state is no fallback without a leader: it is unloaded, it may still be replaying its log,
+    /// its log is being repaired, or it is
     /// empty and on a new disk. Only the peers of such a node know whether the cluster is new too.
     fn lacks_state(&self) -> bool {
         let machine = &self.state.machine;
         !machine.is_loaded()
+            || self.state.awaited.is_some() && !self.reads.serves_weak_reads()
             || self.healing.is_some()
             || (self.non_voting && machine.applied() == Index::ZERO)
     }

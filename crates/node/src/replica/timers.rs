@@ -11,6 +11,9 @@ use consensus::contract::{Input, Status};
 use consensus::coordinator::Heartbeat;
 use core::time::Duration;
 
+/// A replica that waits for large values gives up one leadership in so many election timeouts.
+const STUCK_LEADER_TIMEOUTS: u32 = 10;
+
 impl Replica {
     /// When [`Replica::on_timeout`] has work to do, by the group's clock.
     pub(crate) fn deadline(&self) -> Option<Time> {
@@ -61,11 +64,12 @@ impl Replica {
         if self.log.check_queue_stuck(turn) {
             self.transfer_leadership(turn, None);
         }
-        if self.leadership.check_commit_stuck(turn, &self.log) {
+        let hands_over = self.check_values_stuck(turn);
+        if self.leadership.check_commit_stuck(turn, &self.log) || hands_over {
             self.transfer_leadership(turn, None);
         }
         let mut own = self.leadership.own(turn.group_time, &self.log);
-        own.candidate &= !turn.stall.is_stalled();
+        own.candidate &= !turn.stall.is_stalled() && !self.state.is_stuck;
         if let Some(input) = self.leadership.update_deferral(turn, &self.log, &own) {
             self.step(turn, input);
         }
@@ -73,6 +77,22 @@ impl Replica {
             self.step(turn, Input::Reach { quorum });
         }
         (activity, self.leadership.coordinator.heartbeat(turn.group_time, &own))
+    }
+
+    /// Finds out whether the next entry has waited too long for its large values. Returns whether another replica should lead.
+    /// All may wait for the same value, so one that is soon elected again stays.
+    fn check_values_stuck(&mut self, turn: &mut TurnContext<'_>) -> bool {
+        if self.state.is_stuck && self.state.awaited.is_some() {
+            self.reconsider_wait(turn);
+        }
+        let timeout = self.log.election_timeout;
+        let since = self.state.awaited.as_ref().map(|(_, since)| *since);
+        self.state.is_stuck = since.is_some_and(|it| turn.now.since(it) > timeout);
+        if !(self.state.is_stuck && self.log.leads()) {
+            return false;
+        }
+        self.state.handed_over.take_if(|it| turn.now.since(*it) > timeout * STUCK_LEADER_TIMEOUTS);
+        *self.state.handed_over.get_or_insert(turn.now) >= self.log.lead_since
     }
 
     /// The nodes that get this replica's heartbeats, if they get the node's.

@@ -1,8 +1,10 @@
 //! One data directory's copy of a group, and the merging of several copies.
 
 use super::report::{CopySummary, RescueError};
+use super::values::SurvivingValues;
 use alloc::collections::BTreeMap;
 use alloc::format;
+use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::{Ballot, GroupId, Index};
@@ -10,6 +12,7 @@ use consensus::contract::Stable;
 use consensus::entry::{Entry, Place};
 use consensus::kind::ProtocolKind;
 use metadata::keyspace::ServiceKind;
+use model::value::{Loaded, Needs, Value};
 use node::disk::restore::Restored;
 use node::state::machine::GroupMachine;
 
@@ -25,6 +28,10 @@ pub(super) struct GroupCopy {
     initialized: bool,
     /// The entries, each with the ballot under which it was last accepted.
     entries: Vec<(Ballot, Entry)>,
+    /// Where the large values of the state are; `None` for an empty one.
+    values: Option<Rc<SurvivingValues>>,
+    /// If it was chosen, all copies. Another may have a value that this one cannot read.
+    others: Vec<Self>,
 }
 
 impl GroupCopy {
@@ -34,6 +41,7 @@ impl GroupCopy {
         protocol: ProtocolKind,
         state: Restored,
         stable: Stable,
+        values: Rc<SurvivingValues>,
     ) -> Self {
         let protocol = state.protocol.unwrap_or(protocol);
         let Restored { machine, place, log_time, members, .. } = state;
@@ -42,7 +50,16 @@ impl GroupCopy {
         let entry =
             |(entry, accepted): (Entry, Option<Ballot>)| (accepted.unwrap_or(entry.ballot), entry);
         let entries = stable.entries.into_iter().zip(accepted).map(entry).collect();
-        Self { protocol, machine, place, log_time, initialized, entries }
+        Self {
+            protocol,
+            machine,
+            place,
+            log_time,
+            initialized,
+            entries,
+            values: Some(values),
+            others: Vec::new(),
+        }
     }
 
     /// An empty state, for a group of which no copy survived.
@@ -51,7 +68,16 @@ impl GroupCopy {
         let index = machine.applied().next();
         machine.service_mut().into_iter().for_each(|it| it.skip(index));
         let place = Place { index, ..Place::default() };
-        Self { protocol, machine, place, log_time: 0, initialized: false, entries: Vec::new() }
+        Self {
+            protocol,
+            machine,
+            place,
+            log_time: 0,
+            initialized: false,
+            entries: Vec::new(),
+            values: None,
+            others: Vec::new(),
+        }
     }
 
     /// The last log position, ordered as in elections.
@@ -64,8 +90,32 @@ impl GroupCopy {
         &self.machine
     }
 
-    pub(super) fn into_state(self) -> (GroupMachine, Index, u64) {
-        (self.machine, self.place.index, self.log_time)
+    pub(super) fn to_state(&self) -> (GroupMachine, Index, u64) {
+        (self.machine.clone(), self.place.index, self.log_time)
+    }
+
+    /// Reads large values of the state.
+    pub(super) fn load(&self, needs: Needs) -> Result<Needs, RescueError> {
+        let Some(values) = &self.values else { return Ok(needs) };
+        if let Some(held) = values.load(needs.clone()) {
+            return Ok(held);
+        }
+        let mut held = needs;
+        for value in core::mem::take(&mut held.missing) {
+            let of_other = |other: &Self| {
+                value.supply(
+                    other.read(&other.machine.service()?.value_named(value.name())?)?.as_ref(),
+                )
+            };
+            let found = self.read(&value).or_else(|| self.others.iter().find_map(of_other));
+            held.held.push(found.ok_or_else(|| values.unreadable())?);
+        }
+        Ok(held)
+    }
+
+    fn read(&self, value: &Value) -> Option<Loaded> {
+        let mut needs = Needs::default();
+        needs.get(value).or_else(|| self.values.as_ref()?.load(needs)?.held.pop())
     }
 
     /// Whether nothing was ever written.
@@ -95,6 +145,11 @@ impl GroupCopy {
             let unknown = |_| {
                 RescueError::Unreadable(format!("a newer version wrote the command at {index}"))
             };
+            let mut held = self.machine.needs(&entry, &|| false);
+            while !held.is_met() {
+                let _read = self.load(held)?;
+                held = self.machine.needs(&entry, &|| false);
+            }
             self.machine.apply(&entry, &|| false).map_err(unknown)?;
             self.place = entry.place(self.place.ballot);
             self.log_time = self.log_time.max(entry.log_time);
@@ -112,11 +167,12 @@ pub(super) fn best(
     let Some((node, longest)) = copies.iter().max_by_key(|(_, copy)| copy.last()) else {
         return Ok(None);
     };
+    let others: Vec<_> = copies.iter().map(|(_, copy)| (*copy).clone()).collect();
     if !longest.protocol.has_gaps() {
-        return Ok(Some(((*node).into(), (*longest).clone().apply()?)));
+        return Ok(Some(((*node).into(), GroupCopy { others, ..(*longest).clone() }.apply()?)));
     }
     let base = copies.iter().map(|(_, copy)| *copy).max_by_key(|copy| copy.place.index);
-    let mut best = base.unwrap_or(longest).clone();
+    let mut best = GroupCopy { others, ..base.unwrap_or(longest).clone() };
     let mut entries: BTreeMap<Index, (Ballot, Entry)> = BTreeMap::new();
     for (ballot, entry) in copies.iter().flat_map(|(_, copy)| &copy.entries) {
         let known = entries.get(&entry.index).map(|(known, _)| *known);

@@ -60,7 +60,13 @@ pub(super) fn checkpoints(cluster: &ClusterFacts) -> Found {
         let remedy = "check or replace that disk; the node's log names the file, and a restart clears this finding";
         Finding::new(Severity::Warning, problem, impact, remedy)
     });
-    Some(findings.collect())
+    let unreadable = cluster.with_metrics().filter(|(_, it)| it.unreadable_values > Some(0.0)).map(|(node, _)| {
+        let problem = format!("{} has values that neither its disk nor a peer can give", node.name());
+        let impact = "requests for them time out there, and a write that compares one stops the shard on that member";
+        let remedy = "start the members that are down. If another member reads the keys that this one's log names, replace this one. Otherwise overwrite them and compact; if the shard has stopped, restore a backup";
+        Finding::new(Severity::Critical, problem, impact, remedy)
+    });
+    Some(unreadable.chain(findings).collect())
 }
 
 /// Members that are close to their limit of open files.
@@ -81,9 +87,11 @@ pub(super) fn files(cluster: &ClusterFacts) -> Found {
 /// Members whose disks will soon be full.
 pub(super) fn space(cluster: &ClusterFacts) -> Found {
     let known = cluster.responding().filter_map(|(node, status)| {
-        let (free, all) =
-            cluster.metrics.get(&node.member.id)?.disk.filter(|(_, all)| *all > 0.0)?;
-        Some((node.name(), free, all, status.db_size_in_use as f64))
+        let metrics = cluster.metrics.get(&node.member.id)?;
+        let (free, all) = metrics.disk.filter(|(_, all)| *all > 0.0)?;
+        // A checkpoint does not write large values again.
+        let data = status.db_size_in_use as f64 - metrics.on_disk.unwrap_or_default();
+        Some((node.name(), free, all, data.max(0.0)))
     });
     let mut known = known.peekable();
     known.peek()?;

@@ -9,12 +9,13 @@ mod resolve;
 use crate::control::eligibility::Eligibility;
 use crate::control::{ControlPlane, Repair};
 use crate::disk::restore::{Restored, restore};
+use crate::disk::values::ValueLoader;
 use crate::event::Member;
 pub use crate::event::{Joining, Peer};
-use crate::host::ReplicaHost;
 use crate::host::factory::{Factory, NewReplica};
 use crate::host::groups::Groups;
 use crate::host::quota::SpaceLimits;
+use crate::host::{HostDisk, ReplicaHost};
 use crate::lane::Lane;
 use crate::peer::addresses;
 use crate::replica::Limits;
@@ -34,6 +35,7 @@ use consensus::quorum::{Quorum, Voters};
 use core::time::Duration;
 pub use error::BootError;
 use journal::checkpoint;
+use journal::checkpoint::ValueFiles;
 use journal::disk::Disk;
 use journal::identity::{self, Identity};
 pub use journal::keyring::FILE as KEY_FILE;
@@ -141,6 +143,10 @@ pub struct BootOptions {
     pub checkpoint_bytes: u64,
     /// Bytes of the log after that checkpoint that stay in memory once all replicas have them.
     pub held_bytes: usize,
+    /// See [`base::limits::LARGE_VALUE_BYTES`]. It must be the same on all nodes.
+    pub large_value_bytes: usize,
+    /// The size of the cache of large values.
+    pub cache_bytes: u64,
     /// How many discarded changes one turn frees.
     pub sweep_per_turn: usize,
     /// See [`base::limits::WORK_PER_TURN`]. At least 1.
@@ -298,6 +304,8 @@ fn report(
 pub struct StoredGroups {
     /// Each group's checkpointed state, and its log after that.
     pub groups: BTreeMap<GroupId, (Restored, Stable)>,
+    /// Where their large values are: see [`crate::job::read_values`].
+    pub value_files: ValueFiles,
     /// What is damaged, if anything. A group whose log is affected has only its checkpoint.
     pub damage: Option<String>,
 }
@@ -325,7 +333,8 @@ pub fn read_groups(
         |(group, state)| (group, (state, log.stables.remove(&group).unwrap_or_default()));
     let damage =
         log.healing.into_iter().chain(log.skipped).reduce(|all, it| format!("{all}; {it}"));
-    Ok(StoredGroups { groups: states.into_iter().map(with_log).collect(), damage })
+    let groups = states.into_iter().map(with_log).collect();
+    Ok(StoredGroups { groups, value_files: ValueFiles::new(owner, &keys), damage })
 }
 
 /// The content of the identity file of a new data directory.
@@ -402,6 +411,7 @@ fn assemble(
                 session_ttl_min: session_ttl_min(options.timing.election),
                 keep_history: options.keep_history,
                 keep_revisions: options.keep_revisions,
+                large_value_bytes: options.large_value_bytes,
             },
             checkpoint_bytes: options.checkpoint_bytes,
             sweep_per_turn: options.sweep_per_turn,
@@ -438,7 +448,10 @@ fn assemble(
         servers: options.servers.clone(),
     };
     let groups = Groups::new(groups);
-    let host = ReplicaHost::new(own, groups, factory, wal, options.request_timeout, prng, now);
+    let files = ValueFiles::new(owner, &keys);
+    let values = ValueLoader::new(files, options.cache_bytes, options.data_bytes_max);
+    let disk = HostDisk { wal, values };
+    let host = ReplicaHost::new(own, groups, factory, disk, options.request_timeout, prng, now);
     let repair = Repair::new(eligibility, healing, divergence);
     Ok(Lane::new(host, ControlPlane::new(options.repair, retained_votes, repair), keys))
 }

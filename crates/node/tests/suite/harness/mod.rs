@@ -15,13 +15,16 @@ use journal::memory::MemoryDisk;
 use links::Links;
 use metadata::bootstrap::MemberSpec;
 use model::UnknownOutcome;
+use model::value::Needs;
 use node::event::{
     self, Action, Body, Caller, Class, Connections, Consistency, Event, Halt, Member, Note, Reason,
     Request, RequestError, Response, ServiceResponse, Status, Unsupported, WatchEvent,
 };
+use node::job::Job;
 use node::lane::boot::{
     BootOptions, Booted, Joining, ProtocolKind, RepairPolicy, Site, Supported, Timing, boot,
 };
+use recovery::backup::Encoder;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -69,6 +72,8 @@ pub(crate) fn options(name: &str, seed: u64) -> BootOptions {
         },
         segment_bytes: 1 << 15,
         checkpoint_bytes: 1 << 15,
+        large_value_bytes: base::limits::LARGE_VALUE_BYTES,
+        cache_bytes: base::limits::CACHE_BYTES,
         held_bytes: base::limits::HELD_BYTES,
         sweep_per_turn: base::limits::SWEEP_PER_TURN,
         work_per_turn: base::limits::WORK_PER_TURN,
@@ -77,6 +82,11 @@ pub(crate) fn options(name: &str, seed: u64) -> BootOptions {
         seed,
         incarnation: seed,
     }
+}
+
+/// For tests of what data in memory costs. With small values they would need too many writes.
+pub(crate) fn all_in_memory(name: &str, seed: u64) -> BootOptions {
+    BootOptions { large_value_bytes: usize::MAX, ..options(name, seed) }
 }
 
 /// What the groups of every test speak: Raft, or what `TRIMARAN_SOAK_PROTOCOL` says.
@@ -114,6 +124,9 @@ pub(crate) struct Cluster {
     /// Nodes whose log's disks do nothing, and what they should have done.
     pub(crate) stalled: BTreeSet<usize>,
     held: Vec<(usize, DiskOp)>,
+    /// The next job that comes to such an operation waits for [`Cluster::resume_job`].
+    pub(crate) pauses_job_at: Option<fn(&DiskOp) -> bool>,
+    paused_job: Option<(usize, Job, DiskOp)>,
     /// A node that no message reaches or leaves.
     pub(crate) cut: Option<usize>,
     /// A node whose messages all come twice.
@@ -146,6 +159,22 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
+    fn run_job(&mut self, at: usize, mut job: Job) {
+        while let Some(op) = job.next_op() {
+            if self.pauses_job_at.take_if(|pauses| pauses(&op)).is_some() {
+                return self.paused_job = Some((at, job, op));
+            }
+            job.on_done(self.perform(at, op));
+        }
+        self.outgoing.push_back((at, Event::JobDone(job.finish())));
+    }
+
+    pub(crate) fn resume_job(&mut self) {
+        let (at, mut job, op) = self.paused_job.take().expect("a job is paused");
+        job.on_done(self.perform(at, op));
+        self.run_job(at, job);
+    }
+
     pub(crate) fn new() -> Self {
         Self::on((0..3).map(|_| MemoryDisk::new()).collect())
     }
@@ -197,6 +226,8 @@ impl Cluster {
             watched: Vec::new(),
             outputs: BTreeMap::new(),
             disks_work: true,
+            pauses_job_at: None,
+            paused_job: None,
             sick: None,
             halts: Vec::new(),
             stalled: BTreeSet::new(),
@@ -339,7 +370,6 @@ impl Cluster {
     }
 
     /// One turn of a node with all these events.
-    #[expect(clippy::too_many_lines, reason = "one arm for each kind of action")]
     pub(crate) fn turn(&mut self, at: usize, events: impl IntoIterator<Item = Event>) {
         let Some(node) = &mut self.nodes[at] else { return };
         let mut actions = Vec::new();
@@ -359,13 +389,7 @@ impl Cluster {
                         DiskError { what: "write".into(), why: "broken".into(), full: false };
                     self.outgoing.push_back((at, Event::Disk(DiskDone::Failed(error))));
                 }
-                Action::Job(mut work) => {
-                    while let Some(op) = work.next_op() {
-                        let done = self.perform(at, op);
-                        work.on_done(done);
-                    }
-                    self.outgoing.push_back((at, Event::JobDone(work.finish())));
-                }
+                Action::Job(job) => self.run_job(at, job),
                 Action::Send { to, frame, class } => {
                     self.traffic.iter_mut().for_each(|all| all.push(frame.clone()));
                     self.send(at, to, class, Event::Frame { from: me, frame });
@@ -561,6 +585,23 @@ impl Cluster {
 
     pub(crate) fn put(&mut self, at: usize, key: &'static str, value: &'static str) -> Response {
         self.answer(at, put(key, value))
+    }
+
+    /// Has a node read large values.
+    pub(crate) fn load(&mut self, at: usize, needs: Needs) -> Response {
+        self.asks += 1;
+        let id = RequestId(self.asks);
+        self.step(at, Event::LoadValues { id, needs: needs.into() });
+        self.run(|cluster| cluster.responses.contains_key(&id));
+        self.responses.remove(&id).unwrap()
+    }
+
+    /// The next part of a backup that a node has given.
+    pub(crate) fn next_part(&mut self, at: usize, backup: &mut dyn Encoder) -> Option<Bytes> {
+        let needs = backup.needs();
+        let held = if needs.is_met() { Response::Values(needs) } else { self.load(at, needs) };
+        assert!(matches!(held, Response::Values(_)), "{held:?}");
+        backup.next_part()
     }
 
     /// How a node is, as it says.

@@ -4,7 +4,7 @@
 //! Rights and bounds have none.
 
 use crate::chunk::SnapshotError;
-use crate::chunk::value::{Needs, Value};
+use crate::chunk::value::{ValueHandle, ValueNeeds};
 use crate::codec::Codec;
 use crate::request::error::{BadRequest, SeveralShards};
 use crate::request::key_range::KeyRange;
@@ -138,7 +138,7 @@ pub trait Change: Codec + Clone + Debug {
     fn bytes(&self) -> u64;
 
     /// Asks for its large values.
-    fn need_values(&self, _needs: &mut Needs) {}
+    fn need_values(&self, _needs: &mut ValueNeeds) {}
 
     /// Copies its large values, which must be in memory, so that it can be sent.
     fn fill_values(&mut self) {}
@@ -164,7 +164,7 @@ pub trait Filter: Codec + Clone + Ord + Debug {
     fn changes(events: &Self::Events) -> Vec<Self::Change>;
 
     /// [`Change::need_values`] for a batch.
-    fn need_values(_events: &Self::Events, _needs: &mut Needs) {}
+    fn need_values(_events: &Self::Events, _needs: &mut ValueNeeds) {}
 
     /// [`Change::fill_values`] for a batch.
     fn fill_values(_events: &mut Self::Events) {}
@@ -272,8 +272,8 @@ pub trait DataModel: Checkpoint + Default + Clone + Debug {
     /// Sets [`crate::Limits::large_value_bytes`]. It must be the same on all replicas.
     fn set_large_value_bytes(&mut self, _bytes: usize) {}
 
-    /// The value to which another replica gave this [`Value::name`], if it is still kept. The name is untrusted.
-    fn value_named(&self, _name: &[u8]) -> Option<Value> {
+    /// The value to which another replica gave this [`ValueHandle::name`], if it is still kept. The name is untrusted.
+    fn value_named(&self, _name: &[u8]) -> Option<ValueHandle> {
         None
     }
 
@@ -281,6 +281,9 @@ pub trait DataModel: Checkpoint + Default + Clone + Debug {
     fn describe_value(&self, _name: &[u8]) -> alloc::string::String {
         Default::default()
     }
+
+    /// Deletes the data that has the value of this name, which is lost. The caller discards the history before and afterwards.
+    fn discard_value(&mut self, _name: &[u8]) {}
 
     /// The response to a command that needs no log entry, because no state would accept it.
     fn rejection(&self, command: &Self::Command) -> Option<Self::Response>;
@@ -392,12 +395,12 @@ pub trait Checkpoint: Sized {
     fn next_chunk(&mut self, cursor: &mut Self::Cursor) -> Option<Bytes>;
 
     /// The large values that the chunks have named, in their order. It is called after the last chunk.
-    fn take_values(_cursor: &mut Self::Cursor) -> Vec<Value> {
+    fn take_values(_cursor: &mut Self::Cursor) -> Vec<ValueHandle> {
         Vec::new()
     }
 
-    /// The same of a restore, with values that are [`Value::awaited`].
-    fn take_restored_values(_partial: &mut Self::Partial) -> Vec<Value> {
+    /// The same of a restore, with values that are [`ValueHandle::awaited`].
+    fn take_restored_values(_partial: &mut Self::Partial) -> Vec<ValueHandle> {
         Vec::new()
     }
 

@@ -22,7 +22,7 @@ use metadata::users::Identity;
 pub use metadata::version::{Supported, Unsupported, Version};
 use model::contract::{Change as _, Response as _};
 pub use model::session::ConnectionId;
-use model::value::Needs;
+use model::value::ValueNeeds;
 pub use model::{
     BadRequest, Consistency, Forbidden, KeyRange, Need, RequestError, Summary, Unavailable,
     UnknownOutcome,
@@ -93,7 +93,7 @@ pub enum Event {
         /// Identifies the response; never reused.
         id: RequestId,
         /// The values. Whoever has them was allowed to read them.
-        needs: Box<Needs>,
+        needs: Box<ValueNeeds>,
     },
     /// The client has gone and needs no response. The request may still take effect.
     Forget {
@@ -543,6 +543,11 @@ pub enum Note {
         file: String,
         /// Whether it was written again from the other copy. Otherwise its values are moved, and peers supply the damaged ones.
         is_repaired: bool,
+    },
+    /// Chunks of values lacked a copy, as after a fetched checkpoint, a new key or a deleted file, and have it now.
+    ValueCopiesWritten {
+        /// How many copies were written.
+        files: usize,
     },
     /// Neither the disk nor a peer gives a large value that somebody waits for.
     ValueUnreadable {

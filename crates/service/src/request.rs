@@ -12,7 +12,7 @@ use model::codec::{Codec, Read};
 use model::contract::{self, DataModel, Operation};
 use model::machine::entry;
 use model::session::{SessionQuery, SessionStatus};
-use model::value::Needs;
+use model::value::ValueNeeds;
 pub use model::{BadRequest, Envelope, KeyRange, Need, Route, SeveralShards, Shards, Version};
 
 per_service! {
@@ -214,7 +214,7 @@ impl contract::Change for Change {
         each!(Change(it) = self => it.bytes())
     }
 
-    fn need_values(&self, needs: &mut Needs) {
+    fn need_values(&self, needs: &mut ValueNeeds) {
         each!(Change(it) = self => it.need_values(needs))
     }
 
@@ -243,7 +243,7 @@ impl contract::Filter for Filter {
         each!(Events(it) = events => own::WatchFilter::changes(it).into_iter().map(Change::from).collect())
     }
 
-    fn need_values(events: &Events, needs: &mut Needs) {
+    fn need_values(events: &Events, needs: &mut ValueNeeds) {
         each!(Events(it) = events => own::WatchFilter::need_values(it, needs))
     }
 

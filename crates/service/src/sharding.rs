@@ -49,6 +49,12 @@ impl Merge {
         }
     }
 
+    /// The bytes of the keys and values that it holds.
+    #[must_use]
+    pub const fn bytes(&self) -> u64 {
+        self.0.bytes()
+    }
+
     /// The merged response, once every shard's has been added.
     #[must_use]
     pub fn finish(self) -> ServiceResponse {

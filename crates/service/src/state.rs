@@ -14,7 +14,7 @@ use model::machine::snapshot::{Frozen, Restore as RestoreOf};
 use model::machine::{Applied, Machine, Policy as _};
 use model::quota::{Admission, Shortage, Space};
 use model::session::{SessionChange, Sessions};
-use model::value::{Needs, Value, ValueChunk};
+use model::value::{ValueChunk, ValueHandle, ValueNeeds};
 use model::{LargeValues, Limits, Meter, Metered, Summary, Version};
 
 per_service! {
@@ -62,7 +62,10 @@ impl State {
     /// Reads the state as it is; `None` if the query is for another service. Only etcd's API has alarms, so its
     /// query lists those of every service. The error names large values that must be read first.
     #[must_use]
-    pub fn query(&self, query: &Query) -> Option<Result<Metered<ServiceResponse>, Metered<Needs>>> {
+    pub fn query(
+        &self,
+        query: &Query,
+    ) -> Option<Result<Metered<ServiceResponse>, Metered<ValueNeeds>>> {
         if matches!(query, Query::Etcd(etcd::Query::Alarms)) {
             let value = self.etcd_response(etcd::OpResult::Alarms(self.summary().alarms));
             return Some(Ok(Metered { value, work: Meter::VISIT }));
@@ -77,7 +80,7 @@ impl State {
 
     /// The large values that the next entry needs.
     #[must_use]
-    pub fn needs(&self, body: &Bytes, is_awaited: &dyn Fn() -> bool) -> Needs {
+    pub fn needs(&self, body: &Bytes, is_awaited: &dyn Fn() -> bool) -> ValueNeeds {
         each!(State(it) = self => it.needs(body, is_awaited))
     }
 
@@ -94,7 +97,7 @@ impl State {
 
     /// The large value to which another replica gave this name, if it is still kept.
     #[must_use]
-    pub fn value_named(&self, name: &[u8]) -> Option<Value> {
+    pub fn value_named(&self, name: &[u8]) -> Option<ValueHandle> {
         each!(State(it) = self => it.value_named(name))
     }
 
@@ -102,6 +105,11 @@ impl State {
     #[must_use]
     pub fn describe_value(&self, name: &[u8]) -> alloc::string::String {
         each!(State(it) = self => it.describe_value(name))
+    }
+
+    /// Deletes the data that has that value, which is lost.
+    pub fn discard_value(&mut self, name: &[u8]) {
+        each!(State(it) = self => it.discard_value(name))
     }
 
     /// The work of the last entry.
@@ -332,7 +340,7 @@ impl StateSnapshot {
 
     /// The large values of the next chunk.
     #[must_use]
-    pub fn needs(&self) -> Needs {
+    pub fn needs(&self) -> ValueNeeds {
         each!(StateSnapshot(it) = self => it.needs())
     }
 
@@ -347,7 +355,7 @@ impl StateSnapshot {
     }
 
     /// The large values, after the last of those chunks.
-    pub fn take_values(&mut self) -> Vec<Value> {
+    pub fn take_values(&mut self) -> Vec<ValueHandle> {
         each!(StateSnapshot(it) = self => it.take_values())
     }
 

@@ -257,6 +257,15 @@ impl Status {
         Self::new(Code::Unknown, "bcrypt: password length exceeds 72 bytes");
 }
 
+/// Errors of the storage, which etcd does not have.
+impl Status {
+    /// A large value is damaged in every copy that this member can reach (docs/guides/damage.md).
+    pub const VALUE_UNREADABLE: Self = Self::new(
+        Code::Unavailable,
+        "trimaran: a value cannot be read from this member's disk or from its peers; see `trimaran doctor`",
+    );
+}
+
 /// Errors of consistency levels and session tokens, which etcd does not have (docs/reference/consistency.md).
 impl Status {
     /// No level of the read could be met in time.
@@ -424,6 +433,7 @@ impl From<RequestError> for Status {
                 Unavailable::RightsChanged => Self::AUTH_OLD_REVISION,
                 Unavailable::RightsUnconfirmed => Self::RIGHTS_UNCONFIRMED,
                 Unavailable::ConsistencyNotMet => Self::CONSISTENCY_NOT_MET,
+                Unavailable::ValueUnreadable => Self::VALUE_UNREADABLE,
             },
             RequestError::Unknown(why) => match why {
                 UnknownOutcome::LeaderChanged => {

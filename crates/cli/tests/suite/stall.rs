@@ -83,7 +83,8 @@ fn stalled_disk_is_reported_by_status_doctor_readyz_and_the_log() {
     });
     assert!(output.starts_with("no quorum: some or all keys cannot be written\n"), "{output}");
     assert!(
-        output.contains("  default: too many disks are stalled to commit a write\n"),
+        output
+            .contains("  default: too many disks are stalled or unreadable to complete a write\n"),
         "{output}"
     );
     let found = ask(&cluster, &["doctor"]).out;

@@ -191,7 +191,7 @@ impl KeyspaceHealth {
         };
         [
             of(self.lost - self.stalled, "no quorum is reachable"),
-            of(self.stalled, "too many disks are stalled to commit a write"),
+            of(self.stalled, "too many disks are stalled or unreadable to complete a write"),
             of(self.leaderless(), "no leader"),
             of(self.read_only, "writes that need space are refused"),
             of(self.unknown, "it is unknown whether a quorum is reachable"),

@@ -468,8 +468,9 @@ mod tests {
         // The others do without the disk of a leader.
         assert_eq!(with(&[1]), (HealthState::Degraded, 0, vec![format!("n1: {status}")]));
         let (state, _, problems) = with(&[2, 3]);
-        let stalled = ["default", "orders"]
-            .map(|name| format!("{name}: too many disks are stalled to commit a write"));
+        let stalled = ["default", "orders"].map(|name| {
+            format!("{name}: too many disks are stalled or unreadable to complete a write")
+        });
         assert_eq!((state, &problems[..2]), (HealthState::NoQuorum, &stalled[..]));
         assert_eq!(problems[2..], [format!("n2, n3: {status}")]);
     }

@@ -18,7 +18,7 @@ use base::limits::{
     SEQUENCE_REPLY_BYTES_MAX, TXN_COPY_BYTES_MAX, TXN_OLD_RANGES_MAX, TXN_VALUES_BYTES_MAX,
 };
 use bytes::Bytes;
-use model::value::Needs;
+use model::value::ValueNeeds;
 use model::{KeyRange, Meter};
 
 /// A response with more pairs is too large for the cache of numbered writes, which counts 128 bytes or more for each.
@@ -157,7 +157,7 @@ pub(crate) struct ResponseBudget<'a> {
     /// The result of `is_awaited`, which may be slow and is called at most once.
     awaited: Option<bool>,
     /// The large values in the response.
-    pub(crate) needs: Needs,
+    pub(crate) needs: ValueNeeds,
     /// Up to so many bytes of them are read even if nobody waits.
     cached_bytes: u64,
     /// Some were left out.
@@ -172,7 +172,7 @@ impl<'a> ResponseBudget<'a> {
             pairs: 0,
             is_awaited,
             awaited: None,
-            needs: Needs::NONE,
+            needs: ValueNeeds::NONE,
             cached_bytes,
             lacks_values: false,
         }

@@ -78,6 +78,13 @@ pub(crate) fn plan_values(state: &Data, command: &Command, meter: &mut Meter) ->
     }
 }
 
+/// Deletes a key in a revision of its own, whatever the alarms.
+pub(crate) fn delete_key(state: &mut Data, key: &[u8]) {
+    let mut draft = RevisionDraft::begin(state);
+    draft.delete_key(key);
+    draft.seal();
+}
+
 fn run_put(
     state: &mut Data,
     put: &Put,

@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 use base::Revision;
 use core::cmp::Ordering;
 use model::KeyRange;
-use model::value::Needs;
+use model::value::ValueNeeds;
 
 impl Txn {
     /// Whether both branches are read-only, in which case the transaction needs no log entry.
@@ -127,7 +127,7 @@ fn run_step(
             let at = query.revision.unwrap_or(newest);
             let page = draft.store().range(&query.range, at, range::fetched(query));
             // The plan holds the values that it is sorted by.
-            let sorted = &mut Needs::default();
+            let sorted = &mut ValueNeeds::default();
             let result = range::reply_with(page, query, sorted, |pairs| {
                 response.admit(pairs, query.keys_only)
             });

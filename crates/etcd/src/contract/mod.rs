@@ -5,7 +5,7 @@ mod requests;
 
 use crate::apply::budget::ResponseBudget;
 use crate::apply::state::Data;
-use crate::apply::{plan_values, run, run_txn};
+use crate::apply::{delete_key, plan_values, run, run_txn};
 use crate::error::KvError;
 use crate::read::watch::{self, Events, WatchFilter};
 use crate::read::{range, scan};
@@ -20,7 +20,7 @@ use bytes::Bytes;
 use model::contract::{DataModel, Executed, NotRetained, Page, Response as _};
 use model::digest::digest;
 use model::session::{ALL_SESSIONS, SessionChange, Sessions};
-use model::value::{Needs, Value};
+use model::value::{ValueHandle, ValueNeeds};
 use model::{Alarm, KeyRange, LargeValues, Meter, Protection, Summary};
 
 /// With this factor, a small version costs about [`Meter::WRITE`].
@@ -73,7 +73,7 @@ impl DataModel for Data {
         self.store.large_value_bytes = bytes;
     }
 
-    fn value_named(&self, name: &[u8]) -> Option<Value> {
+    fn value_named(&self, name: &[u8]) -> Option<ValueHandle> {
         let named = Pair::named(name);
         self.store.kept(named.key(), named.modified())?.large().cloned()
     }
@@ -87,6 +87,10 @@ impl DataModel for Data {
             key.get(..DESCRIBED_KEY_BYTES).unwrap_or(key).escape_ascii(),
             named.modified().0
         )
+    }
+
+    fn discard_value(&mut self, name: &[u8]) {
+        delete_key(self, Pair::named(name).key());
     }
 
     fn evaluate(&self, query: &Query, meter: &mut Meter) -> Response {
@@ -249,7 +253,7 @@ impl Data {
         check_range(&query.range).and_then(|()| range::check_window(&self.store, query))?;
         let result = scan::answer_or_scan(&self.store, query, meter);
         if meter.needs.is_too_large() {
-            meter.needs = Needs::NONE;
+            meter.needs = ValueNeeds::NONE;
             return Err(KvError::RangeTooLarge);
         }
         Ok(result.map_or_else(OpResult::Scan, OpResult::Range))

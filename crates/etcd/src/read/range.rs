@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use base::Revision;
 use bytes::Bytes;
 use core::cmp::{Ordering, Reverse};
-use model::value::Needs;
+use model::value::ValueNeeds;
 use model::{KeyRange, Meter};
 
 /// The result of a range query.
@@ -62,8 +62,8 @@ pub(crate) fn evaluate(
 }
 
 /// Builds the response from the fetched pairs and their count.
-pub(crate) fn response(page: RangePage, query: &RangeQuery, needs: &mut Needs) -> RangeResult {
-    let mut returned = Needs::default();
+pub(crate) fn response(page: RangePage, query: &RangeQuery, needs: &mut ValueNeeds) -> RangeResult {
+    let mut returned = ValueNeeds::default();
     let answer = |kv| answer(kv, query.keys_only, &mut returned);
     let result = reply_with(page, query, needs, |pairs| pairs.into_iter().map(answer).collect());
     needs.add(returned);
@@ -74,7 +74,7 @@ pub(crate) fn response(page: RangePage, query: &RangeQuery, needs: &mut Needs) -
 pub(crate) fn reply_with(
     page: RangePage,
     query: &RangeQuery,
-    sorted: &mut Needs,
+    sorted: &mut ValueNeeds,
     answer: impl FnOnce(Vec<Pair>) -> Vec<KeyValue>,
 ) -> RangeResult {
     let looked = if query.count_only { page.count } else { page.pairs.len() as u64 };
@@ -130,7 +130,7 @@ fn passes(query: &RangeQuery, kv: &Fields<'_>) -> bool {
 }
 
 /// Ties stay in key order, in either direction.
-fn sort(pairs: &mut [Pair], query: &RangeQuery, needs: &mut Needs) {
+fn sort(pairs: &mut [Pair], query: &RangeQuery, needs: &mut ValueNeeds) {
     let Some((target, order)) = query.sort else { return };
     let Sort { target, descending } = order.unwrap_or(Sort { target, descending: false });
     let compare: fn(Fields<'_>, Fields<'_>) -> Ordering = match target {
@@ -161,7 +161,7 @@ fn cut(pairs: &mut Vec<Pair>, limit: u64) -> bool {
 }
 
 /// The pair for a response. A large value is empty if `needs` records it as missing.
-pub(crate) fn answer(kv: Pair, keys_only: bool, needs: &mut Needs) -> KeyValue {
+pub(crate) fn answer(kv: Pair, keys_only: bool, needs: &mut ValueNeeds) -> KeyValue {
     let mut kv = kv.into_key_value(|value| {
         (!keys_only).then(|| needs.get(value)).flatten().map(Bytes::from).unwrap_or_default()
     });

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use base::Revision;
 use base::limits::{RANGE_BYTES_AT_ONCE, RANGE_PAIRS_AT_ONCE};
 use bytes::Bytes;
-use model::value::Needs;
+use model::value::ValueNeeds;
 use model::{KeyRange, Meter};
 
 /// A cursor over the unread part of a range. A clone advances independently over the same snapshot.
@@ -65,9 +65,9 @@ impl Scan {
     ///
     /// # Errors
     /// Large values must be read first. The scan has not moved.
-    pub fn next_part(&mut self, bytes: u64) -> Result<Vec<KeyValue>, Needs> {
+    pub fn next_part(&mut self, bytes: u64) -> Result<Vec<KeyValue>, ValueNeeds> {
         let part = self.peek(bytes);
-        let mut needs = Needs::default();
+        let mut needs = ValueNeeds::default();
         let kvs = part
             .iter()
             .map(|pair| range::answer(pair.clone(), self.keys_only, &mut needs))
@@ -85,7 +85,7 @@ impl Scan {
         self.pass(&part);
         let blank = |pair: Pair| {
             if self.keys_only {
-                range::answer(pair, true, &mut Needs::default())
+                range::answer(pair, true, &mut ValueNeeds::default())
             } else {
                 pair.into_blank()
             }

@@ -11,7 +11,7 @@ use base::codec::{Reader, Writer};
 use base::limits::WATCH_BATCH_BYTES_MAX;
 use model::codec::{Codec, Read, read_flags};
 use model::contract::{Change as _, Filter, NotRetained, Page};
-use model::value::Needs;
+use model::value::ValueNeeds;
 use model::{Access, KeyRange, Need};
 
 /// A batch of watch events: revisions with at least one wanted change, whole and in order.
@@ -101,7 +101,7 @@ impl Filter for WatchFilter {
         events.iter().flat_map(|it| it.changes.iter().cloned()).collect()
     }
 
-    fn need_values(events: &Events, needs: &mut Needs) {
+    fn need_values(events: &Events, needs: &mut ValueNeeds) {
         events.iter().flat_map(|it| it.changes.iter()).for_each(|it| it.need_values(needs));
     }
 

@@ -13,13 +13,20 @@ use core::cmp::Ordering;
 pub struct Merge {
     query: Query,
     sum: Option<OpResult>,
+    bytes: u64,
 }
 
 impl Merge {
     /// Starts to merge the responses to a query that was routed to several shards.
     #[must_use]
     pub const fn new(query: Query) -> Self {
-        Self { query, sum: None }
+        Self { query, sum: None, bytes: 0 }
+    }
+
+    /// The bytes of the keys and values that it holds.
+    #[must_use]
+    pub const fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     /// The query for one of the shards. `first` marks the first shard of [`model::Route::Many`].
@@ -41,12 +48,23 @@ impl Merge {
 
     /// Adds one shard's response. Returns it if it ends the merge, as an error does.
     pub fn add(&mut self, response: Response) -> Option<Response> {
+        if let Ok(OpResult::Range(part)) = &response.result {
+            self.bytes += bytes_of(&part.kvs);
+        }
         match (&mut self.sum, response.result) {
             (sum @ None, Ok(first)) => *sum = Some(first),
             (Some(OpResult::Range(sum)), Ok(OpResult::Range(part))) => {
                 sum.count += part.count;
                 sum.more |= part.more;
                 sum.kvs.extend(part.kvs);
+                // Each shard returns as many pairs as the limit allows, and only so many are needed.
+                if let Query::Range(query) = &self.query
+                    && query.limit > 0
+                    && sum.kvs.len() as u64 / 2 >= query.limit
+                {
+                    sort_and_cut(query, sum);
+                    self.bytes = bytes_of(&sum.kvs);
+                }
             }
             (
                 Some(OpResult::Lease { status, keys }),
@@ -70,7 +88,10 @@ impl Merge {
         let mut sum = self.sum.unwrap_or(OpResult::Leases(Vec::new()));
         match (&mut sum, &self.query) {
             (OpResult::Range(sum), Query::Range(query)) => {
-                *sum = in_order(query, core::mem::take(sum))
+                sort_and_cut(query, sum);
+                if query.keys_only {
+                    sum.kvs.iter_mut().for_each(|pair| pair.value = Bytes::new());
+                }
             }
             (OpResult::Lease { status, keys }, _) => {
                 // Keys still attached to an ended lease are about to be deleted.
@@ -89,7 +110,7 @@ impl Merge {
 }
 
 /// Applies the query's sort order and limit to the merged pairs.
-fn in_order(query: &RangeQuery, mut sum: RangeResult) -> RangeResult {
+fn sort_and_cut(query: &RangeQuery, sum: &mut RangeResult) {
     let sort = query.sort.and_then(|(_, sort)| sort);
     let sort = sort.unwrap_or(Sort { target: SortTarget::Key, descending: false });
     sum.kvs.sort_by(|one, other| order(sort, one, other));
@@ -98,10 +119,10 @@ fn in_order(query: &RangeQuery, mut sum: RangeResult) -> RangeResult {
         sum.kvs.truncate(limit);
         sum.more = true;
     }
-    if query.keys_only {
-        sum.kvs.iter_mut().for_each(|pair| pair.value = Bytes::new());
-    }
-    sum
+}
+
+fn bytes_of(pairs: &[KeyValue]) -> u64 {
+    pairs.iter().map(|it| (it.key.len() + it.value.len()) as u64).sum()
 }
 
 fn order(sort: Sort, one: &KeyValue, other: &KeyValue) -> Ordering {
@@ -180,7 +201,9 @@ mod tests {
         assert!(matches!(of_shard, Query::Range(it) if !it.keys_only));
         let mut pairs = part(&["a", "b"]);
         pairs.kvs[0].value = "greater".into();
-        assert_eq!(in_order(&range, pairs), part(&["b", "a"]));
+        let mut merge = Merge::new(Query::Range(range));
+        merge.add(Response { revision: REVISION_OF_SEVERAL, result: Ok(OpResult::Range(pairs)) });
+        assert_eq!(merge.finish().result, Ok(OpResult::Range(part(&["b", "a"]))));
     }
 
     #[test]

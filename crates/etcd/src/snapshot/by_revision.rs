@@ -11,7 +11,7 @@ use base::Revision;
 use bytes::Bytes;
 use model::chunk::SnapshotError;
 use model::session::Sessions;
-use model::value::Needs;
+use model::value::ValueNeeds;
 
 /// The versions that [`ByRevision`] sorts at one time. It holds up to twice as many, at 32 bytes each.
 const BATCH: usize = if cfg!(test) { 3 } else { 1 << 20 };
@@ -53,8 +53,8 @@ impl ByRevision {
     }
 
     /// Takes the next versions from the batch, unless a value is missing.
-    fn fill_ready(&mut self) -> Result<(), Needs> {
-        let mut needs = Needs::default();
+    fn fill_ready(&mut self) -> Result<(), ValueNeeds> {
+        let mut needs = ValueNeeds::default();
         let mut bytes = 0;
         let fits = |(_, pair): &&(Position, Pair)| {
             let has_room = bytes < READY_BYTES;
@@ -98,7 +98,7 @@ impl ByRevision {
 
 /// After an error it goes on where it was, once the missing values are in memory.
 impl Iterator for ByRevision {
-    type Item = Result<StoredVersion, Needs>;
+    type Item = Result<StoredVersion, ValueNeeds>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.ready.is_empty() {

@@ -28,7 +28,7 @@ use bytes::Bytes;
 use model::chunk::{FIRST_KIND, SnapshotError, fill};
 use model::codec::Codec;
 use model::contract::Checkpoint;
-use model::value::Value;
+use model::value::ValueHandle;
 use prefetch::Prefetch;
 use restore::PartialData;
 
@@ -42,7 +42,7 @@ const KEYS: u8 = FIRST_KIND + 1;
 pub struct Cursor {
     next: Option<Next>,
     /// The large values so far.
-    values: Vec<Value>,
+    values: Vec<ValueHandle>,
 }
 
 #[derive(Clone, Debug)]
@@ -68,11 +68,11 @@ impl Checkpoint for Data {
         self.alarms.list().put(out);
     }
 
-    fn take_values(cursor: &mut Cursor) -> Vec<Value> {
+    fn take_values(cursor: &mut Cursor) -> Vec<ValueHandle> {
         core::mem::take(&mut cursor.values)
     }
 
-    fn take_restored_values(partial: &mut PartialData) -> Vec<Value> {
+    fn take_restored_values(partial: &mut PartialData) -> Vec<ValueHandle> {
         core::mem::take(&mut partial.values)
     }
 
@@ -131,14 +131,14 @@ impl Data {
     fn versions_chunk(
         &self,
         from: &VersionCursor,
-        values: &mut Vec<Value>,
+        values: &mut Vec<ValueHandle>,
     ) -> (Option<Bytes>, Next) {
         let (chunk, next) =
             fill(KEYS, Prefetch::new(self.store.kept_from(from)), |out, kept, first| {
                 version::write(out, kept, first);
                 // The version that ends a chunk also begins the next one.
                 let is_new =
-                    |value: &&Value| values.last().is_none_or(|last| !last.is_shared(value));
+                    |value: &&ValueHandle| values.last().is_none_or(|last| !last.is_shared(value));
                 values.extend(kept.version.large().filter(is_new).cloned());
                 kept.version.digest()
             });

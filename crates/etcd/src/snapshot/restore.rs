@@ -14,7 +14,7 @@ use model::Alarm;
 use model::chunk::{SnapshotError, refuse_if};
 use model::codec::{Codec, read_number};
 use model::session::SessionTime;
-use model::value::Value;
+use model::value::ValueHandle;
 
 type Checked = Result<(), SnapshotError>;
 
@@ -27,7 +27,7 @@ pub struct PartialData {
     /// The key of the last version that was read.
     key: Vec<u8>,
     /// The large values so far.
-    pub(super) values: Vec<Value>,
+    pub(super) values: Vec<ValueHandle>,
     log_time: u64,
     /// The lease of the current key's newest version, or 0.
     lease: i64,

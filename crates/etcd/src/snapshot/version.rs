@@ -16,7 +16,7 @@ use base::codec::{Reader, Writer};
 use base::limits::ENTRY_BYTES_MAX;
 use bytes::Bytes;
 use model::codec::{Read, invalid};
-use model::value::{Checksum, Value};
+use model::value::{Checksum, ValueHandle};
 
 /// It is of the same key as the version before it in the chunk.
 const SAME: u8 = 1;
@@ -48,7 +48,7 @@ pub(super) fn write(out: &mut Vec<u8>, kept: &KeptVersion<'_>, opening: bool) {
     let created = lives && (kv.create != kv.modified || kv.version != 1);
     let leased = kv.lease != 0;
     let extended = !kv.extension.is_empty();
-    let large = kept.version.large().map(Value::checksum);
+    let large = kept.version.large().map(ValueHandle::checksum);
     out.put_u8(
         flag(same, SAME)
             | flag(!kept.first && opening, CONTINUED)

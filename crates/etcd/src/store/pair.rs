@@ -19,7 +19,7 @@ use bytes::{Buf, Bytes};
 use core::fmt;
 use core::iter::repeat_n;
 use model::digest::digest;
-use model::value::{Checksum, Needs, Value};
+use model::value::{Checksum, ValueHandle, ValueNeeds};
 
 /// The version is a tombstone.
 const DELETED: u8 = 1;
@@ -58,12 +58,12 @@ pub struct KeyValue {
 
 /// One version of a key. A clone shares its bytes.
 #[derive(Clone)]
-pub struct Pair(Layout);
+pub struct Pair(PairStorage);
 
 #[derive(Clone)]
-enum Layout {
+enum PairStorage {
     Inline(Arc<[u8]>),
-    Large(Value),
+    Large(ValueHandle),
 }
 
 /// A borrowed view of a pair's decoded fields.
@@ -111,7 +111,7 @@ impl Pair {
             return Self::new(fields, sub_revision);
         }
         let checksum = Checksum::of(fields.value);
-        Self(Layout::Large(Value::new(
+        Self(PairStorage::Large(ValueHandle::new(
             name(fields, checksum, sub_revision),
             checksum,
             fields.value,
@@ -120,12 +120,15 @@ impl Pair {
 
     /// The same, with a large value that a restore supplies later. That of `fields` is ignored.
     pub(crate) fn awaiting(fields: &Fields<'_>, checksum: Checksum, sub_revision: u32) -> Self {
-        Self(Layout::Large(Value::awaited(name(fields, checksum, sub_revision), checksum)))
+        Self(PairStorage::Large(ValueHandle::awaited(
+            name(fields, checksum, sub_revision),
+            checksum,
+        )))
     }
 
     /// A pair without a value, from the untrusted name of a large one.
     pub(crate) fn named(name: &[u8]) -> Self {
-        Self(Layout::Inline(name.into()))
+        Self(PairStorage::Inline(name.into()))
     }
 
     /// Creates the tombstone for change number `sub_revision` of its revision.
@@ -143,7 +146,7 @@ impl Pair {
     /// of it alive after log truncation, unseen by memory accounting.
     fn of(fields: &Fields<'_>, sub_revision: u32, deleted: u8) -> Self {
         let head = encode_head(fields, hash64(fields.value), sub_revision, deleted);
-        Self(Layout::Inline(concatenate([
+        Self(PairStorage::Inline(concatenate([
             head.written(),
             fields.key,
             fields.extension,
@@ -193,27 +196,27 @@ impl Pair {
     }
 
     fn checksum(&self) -> Checksum {
-        self.large().map_or_else(|| Checksum::of(self.metadata().value), Value::checksum)
+        self.large().map_or_else(|| Checksum::of(self.metadata().value), ValueHandle::checksum)
     }
 
     /// Its value, if that is large.
     #[must_use]
-    pub const fn large(&self) -> Option<&Value> {
-        if let Layout::Large(value) = &self.0 { Some(value) } else { None }
+    pub const fn large(&self) -> Option<&ValueHandle> {
+        if let PairStorage::Large(value) = &self.0 { Some(value) } else { None }
     }
 
     /// The size of its value, if that is large; otherwise 0.
     pub(crate) fn large_bytes(&self) -> u64 {
-        self.large().map_or(0, Value::bytes)
+        self.large().map_or(0, ValueHandle::bytes)
     }
 
     /// Asks for its value, if that is large.
-    pub(crate) fn need_value(&self, needs: &mut Needs) {
+    pub(crate) fn need_value(&self, needs: &mut ValueNeeds) {
         self.large().into_iter().for_each(|value| _ = needs.get(value));
     }
 
     /// Its value, wherever it is. Empty if `needs` records it as missing.
-    pub(crate) fn value(&self, needs: &mut Needs) -> Bytes {
+    pub(crate) fn value(&self, needs: &mut ValueNeeds) -> Bytes {
         self.clone()
             .into_key_value(|value| needs.get(value).map(Bytes::from).unwrap_or_default())
             .value
@@ -221,13 +224,13 @@ impl Pair {
 
     /// Makes the pair keep a large value, which must be in memory, there.
     pub(crate) fn fill_value(&mut self) {
-        if let Some(pinned) = self.large().and_then(Value::pin) {
-            self.0 = Layout::Large(pinned);
+        if let Some(pinned) = self.large().and_then(ValueHandle::pin) {
+            self.0 = PairStorage::Large(pinned);
         }
     }
 
     /// The pair for a response. Key and value keep a small pair alive. `bytes_of` gives those of a large value.
-    pub(crate) fn into_key_value(self, bytes_of: impl FnOnce(&Value) -> Bytes) -> KeyValue {
+    pub(crate) fn into_key_value(self, bytes_of: impl FnOnce(&ValueHandle) -> Bytes) -> KeyValue {
         let modified = self.modified();
         let PairHeader { key, age, version, lease, extension, rest, .. } = self.head();
         let create = Revision(modified.0.wrapping_sub(age));
@@ -289,9 +292,9 @@ impl Pair {
     #[must_use]
     pub fn unshared_bytes(&self) -> usize {
         match &self.0 {
-            Layout::Inline(bytes) if Arc::strong_count(bytes) == 1 => bytes.len(),
-            Layout::Inline(_) => 0,
-            Layout::Large(value) => value.unshared_bytes(),
+            PairStorage::Inline(bytes) if Arc::strong_count(bytes) == 1 => bytes.len(),
+            PairStorage::Inline(_) => 0,
+            PairStorage::Large(value) => value.unshared_bytes(),
         }
     }
 
@@ -435,14 +438,14 @@ impl AsRef<[u8]> for Pair {
     #[inline]
     fn as_ref(&self) -> &[u8] {
         match &self.0 {
-            Layout::Inline(bytes) => bytes,
-            Layout::Large(value) => value.name(),
+            PairStorage::Inline(bytes) => bytes,
+            PairStorage::Large(value) => value.name(),
         }
     }
 }
 
 /// The bytes of a value that somebody holds in memory.
-fn held(value: &Value) -> Bytes {
+fn held(value: &ValueHandle) -> Bytes {
     let loaded = value.loaded();
     base::invariant!(I197, loaded.is_some(), "{value:?} is not held");
     loaded.map(Bytes::from).unwrap_or_default()

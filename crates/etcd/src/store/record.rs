@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Revision;
 use model::tree::{Item, Tree};
-use model::value::Needs;
+use model::value::ValueNeeds;
 
 /// The running totals are stored after this many changes. Those in between are computed from the changes.
 const CHANGES_PER_SAMPLE: usize = 32;
@@ -44,7 +44,7 @@ impl model::contract::Change for Change {
         self.kv.bytes().saturating_add(self.previous.as_ref().map_or(0, Pair::bytes))
     }
 
-    fn need_values(&self, needs: &mut Needs) {
+    fn need_values(&self, needs: &mut ValueNeeds) {
         self.previous.iter().chain([&self.kv]).for_each(|pair| pair.need_value(needs));
     }
 

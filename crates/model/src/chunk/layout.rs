@@ -8,7 +8,7 @@
 //! A chunk of values never changes. A checkpoint lists those of its predecessor again without reading them, and writes only
 //! new values and those of the chunks that it gives up, as in a log-structured file system (Rosenblum and Ousterhout, 1992).
 
-use super::value::{Loaded, Needs, Place, Value, ValueChunk};
+use super::value::{LoadedValue, ValueChunk, ValueHandle, ValueLocation, ValueNeeds};
 use super::{
     CHECK_BYTES, ChunkBuilder, HEAD_BYTES, PLACES, SnapshotError, VALUES, fill, refuse_if,
 };
@@ -49,7 +49,7 @@ pub struct ChunkUse {
     /// The chunk.
     pub chunk: Arc<ValueChunk>,
     /// The values, in the order of their offsets.
-    pub values: Vec<Value>,
+    pub values: Vec<ValueHandle>,
     live_bytes: u64,
 }
 
@@ -62,24 +62,22 @@ impl ChunkUse {
         self.all_bytes().saturating_sub(self.live_bytes)
     }
 
+    /// The share of the live values, in units of 2^-20.
+    fn density(&self) -> u64 {
+        (self.live_bytes << 20) / self.all_bytes()
+    }
+
     fn is_small(&self) -> bool {
         self.all_bytes() < VALUES_BYTES_AIM as u64 / 4
     }
 }
 
-/// The chunks that a checkpoint of these values should give up: damaged ones, those that are three quarters garbage, the
-/// emptiest others while garbage is more than half the size of the values, and small ones. With `is_disk_short`, only one
-/// damaged chunk and one other.
-#[must_use]
-pub fn chunks_to_move(values: &[Value], is_disk_short: bool) -> Vec<ChunkUse> {
+/// The chunks that these values are in.
+fn chunks_of(values: &[ValueHandle]) -> Vec<ChunkUse> {
     let mut numbers = ChunkNumbers::default();
     let mut chunks = Vec::new();
-    let mut unsaved_bytes = 0;
     for value in values {
-        let Some(Place { chunk, .. }) = value.place() else {
-            unsaved_bytes += value.bytes();
-            continue;
-        };
+        let Some(ValueLocation { chunk, .. }) = value.place() else { continue };
         let number = numbers.of(&chunk);
         if number == chunks.len() {
             chunks.push(ChunkUse { chunk, values: Vec::new(), live_bytes: 0 });
@@ -89,22 +87,41 @@ pub fn chunks_to_move(values: &[Value], is_disk_short: bool) -> Vec<ChunkUse> {
             *live_bytes += value.bytes();
         }
     }
-    let garbage_max = values.iter().map(Value::bytes).sum::<u64>() / 2;
+    chunks
+}
+
+/// The chunks of these values that are at least one third garbage and are not being moved yet, the emptiest first.
+#[must_use]
+pub fn sparse_chunks(values: &[ValueHandle]) -> Vec<Arc<ValueChunk>> {
+    let mut chunks = chunks_of(values);
+    chunks.retain(|it| 3 * it.garbage_bytes() >= it.all_bytes() && !it.chunk.must_move());
+    chunks.sort_by_cached_key(ChunkUse::density);
+    chunks.into_iter().map(|it| it.chunk).collect()
+}
+
+/// The chunks whose values a checkpoint should move: those that [must move](ValueChunk::must_move), those that are three
+/// quarters garbage, the emptiest others while garbage is more than half the size of the values, and small ones. With
+/// `is_disk_short`, only one that must move and one other.
+#[must_use]
+pub fn chunks_to_move(values: &[ValueHandle], is_disk_short: bool) -> Vec<ChunkUse> {
+    let mut chunks = chunks_of(values);
+    let unsaved_bytes: u64 =
+        values.iter().filter(|it| it.place().is_none()).map(ValueHandle::bytes).sum();
+    let garbage_max = values.iter().map(ValueHandle::bytes).sum::<u64>() / 2;
     let mut garbage: u64 = chunks.iter().map(ChunkUse::garbage_bytes).sum();
     let merges = chunks.iter().filter(|it| it.is_small()).count() > SMALL_CHUNKS_MAX;
     let budget = if is_disk_short { 0 } else { MOVED_BYTES + unsaved_bytes };
     let mut moved = 0;
-    let mut last_was_damaged = None;
-    chunks
-        .sort_by_cached_key(|it| (!it.chunk.is_damaged(), (it.live_bytes << 20) / it.all_bytes()));
+    let mut last_was_forced = None;
+    chunks.sort_by_cached_key(|it| (!it.chunk.must_move(), it.density()));
     chunks.retain(|it| {
         let is_wasteful = 4 * it.live_bytes < it.all_bytes() || garbage > garbage_max;
-        let is_damaged = it.chunk.is_damaged();
-        let is_wanted = is_damaged || is_wasteful || merges && it.is_small();
-        let is_first = last_was_damaged != Some(is_damaged);
+        let must_move = it.chunk.must_move();
+        let is_wanted = must_move || is_wasteful || merges && it.is_small();
+        let is_first = last_was_forced != Some(must_move);
         let moves = is_wanted && (is_first || moved + it.live_bytes <= budget);
         if moves {
-            last_was_damaged = Some(is_damaged);
+            last_was_forced = Some(must_move);
             moved += it.live_bytes;
             garbage -= it.garbage_bytes();
         }
@@ -117,11 +134,11 @@ pub fn chunks_to_move(values: &[Value], is_disk_short: bool) -> Vec<ChunkUse> {
 #[derive(Clone, Debug)]
 pub struct PlacedValue {
     /// The value.
-    pub value: Value,
+    pub value: ValueHandle,
     /// Its first byte in the chunk.
     pub offset: u32,
     /// Its bytes, if they come from a chunk that is given up.
-    _moved: Option<Loaded>,
+    _moved: Option<LoadedValue>,
 }
 
 #[derive(Clone, Default, Debug)]
@@ -132,7 +149,7 @@ struct UnwrittenChunk {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Position {
+struct ChunkPosition {
     /// Its number among the kept or the new chunks.
     chunk: u32,
     is_kept: bool,
@@ -141,22 +158,22 @@ struct Position {
 
 /// The place of each large value in a snapshot. It yields the chunks of places, and then the new chunks of values.
 #[derive(Clone, Debug)]
-pub struct Layout {
+pub struct ValueLayout {
     kept: Vec<Arc<ValueChunk>>,
-    positions: IntoIter<Position>,
+    positions: IntoIter<ChunkPosition>,
     unwritten: VecDeque<UnwrittenChunk>,
 }
 
-impl Layout {
+impl ValueLayout {
     /// The layout of a backup, which has all values, and is the same on every replica.
     #[must_use]
-    pub fn whole(values: Vec<Value>) -> Self {
+    pub fn whole(values: Vec<ValueHandle>) -> Self {
         Self::new(values, |_| Err(None))
     }
 
     /// The layout of a checkpoint. Values stay where they are, except those of the `moved` chunks that are in memory.
     #[must_use]
-    pub fn incremental(values: Vec<Value>, moved: &[ChunkUse]) -> Self {
+    pub fn incremental(values: Vec<ValueHandle>, moved: &[ChunkUse]) -> Self {
         let mut numbers = ChunkNumbers::default();
         moved.iter().for_each(|it| _ = numbers.of(&it.chunk));
         Self::new(values, |value| {
@@ -168,20 +185,20 @@ impl Layout {
 
     /// `kept_place` gives the place at which a value stays, or else its bytes if they must be held until it is written.
     fn new(
-        values: Vec<Value>,
-        kept_place: impl Fn(&Value) -> Result<Place, Option<Loaded>>,
+        values: Vec<ValueHandle>,
+        kept_place: impl Fn(&ValueHandle) -> Result<ValueLocation, Option<LoadedValue>>,
     ) -> Self {
         let mut numbers = ChunkNumbers::default();
         let mut kept = Vec::new();
         let mut unwritten = VecDeque::new();
-        let position = |value: Value| match kept_place(&value) {
-            Ok(Place { chunk, offset }) => {
+        let position = |value: ValueHandle| match kept_place(&value) {
+            Ok(ValueLocation { chunk, offset }) => {
                 let number = numbers.of(&chunk);
                 if number == kept.len() {
                     base::sometimes!(ValuesKept);
                     kept.push(chunk);
                 }
-                Position { chunk: number as u32, is_kept: true, offset }
+                ChunkPosition { chunk: number as u32, is_kept: true, offset }
             }
             Err(moved) => append(&mut unwritten, value, moved),
         };
@@ -212,8 +229,8 @@ impl Layout {
 
     /// The values of the next chunk, once the places are encoded.
     #[must_use]
-    pub fn needs(&self) -> Needs {
-        let mut needs = Needs::default();
+    pub fn needs(&self) -> ValueNeeds {
+        let mut needs = ValueNeeds::default();
         let next = self.unwritten.front().filter(|_| self.positions.len() == 0);
         next.iter().flat_map(|it| &it.values).for_each(|it| _ = needs.get(&it.value));
         needs
@@ -238,7 +255,11 @@ impl Layout {
 }
 
 /// Adds a value to the last chunk, or to a new one.
-fn append(chunks: &mut VecDeque<UnwrittenChunk>, value: Value, moved: Option<Loaded>) -> Position {
+fn append(
+    chunks: &mut VecDeque<UnwrittenChunk>,
+    value: ValueHandle,
+    moved: Option<LoadedValue>,
+) -> ChunkPosition {
     let bytes = value.bytes() as usize;
     let has_room = |it: &mut UnwrittenChunk| {
         it.end < VALUES_BYTES_AIM && it.end + bytes + CHECK_BYTES <= CHUNK_BYTES_MAX
@@ -246,7 +267,7 @@ fn append(chunks: &mut VecDeque<UnwrittenChunk>, value: Value, moved: Option<Loa
     let last = chunks.back_mut().is_some_and(has_room).then(|| chunks.pop_back()).flatten();
     let mut chunk = last.unwrap_or(UnwrittenChunk { values: Vec::new(), end: HEAD_BYTES });
     let position =
-        Position { chunk: chunks.len() as u32, is_kept: false, offset: chunk.end as u32 };
+        ChunkPosition { chunk: chunks.len() as u32, is_kept: false, offset: chunk.end as u32 };
     chunk.values.push(PlacedValue { value, offset: position.offset, _moved: moved });
     chunk.end += bytes;
     chunks.push_back(chunk);
@@ -256,14 +277,14 @@ fn append(chunks: &mut VecDeque<UnwrittenChunk>, value: Value, moved: Option<Loa
 /// Gives the values of a restored state their places or their bytes. All input is untrusted.
 #[derive(Debug)]
 pub(crate) struct LayoutRestore {
-    unplaced: IntoIter<Value>,
+    unplaced: IntoIter<ValueHandle>,
     /// By the number of each chunk that has not come yet.
     awaited: BTreeMap<u64, UnwrittenChunk>,
     next_chunk: u64,
 }
 
 impl LayoutRestore {
-    pub(crate) fn new(values: Vec<Value>) -> Self {
+    pub(crate) fn new(values: Vec<ValueHandle>) -> Self {
         Self { unplaced: values.into_iter(), awaited: BTreeMap::new(), next_chunk: 0 }
     }
 
@@ -320,7 +341,7 @@ impl LayoutRestore {
                     != Some(value.checksum())
             };
             refuse_if(content.is_some_and(differs), "a value does not fit its key")?;
-            drop(value.store_at(Place { chunk: Arc::clone(chunk), offset }));
+            drop(value.store_at(ValueLocation { chunk: Arc::clone(chunk), offset }));
         }
         Ok(())
     }
@@ -338,19 +359,19 @@ mod tests {
     use base::checksum::content_id;
     use base::prng::Prng;
 
-    fn value(number: u64, bytes: usize) -> Value {
+    fn value(number: u64, bytes: usize) -> ValueHandle {
         let bytes = vec![number as u8; bytes];
-        Value::new(number.to_le_bytes().into(), Checksum::of(&bytes), &bytes)
+        ValueHandle::new(number.to_le_bytes().into(), Checksum::of(&bytes), &bytes)
     }
 
     /// Writes a checkpoint. Returns the bytes of its new chunks, and the sizes of all.
-    fn checkpoint(values: &[Value]) -> (u64, Vec<u64>) {
+    fn checkpoint(values: &[ValueHandle]) -> (u64, Vec<u64>) {
         let moved = chunks_to_move(values, false);
-        let read = |it: &Value| {
+        let read = |it: &ValueHandle| {
             it.load(&vec![it.name()[0]; it.bytes() as usize], &LoadedBytes::default()).unwrap()
         };
         let _held: Vec<_> = moved.iter().flat_map(|it| &it.values).map(read).collect();
-        let mut layout = Layout::incremental(values.to_vec(), &moved);
+        let mut layout = ValueLayout::incremental(values.to_vec(), &moved);
         let mut sizes: Vec<u64> = layout.kept().iter().map(|it| it.bytes.into()).collect();
         let mut written = 0;
         while let Some((content, placed)) = layout.next_values() {
@@ -361,7 +382,7 @@ mod tests {
             ));
             for PlacedValue { value, offset, .. } in placed {
                 assert_eq!(Checksum::of(&content[value.range_at(offset)]), value.checksum());
-                drop(value.store_at(Place { chunk: Arc::clone(&chunk), offset }));
+                drop(value.store_at(ValueLocation { chunk: Arc::clone(&chunk), offset }));
             }
             written += content.len() as u64;
             sizes.push(content.len() as u64);
@@ -400,10 +421,10 @@ mod tests {
     fn a_value_that_cannot_be_read_keeps_its_damaged_chunk_and_the_others_move() {
         let values = [value(1, 100), value(2, 100)];
         checkpoint(&values);
-        values[0].place().unwrap().chunk.mark_damaged();
+        values[0].place().unwrap().chunk.request_move();
         let moved = chunks_to_move(&values, true);
         let _held = values[1].load(&[2; 100], &LoadedBytes::default());
-        let mut layout = Layout::incremental(values.to_vec(), &moved);
+        let mut layout = ValueLayout::incremental(values.to_vec(), &moved);
         assert_eq!(layout.kept().len(), 1);
         let (_, placed) = layout.next_values().unwrap();
         assert!(matches!(&placed[..], [only] if only.value.is_shared(&values[1])));

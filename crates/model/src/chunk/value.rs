@@ -1,10 +1,10 @@
 //! Large values, whose bytes need not be in memory (docs/decisions/0085-values-on-disk.md).
 //!
-//! A state holds a [`Value`]: a name, a length and a checksum, which never change and are equal on all replicas. Where the
+//! A state holds a [`ValueHandle`]: a name, a length and a checksum, which never change and are equal on all replicas. Where the
 //! bytes are is the business of one node, and changes behind the handle:
 //!
 //! ```text
-//! written --> unsaved, in memory --checkpoint--> in a chunk on disk <--> also in memory, while somebody holds a `Loaded`
+//! written --> unsaved, in memory --checkpoint--> in a chunk on disk <--> also in memory, while somebody holds a `LoadedValue`
 //! ```
 //!
 //! Whoever holds a value also holds its chunk, so the file stays for a backup or a watch that is behind the state.
@@ -30,30 +30,30 @@ pub struct ValueChunk {
     pub id: ChunkId,
     /// The size of its content.
     pub bytes: u32,
-    is_damaged: AtomicBool,
+    must_move: AtomicBool,
 }
 
 impl ValueChunk {
     /// A chunk that is durable.
     #[must_use]
     pub const fn new(group: GroupId, id: ChunkId, bytes: u32) -> Self {
-        Self { group, id, bytes, is_damaged: AtomicBool::new(false) }
+        Self { group, id, bytes, must_move: AtomicBool::new(false) }
     }
 
-    /// Whether no copy of it is whole. The next checkpoint then moves its values.
-    pub fn is_damaged(&self) -> bool {
-        self.is_damaged.load(Ordering::Relaxed)
+    /// Whether checkpoints must move its values first: no copy is whole, or one was removed to free a full disk.
+    pub fn must_move(&self) -> bool {
+        self.must_move.load(Ordering::Relaxed)
     }
 
-    /// Records that no copy is whole. Returns whether that is news.
-    pub fn mark_damaged(&self) -> bool {
-        !self.is_damaged.swap(true, Ordering::Relaxed)
+    /// Sets [`ValueChunk::must_move`]. Returns whether it was not set before.
+    pub fn request_move(&self) -> bool {
+        !self.must_move.swap(true, Ordering::Relaxed)
     }
 }
 
 /// Where a value is on disk.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct ValueLocation {
     /// Its chunk.
     pub chunk: Arc<ValueChunk>,
     /// Its first byte in that chunk.
@@ -72,14 +72,14 @@ impl LoadedBytes {
     }
 }
 
-struct Content {
+struct LoadedContent {
     bytes: Bytes,
     /// Set by every use, and cleared by the cache.
     was_used: AtomicBool,
     counted_in: Option<LoadedBytes>,
 }
 
-impl Drop for Content {
+impl Drop for LoadedContent {
     fn drop(&mut self) {
         if let Some(LoadedBytes(count)) = &self.counted_in {
             count.fetch_sub(self.bytes.len() as u64, Ordering::Relaxed);
@@ -89,16 +89,16 @@ impl Drop for Content {
 
 /// The verified bytes of a value. They stay in memory while a clone exists.
 #[derive(Clone)]
-pub struct Loaded(Arc<Content>);
+pub struct LoadedValue(Arc<LoadedContent>);
 
-impl Loaded {
+impl LoadedValue {
     /// Copies the bytes, because a slice would keep all of an entry or a read alive.
     fn new(bytes: &[u8], counted_in: Option<LoadedBytes>) -> Self {
         if let Some(LoadedBytes(count)) = &counted_in {
             count.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         }
         let bytes = Bytes::copy_from_slice(bytes);
-        Self(Arc::new(Content { bytes, was_used: AtomicBool::new(false), counted_in }))
+        Self(Arc::new(LoadedContent { bytes, was_used: AtomicBool::new(false), counted_in }))
     }
 
     /// Whether it was used since the last call.
@@ -108,19 +108,19 @@ impl Loaded {
     }
 }
 
-impl AsRef<[u8]> for Loaded {
+impl AsRef<[u8]> for LoadedValue {
     fn as_ref(&self) -> &[u8] {
         &self.0.bytes
     }
 }
 
-impl From<Loaded> for Bytes {
-    fn from(loaded: Loaded) -> Self {
+impl From<LoadedValue> for Bytes {
+    fn from(loaded: LoadedValue) -> Self {
         Self::from_owner(loaded)
     }
 }
 
-impl fmt::Debug for Loaded {
+impl fmt::Debug for LoadedValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Loaded({} bytes)", self.0.bytes.len())
     }
@@ -145,34 +145,34 @@ impl Checksum {
 
 /// The handle of a large value. Clones share its location.
 #[derive(Clone)]
-pub struct Value(Arc<Shared>);
+pub struct ValueHandle(Arc<HandleState>);
 
-struct Shared {
+struct HandleState {
     name: Box<[u8]>,
     checksum: Checksum,
-    /// The bytes, in a handle from [`Value::pin`].
-    pinned: Option<Loaded>,
+    /// The bytes, in a handle from [`ValueHandle::pin`].
+    pinned: Option<LoadedValue>,
     /// It is locked only to copy or swap a pointer.
-    location: SpinMutex<Location>,
+    location: SpinMutex<Residence>,
 }
 
 #[derive(Default)]
-struct Location {
-    memory: Weak<Content>,
-    home: Home,
+struct Residence {
+    memory: Weak<LoadedContent>,
+    home: Backing,
 }
 
 /// What keeps the bytes from being lost.
 #[derive(Default)]
-enum Home {
+enum Backing {
     /// Nothing yet: a restore has not come to them.
     #[default]
     Awaited,
-    Unsaved(Loaded),
-    Stored(Place),
+    Unsaved(LoadedValue),
+    Stored(ValueLocation),
 }
 
-impl Value {
+impl ValueHandle {
     /// A new value with this checksum. It stays in memory until a checkpoint has stored it.
     #[must_use]
     pub fn new(name: Box<[u8]>, checksum: Checksum, bytes: &[u8]) -> Self {
@@ -184,19 +184,22 @@ impl Value {
     /// A value that is being restored. A later chunk has its bytes or its place.
     #[must_use]
     pub fn awaited(name: Box<[u8]>, checksum: Checksum) -> Self {
-        Self(Arc::new(Shared { name, checksum, pinned: None, location: SpinMutex::default() }))
+        Self(Arc::new(HandleState { name, checksum, pinned: None, location: SpinMutex::default() }))
     }
 
-    /// A separate handle that keeps the bytes in memory, and no chunk on disk. `None` if they are not in memory. Its holder may
-    /// be slow, so it gets a copy of bytes that count against the limit of reads.
+    /// A separate handle for a watch event. It keeps the bytes in memory, and no chunk on disk. `None` if they are not in memory.
+    /// A client may be slow, so bytes that count against the limit of reads are copied.
     #[must_use]
     pub fn pin(&self) -> Option<Self> {
         let loaded = self.loaded()?;
-        let loaded =
-            if loaded.0.counted_in.is_some() { Loaded::new(loaded.as_ref(), None) } else { loaded };
+        let loaded = if loaded.0.counted_in.is_some() {
+            LoadedValue::new(loaded.as_ref(), None)
+        } else {
+            loaded
+        };
         let location =
-            Location { memory: Arc::downgrade(&loaded.0), home: Home::Unsaved(loaded.clone()) };
-        Some(Self(Arc::new(Shared {
+            Residence { memory: Arc::downgrade(&loaded.0), home: Backing::Unsaved(loaded.clone()) };
+        Some(Self(Arc::new(HandleState {
             name: self.name().into(),
             checksum: self.checksum(),
             pinned: Some(loaded),
@@ -204,7 +207,7 @@ impl Value {
         })))
     }
 
-    /// The size of the bytes if nothing but such a handle keeps them, and otherwise 0.
+    /// The size of the bytes if only this [pinned](Self::pin) handle keeps them in memory, and otherwise 0.
     #[must_use]
     pub fn unshared_bytes(&self) -> usize {
         // It has them twice: in `pinned`, and as its home.
@@ -216,10 +219,10 @@ impl Value {
         own.map_or(0, |it| it.as_ref().len())
     }
 
-    /// The bytes of such a handle.
+    /// The bytes of a [pinned](Self::pin) handle.
     #[must_use]
     pub fn pinned(&self) -> Option<&[u8]> {
-        self.0.pinned.as_ref().map(Loaded::as_ref)
+        self.0.pinned.as_ref().map(LoadedValue::as_ref)
     }
 
     /// What its data model calls it. With that, another replica finds the same value.
@@ -248,18 +251,18 @@ impl Value {
 
     /// Its bytes, if they are in memory.
     #[must_use]
-    pub fn loaded(&self) -> Option<Loaded> {
+    pub fn loaded(&self) -> Option<LoadedValue> {
         let content = self.0.location.lock().memory.upgrade()?;
         content.was_used.store(true, Ordering::Relaxed);
-        Some(Loaded(content))
+        Some(LoadedValue(content))
     }
 
     /// Where it is on disk, unless it is unsaved.
     #[must_use]
-    pub fn place(&self) -> Option<Place> {
+    pub fn place(&self) -> Option<ValueLocation> {
         match &self.0.location.lock().home {
-            Home::Stored(place) => Some(place.clone()),
-            Home::Awaited | Home::Unsaved(_) => None,
+            Backing::Stored(place) => Some(place.clone()),
+            Backing::Awaited | Backing::Unsaved(_) => None,
         }
     }
 
@@ -271,12 +274,12 @@ impl Value {
 
     /// Takes what was read from its place. `None` if that is damaged.
     #[must_use]
-    pub fn load(&self, bytes: &[u8], count: &LoadedBytes) -> Option<Loaded> {
+    pub fn load(&self, bytes: &[u8], count: &LoadedBytes) -> Option<LoadedValue> {
         base::mutant!(ValueNotVerified, Checksum::of(bytes) == self.checksum(), true)
             .then_some(())?;
-        let new = Loaded::new(bytes, Some(count.clone()));
+        let new = LoadedValue::new(bytes, Some(count.clone()));
         let mut location = self.0.location.lock();
-        let old = location.memory.upgrade().map(Loaded);
+        let old = location.memory.upgrade().map(LoadedValue);
         if old.is_none() {
             location.memory = Arc::downgrade(&new.0);
         }
@@ -286,30 +289,30 @@ impl Value {
 
     /// Takes its bytes from a backup or a peer, and gives up its place. `None` if they are damaged.
     #[must_use]
-    pub fn supply(&self, bytes: &[u8]) -> Option<Loaded> {
+    pub fn supply(&self, bytes: &[u8]) -> Option<LoadedValue> {
         (Checksum::of(bytes) == self.checksum()).then(|| self.keep_in_memory(bytes))
     }
 
-    fn keep_in_memory(&self, bytes: &[u8]) -> Loaded {
-        let new = Loaded::new(bytes, None);
+    fn keep_in_memory(&self, bytes: &[u8]) -> LoadedValue {
+        let new = LoadedValue::new(bytes, None);
         let mut location = self.0.location.lock();
         // Whoever holds the bytes already relies on finding them here.
-        let loaded = location.memory.upgrade().map_or_else(|| new.clone(), Loaded);
+        let loaded = location.memory.upgrade().map_or_else(|| new.clone(), LoadedValue);
         location.memory = Arc::downgrade(&loaded.0);
-        let _old = core::mem::replace(&mut location.home, Home::Unsaved(loaded.clone()));
+        let _old = core::mem::replace(&mut location.home, Backing::Unsaved(loaded.clone()));
         drop(location);
         loaded
     }
 
     /// Records that it is durable at this place. Returns its bytes if it was unsaved.
     #[must_use]
-    pub fn store_at(&self, place: Place) -> Option<Loaded> {
-        let old = core::mem::replace(&mut self.0.location.lock().home, Home::Stored(place));
-        if let Home::Unsaved(loaded) = old { Some(loaded) } else { None }
+    pub fn store_at(&self, place: ValueLocation) -> Option<LoadedValue> {
+        let old = core::mem::replace(&mut self.0.location.lock().home, Backing::Stored(place));
+        if let Backing::Unsaved(loaded) = old { Some(loaded) } else { None }
     }
 }
 
-impl fmt::Debug for Value {
+impl fmt::Debug for ValueHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Value({:?})", self.checksum())
     }
@@ -319,20 +322,20 @@ impl fmt::Debug for Value {
 ///
 /// If one was missing, the result of the work is void. The node loads the missing ones, and does the work again.
 #[derive(Clone, Default, Debug)]
-pub struct Needs {
+pub struct ValueNeeds {
     /// The values that must be read.
-    pub missing: Vec<Value>,
+    pub missing: Vec<ValueHandle>,
     /// The others.
-    pub held: Vec<Loaded>,
+    pub held: Vec<LoadedValue>,
     bytes: u64,
 }
 
-impl Needs {
+impl ValueNeeds {
     /// No value.
     pub const NONE: Self = Self { missing: Vec::new(), held: Vec::new(), bytes: 0 };
 
     /// The bytes of a value. If they are not in memory, it is recorded as missing unless the needs are too large.
-    pub fn get(&mut self, value: &Value) -> Option<Loaded> {
+    pub fn get(&mut self, value: &ValueHandle) -> Option<LoadedValue> {
         self.bytes += value.bytes();
         let loaded = value.loaded();
         match &loaded {
@@ -352,7 +355,7 @@ impl Needs {
     /// Bytes of the values that must be read.
     #[must_use]
     pub fn missing_bytes(&self) -> u64 {
-        self.missing.iter().map(Value::bytes).sum()
+        self.missing.iter().map(ValueHandle::bytes).sum()
     }
 
     /// Bytes of all values that were asked for, wherever they are.
@@ -376,23 +379,23 @@ impl Needs {
 }
 
 /// Needs are equal if the same values are missing.
-impl PartialEq for Needs {
+impl PartialEq for ValueNeeds {
     fn eq(&self, other: &Self) -> bool {
-        self.missing.iter().map(Value::name).eq(other.missing.iter().map(Value::name))
+        self.missing.iter().map(ValueHandle::name).eq(other.missing.iter().map(ValueHandle::name))
     }
 }
 
-impl Eq for Needs {}
+impl Eq for ValueNeeds {}
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn stored(bytes: &[u8]) -> Value {
-        let value = Value::new(Box::default(), Checksum::of(bytes), bytes);
+    fn stored(bytes: &[u8]) -> ValueHandle {
+        let value = ValueHandle::new(Box::default(), Checksum::of(bytes), bytes);
         let chunk = Arc::new(ValueChunk::new(GroupId::DEFAULT, ChunkId([0; 32]), 100));
         assert!(value.loaded().is_some());
-        drop(value.store_at(Place { chunk, offset: 8 }));
+        drop(value.store_at(ValueLocation { chunk, offset: 8 }));
         value
     }
 
@@ -400,11 +403,11 @@ mod tests {
     fn a_stored_value_is_in_memory_only_while_somebody_holds_its_bytes() {
         let value = stored(b"value");
         let count = LoadedBytes::default();
-        let mut needs = Needs::default();
+        let mut needs = ValueNeeds::default();
         assert!(needs.get(&value).is_none() && !needs.is_met());
 
         let loaded = value.load(b"value", &count).unwrap();
-        let mut needs = Needs::default();
+        let mut needs = ValueNeeds::default();
         assert!(needs.get(&value).is_some() && needs.is_met());
         drop(loaded);
         assert_eq!((value.loaded().unwrap().as_ref(), count.get()), (&b"value"[..], 5));

@@ -8,7 +8,7 @@ pub mod entry;
 mod sequences;
 pub mod snapshot;
 
-use crate::chunk::value::Needs;
+use crate::chunk::value::ValueNeeds;
 use crate::codec::{Codec, Read, invalid};
 use crate::contract::{Command, DataModel, Executed, Response};
 use crate::digest::digest;
@@ -99,9 +99,9 @@ impl<M: DataModel> Machine<M> {
     }
 
     /// The large values that the next entry needs. It can be applied once none is missing, while they are held.
-    pub fn needs(&self, body: &Bytes, is_awaited: &dyn Fn() -> bool) -> Needs {
+    pub fn needs(&self, body: &Bytes, is_awaited: &dyn Fn() -> bool) -> ValueNeeds {
         if self.data.large_values().bytes == 0 {
-            return Needs::NONE;
+            return ValueNeeds::NONE;
         }
         let mut meter = self.data.meter();
         if let Ok((envelope, Payload::Command(command))) = self.decode(body) {
@@ -328,6 +328,11 @@ impl<M: DataModel> Machine<M> {
     pub fn raise(&mut self, by: u64) {
         self.lift_fence();
         self.data.raise(by);
+    }
+
+    /// Calls [`DataModel::discard_value`].
+    pub fn discard_value(&mut self, name: &[u8]) {
+        self.data.discard_value(name);
     }
 
     /// Calls [`DataModel::sweep`].

@@ -11,8 +11,8 @@
 
 use super::Machine;
 use super::sequences::{LastWrite, Sequences};
-use crate::chunk::layout::{Layout, LayoutRestore};
-use crate::chunk::value::{Needs, Value, ValueChunk};
+use crate::chunk::layout::{LayoutRestore, ValueLayout};
+use crate::chunk::value::{ValueChunk, ValueHandle, ValueNeeds};
 use crate::chunk::{self, ChunkBuilder, HEAD, PLACES, SEQUENCES, SnapshotError, VALUES, refuse_if};
 use crate::codec::{Codec, read_number};
 use crate::contract::DataModel;
@@ -45,7 +45,7 @@ enum NextChunk {
     /// Last writes, from this client on.
     Sequences(ClientId),
     Data,
-    Values(Layout),
+    Values(ValueLayout),
 }
 
 impl<M: DataModel> Frozen<M> {
@@ -82,8 +82,8 @@ impl<M: DataModel> Frozen<M> {
     }
 
     /// The large values of the next chunk. [`Frozen::next_chunk`] may be called once none is missing, while they are held.
-    pub fn needs(&self) -> Needs {
-        if let NextChunk::Values(layout) = &self.next { layout.needs() } else { Needs::NONE }
+    pub fn needs(&self) -> ValueNeeds {
+        if let NextChunk::Values(layout) = &self.next { layout.needs() } else { ValueNeeds::NONE }
     }
 
     /// Encodes the next chunk; `None` after the last. No work happens between calls.
@@ -100,15 +100,15 @@ impl<M: DataModel> Frozen<M> {
         self.next_state_chunk().or_else(|| self.layout()?.next_places())
     }
 
-    fn layout(&mut self) -> Option<&mut Layout> {
+    fn layout(&mut self) -> Option<&mut ValueLayout> {
         if matches!(self.next, NextChunk::Data) {
-            self.next = NextChunk::Values(Layout::whole(self.take_values()));
+            self.next = NextChunk::Values(ValueLayout::whole(self.take_values()));
         }
         if let NextChunk::Values(layout) = &mut self.next { Some(layout) } else { None }
     }
 
-    /// The large values, after the last [`Frozen::next_state_chunk`]. A checkpoint gives them a [`Layout`] of its own.
-    pub fn take_values(&mut self) -> Vec<Value> {
+    /// The large values, after the last [`Frozen::next_state_chunk`]. A checkpoint gives them a [`ValueLayout`] of its own.
+    pub fn take_values(&mut self) -> Vec<ValueHandle> {
         M::take_values(&mut self.cursor)
     }
 

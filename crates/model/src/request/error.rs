@@ -133,6 +133,8 @@ errors! {
         RightsUnconfirmed = 72,
         /// This node could meet none of the read's consistency levels in time.
         ConsistencyNotMet = 73,
+        /// Neither this node's disk nor a peer gives a large value that the request needs.
+        ValueUnreadable = 74,
     }
 }
 

@@ -3,7 +3,7 @@
 //! The unit of work is one byte that is read or copied, which takes about half a nanosecond. All costs are constants, so
 //! every replica counts alike, and refuses the same commands.
 
-use crate::chunk::value::Needs;
+use crate::chunk::value::ValueNeeds;
 use base::limits::TXN_READ_BYTES;
 
 /// The limit that a request has exceeded.
@@ -39,7 +39,7 @@ pub struct Meter {
     response_bytes: u64,
     response_bytes_max: u64,
     /// The large values that it has asked for.
-    pub needs: Needs,
+    pub needs: ValueNeeds,
     /// Whether the response is kept for a repetition of the request, so that every replica must build it.
     pub keeps_response: bool,
 }
@@ -61,7 +61,7 @@ impl Meter {
             allowance,
             response_bytes: 0,
             response_bytes_max,
-            needs: Needs::NONE,
+            needs: ValueNeeds::NONE,
             keeps_response: false,
         }
     }

@@ -26,6 +26,8 @@ pub(super) struct Scrub {
     next_pass: Option<Time>,
     next_chunk: Time,
     running: Option<GroupId>,
+    /// The missing copies that were written since the last report.
+    written: usize,
 }
 
 impl Scrub {
@@ -36,7 +38,7 @@ impl Scrub {
 
     /// Starts the next job, if one is due.
     pub(super) fn advance(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
-        for chunk in host.values.suspects.drain(..).filter(|it| !it.is_damaged()) {
+        for chunk in host.values.suspects.drain(..).filter(|it| !it.must_move()) {
             self.urgent.insert((chunk.group, chunk.id), Arc::downgrade(&chunk));
         }
         let timeout = host.election_timeout();
@@ -81,7 +83,7 @@ impl Scrub {
     ) {
         let replica = self.running.take().and_then(|group| host.groups.get_mut(group));
         replica.into_iter().for_each(|it| it.checkpoints.is_being_scrubbed = false);
-        let Some(CheckedChunk { chunk, damaged, is_intact }) = checked else {
+        let Some(CheckedChunk { chunk, damaged, missing, is_intact }) = checked else {
             return self.urgent.clear();
         };
         out.extend(
@@ -89,8 +91,14 @@ impl Scrub {
                 .into_iter()
                 .map(|file| Action::Note(Note::ValuesDamaged { file, is_repaired: is_intact })),
         );
+        self.written += if is_intact { missing } else { 0 };
+        if self.written > 0 && self.urgent.is_empty() {
+            out.push(Action::Note(Note::ValueCopiesWritten {
+                files: core::mem::take(&mut self.written),
+            }));
+        }
         if !is_intact
-            && chunk.mark_damaged()
+            && chunk.request_move()
             && let Some(replica) = host.wake(now, chunk.group)
         {
             replica.checkpoints.stored.request();

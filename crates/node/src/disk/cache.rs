@@ -3,7 +3,7 @@
 //! It is the clock algorithm (Corbató, 1968): a value that was used since the hand last passed it gets another round.
 
 use alloc::collections::VecDeque;
-use model::value::Loaded;
+use model::value::LoadedValue;
 
 /// What an entry takes beside its bytes.
 const ENTRY_BYTES: u64 = 128;
@@ -11,12 +11,12 @@ const ENTRY_BYTES: u64 = 128;
 /// The cache of one node, for all its replicas.
 #[derive(Debug)]
 pub(crate) struct ValueCache {
-    values: VecDeque<Loaded>,
+    values: VecDeque<LoadedValue>,
     bytes: u64,
     bytes_max: u64,
 }
 
-fn cost(value: &Loaded) -> u64 {
+fn cost(value: &LoadedValue) -> u64 {
     ENTRY_BYTES + value.as_ref().len() as u64
 }
 
@@ -29,7 +29,7 @@ impl ValueCache {
         self.bytes
     }
 
-    pub(crate) fn add(&mut self, value: Loaded) {
+    pub(crate) fn add(&mut self, value: LoadedValue) {
         if cost(&value) > self.bytes_max {
             return;
         }
@@ -55,15 +55,15 @@ mod tests {
     use super::*;
     use alloc::sync::Arc;
     use base::{ChunkId, GroupId};
-    use model::value::{Checksum, Place, Value, ValueChunk};
+    use model::value::{Checksum, ValueChunk, ValueHandle, ValueLocation};
 
     #[test]
     fn a_value_that_is_used_outlives_any_number_that_are_not() {
         let mut cache = ValueCache::new(4 * (ENTRY_BYTES + 5));
         let mut cached = || {
-            let value = Value::new(Box::default(), Checksum::of(b"value"), b"value");
+            let value = ValueHandle::new(Box::default(), Checksum::of(b"value"), b"value");
             let chunk = Arc::new(ValueChunk::new(GroupId::DEFAULT, ChunkId([0; 32]), 100));
-            cache.add(value.store_at(Place { chunk, offset: 8 }).unwrap());
+            cache.add(value.store_at(ValueLocation { chunk, offset: 8 }).unwrap());
             value
         };
         let hot = cached();

@@ -9,8 +9,8 @@ use base::{ChunkId, Index};
 use core::sync::atomic::Ordering;
 use journal::checkpoint::{Chunk, Contents, Slot};
 
-/// For a byte of a new value, a checkpoint writes two, and reads one and writes two that it moves. With a higher rate of
-/// exchange than that, the next checkpoint is smaller.
+/// A running checkpoint admits one byte of new writes for so many bytes of its own work. Storing a byte costs at most five (two
+/// copies, and as much again that is read and moved), so the next checkpoint is smaller than this one.
 const WORK_PER_LOG_BYTE: u64 = 8;
 
 /// The checkpoints of one group.

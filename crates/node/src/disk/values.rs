@@ -16,7 +16,7 @@ use base::{GroupId, RequestId, Time};
 use bytes::Bytes;
 use core::time::Duration;
 use journal::checkpoint::ValueFiles;
-use model::value::{Loaded, LoadedBytes, Needs, Value, ValueChunk};
+use model::value::{LoadedBytes, LoadedValue, ValueChunk, ValueHandle, ValueNeeds};
 
 /// The jobs that read at one time.
 const JOBS_MAX: usize = 8;
@@ -34,9 +34,12 @@ const LOADED_BYTES_MIN: u64 = 16 << 20;
 /// The pause before an unreadable value is tried again doubles so often, from an eighth of an election timeout.
 const PAUSE_DOUBLINGS_MAX: u32 = 4;
 
+/// After so many further attempts, which take about two election timeouts, the requests and watches that need a value fail.
+const FAILURES_MAX: u32 = 4;
+
 /// Who waits for a load.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Waiter {
+pub(crate) enum LoadWaiter {
     /// The next entry of a replica.
     Entry(GroupId),
     /// A watch or a checkpoint of a replica.
@@ -56,14 +59,15 @@ pub(crate) struct ValueLoad(Arc<u64>);
 #[derive(Debug)]
 struct LoadState {
     owner: Weak<u64>,
-    waiter: Waiter,
+    waiter: LoadWaiter,
     /// The values that no job has yet, the last one first.
-    unread: Vec<Value>,
+    unread: Vec<ValueHandle>,
     /// How many values are not in `held`.
     missing: usize,
-    held: Vec<Loaded>,
+    held: Vec<LoadedValue>,
     /// The memory that it needs; 0 once it has begun.
     bytes: u64,
+    is_large: bool,
     /// A single value is cached. More are a list, which would only displace others.
     is_cached: bool,
     /// Some value could not be read in many attempts.
@@ -72,16 +76,16 @@ struct LoadState {
 
 /// A value of a load.
 #[derive(Debug)]
-struct Wanted {
+struct WantedValue {
     load: u64,
-    value: Value,
+    value: ValueHandle,
     failures: u32,
 }
 
 /// A value that could not be read.
 #[derive(Debug)]
 struct Unreadable {
-    wanted: Wanted,
+    wanted: WantedValue,
     retry_at: Time,
 }
 
@@ -106,9 +110,9 @@ pub(crate) struct ValueLoader {
     loads: BTreeMap<u64, LoadState>,
     small: VecDeque<u64>,
     large: VecDeque<u64>,
-    jobs: BTreeMap<u64, Vec<Wanted>>,
+    jobs: BTreeMap<u64, Vec<WantedValue>>,
     unreadable: BTreeMap<(GroupId, Bytes), Vec<Unreadable>>,
-    retried: VecDeque<Wanted>,
+    retried: VecDeque<WantedValue>,
     last_load: u64,
     last_job: u64,
     /// The loads that have ended, and that somebody may still hold.
@@ -156,20 +160,20 @@ impl ValueLoader {
     }
 
     /// Begins to load the missing values, of which there must be one. All of `needs` stay in memory while the result exists.
-    pub(crate) fn load(&mut self, needs: Needs, waiter: Waiter) -> ValueLoad {
+    pub(crate) fn load(&mut self, needs: ValueNeeds, waiter: LoadWaiter) -> ValueLoad {
         self.last_load += 1;
         let load = ValueLoad(Arc::new(self.last_load));
-        let Needs { missing: mut unread, held, .. } = needs;
+        let ValueNeeds { missing: mut unread, held, .. } = needs;
         unread.reverse();
-        let bytes = unread.iter().map(Value::bytes).sum();
+        let bytes = unread.iter().map(ValueHandle::bytes).sum();
+        let is_large = bytes > SMALL_BYTES_MAX
+            && matches!(waiter, LoadWaiter::Read(_) | LoadWaiter::Replica(_));
         match waiter {
-            Waiter::Entry(_) => self.small.push_front(self.last_load),
-            Waiter::Read(_) | Waiter::Replica(_) if bytes > SMALL_BYTES_MAX => {
-                self.large.push_back(self.last_load)
-            }
-            _ => self.small.push_back(self.last_load),
+            LoadWaiter::Entry(_) => self.small.push_front(*load.0),
+            _ => self.queue(is_large).push_back(*load.0),
         }
-        let is_cached = unread.len() == 1 && !matches!(waiter, Waiter::Stream(_) | Waiter::Peer);
+        let is_cached =
+            unread.len() == 1 && !matches!(waiter, LoadWaiter::Stream(_) | LoadWaiter::Peer);
         let owner = Arc::downgrade(&load.0);
         self.loads.insert(
             self.last_load,
@@ -180,6 +184,7 @@ impl ValueLoader {
                 unread,
                 held,
                 bytes,
+                is_large,
                 is_cached,
                 has_failed: false,
             },
@@ -187,8 +192,8 @@ impl ValueLoader {
         load
     }
 
-    /// Whether one revision has too many values for a watch, which needs them as they are read, in its events, and encoded.
-    pub(crate) fn is_too_much_for_events(&self, needs: &Needs) -> bool {
+    /// Whether one revision has too many values for a watch. They are in memory three times: as read, in the events, and encoded.
+    pub(crate) fn is_too_much_for_events(&self, needs: &ValueNeeds) -> bool {
         needs.is_too_large() || needs.missing_bytes() > self.loaded_bytes_max / 3
     }
 
@@ -201,13 +206,26 @@ impl ValueLoader {
         self.loads.get(&*load.0).is_none_or(|it| it.missing == 0)
     }
 
-    /// Whether a load has waited for election timeouts for a value that cannot be read.
+    /// Whether a load has not begun, because other responses have the memory that it needs.
+    pub(crate) fn waits_for_memory(&self, load: &ValueLoad) -> bool {
+        self.loads.get(&*load.0).is_some_and(|it| it.bytes > 0 && !self.has_room(it))
+    }
+
+    /// A client may keep a large response unread. Single gets, lists and backups have a higher limit, so that they go on.
+    fn has_room(&self, load: &LoadState) -> bool {
+        let bytes_max =
+            if load.is_large { self.loaded_bytes_max } else { self.loaded_bytes_max * 7 / 4 };
+        self.loaded_bytes.get() + load.bytes.min(self.loaded_bytes_max / 2)
+            <= self.cache.bytes() + bytes_max
+    }
+
+    /// Whether one of the values of a load could not be read in many attempts.
     pub(crate) fn is_failing(&self, load: &ValueLoad) -> bool {
         self.loads.get(&*load.0).is_some_and(|it| it.has_failed && it.missing > 0)
     }
 
     /// Caches values that a checkpoint has stored.
-    pub(crate) fn cache(&mut self, values: Vec<Loaded>) {
+    pub(crate) fn cache(&mut self, values: Vec<LoadedValue>) {
         for value in values {
             // That it was written says nothing about how often it is read.
             let _ = value.take_use();
@@ -238,7 +256,7 @@ impl ValueLoader {
         }
     }
 
-    fn next_job(&mut self) -> Vec<Wanted> {
+    fn next_job(&mut self) -> Vec<WantedValue> {
         let mut job = Vec::new();
         let mut bytes = 0;
         let prefers_large = self.last_job % 2 == 1;
@@ -252,25 +270,28 @@ impl ValueLoader {
     }
 
     /// The next value of the first small or large load, unless that must wait for memory.
-    fn next_value(&mut self, is_large: bool) -> Option<Wanted> {
-        // A client may keep a large response unread. That must not stop single gets, lists and backups.
-        let bytes_max =
-            if is_large { self.loaded_bytes_max } else { self.loaded_bytes_max * 7 / 4 };
-        let queue = if is_large { &mut self.large } else { &mut self.small };
+    fn next_value(&mut self, is_large: bool) -> Option<WantedValue> {
         loop {
-            let load = *queue.front()?;
-            let state = self.loads.get_mut(&load).filter(|it| it.owner.strong_count() > 0);
-            if let Some(state) = state.filter(|it| !it.unread.is_empty()) {
-                let has_room = self.loaded_bytes.get() + state.bytes.min(self.loaded_bytes_max / 2)
-                    <= self.cache.bytes() + bytes_max;
-                if !has_room && state.bytes > 0 && !matches!(state.waiter, Waiter::Entry(_)) {
-                    return None;
-                }
-                state.bytes = 0;
-                return state.unread.pop().map(|value| Wanted { load, value, failures: 0 });
+            let load = *self.queue(is_large).front()?;
+            let is_wanted = |it: &&LoadState| it.owner.strong_count() > 0 && !it.unread.is_empty();
+            let Some(state) = self.loads.get(&load).filter(is_wanted) else {
+                self.queue(is_large).pop_front();
+                continue;
+            };
+            if state.bytes > 0
+                && !self.has_room(state)
+                && !matches!(state.waiter, LoadWaiter::Entry(_))
+            {
+                return None;
             }
-            queue.pop_front();
+            let state = self.loads.get_mut(&load)?;
+            state.bytes = 0;
+            return state.unread.pop().map(|value| WantedValue { load, value, failures: 0 });
         }
+    }
+
+    const fn queue(&mut self, is_large: bool) -> &mut VecDeque<u64> {
+        if is_large { &mut self.large } else { &mut self.small }
     }
 
     /// Takes the results of a job.
@@ -287,12 +308,9 @@ impl ValueLoader {
             self.reads += 1;
             let waiter = self.loads.get(&wanted.load).map(|it| it.waiter);
             match (loaded, &suspect) {
-                (None, Some(chunk)) if waiter.is_some_and(|it| it != Waiter::Peer) => {
-                    if let Some(Waiter::Replica(group)) =
-                        waiter.filter(|_| wanted.failures > PAUSE_DOUBLINGS_MAX)
-                    {
-                        self.loads.entry(wanted.load).and_modify(|it| it.has_failed = true);
-                        self.woken.insert(group);
+                (None, Some(chunk)) if waiter.is_some_and(|it| it != LoadWaiter::Peer) => {
+                    if wanted.failures >= FAILURES_MAX {
+                        self.on_failure(wanted.load);
                     }
                     let name = Bytes::copy_from_slice(wanted.value.name());
                     self.questions.push(PeerQuestion {
@@ -313,7 +331,16 @@ impl ValueLoader {
         }
     }
 
-    fn on_value(&mut self, load: u64, loaded: Option<Loaded>) {
+    /// Lets the waiter of a load decide whether to go on waiting.
+    fn on_failure(&mut self, load: u64) {
+        let Some(state) = self.loads.get_mut(&load) else { return };
+        state.has_failed = true;
+        if let LoadWaiter::Replica(group) = state.waiter {
+            self.woken.insert(group);
+        }
+    }
+
+    fn on_value(&mut self, load: u64, loaded: Option<LoadedValue>) {
         let Some(state) = self.loads.get_mut(&load) else { return };
         loaded.iter().filter(|_| state.is_cached).for_each(|it| self.cache.add(it.clone()));
         state.held.extend(loaded);
@@ -322,9 +349,11 @@ impl ValueLoader {
             self.ended.push(load);
             self.has_news = true;
             match state.waiter {
-                Waiter::Entry(group) | Waiter::Replica(group) => _ = self.woken.insert(group),
-                Waiter::Read(id) | Waiter::Stream(Some(id)) => self.completed.push(id),
-                Waiter::Stream(None) | Waiter::Peer => {}
+                LoadWaiter::Entry(group) | LoadWaiter::Replica(group) => {
+                    _ = self.woken.insert(group)
+                }
+                LoadWaiter::Read(id) | LoadWaiter::Stream(Some(id)) => self.completed.push(id),
+                LoadWaiter::Stream(None) | LoadWaiter::Peer => {}
             }
         }
     }
@@ -334,7 +363,7 @@ impl ValueLoader {
         let key = (group, name);
         let mut is_repaired = false;
         for unreadable in self.unreadable.remove(&key).unwrap_or_default() {
-            let Wanted { load, value, .. } = &unreadable.wanted;
+            let WantedValue { load, value, .. } = &unreadable.wanted;
             let supplied =
                 if value.place().is_some() { value.supply(bytes) } else { value.loaded() };
             match supplied {
@@ -360,12 +389,10 @@ impl ValueLoader {
         unreadable.retain(|_, all| {
             all.retain(|it| loads.contains_key(&it.wanted.load));
             let due = all.extract_if(.., |it| it.retry_at <= now);
-            retried.extend(
-                due.map(|it| Wanted {
-                    failures: it.wanted.failures.saturating_add(1),
-                    ..it.wanted
-                }),
-            );
+            retried.extend(due.map(|it| WantedValue {
+                failures: it.wanted.failures.saturating_add(1),
+                ..it.wanted
+            }));
             !all.is_empty()
         });
         // A queue whose first load waits for memory does not move.
@@ -376,7 +403,7 @@ impl ValueLoader {
 
     /// How many awaited values have failed to be read.
     pub(crate) fn unreadable(&self) -> usize {
-        let is_retried = |it: &&Wanted| it.failures > 0;
+        let is_retried = |it: &&WantedValue| it.failures > 0;
         self.unreadable.len()
             + self.retried.len()
             + self.jobs.values().flatten().filter(is_retried).count()

@@ -5,7 +5,7 @@
 //! never used: a sector that goes bad must not take both checkpoints with it. Large values are not read at all (`values::write`).
 
 use super::outcome::{FailedWrite, Outcome, StoredCheckpoint};
-use super::values::{ValueContext, ValueWriter};
+use super::values::{Thinning, ValueContext, ValueWriter};
 use crate::request::snapshot::Source;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
@@ -57,6 +57,8 @@ enum CheckpointStage {
     Write(Chunk, Bytes),
     List,
     Remove(VecDeque<DiskOp>),
+    /// The disk is full. These removals follow.
+    Thin(Thinning, VecDeque<DiskOp>),
 }
 
 /// The chunks of the previous checkpoint, unless they are under another key.
@@ -134,6 +136,13 @@ impl Checkpoint {
                 }
                 CheckpointStage::List => return Some(checkpoint::list(group)),
                 CheckpointStage::Remove(ops) => return ops.pop_front(),
+                CheckpointStage::Thin(thinning, ops) => match thinning.next_read() {
+                    Some(op) => return Some(op),
+                    None => {
+                        ops.extend(checkpoint::remove(&thinning.spare_files));
+                        CheckpointStage::Remove(core::mem::take(ops))
+                    }
+                },
             };
         }
     }
@@ -170,7 +179,8 @@ impl Checkpoint {
 
     /// Values were read, or a chunk of the previous checkpoint. If that is damaged, its content is written again.
     pub(super) fn on_read(&mut self, file: &Bytes) {
-        match &self.stage {
+        match &mut self.stage {
+            CheckpointStage::Thin(thinning, _) => thinning.on_read(file),
             CheckpointStage::Verify(chunk, _) if self.files.open_chunk(chunk, file).is_ok() => {
                 self.stage = self.stage_after_chunk()
             }
@@ -209,14 +219,21 @@ impl Checkpoint {
             // Remove the manifest first: without its chunks it would look like a corrupt checkpoint.
             ops.push_front(DiskOp::remove(manifest));
         }
-        self.stage = CheckpointStage::Remove(ops);
+        let values = || {
+            while self.source.next_state_chunk().is_some() {}
+            self.source.take_values()
+        };
+        self.stage = match self.full {
+            Some(_) => CheckpointStage::Thin(self.values.thin(files, values), ops),
+            None => CheckpointStage::Remove(ops),
+        };
     }
 
     /// A full disk leaves the slot's retained checkpoint intact. Everything else in the slot is removed to free space
     /// for the log, including a checkpoint that is not retained (manifest first).
     pub(super) fn on_failed(&mut self, error: DiskError) -> Option<DiskError> {
         match self.stage {
-            CheckpointStage::Moves | CheckpointStage::Verify(..) => {
+            CheckpointStage::Moves | CheckpointStage::Verify(..) | CheckpointStage::Thin(..) => {
                 self.on_read(&Bytes::new());
                 return None;
             }

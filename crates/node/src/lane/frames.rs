@@ -100,7 +100,13 @@ impl Lane {
             PeerMessage::ResponsePartRequest { call_id, part } => {
                 router.remote.on_part_request(host, call(call_id), group, part);
             }
-            PeerMessage::ValueRequest { name } => self.values.on_request(host, from, group, name),
+            PeerMessage::ValueRequest { name, stuck_at } => {
+                if !self.values.on_request(host, from, group, name) && stuck_at.0 > 0 {
+                    host.with_replica(now, out, group, |it, turn| {
+                        it.offer_state_after(turn, from, stuck_at)
+                    });
+                }
+            }
             PeerMessage::ValueResponse { name, value } => {
                 on_peer_value(host, now, group, name, &value)
             }

@@ -1,9 +1,10 @@
 //! Holds back responses until their large values are in memory, and exchanges values with peers that cannot read them.
 
-use crate::disk::values::{PeerQuestion, ValueLoad, Waiter};
+use crate::disk::values::{LoadWaiter, PeerQuestion, ValueLoad};
 use crate::event::{Action, Class, Note, Response, Served};
 use crate::host::ReplicaHost;
 use crate::peer::wire::PeerMessage;
+use crate::replica::Replica;
 use crate::request::admission::QueuedResponse;
 use crate::request::deferred::DeferredRead;
 use crate::state::budget::WorkKind;
@@ -13,8 +14,8 @@ use base::limits::REQUESTS_MAX;
 use base::{GroupId, NodeId, RequestId, Time};
 use bytes::Bytes;
 use model::contract::{Change as _, NotRetained};
-use model::value::{Needs, Value};
-use model::{BadRequest, Metered, Unavailable, UnknownOutcome};
+use model::value::{ValueHandle, ValueNeeds};
+use model::{BadRequest, Metered, RequestError, Unavailable, UnknownOutcome};
 
 /// After so many attempts, the log names a value that cannot be read.
 const REPORTED_ATTEMPT: u32 = 3;
@@ -37,7 +38,7 @@ struct PeerValue {
     to: NodeId,
     group: GroupId,
     name: Bytes,
-    value: Value,
+    value: ValueHandle,
     load: ValueLoad,
 }
 
@@ -115,10 +116,18 @@ impl ValueWaits {
     /// Fails the responses that have waited too long. Runs once per heartbeat interval.
     pub(crate) fn tick(&mut self, host: &mut ReplicaHost, now: Time) {
         self.responses.retain(|id, it| {
-            if it.deadline <= now {
-                host.requests.reject(*id, UnknownOutcome::TimedOut);
-            }
-            now < it.deadline
+            let is_late = it.deadline.since(now) < host.requests.timeout() / 2;
+            let why: RequestError = if host.values.is_failing(&it.load) {
+                Unavailable::ValueUnreadable.into()
+            } else if is_late && host.values.waits_for_memory(&it.load) {
+                Unavailable::TooManyRequests.into()
+            } else if it.deadline <= now {
+                UnknownOutcome::TimedOut.into()
+            } else {
+                return true;
+            };
+            host.requests.reject(*id, why);
+            false
         });
         host.values.tick(now);
     }
@@ -133,22 +142,24 @@ impl ValueWaits {
         core::mem::take(&mut self.responses).into_keys()
     }
 
-    /// A peer cannot read a value.
+    /// A peer cannot read a value. Returns whether the local state still has it.
     pub(crate) fn on_request(
         &mut self,
         host: &mut ReplicaHost,
         to: NodeId,
         group: GroupId,
         name: Bytes,
-    ) {
+    ) -> bool {
         let found = host.groups.get(group).and_then(|it| it.state.service()?.value_named(&name));
-        let Some(value) = found.filter(|_| self.peers.len() < PEER_VALUES_MAX) else { return };
-        let mut needs = Needs::default();
+        let Some(value) = found else { return false };
+        let mut needs = ValueNeeds::default();
         if needs.get(&value).is_some() {
-            return send_value(host, to, group, name, &value);
+            send_value(host, to, group, name, &value);
+        } else if self.peers.len() < PEER_VALUES_MAX {
+            let load = host.values.load(needs, LoadWaiter::Peer);
+            self.peers.push(PeerValue { to, group, name, value, load });
         }
-        let load = host.values.load(needs, Waiter::Peer);
-        self.peers.push(PeerValue { to, group, name, value, load });
+        true
     }
 }
 
@@ -158,13 +169,13 @@ fn fill(
     id: RequestId,
     served: Option<&Served>,
     response: &mut Response,
-) -> Option<(Needs, Waiter)> {
-    let mut needs = Needs::default();
+) -> Option<(ValueNeeds, LoadWaiter)> {
+    let mut needs = ValueNeeds::default();
     match response {
         Response::Deferred(read) => {
             let DeferredRead { state, query, needs: first } = &mut **read;
             if !first.is_met() {
-                return Some((core::mem::take(first), Waiter::Read(id)));
+                return Some((core::mem::take(first), LoadWaiter::Read(id)));
             }
             match state.query(query)? {
                 Ok(Metered { value, work }) => {
@@ -174,7 +185,7 @@ fn fill(
                     *response = Response::Service(value);
                     None
                 }
-                Err(Metered { value: needs, .. }) => Some((needs, Waiter::Read(id))),
+                Err(Metered { value: needs, .. }) => Some((needs, LoadWaiter::Read(id))),
             }
         }
         Response::Changes(poll) => {
@@ -186,7 +197,7 @@ fn fill(
             } else if needs.is_met() {
                 changes.iter_mut().for_each(|it| it.fill_values());
             } else {
-                return Some((needs, Waiter::Read(id)));
+                return Some((needs, LoadWaiter::Read(id)));
             }
             None
         }
@@ -194,13 +205,19 @@ fn fill(
             needs.held = core::mem::take(&mut wanted.held);
             core::mem::take(&mut wanted.missing).iter().for_each(|it| _ = needs.get(it));
             *wanted = needs.clone();
-            (!needs.is_met()).then_some((needs, Waiter::Stream(Some(id))))
+            (!needs.is_met()).then_some((needs, LoadWaiter::Stream(Some(id))))
         }
         _ => None,
     }
 }
 
-fn send_value(host: &mut ReplicaHost, to: NodeId, group: GroupId, name: Bytes, value: &Value) {
+fn send_value(
+    host: &mut ReplicaHost,
+    to: NodeId,
+    group: GroupId,
+    name: Bytes,
+    value: &ValueHandle,
+) {
     if let Some(loaded) =
         value.loaded().filter(|_| host.connectivity.has_capacity(to, Class::Checkpoints))
     {
@@ -234,10 +251,11 @@ pub(crate) fn ask_peers(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>
         });
         if let Some(peer) = (attempt as usize).checked_rem(peers.len()).and_then(|at| peers.get(at))
         {
+            let stuck_at = host.groups.get(group).and_then(Replica::stuck_at).unwrap_or_default();
             host.outgoing.send(
                 host.factory.sender(group),
                 *peer,
-                PeerMessage::ValueRequest { name },
+                PeerMessage::ValueRequest { name, stuck_at },
             );
         }
     }

@@ -5,7 +5,7 @@ use super::log::ReplicatedLog;
 use super::state::AppliedState;
 use crate::disk::checkpoints::StoredCheckpoints;
 use crate::disk::fetch::{Fetch, FetchStep, FetchedPart, Offer};
-use crate::disk::values::{ValueLoad, Waiter};
+use crate::disk::values::{LoadWaiter, ValueLoad};
 use crate::event::{Action, Note};
 use crate::job::values::{StoredValues, ValueChunks, ValueContext};
 use crate::job::{self, InstallError, InstallSteps, Job, StoredCheckpoint};
@@ -21,7 +21,7 @@ use consensus::coordinator::ElectionCoordinator;
 use consensus::entry::Place;
 use core::time::Duration;
 use journal::checkpoint::{Contents, Slot, SlotFiles};
-use model::value::{Needs, Value};
+use model::value::{ValueHandle, ValueNeeds};
 
 /// Large writes wait while the log since the newest checkpoint is so many times what makes the next one due.
 const BEHIND_FACTOR: u64 = 4;
@@ -37,6 +37,9 @@ pub(crate) struct Checkpointer {
     pub(super) needed_by_follower: bool,
     /// The checkpoint that is being fetched from another node.
     pub(super) fetch: Option<Fetch>,
+    /// The fetch began while an entry waited for a large value. The checkpoint then replaces the state even if the log has its
+    /// entries.
+    pub(super) is_for_stuck_state: bool,
     /// A checkpoint is due after this many bytes of log.
     interval_bytes: u64,
     /// The size of the state when the fetch began.
@@ -65,6 +68,7 @@ impl Checkpointer {
             stored,
             needed_by_follower: false,
             fetch: None,
+            is_for_stuck_state: false,
             interval_bytes,
             state_bytes: 0,
             unreadable: None,
@@ -229,23 +233,23 @@ impl Checkpointer {
         group: GroupId,
         values: StoredValues,
     ) {
-        let StoredValues { chunks, saved, unreadable, incomplete, held, has_damage } = values;
+        let StoredValues { chunks, saved, unreadable, incomplete, held, has_more_to_move } = values;
         let held_bytes: u64 = held.in_use().map(|it| u64::from(it.bytes)).sum();
         self.held = Some(held).filter(|_| held_bytes > self.interval_bytes);
         self.stored.value_chunks.extend(chunks);
         turn.values.cache(saved);
         turn.values.suspects.extend(incomplete);
-        let mut needs = Needs::default();
+        let mut needs = ValueNeeds::default();
         unreadable.iter().for_each(|it| _ = needs.get(it));
-        if has_damage && needs.is_met() {
+        if has_more_to_move && needs.is_met() {
             self.stored.request();
         }
-        let places = needs.missing.iter().filter_map(Value::place);
+        let places = needs.missing.iter().filter_map(ValueHandle::place);
         let sizes: BTreeMap<_, _> =
             places.map(|it| (it.chunk.id, u64::from(it.chunk.bytes))).collect();
         let first_name = needs.missing.first().map(|it| Bytes::copy_from_slice(it.name()));
         self.unreadable = first_name.map(|first_name| UnreadableValues {
-            load: turn.values.load(needs, Waiter::Replica(group)),
+            load: turn.values.load(needs, LoadWaiter::Replica(group)),
             first_name,
             chunk_bytes: sizes.values().sum(),
         });
@@ -338,10 +342,11 @@ impl Checkpointer {
         turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
         coordinator: &ElectionCoordinator,
-        machine: &GroupMachine,
+        state: &AppliedState,
         from: NodeId,
         offer: Offer,
     ) {
+        let machine = &state.machine;
         let applied = machine.applied();
         let useful = offer.index > applied && turn.space.may_fetch(turn.now);
         // A running fetch is completed even if a newer checkpoint exists: the log continues from either.
@@ -364,6 +369,7 @@ impl Checkpointer {
         let Offer { index, bytes, .. } = offer;
         turn.out.push(Action::Note(Note::Behind { group, index, bytes, from }));
         self.fetch = Some(Fetch::new(from, offer, turn.group_time));
+        self.is_for_stuck_state = state.is_stuck;
         self.state_bytes = machine.summary().bytes;
         self.continue_fetch(turn, log, applied);
     }
@@ -467,9 +473,11 @@ impl Checkpointer {
                     .for_each(|id| log.send(turn, from, PeerMessage::ChunkRequest { id }));
             }
             Some(FetchStep::Install(contents)) => {
-                if log.protocol().takes(Place { ballot: contents.ballot, index: contents.index }) {
+                let place = Place { ballot: contents.ballot, index: contents.index };
+                if log.protocol().takes(place) || self.is_for_stuck_state && place.index > applied {
                     // A small state goes on serving reads while the new one is built beside it.
-                    let is_small = self.state_bytes <= self.interval_bytes / 4;
+                    let is_small =
+                        self.state_bytes <= self.interval_bytes / 4 && !self.is_for_stuck_state;
                     let steps = if is_small { InstallSteps::All } else { InstallSteps::Store };
                     let job = job::Install::new(
                         self.next_files(turn, log),

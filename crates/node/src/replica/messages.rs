@@ -90,7 +90,7 @@ impl Replica {
             }
             PeerMessage::Offer(offer) => {
                 let coordinator = &self.leadership.coordinator;
-                checkpoints.on_offer(turn, log, coordinator, &state.machine, from, offer);
+                checkpoints.on_offer(turn, log, coordinator, state, from, offer);
             }
             PeerMessage::ChunkRequest { id } => checkpoints.on_want(turn, log, from, id),
             PeerMessage::Part { id, plain } => {

@@ -22,7 +22,7 @@ pub(crate) mod write;
 
 use crate::disk::fetch::Fetch;
 use crate::disk::restore::Restored;
-use crate::disk::values::{ValueLoader, Waiter};
+use crate::disk::values::{LoadWaiter, ValueLoader};
 use crate::event::{
     Action, Class, Halt, Note, Queues, RequestError, Response, Status, VersionStatus,
 };
@@ -54,7 +54,7 @@ use log::ReplicatedLog;
 use log::failover::FailoverTimer;
 use log::leadership::LeadershipPolicy;
 use log::unapplied::Unapplied;
-use model::value::Needs;
+use model::value::ValueNeeds;
 use model::{Unavailable, UnknownOutcome};
 use read::ReadPath;
 use state::{AppliedState, session_table};
@@ -161,10 +161,10 @@ impl Replica {
     /// Writes a command to the group's log, through the leader. `owner` gets the outcome. A large value waits while too many are
     /// in memory for want of a checkpoint.
     pub(crate) fn write(&mut self, turn: &mut TurnContext<'_>, owner: WriteOrigin, body: Bytes) {
-        let is_large = body.len() >= self.state.limits.large_value_bytes;
-        if is_large
-            && matches!(owner, WriteOrigin::Client(_))
+        if let WriteOrigin::Client(id) = owner
             && self.checkpoints.is_far_behind(&self.state.machine)
+            // A put that keeps its value has a small body, and copies the value.
+            && turn.requests.growth_of(id) >= self.state.limits.large_value_bytes as u64
         {
             return self.writes.pending.park(owner, body);
         }
@@ -260,14 +260,14 @@ impl Replica {
         }
     }
 
-    /// Ends the wait of an entry whose missing values only its client wanted, if that has left.
+    /// Applies the waiting entry if only its response needs the missing values, and its client has left.
     fn reconsider_wait(&mut self, turn: &mut TurnContext<'_>) {
         let Self { log, state, writes, .. } = self;
         let needs = log
             .unapplied
             .first()
             .map(|entry| state.machine.needs(entry, &|| writes.pending.awaits(entry)));
-        if let Some(_held) = needs.filter(Needs::is_met) {
+        if let Some(_held) = needs.filter(ValueNeeds::is_met) {
             state.awaited = None;
             self.resume(turn, WorkKind::Entries);
         }
@@ -310,7 +310,7 @@ impl Replica {
             let index = state.machine.applied().next();
             let next = log.unapplied.first().or_else(|| log.protocol().entry(index));
             let needs_if = |may_respond| {
-                next.map_or(Needs::NONE, |entry| {
+                next.map_or(ValueNeeds::NONE, |entry| {
                     state.machine.needs(entry, &|| may_respond && writes.pending.awaits(entry))
                 })
             };
@@ -320,7 +320,7 @@ impl Replica {
             let needs = if may_respond { needs } else { needs_if(false) };
             if !needs.is_met() {
                 base::sometimes!(EntryAwaitedValues);
-                state.awaited = Some((turn.values.load(needs, Waiter::Entry(group)), turn.now));
+                state.awaited = Some((turn.values.load(needs, LoadWaiter::Entry(group)), turn.now));
                 continue;
             }
             state.awaited = None;
@@ -558,14 +558,17 @@ impl Replica {
     /// first, so that the two are never in memory together. Reads and watches wait until [`Replica::install`].
     pub(crate) fn on_fetched(&mut self, turn: &mut TurnContext<'_>, kept: StoredCheckpoint) {
         let Contents { group, index, ballot, .. } = kept.contents;
-        if !self.log.protocol().takes(Place { ballot, index }) {
+        let skips_entry = self.checkpoints.is_for_stuck_state && index > self.machine().applied();
+        if !skips_entry && !self.log.protocol().takes(Place { ballot, index }) {
             // The log has caught up meanwhile. The checkpoint is as good as a local one.
             self.checkpoints.fetch = None;
             return self.checkpoints.on_written(turn, kept);
         }
+        let waiting = core::iter::from_fn(|| self.log.unapplied.pop());
+        let committed = waiting.filter(|it| it.index > index).collect();
         self.log.unapplied = Unapplied::default();
         self.state.awaited = None;
-        let old = self.state.machine.unload(group, index);
+        let old = self.state.machine.unload(group, index, committed);
         turn.out.extend(old.map(|old| Action::Job(Job::drop_state(old))));
         let job = Install::new(
             kept.files(turn.own.owner),
@@ -651,6 +654,25 @@ impl Replica {
     /// Whether it has long waited for the large values of an entry, and not just for a slow disk.
     pub(crate) fn lacks_value(&self, values: &ValueLoader) -> bool {
         self.state.is_stuck && values.unreadable() > 0
+    }
+
+    /// The entry that has long waited for its large values, if any.
+    pub(crate) fn stuck_at(&self) -> Option<Index> {
+        self.state.is_stuck.then(|| self.machine().applied().next())
+    }
+
+    /// Helps a peer that cannot apply the entry at `index`, because the value that it needs is compacted here.
+    pub(crate) fn offer_state_after(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        peer: NodeId,
+        index: Index,
+    ) {
+        if self.checkpoints.stored.newest().is_some_and(|it| it.contents.index >= index) {
+            self.checkpoints.offer(turn, &self.log, Vec::from([(peer, index.prev())]));
+        } else {
+            self.checkpoints.needed_by_follower |= self.machine().applied() >= index;
+        }
     }
 
     /// Whether this follower has long waited for the large values of an entry, so that the others are ahead.

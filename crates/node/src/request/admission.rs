@@ -129,7 +129,12 @@ impl Requests {
         self.growth.get(&group).copied().unwrap_or(0)
     }
 
-    /// The same for all groups.
+    /// What one pending write may add.
+    pub(crate) fn growth_of(&self, id: RequestId) -> u64 {
+        self.held.get(&id).map_or(0, |held| held.growth)
+    }
+
+    /// What the pending writes of all groups may add.
     pub(crate) fn all_growth(&self) -> u64 {
         self.growth.values().sum()
     }

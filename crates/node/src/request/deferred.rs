@@ -1,6 +1,6 @@
 //! A read that needs large values which are not in memory.
 
-use model::value::Needs;
+use model::value::ValueNeeds;
 use service::{Query, State};
 
 /// It keeps the state that it was served from. So waiting changes neither its position in the log nor the values that it needs.
@@ -8,7 +8,7 @@ use service::{Query, State};
 pub struct DeferredRead {
     pub(crate) state: State,
     pub(crate) query: Query,
-    pub(crate) needs: Needs,
+    pub(crate) needs: ValueNeeds,
 }
 
 /// States at the same position of one log are equal.

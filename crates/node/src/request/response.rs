@@ -16,7 +16,7 @@ use metadata::state::ChangeOutcome;
 use metadata::users::{UsersError, UsersResponse};
 use metadata::version::{Supported, Version, VersionReport};
 use model::servers::ServerList;
-use model::value::Needs;
+use model::value::ValueNeeds;
 pub use model::{BadRequest, RequestError, Summary};
 use service::connection::WatchReport;
 use service::{Events, ServiceResponse};
@@ -98,7 +98,7 @@ pub enum Response {
     /// Changes for the watches of another node.
     Changes(Box<PollResponse>),
     /// Large values that are in memory while this is held.
-    Values(Needs),
+    Values(ValueNeeds),
     /// A read that waits for large values. It does not leave the lane.
     Deferred(Box<DeferredRead>),
     /// The request succeeded and has no data to return.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use consensus::entry::Place;
 use consensus::kind::ProtocolKind;
 use model::codec::{Read, invalid, read_flags};
-use model::value::{Needs, Value};
+use model::value::{ValueHandle, ValueNeeds};
 use service::{ServiceKind, StateSnapshot};
 
 /// The state of a keyspace at one log position. Chunks are encoded lazily, preferably on a separate thread.
@@ -79,8 +79,8 @@ impl Snapshot {
 
     /// The large values of the next chunk. [`crate::event::Event::LoadValues`] reads those that are missing.
     #[must_use]
-    pub fn needs(&self) -> Needs {
-        if let Source::Service(frozen) = &self.source { frozen.needs() } else { Needs::NONE }
+    pub fn needs(&self) -> ValueNeeds {
+        if let Source::Service(frozen) = &self.source { frozen.needs() } else { ValueNeeds::NONE }
     }
 
     /// Passes over the next chunk, and returns its size. It needs no large value.
@@ -189,7 +189,7 @@ impl Source {
     }
 
     /// The large values, after the last of those chunks.
-    pub fn take_values(&mut self) -> Vec<Value> {
+    pub fn take_values(&mut self) -> Vec<ValueHandle> {
         if let Self::Service(frozen) = self { frozen.take_values() } else { Vec::new() }
     }
 

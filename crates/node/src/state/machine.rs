@@ -15,7 +15,7 @@ use metadata::state::change::Change;
 use metadata::state::{LocalNode, Metadata};
 use model::LargeValues;
 use model::machine::entry;
-use model::value::Needs;
+use model::value::ValueNeeds;
 use model::{BadRequest, Metered, Summary, Version, WriteNumber};
 use service::{ServiceKind, State};
 
@@ -74,7 +74,12 @@ impl GroupMachine {
     }
 
     /// Gives up the state of a service until the checkpoint at `checkpoint` is loaded. Returns it, to be freed.
-    pub(crate) fn unload(&mut self, group: GroupId, checkpoint: Index) -> Option<Self> {
+    pub(crate) fn unload(
+        &mut self,
+        group: GroupId,
+        checkpoint: Index,
+        committed: Vec<Entry>,
+    ) -> Option<Self> {
         let state = self.service()?;
         let unloaded = Unloaded {
             empty: State::new(state.service(), KeyspaceId(group.0)),
@@ -84,7 +89,7 @@ impl GroupMachine {
             summary: state.summary(),
             large_values: state.large_values(),
             checkpoint,
-            committed: Vec::new(),
+            committed,
         };
         Some(core::mem::replace(self, Self::Unloaded(Box::new(unloaded))))
     }
@@ -141,9 +146,9 @@ impl GroupMachine {
 
     /// The large values that the next entry needs. It can be applied once none is missing, while they are held.
     #[must_use]
-    pub fn needs(&self, entry: &Entry, is_awaited: &dyn Fn() -> bool) -> Needs {
+    pub fn needs(&self, entry: &Entry, is_awaited: &dyn Fn() -> bool) -> ValueNeeds {
         let state = self.service().filter(|_| entry.kind == EntryKind::Command);
-        state.map_or(Needs::NONE, |it| it.needs(&entry.body, is_awaited))
+        state.map_or(ValueNeeds::NONE, |it| it.needs(&entry.body, is_awaited))
     }
 
     /// Applies one committed entry. `is_awaited` says whether a client of this node may wait for its response.

@@ -584,6 +584,7 @@ fn rescued(cluster: &mut Cluster, left: &[usize]) -> (Cluster, Vec<usize>) {
     let mut disk = MemoryDisk::new();
     let member = MemberSpec { name: "a".into(), peer_urls: vec!["http://a:2380".into()] };
     let options = RescueOptions {
+        drops_lost_values: false,
         member,
         raise: 1_000_000,
         segment_bytes: 1 << 15,

@@ -2,8 +2,8 @@
 
 use crate::encryption::{file_with, is_encrypted, master, rotate};
 use crate::harness::{Cluster, KEYSPACE, options, pair, plain, put, result, revision};
-use crate::scaling::{lane, wait};
-use base::{GroupId, Revision, WatchKey};
+use crate::scaling::{create, lane, wait};
+use base::{GroupId, KeyspaceId, Revision, WatchKey};
 use bytes::Bytes;
 use etcd::{
     Command, Compact, Compare, CompareHow, CompareWith, DeleteRange, KeyRange, OpResult, Put,
@@ -12,15 +12,15 @@ use etcd::{
 use journal::disk::{Disk, DiskOp};
 use journal::memory::MemoryDisk;
 use metadata::bootstrap::MemberSpec;
-use model::UnknownOutcome;
 use model::contract::Response as _;
 use model::machine::snapshot::Restore;
+use model::{BadRequest, Unavailable, UnknownOutcome};
 use node::event::{
     Body, Caller, Consistency, Event, Events, Note, Request, Response, StateQuery, WatchEvent,
     WatchOpen,
 };
 use node::lane::boot::BootOptions;
-use recovery::rescue::{self, RescueOptions};
+use recovery::rescue::{self, LostValues, RescueError, RescueOptions};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -159,18 +159,26 @@ fn compare_and_put(number: usize) -> Request {
     }))
 }
 
-fn watch(cluster: &mut Cluster, at: usize, from: Option<Revision>) {
+fn is_stored(cluster: &mut Cluster, number: usize) -> bool {
+    let response = answer(cluster, 0, put(&format!("new {number}"), &value(number)));
+    matches!(response, Response::Service(it) if it.is_ok())
+}
+
+fn watch_of(from: Option<Revision>, want_previous: bool) -> WatchOpen {
     let filter =
-        WatchFilter { range: all(), no_put: false, no_delete: false, want_previous: true }.into();
-    let open = WatchOpen {
+        WatchFilter { range: all(), no_put: false, no_delete: false, want_previous }.into();
+    WatchOpen {
         caller: Caller::Anonymous,
         keyspace: KEYSPACE,
         shard: None,
         filter,
         from,
         credit: 100,
-    };
-    cluster.step(at, Event::Watch { key: WatchKey(1), open });
+    }
+}
+
+fn watch(cluster: &mut Cluster, at: usize, from: Option<Revision>) {
+    cluster.step(at, Event::Watch { key: WatchKey(1), open: watch_of(from, true) });
 }
 
 fn changes(cluster: &Cluster) -> Vec<etcd::Change> {
@@ -286,7 +294,7 @@ fn a_value_that_is_lost_everywhere_fails_its_reads_and_no_others() {
     restart(&mut cluster, 0);
     assert_eq!(
         answer(&mut cluster, 0, read(one(5))),
-        Response::Error(UnknownOutcome::TimedOut.into())
+        Response::Error(Unavailable::ValueUnreadable.into())
     );
     assert_reads(&mut cluster, 0, (0..KEYS).filter(|it| *it != 5));
     assert!(cluster.status(0).queues.values.unreadable > 0);
@@ -516,7 +524,7 @@ fn replicas_that_all_wait_for_a_value_do_not_pass_the_leadership_round() {
 }
 
 #[test]
-fn watches_go_on_at_a_follower_that_waits_for_a_value_which_its_peers_have_compacted() {
+fn a_follower_that_waits_for_a_value_which_its_peers_have_compacted_fetches_their_state() {
     let mut cluster = filled(3, small_cache);
     let stuck = if cluster.leader() == 2 { 1 } else { 2 };
     damage(&mut cluster, stuck, 5, &["a", "b"]);
@@ -525,6 +533,14 @@ fn watches_go_on_at_a_follower_that_waits_for_a_value_which_its_peers_have_compa
     answer(&mut cluster, 0, put(&key(5), ""));
     compact(&mut cluster);
     cluster.start(stuck);
+    let peer = crate::scaling::id(&cluster, stuck);
+    let send_checkpoints = |cluster: &mut Cluster, free| {
+        for at in (0..3).filter(|it| *it != stuck) {
+            cluster
+                .step(at, Event::Capacity { peer, class: node::event::Class::Checkpoints, free });
+        }
+    };
+    send_checkpoints(&mut cluster, false);
     wait(&mut cluster, Duration::from_secs(5));
     assert_eq!(cluster.status(stuck).queues.values.stuck_shards, 1);
     assert!(cluster.notes.iter().any(
@@ -535,17 +551,62 @@ fn watches_go_on_at_a_follower_that_waits_for_a_value_which_its_peers_have_compa
     wait(&mut cluster, Duration::from_secs(1));
     answer(&mut cluster, 0, put(&key(6), "news"));
     cluster.run(|it| changes(it).iter().any(|it| it.kv.fields().value == b"news"));
+
+    send_checkpoints(&mut cluster, true);
+    let leader = cluster.leader();
+    cluster.run(|it| {
+        lane(it, stuck).applied(GroupId::DEFAULT) == lane(it, leader).applied(GroupId::DEFAULT)
+    });
+    restart(&mut cluster, stuck);
+    assert_reads(&mut cluster, stuck, 7..KEYS);
+    assert_eq!(cluster.status(stuck).queues.values.stuck_shards, 0);
 }
 
 #[test]
-fn a_watch_that_waits_for_a_lost_value_ends_when_that_is_compacted() {
+fn a_watch_that_needs_a_lost_value_ends_with_an_error() {
     let mut cluster = filled(1, small_cache);
     damage(&mut cluster, 0, 5, &["a", "b"]);
     restart(&mut cluster, 0);
     watch(&mut cluster, 0, Some(Revision(1)));
-    wait(&mut cluster, Duration::from_secs(1));
-    compact(&mut cluster);
-    cluster.run(|it| it.watched.iter().any(|(_, it)| matches!(it, WatchEvent::NotRetained { .. })));
+    let error = WatchEvent::Error(Unavailable::ValueUnreadable.into());
+    cluster.run(|it| it.watched.iter().any(|(_, it)| *it == error));
+}
+
+fn rescue_options() -> RescueOptions {
+    let member = MemberSpec { name: "a".into(), peer_urls: vec!["http://a:2380".into()] };
+    RescueOptions {
+        member,
+        raise: 1,
+        drops_lost_values: false,
+        segment_bytes: 1 << 15,
+        seed: 9,
+        master_keys: None,
+    }
+}
+
+#[test]
+fn a_rescue_can_drop_a_lost_value_that_has_stopped_its_shard() {
+    let mut cluster = filled(1, small_cache);
+    answer(&mut cluster, 0, compare_and_put(5));
+    answer(&mut cluster, 0, put("later", "yes"));
+    cluster.kill(0);
+    damage(&mut cluster, 0, 5, &["a", "b"]);
+    let survivors = [rescue::look(Box::new(cluster.disks[0].clone()), None, 1 << 15).unwrap()];
+    let refused = rescue::make(&mut MemoryDisk::new(), &survivors, &rescue_options());
+    assert_eq!(refused, Err(RescueError::LostValue { node: "a".into() }));
+
+    let mut disk = MemoryDisk::new();
+    let options = RescueOptions { drops_lost_values: true, ..rescue_options() };
+    let keys = vec!["k005 at revision 7".into()];
+    let lost = LostValues { keyspace: "default".into(), keys, skipped_writes: 1 };
+    assert_eq!(rescue::make(&mut disk, &survivors, &options).unwrap().lost, [lost]);
+    let mut rescued = Cluster::alone(disk);
+    rescued.run(Cluster::led);
+    assert_eq!(
+        ["k005", "equal", "later"].map(|it| rescued.get(0, it)),
+        [None, None, Some("yes".into())]
+    );
+    assert_reads(&mut rescued, 0, (0..KEYS).filter(|it| *it != 5));
 }
 
 #[test]
@@ -560,9 +621,7 @@ fn a_rescue_reads_each_value_from_the_copy_or_the_directory_that_has_it() {
     }
     let survivors =
         [0, 1].map(|at| rescue::look(Box::new(cluster.disks[at].clone()), None, 1 << 15).unwrap());
-    let member = MemberSpec { name: "a".into(), peer_urls: vec!["http://a:2380".into()] };
-    let options =
-        RescueOptions { member, raise: 1, segment_bytes: 1 << 15, seed: 9, master_keys: None };
+    let options = rescue_options();
     let mut disk = MemoryDisk::new();
     assert!(rescue::make(&mut MemoryDisk::new(), &survivors[..1], &options).is_err());
     rescue::make(&mut disk, &survivors, &options).unwrap();
@@ -579,7 +638,7 @@ fn deleting_the_oldest_values_frees_a_full_disk() {
     let used = cluster.disks[0].used();
     // The log has room, and a checkpoint of what is written to it has none.
     cluster.disks[0].limit(Some(used + 70_000));
-    let is_stored = |cluster: &mut Cluster, number| matches!(answer(cluster, 0, put(&format!("new {number}"), &value(number))), Response::Service(it) if it.is_ok());
+
     let _ = (100..200).find(|it| !is_stored(&mut cluster, *it)).expect("the disk fills");
     answer(
         &mut cluster,
@@ -591,6 +650,85 @@ fn deleting_the_oldest_values_frees_a_full_disk() {
     cluster.run(|it| value_bytes(it, 0) < before / 2);
     wait(&mut cluster, Duration::from_secs(10));
     assert!(is_stored(&mut cluster, 0));
+}
+
+#[test]
+fn deleting_every_second_value_frees_a_full_disk() {
+    let mut cluster = filled(1, small_cache);
+    let used = cluster.disks[0].used();
+    cluster.disks[0].limit(Some(used + 70_000));
+    let _ = (100..200).find(|it| !is_stored(&mut cluster, *it)).expect("the disk fills");
+    for number in (1..KEYS).step_by(2) {
+        let delete = DeleteRange { range: one(number).range, want_previous: false };
+        revision(&answer(&mut cluster, 0, write(Command::DeleteRange(delete))));
+    }
+    let revision = cluster.status(0).state.revision;
+    result(answer(&mut cluster, 0, write(Command::Compact(Compact { revision, physical: true }))));
+    wait(&mut cluster, Duration::from_secs(50));
+    assert!(is_stored(&mut cluster, 0));
+
+    // Every value has a second copy again.
+    (0..KEYS).for_each(|it| damage(&mut cluster, 0, it, &["a"]));
+    restart(&mut cluster, 0);
+    assert_reads(&mut cluster, 0, (0..KEYS).step_by(2));
+}
+
+/// A node that may have 16 MiB of values in memory for reads, with 40 values of 1 MB in this keyspace.
+fn with_more_values_than_memory(shards: usize) -> (Cluster, KeyspaceId) {
+    let mut cluster = Cluster::founded(1, |name, seed| BootOptions {
+        data_bytes_max: Some(16 << 20),
+        segment_bytes: 16 << 20,
+        ..small_cache(name, seed)
+    });
+    cluster.run(Cluster::led);
+    create(&mut cluster, 0, shards, 1);
+    let keyspace = KeyspaceId::named("orders");
+    for number in 0..40 {
+        let put = Request { keyspace, ..put(&key(number), &value(number).repeat(250)) };
+        revision(&answer(&mut cluster, 0, put));
+        wait(&mut cluster, Duration::from_millis(200));
+    }
+    (cluster, keyspace)
+}
+
+#[test]
+fn a_list_over_several_shards_that_exceeds_the_memory_for_reads_is_refused() {
+    let (mut cluster, keyspace) = with_more_values_than_memory(8);
+    let list = |limit| Request { keyspace, ..read(RangeQuery { limit, ..RangeQuery::of(all()) }) };
+    assert_eq!(answer(&mut cluster, 0, list(0)), Response::Error(BadRequest::TooLarge.into()));
+    let OpResult::Range(page) = result(answer(&mut cluster, 0, list(3))) else { panic!() };
+    assert!(page.more && page.kvs.iter().map(|it| &it.key).eq(&[key(0), key(1), key(2)]));
+}
+
+#[test]
+fn a_large_read_is_refused_while_an_unread_response_has_the_memory() {
+    let (mut cluster, keyspace) = with_more_values_than_memory(1);
+    let list = |start, end| {
+        let range = KeyRange::Span { start: key(start).into(), end: key(end).into() };
+        Request { keyspace, ..read(RangeQuery::of(range)) }
+    };
+    let unread = result(answer(&mut cluster, 0, list(0, 15)));
+    let refusal = Response::Error(Unavailable::TooManyRequests.into());
+    assert_eq!(answer(&mut cluster, 0, list(20, 30)), refusal);
+    result(answer(&mut cluster, 0, list(20, 21)));
+    drop(unread);
+    result(answer(&mut cluster, 0, list(20, 30)));
+}
+
+#[test]
+fn a_deletion_whose_values_exceed_the_memory_is_done_and_ends_the_watches_that_want_them() {
+    let (mut cluster, keyspace) = with_more_values_than_memory(1);
+    for (key, want_previous) in [(WatchKey(1), true), (WatchKey(2), false)] {
+        let open = WatchOpen { keyspace, ..watch_of(None, want_previous) };
+        cluster.step(0, Event::Watch { key, open });
+    }
+    let delete = write(Command::DeleteRange(DeleteRange { range: all(), want_previous: true }));
+    let response = answer(&mut cluster, 0, Request { keyspace, ..delete });
+    assert_eq!(response, Response::Error(UnknownOutcome::OutcomeLost.into()));
+    wait(&mut cluster, Duration::from_secs(1));
+    assert_eq!(changes(&cluster).len(), 40);
+    let ended = cluster.watched.iter().filter(|it| matches!(it.1, WatchEvent::NotRetained { .. }));
+    assert!(ended.map(|it| it.0).eq([WatchKey(1)]));
 }
 
 #[test]

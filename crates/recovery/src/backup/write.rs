@@ -5,13 +5,12 @@ use super::layout::{LISTED_BYTES, TOTALS_BYTES, padding};
 use alloc::vec;
 use alloc::vec::Vec;
 use base::checksum::SHA256_BYTES;
-use base::checksum::content_id;
 use base::codec::Writer;
 use base::{ClusterId, GroupId, KeyspaceId};
 use bytes::Bytes;
 use consensus::entry::Place;
 use journal::checkpoint::{Chunk, Contents};
-use model::value::Needs;
+use model::value::ValueNeeds;
 use node::request::snapshot::Snapshot;
 
 /// Makes a file part by part, so that it never exists as a whole. The SHA-256 at its end is left to the caller.
@@ -20,7 +19,7 @@ pub trait Encoder: Send {
     fn measure(&mut self) -> Option<u64>;
 
     /// The large values of the next part. Once the missing ones are read, all must be held until it is made.
-    fn needs(&mut self) -> Needs;
+    fn needs(&mut self) -> ValueNeeds;
 
     /// Returns the next part of the file, which may be empty, or `None` when only the final SHA-256 remains. Call it after
     /// measuring.
@@ -82,8 +81,8 @@ impl Encoder for Writing {
         Some(end + padding(end) as u64 + SHA256_BYTES as u64)
     }
 
-    fn needs(&mut self) -> Needs {
-        if self.stage == WriteStage::Chunks { self.snapshot.needs() } else { Needs::NONE }
+    fn needs(&mut self) -> ValueNeeds {
+        if self.stage == WriteStage::Chunks { self.snapshot.needs() } else { ValueNeeds::NONE }
     }
 
     fn next_part(&mut self) -> Option<Bytes> {
@@ -104,8 +103,7 @@ impl Encoder for Writing {
 
 impl Writing {
     fn listed(&mut self, chunk: &Bytes) -> Bytes {
-        let bytes = u32::try_from(chunk.len()).unwrap_or(u32::MAX);
-        let listed = Chunk { id: content_id(chunk), bytes };
+        let listed = Chunk::of(chunk);
         self.contents.chunks.push(listed);
         let mut out = Vec::with_capacity(LISTED_BYTES);
         out.put_u32(listed.bytes);

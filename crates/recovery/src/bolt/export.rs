@@ -20,7 +20,7 @@ use etcd::{ByRevision, Data, StoredVersion};
 use metadata::users::Users;
 use model::chunk::SnapshotError;
 use model::machine::snapshot::Restore;
-use model::value::Needs;
+use model::value::ValueNeeds;
 use node::request::snapshot::{Snapshot, Source};
 use prost::Message;
 use proto::mvccpb::KeyValue;
@@ -34,7 +34,7 @@ const PART_BYTES: usize = 256 << 10;
 const SCHEMA_VERSION: &str = "3.6.0";
 
 /// After an error it goes on, once the missing values are in memory.
-type Elements = Box<dyn Iterator<Item = Result<Element, Needs>> + Send>;
+type Elements = Box<dyn Iterator<Item = Result<Element, ValueNeeds>> + Send>;
 
 /// A snapshot for etcd that is being made. Its first pages describe the last ones, so all pages are made twice.
 pub struct EtcdExport {
@@ -49,7 +49,7 @@ struct Pass {
     buckets: VecDeque<(&'static str, Elements)>,
     pages: PageWriter,
     /// The values that the next element waits for.
-    needs: Needs,
+    needs: ValueNeeds,
 }
 
 impl EtcdExport {
@@ -74,7 +74,7 @@ impl EtcdExport {
         let pass = |versions| Pass {
             buckets: buckets(data, versions, index, users),
             pages: PageWriter::new(),
-            needs: Needs::NONE,
+            needs: ValueNeeds::NONE,
         };
         Self {
             ahead: pass(data.by_revision().blank()),
@@ -96,7 +96,7 @@ impl Encoder for EtcdExport {
         Some(bytes + SHA256_BYTES as u64)
     }
 
-    fn needs(&mut self) -> Needs {
+    fn needs(&mut self) -> ValueNeeds {
         take(&mut self.pass.needs)
     }
 

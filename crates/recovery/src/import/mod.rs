@@ -38,8 +38,8 @@ use metadata::state::Metadata;
 use metadata::state::change::Change;
 use metadata::users::Users;
 use model::chunk::holds_values;
-use model::chunk::layout::Layout;
-use model::value::{Needs, Value, ValueChunk};
+use model::chunk::layout::ValueLayout;
+use model::value::{ValueChunk, ValueHandle, ValueNeeds};
 use node::lane::boot::{new_identity, read_groups};
 use node::request::snapshot::Source;
 use node::state::FIRST_ERA;
@@ -461,7 +461,7 @@ impl NewDirectory {
         source: Source,
         contents: &mut Contents,
     ) -> Result<(), DiskError> {
-        let layout = |values| Layout::incremental(values, &[]);
+        let layout = |values| ValueLayout::incremental(values, &[]);
         self.write_state_with(disk, source, contents, layout, Ok)
     }
 
@@ -471,8 +471,8 @@ impl NewDirectory {
         disk: &mut dyn Disk,
         mut source: Source,
         contents: &mut Contents,
-        layout: impl FnOnce(Vec<Value>) -> Layout,
-        load: impl Fn(Needs) -> Result<Needs, E>,
+        layout: impl FnOnce(Vec<ValueHandle>) -> ValueLayout,
+        load: impl Fn(ValueNeeds) -> Result<ValueNeeds, E>,
     ) -> Result<(), E> {
         let group = contents.group;
         contents.chunks = self.write_chunks(disk, group, || source.next_state_chunk())?;

@@ -12,9 +12,10 @@ use consensus::contract::Stable;
 use consensus::entry::{Entry, Place};
 use consensus::kind::ProtocolKind;
 use metadata::keyspace::ServiceKind;
-use model::value::{Loaded, Needs, Value};
+use model::value::{LoadedValue, ValueHandle, ValueNeeds};
 use node::disk::restore::Restored;
 use node::state::machine::GroupMachine;
+use service::State;
 
 /// A checkpointed state and the log after it. In a rescue, uncommitted entries count too.
 #[derive(Clone, Debug)]
@@ -30,8 +31,10 @@ pub(super) struct GroupCopy {
     entries: Vec<(Ballot, Entry)>,
     /// Where the large values of the state are; `None` for an empty one.
     values: Option<Rc<SurvivingValues>>,
-    /// If it was chosen, all copies. Another may have a value that this one cannot read.
+    /// In the chosen copy: all copies of the group, which may have a value that this one cannot read.
     others: Vec<Self>,
+    /// The entries that were not applied, because they need a value that no copy has.
+    pub(super) skipped_writes: u64,
 }
 
 impl GroupCopy {
@@ -59,6 +62,7 @@ impl GroupCopy {
             entries,
             values: Some(values),
             others: Vec::new(),
+            skipped_writes: 0,
         }
     }
 
@@ -77,6 +81,7 @@ impl GroupCopy {
             entries: Vec::new(),
             values: None,
             others: Vec::new(),
+            skipped_writes: 0,
         }
     }
 
@@ -95,7 +100,7 @@ impl GroupCopy {
     }
 
     /// Reads large values of the state.
-    pub(super) fn load(&self, needs: Needs) -> Result<Needs, RescueError> {
+    pub(super) fn load(&self, needs: ValueNeeds) -> Result<ValueNeeds, RescueError> {
         let Some(values) = &self.values else { return Ok(needs) };
         if let Some(held) = values.load(needs.clone()) {
             return Ok(held);
@@ -108,13 +113,14 @@ impl GroupCopy {
                 )
             };
             let found = self.read(&value).or_else(|| self.others.iter().find_map(of_other));
-            held.held.push(found.ok_or_else(|| values.unreadable())?);
+            held.held
+                .push(found.ok_or_else(|| RescueError::LostValue { node: values.node.clone() })?);
         }
         Ok(held)
     }
 
-    fn read(&self, value: &Value) -> Option<Loaded> {
-        let mut needs = Needs::default();
+    fn read(&self, value: &ValueHandle) -> Option<LoadedValue> {
+        let mut needs = ValueNeeds::default();
         needs.get(value).or_else(|| self.values.as_ref()?.load(needs)?.held.pop())
     }
 
@@ -135,6 +141,34 @@ impl GroupCopy {
         })
     }
 
+    /// Reads all values that an entry needs.
+    fn load_for(&self, entry: &Entry) -> Result<ValueNeeds, RescueError> {
+        let mut held = self.machine.needs(entry, &|| false);
+        while !held.is_met() {
+            let _read = self.load(held)?;
+            held = self.machine.needs(entry, &|| false);
+        }
+        Ok(held)
+    }
+
+    /// Deletes the keys of `state` whose values no copy has, and returns them in words. It must have no history.
+    pub(super) fn drop_lost_values(&self, state: &mut State) -> Vec<String> {
+        let mut frozen = state.freeze();
+        while frozen.next_state_chunk().is_some() {}
+        let mut dropped = Vec::new();
+        for value in frozen.take_values() {
+            let mut needs = ValueNeeds::default();
+            if needs.get(&value).is_none() && self.load(needs).is_err() {
+                dropped.push(state.describe_value(value.name()));
+                state.discard_value(value.name());
+            }
+        }
+        if !dropped.is_empty() {
+            state.raise(1);
+        }
+        dropped
+    }
+
     /// Applies the log as far as it has no gap.
     fn apply(mut self) -> Result<Self, RescueError> {
         for (_, entry) in core::mem::take(&mut self.entries) {
@@ -145,12 +179,13 @@ impl GroupCopy {
             let unknown = |_| {
                 RescueError::Unreadable(format!("a newer version wrote the command at {index}"))
             };
-            let mut held = self.machine.needs(&entry, &|| false);
-            while !held.is_met() {
-                let _read = self.load(held)?;
-                held = self.machine.needs(&entry, &|| false);
+            match self.load_for(&entry) {
+                Ok(_held) => _ = self.machine.apply(&entry, &|| false).map_err(unknown)?,
+                Err(_) => {
+                    self.machine.service_mut().into_iter().for_each(|it| it.skip(index));
+                    self.skipped_writes += 1;
+                }
             }
-            self.machine.apply(&entry, &|| false).map_err(unknown)?;
             self.place = entry.place(self.place.ballot);
             self.log_time = self.log_time.max(entry.log_time);
         }

@@ -2,7 +2,7 @@
 
 use super::best::BestCopies;
 use super::copy::GroupCopy;
-use super::report::{RescueError, RescueOptions, Rescued};
+use super::report::{LostValues, RescueError, RescueOptions, Rescued};
 use super::survivor::Survivor;
 use crate::import::{ImportError, NewDirectory, NewReplica};
 use alloc::format;
@@ -21,7 +21,7 @@ use journal::record::Owner;
 use metadata::bootstrap::Bootstrap;
 use metadata::member::Member;
 use metadata::state::Metadata;
-use model::chunk::layout::Layout;
+use model::chunk::layout::ValueLayout;
 use node::lane::boot::new_identity;
 use node::state::machine::GroupMachine;
 
@@ -54,7 +54,8 @@ pub fn make(
         }
     }
     let mut groups = Vec::new();
-    for (group, (_, copy)) in copies {
+    let mut lost = Vec::new();
+    for (group, (holder, copy)) in copies {
         let since = metadata.keyspaces().shard(group).and_then(|shard| shard.since(node));
         let incarnation = since.map_or(incarnation, |since| Incarnation(since.0));
         if group > GroupId::DEFAULT && metadata.keyspaces().shard(group).is_none() {
@@ -67,7 +68,8 @@ pub fn make(
             false => copy,
         };
         let (ballot, promise) = Protocol::bootstrap(copy.protocol);
-        let contents = write_state(disk, &directory, group, &copy, &metadata, options.raise)?;
+        let machine = new_state(&holder, group, &copy, &metadata, options, &mut lost)?;
+        let contents = write_state(disk, &directory, group, &copy, machine)?;
         let members = match metadata.keyspaces().shard(group) {
             Some(_) => members.clone().since(incarnation.0),
             None => members.clone(),
@@ -87,7 +89,33 @@ pub fn make(
     };
     let identity = new_identity(owner, &options.member.name, &bootstrap);
     identity::store(disk, &identity).map_err(ImportError::Identity)?;
-    Ok(Rescued { cluster, node })
+    Ok(Rescued { cluster, node, lost })
+}
+
+/// The state with which a group starts. `holder` is the node that its copy is from.
+fn new_state(
+    holder: &str,
+    group: GroupId,
+    copy: &GroupCopy,
+    metadata: &Metadata,
+    options: &RescueOptions,
+    lost: &mut Vec<LostValues>,
+) -> Result<GroupMachine, RescueError> {
+    let mut machine = copy.machine().clone();
+    let Some(state) = machine.service_mut() else {
+        return Ok(GroupMachine::Metadata(metadata.clone()));
+    };
+    let skipped_writes = copy.skipped_writes;
+    if skipped_writes > 0 && !options.drops_lost_values {
+        return Err(RescueError::LostValue { node: holder.into() });
+    }
+    state.raise(options.raise);
+    let keys = if options.drops_lost_values { copy.drop_lost_values(state) } else { Vec::new() };
+    if skipped_writes > 0 || !keys.is_empty() {
+        let keyspace = metadata.keyspaces().of_shard(group).map_or("default", |it| &it.name).into();
+        lost.push(LostValues { keyspace, keys, skipped_writes });
+    }
+    Ok(machine)
 }
 
 /// Writes the chunks of one group's checkpoint.
@@ -96,16 +124,10 @@ fn write_state(
     directory: &NewDirectory,
     group: GroupId,
     copy: &GroupCopy,
-    metadata: &Metadata,
-    raise: u64,
+    machine: GroupMachine,
 ) -> Result<Contents, RescueError> {
     let protocol = copy.protocol as u8;
-    let (mut machine, index, log_time) = copy.to_state();
-    match &mut machine {
-        GroupMachine::Metadata(state) => *state = metadata.clone(),
-        other => other.service_mut().into_iter().for_each(|state| state.raise(raise)),
-    }
-
+    let (_, index, log_time) = copy.to_state();
     let ballot = Ballot::ZERO;
     let members = Bytes::new();
     let service = machine.kind().map_or(0, |it| it as u8);
@@ -120,8 +142,12 @@ fn write_state(
         protocol,
         members,
     };
-    directory.write_state_with(disk, machine.freeze(), &mut contents, Layout::whole, |needs| {
-        copy.load(needs)
-    })?;
+    directory.write_state_with(
+        disk,
+        machine.freeze(),
+        &mut contents,
+        ValueLayout::whole,
+        |needs| copy.load(needs),
+    )?;
     Ok(contents)
 }

@@ -19,5 +19,5 @@ mod values;
 
 pub use best::{choose, state_of};
 pub use make::make;
-pub use report::{Chosen, CopySummary, RescueError, RescueOptions, Rescued};
+pub use report::{Chosen, CopySummary, LostValues, RescueError, RescueOptions, Rescued};
 pub use survivor::{Survivor, look};

@@ -2,6 +2,7 @@
 
 use crate::import::ImportError;
 use alloc::string::String;
+use alloc::vec::Vec;
 use base::cipher::MasterKeys;
 use base::{ClusterId, GroupId, Index, NodeId, Revision};
 use core::fmt;
@@ -16,6 +17,8 @@ pub struct RescueOptions {
     pub member: MemberSpec,
     /// How far to advance revisions beyond the newest known one.
     pub raise: u64,
+    /// Whether to go on without the large values that no directory has.
+    pub drops_lost_values: bool,
     /// The size of a segment of the log, in bytes.
     pub segment_bytes: u64,
     /// Seeds the cluster id, the node id and the incarnation of the new data directory.
@@ -54,13 +57,26 @@ pub struct CopySummary {
     pub keys: u64,
 }
 
-/// The ids of the new cluster and its member.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// What a shard has lost with the large values that no directory has.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct LostValues {
+    /// The name of its keyspace.
+    pub keyspace: String,
+    /// The keys that were deleted, each with the revision of its value.
+    pub keys: Vec<String>,
+    /// How many writes in its log needed such a value, and were left out.
+    pub skipped_writes: u64,
+}
+
+/// The new cluster and its member.
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Rescued {
     /// The new cluster.
     pub cluster: ClusterId,
     /// Its only member.
     pub node: NodeId,
+    /// The shards that have lost large values.
+    pub lost: Vec<LostValues>,
 }
 
 /// Why a rescue failed.
@@ -78,6 +94,11 @@ pub enum RescueError {
     DifferentClusters(ClusterId, ClusterId),
     /// A checkpoint or the log cannot be read.
     Unreadable(String),
+    /// No directory has a large value that is needed.
+    LostValue {
+        /// The node whose copy of the shard was chosen.
+        node: String,
+    },
     /// No copy of the metadata group lists any members.
     NoMetadata,
     /// The list of members was lost with this damage.
@@ -101,6 +122,11 @@ impl fmt::Display for RescueError {
                  the other"
             ),
             Self::Unreadable(why) => f.write_str(why),
+            Self::LostValue { node } => write!(
+                f,
+                "both copies of a large value are damaged in the directory of {node}, and no other directory has it\n  \
+                 try: another member's directory, a backup, or --drop-lost-values, which deletes its key"
+            ),
             Self::NoMetadata => f.write_str(
                 "none of them has read yet who belongs to the cluster: nothing was written in it",
             ),

@@ -1,14 +1,13 @@
 //! Reads large values from a surviving directory when they are needed, so that a store need not fit in memory.
 
-use super::report::RescueError;
 use alloc::boxed::Box;
-use alloc::format;
+
 use alloc::string::String;
 use core::cell::RefCell;
 use core::fmt;
 use journal::checkpoint::ValueFiles;
 use journal::disk::Disk;
-use model::value::Needs;
+use model::value::ValueNeeds;
 
 /// The large values in one directory. It is only read.
 pub(super) struct SurvivingValues {
@@ -19,15 +18,8 @@ pub(super) struct SurvivingValues {
 
 impl SurvivingValues {
     /// Reads the missing values. They stay in memory while the result is held. `None` if one cannot be read.
-    pub(super) fn load(&self, needs: Needs) -> Option<Needs> {
+    pub(super) fn load(&self, needs: ValueNeeds) -> Option<ValueNeeds> {
         node::job::read_values(&mut **self.disk.borrow_mut(), &self.files, needs)
-    }
-
-    pub(super) fn unreadable(&self) -> RescueError {
-        RescueError::Unreadable(format!(
-            "both copies of a large value are damaged in the directory of {}, and no other directory's checkpoint has it; leave that one out, or restore a backup",
-            self.node
-        ))
     }
 }
 

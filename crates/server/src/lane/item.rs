@@ -3,7 +3,7 @@
 use crate::lane::responses::Responder;
 use crate::lane::watch_queue::WatchQueue;
 use base::{KeyspaceId, RequestId, Time, WatchKey};
-use model::value::Needs;
+use model::value::ValueNeeds;
 use node::event::{ClientOutput, ConnectionId, Event, Request, WatchOpen};
 use std::sync::Arc;
 use tokio::sync::mpsc::UnboundedSender;
@@ -22,7 +22,7 @@ pub(crate) enum InboxItem {
         queued: Time,
     },
     /// A list or a backup needs large values. Each of those has one such item at a time.
-    Values { id: RequestId, needs: Box<Needs>, responder: Responder },
+    Values { id: RequestId, needs: Box<ValueNeeds>, responder: Responder },
     /// The client no longer waits for this request.
     Forget(RequestId),
     /// A stream opens a watch.

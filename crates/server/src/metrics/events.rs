@@ -188,6 +188,9 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         Note::ValueUnreadable { group, .. } => {
             ("damaged", format!("a large value of {group} cannot be read"))
         }
+        Note::ValueCopiesWritten { files } => {
+            ("copied", format!("{files} missing copies of values were written"))
+        }
         Note::Healed => ("healed", "the log was repaired from peers".into()),
         Note::Left => ("left", "no longer leads any group, and may stop".into()),
         Note::VersionRaised(version) => ("upgraded", format!("the cluster version is {version}")),

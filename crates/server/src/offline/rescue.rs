@@ -10,7 +10,7 @@ use encryption::MasterKeys;
 pub use metadata::bootstrap::MemberSpec;
 use recovery::rescue;
 use recovery::rescue::RescueOptions;
-pub use recovery::rescue::{Chosen, CopySummary, RescueError, Rescued, Survivor};
+pub use recovery::rescue::{Chosen, CopySummary, LostValues, RescueError, Rescued, Survivor};
 use std::path::{Path, PathBuf};
 
 /// Why an inspection or rescue failed. Existing data is unchanged.
@@ -72,12 +72,14 @@ pub fn make(
     into: &Path,
     member: MemberSpec,
     raise: u64,
+    drops_lost_values: bool,
     master_keys: Option<MasterKeys>,
 ) -> Result<Rescued, RescueFault> {
     let directory = NewDirectory::begin(into).map_err(RescueFault::Server)?;
     let options = RescueOptions {
         member,
         raise,
+        drops_lost_values,
         segment_bytes: base::limits::SEGMENT_BYTES,
         seed: clock::random(),
         master_keys,

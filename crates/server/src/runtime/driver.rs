@@ -366,6 +366,9 @@ impl Driver {
                     "no copy of a chunk of values is whole: moving them, and asking peers for the damaged ones"
                 );
             }
+            Note::ValueCopiesWritten { files } => {
+                info!(files, "missing copies of values were written")
+            }
             Note::Healed => info!("the log was repaired from peers, and this node votes again"),
             Note::Left => info!("no longer leads any group"),
             // Test containers for etcd wait for the message, or for the field.

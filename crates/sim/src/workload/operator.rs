@@ -1,7 +1,7 @@
 //! Simulates an operator that transfers leadership, stops nodes gracefully and takes backups during the run.
 
 use super::{Signal, Workload};
-use crate::check::etcd::backup::{self, Backup};
+use crate::check::etcd::backup::{self, SavedBackup};
 use crate::hardware::disk::{Crash, Moment};
 use crate::workload::etcd::wire::KEYSPACE;
 use crate::workload::generate;
@@ -28,7 +28,7 @@ pub(crate) struct Operator {
     /// What was asked: which node, and the newest revision at that moment.
     waiting: BTreeMap<RequestId, (usize, Revision)>,
     /// The backups that wait for large values, and their nodes.
-    backups: BTreeMap<RequestId, (usize, Backup)>,
+    backups: BTreeMap<RequestId, (usize, SavedBackup)>,
 }
 
 impl Workload for Operator {
@@ -89,7 +89,7 @@ impl Operator {
         match (answer, self.waiting.remove(&id), self.backups.remove(&id)) {
             (Response::Snapshot(snapshot), Some((node, acknowledged)), _) => {
                 world.violations.extend(backup::lacks(snapshot, acknowledged));
-                self.continue_backup(node, Backup::new(snapshot.clone(), KEYSPACE), world);
+                self.continue_backup(node, SavedBackup::new(snapshot.clone(), KEYSPACE), world);
             }
             (Response::Values(_), _, Some((node, backup))) => {
                 self.continue_backup(node, backup, world)
@@ -98,7 +98,7 @@ impl Operator {
         }
     }
 
-    fn continue_backup(&mut self, node: usize, mut backup: Backup, world: &mut World) {
+    fn continue_backup(&mut self, node: usize, mut backup: SavedBackup, world: &mut World) {
         if let Some(needs) = backup.advance() {
             let id = RequestId(world.number());
             self.backups.insert(id, (node, backup));

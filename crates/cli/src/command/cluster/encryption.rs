@@ -164,7 +164,9 @@ async fn await_rotation(client: &Client, name: &str) -> Result<(), &'static str>
         if std::mem::replace(&mut state, new) != new {
             changed_at = heard_at;
         } else if changed_at.elapsed() > STALL_TIMEOUT {
-            return Err("it makes no progress");
+            return Err(
+                "it makes no progress; a full disk or an unreadable value stops a rotation, and `trimaran doctor` reports both",
+            );
         }
         if let Some(left) = left(&state).filter(|_| noted_at.elapsed() > NOTE_INTERVAL) {
             note!("{name}: {left} to go");

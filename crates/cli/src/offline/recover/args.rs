@@ -34,6 +34,9 @@ pub(crate) struct RecoverArgs {
     /// Increase the revision by this much; must exceed the number of lost writes
     #[arg(long, default_value_t = 1_000_000_000, value_name = "COUNT")]
     pub(super) raise: u64,
+    /// Delete and list the keys whose large values are damaged in every directory, and leave out the writes that need them
+    #[arg(long)]
+    pub(super) drop_lost_values: bool,
     /// Output format: simple, table, json or fields [default: simple]
     #[arg(short, long, value_name = "FORMAT")]
     pub(super) write_out: Option<String>,

@@ -10,7 +10,7 @@ use crate::print::{self, Format};
 use args::RecoverArgs;
 use diagnosis::address::{address_of, is_loopback, joining};
 use encryption::KeySource;
-use server::rescue::{self, Chosen, MemberSpec, RescueFault, Survivor};
+use server::rescue::{self, Chosen, LostValues, MemberSpec, RescueFault, Survivor};
 use std::ffi::OsString;
 use std::io::stdout;
 use std::path::Path;
@@ -29,7 +29,8 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     };
     let member =
         MemberSpec { name: args.name.clone(), peer_urls: args.initial_advertise_peer_urls.clone() };
-    let made = rescue::make(&survivors, into, member, args.raise, keys).map_err(failure)?;
+    let made = rescue::make(&survivors, into, member, args.raise, args.drop_lost_values, keys)
+        .map_err(failure)?;
     let report = format!(
         "{}\nCreated by `trimaran unsafe-recover` from cluster {}, as the first member of cluster {}.\n\
          Revisions were increased by {}. Writes that only the lost members had are lost.\n",
@@ -38,13 +39,27 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
         made.cluster,
         args.raise,
     );
-    keep(into, &report)?;
+    let losses: String = made.lost.iter().map(describe_losses).collect();
+    keep(into, &format!("{report}{losses}"))?;
     let dir = into.display();
     let steps = next_steps(&args, into);
     write(
         &mut stdout(),
-        format!("\nCreated cluster {} in {dir}. Start it:\n  {steps}\n", made.cluster),
+        format!("{losses}\nCreated cluster {} in {dir}. Start it:\n  {steps}\n", made.cluster),
     )
+}
+
+fn describe_losses(LostValues { keyspace, keys, skipped_writes }: &LostValues) -> String {
+    let mut lines: Vec<String> = keys
+        .iter()
+        .map(|key| format!("{keyspace}: deleted, because its value is lost: {key}\n"))
+        .collect();
+    if *skipped_writes > 0 {
+        lines.push(format!(
+            "{keyspace}: writes that needed a lost value and were left out: {skipped_writes}. Later conditional writes may have had other outcomes.\n"
+        ));
+    }
+    lines.concat()
 }
 
 /// The commands that start the new member and add further nodes.

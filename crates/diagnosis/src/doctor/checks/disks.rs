@@ -12,6 +12,9 @@ pub(super) const HALTING_SECONDS: f64 = 0.5;
 /// The minimum sample count for a 99th percentile.
 const SYNCS_MIN: f64 = 200.0;
 
+/// A slow disk has few samples. From so many on their median counts, which is not above the 99th percentile.
+const SYNCS_FOR_MEDIAN_MIN: f64 = 10.0;
+
 /// The share of the file descriptor limit that triggers a finding.
 const FILES_SHARE: f64 = 0.8;
 
@@ -43,8 +46,9 @@ const MEASURE: &str = "trimaran doctor --data-dir DIR";
 
 /// The highest bucket bound that more than 1% of the syncs exceed.
 fn hundredth(syncs: &[(f64, f64)]) -> Option<f64> {
-    let all = syncs.last().map(|(_, count)| *count).filter(|all| *all >= SYNCS_MIN)?;
-    let slower = syncs.iter().filter(|(_, count)| all - count > all / 100.0);
+    let all = syncs.last().map(|(_, count)| *count).filter(|all| *all >= SYNCS_FOR_MEDIAN_MIN)?;
+    let share = if all >= SYNCS_MIN { 0.01 } else { 0.5 };
+    let slower = syncs.iter().filter(|(_, count)| all - count > all * share);
     slower.map(|(bound, _)| *bound).reduce(f64::max)
 }
 
@@ -62,8 +66,8 @@ pub(super) fn checkpoints(cluster: &ClusterFacts) -> Found {
     });
     let unreadable = cluster.with_metrics().filter(|(_, it)| it.unreadable_values > Some(0.0)).map(|(node, _)| {
         let problem = format!("{} has values that neither its disk nor a peer can give", node.name());
-        let impact = "requests for them time out there, and a write that compares one stops the shard on that member";
-        let remedy = "start the members that are down. If another member reads the keys that this one's log names, replace this one. Otherwise overwrite them and compact; if the shard has stopped, restore a backup";
+        let impact = "requests for them fail there, and a write that compares one stops the shard on that member";
+        let remedy = "start the members that are down. If another member reads the keys that this one's log names, replace this one. Otherwise overwrite them and compact; if the shard has stopped on all members, see trimaran unsafe-recover --drop-lost-values";
         Finding::new(Severity::Critical, problem, impact, remedy)
     });
     Some(unreadable.chain(findings).collect())
@@ -132,6 +136,11 @@ mod tests {
         assert_eq!(slow.severity, Severity::Notice);
         assert_eq!(with(&[(0.512, 900.0), last]).unwrap()[0].severity, Severity::Warning);
         assert_eq!(with(&[(0.512, 1.0), (f64::INFINITY, 9.0)]), Some(Vec::new()), "too few");
+        assert_eq!(
+            with(&[(0.512, 2.0), (f64::INFINITY, 12.0)]).unwrap()[0].severity,
+            Severity::Warning
+        );
+        assert_eq!(with(&[(0.512, 11.0), (f64::INFINITY, 12.0)]), Some(Vec::new()));
         assert_eq!(with(&[]), None);
     }
 

@@ -26,7 +26,8 @@ pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
             Finding::new(Severity::Critical, problem, "writes to it fail", back)
         });
         let stalled = (*stalled > 0).then(|| {
-            let problem = format!("too many disks are stalled to write to {}", part(*stalled));
+            let problem =
+                format!("too many disks are stalled or unreadable to write to {}", part(*stalled));
             let remedy = "wait for the stalled disks, or repair them; do not discard their data";
             Finding::new(Severity::Critical, problem, "writes to it block", remedy)
         });

@@ -8,10 +8,10 @@ use base::checksum::content_id;
 use base::{ChunkId, GroupId, KeyspaceId};
 use bytes::Bytes;
 use etcd::{Command, DeleteRange, Machine, Put, Query, RangeQuery, Response, TxnOp};
-use model::chunk::layout::Layout;
+use model::chunk::layout::ValueLayout;
 use model::contract::DataModel;
 use model::machine::snapshot::Frozen;
-use model::value::{Loaded, LoadedBytes, Needs, Place, ValueChunk};
+use model::value::{LoadedBytes, LoadedValue, ValueChunk, ValueLocation, ValueNeeds};
 use model::{Envelope, RequestError, UnknownOutcome};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -35,20 +35,23 @@ impl Replica {
     fn store_values(&mut self) {
         let mut frozen = Frozen::of(&self.machine);
         while frozen.next_state_chunk().is_some() {}
-        let mut layout = Layout::incremental(frozen.take_values(), &[]);
+        let mut layout = ValueLayout::incremental(frozen.take_values(), &[]);
         while let Some((plain, values)) = layout.next_values() {
             let chunk =
                 Arc::new(ValueChunk::new(GroupId::DEFAULT, content_id(&plain), plain.len() as u32));
             for it in values {
-                drop(it.value.store_at(Place { chunk: Arc::clone(&chunk), offset: it.offset }));
+                drop(
+                    it.value
+                        .store_at(ValueLocation { chunk: Arc::clone(&chunk), offset: it.offset }),
+                );
             }
             self.disk.insert(chunk.id, plain);
         }
     }
 
-    fn load(&mut self, needs: Needs) -> Vec<Loaded> {
+    fn load(&mut self, needs: ValueNeeds) -> Vec<LoadedValue> {
         let read = needs.missing.iter().map(|value| {
-            let Place { chunk, offset } = value.place().unwrap();
+            let ValueLocation { chunk, offset } = value.place().unwrap();
             self.read_bytes += value.bytes();
             let content = self.disk.get(&chunk.id).unwrap();
             value.load(&content.slice(value.range_at(offset)), &LoadedBytes::default()).unwrap()

@@ -31,6 +31,8 @@ pub(crate) struct CheckedChunk {
     pub(crate) chunk: Arc<ValueChunk>,
     /// The files that exist and were damaged.
     pub(crate) damaged: Vec<String>,
+    /// How many copies did not exist.
+    pub(crate) missing: usize,
     /// Whether a copy was whole. All are so now.
     pub(crate) is_intact: bool,
 }
@@ -43,7 +45,7 @@ impl ChunkCheck {
             plain: None,
             unwritten: Vec::new(),
             obsolete: Vec::new(),
-            result: CheckedChunk { chunk, damaged: Vec::new(), is_intact: false },
+            result: CheckedChunk { chunk, damaged: Vec::new(), missing: 0, is_intact: false },
         }
     }
 
@@ -74,6 +76,7 @@ impl ChunkCheck {
         match self.current.checked_sub(1) {
             Some(left) => {
                 self.current = left;
+                self.result.missing += usize::from(content.is_some_and(Bytes::is_empty));
                 self.unwritten.extend(plain.is_none().then_some(file));
             }
             None => self.obsolete.push(file.name().into()),

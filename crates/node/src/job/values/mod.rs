@@ -3,7 +3,10 @@
 mod check;
 mod chunks;
 mod read;
+mod thin;
 mod write;
+
+pub(crate) use thin::Thinning;
 
 pub(crate) use check::{CheckedChunk, ChunkCheck};
 pub(crate) use chunks::ValueChunks;

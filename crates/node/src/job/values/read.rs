@@ -8,7 +8,7 @@ use bytes::Bytes;
 use core::ops::Range;
 use journal::checkpoint::{ChunkFile, ValueFiles};
 use journal::disk::{Disk, DiskDone, DiskOp};
-use model::value::{Loaded, LoadedBytes, Needs, Place, Value, ValueChunk};
+use model::value::{LoadedBytes, LoadedValue, ValueChunk, ValueHandle, ValueLocation, ValueNeeds};
 
 /// Two values are read together if at most this many bytes are between them.
 const GAP_BYTES_MAX: usize = 32 << 10;
@@ -19,28 +19,28 @@ pub(crate) struct ReadValue {
     /// Its position among the values of the job.
     pub(crate) number: usize,
     /// `None` if no copy has it.
-    pub(crate) loaded: Option<Loaded>,
+    pub(crate) loaded: Option<LoadedValue>,
     /// Its chunk, if the first copy did not have it.
     pub(crate) suspect: Option<Arc<ValueChunk>>,
 }
 
 #[derive(Clone, Debug)]
-struct Wanted {
+struct WantedRange {
     number: usize,
-    value: Value,
+    value: ValueHandle,
     range: Range<usize>,
 }
 
 /// Values of one chunk, in the order of their offsets.
 #[derive(Clone, Debug)]
-struct Run {
+struct ReadRun {
     chunk: Arc<ValueChunk>,
-    values: Vec<Wanted>,
+    values: Vec<WantedRange>,
     /// How many files were tried.
     tried: usize,
 }
 
-impl Run {
+impl ReadRun {
     fn range(&self) -> Range<usize> {
         let start = self.values.first().map_or(0, |it| it.range.start);
         start..self.values.last().map_or(start, |it| it.range.end)
@@ -49,8 +49,8 @@ impl Run {
 
 /// The reads of a run from one file.
 #[derive(Clone, Debug)]
-struct Attempt {
-    run: Run,
+struct ReadAttempt {
+    run: ReadRun,
     file: ChunkFile,
     ops: VecDeque<DiskOp>,
     results: Vec<Bytes>,
@@ -61,8 +61,8 @@ struct Attempt {
 pub(crate) struct ValueReads {
     files: ValueFiles,
     count: LoadedBytes,
-    runs: VecDeque<Run>,
-    attempt: Option<Attempt>,
+    runs: VecDeque<ReadRun>,
+    attempt: Option<ReadAttempt>,
     done: Vec<ReadValue>,
 }
 
@@ -70,7 +70,7 @@ impl ValueReads {
     pub(crate) fn new(
         files: ValueFiles,
         count: LoadedBytes,
-        values: impl Iterator<Item = Value>,
+        values: impl Iterator<Item = ValueHandle>,
     ) -> Self {
         let mut reads =
             Self { files, count, runs: VecDeque::new(), attempt: None, done: Vec::new() };
@@ -80,25 +80,25 @@ impl ValueReads {
         reads
     }
 
-    fn add(&mut self, number: usize, value: Value) {
+    fn add(&mut self, number: usize, value: ValueHandle) {
         // The place comes first: a value that loses it is in memory from then on. One that has neither was just stored.
         let place = value.place();
         let loaded = value.loaded();
-        let Some(Place { chunk, offset }) =
+        let Some(ValueLocation { chunk, offset }) =
             place.or_else(|| value.place()).filter(|_| loaded.is_none())
         else {
             let loaded = loaded.or_else(|| value.loaded());
             base::invariant!(I197, loaded.is_some(), "{value:?} is nowhere");
             return self.done.push(ReadValue { number, loaded, suspect: None });
         };
-        let wanted = Wanted { number, range: value.range_at(offset), value };
-        let follows = |run: &&mut Run| {
+        let wanted = WantedRange { number, range: value.range_at(offset), value };
+        let follows = |run: &&mut ReadRun| {
             let gap = wanted.range.start.checked_sub(run.range().end);
             Arc::ptr_eq(&run.chunk, &chunk) && gap.is_some_and(|it| it <= GAP_BYTES_MAX)
         };
         match self.runs.back_mut().filter(follows) {
             Some(run) => run.values.push(wanted),
-            None => self.runs.push_back(Run { chunk, values: Vec::from([wanted]), tried: 0 }),
+            None => self.runs.push_back(ReadRun { chunk, values: Vec::from([wanted]), tried: 0 }),
         }
     }
 
@@ -108,11 +108,11 @@ impl ValueReads {
             match self.files.all(run.chunk.group, listed(&run.chunk)).nth(run.tried) {
                 Some(file) => {
                     let ops = file.read_part(&run.range()).into();
-                    self.attempt = Some(Attempt { run, file, ops, results: Vec::new() });
+                    self.attempt = Some(ReadAttempt { run, file, ops, results: Vec::new() });
                 }
                 // One bad sector fails a whole read, so each value gets its own.
                 None if run.values.len() > 1 => {
-                    let alone = |it| Run {
+                    let alone = |it| ReadRun {
                         chunk: Arc::clone(&run.chunk),
                         values: Vec::from([it]),
                         tried: 0,
@@ -120,7 +120,7 @@ impl ValueReads {
                     self.runs.extend(run.values.into_iter().map(alone));
                 }
                 None => {
-                    let failed = |it: &Wanted| ReadValue {
+                    let failed = |it: &WantedRange| ReadValue {
                         number: it.number,
                         loaded: None,
                         suspect: Some(Arc::clone(&run.chunk)),
@@ -135,14 +135,14 @@ impl ValueReads {
     /// `bytes` is empty if the read has failed.
     pub(crate) fn on_read(&mut self, bytes: Bytes) {
         self.attempt.iter_mut().for_each(|it| it.results.push(bytes.clone()));
-        let Some(Attempt { mut run, file, results, .. }) =
+        let Some(ReadAttempt { mut run, file, results, .. }) =
             self.attempt.take_if(|it| it.ops.is_empty() || bytes.is_empty())
         else {
             return;
         };
         let whole = run.range();
         let plain = file.open_part(&whole, &results).unwrap_or_default();
-        run.values.retain(|Wanted { number, value, range }| {
+        run.values.retain(|WantedRange { number, value, range }| {
             let bytes = plain.get(range.start - whole.start..range.end - whole.start);
             let Some(loaded) = bytes.and_then(|it| value.load(it, &self.count)) else {
                 return true;
@@ -152,7 +152,7 @@ impl ValueReads {
             false
         });
         if !run.values.is_empty() {
-            self.runs.push_front(Run { tried: run.tried + 1, ..run });
+            self.runs.push_front(ReadRun { tried: run.tried + 1, ..run });
         }
     }
 
@@ -164,7 +164,11 @@ impl ValueReads {
 
 /// Reads the missing values of `needs` at once, where no lane runs. They are in memory while the result is held. `None` if
 /// one cannot be read.
-pub fn read_values(disk: &mut dyn Disk, files: &ValueFiles, mut needs: Needs) -> Option<Needs> {
+pub fn read_values(
+    disk: &mut dyn Disk,
+    files: &ValueFiles,
+    mut needs: ValueNeeds,
+) -> Option<ValueNeeds> {
     let mut reads = ValueReads::new(files.clone(), LoadedBytes::default(), needs.missing.drain(..));
     while let Some(op) = reads.next() {
         reads.on_read(if let DiskDone::Read(bytes) = disk.perform(op) {

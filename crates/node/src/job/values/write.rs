@@ -3,6 +3,7 @@
 
 use super::chunks::{ValueChunks, listed};
 use super::read::ValueReads;
+use super::thin::Thinning;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -12,8 +13,8 @@ use base::GroupId;
 use bytes::Bytes;
 use journal::checkpoint::{Chunk, ChunkFile, ValueFiles, group_of_values};
 use journal::disk::DiskOp;
-use model::chunk::layout::{ChunkUse, Layout, PlacedValue, chunks_to_move};
-use model::value::{Loaded, LoadedBytes, Place, Value, ValueChunk};
+use model::chunk::layout::{ChunkUse, PlacedValue, ValueLayout, chunks_to_move, sparse_chunks};
+use model::value::{LoadedBytes, LoadedValue, ValueChunk, ValueHandle, ValueLocation};
 
 /// What a checkpoint must know of its replica's large values.
 #[derive(Clone, Debug)]
@@ -32,95 +33,99 @@ pub(crate) struct StoredValues {
     /// The new chunks.
     pub(crate) chunks: ValueChunks,
     /// The bytes of the new values, for the cache.
-    pub(crate) saved: Vec<Loaded>,
+    pub(crate) saved: Vec<LoadedValue>,
     /// The values that were to be moved, and could not be read.
-    pub(crate) unreadable: Vec<Value>,
+    pub(crate) unreadable: Vec<ValueHandle>,
     /// The chunks that lack a copy, or have one under a former key.
     pub(crate) incomplete: Vec<Arc<ValueChunk>>,
     /// The chunks that no checkpoint lists, and that a backup or a watch still holds.
     pub(crate) held: ValueChunks,
-    /// Whether a damaged chunk is left for the next checkpoint.
-    pub(crate) has_damage: bool,
+    /// Whether a chunk that must move is left for the next checkpoint.
+    pub(crate) has_more_to_move: bool,
 }
 
 /// The large values of a checkpoint that is being written.
 #[derive(Clone, Debug)]
 pub(crate) struct ValueWriter {
     context: ValueContext,
-    stage: Stage,
+    stage: WriterStage,
     /// The files of the newest chunk that are not written yet, and its content.
     unwritten: Vec<(ChunkFile, Bytes)>,
     written: Vec<(Chunk, Vec<PlacedValue>)>,
+    /// The chunks that are largely garbage, once the values are known.
+    sparse: Option<Vec<Arc<ValueChunk>>>,
     pub(crate) result: StoredValues,
 }
 
 #[derive(Clone, Debug)]
-enum Stage {
+enum WriterStage {
     NotBegun,
-    Reading { values: Vec<Value>, moved: Vec<ChunkUse>, reads: Box<ValueReads> },
-    Writing(Layout),
+    Reading { values: Vec<ValueHandle>, moved: Vec<ChunkUse>, reads: Box<ValueReads> },
+    Writing(ValueLayout),
 }
 
 impl ValueWriter {
     pub(crate) fn new(context: ValueContext) -> Self {
         Self {
             context,
-            stage: Stage::NotBegun,
+            stage: WriterStage::NotBegun,
             unwritten: Vec::new(),
             written: Vec::new(),
+            sparse: None,
             result: StoredValues::default(),
         }
     }
 
     /// Takes all large values of the state, and chooses those to move.
-    pub(crate) fn begin(&mut self, values: Vec<Value>) {
+    pub(crate) fn begin(&mut self, values: Vec<ValueHandle>) {
+        self.sparse = Some(sparse_chunks(&values));
         let moved = chunks_to_move(&values, self.context.is_disk_short);
         let wanted = moved.iter().flat_map(|it| &it.values).cloned();
         let reads = ValueReads::new(self.context.files.clone(), LoadedBytes::default(), wanted);
-        self.stage = Stage::Reading { values, moved, reads: Box::new(reads) };
+        self.stage = WriterStage::Reading { values, moved, reads: Box::new(reads) };
     }
 
     /// The next read of values that are moved. After the last one, all values have their places.
     pub(crate) fn next_read(&mut self) -> Option<DiskOp> {
-        if let Stage::Reading { reads, .. } = &mut self.stage
+        if let WriterStage::Reading { reads, .. } = &mut self.stage
             && let Some(op) = reads.next()
         {
             return Some(op);
         }
-        if let Stage::Reading { values, moved, reads } =
-            core::mem::replace(&mut self.stage, Stage::NotBegun)
+        if let WriterStage::Reading { values, moved, reads } =
+            core::mem::replace(&mut self.stage, WriterStage::NotBegun)
         {
             let _held = reads.finish();
             let wanted =
                 moved.iter().flat_map(|it| &it.values).inspect(|_| base::sometimes!(ValuesMoved));
             self.result.unreadable = wanted.filter(|it| it.loaded().is_none()).cloned().collect();
-            let layout = Layout::incremental(values, &moved);
-            self.result.has_damage = layout.kept().iter().any(|it| it.is_damaged());
-            self.stage = Stage::Writing(layout);
+            let layout = ValueLayout::incremental(values, &moved);
+            self.result.has_more_to_move = layout.kept().iter().any(|it| it.must_move());
+            self.stage = WriterStage::Writing(layout);
         }
         None
     }
 
     pub(crate) fn on_read(&mut self, bytes: Bytes) {
-        if let Stage::Reading { reads, .. } = &mut self.stage {
+        if let WriterStage::Reading { reads, .. } = &mut self.stage {
             reads.on_read(bytes);
         }
     }
 
     /// Whether all values have their places.
     pub(crate) const fn is_writing(&self) -> bool {
-        matches!(self.stage, Stage::Writing(_))
+        matches!(self.stage, WriterStage::Writing(_))
     }
 
     /// The next chunk of places, which belongs in the slot.
     pub(crate) fn next_places(&mut self) -> Option<Bytes> {
-        if let Stage::Writing(layout) = &mut self.stage { layout.next_places() } else { None }
+        if let WriterStage::Writing(layout) = &mut self.stage { layout.next_places() } else { None }
     }
 
     /// The next write of a new chunk; `None` after the last.
     pub(crate) fn next_write(&mut self) -> Option<DiskOp> {
         if self.unwritten.is_empty()
-            && let Stage::Writing(layout) = &mut self.stage
+            && let WriterStage::Writing(layout) = &mut self.stage
         {
             let (plain, values) = layout.next_values()?;
             let chunk = Chunk::of(&plain);
@@ -133,7 +138,7 @@ impl ValueWriter {
 
     /// The chunks for the manifest.
     pub(crate) fn listed(&self) -> Vec<Chunk> {
-        let kept = if let Stage::Writing(layout) = &self.stage { layout.kept() } else { &[] };
+        let kept = if let WriterStage::Writing(layout) = &self.stage { layout.kept() } else { &[] };
         kept.iter()
             .map(|it| listed(it))
             .chain(self.written.iter().map(|(chunk, _)| *chunk))
@@ -142,15 +147,28 @@ impl ValueWriter {
 
     /// The manifest is durable, so the values can leave the memory.
     pub(crate) fn on_committed(&mut self) {
-        self.stage = Stage::NotBegun;
+        self.stage = WriterStage::NotBegun;
         for (chunk, values) in self.written.drain(..) {
             let chunk = self.result.chunks.add(self.context.group, chunk);
             for PlacedValue { value, offset, .. } in values {
                 self.result
                     .saved
-                    .extend(value.store_at(Place { chunk: Arc::clone(&chunk), offset }));
+                    .extend(value.store_at(ValueLocation { chunk: Arc::clone(&chunk), offset }));
             }
         }
+    }
+
+    /// Begins to free a full disk. `values` gives those of the state, if the checkpoint has not come to them.
+    pub(crate) fn thin(
+        &mut self,
+        listing: &[(String, u64)],
+        values: impl FnOnce() -> Vec<ValueHandle>,
+    ) -> Thinning {
+        // The first failure only makes the next attempt smaller.
+        let is_needed = self.context.is_disk_short && self.context.in_use.in_use().next().is_some();
+        let sparse =
+            is_needed.then(|| self.sparse.take().unwrap_or_else(|| sparse_chunks(&values())));
+        Thinning::new(&self.context.files, sparse.unwrap_or_default(), listing)
     }
 
     /// The files in a listing that nobody needs. `of_own_slot` is what the checkpoint in this slot lists.
@@ -178,7 +196,7 @@ impl ValueWriter {
             };
             let is_complete = files.current(*group, id).all(|it| it.is_in(listing))
                 && !files.former(*group, id).any(exists);
-            if !is_complete && !chunk.is_damaged() {
+            if !is_complete && !chunk.must_move() {
                 self.result.incomplete.push(chunk);
             }
         }

@@ -130,6 +130,9 @@ pub(crate) enum PeerMessage {
     ValueRequest {
         /// Its name in the data model.
         name: Bytes,
+        /// The entry that the sender cannot apply for want of a value, or 0. A receiver that has compacted the value offers a
+        /// checkpoint after that entry.
+        stuck_at: Index,
     },
     /// That value.
     ValueResponse {

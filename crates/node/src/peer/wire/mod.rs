@@ -147,7 +147,10 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
             put_bytes(frame, plain, KIND_PART)
         }
         PeerMessage::Gone { id } => put_bytes(frame, &id.0, KIND_GONE),
-        PeerMessage::ValueRequest { name } => put_bytes(frame, name, KIND_VALUE_REQUEST),
+        PeerMessage::ValueRequest { name, stuck_at } => {
+            frame.put_varint(stuck_at.0);
+            put_bytes(frame, name, KIND_VALUE_REQUEST)
+        }
         PeerMessage::ValueResponse { name, value } => {
             frame.put_bytes(name);
             put_bytes(frame, value, KIND_VALUE_RESPONSE)
@@ -491,7 +494,9 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
         KIND_CHUNK_REQUEST => PeerMessage::ChunkRequest { id: take_id(body)? },
         KIND_PART => PeerMessage::Part { id: take_id(body)?, plain: body.rest() },
         KIND_GONE => PeerMessage::Gone { id: take_id(body)? },
-        KIND_VALUE_REQUEST => PeerMessage::ValueRequest { name: body.rest() },
+        KIND_VALUE_REQUEST => {
+            PeerMessage::ValueRequest { stuck_at: Index(body.varint()?), name: body.rest() }
+        }
         KIND_VALUE_RESPONSE => {
             PeerMessage::ValueResponse { name: body.bytes()?, value: body.rest() }
         }
@@ -639,7 +644,7 @@ mod tests {
             envelope(PeerMessage::ChunkRequest { id }),
             envelope(PeerMessage::Part { id, plain: Bytes::from_static(b"chunk") }),
             envelope(PeerMessage::Gone { id }),
-            envelope(PeerMessage::ValueRequest { name: "name".into() }),
+            envelope(PeerMessage::ValueRequest { name: "name".into(), stuck_at: Index(7) }),
             envelope(PeerMessage::ValueResponse { name: "name".into(), value: "value".into() }),
             envelope(PeerMessage::ReplacementRequest),
             envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::DuplicateProcess)),

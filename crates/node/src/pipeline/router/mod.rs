@@ -26,6 +26,7 @@ use alloc::collections::BTreeMap;
 use alloc::collections::btree_map::Entry;
 use alloc::vec::Vec;
 use base::consistency::Freshness;
+use base::limits::LOADED_VALUES_BYTES_MAX;
 use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
 use model::contract::{Command as _, Filter as _, Operation, Query as _};
 use model::{BadRequest, Route, Unavailable};
@@ -348,6 +349,12 @@ impl Router {
         part: Response,
     ) {
         let Entry::Occupied(mut entry) = self.merges.entry(number) else { return };
+        // The parts so far have the memory that the next one waits for, so a retry would fail in the same way.
+        let blocks_itself = part == Response::Error(Unavailable::TooManyRequests.into())
+            && entry.get().merge.bytes() > host.values.loaded_bytes_max / 2;
+        if blocks_itself || entry.get().merge.bytes() > LOADED_VALUES_BYTES_MAX {
+            return host.requests.fail(entry.remove().id, BadRequest::TooLarge);
+        }
         let Response::Service(part) = part else {
             return host.requests.complete(entry.remove().id, served, part);
         };

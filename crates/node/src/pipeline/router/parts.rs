@@ -3,7 +3,7 @@
 //! The receiver requests each part when it has the one before, so a large response does not fill the connection that
 //! it shares with the entries of the logs.
 
-use crate::disk::values::{ValueLoad, ValueLoader, Waiter};
+use crate::disk::values::{LoadWaiter, ValueLoad, ValueLoader};
 use crate::peer::wire::{CallId, PartId, PeerCall, PeerMessage};
 use crate::request::snapshot::Snapshot;
 use alloc::collections::BTreeMap;
@@ -12,7 +12,7 @@ use base::codec::Writer;
 use base::limits::{ENTRY_BYTES_MAX, PROTOCOL_MESSAGE_BYTES_MAX};
 use base::{NodeId, Time};
 use bytes::Bytes;
-use model::value::Needs;
+use model::value::ValueNeeds;
 
 /// The most bytes of a response in one message.
 pub(super) const PART_BYTES_MAX: usize = 2 << 20;
@@ -147,7 +147,7 @@ impl Parts {
         *load = None;
         match next {
             Ok(chunks) => *rest = chunks,
-            Err(needs) => *load = Some(values.load(needs, Waiter::Stream(None))),
+            Err(needs) => *load = Some(values.load(needs, LoadWaiter::Stream(None))),
         }
         load.is_some()
     }
@@ -222,7 +222,7 @@ impl Parts {
 
 /// Encodes some chunks of a snapshot, each with its length. The snapshot is dropped after its last one. Fails if the first
 /// needs large values that are not in memory.
-fn next_chunks(snapshot: &mut Option<Snapshot>) -> Result<Bytes, Needs> {
+fn next_chunks(snapshot: &mut Option<Snapshot>) -> Result<Bytes, ValueNeeds> {
     let mut bytes = Vec::new();
     while bytes.len() < PART_BYTES_MAX / 4
         && let Some(source) = snapshot

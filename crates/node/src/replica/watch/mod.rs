@@ -15,7 +15,7 @@ mod limiter;
 pub(crate) mod polls;
 pub(crate) mod relay;
 
-use crate::disk::values::{ValueLoad, Waiter};
+use crate::disk::values::{LoadWaiter, ValueLoad};
 use crate::event::{Action, Queues, WatchEvent, WatchOpen};
 use crate::replica::turn::TurnContext;
 use crate::request::poll::Poll;
@@ -28,7 +28,8 @@ use cohorts::{CohortBatch, CohortId, Cohorts, WatchCursor};
 use feeds::{FeedId, Feeds};
 use limiter::{RateLimiter, WORK_PER_TURN};
 use model::contract::{Change as _, Filter as _, NotRetained, Page};
-use model::value::Needs;
+use model::value::ValueNeeds;
+use model::{RequestError, Unavailable};
 use polls::{Answer, Polls};
 use service::{Change, Events, Filter, State};
 
@@ -95,7 +96,7 @@ pub(crate) struct Watches {
     /// The watches that ended since the last `fill`.
     ended: Vec<WatchKey>,
     /// The pages whose values are not requested yet, and those whose values are being read.
-    unrequested: Vec<WaitingPage<Needs>>,
+    unrequested: Vec<WaitingPage<ValueNeeds>>,
     loading: Vec<WaitingPage<ValueLoad>>,
     limiter: RateLimiter,
     /// The number of watches without credit. `stalls` counts how often one ran out.
@@ -289,36 +290,47 @@ impl Watches {
             self.loading.push(WaitingPage {
                 cohort,
                 page,
-                values: turn.values.load(values, Waiter::Replica(group)),
+                values: turn.values.load(values, LoadWaiter::Replica(group)),
             });
         }
         ended.append(&mut self.ended);
         ended
     }
 
-    /// Delivers the pages whose values have come. One that cannot be read is given up when it is compacted, because no peer
-    /// has it then.
+    /// Delivers the pages whose values have come, and ends the watches whose values cannot be read.
     fn resume_pages(&mut self, state: &State, term: u64, turn: &mut TurnContext<'_>) {
         let mut work = WORK_PER_TURN;
         for waiting in core::mem::take(&mut self.loading) {
-            let cursor = self
-                .cohorts
-                .cursor(waiting.cohort)
-                .filter(|_| turn.values.is_failing(&waiting.values));
-            let start = cursor.and_then(|(feed, next)| self.feeds.unread(feed, next));
-            let page = match start.and_then(|(_, from)| state.check_retained(from).err()) {
-                Some(compacted) => Err(compacted),
-                None if turn.values.has_ended(&waiting.values) => Ok(waiting.page),
-                None => {
-                    self.loading.push(waiting);
-                    continue;
-                }
-            };
-            self.on_page(waiting.cohort, page, state.revision(), term, &mut work, turn.out);
+            if turn.values.has_ended(&waiting.values) {
+                self.on_page(
+                    waiting.cohort,
+                    Ok(waiting.page),
+                    state.revision(),
+                    term,
+                    &mut work,
+                    turn.out,
+                );
+            } else if turn.values.is_failing(&waiting.values) {
+                self.fail(waiting.cohort, Unavailable::ValueUnreadable.into(), term, turn.out);
+            } else {
+                self.loading.push(waiting);
+            }
         }
     }
 
-    /// The same with any history, whose newest revision is `revision`.
+    /// Ends all watches of a dequeued cohort.
+    fn fail(&mut self, cohort: CohortId, why: RequestError, term: u64, out: &mut Vec<Action>) {
+        let Some((feed, _)) = self.cohorts.cursor(cohort) else { return };
+        while let Some(key) = self.cohorts.pop(cohort) {
+            self.open.remove(&key);
+            self.ended.push(key);
+            out.push(Action::Watch { key, term, event: WatchEvent::Error(why) });
+        }
+        self.cohorts.schedule(cohort, &self.feeds);
+        self.feeds.update(feed, &self.cohorts);
+    }
+
+    /// [`Watches::fill`] with any history, whose newest revision is `revision`.
     fn fill_from(
         &mut self,
         now: Time,
@@ -364,7 +376,7 @@ impl Watches {
         out: &mut Vec<Action>,
     ) {
         let Some((feed, from)) = self.cohorts.cursor(cohort) else { return };
-        let mut needs = Needs::default();
+        let mut needs = ValueNeeds::default();
         page.iter().for_each(|it| Filter::need_values(&it.events, &mut needs));
         match page {
             // One revision, which the watch can learn of only by reading the state again.

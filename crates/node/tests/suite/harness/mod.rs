@@ -15,7 +15,7 @@ use journal::memory::MemoryDisk;
 use links::Links;
 use metadata::bootstrap::MemberSpec;
 use model::UnknownOutcome;
-use model::value::Needs;
+use model::value::ValueNeeds;
 use node::event::{
     self, Action, Body, Caller, Class, Connections, Consistency, Event, Halt, Member, Note, Reason,
     Request, RequestError, Response, ServiceResponse, Status, Unsupported, WatchEvent,
@@ -588,7 +588,7 @@ impl Cluster {
     }
 
     /// Has a node read large values.
-    pub(crate) fn load(&mut self, at: usize, needs: Needs) -> Response {
+    pub(crate) fn load(&mut self, at: usize, needs: ValueNeeds) -> Response {
         self.asks += 1;
         let id = RequestId(self.asks);
         self.step(at, Event::LoadValues { id, needs: needs.into() });

@@ -30,7 +30,7 @@ use encryption::KeySource;
 use etcd::{LeaseQuery, Query};
 use metadata::users::{Need, UsersQuery, UsersResponse};
 use model::contract::Response as _;
-use model::value::Needs;
+use model::value::ValueNeeds;
 use model::{Unavailable, UnknownOutcome};
 use node::event::KeyspaceStatus;
 use node::event::{
@@ -261,7 +261,7 @@ impl Dispatcher {
     }
 
     /// Has the missing values of a scan or a snapshot read. They are in memory while the result is held.
-    pub(crate) async fn load_values(&self, needs: Needs) -> Result<Needs, RequestError> {
+    pub(crate) async fn load_values(&self, needs: ValueNeeds) -> Result<ValueNeeds, RequestError> {
         if needs.is_met() {
             return Ok(needs);
         }

@@ -3,7 +3,7 @@
 use crate::record::Violation;
 use base::{Index, KeyspaceId, Revision};
 use model::machine::snapshot::Restore;
-use model::value::Needs;
+use model::value::ValueNeeds;
 use node::request::snapshot::Snapshot;
 
 /// Checks that a backup not marked as partial contains every write acknowledged before it was requested.
@@ -21,7 +21,7 @@ pub fn lacks(snapshot: &Snapshot, acknowledged: Revision) -> Option<Violation> {
 
 /// A backup that is being restored.
 #[derive(Debug)]
-pub struct Backup {
+pub struct SavedBackup {
     snapshot: Snapshot,
     restore: Restore<etcd::Data>,
 }
@@ -30,7 +30,7 @@ fn wrong(what: String) -> Violation {
     Violation::new("backup", what)
 }
 
-impl Backup {
+impl SavedBackup {
     /// Begins to restore it.
     #[must_use]
     pub const fn new(snapshot: Snapshot, keyspace: KeyspaceId) -> Self {
@@ -38,7 +38,7 @@ impl Backup {
     }
 
     /// Restores chunks to the end, or until one needs large values that its node must read first.
-    pub fn advance(&mut self) -> Option<Needs> {
+    pub fn advance(&mut self) -> Option<ValueNeeds> {
         loop {
             let needs = self.snapshot.needs();
             if !needs.is_met() {
@@ -51,7 +51,7 @@ impl Backup {
 }
 
 /// Returns the log index and state hash of a restored backup, for comparison with the replicas.
-pub fn finish(Backup { snapshot, restore }: Backup) -> Result<(Index, u64), Violation> {
+pub fn finish(SavedBackup { snapshot, restore }: SavedBackup) -> Result<(Index, u64), Violation> {
     let machine = restore.finish().map_err(|why| wrong(why.to_string()))?;
     machine.validate();
     let got = machine.applied();

@@ -238,9 +238,13 @@ impl Watcher {
             {
                 self.open = None;
             }
-            // The node has stopped, or could not read the metadata.
+            // The node has stopped, or could not read the metadata or a value.
             WatchEvent::Error(
-                RequestError::Unavailable(Unavailable::NoLeader | Unavailable::RightsUnconfirmed)
+                RequestError::Unavailable(
+                    Unavailable::NoLeader
+                    | Unavailable::RightsUnconfirmed
+                    | Unavailable::ValueUnreadable,
+                )
                 | RequestError::Unknown(UnknownOutcome::Stopped | UnknownOutcome::TimedOut),
             ) => self.open = None,
             other => {

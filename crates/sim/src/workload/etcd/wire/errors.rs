@@ -87,6 +87,9 @@ pub(super) fn read(status: &Status, lane_error: LaneError) -> Read<Outcome> {
     if *status == Status::CONSISTENCY_NOT_MET {
         return Ok(Outcome::Failed(Unavailable::ConsistencyNotMet.into()));
     }
+    if *status == Status::VALUE_UNREADABLE {
+        return Ok(Outcome::Failed(Unavailable::ValueUnreadable.into()));
+    }
     let text = status.text.strip_prefix("etcdserver: ");
     let known = TEXTS.iter().find(|(known, _)| text == Some(known));
     let Some((_, meaning)) = known else {

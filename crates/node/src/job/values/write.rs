@@ -40,7 +40,7 @@ pub(crate) struct StoredValues {
     pub(crate) incomplete: Vec<Arc<ValueChunk>>,
     /// The chunks that no checkpoint lists, and that a backup or a watch still holds.
     pub(crate) held: ValueChunks,
-    /// Whether a chunk that must move is left for the next checkpoint.
+    /// Whether one of the two checkpoints still lists a chunk that must move.
     pub(crate) has_more_to_move: bool,
 }
 
@@ -100,7 +100,9 @@ impl ValueWriter {
                 moved.iter().flat_map(|it| &it.values).inspect(|_| base::sometimes!(ValuesMoved));
             self.result.unreadable = wanted.filter(|it| it.loaded().is_none()).cloned().collect();
             let layout = ValueLayout::incremental(values, &moved);
-            self.result.has_more_to_move = layout.kept().iter().any(|it| it.must_move());
+            // The other checkpoint still lists the moved ones, and a start may choose it.
+            let mut chunks = layout.kept().iter().chain(moved.iter().map(|it| &it.chunk));
+            self.result.has_more_to_move = chunks.any(|it| it.must_move());
             self.stage = WriterStage::Writing(layout);
         }
         None

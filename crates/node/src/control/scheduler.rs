@@ -235,6 +235,10 @@ impl JobScheduler {
             FailedWrite::Marker => return control.repair.on_marked(false),
             FailedWrite::Checkpoint(group) => {
                 base::sometimes!(CheckpointNoSpace);
+                if was_full {
+                    // It may say that copies of values were removed.
+                    out.push(Action::Note(Note::DiskFull { why: why.clone() }));
+                }
                 self.round.clear();
                 host.space.on_checkpoint_full(group, now, timeout);
                 control.shards.cancel_creation(group);

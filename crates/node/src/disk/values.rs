@@ -197,6 +197,11 @@ impl ValueLoader {
         needs.is_too_large() || needs.missing_bytes() > self.loaded_bytes_max / 3
     }
 
+    /// Bytes that were read from the disk, and that responses hold.
+    pub(crate) fn bytes_beside_cache(&self) -> u64 {
+        self.loaded_bytes.get().saturating_sub(self.cache.bytes())
+    }
+
     pub(crate) const fn has_loaded(&self) -> bool {
         self.last_load > 0
     }

@@ -140,6 +140,15 @@ impl Checkpoint {
                     Some(op) => return Some(op),
                     None => {
                         ops.extend(checkpoint::remove(&thinning.spare_files));
+                        if let Some(error) =
+                            self.full.as_mut().filter(|_| !thinning.spare_files.is_empty())
+                        {
+                            let count = thinning.spare_files.len();
+                            error.why += &format!(
+                                "; {count} files of values that are largely garbage now have one copy"
+                            );
+                        }
+
                         CheckpointStage::Remove(core::mem::take(ops))
                     }
                 },
@@ -207,11 +216,8 @@ impl Checkpoint {
         } else {
             self.older.as_ref().map(|it| &it.contents)
         };
-        leftovers.extend(self.values.leftovers(
-            files,
-            retained.map_or(&[], |it| &it.values),
-            self.full.is_some(),
-        ));
+        let retained = retained.map_or(&[][..], |it| &it.values);
+        leftovers.extend(self.values.leftovers(files, retained));
         let mut ops: VecDeque<DiskOp> = checkpoint::remove(&leftovers).collect();
         let manifest = checkpoint::manifest_name(self.files.group, self.files.slot);
         let useless = self.full.is_some() && self.older.is_none();
@@ -224,7 +230,7 @@ impl Checkpoint {
             self.source.take_values()
         };
         self.stage = match self.full {
-            Some(_) => CheckpointStage::Thin(self.values.thin(files, values), ops),
+            Some(_) => CheckpointStage::Thin(self.values.thin(files, retained, values), ops),
             None => CheckpointStage::Remove(ops),
         };
     }

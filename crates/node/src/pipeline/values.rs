@@ -4,7 +4,7 @@ use crate::disk::values::{LoadWaiter, PeerQuestion, ValueLoad};
 use crate::event::{Action, Class, Note, Response, Served};
 use crate::host::ReplicaHost;
 use crate::peer::wire::PeerMessage;
-use crate::replica::Replica;
+
 use crate::request::admission::QueuedResponse;
 use crate::request::deferred::DeferredRead;
 use crate::state::budget::WorkKind;
@@ -116,6 +116,15 @@ impl ValueWaits {
     /// Fails the responses that have waited too long. Runs once per heartbeat interval.
     pub(crate) fn tick(&mut self, host: &mut ReplicaHost, now: Time) {
         self.responses.retain(|id, it| {
+            if let Response::Changes(poll) = &mut it.response
+                && let Ok((_, next)) = poll.changes
+                && host.values.is_failing(&it.load)
+            {
+                // As for too many values: only the watches that need this one end.
+                poll.changes = Err(NotRetained { oldest: next });
+                host.requests.respond(*id, it.served.take(), it.response.clone());
+                return false;
+            }
             let is_late = it.deadline.since(now) < host.requests.timeout() / 2;
             let why: RequestError = if host.values.is_failing(&it.load) {
                 Unavailable::ValueUnreadable.into()
@@ -251,7 +260,8 @@ pub(crate) fn ask_peers(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>
         });
         if let Some(peer) = (attempt as usize).checked_rem(peers.len()).and_then(|at| peers.get(at))
         {
-            let stuck_at = host.groups.get(group).and_then(Replica::stuck_at).unwrap_or_default();
+            let stuck_at =
+                host.groups.get(group).and_then(|it| it.stuck_at(&host.values)).unwrap_or_default();
             host.outgoing.send(
                 host.factory.sender(group),
                 *peer,

@@ -39,7 +39,7 @@ pub(crate) struct Checkpointer {
     pub(super) fetch: Option<Fetch>,
     /// The fetch began while an entry waited for a large value. The checkpoint then replaces the state even if the log has its
     /// entries.
-    pub(super) is_for_stuck_state: bool,
+    is_for_stuck_state: bool,
     /// A checkpoint is due after this many bytes of log.
     interval_bytes: u64,
     /// The size of the state when the fetch began.
@@ -76,6 +76,17 @@ impl Checkpointer {
             fetched: None,
             is_being_scrubbed: false,
         }
+    }
+
+    /// Whether the fetched checkpoint at `index` takes the place of a stuck state. The log must be durable that far, or a start
+    /// would take the checkpoint for a sign of lost entries.
+    pub(super) fn replaces_stuck_state(
+        &self,
+        log: &ReplicatedLog,
+        applied: Index,
+        index: Index,
+    ) -> bool {
+        self.is_for_stuck_state && applied < index && index <= log.protocol().durable()
     }
 
     /// The bytes of log that are worth a checkpoint: half the size of the newest one without its large values, because the job
@@ -474,7 +485,9 @@ impl Checkpointer {
             }
             Some(FetchStep::Install(contents)) => {
                 let place = Place { ballot: contents.ballot, index: contents.index };
-                if log.protocol().takes(place) || self.is_for_stuck_state && place.index > applied {
+                if log.protocol().takes(place)
+                    || self.replaces_stuck_state(log, applied, place.index)
+                {
                     // A small state goes on serving reads while the new one is built beside it.
                     let is_small =
                         self.state_bytes <= self.interval_bytes / 4 && !self.is_for_stuck_state;

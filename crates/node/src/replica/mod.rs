@@ -558,11 +558,16 @@ impl Replica {
     /// first, so that the two are never in memory together. Reads and watches wait until [`Replica::install`].
     pub(crate) fn on_fetched(&mut self, turn: &mut TurnContext<'_>, kept: StoredCheckpoint) {
         let Contents { group, index, ballot, .. } = kept.contents;
-        let skips_entry = self.checkpoints.is_for_stuck_state && index > self.machine().applied();
+        let skips_entry =
+            self.checkpoints.replaces_stuck_state(&self.log, self.machine().applied(), index);
         if !skips_entry && !self.log.protocol().takes(Place { ballot, index }) {
             // The log has caught up meanwhile. The checkpoint is as good as a local one.
             self.checkpoints.fetch = None;
             return self.checkpoints.on_written(turn, kept);
+        }
+        // A leader's timers would miss the sessions that the skipped entries have begun.
+        for ((origin, query), _) in self.state.sessions.stop() {
+            self.reads.postpone(turn, &self.log, origin, &query);
         }
         let waiting = core::iter::from_fn(|| self.log.unapplied.pop());
         let committed = waiting.filter(|it| it.index > index).collect();
@@ -653,12 +658,13 @@ impl Replica {
 
     /// Whether it has long waited for the large values of an entry, and not just for a slow disk.
     pub(crate) fn lacks_value(&self, values: &ValueLoader) -> bool {
-        self.state.is_stuck && values.unreadable() > 0
+        self.state.is_stuck
+            && self.state.awaited.as_ref().is_some_and(|(load, _)| values.is_failing(load))
     }
 
     /// The entry that has long waited for its large values, if any.
-    pub(crate) fn stuck_at(&self) -> Option<Index> {
-        self.state.is_stuck.then(|| self.machine().applied().next())
+    pub(crate) fn stuck_at(&self, values: &ValueLoader) -> Option<Index> {
+        self.lacks_value(values).then(|| self.machine().applied().next())
     }
 
     /// Helps a peer that cannot apply the entry at `index`, because the value that it needs is compacted here.

@@ -11,6 +11,7 @@ use base::{Ballot, GroupId, Index};
 use consensus::contract::Stable;
 use consensus::entry::{Entry, Place};
 use consensus::kind::ProtocolKind;
+use core::cell::OnceCell;
 use metadata::keyspace::ServiceKind;
 use model::value::{LoadedValue, ValueHandle, ValueNeeds};
 use node::disk::restore::Restored;
@@ -33,6 +34,7 @@ pub(super) struct GroupCopy {
     values: Option<Rc<SurvivingValues>>,
     /// In the chosen copy: all copies of the group, which may have a value that this one cannot read.
     others: Vec<Self>,
+    replayed_others: OnceCell<Vec<Self>>,
     /// The entries that were not applied, because they need a value that no copy has.
     pub(super) skipped_writes: u64,
 }
@@ -62,6 +64,7 @@ impl GroupCopy {
             entries,
             values: Some(values),
             others: Vec::new(),
+            replayed_others: OnceCell::new(),
             skipped_writes: 0,
         }
     }
@@ -81,6 +84,7 @@ impl GroupCopy {
             entries: Vec::new(),
             values: None,
             others: Vec::new(),
+            replayed_others: OnceCell::new(),
             skipped_writes: 0,
         }
     }
@@ -112,11 +116,20 @@ impl GroupCopy {
                     other.read(&other.machine.service()?.value_named(value.name())?)?.as_ref(),
                 )
             };
-            let found = self.read(&value).or_else(|| self.others.iter().find_map(of_other));
+            let found = self
+                .read(&value)
+                .or_else(|| self.others.iter().find_map(of_other))
+                .or_else(|| self.replayed_others().iter().find_map(of_other));
             held.held
                 .push(found.ok_or_else(|| RescueError::LostValue { node: values.node.clone() })?);
         }
         Ok(held)
+    }
+
+    /// The other copies after their own logs, which have the values that are newer than their checkpoints.
+    fn replayed_others(&self) -> &[Self] {
+        self.replayed_others
+            .get_or_init(|| self.others.iter().filter_map(|it| it.clone().apply().ok()).collect())
     }
 
     fn read(&self, value: &ValueHandle) -> Option<LoadedValue> {
@@ -204,12 +217,20 @@ pub(super) fn best(
     };
     let others: Vec<_> = copies.iter().map(|(_, copy)| (*copy).clone()).collect();
     if !longest.protocol.has_gaps() {
-        return Ok(Some(((*node).into(), GroupCopy { others, ..(*longest).clone() }.apply()?)));
+        let best = GroupCopy { others: others.clone(), ..(*longest).clone() }.apply()?;
+        // Otherwise a later checkpoint may have the result of a write that needs a lost value.
+        if best.skipped_writes == 0 {
+            return Ok(Some(((*node).into(), best)));
+        }
     }
     let base = copies.iter().map(|(_, copy)| *copy).max_by_key(|copy| copy.place.index);
     let mut best = GroupCopy { others, ..base.unwrap_or(longest).clone() };
     let mut entries: BTreeMap<Index, (Ballot, Entry)> = BTreeMap::new();
-    for (ballot, entry) in copies.iter().flat_map(|(_, copy)| &copy.entries) {
+    let has_entries =
+        |copy: &&GroupCopy| longest.protocol.has_gaps() || core::ptr::eq(*copy, *longest);
+    for (ballot, entry) in
+        copies.iter().map(|(_, copy)| *copy).filter(has_entries).flat_map(|copy| &copy.entries)
+    {
         let known = entries.get(&entry.index).map(|(known, _)| *known);
         if entry.index > best.place.index && known < Some(*ballot) {
             entries.insert(entry.index, (*ballot, entry.clone()));

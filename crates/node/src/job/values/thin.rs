@@ -3,11 +3,12 @@
 //! The first copy is verified before that, and the next checkpoints move the values to new chunks with two copies.
 
 use super::chunks::listed;
+use super::write::ValueContext;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::Bytes;
-use journal::checkpoint::{ChunkFile, ValueFiles};
+use journal::checkpoint::{Chunk, ChunkFile};
 use journal::disk::DiskOp;
 use model::value::ValueChunk;
 
@@ -16,7 +17,8 @@ const COPIES_MAX: usize = 64;
 
 #[derive(Clone, Debug)]
 struct Candidate {
-    chunk: Arc<ValueChunk>,
+    /// `None` if all its values are compacted.
+    in_use: Option<Arc<ValueChunk>>,
     kept: ChunkFile,
     spare: ChunkFile,
 }
@@ -30,19 +32,21 @@ pub(crate) struct Thinning {
 }
 
 impl Thinning {
-    /// Takes the first of these chunks that have both copies in the `listing`.
+    /// Takes the first chunks that have both copies in the `listing`: those that only a checkpoint lists, and then sparse ones.
     pub(crate) fn new(
-        files: &ValueFiles,
-        chunks: Vec<Arc<ValueChunk>>,
+        context: &ValueContext,
+        unused: Vec<Chunk>,
+        sparse: Vec<Arc<ValueChunk>>,
         listing: &[(String, u64)],
     ) -> Self {
-        let candidate = |chunk: Arc<ValueChunk>| {
+        let candidate = |chunk, in_use| {
             let mut copies =
-                files.current(chunk.group, listed(&chunk)).filter(|it| it.is_in(listing));
-            Some(Candidate { kept: copies.next()?, spare: copies.next()?, chunk })
+                context.files.current(context.group, chunk).filter(|it| it.is_in(listing));
+            Some(Candidate { kept: copies.next()?, spare: copies.next()?, in_use })
         };
-        let unread = chunks.into_iter().filter_map(candidate).take(COPIES_MAX).collect();
-        Self { unread, spare_files: Vec::new() }
+        let unused = unused.into_iter().filter_map(|it| candidate(it, None));
+        let sparse = sparse.into_iter().filter_map(|it| candidate(listed(&it), Some(it)));
+        Self { unread: unused.chain(sparse).take(COPIES_MAX).collect(), spare_files: Vec::new() }
     }
 
     pub(crate) fn next_read(&self) -> Option<DiskOp> {
@@ -52,7 +56,7 @@ impl Thinning {
     /// `content` is empty if the read has failed.
     pub(crate) fn on_read(&mut self, content: &Bytes) {
         if let Some(intact) = self.unread.pop().filter(|it| it.kept.open(content).is_ok()) {
-            intact.chunk.request_move();
+            intact.in_use.iter().for_each(|it| _ = it.request_move());
             self.spare_files.push(intact.spare.name().into());
         }
     }

@@ -164,32 +164,37 @@ impl ValueWriter {
     pub(crate) fn thin(
         &mut self,
         listing: &[(String, u64)],
+        of_own_slot: &[Chunk],
         values: impl FnOnce() -> Vec<ValueHandle>,
     ) -> Thinning {
         // The first failure only makes the next attempt smaller.
         let is_needed = self.context.is_disk_short && self.context.in_use.in_use().next().is_some();
         let sparse =
             is_needed.then(|| self.sparse.take().unwrap_or_else(|| sparse_chunks(&values())));
-        Thinning::new(&self.context.files, sparse.unwrap_or_default(), listing)
+        let mut unused: BTreeSet<Chunk> =
+            of_own_slot.iter().chain(&self.context.of_others).copied().collect();
+        self.context.in_use.in_use().for_each(|it| _ = unused.remove(&listed(&it)));
+        Thinning::new(
+            &self.context,
+            unused.into_iter().collect(),
+            sparse.unwrap_or_default(),
+            listing,
+        )
     }
 
     /// The files in a listing that nobody needs. `of_own_slot` is what the checkpoint in this slot lists.
-    ///
-    /// If the disk `is_full`, a chunk whose values are all compacted keeps only one copy. That makes room for the checkpoints
-    /// that no longer list it.
     pub(crate) fn leftovers(
         &mut self,
         listing: &[(String, u64)],
         of_own_slot: &[Chunk],
-        is_full: bool,
     ) -> Vec<String> {
         let ValueContext { group, files, in_use, of_others, .. } = &self.context;
         let of_others = base::mutant!(OlderValuesRemoved, &of_others[..], &[]);
         let mut chunks: BTreeSet<Chunk> = of_own_slot.iter().chain(of_others).copied().collect();
-        let mut live = BTreeSet::new();
+
         for chunk in in_use.in_use().chain(self.result.chunks.in_use()) {
             let id = listed(&chunk);
-            live.insert(id);
+
             if chunks.insert(id) {
                 self.result.held.push(&chunk);
             }
@@ -202,17 +207,8 @@ impl ValueWriter {
                 self.result.incomplete.push(chunk);
             }
         }
-        let mut needed = BTreeSet::<String>::new();
-        for chunk in chunks {
-            let only = files
-                .current(*group, chunk)
-                .filter(|it| is_full && !live.contains(&chunk) && it.is_in(listing))
-                .last();
-            match only {
-                Some(file) => _ = needed.insert(file.name().into()),
-                None => needed.extend(files.all(*group, chunk).map(|it| it.name().into())),
-            }
-        }
+        let needed = chunks.into_iter().flat_map(|chunk| files.all(*group, chunk));
+        let needed: BTreeSet<String> = needed.map(|it| it.name().into()).collect();
         let names = listing.iter().map(|(name, _)| name);
         names
             .filter(|name| !needed.contains(*name) && group_of_values(name) == Some(*group))

@@ -351,7 +351,8 @@ impl Router {
         let Entry::Occupied(mut entry) = self.merges.entry(number) else { return };
         // The parts so far have the memory that the next one waits for, so a retry would fail in the same way.
         let blocks_itself = part == Response::Error(Unavailable::TooManyRequests.into())
-            && entry.get().merge.bytes() > host.values.loaded_bytes_max / 2;
+            && entry.get().merge.bytes().min(host.values.bytes_beside_cache())
+                > host.values.loaded_bytes_max / 2;
         if blocks_itself || entry.get().merge.bytes() > LOADED_VALUES_BYTES_MAX {
             return host.requests.fail(entry.remove().id, BadRequest::TooLarge);
         }

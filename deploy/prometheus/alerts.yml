@@ -141,7 +141,7 @@ groups:
         for: 2h
         labels: {severity: warning}
         annotations:
-          summary: "No member of {{ $labels.job }} has sent a backup for a day."
+          summary: "No complete backup of {{ $labels.job }} was stored for a day."
           action: Read the log of the backup job (`journalctl -u trimaran-backup`), or set one up.
           guide: docs/guides/backup.md
 

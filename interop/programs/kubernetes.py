@@ -11,9 +11,9 @@ import sys
 from pathlib import Path
 
 import harness
-from k8s import checks, measure, node
+from k8s import checks, keyspaces, measure, node
 
-PARTS = {"operate": checks.operate, "move": checks.move}
+PARTS = {"operate": checks.operate, "move": checks.move, "keyspaces": keyspaces.keyspaces}
 
 
 def parse_arguments() -> argparse.Namespace:

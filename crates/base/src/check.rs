@@ -120,6 +120,8 @@ marks! {
     EventsAwaitedValues,
     /// A copy of a chunk of values was written from the other one.
     ValueCopyWritten,
+    /// The new shards of a rebuild were verified, and the old ones retired.
+    RebuildSwitched,
     /// A peer supplied a value that could not be read.
     ValueRepairedByPeer,
     /// The disk had no space for a checkpoint.

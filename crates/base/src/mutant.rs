@@ -206,6 +206,14 @@ mutants! {
     UnreadValueCached,
     /// A checkpoint removes the chunks of values that only the other checkpoint lists.
     OlderValuesRemoved,
+    /// An old shard goes on serving reads when new ones may have taken its place.
+    RetiredShardServesReads,
+    /// An old shard takes writes again after it was copied.
+    RetiredShardTakesWrites,
+    /// The new shards of a rebuilt keyspace begin without the revocation fence.
+    RebuildForgetsFence,
+    /// They begin without the last writes of the numbering clients.
+    RebuildForgetsNumbers,
     /// A checkpoint's index is one higher than its state.
     CheckpointIndexAhead,
     /// A checkpoint is written before the local log has its entries on disk.

@@ -97,6 +97,12 @@ impl Failure {
         }
     }
 
+    /// The message without its label, to become part of another one.
+    pub(crate) fn text(&self) -> String {
+        let words = self.words();
+        words.strip_prefix("Error: ").unwrap_or(&words).to_owned()
+    }
+
     /// The message, for callers that continue after the error.
     pub(crate) fn words(&self) -> String {
         match &self.text {

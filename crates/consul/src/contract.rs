@@ -328,6 +328,10 @@ impl contract::Command for Command {
         }
     }
 
+    fn may_take_lock(&self) -> bool {
+        matches!(&self.action, Action::Txn { ops, .. } if ops.iter().any(|op| op.verb == Verb::Lock))
+    }
+
     fn copied_bytes(&self) -> usize {
         if let Action::Txn { ops, .. } = &self.action { ops.len() * ROW_COST } else { ROW_COST }
     }

@@ -1,7 +1,7 @@
 //! Merges the shard status that the members report.
 
 use proto::etcdserverpb::Member;
-use proto::trimaranpb::{EncryptionState, Held, Keyspace, Load, OpenPorts};
+use proto::trimaranpb::{EncryptionState, Held, Keyspace, Load, LogEnd, OpenPorts, Rebuild};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// All keyspaces other than `default`, and the status of their shards.
@@ -18,6 +18,10 @@ pub struct ClusterStatus {
     pub encryption: BTreeMap<u64, EncryptionState>,
     /// The new members that have not taken their place yet.
     pub joining: BTreeSet<u64>,
+    /// The rebuild of a keyspace that runs, or else the last one.
+    pub rebuild: Option<Rebuild>,
+    /// The replicas that know no leader, by group and member.
+    leaderless_replicas: BTreeMap<u64, BTreeMap<u64, Held>>,
     /// The status of each group as reported by its leader, or by any replica if it has none.
     held: BTreeMap<u64, Held>,
     /// The reported replicas, as (member, group).
@@ -66,6 +70,8 @@ impl ClusterStatus {
     pub const fn new(keyspaces: Vec<Keyspace>, members: Vec<Member>, drained: Vec<u64>) -> Self {
         Self {
             stalled_moves: BTreeMap::new(),
+            rebuild: None,
+            leaderless_replicas: BTreeMap::new(),
             keyspaces,
             members,
             drained,
@@ -95,6 +101,12 @@ impl ClusterStatus {
                 sum.written_bytes += load.written_bytes;
             }
             self.stalled_moves.extend(held.stalled_move.clone().map(|it| (held.group, it)));
+            if let Some(member) = member.filter(|_| held.leader == 0) {
+                self.leaderless_replicas
+                    .entry(held.group)
+                    .or_default()
+                    .insert(member, held.clone());
+            }
             let leads = member == Some(held.leader);
             let better = self.held.get(&held.group).is_none_or(|known| {
                 (held.leader != 0, held.term, leads) > (known.leader != 0, known.term, false)
@@ -127,6 +139,15 @@ impl ClusterStatus {
     /// The status of a group, if any member reported it.
     pub fn of(&self, group: u64) -> Option<&Held> {
         self.held.get(&group)
+    }
+
+    /// The member with the newest log of a group without a leader, and its replica. An empty log does not count, and one
+    /// that has lost entries comes last.
+    pub fn best_survivor(&self, group: u64) -> Option<(u64, &Held)> {
+        let replicas =
+            self.leaderless_replicas.get(&group)?.iter().map(|(member, held)| (*member, held));
+        let written = replicas.filter(|(_, held)| held.log_end.is_some_and(|it| it.index > 0));
+        written.max_by_key(|(_, held)| (!held.non_voting, held.log_end.map(recency)))
     }
 
     /// The keyspaces that use the ACLs of their data model, each with the status of its shard.
@@ -266,4 +287,9 @@ impl ClusterStatus {
         let name = member.map(|member| member.name.clone()).filter(|name| !name.is_empty());
         name.unwrap_or_else(|| format!("{id:x}"))
     }
+}
+
+/// Orders the ends of the logs of one group: the newer log has the higher one.
+pub const fn recency(end: LogEnd) -> impl Ord + Copy {
+    [end.round, end.proposer, end.index]
 }

@@ -54,10 +54,15 @@ enum Problem {
     Malformed,
 }
 
+/// Whether a name has as many hexadecimal digits in a row as half a key. It may be the content of the file by mistake.
+fn may_contain_key(name: &[u8]) -> bool {
+    name.split(|it| !it.is_ascii_hexdigit()).any(|digits| digits.len() >= 32)
+}
+
 impl fmt::Debug for KeySource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::File(path) if from_hex(path.as_os_str().as_encoded_bytes()).is_some() => {
+            Self::File(path) if may_contain_key(path.as_os_str().as_encoded_bytes()) => {
                 f.write_str("the key file, whose name looks like a key,")
             }
             Self::File(path) => write!(f, "the key file {}", path.display()),

@@ -1,5 +1,7 @@
 //! Describes keyspaces: their partitioning, their shard placement, and changes to them.
 
+use crate::rebuild::{RebuildPlan, RebuildUpdate};
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::{GroupId, Index, KeyspaceId, NodeId};
@@ -102,6 +104,10 @@ pub struct NewKeyspace {
 pub enum KeyspaceChange {
     /// Create a keyspace.
     Create(NewKeyspace),
+    /// Begin to rebuild a keyspace into shards like those of a new one. An existing keyspace keeps its number of replicas.
+    BeginRebuild(NewKeyspace, Box<RebuildPlan>),
+    /// Change the rebuild that this metadata entry began.
+    UpdateRebuild(Index, RebuildUpdate),
     /// Delete a keyspace and its data.
     Remove(KeyspaceId),
     /// Start or stop draining a node, for example before removal or long downtime.
@@ -154,7 +160,7 @@ pub enum KeyspaceError {
     Unconfirmed(NodeId),
     /// There is no such keyspace.
     Unknown,
-    /// The keyspace `default` cannot be deleted.
+    /// The keyspace `default` cannot be deleted or rebuilt.
     Default,
     /// The number of shards is out of range.
     Shards {
@@ -186,6 +192,16 @@ pub enum KeyspaceError {
     Moving,
     /// The target node has sent no recent heartbeat.
     Away(NodeId),
+    /// A rebuild is running, and only one may at a time.
+    Rebuilding,
+    /// That rebuild has ended, or is past the point at which this change is possible.
+    NoRebuild,
+    /// The keyspace was rebuilt or created again since the rebuild was planned.
+    Replaced,
+    /// The keyspace has another data model than the backup.
+    OtherService,
+    /// A shard that is to be recovered could still have a quorum.
+    NotLost,
     /// The membership changed concurrently. Nothing was done, and the request can be retried.
     Changed,
 }
@@ -210,7 +226,7 @@ impl fmt::Display for KeyspaceError {
                  or remove the members that are gone for good"
             ),
             Self::Unknown => f.write_str("there is no such keyspace"),
-            Self::Default => f.write_str("the keyspace default is always there"),
+            Self::Default => f.write_str("the keyspace default is always there, and keeps its group"),
             Self::Shards { wanted, most } => write!(f, "{wanted} shards: there may be 1 to {most}"),
             Self::TooMany => {
                 write!(
@@ -239,6 +255,11 @@ impl fmt::Display for KeyspaceError {
             Self::Away(node) => {
                 write!(f, "{node} has not been heard lately: it could take nothing")
             }
+            Self::Rebuilding => f.write_str("a keyspace is being rebuilt: wait for that, or cancel it; `trimaran keyspace ls` shows it"),
+            Self::NoRebuild => f.write_str("that rebuild has switched to its new shards, or was cancelled"),
+            Self::Replaced => f.write_str("the keyspace got other shards meanwhile: try again"),
+            Self::OtherService => f.write_str("the keyspace is of another API than the backup"),
+            Self::NotLost => f.write_str("the remaining holders of a shard are a quorum, so it is not lost"),
             Self::Changed => f.write_str("members came or went meanwhile: try again"),
         }
     }

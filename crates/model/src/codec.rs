@@ -173,6 +173,31 @@ impl Codec for Revision {
     }
 }
 
+pub(crate) use {record, variants};
+
+macro_rules! identifiers {
+    ($($id:ident),*) => {$(
+        impl Codec for base::$id {
+            fn put(&self, out: &mut Vec<u8>) {
+                out.put_varint(self.0);
+            }
+
+            fn take(reader: &mut Reader) -> Read<Self> {
+                reader.varint().map(Self)
+            }
+        }
+    )*};
+}
+
+identifiers!(GroupId, Index, NodeId);
+
+/// Decodes a value that takes all of `bytes`.
+pub fn decode<T: Codec>(bytes: &Bytes) -> Read<T> {
+    let mut reader = Reader::new(bytes.clone());
+    let value = T::take(&mut reader)?;
+    reader.finish().map(|()| value)
+}
+
 /// The result is a slice of the input. Copy it before you keep it.
 impl Codec for Bytes {
     fn put(&self, out: &mut Vec<u8>) {

@@ -11,6 +11,7 @@ use crate::request::key_range::KeyRange;
 use crate::request::meter::Meter;
 use crate::request::rights::Need;
 use crate::request::shards::{Route, Shards};
+use crate::request::transfer::{Fingerprint, PageBuilder, TransferItem};
 use crate::request::version::Version;
 use crate::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
 use crate::summary::{Alarm, LargeValues, Protection, Summary};
@@ -54,6 +55,9 @@ pub trait Command: Operation {
 
     /// Whether it stores nothing in any state, and so may use the reserve of a full disk.
     fn needs_no_space(&self) -> bool;
+
+    /// Whether it may give a lock to a session. It is refused for a while after the holders of locks may have been forgotten.
+    fn may_take_lock(&self) -> bool;
 
     /// The most bytes that applying it stores beyond its own size.
     fn copied_bytes(&self) -> usize;
@@ -206,7 +210,7 @@ pub struct Executed<R> {
 
 /// The replicated state of one shard. It is deterministic: the commands and their order decide everything. A clone is
 /// cheap and shares what does not change.
-pub trait DataModel: Checkpoint + Default + Clone + Debug {
+pub trait DataModel: Checkpoint + Transfer + Default + Clone + Debug {
     /// The number that names this data model in log entries, checkpoints and backups. 0 is reserved.
     const SERVICE: u8;
     /// Whether a keyspace may have more than one shard. Its requests must then implement [`Operation::route`].
@@ -413,4 +417,33 @@ pub trait Checkpoint: Sized {
 
     /// Returns the restored state. The caller compares its hash.
     fn finish(partial: Self::Partial) -> Result<Self, SnapshotError>;
+}
+
+/// How a state is copied into the new shards of a rebuilt keyspace: its sessions, and then its keys, without history.
+///
+/// A new shard begins as the default state. It must be able to write and restore a checkpoint after every item.
+pub trait Transfer {
+    /// Adds the sessions from this id on to `page`. Returns whether all have fitted.
+    fn export_sessions(&self, from: i64, page: &mut PageBuilder) -> bool;
+
+    /// Adds the keys from this one on, until `page` is full.
+    fn export_keys(&self, from: &Bytes, page: &mut PageBuilder);
+
+    /// Raises the revision of a new shard to `revision`, which is higher, and keeps its items. Nothing earlier can be watched.
+    fn advance_to(&mut self, revision: Revision);
+
+    /// Adds an exported item, which is older than the revision and the log time. The same item may come again. It is untrusted.
+    fn import(&mut self, item: &TransferItem, log_time: u64) -> Result<(), SnapshotError>;
+
+    /// The fingerprint of all that it exports.
+    fn fingerprint(&self) -> Fingerprint;
+
+    /// Starts the time of all sessions again, because renewals were not recorded.
+    fn restart_sessions(&mut self, log_time: u64);
+
+    /// Ends all sessions, because their clients may count on locks that this state does not know.
+    fn end_sessions(&mut self, log_time: u64);
+
+    /// For how many milliseconds a client that is cut off may go on believing that it holds a lock.
+    fn lock_lifetime_ms(&self) -> u64;
 }

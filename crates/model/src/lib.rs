@@ -21,6 +21,7 @@ pub mod quota;
 mod request;
 pub mod session;
 mod summary;
+
 pub mod tree;
 
 pub use base::consistency::Consistency;
@@ -34,5 +35,6 @@ pub use request::meter::{Allowance, Exceeded, Meter, Metered};
 pub use request::rights::{Access, Need};
 pub use request::servers;
 pub use request::shards::{Route, Shards};
+pub use request::transfer;
 pub use request::version::Version;
 pub use summary::{Alarm, AlarmKind, LargeValues, Limits, Protection, Summary};

@@ -3,7 +3,8 @@
 use crate::job::{Job, JobDone};
 pub use crate::request::response::{
     Delays, FollowerCounts, KeyspaceLoad, KeyspaceStatus, Load, MoveObstacle, NO_TERM, Queues,
-    Response, Served, ShardStatus, StalledMove, Status, ValueCounts, VersionStatus, WatchEvent,
+    Response, Served, ShardName, ShardStatus, StalledMove, Status, ValueCounts, VersionStatus,
+    WatchEvent,
 };
 pub use crate::request::{Body, MemberChange, Request, StateQuery, WatchOpen};
 use alloc::boxed::Box;
@@ -17,6 +18,7 @@ use consensus::members::Members;
 use core::time::Duration;
 use journal::disk::{DiskDone, DiskError, DiskOp};
 pub use metadata::member::{Member, MemberError};
+use metadata::rebuild::RebuildStage;
 pub use metadata::users::Caller;
 use metadata::users::Identity;
 pub use metadata::version::{Supported, Unsupported, Version};
@@ -555,6 +557,13 @@ pub enum Note {
         group: GroupId,
         /// Its key and revision, for an operator.
         value: String,
+    },
+    /// The rebuild of a keyspace has reached a stage. The leader of the metadata reports that.
+    Rebuild {
+        /// Its name.
+        keyspace: String,
+        /// The stage.
+        stage: RebuildStage,
     },
     /// The node's damaged log is repaired, and the node votes again.
     Healed,

@@ -51,6 +51,7 @@
     ("etcdserverpb.Maintenance", "Downgrade", "unary"),
     ("etcdserverpb.Watch", "Watch", "bidi_stream"),
     ("trimaranpb.Backups", "Save", "server_stream"),
+    ("trimaranpb.Backups", "Confirm", "unary"),
     ("trimaranpb.Encryption", "Rotate", "unary"),
     ("trimaranpb.Events", "Recent", "unary"),
     ("trimaranpb.Keyspaces", "Create", "unary"),
@@ -61,6 +62,10 @@
     ("trimaranpb.Keyspaces", "Replicate", "unary"),
     ("trimaranpb.Keyspaces", "SetQuota", "unary"),
     ("trimaranpb.Keyspaces", "Place", "unary"),
+    ("trimaranpb.Keyspaces", "BeginRebuild", "unary"),
+    ("trimaranpb.Keyspaces", "Upload", "unary"),
+    ("trimaranpb.Keyspaces", "EndUpload", "unary"),
+    ("trimaranpb.Keyspaces", "CancelRebuild", "unary"),
     ("trimaranpb.Upgrades", "Status", "unary"),
     ("trimaranpb.Upgrades", "Finish", "unary"),
 ]

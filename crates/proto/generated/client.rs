@@ -69,6 +69,7 @@ stub!(WatchClient {
 });
 stub!(BackupsClient {
     server_stream save("/trimaranpb.Backups/Save", crate::trimaranpb::SaveRequest) -> crate::etcdserverpb::SnapshotResponse;
+    unary confirm("/trimaranpb.Backups/Confirm", crate::trimaranpb::ConfirmBackupRequest) -> crate::trimaranpb::ConfirmBackupResponse;
 });
 stub!(EncryptionClient {
     unary rotate("/trimaranpb.Encryption/Rotate", crate::trimaranpb::RotateKeysRequest) -> crate::trimaranpb::EncryptionState;
@@ -85,6 +86,10 @@ stub!(KeyspacesClient {
     unary replicate("/trimaranpb.Keyspaces/Replicate", crate::trimaranpb::ReplicateRequest) -> crate::trimaranpb::KeyspacesResponse;
     unary set_quota("/trimaranpb.Keyspaces/SetQuota", crate::trimaranpb::SetQuotaRequest) -> crate::trimaranpb::KeyspacesResponse;
     unary place("/trimaranpb.Keyspaces/Place", crate::trimaranpb::PlaceRequest) -> crate::trimaranpb::KeyspacesResponse;
+    unary begin_rebuild("/trimaranpb.Keyspaces/BeginRebuild", crate::trimaranpb::BeginRebuildRequest) -> crate::trimaranpb::KeyspacesResponse;
+    unary upload("/trimaranpb.Keyspaces/Upload", crate::trimaranpb::UploadRequest) -> crate::trimaranpb::UploadResponse;
+    unary end_upload("/trimaranpb.Keyspaces/EndUpload", crate::trimaranpb::EndUploadRequest) -> crate::trimaranpb::KeyspacesResponse;
+    unary cancel_rebuild("/trimaranpb.Keyspaces/CancelRebuild", crate::trimaranpb::CancelRebuildRequest) -> crate::trimaranpb::KeyspacesResponse;
 });
 stub!(UpgradesClient {
     unary status("/trimaranpb.Upgrades/Status", crate::trimaranpb::UpgradeStatusRequest) -> crate::trimaranpb::UpgradeStatusResponse;

@@ -18,7 +18,7 @@ mod transport;
 
 pub use config::ServerConfig;
 pub use error::{LayoutError, ServerError};
-pub use offline::{backup, rescue, zookeeper_export};
+pub use offline::{backup, rescue, upload, zookeeper_export};
 pub use os::{disk, memory};
 pub use peer::admission::rehearse_peers;
 pub use peer::join::join_by_peer_urls;

@@ -7,10 +7,13 @@ use alloc::vec::Vec;
 use base::Revision;
 use base::codec::{Reader, Writer};
 use bytes::Bytes;
+use model::transfer::{Fingerprint, ItemHome, PageBuilder, TransferCursor, TransferItem};
 
 use model::chunk::{SnapshotError, refuse_if};
-use model::codec::{Codec, Read, invalid};
-use model::contract::{self, Checkpoint, DataModel, Executed, NotRetained, Operation, Page};
+use model::codec::{Codec, Read, decode, invalid};
+use model::contract::{
+    self, Checkpoint, DataModel, Executed, NotRetained, Operation, Page, Transfer,
+};
 use model::{KeyRange, Limits, Meter, Need, Protection, Summary, Version};
 
 /// The number of recent changes that can be watched.
@@ -193,6 +196,39 @@ impl Checkpoint for Data {
     }
 }
 
+/// The sum is the only item, and there are no sessions.
+impl Transfer for Data {
+    fn export_sessions(&self, _: i64, _: &mut PageBuilder) -> bool {
+        true
+    }
+
+    fn export_keys(&self, _: &Bytes, page: &mut PageBuilder) {
+        let item = |_: &mut _| TransferItem::of(ItemHome::Key(Bytes::new()), &self.now.sum);
+        page.add(0, || TransferCursor::Key(Bytes::new()), item);
+    }
+
+    fn advance_to(&mut self, revision: Revision) {
+        self.raise(revision.0 - self.now.revision.0);
+    }
+
+    fn import(&mut self, item: &TransferItem, _: u64) -> Result<(), SnapshotError> {
+        self.now.sum = decode(&item.body)?;
+        Ok(())
+    }
+
+    fn fingerprint(&self) -> Fingerprint {
+        Fingerprint { items: 1, sum: self.now.sum.cast_unsigned() }
+    }
+
+    fn restart_sessions(&mut self, _: u64) {}
+
+    fn end_sessions(&mut self, _: u64) {}
+
+    fn lock_lifetime_ms(&self) -> u64 {
+        0
+    }
+}
+
 impl model::machine::Policy<Data> for Policy {
     fn new(_: Limits) -> Self {
         Self
@@ -226,6 +262,10 @@ impl contract::Command for Command {
 
     fn needs_no_space(&self) -> bool {
         true
+    }
+
+    fn may_take_lock(&self) -> bool {
+        false
     }
 
     fn copied_bytes(&self) -> usize {

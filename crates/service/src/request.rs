@@ -126,6 +126,10 @@ impl contract::Command for Command {
         each!(Command(it) = self => it.needs_no_space())
     }
 
+    fn may_take_lock(&self) -> bool {
+        each!(Command(it) = self => it.may_take_lock())
+    }
+
     fn copied_bytes(&self) -> usize {
         each!(Command(it) = self => it.copied_bytes())
     }

@@ -10,12 +10,14 @@ use core::time::Duration;
 use model::chunk::SnapshotError;
 use model::codec::Read;
 use model::contract::{DataModel, NotRetained, Page};
+use model::machine::rebuild::{RebuildState, ShardPhase, ShardReport};
 use model::machine::snapshot::{Frozen, Restore as RestoreOf};
 use model::machine::{Applied, Machine, Policy as _};
 use model::quota::{Admission, Shortage, Space};
 use model::session::{SessionChange, Sessions};
+use model::transfer::{TransferCursor, TransferPage};
 use model::value::{ValueChunk, ValueHandle, ValueNeeds};
-use model::{LargeValues, Limits, Meter, Metered, Summary, Version};
+use model::{LargeValues, Limits, Meter, Metered, Summary, Unavailable, Version};
 
 per_service! {
     /// The replicated state of one shard, identical on all replicas at the same applied index.
@@ -110,6 +112,40 @@ impl State {
     /// Deletes the data that has that value, which is lost.
     pub fn discard_value(&mut self, name: &[u8]) {
         each!(State(it) = self => it.discard_value(name))
+    }
+
+    /// How far a rebuild has come with this shard.
+    #[must_use]
+    pub const fn rebuild_state(&self) -> &RebuildState {
+        each!(State(it) = self => it.rebuild_state())
+    }
+
+    /// Whether this shard may not grant the lock that a command could take.
+    #[must_use]
+    pub fn delays_lock(&self, command: &Command) -> bool {
+        let delayed = Err(Unavailable::LocksDelayed);
+        each!(State(it) = self, Command(command) = command => it.check_writable(Some(command)) == delayed, else false)
+    }
+
+    /// The items from `from` on, for the shards of a rebuilt keyspace. The error names large values that must be read first.
+    pub fn export(
+        &self,
+        from: &TransferCursor,
+        bytes_max: u64,
+    ) -> Result<TransferPage, ValueNeeds> {
+        each!(State(it) = self => it.export(from, bytes_max))
+    }
+
+    /// What a rebuild must know of this shard.
+    #[must_use]
+    pub fn report(&self) -> ShardReport {
+        each!(State(it) = self => it.report())
+    }
+
+    /// Whether a new shard has space for so many more bytes.
+    #[must_use]
+    pub fn has_space_for(&self, bytes: u64, space: &Space) -> bool {
+        each!(State(it) = self => it.has_space_for(bytes, space))
     }
 
     /// The work of the last entry.
@@ -291,8 +327,8 @@ impl State {
     }
 
     /// Resets the fence when this state seeds a new cluster.
-    pub fn lift_fence(&mut self) {
-        each!(State(it) = self => it.lift_fence())
+    pub fn leave_cluster(&mut self) {
+        each!(State(it) = self => it.leave_cluster())
     }
 }
 
@@ -311,6 +347,9 @@ impl Policy {
         leads: bool,
         now: Time,
     ) -> Option<Bytes> {
+        if state.rebuild_state().phase != ShardPhase::Open {
+            return None;
+        }
         each!(Policy(it) = self, State(state) = state => {
             state.end_of_shortage(space).filter(|_| leads).or_else(|| {
                 it.housekeeping(state, space, leads, now).map(|command| state.encode_own(&command))

@@ -1,7 +1,7 @@
 //! Implements [`model::contract`].
 
 use crate::path::Path;
-use crate::request::{Command, Op, Query, Read, WatchKind};
+use crate::request::{Command, Mode, Op, Query, Read, WatchKind};
 use crate::response::{Change, Code, Outcome, Response};
 use crate::state::{Data, ZNODE_COST};
 use alloc::borrow::Cow;
@@ -194,6 +194,10 @@ impl contract::Command for Command {
     /// A client needs a session to delete something.
     fn needs_no_space(&self) -> bool {
         self.ops().all(|op| op.stored_bytes() == 0)
+    }
+
+    fn may_take_lock(&self) -> bool {
+        self.ops().any(|op| matches!(op, Op::Create { mode: Mode::Ephemeral, .. }))
     }
 
     fn copied_bytes(&self) -> usize {

@@ -32,12 +32,14 @@ const JAVA_FLAGS: &str = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC";
 
 /// The programs that pages may use and that a minimal system lacks.
 const TOOLS: &[Tool] = &[
+    Tool { name: "age-keygen", source: "Debian's age" },
     Tool { name: "consul", source: "conda-forge's consul=1.7.3" },
     Tool { name: "curl", source: "Debian's curl" },
     Tool { name: "dig", source: "Debian's bind9-dnsutils" },
     Tool { name: "etcdctl", source: "Debian's etcd-client" },
     Tool { name: "jq", source: "Debian's jq" },
     Tool { name: "openssl", source: "Debian's openssl" },
+    Tool { name: "rclone", source: "Debian's rclone" },
     Tool { name: "zkCli.sh", source: "Debian's zookeeper, in /usr/share/zookeeper/bin" },
 ];
 

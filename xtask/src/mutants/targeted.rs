@@ -86,7 +86,16 @@ const fn users(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/node/tests/suite/users.rs", protocol: "" }
 }
 
+/// The steps of a rebuild.
+const fn rebuild(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/suite/matrix/rebuild.rs", protocol: "" }
+}
+
 pub(super) const MUTANTS: &[TargetedMutant] = &[
+    rebuild("RebuildForgetsFence"),
+    rebuild("RebuildForgetsNumbers"),
+    rebuild("RetiredShardServesReads"),
+    rebuild("RetiredShardTakesWrites"),
     schedules("raft", "RestoreKeepsStaleEntries"),
     rollback("DivergenceIgnored"),
     TargetedMutant {

@@ -241,6 +241,13 @@ impl From<RequestError> for Reply {
                 unavailable(429, "Too many requests")
             }
             RequestError::Unavailable(Unavailable::NoSpace) => Refusal::NoSpace.into(),
+            RequestError::Unavailable(Unavailable::Rebuilding) => {
+                unavailable(500, "Not done: the store is being copied into a new group")
+            }
+            RequestError::Unavailable(Unavailable::LocksDelayed) => unavailable(
+                500,
+                "Not done: the store was restored, and grants no lock until earlier sessions have run out",
+            ),
             RequestError::Unavailable(_) | RequestError::Bad(BadRequest::NoSuchKeyspace) => {
                 unavailable(500, "No cluster leader")
             }

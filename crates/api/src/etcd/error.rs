@@ -101,12 +101,12 @@ statuses! {
          port of --listen-client-urls";
     /// The group in the metadata is malformed, or no shard of the keyspace. Not in etcd.
     SHARD_NOT_FOUND = NotFound,
-        "trimaran-group is no shard of this keyspace, which may have been deleted and created again";
+        "trimaran-group is no shard of this keyspace, which may have new shards: read their list and the keys again";
     /// A call that may create keys names a shard. Not in etcd.
     SHARD_CHOSEN = InvalidArgument, "a put goes to the shard of its key, send it without trimaran-group";
-    /// A snapshot of a keyspace other than `default`. Not in etcd.
+    /// A snapshot in etcd's format of a keyspace with several shards, or one in our format at a keyspace's port. Not in etcd.
     SNAPSHOT_OF_SHARDS = FailedPrecondition,
-        "a snapshot has only the keyspace default: to save all shards of this one, run `trimaran \
+        "a snapshot in etcd's format holds one shard: to save this keyspace, run `trimaran \
          snapshot save` at a port of --listen-client-urls";
     /// The request uses the placeholder revision of a multi-shard response. Not in etcd.
     REVISION_OF_SEVERAL = InvalidArgument,
@@ -266,6 +266,23 @@ impl Status {
     );
 }
 
+/// Errors of a keyspace that gets new shards, which etcd does not have (docs/guides/rebuilds.md).
+impl Status {
+    /// The request had no effect, and will succeed when the keyspace has its new shards.
+    pub const REBUILDING: Self = Self::new(
+        Code::Unavailable,
+        "trimaran: not done: the keyspace is being copied into new shards; try again",
+    );
+    /// The same for a write with a lease, after a restore or a recovery.
+    pub const LOCKS_DELAYED: Self = Self::new(
+        Code::Unavailable,
+        "trimaran: not done: the keyspace was restored, and attaches no key to a lease until earlier leases have run out; see `trimaran keyspace ls`",
+    );
+    /// An uploaded page cannot be imported.
+    pub const INVALID_ITEM: Self =
+        Self::new(Code::InvalidArgument, "trimaran: the uploaded data is not valid");
+}
+
 /// Errors of consistency levels and session tokens, which etcd does not have (docs/reference/consistency.md).
 impl Status {
     /// No level of the read could be met in time.
@@ -413,6 +430,7 @@ impl From<RequestError> for Status {
                 BadRequest::SessionIdChosen => Self::LEASE_ID,
                 BadRequest::BadTransferee => Self::BAD_TRANSFEREE,
                 BadRequest::NeedsUpgrade => Self::NEEDS_UPGRADE,
+                BadRequest::InvalidItem => Self::INVALID_ITEM,
                 BadRequest::FixedMembership => Self::NOT_CAPABLE,
             },
             RequestError::SeveralShards(shards) => shards.into(),
@@ -434,6 +452,8 @@ impl From<RequestError> for Status {
                 Unavailable::RightsUnconfirmed => Self::RIGHTS_UNCONFIRMED,
                 Unavailable::ConsistencyNotMet => Self::CONSISTENCY_NOT_MET,
                 Unavailable::ValueUnreadable => Self::VALUE_UNREADABLE,
+                Unavailable::Rebuilding => Self::REBUILDING,
+                Unavailable::LocksDelayed => Self::LOCKS_DELAYED,
             },
             RequestError::Unknown(why) => match why {
                 UnknownOutcome::LeaderChanged => {

@@ -46,6 +46,12 @@ impl Positions {
         (!self.overflowed).then(|| found.map_or(Index::ZERO, |(_, index)| *index))
     }
 
+    /// The group with the highest id that the session has seen.
+    #[must_use]
+    pub fn newest_group(&self) -> Option<GroupId> {
+        self.seen.last().map(|(group, _)| *group)
+    }
+
     /// Records that the session has seen `group` at `index`.
     pub fn advance(&mut self, group: GroupId, index: Index) {
         match self.find(group) {

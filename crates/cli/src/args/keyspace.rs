@@ -1,6 +1,10 @@
 //! Defines the arguments of `keyspace`, `shard`, `node` and `events`.
 
-use clap::{Args, Subcommand};
+use super::duration;
+use super::snapshot::IdentityArgs;
+use clap::{ArgGroup, Args, Subcommand, value_parser};
+use std::path::PathBuf;
+use std::time::Duration;
 
 /// `keyspace`.
 #[derive(Subcommand, Debug)]
@@ -15,16 +19,20 @@ pub(crate) enum KeyspaceCommand {
         /// Name of the keyspace
         name: String,
     },
-    /// Change the number of replicas or the quota of a keyspace
-    Set {
+    /// Change the shards, protocol, replicas or quota of a keyspace
+    ///
+    /// For --shards, --partition and --protocol, the keyspace is copied into new shards. Reads go on, and writes wait or are
+    /// refused until the copy is complete. The cluster finishes it if this command is interrupted.
+    Set(KeyspaceSetArgs),
+    /// Restore one keyspace from a backup into the running cluster
+    ///
+    /// The keyspace serves its present data until the backup is uploaded and verified. Users and other keyspaces do not change.
+    /// If this command is interrupted during the upload, run it again; later, the cluster finishes the restore.
+    Restore(KeyspaceRestoreArgs),
+    /// Cancel the running `keyspace set`, `keyspace restore` or `shard recover`, unless it has switched to the new shards
+    Cancel {
         /// Name of the keyspace
         name: String,
-        /// Number of replicas of each shard
-        #[arg(long, value_name = "COUNT", required_unless_present = "quota")]
-        replicas: Option<u32>,
-        /// Size limit for data and history, divided evenly among the shards; 0 means the --quota-backend-bytes of the members
-        #[arg(long, value_name = "BYTES")]
-        quota: Option<u64>,
     },
     /// Delete a keyspace
     Rm(KeyspaceRmArgs),
@@ -50,6 +58,101 @@ pub(crate) struct KeyspaceCreateArgs {
     /// Consensus protocol of the shards [default: that of the cluster]
     #[arg(long, value_name = "NAME", value_parser = ["raft", "paxos", "zab"])]
     pub(crate) protocol: Option<String>,
+}
+
+/// `keyspace set`.
+#[derive(Args, Debug)]
+#[command(group = ArgGroup::new("change").required(true).multiple(true), group = ArgGroup::new("shape").multiple(true))]
+pub(crate) struct KeyspaceSetArgs {
+    /// Name of the keyspace
+    pub(crate) name: String,
+    /// Number of shards
+    #[arg(long, value_name = "COUNT", groups = ["change", "shape"], value_parser = value_parser!(u32).range(1..))]
+    pub(crate) shards: Option<u32>,
+    /// Keep keys in one shard if they are equal up to the first CHAR, or up to its COUNT-th occurrence
+    #[arg(long, value_name = "CHAR[:COUNT]", groups = ["change", "shape"])]
+    pub(crate) partition: Option<String>,
+    /// Consensus protocol of the shards
+    #[arg(long, value_name = "NAME", groups = ["change", "shape"], value_parser = ["raft", "paxos", "zab"])]
+    pub(crate) protocol: Option<String>,
+    /// Number of replicas of each shard
+    #[arg(long, value_name = "COUNT", group = "change", conflicts_with = "dry_run")]
+    pub(crate) replicas: Option<u32>,
+    /// Size limit for data and history, divided evenly among the shards; 0 means the --quota-backend-bytes of the members
+    #[arg(long, value_name = "BYTES", group = "change", conflicts_with = "dry_run")]
+    pub(crate) quota: Option<u64>,
+    #[command(flatten)]
+    pub(crate) consent: ConsentArgs,
+}
+
+/// Whether a plan is carried out.
+#[derive(Args, Debug)]
+pub(crate) struct ConsentArgs {
+    /// Confirm what the plan says is given up or replaced
+    #[arg(long)]
+    pub(crate) yes: bool,
+    /// Show the plan, and change nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}
+
+/// What protects clients from the loss of acknowledged writes.
+#[derive(Args, Debug)]
+pub(crate) struct LossArgs {
+    /// Continue the revisions this much above the highest known one, so that they exceed all that clients have seen
+    #[arg(long, value_name = "REVISIONS", default_value = "1000000000", value_parser = value_parser!(u64).range(1..1 << 50))]
+    pub(crate) margin: u64,
+    /// Time for which no lock is granted [default: the longest TTL of a lease or session, and at least 60s if some are unknown]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    pub(crate) lock_delay: Option<Duration>,
+}
+
+/// `keyspace restore`.
+#[derive(Args, Debug)]
+pub(crate) struct KeyspaceRestoreArgs {
+    /// Name of the keyspace in the backup
+    pub(crate) name: String,
+    /// The backup, ours or etcd's
+    #[arg(long, value_name = "FILE")]
+    pub(crate) from: PathBuf,
+    /// Restore it under this name; required for `default`
+    #[arg(long = "as", value_name = "NEW")]
+    pub(crate) new_name: Option<String>,
+    /// Restore a shard of etcd's API as it was at this revision, which must be in the history of the backup
+    #[arg(long, value_name = "REVISION", value_parser = value_parser!(u64).range(1..))]
+    pub(crate) to_revision: Option<u64>,
+    /// The shard that --to-revision is of, if the backup has several; the others are restored as they were saved
+    #[arg(long, value_name = "NUMBER", requires = "to_revision")]
+    pub(crate) shard: Option<usize>,
+    #[command(flatten)]
+    pub(crate) decryption: IdentityArgs,
+    #[command(flatten)]
+    pub(crate) loss: LossArgs,
+    #[command(flatten)]
+    pub(crate) consent: ConsentArgs,
+}
+
+/// `shard recover`.
+#[derive(Args, Debug)]
+pub(crate) struct ShardRecoverArgs {
+    /// Name of the keyspace; all its shards without a quorum are recovered
+    #[arg(id = "name", value_name = "KEYSPACE")]
+    pub(crate) name: String,
+    /// Confirm that these members, all missing holders of those shards, are stopped for good; they are removed
+    #[arg(long, value_name = "MEMBER,…", value_delimiter = ',')]
+    pub(crate) stopped: Vec<String>,
+    /// A backup, for the shards that have no surviving replica or only an older one
+    #[arg(long, value_name = "FILE")]
+    pub(crate) from: Option<PathBuf>,
+    /// Let a shard start empty if it has neither a replica nor a backup
+    #[arg(long)]
+    pub(crate) allow_missing_shards: bool,
+    #[command(flatten)]
+    pub(crate) decryption: IdentityArgs,
+    #[command(flatten)]
+    pub(crate) loss: LossArgs,
+    #[command(flatten)]
+    pub(crate) consent: ConsentArgs,
 }
 
 /// `keyspace rm`.
@@ -121,6 +224,11 @@ pub(crate) enum ShardCommand {
         #[arg(long, value_name = "COUNT", num_args = 0..=1, default_missing_value = "10")]
         top: Option<usize>,
     },
+    /// Rebuild a keyspace whose shards have lost their quorum for good, from their best replicas or a backup
+    ///
+    /// Acknowledged writes may be lost. If the missing members can be started again, do that instead. Without --yes, this shows
+    /// the plan and changes nothing.
+    Recover(ShardRecoverArgs),
     /// Preview the moves that would balance the shards
     ///
     /// The cluster rebalances automatically. This command changes nothing.

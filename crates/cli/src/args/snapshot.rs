@@ -44,9 +44,27 @@ pub(crate) enum FileFormat {
 pub(crate) struct SaveArgs {
     #[arg(hide = true, value_name = "FILE")]
     pub(crate) words: Vec<OsString>,
-    /// File format; etcd's holds only `default` and the users [default: trimaran; as `etcdctl`, etcd]
+    /// File format; etcd's holds one keyspace of one shard, and for `default` the users [default: trimaran; as `etcdctl`, etcd]
     #[arg(long)]
     pub(crate) format: Option<FileFormat>,
+    #[command(flatten)]
+    pub(crate) recipients: RecipientArgs,
+}
+
+/// Who can read a backup.
+#[derive(Args, Debug)]
+pub(crate) struct RecipientArgs {
+    /// Encrypt to this public key of age or SSH, or to those in this file; may be repeated; needs the program `age`
+    #[arg(long, value_name = "RECIPIENT")]
+    pub(crate) encrypt_to: Vec<String>,
+}
+
+/// How an encrypted backup is read.
+#[derive(Args, Default, Debug)]
+pub(crate) struct IdentityArgs {
+    /// File with the private key of an encrypted backup; needs the program `age`
+    #[arg(long, value_name = "FILE")]
+    pub(crate) identity: Option<PathBuf>,
 }
 
 /// `snapshot schedule`.
@@ -63,6 +81,14 @@ pub(crate) struct ScheduleArgs {
     /// File format; etcd's holds only `default` and the users
     #[arg(long, default_value = "trimaran")]
     pub(crate) format: FileFormat,
+    #[command(flatten)]
+    pub(crate) recipients: RecipientArgs,
+    /// Shell command that gets each verified file as "$1"; the backup fails if it does
+    #[arg(long, value_name = "COMMAND")]
+    pub(crate) upload: Option<String>,
+    /// Time after which that command is killed
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration::parse, requires = "upload")]
+    pub(crate) upload_timeout: Duration,
 }
 
 /// `snapshot status`.
@@ -70,6 +96,8 @@ pub(crate) struct ScheduleArgs {
 pub(crate) struct FileArgs {
     #[arg(hide = true, value_name = "FILE")]
     pub(crate) words: Vec<OsString>,
+    #[command(flatten)]
+    pub(crate) decryption: IdentityArgs,
 }
 
 /// `export`.
@@ -139,6 +167,8 @@ pub(crate) struct RestoreArgs {
     pub(crate) skip_hash_check: Option<bool>,
     #[command(flatten)]
     pub(crate) keys: KeyArgs,
+    #[command(flatten)]
+    pub(crate) decryption: IdentityArgs,
     /// Accepted for etcdutl's scripts; there is no memory map.
     #[arg(long, hide = true)]
     pub(crate) initial_memory_map_size: Option<u64>,

@@ -184,7 +184,7 @@ fn sorted(mut names: Vec<String>) -> Vec<String> {
 }
 
 /// The part of a key that is hashed, such as `whole key` or `up to /`.
-fn partition(partition: Option<&Partition>) -> String {
+pub(crate) fn partition(partition: Option<&Partition>) -> String {
     let Some(Partition { delimiter, depth: 1.. }) = partition else { return "whole key".into() };
     let sign = u8::try_from(*delimiter).unwrap_or_default().escape_ascii();
     match partition.map_or(1, |it| it.depth) {

@@ -24,7 +24,7 @@ pub(crate) use etcdctl::snapshot::{restored, status as snapshot_status};
 use etcdctl::{fields, json, simple, txn};
 pub(crate) use events::{MemberEvent, events};
 pub(crate) use format::{Format, Lines, Printer};
-pub(crate) use keyspace::{busiest, deletions, keyspaces, nodes, shards, survivors};
+pub(crate) use keyspace::{busiest, deletions, keyspaces, nodes, partition, shards, survivors};
 use prost::Message;
 pub(crate) use status::{cluster_health, headline};
 

@@ -170,6 +170,8 @@ pub(super) enum ThemeName {
     Apis,
     /// Nine members, all three APIs, and moving shards with up to seven replicas
     Large,
+    /// Keyspaces that get new shards, with faults at each step
+    Rebuilds,
 }
 
 impl From<ThemeName> for Theme {
@@ -189,6 +191,7 @@ impl From<ThemeName> for Theme {
             ThemeName::Consul => Self::Consul,
             ThemeName::Apis => Self::Apis,
             ThemeName::Large => Self::Large,
+            ThemeName::Rebuilds => Self::Rebuilds,
         }
     }
 }

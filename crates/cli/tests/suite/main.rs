@@ -56,6 +56,8 @@ mod protocol;
 mod proxy;
 mod quota;
 mod readers;
+mod rebuilds;
+mod remote_backups;
 mod removal;
 mod restored_sessions;
 mod ring;

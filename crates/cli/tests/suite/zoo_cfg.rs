@@ -65,8 +65,9 @@ fn with_users_enabled_only_root_creates_the_keyspace() {
     let lines = format!("server.1=127.0.0.1:{peer}:1;127.0.0.1:{client}\n");
     let flags = ["--root-password-file", text(&password), "--listen-client-urls", &url];
     let _node = start(&dir, 1, &lines, &flags);
-    let as_root =
-        |words: &[&str]| run(&[&["--endpoints", &url, "--user", "root:pw"], words].concat());
+    let as_root = |words: &[&str]| {
+        run(&[&["--endpoints", &url, "--user", "root:pw", "--command-timeout=60s"], words].concat())
+    };
     wait_until("root can log in", || as_root(&["keyspace", "ls"]).code == Some(0));
     assert_eq!(connect(client), None);
     logged(&dir.join("log"), "trimaran keyspace create zookeeper");

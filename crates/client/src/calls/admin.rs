@@ -4,8 +4,8 @@ use crate::calls::send::Call;
 use crate::client::Client;
 use crate::error::Error;
 use proto::client::{
-    AuthClient, ClusterClient, EncryptionClient, EventsClient, KeyspacesClient, KvClient,
-    LeaseClient, MaintenanceClient, UpgradesClient,
+    AuthClient, BackupsClient, ClusterClient, EncryptionClient, EventsClient, KeyspacesClient,
+    KvClient, LeaseClient, MaintenanceClient, UpgradesClient,
 };
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::metadata::PROTOCOL;
@@ -106,6 +106,16 @@ calls! {
     write KeyspacesClient::set_quota(own::SetQuotaRequest) -> own::KeyspacesResponse;
     /// Assigns the shard of `group` to `members`.
     write KeyspacesClient::place(own::PlaceRequest) -> own::KeyspacesResponse;
+    /// Begins to give a keyspace new shards. The response has the rebuild.
+    write KeyspacesClient::begin_rebuild(own::BeginRebuildRequest) -> own::KeyspacesResponse;
+    /// Gives those shards a part of a backup.
+    read KeyspacesClient::upload(own::UploadRequest) -> own::UploadResponse;
+    /// Says that they have all parts.
+    read KeyspacesClient::end_upload(own::EndUploadRequest) -> own::KeyspacesResponse;
+    /// Cancels a rebuild, unless the keyspace has switched to its new shards.
+    read KeyspacesClient::cancel_rebuild(own::CancelRebuildRequest) -> own::KeyspacesResponse;
+    /// Tells the responding member that a complete backup was stored.
+    read BackupsClient::confirm(own::ConfirmBackupRequest) -> own::ConfirmBackupResponse;
     /// Returns the cluster version, and the versions that each member supports.
     read UpgradesClient::status(own::UpgradeStatusRequest) -> own::UpgradeStatusResponse;
     /// Raises the cluster version, if every member supports the new one. This cannot be undone.

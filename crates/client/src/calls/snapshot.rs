@@ -37,17 +37,23 @@ impl Client {
     /// `partial`, a member that cannot reach a quorum sends its local state and records that in the file header. An etcd
     /// server sends its own snapshot instead.
     pub async fn snapshot(&self, group: u64, partial: bool) -> Result<Snapshot, Error> {
-        let channel = self.context.metadata.on(self.preferred_channel().await?);
-        match BackupsClient::new(channel).save(SaveRequest { group, partial }).await {
-            Err(why) if why.code() == Code::Unimplemented => self.etcd_snapshot().await,
-            response => Snapshot::of(response),
-        }
+        self.save(SaveRequest { group, partial, etcd_format: false }).await
     }
 
-    /// Starts a snapshot in etcd's format from the preferred member. It has the keyspace `default` and the users.
+    /// Starts a snapshot in etcd's format from the preferred member. It has the client's keyspace, which must have one shard, and
+    /// for `default` the users.
     pub async fn etcd_snapshot(&self) -> Result<Snapshot, Error> {
+        self.save(SaveRequest { etcd_format: true, ..SaveRequest::default() }).await
+    }
+
+    async fn save(&self, request: SaveRequest) -> Result<Snapshot, Error> {
         let channel = self.context.metadata.on(self.preferred_channel().await?);
-        Snapshot::of(MaintenanceClient::new(channel).snapshot(SnapshotRequest {}).await)
+        match BackupsClient::new(channel.clone()).save(request).await {
+            Err(why) if why.code() == Code::Unimplemented => {
+                Snapshot::of(MaintenanceClient::new(channel).snapshot(SnapshotRequest {}).await)
+            }
+            response => Snapshot::of(response),
+        }
     }
 
     /// Connects and logs in.

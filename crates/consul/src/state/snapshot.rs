@@ -1,17 +1,22 @@
-//! Writes the state as chunks and reads it back: first the timers by id, then the rows by key.
+//! Writes the state as chunks and reads it back: first the timers by id, then the rows by key. A rebuild copies them in the
+//! same order.
 
 use super::Data;
-use super::table::{Counters, Table};
+use super::sessions;
+use super::table::{Counters, Table, bytes_of};
+use crate::key;
 use crate::row::{Row, Value};
 use alloc::vec::Vec;
+use base::Revision;
 use base::checksum::hash64;
 use base::codec::Reader;
 use bytes::Bytes;
 use model::chunk::{self, FIRST_KIND, SnapshotError, refuse_if};
-use model::codec::Codec;
-use model::contract::Checkpoint;
+use model::codec::{Codec, decode};
+use model::contract::{Checkpoint, DataModel, Transfer};
 use model::history::History;
 use model::session::SessionTime;
+use model::transfer::{Fingerprint, ItemHome, PageBuilder, TransferCursor, TransferItem};
 
 const TIMERS: u8 = FIRST_KIND;
 const ROWS: u8 = FIRST_KIND + 1;
@@ -80,10 +85,9 @@ impl Checkpoint for Data {
             match kind {
                 TIMERS => {
                     let time = SessionTime::take(&mut items)?;
-                    let is_valid =
-                        time.ttl_ms > 0 && (1..=table.counters().last_timer).contains(&time.id);
+
                     refuse_if(
-                        !is_valid || !table.timers_mut().restore(time),
+                        !is_valid_timer(table, time) || !table.timers_mut().restore(time),
                         "a timer is invalid or repeated",
                     )?;
                 }
@@ -100,6 +104,94 @@ impl Checkpoint for Data {
     fn finish(data: Self) -> Result<Self, SnapshotError> {
         Ok(data)
     }
+}
+
+/// The id under which the counter of the timers is copied. No timer has it.
+const LAST_TIMER: i64 = 0;
+
+impl Transfer for Data {
+    fn export_sessions(&self, from: i64, page: &mut PageBuilder) -> bool {
+        let counter = |_: &mut _| {
+            TransferItem::of(ItemHome::Session(LAST_TIMER), &self.table.counters().last_timer)
+        };
+        (from > LAST_TIMER || page.add(0, || TransferCursor::Session(LAST_TIMER), counter))
+            && self.table.timers().times_from(from).all(|it| {
+                page.add(
+                    0,
+                    || TransferCursor::Session(it.id),
+                    |_| TransferItem::of(ItemHome::Session(it.id), &it),
+                )
+            })
+    }
+
+    /// There is one shard, so the key need not be the home of its item.
+    fn export_keys(&self, from: &Bytes, page: &mut PageBuilder) {
+        self.table.rows_from(from).all(|row| {
+            let cursor = || TransferCursor::Key(row.key.clone());
+            page.add(bytes_of(row) as u64, cursor, |_| {
+                TransferItem::of(ItemHome::Key(Bytes::new()), row)
+            })
+        });
+    }
+
+    fn advance_to(&mut self, revision: Revision) {
+        self.skip(revision.0 - self.revision().0);
+    }
+
+    fn import(&mut self, item: &TransferItem, _: u64) -> Result<(), SnapshotError> {
+        match item.home {
+            ItemHome::Session(LAST_TIMER) => self.table.skip_timers_to(decode(&item.body)?),
+            ItemHome::Session(_) => {
+                let time = decode(&item.body)?;
+                refuse_if(!is_valid_timer(&self.table, time), "a timer is invalid")?;
+                self.table.timers_mut().import(time);
+            }
+            ItemHome::Key(_) | ItemHome::EveryShard => {
+                _ = self.table.store(detach(decode(&item.body)?))
+            }
+        }
+        Ok(())
+    }
+
+    fn fingerprint(&self) -> Fingerprint {
+        self.table.fingerprint().and(self.table.timers().fingerprint())
+    }
+
+    /// A token that expires is never renewed, and keeps its deadline.
+    fn restart_sessions(&mut self, log_time: u64) {
+        let is_of_token = |id: &i64| {
+            self.table.follow(key::timed_by(*id)).any(|row| matches!(row.value, Value::Token(_)))
+        };
+        let ids: Vec<i64> =
+            self.table.timers().owned().map(|it| it.id).filter(|id| !is_of_token(id)).collect();
+        ids.into_iter().for_each(|id| self.table.timers_mut().renew(id, log_time));
+    }
+
+    fn end_sessions(&mut self, log_time: u64) {
+        self.table.begin(log_time, &self.meter());
+        // Clients may still renew timers that this state has forgotten, so their ids must not be used again.
+        self.table.skip_timers_to(
+            self.table.counters().last_timer.saturating_add_unsigned(self.revision().0),
+        );
+        let all: Vec<_> =
+            self.table.scan(key::SESSIONS).filter_map(|row| row.session().cloned()).collect();
+        all.iter().for_each(|session| sessions::end(&mut self.table, session));
+        self.table.commit();
+        self.skip(1);
+    }
+
+    fn lock_lifetime_ms(&self) -> u64 {
+        let all = self.table.scan(key::SESSIONS).filter_map(|row| row.session());
+        all.map(|it| {
+            it.ttl_ms.saturating_mul(2).saturating_add(it.lock_delay_ns.div_ceil(1_000_000))
+        })
+        .max()
+        .unwrap_or(0)
+    }
+}
+
+fn is_valid_timer(table: &Table, time: SessionTime) -> bool {
+    time.ttl_ms > 0 && (1..=table.counters().last_timer).contains(&time.id)
 }
 
 /// Copies what a row shares with its chunk, so that the chunk can be freed.

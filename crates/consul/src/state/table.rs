@@ -13,6 +13,7 @@ use core::ops::Bound::{Excluded, Included};
 use model::codec::Codec;
 use model::digest::digest;
 use model::session::Sessions;
+use model::transfer::Fingerprint;
 use model::tree::{Edit, Item, Tree};
 use model::{KeyRange, Meter, Summary};
 
@@ -74,7 +75,7 @@ fn hash_of(row: &Row) -> u64 {
     hash64(&bytes)
 }
 
-fn bytes_of(row: &Row) -> usize {
+pub(super) fn bytes_of(row: &Row) -> usize {
     ROW_COST + row.key.len() + row.value.footprint()
 }
 
@@ -151,6 +152,16 @@ impl Table {
         let old = self.revision().0;
         let revision = Revision(old.saturating_add(by).min(i64::MAX as u64 / 2).max(old));
         self.counters = Counters { revision, floor: revision, restored: revision, ..self.counters };
+    }
+
+    /// Gives later timers higher ids than `last`.
+    pub(super) fn skip_timers_to(&mut self, last: i64) {
+        self.counters.last_timer = self.counters.last_timer.max(last.min(i64::MAX / 2));
+    }
+
+    /// That of the rows.
+    pub(super) fn fingerprint(&self) -> Fingerprint {
+        Fingerprint { items: self.rows.weight(), sum: self.hash }
     }
 
     /// All rows from this key on, with the tombstones.

@@ -29,6 +29,8 @@ pub struct MemberMetrics {
     pub on_disk: Option<f64>,
     /// How many awaited values it cannot read.
     pub unreadable_values: Option<f64>,
+    /// Seconds since the last complete backup, if it has heard of one since its start.
+    pub backup_age: Option<f64>,
     /// The days until its client or peer certificate expires, whichever is first.
     pub certificate: Option<i64>,
     /// The TLS files that it cannot reload: the port, and which file.
@@ -69,6 +71,9 @@ impl MemberMetrics {
             damaged_checkpoints: number("trimaran_damaged_checkpoints_total"),
             on_disk: number("trimaran_value_stored_bytes"),
             unreadable_values: number("trimaran_values_unreadable"),
+            backup_age: now
+                .zip(number("trimaran_last_backup_seconds").filter(|it| *it > 0.0))
+                .map(|(now, stored)| now - stored),
             certificate: days_left(page),
             unloaded: raised(page, "trimaran_tls_reload_failed{port=")
                 .filter_map(|labels| labels.split_once("\",file=\""))

@@ -159,7 +159,7 @@ fn run_expire(state: &mut Data, ids: &[i64], log_time: u64) -> Vec<i64> {
 
 /// Removes a lease and deletes its keys in order, in one revision (none if it has no keys). Returns whether the lease
 /// existed.
-fn end_lease(state: &mut Data, id: i64) -> bool {
+pub(crate) fn end_lease(state: &mut Data, id: i64) -> bool {
     let Some(keys) = state.leases.end(id) else { return false };
     let before = state.store.revision();
     let mut draft = RevisionDraft::begin(state);

@@ -110,7 +110,10 @@ impl DataModel for Data {
                 Ok(OpResult::Leases(self.leases.owned().map(|it| it.id).collect()))
             }
             Query::EndedLeases(ids) => Ok(OpResult::Leases(
-                ids.iter().copied().filter(|id| !self.leases.holds(*id)).collect(),
+                ids.iter()
+                    .copied()
+                    .filter(|id| self.leases.time(*id).is_none_or(|it| it.ttl_ms == 0))
+                    .collect(),
             )),
             Query::Alarms => Ok(OpResult::Alarms(self.alarms.list())),
             Query::HashKv(at) => {

@@ -89,6 +89,11 @@ impl contract::Command for Command {
         cost(self) == 0
     }
 
+    /// Every recipe for locks and elections attaches a key to a lease.
+    fn may_take_lock(&self) -> bool {
+        !self.leases().is_empty()
+    }
+
     /// A put that keeps a value stores that value again, and the value may grow before the command is applied. Each
     /// counts as the largest value that the default configuration allows.
     fn copied_bytes(&self) -> usize {

@@ -16,6 +16,7 @@ mod by_revision;
 mod prefetch;
 mod restore;
 
+mod transfer;
 mod version;
 
 use crate::apply::state::Data;

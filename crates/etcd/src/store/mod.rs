@@ -42,8 +42,8 @@ use model::tree::Tree;
 use model::{KeyRange, LargeValues};
 pub use page::{REVISION_EMPTY, RangePage};
 pub use record::{Change, Changes};
+use record::{Contribution, SampledSums, Sums};
 pub(crate) use record::{RecordedChanges, RevisionRecord};
-use record::{SampledSums, Sums};
 use sweep::Sweep;
 
 const _: () = assert!(
@@ -302,6 +302,29 @@ impl Store {
         self.newest = revision;
         self.compacted = Some(revision);
         self.sweep.restart_revision();
+    }
+
+    /// Adds a pair from before the compacted revision to a store that has no later changes. Returns whether its key is new.
+    pub(crate) fn adopt(&mut self, pair: Pair) -> Result<bool, Contradiction> {
+        let is_past = self.compacted == Some(self.revision) && pair.modified() < self.revision;
+        if pair.key().is_empty() || !is_past || !restore::is_plausible(&pair.metadata()) {
+            return Err(Contradiction("a pair is invalid"));
+        }
+        let is_new = self.index.alter(pair.key(), |entry| match entry {
+            Some(_) => (tree::Edit::Keep, false),
+            None => (tree::Edit::Set(KeyVersions::new(pair.clone())), true),
+        });
+        if is_new {
+            self.sums.add_live(Contribution::of(&pair));
+            self.floor.at = self.sums;
+            self.sampled.begin_at(self.revision, self.sums);
+        }
+        Ok(is_new)
+    }
+
+    /// The wrapping sum of the hashes of the pairs that exist.
+    pub(crate) const fn digest_of_pairs(&self) -> u64 {
+        self.sums.live
     }
 
     /// The running totals up to and including `revision`, which must be retained or the initial one.

@@ -213,7 +213,7 @@ impl StoreRestore {
 }
 
 /// Whether a pair whose earlier versions were compacted has plausible metadata.
-fn is_plausible(kv: &Fields<'_>) -> bool {
+pub(super) fn is_plausible(kv: &Fields<'_>) -> bool {
     let since = kv.modified.0.checked_sub(kv.create.0);
     let writes = kv.version.checked_sub(1);
     let (Some(since), Some(writes)) = (since, writes) else { return false };

@@ -7,9 +7,11 @@ use crate::codec::{
 };
 use crate::keyspace::Keyspace;
 use crate::member::{Member, Site, new_member};
+use crate::rebuild::{RebuildPlan, RebuildUpdate};
 use crate::state::keyspaces::{put_keyspace, take_keyspace, take_quota};
 use crate::users::{Caller, UsersChange};
 use crate::version::{IS_NEXT_RELEASE, Supported, Version};
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::codec::{CodecError, Reader, Writer};
@@ -52,6 +54,8 @@ const KIND_REPLACE: u8 = 42;
 const KIND_RECONFIGURE: u8 = 44;
 const KIND_CONFIRM: u8 = 45;
 const KIND_DEMOTE: u8 = 46;
+const KIND_BEGIN_REBUILD: u8 = 47;
+const KIND_UPDATE_REBUILD: u8 = 48;
 /// In place of [`KIND_OFFLINE`] if [`IS_NEXT_RELEASE`].
 const KIND_OFFLINE_NEXT: u8 = 255;
 
@@ -159,6 +163,10 @@ pub enum Change {
     },
     /// Creates a keyspace with placed shards. Group ids are assigned when this is applied.
     CreateKeyspace(Keyspace),
+    /// Creates the placed shards into which the keyspace of the same name is rebuilt.
+    BeginRebuild(Keyspace, Box<RebuildPlan>),
+    /// Changes the rebuild that this entry began.
+    UpdateRebuild(Index, RebuildUpdate),
     /// Deletes a keyspace and its data. The name is free once its nodes have confirmed the deletion.
     DeleteKeyspace(KeyspaceId),
     /// Confirms that a node has removed all keyspaces deleted up to an index.
@@ -248,6 +256,8 @@ impl Change {
                 | Self::Move { .. }
                 | Self::Describe { .. }
                 | Self::Confirm(_)
+                | Self::BeginRebuild(..)
+                | Self::UpdateRebuild(_, RebuildUpdate::Switch(_))
         )
     }
 
@@ -272,6 +282,8 @@ impl Change {
             | Self::Move { .. }
             | Self::Describe { .. }
             | Self::CreateKeyspace(_)
+            | Self::BeginRebuild(..)
+            | Self::UpdateRebuild(..)
             | Self::DeleteKeyspace(_)
             | Self::Cleared { .. }
             | Self::Assign { .. }
@@ -381,6 +393,16 @@ impl Change {
             Self::CreateKeyspace(keyspace) => {
                 bytes.put_u8(KIND_CREATE_KEYSPACE);
                 put_keyspace(bytes, keyspace);
+            }
+            Self::BeginRebuild(keyspace, plan) => {
+                bytes.put_u8(KIND_BEGIN_REBUILD);
+                put_keyspace(bytes, keyspace);
+                plan.put(bytes);
+            }
+            Self::UpdateRebuild(id, update) => {
+                bytes.put_u8(KIND_UPDATE_REBUILD);
+                id.put(bytes);
+                update.put(bytes);
             }
             Self::DeleteKeyspace(id) => {
                 bytes.put_u8(KIND_DELETE_KEYSPACE);
@@ -518,6 +540,12 @@ impl Change {
             KIND_SILENT => Self::Silent { node: NodeId(reader.u64()?), on: reader.u8()? != 0 },
             KIND_LEAVE => Self::Leave(NodeId(reader.u64()?)),
             KIND_CREATE_KEYSPACE => Self::CreateKeyspace(take_keyspace(&mut reader)?),
+            KIND_BEGIN_REBUILD => {
+                Self::BeginRebuild(take_keyspace(&mut reader)?, Codec::take(&mut reader)?)
+            }
+            KIND_UPDATE_REBUILD => {
+                Self::UpdateRebuild(Codec::take(&mut reader)?, Codec::take(&mut reader)?)
+            }
             KIND_DELETE_KEYSPACE => Self::DeleteKeyspace(KeyspaceId(reader.u64()?)),
             KIND_CLEARED => {
                 Self::Cleared { node: NodeId(reader.u64()?), until: Index(reader.u64()?) }

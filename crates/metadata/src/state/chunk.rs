@@ -1,6 +1,7 @@
 //! Encodes the metadata checkpoint, which is a single chunk.
 
 use super::membership::URLS_BYTES_MAX;
+use super::rebuilds::Rebuilds;
 use super::tombstones::HOLDERS_MAX;
 use super::{Keyspaces, Metadata};
 use crate::codec::{
@@ -8,6 +9,7 @@ use crate::codec::{
     take_strings,
 };
 use crate::member::{Member, ZONE_BYTES_MAX};
+use crate::rebuild::CURSOR_BYTES_MAX;
 use crate::users::Users;
 use crate::version::{IS_NEXT_RELEASE, Supported, Version};
 use alloc::boxed::Box;
@@ -42,7 +44,11 @@ const _: () = {
     let remaining_holders = 2 + HOLDERS_MAX * 8;
     // The lengths and numbers of a user or a permission are accounted as 16 bytes, and may take 18.
     let users = FIELDS_BYTES + USERS_BYTES_MAX + USERS_BYTES_MAX / 8;
-    let bytes = MEMBERS_MAX * member
+    // Its lost shards and removed members, and the keyspaces that were filled.
+    let rebuild =
+        2 * FIELDS_BYTES + CURSOR_BYTES_MAX + GROUPS_MAX * 21 + (MEMBERS_MAX + KEYSPACES_MAX) * 10;
+    let bytes = rebuild
+        + MEMBERS_MAX * member
         + URLS_BYTES_MAX
         + GONE_MAX * removed
         + KEYSPACES_MAX * keyspace_or_tombstone
@@ -93,6 +99,7 @@ impl Metadata {
         let version = Some(Version(reader.u16()?)).filter(|version| version.0 > 0);
         let report = |reader: &mut Reader| Ok((NodeId(reader.u64()?), Supported::take(reader)?));
         let supported = take_list(&mut reader, MEMBERS_MAX, report)?.into_iter().collect();
+        let rebuilds = Box::new(Rebuilds::take(&mut reader)?);
         reader.finish()?;
         let known = members.iter().filter(|(_, incarnation)| *incarnation > Incarnation::ZERO);
         let incarnations = known.map(|(member, incarnation)| (member.id, *incarnation)).collect();
@@ -103,6 +110,7 @@ impl Metadata {
             incarnations,
             gone,
             keyspaces,
+            rebuilds,
             users,
             roles_changed,
             list_changed,
@@ -138,6 +146,7 @@ impl Metadata {
             bytes.put_u64(node.0);
             supported.put(bytes);
         }
+        self.rebuilds.put(bytes);
     }
 }
 

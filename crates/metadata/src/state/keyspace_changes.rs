@@ -8,7 +8,7 @@ use crate::state::change::Change;
 use alloc::vec::Vec;
 use base::limits::REPLICAS_USUAL;
 use base::limits::VOTERS_MAX;
-use base::{Index, NodeId};
+use base::{Index, KeyspaceId, NodeId};
 use cluster::plan::PlanError;
 
 impl Metadata {
@@ -19,11 +19,17 @@ impl Metadata {
         change: Change,
     ) -> Option<ChangeOutcome> {
         match change {
+            Change::BeginRebuild(keyspace, plan) => {
+                let begun = self.begin_rebuild(index, keyspace, *plan);
+                Some(self.keyspaces_or(begun))
+            }
+            Change::UpdateRebuild(id, update) => {
+                let updated = self.update_rebuild(index, id, update);
+                Some(self.keyspaces_or(updated))
+            }
             Change::CreateKeyspace(keyspace) => {
-                let Self { keyspaces, members, .. } = self;
-                let holds = |node| members.get(&node).is_some_and(|it| it.role != Role::Learner);
-                let made = keyspaces.create(index, keyspace, holds);
-                Some(self.keyspaces_or(made))
+                let created = self.create_keyspace(index, keyspace);
+                Some(self.keyspaces_or(created))
             }
             Change::Assign { group, nodes, leader } => {
                 let Self { keyspaces, members, .. } = self;
@@ -72,10 +78,7 @@ impl Metadata {
                 Some(self.keyspaces_or(done))
             }
             Change::DeleteKeyspace(id) => {
-                let deleted = self.keyspaces.delete(index, id);
-                if deleted.is_ok() {
-                    self.users.forget_keyspace(id);
-                }
+                let deleted = self.delete_keyspace(index, id);
                 Some(self.keyspaces_or(deleted))
             }
             Change::Cleared { node, until } => {
@@ -85,6 +88,22 @@ impl Metadata {
             // `apply` handles the other variants.
             _ => None,
         }
+    }
+
+    fn create_keyspace(&mut self, index: Index, keyspace: Keyspace) -> Result<(), KeyspaceError> {
+        self.check_not_rebuilt(keyspace.id)?;
+        let Self { keyspaces, members, .. } = self;
+        keyspaces.create(index, keyspace, |node| {
+            members.get(&node).is_some_and(|it| it.role != Role::Learner)
+        })
+    }
+
+    fn delete_keyspace(&mut self, index: Index, id: KeyspaceId) -> Result<(), KeyspaceError> {
+        self.check_not_rebuilt(id)?;
+        self.keyspaces.delete(index, id)?;
+        self.users.forget_keyspace(id);
+        self.on_keyspace_deleted(id);
+        Ok(())
     }
 
     /// Fails if the remaining nodes would be too few to hold all replicas.

@@ -117,8 +117,19 @@ impl Keyspaces {
         keyspace: Keyspace,
         is_member: impl Fn(NodeId) -> bool,
     ) -> Result<(), KeyspaceError> {
-        let count = keyspace.shards.len();
         self.free_id(&keyspace.name)?;
+        self.insert(index, keyspace, is_member).map(drop)
+    }
+
+    /// The same without a check of the name. Returns the first group.
+    pub(super) fn insert(
+        &mut self,
+        index: Index,
+        keyspace: Keyspace,
+        is_member: impl Fn(NodeId) -> bool,
+    ) -> Result<GroupId, KeyspaceError> {
+        let count = keyspace.shards.len();
+        let first = self.next;
         if !(1..=self.shards_left()).contains(&count) {
             return Err(KeyspaceError::Shards { wanted: count, most: self.shards_left() });
         }
@@ -142,7 +153,17 @@ impl Keyspaces {
         }
         self.places.extend(places(&keyspace));
         self.all.insert(keyspace.id, keyspace);
-        Ok(())
+        Ok(first)
+    }
+
+    /// Gives this name to the keyspace `staging`. If another one has it, that is removed, and its quota stays.
+    pub(super) fn replace(&mut self, name: &str, staging: KeyspaceId) {
+        let Ok(new) = self.remove(staging) else { return };
+        let id = KeyspaceId::named(name);
+        let quota = self.remove(id).map_or(new.quota, |old| old.quota);
+        let keyspace = Keyspace { id, name: name.into(), quota, ..new };
+        self.places.extend(places(&keyspace));
+        self.all.insert(id, keyspace);
     }
 
     /// Sets a shard's nodes and preferred leader. Its group then changes its membership to match.
@@ -326,6 +347,43 @@ impl Keyspaces {
         let all: BTreeMap<KeyspaceId, Keyspace> = all.into_iter().collect();
         let places = all.values().flat_map(places).collect();
         Ok(Self { all, next, places, drained, tombstones })
+    }
+}
+
+/// Adapts the keyspaces of a backup to the new cluster that is restored from it.
+impl Keyspaces {
+    /// Assigns shards and leaders to `members` round-robin, as of `index`. Groups keep their ids, which are part of
+    /// their states.
+    pub(super) fn refounded(mut self, index: Index, members: &[NodeId]) -> Self {
+        self.tombstones = Tombstones::default();
+        let mut first = 0;
+        for keyspace in self.all.values_mut() {
+            keyspace.replicas = keyspace.replicas.clamp(1, members.len().max(1));
+            for shard in &mut keyspace.shards {
+                let turn = members.iter().cycle().skip(first).take(keyspace.replicas);
+                let mut nodes: Vec<NodeId> = turn.copied().collect();
+                let leader = nodes.first().copied().unwrap_or_default();
+                nodes.sort_unstable();
+                let group = shard.group;
+                let made = index;
+                let assigned = index;
+                let settled = index;
+                *shard = Shard { group, made, assigned, settled, ..Shard::new(nodes, leader) };
+                shard.hold(index);
+                first = (first + 1) % members.len().max(1);
+            }
+        }
+        self
+    }
+
+    /// Drops the keyspaces that have no shard in `groups`. Returns a missing shard if a remaining keyspace is
+    /// incomplete.
+    pub(super) fn keep(&mut self, groups: &BTreeSet<GroupId>) -> Option<GroupId> {
+        let has = |shard: &Shard| groups.contains(&shard.group);
+        self.all.retain(|_, keyspace| keyspace.shards.iter().any(has));
+        let Self { all, places, .. } = self;
+        places.retain(|_, (keyspace, _)| all.contains_key(keyspace));
+        self.shards().find(|shard| !has(shard)).map(|shard| shard.group)
     }
 }
 

@@ -5,7 +5,7 @@ mod chunk;
 mod keyspace_changes;
 pub mod keyspaces;
 mod membership;
-pub mod refound;
+mod rebuilds;
 mod removed;
 mod replacement;
 mod servers;
@@ -36,6 +36,7 @@ pub struct Metadata {
     /// Removed members and their URLs, for removal notices. At most [`GONE_MAX`].
     gone: BTreeMap<NodeId, Vec<String>>,
     keyspaces: Keyspaces,
+    rebuilds: Box<rebuilds::Rebuilds>,
     users: Box<Users>,
     /// The index of the last entry that changed the voters or the learners.
     roles_changed: Index,
@@ -316,6 +317,7 @@ impl Metadata {
 
     /// Makes this node the only member and the holder of all shards.
     pub fn rescued(mut self, me: Member) -> Self {
+        self.forget_rebuilds();
         self.keyspaces.rescue(self.applied, me.id);
         self.members = BTreeMap::from([(me.id, me)]);
         (self.incarnations, self.supported, self.gone) = Default::default();
@@ -323,10 +325,11 @@ impl Metadata {
         self
     }
 
-    /// A copy without the token signing key.
+    /// A copy without the token signing key, and without the new shards of a running rebuild.
     pub fn for_backup(&self) -> Self {
         let mut copy = self.clone();
         copy.users.forget_secret();
+        copy.forget_rebuilds();
         copy
     }
 

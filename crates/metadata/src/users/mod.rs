@@ -573,3 +573,18 @@ fn check_name(name: &Bytes, unnamed: UsersError) -> Done {
         _ => Err(UsersError::TooMany),
     }
 }
+
+impl UsersChange {
+    /// Whether taking rights away is its purpose. A grant may do that too, by narrowing an earlier one.
+    #[must_use]
+    pub const fn is_revocation(&self) -> bool {
+        !matches!(
+            self,
+            Self::AddUser { .. }
+                | Self::AddRole(_)
+                | Self::GrantRole { .. }
+                | Self::GrantPermission { .. }
+                | Self::Disable
+        )
+    }
+}

@@ -90,11 +90,11 @@ fn chunks_of(values: &[ValueHandle]) -> Vec<ChunkUse> {
     chunks
 }
 
-/// The chunks of these values that are at least one third garbage and are not being moved yet, the emptiest first.
+/// The chunks of these values that are at least one third garbage, the emptiest first.
 #[must_use]
 pub fn sparse_chunks(values: &[ValueHandle]) -> Vec<Arc<ValueChunk>> {
     let mut chunks = chunks_of(values);
-    chunks.retain(|it| 3 * it.garbage_bytes() >= it.all_bytes() && !it.chunk.must_move());
+    chunks.retain(|it| 3 * it.garbage_bytes() >= it.all_bytes());
     chunks.sort_by_cached_key(ChunkUse::density);
     chunks.into_iter().map(|it| it.chunk).collect()
 }

@@ -14,6 +14,7 @@
 
 mod error;
 pub mod layout;
+
 pub mod value;
 
 use alloc::vec::Vec;

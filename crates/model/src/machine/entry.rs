@@ -2,15 +2,17 @@
 //! bytes.
 //!
 //! ```text
-//! body      format u8 = 2 | envelope | service u8 | service 0: auth revision v | 254: nothing | 255: refusal
+//! body      format u8 = 2 | envelope | service u8 | service 0: auth revision v | 253: step of a rebuild | 254: nothing | 255: refusal
 //!           | otherwise: its command
 //! refusal   node v | 1 and needed bytes v, or 2 for memory | effect on the alarm u8
 //! ```
 
+use super::rebuild::RebuildStep;
 use crate::codec::{Codec, Read, invalid};
 use crate::contract::DataModel;
 use crate::quota::Refusal;
 use crate::request::envelope::Envelope;
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use base::codec::{Reader, Writer};
 use bytes::Bytes;
@@ -21,7 +23,8 @@ const FORMAT: u8 = 2;
 /// In place of a service: the entry is a fence.
 const FENCE: u8 = 0;
 
-/// In place of a service: the entry ends a shortage, or is a refusal.
+/// In place of a service: the entry is a step of a rebuild, ends a shortage, or is a refusal.
+const REBUILD: u8 = 253;
 const CLEAR_ALARM: u8 = 254;
 const REFUSAL: u8 = 255;
 
@@ -34,6 +37,8 @@ pub enum Payload<C> {
     Refusal(Refusal),
     /// Clears that alarm, because the shard has free space again.
     ClearAlarm,
+    /// A step of a rebuild of the keyspace.
+    Rebuild(Box<RebuildStep>),
     /// A command of the data model.
     Command(C),
 }
@@ -61,6 +66,14 @@ pub fn encode_refusal(envelope: &Envelope, refusal: Refusal) -> Bytes {
     out.into()
 }
 
+/// Encodes a step of a rebuild, which a shard of any data model applies.
+#[must_use]
+pub fn encode_rebuild(envelope: &Envelope, step: &RebuildStep) -> Bytes {
+    let mut out = begin(envelope, REBUILD);
+    step.put(&mut out);
+    out.into()
+}
+
 /// Encodes [`Payload::ClearAlarm`].
 pub(super) fn encode_clear_alarm(envelope: &Envelope) -> Bytes {
     begin(envelope, CLEAR_ALARM).into()
@@ -80,6 +93,7 @@ pub fn decode<M: DataModel>(body: Bytes) -> Read<(Envelope, Payload<M::Command>)
     let envelope = take_envelope(&mut reader)?;
     let payload = match reader.u8()? {
         FENCE => Payload::Fence(reader.varint()?),
+        REBUILD => Payload::Rebuild(Codec::take(&mut reader)?),
         CLEAR_ALARM => Payload::ClearAlarm,
         REFUSAL => Payload::Refusal(Refusal::take(&mut reader)?),
         service if service == M::SERVICE => Payload::Command(M::Command::take(&mut reader)?),

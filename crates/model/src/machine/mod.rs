@@ -5,6 +5,8 @@
 //! and build.
 
 pub mod entry;
+pub mod rebuild;
+mod rebuilding;
 mod sequences;
 pub mod snapshot;
 
@@ -26,7 +28,11 @@ use bytes::Bytes;
 use core::ops::Deref;
 use core::time::Duration;
 use entry::Payload;
+use rebuild::{RebuildState, ShardPhase};
 use sequences::Sequences;
+
+/// Precedes a [`RebuildState`]. A [`Shortage`] begins with the id of a node, which is not 0.
+const REBUILT: u8 = 0;
 
 /// The state of one shard. It dereferences to its data model for reading; only log entries change that.
 #[derive(Clone, Debug)]
@@ -40,6 +46,7 @@ pub struct Machine<M: DataModel> {
     fence: u64,
     /// Why the shard last refused a write, until its leader finds free space.
     shortage: Option<Shortage>,
+    rebuild: RebuildState,
     sequences: Sequences<M::Response>,
     data: M,
     /// What the last entry cost. It is not part of the state.
@@ -92,6 +99,7 @@ impl<M: DataModel> Machine<M> {
             log_time: 0,
             fence: 0,
             shortage: None,
+            rebuild: RebuildState::default(),
             sequences: Sequences::new(),
             data,
             last_work: 0,
@@ -100,7 +108,7 @@ impl<M: DataModel> Machine<M> {
 
     /// The large values that the next entry needs. It can be applied once none is missing, while they are held.
     pub fn needs(&self, body: &Bytes, is_awaited: &dyn Fn() -> bool) -> ValueNeeds {
-        if self.data.large_values().bytes == 0 {
+        if self.data.large_values().bytes == 0 || self.check_writable(None).is_err() {
             return ValueNeeds::NONE;
         }
         let mut meter = self.data.meter();
@@ -131,9 +139,18 @@ impl<M: DataModel> Machine<M> {
     ) -> Read<Applied<M::Response>> {
         let (envelope, payload) = self.decode(body)?;
         self.skip(index);
-        self.log_time = self.log_time.max(log_time);
+        self.log_time = self.log_time.max(log_time.saturating_add(self.rebuild.time_offset));
         self.last_work = Meter::VISIT + body.len() as u64;
+        let writable = match &payload {
+            Payload::Command(command) => self.check_writable(Some(command)),
+            Payload::Refusal(_) => self.check_writable(None),
+            Payload::Fence(_) | Payload::ClearAlarm | Payload::Rebuild(_) => Ok(()),
+        };
+        if let Err(why) = writable {
+            return Ok(Err(why.into()));
+        }
         Ok(match payload {
+            Payload::Rebuild(step) => self.apply_step(&step).map(|()| None),
             Payload::Fence(auth_revision) => {
                 self.fence = self.fence.max(auth_revision);
                 Ok(None)
@@ -208,6 +225,11 @@ impl<M: DataModel> Machine<M> {
         }
     }
 
+    /// Whether a new shard has space for so many more bytes.
+    pub fn has_space_for(&self, bytes: u64, space: &Space) -> bool {
+        space.shortage(self.data.stored_bytes(), bytes).is_none()
+    }
+
     /// The entry with which a leader clears the alarm, if the shard has free space again.
     pub fn end_of_shortage(&self, space: &Space) -> Option<Bytes> {
         let has_ended = !space.confirms(self.shortage?, self.data.stored_bytes());
@@ -278,6 +300,7 @@ impl<M: DataModel> Machine<M> {
     pub fn needs_no_space(&self, body: &Bytes) -> Option<bool> {
         self.decode(body).ok().map(|(_, payload)| match payload {
             Payload::Fence(_) | Payload::Refusal(_) | Payload::ClearAlarm => true,
+            Payload::Rebuild(step) => step.needs_no_space(),
             Payload::Command(command) => command.needs_no_space(),
         })
     }
@@ -286,7 +309,9 @@ impl<M: DataModel> Machine<M> {
     #[must_use]
     pub fn since(&self, body: &Bytes) -> Option<Version> {
         self.decode(body).ok().map(|(_, payload)| match payload {
-            Payload::Fence(_) | Payload::Refusal(_) | Payload::ClearAlarm => Version::V1,
+            Payload::Fence(_) | Payload::Refusal(_) | Payload::ClearAlarm | Payload::Rebuild(_) => {
+                Version::V1
+            }
             Payload::Command(command) => command.since(),
         })
     }
@@ -319,14 +344,15 @@ impl<M: DataModel> Machine<M> {
         self.fence
     }
 
-    /// Resets the fence when this state seeds a new cluster, which gets no requests that the old one authorized.
-    pub const fn lift_fence(&mut self) {
+    /// Prepares this state to seed a new cluster, which knows neither the authorizations nor the rebuilds of the old one.
+    pub fn leave_cluster(&mut self) {
+        self.enter(Index::ZERO, ShardPhase::Open);
         self.fence = 0;
     }
 
     /// Lifts the fence, and calls [`DataModel::raise`].
     pub fn raise(&mut self, by: u64) {
-        self.lift_fence();
+        self.leave_cluster();
         self.data.raise(by);
     }
 
@@ -357,11 +383,18 @@ impl<M: DataModel> Machine<M> {
     /// A hash of the whole state, equal on all replicas at the same applied index.
     pub fn hash(&self) -> u64 {
         let hash = digest(&[self.data.hash(), self.sequences.digest(), self.fence]);
-        self.shortage.map_or(hash, |shortage| {
-            let mut bytes = Vec::new();
-            shortage.put(&mut bytes);
-            digest(&[hash, hash64(&bytes)])
-        })
+        let mut rare = Vec::new();
+        self.put_rare_fields(&mut rare);
+        if rare.is_empty() { hash } else { digest(&[hash, hash64(&rare)]) }
+    }
+
+    /// Appends what most shards do not have: [`REBUILT`] and the state of a rebuild, and a shortage.
+    fn put_rare_fields(&self, out: &mut Vec<u8>) {
+        if self.rebuild != RebuildState::default() {
+            out.push(REBUILT);
+            self.rebuild.put(out);
+        }
+        self.shortage.iter().for_each(|it| it.put(out));
     }
 
     /// Checks the invariants of the whole state and stops the process on a violation. For tests and the simulator.

@@ -47,9 +47,21 @@ pub(super) struct LastWrite<R> {
 /// An entry of the eviction order.
 #[derive(Clone, Debug)]
 struct Recency {
-    /// The client's user, and the index of its last command.
-    position: (u64, Index),
-    client: ClientId,
+    position: Age,
+}
+
+/// Orders the clients of each user by their last commands. Imported ones may share an index.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
+struct Age {
+    user: u64,
+    index: Index,
+    id: u64,
+}
+
+impl Age {
+    const fn client(self) -> ClientId {
+        ClientId { user: self.user, id: self.id }
+    }
 }
 
 /// What the clients of one user hold.
@@ -78,14 +90,14 @@ impl<R: Clone> Item for LastWrite<R> {
 }
 
 impl Item for Recency {
-    type Key = (u64, Index);
-    type Fence = (u64, Index);
+    type Key = Age;
+    type Fence = Age;
 
-    fn key(&self) -> &(u64, Index) {
+    fn key(&self) -> &Age {
         &self.position
     }
 
-    fn fence(&self) -> (u64, Index) {
+    fn fence(&self) -> Age {
         self.position
     }
 
@@ -171,12 +183,11 @@ impl<R: Response> Sequences<R> {
     }
 
     fn remember(&mut self, last: LastWrite<R>) {
-        let client = last.client;
         let bytes = last.bytes();
         let share = self.share(last.client.user);
         self.bytes += bytes;
         self.digest = self.digest.wrapping_add(last.digest());
-        self.recency.insert(Recency { position: (client.user, last.index), client });
+        self.recency.insert(Recency { position: last.age() });
         self.clients.insert(last);
         self.shares.insert(Share {
             clients: share.clients + 1,
@@ -194,12 +205,23 @@ impl<R: Response> Sequences<R> {
     pub(super) fn restore(&mut self, last: LastWrite<R>) -> bool {
         let is_valid = last.bytes() <= CLIENT_COST + SEQUENCE_REPLY_BYTES_MAX
             && last.sequence > 0
-            && self.clients.iter_from(&last.client).next().is_none()
-            && self.recency.get(&(last.client.user, last.index)).is_none();
+            && self.clients.iter_from(&last.client).next().is_none();
         if is_valid {
             self.remember(last);
         }
         is_valid && self.count() <= SEQUENCES_MAX as u64 && self.bytes <= SEQUENCE_BYTES_MAX
+    }
+
+    /// Adds the last write that another shard has of a client, unless this one knows a later one. Returns whether it is valid.
+    pub(super) fn import(&mut self, last: LastWrite<R>) -> bool {
+        let is_valid = last.bytes() <= CLIENT_COST + SEQUENCE_REPLY_BYTES_MAX && last.sequence > 0;
+        let client = last.client;
+        if is_valid && self.clients.get(&client).is_none_or(|it| it.sequence < last.sequence) {
+            self.forget(client);
+            self.remember(last);
+            self.evict(client.user);
+        }
+        is_valid
     }
 
     /// How many clients are remembered.
@@ -235,13 +257,16 @@ impl<R: Response> Sequences<R> {
     }
 
     fn oldest_client(&self, user: u64) -> Option<ClientId> {
-        self.recency.iter_from(&(user, Index::ZERO)).next().map(|it| it.client)
+        self.recency
+            .iter_from(&Age { user, ..Age::default() })
+            .next()
+            .map(|it| it.position.client())
     }
 
     fn forget(&mut self, client: ClientId) {
         let Some(last) = self.clients.get(&client).cloned() else { return };
         self.clients.remove(&client);
-        self.recency.remove(&(client.user, last.index));
+        self.recency.remove(&last.age());
         let share = self.share(client.user);
         let clients = share.clients - 1;
         let bytes = share.bytes - last.bytes();
@@ -269,8 +294,10 @@ impl<R: Response> Sequences<R> {
         let mut bytes = 0;
         let mut sum = 0u64;
         for recency in self.recency.iter() {
-            let last =
-                self.clients.get(&recency.client).filter(|last| last.index == recency.position.1);
+            let last = self
+                .clients
+                .get(&recency.position.client())
+                .filter(|last| last.age() == recency.position);
             base::invariant!(I67, last.is_some());
             bytes += last.map_or(0, |last| last.bytes());
             sum = sum.wrapping_add(last.map_or(0, LastWrite::digest));
@@ -297,7 +324,16 @@ fn stored_bytes(response: &impl Response) -> u64 {
 }
 
 impl<R: Response> LastWrite<R> {
-    const fn bytes(&self) -> u64 {
+    /// The same write at another index.
+    pub(super) fn at(self, index: Index) -> Self {
+        Self { index, ..self }
+    }
+
+    const fn age(&self) -> Age {
+        Age { user: self.client.user, index: self.index, id: self.client.id }
+    }
+
+    pub(super) const fn bytes(&self) -> u64 {
         CLIENT_COST + self.response_bytes
     }
 

@@ -10,6 +10,7 @@
 //! The hash in the head detects a missing or substituted chunk.
 
 use super::Machine;
+use super::rebuild::RebuildState;
 use super::sequences::{LastWrite, Sequences};
 use crate::chunk::layout::{LayoutRestore, ValueLayout};
 use crate::chunk::value::{ValueChunk, ValueHandle, ValueNeeds};
@@ -77,7 +78,7 @@ impl<M: DataModel> Frozen<M> {
             chunk.bytes.put_u64(number);
         }
         data.put_head(&mut chunk.bytes);
-        self.machine.shortage.iter().for_each(|it| it.put(&mut chunk.bytes));
+        self.machine.put_rare_fields(&mut chunk.bytes);
         chunk.seal()
     }
 
@@ -223,9 +224,15 @@ impl<M: DataModel> PartialMachine<M> {
         let fence = head.u64()?;
         let hash = head.u64()?;
         let data = M::take_head(&mut head, log_time)?;
+        let mut rebuild = RebuildState::default();
+        if head.clone().u8() == Ok(super::REBUILT) {
+            head.u8()?;
+            rebuild = RebuildState::take(&mut head)?;
+        }
         let shortage = (head.left() > 0).then(|| Shortage::take(&mut head)).transpose()?;
         head.finish()?;
-        let machine = Machine { applied, log_time, fence, shortage, ..Machine::new(keyspace) };
+        let machine =
+            Machine { applied, log_time, fence, shortage, rebuild, ..Machine::new(keyspace) };
         Ok(Self { machine, data, values: None, hash, kind: HEAD })
     }
 

@@ -93,6 +93,8 @@ errors! {
         SessionFromFuture = 9,
         /// A later version than the cluster's has introduced it. It works once the upgrade is finished.
         NeedsUpgrade = 22,
+        /// The data for a new shard is not valid.
+        InvalidItem = 23,
     }
 }
 
@@ -135,6 +137,10 @@ errors! {
         ConsistencyNotMet = 73,
         /// Neither this node's disk nor a peer gives a large value that the request needs.
         ValueUnreadable = 74,
+        /// The keyspace is being copied into new shards.
+        Rebuilding = 75,
+        /// The request may take a lock, and the holders from before a restore may not have noticed that they have lost theirs.
+        LocksDelayed = 76,
     }
 }
 

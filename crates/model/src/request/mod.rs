@@ -7,6 +7,7 @@ pub(crate) mod meter;
 pub(crate) mod rights;
 pub mod servers;
 pub(crate) mod shards;
+pub mod transfer;
 pub(crate) mod version;
 
 use crate::codec::{Codec, Read, invalid, read_flags, read_list, write_list};

@@ -7,6 +7,7 @@
 use super::time::{ALL_SESSIONS, SessionTime};
 use crate::digest::digest;
 use crate::request::meter::Meter;
+use crate::request::transfer::Fingerprint;
 use crate::tree::{Builder, Edit, Item, Tree};
 use alloc::vec::Vec;
 use base::checksum::hash64;
@@ -123,12 +124,43 @@ impl Sessions {
     /// Restarts the TTL of a session that this shard owns. The leader may then renew it without an entry.
     pub fn renew(&mut self, id: i64, log_time: u64) {
         let Some(before) = self.time(id).filter(|time| time.ttl_ms > 0) else { return };
-        let time = SessionTime { since: log_time, fixed: false, ..before };
-        self.held
-            .alter(&id, |held| (Edit::Keep, held.into_iter().for_each(|held| held.time = time)));
+        self.set_time(before, SessionTime { since: log_time, fixed: false, ..before });
+    }
+
+    fn set_time(&mut self, before: SessionTime, time: SessionTime) {
+        self.held.alter(&time.id, |held| {
+            (Edit::Keep, held.into_iter().for_each(|held| held.time = time))
+        });
         self.subtract(&before);
         self.add(&time);
-        self.touched.push(id);
+        self.touched.push(time.id);
+    }
+
+    /// Adds a session of another shard's state. A reference to it keeps its keys.
+    pub fn import(&mut self, time: SessionTime) {
+        match self.time(time.id) {
+            Some(reference) => self.set_time(reference, time),
+            None => _ = self.restore(time),
+        }
+    }
+
+    /// [Renews](Sessions::renew) all sessions that this shard owns.
+    pub fn renew_all(&mut self, log_time: u64) {
+        self.owned().collect::<Vec<_>>().iter().for_each(|it| self.renew(it.id, log_time));
+    }
+
+    /// That of the sessions which this shard owns, without their deadlines.
+    pub fn fingerprint(&self) -> Fingerprint {
+        let of = |it: SessionTime| Fingerprint {
+            items: 1,
+            sum: crate::digest::digest(&[it.id.cast_unsigned(), it.ttl_ms]),
+        };
+        self.owned().map(of).fold(Fingerprint::default(), Fingerprint::and)
+    }
+
+    /// The longest time to live, in milliseconds.
+    pub fn longest_ttl_ms(&self) -> u64 {
+        self.owned().map(|it| it.ttl_ms).max().unwrap_or(0)
     }
 
     /// Handles a leader change. The new leader does not know about unlogged renewals, so every session that may have

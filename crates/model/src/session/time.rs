@@ -40,6 +40,12 @@ pub struct SessionStatus {
 }
 
 impl SessionTime {
+    /// A reference to a session that another shard owns.
+    #[must_use]
+    pub const fn reference(id: i64) -> Self {
+        Self { id, ttl_ms: 0, since: 0, fixed: false }
+    }
+
     /// The deadline in log time, ignoring unlogged renewals.
     #[must_use]
     pub const fn end(&self) -> u64 {

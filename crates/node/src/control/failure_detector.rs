@@ -358,7 +358,9 @@ fn urls_to_advertise(host: &ReplicaHost) -> Option<Vec<String>> {
 
 /// Reports a disk that has stalled, and followers that have begun to lag.
 fn report_delays(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+    let reading_since = host.values.reading_since(now, host.election_timeout() / 10);
     let ReplicaHost { stall, connectivity, groups, .. } = host;
+    out.extend(stall.on_read_tick(now, reading_since).map(Action::Note));
     let silent_for = stall.on_tick(now, |peer| connectivity.reaches(now, peer));
     out.extend(silent_for.map(|silent_for| Action::Note(Note::DiskStalled { silent_for })));
     let behind = groups.awake().flat_map(|replica| replica.lagging_voters(now));

@@ -13,18 +13,18 @@ pub(crate) mod eligibility;
 pub(crate) mod failure_detector;
 mod membership;
 mod planner;
+mod rebuild;
 mod repair;
 pub(crate) mod replacement;
 pub(crate) mod rotation;
 pub(crate) mod scheduler;
 mod scrub;
 pub(crate) mod shards;
-mod strict_check;
 
 use crate::event::{Action, Member, MemberChange, Note, Request};
 use crate::host::ReplicaHost;
 use crate::host::groups::Selection;
-use crate::job::{Job, StoredCheckpoint};
+use crate::job::{Job, StoredCheckpoint, Unplanned};
 use crate::pipeline::execute::{ExecuteResult, write_metadata};
 use crate::pipeline::watch_table::WatchTable;
 use crate::replica::log::retained_vote::RetainedVote;
@@ -38,7 +38,7 @@ use bytes::Bytes;
 use cluster::place::Placed;
 use cluster::plan::PlanError;
 use membership::MembershipReconciler;
-use metadata::keyspace::{KeyspaceChange, NewKeyspace};
+use metadata::keyspace::KeyspaceChange;
 use metadata::member::{Listing, ListingState, Role};
 use metadata::state::change::Change;
 pub use planner::RepairPolicy;
@@ -53,6 +53,7 @@ pub(crate) struct ControlPlane {
     planner: Planner,
     pub(crate) membership: MembershipReconciler,
     pub(crate) shards: ShardReconciler,
+    pub(crate) rebuilds: rebuild::RebuildControl,
     pub(crate) repair: Repair,
     pub(crate) replacements: Replacements,
     /// During a graceful shutdown: until when the node waits for others to take over its leaderships.
@@ -69,6 +70,7 @@ impl ControlPlane {
             planner: Planner::new(policy),
             membership: MembershipReconciler::default(),
             shards: ShardReconciler::new(retained_votes),
+            rebuilds: Default::default(),
             repair,
             replacements: Replacements::default(),
             leaving: None,
@@ -114,10 +116,12 @@ impl ControlPlane {
             MemberChange::Add { peer_urls, learner } => {
                 join(host, if learner { Role::Learner } else { Role::Standby }, peer_urls)
             }
-            MemberChange::AddIfHealthy { peer_urls } => match strict_check::refusal(host, now) {
-                Some(response) => return Ok(Some(response)),
-                None => join(host, Role::Standby, peer_urls),
-            },
+            MemberChange::AddIfHealthy { peer_urls } => {
+                match planner::strict_check::refusal(host, now) {
+                    Some(response) => return Ok(Some(response)),
+                    None => join(host, Role::Standby, peer_urls),
+                }
+            }
             MemberChange::Admit { number, peer_url } => {
                 let state = ListingState::Unconfirmed;
                 let listing = Some(Listing { number, state, details: String::new() });
@@ -168,15 +172,41 @@ impl ControlPlane {
                 });
                 return Ok(None);
             }
+            KeyspaceChange::UpdateRebuild(rebuild, update) => {
+                Change::UpdateRebuild(rebuild, update)
+            }
             KeyspaceChange::Create(new) => {
-                host.requests.admit(now, id, request, GroupId::METADATA, 0)?;
-                self.plan(host, now, out, |planner, view, steps| {
-                    planner.create_keyspace(view, id, new, steps);
-                });
-                return Ok(None);
+                return self.place(host, now, id, request, Unplanned { new, rebuild: None }, out);
+            }
+            KeyspaceChange::BeginRebuild(new, plan) => {
+                return self.place(
+                    host,
+                    now,
+                    id,
+                    request,
+                    Unplanned { new, rebuild: Some(plan) },
+                    out,
+                );
             }
         };
         write_metadata(host, now, id, request, &change, out)
+    }
+
+    /// Has the shards of a new or a rebuilt keyspace placed.
+    fn place(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        id: RequestId,
+        request: &Request,
+        wanted: Unplanned,
+        out: &mut Vec<Action>,
+    ) -> ExecuteResult {
+        host.requests.admit(now, id, request, GroupId::METADATA, 0)?;
+        self.plan(host, now, out, |planner, view, steps| {
+            planner.create_keyspace(view, id, wanted, steps)
+        });
+        Ok(None)
     }
 
     /// A background job has placed the shards of a new keyspace.
@@ -185,7 +215,7 @@ impl ControlPlane {
         host: &mut ReplicaHost,
         now: Time,
         id: RequestId,
-        new: NewKeyspace,
+        new: Unplanned,
         placed: Result<Vec<Placed>, PlanError>,
         out: &mut Vec<Action>,
     ) {

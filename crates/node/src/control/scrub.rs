@@ -55,6 +55,7 @@ impl Scrub {
         }
         while self.running.is_none() && !host.space.is_short() {
             let urgent = self.urgent.pop_first().map(|(_, chunk)| chunk);
+            let is_urgent = urgent.is_some();
             let Some(next) = urgent.or_else(|| self.pass.pop_if(|_| self.next_chunk <= now)) else {
                 return;
             };
@@ -68,7 +69,11 @@ impl Scrub {
                 replica.checkpoints.is_being_scrubbed = true;
                 self.running = Some(chunk.group);
                 self.next_chunk = now + timeout * CHUNK_TIMEOUTS;
-                out.push(Action::Job(Job::check(ChunkCheck::new(&host.values.files, chunk))));
+                out.push(Action::Job(Job::check(ChunkCheck::new(
+                    &host.values.files,
+                    chunk,
+                    is_urgent,
+                ))));
             }
         }
     }
@@ -83,7 +88,8 @@ impl Scrub {
     ) {
         let replica = self.running.take().and_then(|group| host.groups.get_mut(group));
         replica.into_iter().for_each(|it| it.checkpoints.is_being_scrubbed = false);
-        let Some(CheckedChunk { chunk, damaged, missing, is_intact }) = checked else {
+        let Some(CheckedChunk { chunk, damaged, missing, is_incomplete, is_intact }) = checked
+        else {
             return self.urgent.clear();
         };
         out.extend(
@@ -91,16 +97,16 @@ impl Scrub {
                 .into_iter()
                 .map(|file| Action::Note(Note::ValuesDamaged { file, is_repaired: is_intact })),
         );
-        self.written += if is_intact { missing } else { 0 };
+        self.written += if is_intact && !is_incomplete { missing } else { 0 };
         if self.written > 0 && self.urgent.is_empty() {
             out.push(Action::Note(Note::ValueCopiesWritten {
                 files: core::mem::take(&mut self.written),
             }));
         }
-        if !is_intact
-            && chunk.request_move()
-            && let Some(replica) = host.wake(now, chunk.group)
-        {
+        // A checkpoint knows whether a chunk is worth its missing copy, or should rather move.
+        let needs_checkpoint =
+            if is_intact { is_incomplete && !chunk.must_move() } else { chunk.request_move() };
+        if needs_checkpoint && let Some(replica) = host.wake(now, chunk.group) {
             replica.checkpoints.stored.request();
         }
     }

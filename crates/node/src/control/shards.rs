@@ -23,7 +23,7 @@ use journal::checkpoint::Contents;
 use journal::record::{Record, RecordKind};
 use metadata::keyspace::{ServiceKind, Shard};
 use metadata::state::Metadata;
-use model::{BadRequest, UnknownOutcome};
+use model::UnknownOutcome;
 
 /// How many first checkpoints are written together, and how many replicas are removed at one time.
 const AT_ONCE: usize = 32;
@@ -274,8 +274,7 @@ impl ShardReconciler {
             host.requests.fail(id, why);
         }
         if host.metadata().is_some_and(|it| it.keyspaces().is_gone(group)) {
-            let why = BadRequest::NoSuchKeyspace.into();
-            watches.fail(|it| it == group, replica.log.term(), why, out);
+            watches.on_gone(host, |it| it == group, replica.log.term(), out);
         } else {
             watches.relay(group, &mut replica.watches);
             host.on_shown(group, replica.machine().applied());

@@ -1,6 +1,7 @@
-//! Detects stalled disks. A disk has stalled when one log operation has lasted several election timeouts: there is no
-//! error, but nothing becomes durable.
+//! Detects stalled disks. A disk has stalled when one log operation, or one read of a large value, has lasted several election
+//! timeouts: there is no error, but nothing becomes durable or can be read.
 
+use crate::event::Note;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::{NodeId, Time};
@@ -26,6 +27,9 @@ pub(crate) struct Stall {
     late: bool,
     /// Since when this disk has stalled.
     since: Option<Time>,
+    /// The start of the read of values that was overdue at the last heartbeat, and for how long that has stalled.
+    late_read: Option<Time>,
+    read_stall: Option<Duration>,
     /// The peers that report a stalled disk.
     others: BTreeSet<NodeId>,
 }
@@ -38,6 +42,8 @@ impl Stall {
             last: None,
             late: false,
             since: None,
+            late_read: None,
+            read_stall: None,
             others: BTreeSet::new(),
         }
     }
@@ -55,12 +61,12 @@ impl Stall {
 
     /// Whether this disk has stalled.
     pub(crate) const fn is_stalled(&self) -> bool {
-        self.since.is_some()
+        self.since.is_some() || self.read_stall.is_some()
     }
 
     /// The disk's latency, if it has stalled.
     pub(crate) fn stalled(&self, now: Time) -> Option<Duration> {
-        self.since.map(|_| self.latency(now, Duration::ZERO))
+        self.since.map(|_| self.latency(now, Duration::ZERO)).max(self.read_stall)
     }
 
     /// The operation under way has ended.
@@ -98,6 +104,19 @@ impl Stall {
         self.since = self.begun;
         self.last = Some(wait);
         Some(wait)
+    }
+
+    /// The same for reads of values, of which the oldest began at `since`. Returns the start or the end of a stall.
+    pub(crate) fn on_read_tick(&mut self, now: Time, since: Option<Time>) -> Option<Note> {
+        let late = since.filter(|it| now.since(*it) >= self.bound);
+        let was_late = core::mem::replace(&mut self.late_read, late).is_some();
+        let stall = late.filter(|_| was_late).map(|it| now.since(it));
+        match (core::mem::replace(&mut self.read_stall, stall), stall) {
+            _ if self.since.is_some() => None,
+            (None, Some(silent_for)) => Some(Note::DiskStalled { silent_for }),
+            (Some(lasted), None) => Some(Note::DiskAnswers { lasted }),
+            _ => None,
+        }
     }
 
     /// Another node says whether its disk has stalled.

@@ -111,6 +111,8 @@ pub(crate) struct ValueLoader {
     small: VecDeque<u64>,
     large: VecDeque<u64>,
     jobs: BTreeMap<u64, Vec<WantedValue>>,
+    /// When a tick first saw each job.
+    jobs_seen_at: BTreeMap<u64, Time>,
     unreadable: BTreeMap<(GroupId, Bytes), Vec<Unreadable>>,
     retried: VecDeque<WantedValue>,
     last_load: u64,
@@ -144,6 +146,7 @@ impl ValueLoader {
             small: VecDeque::new(),
             large: VecDeque::new(),
             jobs: BTreeMap::new(),
+            jobs_seen_at: BTreeMap::new(),
             unreadable: BTreeMap::new(),
             retried: VecDeque::new(),
             last_load: 0,
@@ -190,6 +193,14 @@ impl ValueLoader {
             },
         );
         load
+    }
+
+    /// Whether the values for the response to a write may be read. An entry cannot wait for memory, and its client may never read
+    /// the response, so large ones must leave the reserve for small loads free.
+    pub(crate) fn has_room_for_response(&self, needs: &ValueNeeds) -> bool {
+        let bytes = needs.missing_bytes();
+        let taken = if bytes > SMALL_BYTES_MAX { self.bytes_beside_cache() } else { 0 };
+        taken + bytes <= self.loaded_bytes_max
     }
 
     /// Whether one revision has too many values for a watch. They are in memory three times: as read, in the events, and encoded.
@@ -404,6 +415,17 @@ impl ValueLoader {
         [&mut self.small, &mut self.large]
             .into_iter()
             .for_each(|queue| queue.retain(|it| loads.contains_key(it)));
+    }
+
+    /// Since when the oldest job has been reading, apart from `per_value` for each of its values. Call it once per heartbeat interval.
+    pub(crate) fn reading_since(&mut self, now: Time, per_value: Duration) -> Option<Time> {
+        let Self { jobs, jobs_seen_at, .. } = self;
+        jobs_seen_at.retain(|job, _| jobs.contains_key(job));
+        let since = |(job, values): (&u64, &Vec<_>)| {
+            *jobs_seen_at.entry(*job).or_insert(now)
+                + per_value * u32::try_from(values.len()).unwrap_or(u32::MAX)
+        };
+        jobs.iter().map(since).min()
     }
 
     /// How many awaited values have failed to be read.

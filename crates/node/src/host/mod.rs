@@ -43,6 +43,7 @@ use metadata::keyspace::Keyspace;
 use metadata::state::{LocalNode, Metadata};
 use metadata::users::Users;
 use model::Version;
+use model::machine::rebuild::RebuildState;
 
 /// Runs replicas. It knows nothing of routing, authorization or placement: those are its callers.
 #[derive(Debug)]
@@ -396,6 +397,14 @@ impl ReplicaHost {
     pub(crate) fn can_serve(&self, group: GroupId) -> bool {
         let disk_works = || !self.space.is_short() && !self.stall.is_stalled();
         self.groups.get(group).is_some_and(|it| it.log.leads() || it.is_caught_up() && disk_works())
+    }
+
+    /// Whether a replica has the data with which its shard began. One that lags behind a rebuild has none or only a part.
+    pub(crate) fn is_filled(&self, replica: &Replica) -> bool {
+        let RebuildState { rebuild, phase, .. } = replica.machine().rebuild_state();
+        let is_expected =
+            || self.metadata().is_some_and(|it| it.is_filled_by_rebuild(replica.log.sender.group));
+        if rebuild > Index::ZERO { !phase.is_new() } else { !is_expected() }
     }
 
     /// Whether `node` is this one, or messages get through in both directions.

@@ -298,6 +298,7 @@ mod tests {
             in_use: Default::default(),
             of_others: Vec::new(),
             is_disk_short: false,
+            has_fetched: false,
         }
     }
 

@@ -42,7 +42,7 @@ pub(crate) struct Install {
 
 #[derive(Debug)]
 enum InstallStage {
-    Building(StateRestore),
+    Building(Box<StateRestore>),
     Unreadable(StateRestoreError),
     /// Built; the manifest makes it current.
     Built(Box<GroupMachine>),
@@ -59,7 +59,8 @@ impl Install {
         contents: Contents,
         steps: InstallSteps,
     ) -> Self {
-        let state = InstallStage::Building(StateRestore::new(contents.group, contents.service));
+        let state =
+            InstallStage::Building(Box::new(StateRestore::new(contents.group, contents.service)));
         let value_files = (!contents.values.is_empty()).then(|| values.clone());
         Self {
             files,

@@ -18,7 +18,9 @@ mod verify;
 
 pub(crate) use checkpoint::{Checkpoint, CheckpointControl};
 pub(crate) use install::{Install, InstallSteps};
-pub(crate) use outcome::{BuiltState, FailedWrite, InstallError, Outcome, StoredCheckpoint};
+pub(crate) use outcome::{
+    BuiltState, FailedWrite, InstallError, Outcome, StoredCheckpoint, Unplanned,
+};
 pub(crate) use plan::{PlanScope, Planning};
 pub(crate) use transfer::{ChunkSearch, Load, Save};
 pub use values::read_values;

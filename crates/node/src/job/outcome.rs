@@ -17,6 +17,7 @@ use journal::keyring::DataKey;
 use journal::record::Owner;
 use journal::survey::Findings;
 use metadata::keyspace::NewKeyspace;
+use metadata::rebuild::RebuildPlan;
 
 /// The result of a job.
 #[derive(Clone, Debug)]
@@ -56,7 +57,7 @@ pub(crate) enum Outcome {
     /// The checkpoints of these removed groups are deleted.
     Cleared(BTreeSet<GroupId>),
     /// The placement of a new keyspace's shards, or why there is none.
-    Planned { id: RequestId, new: NewKeyspace, placed: Result<Vec<Placed>, PlanError> },
+    Planned { id: RequestId, new: Unplanned, placed: Result<Vec<Placed>, PlanError> },
     /// These shards should move or change their leader.
     Balanced(Vec<(GroupId, Placed)>),
     /// The key file is on disk.
@@ -136,4 +137,12 @@ impl InstallError {
         };
         DiskError { what: format!("load the fetched checkpoint of {group}"), why, full: false }
     }
+}
+
+/// A keyspace whose shards are to be placed.
+#[derive(Clone, Debug)]
+pub(crate) struct Unplanned {
+    pub(crate) new: NewKeyspace,
+    /// Set if they are the new shards of a rebuild.
+    pub(crate) rebuild: Option<Box<RebuildPlan>>,
 }

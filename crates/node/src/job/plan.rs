@@ -1,11 +1,11 @@
 //! The job that computes shard placement. It runs in the background because it is slow with many nodes and shards.
 
-use super::outcome::Outcome;
+use super::outcome::{Outcome, Unplanned};
+
 use alloc::vec::Vec;
 use base::{GroupId, RequestId};
 use cluster::place::{Node, Placed};
 use cluster::plan::{PlanError, plan};
-use metadata::keyspace::NewKeyspace;
 
 /// The input of a placement job.
 #[derive(Clone, Debug)]
@@ -22,7 +22,7 @@ pub(crate) enum PlanScope {
     New {
         /// The request that waits for the result.
         id: RequestId,
-        new: NewKeyspace,
+        new: Unplanned,
         /// The existing shards.
         there: Vec<Placed>,
         replicas: usize,
@@ -36,7 +36,7 @@ impl Planning {
         let nodes = self.nodes;
         match self.wanted {
             PlanScope::New { id, new, there, replicas } => {
-                let placed = place(&nodes, there, replicas, new.shards);
+                let placed = place(&nodes, there, replicas, new.new.shards);
                 Outcome::Planned { id, new, placed }
             }
             PlanScope::Existing(all) => {

@@ -64,6 +64,11 @@ impl Lane {
         match message {
             PeerMessage::Heartbeat { node, groups } => {
                 control.replacements.on_heartbeat(now, from, incarnation);
+                let registered = host.metadata().and_then(|it| it.incarnation(from));
+                match registered.is_some_and(|it| it != incarnation) {
+                    true => host.connectivity.emptied.insert(from),
+                    false => host.connectivity.emptied.remove(&from),
+                };
                 let is_new = !host.connectivity.hears(now, from);
                 detector.on_heartbeat(host, now, from, node, groups, out);
                 if is_new {

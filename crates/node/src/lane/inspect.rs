@@ -10,6 +10,7 @@ use consensus::entry::Entry;
 use consensus::kind::ProtocolKind;
 use consensus::members::Members;
 use core::time::Duration;
+use model::machine::rebuild::ShardPhase;
 
 impl Lane {
     /// How far a group's log is applied here.
@@ -52,8 +53,13 @@ impl Lane {
     /// Checks the invariants of every replica's data and of the ordered connections, and stops the process on a
     /// violation. For tests and the simulator.
     pub fn validate(&self) {
+        // The items of a new shard may refer to later ones.
+        let is_complete = |it: &&service::State| it.rebuild_state().phase != ShardPhase::Filling;
         let replicas = self.host.groups.range(GroupId::DEFAULT..);
-        replicas.filter_map(|(_, it)| it.machine().service()).for_each(|state| state.validate());
+        replicas
+            .filter_map(|(_, it)| it.machine().service())
+            .filter(is_complete)
+            .for_each(|state| state.validate());
         self.clients.validate();
     }
 

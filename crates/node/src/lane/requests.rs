@@ -8,6 +8,7 @@ use crate::pipeline::execute;
 use crate::pipeline::execute::ExecuteResult;
 use crate::pipeline::router;
 use crate::pipeline::router::references;
+use crate::pipeline::subrequests::ChangeOfUsers;
 use crate::pipeline::subrequests::{Continuation, QueuedRequest, Subrequests};
 use crate::request::admission::QueuedResponse;
 use crate::request::{Body, Request, StateQuery};
@@ -93,6 +94,13 @@ impl Lane {
             Body::Fence(auth_revision) => {
                 execute::fence(host, now, id, request, auth_revision, out)
             }
+            Body::Rebuild(step) => execute::rebuild(host, now, id, request, &step, out),
+            Body::Upload(upload) => {
+                router.uploads.start(host, subrequests, now, id, request, *upload)
+            }
+            Body::Read(StateQuery::Export(query)) if query.survivor.is_some() => {
+                control.rebuilds.salvages.read(host, group, query)
+            }
             Body::Poll(poll) => watches.poll(host, now, id, request, *poll),
             Body::Read(StateQuery::Service(query)) if query.session().is_some() => {
                 execute::query_leader(host, now, id, request, group, query, out)
@@ -123,7 +131,13 @@ impl Lane {
             }
             Body::ChangeUsers(change) => {
                 host.requests.admit(now, id, request, group, size_of::<Response>())?;
-                let write = subrequests.register(Continuation::UsersChanged(id));
+                let fence_before = host.users().map_or(0, |it| it.fence());
+                let asked = ChangeOfUsers {
+                    client: id,
+                    is_revocation: change.is_revocation(),
+                    fence_before,
+                };
+                let write = subrequests.register(Continuation::UsersChanged(asked));
                 if let Err(why) =
                     execute::write_metadata(host, now, write, request, &Change::Users(change), out)
                 {
@@ -152,7 +166,12 @@ impl Lane {
     /// Runs the requests that components have queued. Follows every call that gets `subrequests`.
     pub(super) fn run_subrequests(&mut self, now: Time, out: &mut Vec<Action>) {
         while let Some(QueuedRequest { id, request, shard }) = self.subrequests.pop() {
-            let Some(shard) = shard.filter(|shard| !self.host.can_serve(*shard)) else {
+            let is_local = |shard| {
+                request
+                    .only_node()
+                    .map_or_else(|| self.host.can_serve(shard), |it| it == self.host.own.me)
+            };
+            let Some(shard) = shard.filter(|shard| !is_local(*shard)) else {
                 self.on_request(now, id, request, out);
                 continue;
             };
@@ -164,14 +183,16 @@ impl Lane {
 
     /// Starts the subrequests that are retried or repeated at a tick.
     pub(super) fn retry_requests(&mut self, now: Time, out: &mut Vec<Action>) {
-        let Self { host, router, revocations, subrequests, .. } = self;
+        let Self { host, router, revocations, subrequests, control, .. } = self;
         host.query_leaders(now);
         host.complete_statuses(now);
         host.report_leaderless(now, out);
         router.remote.tick(host, subrequests, now);
         router.retry_quiescent_reads(host, subrequests, now);
         router.references.verify(host, subrequests, now);
-        revocations.send_fences(host, subrequests);
+        router.paused.tick(host, subrequests, now);
+        control.rebuilds.tick(host, subrequests, now, out);
+        revocations.tick(host, subrequests, now);
         self.run_subrequests(now, out);
     }
 
@@ -212,8 +233,8 @@ impl Lane {
             Continuation::Verification(group) => {
                 references::on_verified(subrequests, group, &response)
             }
-            Continuation::UsersChanged(client) => {
-                revocations.on_users_changed(host, subrequests, client, served, response);
+            Continuation::UsersChanged(change) => {
+                revocations.on_users_changed(host, subrequests, now, change, served, response);
             }
             Continuation::Fence(number, group) => {
                 revocations.on_fence(host, number, group, &response)
@@ -247,6 +268,13 @@ impl Lane {
                 self.with_clients(now, out, |it, cx| {
                     it.on_polled(cx, keyspace, number, served, response)
                 });
+            }
+            Continuation::Attempt(request) => {
+                router.paused.on_response(host, now, request, served, response)
+            }
+            Continuation::Upload(id) => router.uploads.on_response(host, id, response),
+            Continuation::Rebuild(call) => {
+                self.control.rebuilds.on_response(host, subrequests, now, call, response)
             }
             Continuation::Ignore => {}
         }

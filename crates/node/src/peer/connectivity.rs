@@ -35,6 +35,8 @@ pub(crate) struct Connectivity {
     full: BTreeSet<(NodeId, Class)>,
     /// Followers that are reachable and did not keep up at the last tick.
     pub(crate) lagging: BTreeSet<NodeId>,
+    /// Members whose last heartbeat came from another disk than the metadata names. They cannot vote until they are replaced.
+    pub(crate) emptied: BTreeSet<NodeId>,
 }
 
 /// This many heartbeats cannot be leftovers from a closed connection.
@@ -62,6 +64,7 @@ impl Connectivity {
             ticks,
             full: Default::default(),
             lagging: Default::default(),
+            emptied: Default::default(),
         }
     }
 

@@ -42,11 +42,14 @@ fn reach(host: &ReplicaHost, request: &Request) -> Reach {
             | KeyspaceChange::SetQuota { keyspace, .. } => Reach::One(*keyspace),
             KeyspaceChange::Place { group, .. } => Reach::One(KeyspaceId(group.0)),
             KeyspaceChange::Create(_)
+            | KeyspaceChange::BeginRebuild(..)
+            | KeyspaceChange::UpdateRebuild(..)
             | KeyspaceChange::Drain { .. }
             | KeyspaceChange::Offline { .. } => Reach::All,
         },
         Body::ChangeMembers(_)
         | Body::ChangeUsers(_)
+        | Body::Upload(..)
         | Body::Read(StateQuery::Users(UsersQuery::Administer)) => Reach::All,
         // The data model checks its own requests, and the others show no keys.
         Body::Write(_)
@@ -55,11 +58,14 @@ fn reach(host: &ReplicaHost, request: &Request) -> Reach {
             | StateQuery::Members
             | StateQuery::Keyspaces
             | StateQuery::Drained
+            | StateQuery::Rebuild
+            | StateQuery::Export(_)
             | StateQuery::Servers
             | StateQuery::Versions
             | StateQuery::Users(_),
         )
         | Body::Fence(_)
+        | Body::Rebuild(_)
         | Body::Poll(_)
         | Body::MoveLeader(_)
         | Body::Status

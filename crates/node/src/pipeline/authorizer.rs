@@ -363,7 +363,7 @@ pub(crate) fn users_are_trusted(host: &ReplicaHost) -> bool {
 
 /// If a request must wait for a confirmation of the users: the earliest time at which that may have been requested.
 fn required_confirmation(host: &ReplicaHost, now: Time, request: &Request) -> Option<Time> {
-    use StateQuery::{Drained, Keyspaces, Members, Users};
+    use StateQuery::{Drained, Keyspaces, Members, Rebuild, Users};
     match &request.body {
         _ if request.auth_revision.is_some() => None,
         // Operators need these to find out why a node has no leader. They hold no keys and no users.
@@ -372,7 +372,9 @@ fn required_confirmation(host: &ReplicaHost, now: Time, request: &Request) -> Op
         | Body::Shards
         | Body::Load
         | Body::Watches { .. }
-        | Body::Read(Members | Keyspaces | Drained | Users(UsersQuery::Right(Need::User))) => None,
+        | Body::Read(
+            Members | Keyspaces | Drained | Rebuild | Users(UsersQuery::Right(Need::User)),
+        ) => None,
         // It takes effect without a log entry, so nothing checks it again.
         Body::MoveLeader(_)
             if host.groups.get(GroupId::DEFAULT).is_some_and(|it| it.log.leads()) =>

@@ -11,6 +11,7 @@ use crate::replica::read::pending::ReadOrigin;
 use crate::replica::read::weak::{ReadStart, WeakRead, is_refresh_due};
 use crate::replica::turn::TurnContext;
 use crate::replica::write::pending::WriteOrigin;
+
 use crate::request::{Body, Request, StateQuery};
 use crate::state::budget::{TurnBudget, WorkKind};
 use alloc::boxed::Box;
@@ -23,7 +24,8 @@ use consensus::members::quorum::Quorum;
 use metadata::member::Role;
 use metadata::state::change::Change;
 use model::contract::Command as _;
-use model::machine::entry::{encode_fence, encode_refusal};
+use model::machine::entry::{encode_fence, encode_rebuild, encode_refusal};
+use model::machine::rebuild::RebuildStep;
 use model::quota::{Admission, AlarmEffect};
 use model::{BadRequest, Consistency, RequestError, Summary, Unavailable};
 use service::{Command, Query, State};
@@ -54,6 +56,9 @@ pub(crate) fn write(
     let is_valid = rejection.is_none();
     if !numbered && !is_valid {
         return Ok(rejection.map(Response::Service));
+    }
+    if state.is_some_and(|it| it.delays_lock(&command)) {
+        return Err(Unavailable::LocksDelayed.into());
     }
     let body = command.encode(&request.envelope());
     if body.len() > ENTRY_BYTES_MAX {
@@ -107,6 +112,40 @@ pub(crate) fn fence(
     out: &mut Vec<Action>,
 ) -> ExecuteResult {
     write_small(host, now, id, request, encode_fence(&request.envelope(), auth_revision), out)
+}
+
+/// Starts the write of a step of a rebuild.
+pub(crate) fn rebuild(
+    host: &mut ReplicaHost,
+    now: Time,
+    id: RequestId,
+    request: &Request,
+    step: &RebuildStep,
+    out: &mut Vec<Action>,
+) -> ExecuteResult {
+    let body = encode_rebuild(&request.envelope(), step);
+    if step.needs_no_space() {
+        return write_small(host, now, id, request, body, out);
+    }
+    if body.len() > ENTRY_BYTES_MAX {
+        return Err(BadRequest::TooLarge.into());
+    }
+    let group = GroupId(request.keyspace.0);
+    let growth = body.len() as u64;
+    let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
+    let space = host.quotas.space_of(&host.groups, replica);
+    if replica.machine().service().is_some_and(|it| !it.has_space_for(growth, &space)) {
+        return Err(Unavailable::NoSpace.into());
+    }
+    host.quotas.on_admitted(growth);
+    let started = host.with_replica(now, out, group, |replica, turn| {
+        check_disk_space(turn, replica, &body, false)?;
+        turn.requests.admit(now, id, request, group, body.len())?;
+        turn.requests.reserve(id, growth);
+        replica.write(turn, WriteOrigin::Client(id), body);
+        Ok(None)
+    });
+    started.unwrap_or(Err(BadRequest::NoSuchKeyspace.into()))
 }
 
 /// Starts the write of an entry that stores nothing, and so may use the reserve of a full disk.
@@ -192,10 +231,11 @@ pub(crate) fn read(
         }
         return Ok(Some(response));
     }
-    if request.consistency != Consistency::LINEARIZABLE {
+    if request.consistency != Consistency::LINEARIZABLE && host.is_filled(replica) {
         return read_weakly(host, now, id, request, group, query, out);
     }
     if matches!(query, StateQuery::Snapshot { partial: true })
+        && host.is_filled(replica)
         && let Some(snapshot) = replica.snapshot_without_leader(now, host.requests.timeout())
     {
         check_fence(request, replica)?;
@@ -259,7 +299,7 @@ pub(crate) fn read_if_fresh(
     let (Body::Read(query), consistency) = (&request.body, request.consistency) else {
         return None;
     };
-    let replica = host.groups.get(request.group())?;
+    let replica = host.groups.get(request.group()).filter(|it| host.is_filled(it))?;
     let Replica { reads, state, .. } = replica;
     if consistency == Consistency::LINEARIZABLE || is_refresh_due(&reads.pending, now, consistency)
     {
@@ -434,6 +474,8 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
             group,
             leader,
             term,
+            last: replica.log_end(),
+            lock_delay_ms: replica.machine().rebuild_state().lock_delay_ms,
             revision,
             keys,
             bytes,

@@ -2,18 +2,29 @@
 //!
 //! Each shard gets a log entry, the *fence*, that names the new revision of the users. After it the shard rejects
 //! every request that was authorized against an older revision, whichever node it comes from.
+//!
+//! A shard without a leader gets no fence. That holds up no grant, and a revocation is reported as pending. The shard's next
+//! leader writes the fence.
 
 use crate::event::{Response, Served};
 use crate::host::ReplicaHost;
-use crate::pipeline::subrequests::{Continuation, Subrequests};
+use crate::pipeline::subrequests::{ChangeOfUsers, Continuation, Subrequests};
+use crate::request::response::ShardName;
 use crate::request::{Body, Request};
-use alloc::collections::BTreeMap;
-use base::{GroupId, RequestId, mutant};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use base::{GroupId, RequestId, Time, mutant};
 use metadata::users::Users;
+
+/// A revocation waits so many election timeouts for a shard that has no leader.
+const LEADERLESS_TIMEOUTS: u32 = 3;
 
 /// The changes of the users that are applied but not acknowledged. Each is an admitted request.
 #[derive(Debug, Default)]
 pub(crate) struct Revocations {
+    /// The shards that this node led without the newest fence at the last look, and the time of the next one.
+    unfenced: BTreeSet<GroupId>,
+    next_look: Time,
     /// All shards are known to have a fence at this revision of the users, or a later one.
     fenced: u64,
     pending: BTreeMap<u64, PendingRevocation>,
@@ -26,6 +37,8 @@ struct PendingRevocation {
     served: Option<Served>,
     response: Response,
     revision: u64,
+    /// If it takes rights away: until when it waits for shards without a leader.
+    revokes_until: Option<Time>,
     /// The shards that lack the fence, and whether it is in flight to each.
     shards: BTreeMap<GroupId, bool>,
 }
@@ -37,7 +50,8 @@ impl Revocations {
         &mut self,
         host: &mut ReplicaHost,
         subrequests: &mut Subrequests,
-        client: RequestId,
+        now: Time,
+        ChangeOfUsers { client, is_revocation, fence_before }: ChangeOfUsers,
         served: Option<Served>,
         response: Response,
     ) {
@@ -51,13 +65,63 @@ impl Revocations {
             return host.requests.complete(client, served, response);
         }
         self.last += 1;
-        self.pending
-            .insert(self.last, PendingRevocation { client, served, response, revision, shards });
+        let revokes_until = (is_revocation || revision > fence_before)
+            .then(|| now + host.election_timeout() * LEADERLESS_TIMEOUTS);
+        self.pending.insert(
+            self.last,
+            PendingRevocation { client, served, response, revision, revokes_until, shards },
+        );
         self.send_fences(host, subrequests);
     }
 
+    /// Ends the changes that wait only for shards without a leader, and repeats the other fences. Runs once per heartbeat interval.
+    pub(crate) fn tick(
+        &mut self,
+        host: &mut ReplicaHost,
+        subrequests: &mut Subrequests,
+        now: Time,
+    ) {
+        let is_stuck = |it: &PendingRevocation| {
+            it.revokes_until.is_none_or(|until| until <= now)
+                && it.shards.keys().all(|group| host.has_leader(now, *group) == Some(false))
+        };
+        let numbers: Vec<u64> =
+            self.pending.iter().filter(|(_, it)| is_stuck(it)).map(|(number, _)| *number).collect();
+        for stuck in numbers.iter().filter_map(|it| self.pending.remove(it)) {
+            let pending = || {
+                Response::RevocationPending(
+                    stuck.shards.keys().map(|it| name_of(host, *it)).collect(),
+                )
+            };
+            let response = stuck.revokes_until.map(|_| pending()).unwrap_or(stuck.response);
+            host.requests.complete(stuck.client, stuck.served, response);
+        }
+        self.send_fences(host, subrequests);
+        if now >= self.next_look {
+            self.next_look = now + host.election_timeout();
+            self.fence_own_shards(host, subrequests);
+        }
+    }
+
+    /// Completes the revocations that have missed a shard which this node leads now.
+    fn fence_own_shards(&mut self, host: &ReplicaHost, subrequests: &mut Subrequests) {
+        let fence = host.users().map_or(0, Users::fence);
+        let lacking = host.groups.iter().map(|(_, it)| it).filter(|it| {
+            it.log.leads() && it.state.service().is_some() && it.state.fence() < fence
+        });
+        let before =
+            core::mem::replace(&mut self.unfenced, lacking.map(|it| it.log.sender.group).collect());
+        for group in self.unfenced.intersection(&before) {
+            subrequests.submit_to(
+                *group,
+                Request::of_node(*group, Body::Fence(fence)),
+                Continuation::Ignore,
+            );
+        }
+    }
+
     /// Sends the fences that are missing and not in flight.
-    pub(crate) fn send_fences(&mut self, host: &ReplicaHost, subrequests: &mut Subrequests) {
+    fn send_fences(&mut self, host: &ReplicaHost, subrequests: &mut Subrequests) {
         // The client of an expired request was told that its outcome is unknown.
         self.pending.retain(|_, it| host.requests.has(it.client));
         for (number, PendingRevocation { shards, revision, .. }) in &mut self.pending {
@@ -104,4 +168,13 @@ fn missing_fences(host: &ReplicaHost, revision: u64) -> BTreeMap<GroupId, bool> 
         .filter(|group| host.groups.get(*group).is_none_or(|it| it.state.fence() < revision))
         .map(|group| (group, false))
         .collect()
+}
+
+fn name_of(host: &ReplicaHost, group: GroupId) -> ShardName {
+    let keyspace = host.metadata().and_then(|it| it.keyspaces().of_shard(group));
+    let number = keyspace.and_then(|it| it.shards.iter().position(|shard| shard.group == group));
+    ShardName {
+        keyspace: keyspace.map_or("default", |it| &it.name).into(),
+        number: number.unwrap_or(0),
+    }
 }

@@ -4,10 +4,11 @@
 //! through the same pipeline as a client's request before the current event ends.
 
 use crate::peer::wire::PeerCall;
+
 use crate::request::{Request, WatchOpen};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
-use base::{GroupId, KeyspaceId, RequestId, WatchKey};
+use base::{GroupId, KeyspaceId, RequestId, Time, WatchKey};
 use model::session::ConnectionId;
 use service::sharding::MissingReferences;
 
@@ -41,7 +42,7 @@ pub(crate) enum Continuation {
     /// This shard has verified some of its references.
     Verification(GroupId),
     /// The users have changed as this request wanted; the fences come next.
-    UsersChanged(RequestId),
+    UsersChanged(ChangeOfUsers),
     /// A shard has applied the fence of a revocation, or has failed to.
     Fence(u64, GroupId),
     /// Authorizations continue with the keys of this session.
@@ -58,6 +59,12 @@ pub(crate) enum Continuation {
     Renewal(ConnectionId),
     /// It has the changes for the ordered connections to a keyspace. The number identifies the feed.
     Feed(KeyspaceId, u64),
+    /// It ends one attempt of a request to a keyspace that is being rebuilt.
+    Attempt(SupervisedRequest),
+    /// A new shard has its part of this upload.
+    Upload(RequestId),
+    /// It answers this call of the running rebuild.
+    Rebuild(u64),
     /// It is dropped. The sender retries by itself.
     Ignore,
 }
@@ -123,6 +130,11 @@ impl Subrequests {
         self.continuations.remove(&id)
     }
 
+    /// Whether this is an attempt of another request.
+    pub(crate) fn is_attempt(&self, id: RequestId) -> bool {
+        matches!(self.continuations.get(&id), Some(Continuation::Attempt(_)))
+    }
+
     /// The shards that wait for the verification of their references.
     pub(crate) fn verifying(&self) -> BTreeSet<GroupId> {
         let verifies = |continuation: &Continuation| match continuation {
@@ -137,4 +149,22 @@ impl Subrequests {
         self.continuations
             .retain(|_, it| !matches!(it, Continuation::Watch { key, .. } if *key == closed));
     }
+}
+
+/// A request to change the users.
+#[derive(Debug)]
+pub(crate) struct ChangeOfUsers {
+    pub(crate) client: RequestId,
+    pub(crate) is_revocation: bool,
+    /// The fence when it came. If that has risen afterwards, a grant may have narrowed an earlier one.
+    pub(crate) fence_before: u64,
+}
+
+/// A request whose attempts run as subrequests.
+#[derive(Debug)]
+pub(crate) struct SupervisedRequest {
+    pub(crate) id: RequestId,
+    pub(crate) request: Box<Request>,
+    /// No attempt begins after this time.
+    pub(crate) until: Time,
 }

@@ -8,6 +8,7 @@ use crate::peer::wire::PeerMessage;
 use crate::request::admission::QueuedResponse;
 use crate::request::deferred::DeferredRead;
 use crate::state::budget::WorkKind;
+use crate::state::read::try_read;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::limits::REQUESTS_MAX;
@@ -186,12 +187,12 @@ fn fill(
             if !first.is_met() {
                 return Some((core::mem::take(first), LoadWaiter::Read(id)));
             }
-            match state.query(query)? {
+            match try_read(state, query) {
                 Ok(Metered { value, work }) => {
                     served
                         .iter()
                         .for_each(|it| host.budget.charge(it.group, WorkKind::Reads, work));
-                    *response = Response::Service(value);
+                    *response = value;
                     None
                 }
                 Err(Metered { value: needs, .. }) => Some((needs, LoadWaiter::Read(id))),

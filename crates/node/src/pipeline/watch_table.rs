@@ -21,7 +21,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::consistency::Freshness;
 use base::limits::WATCHES_MAX;
-use base::{GroupId, RequestId, Time, WatchKey, mutant};
+use base::{GroupId, KeyspaceId, RequestId, Time, WatchKey, mutant};
 use core::ops::Bound;
 use metadata::users::Users;
 use model::contract::{Filter as _, NotRetained};
@@ -46,6 +46,7 @@ pub(crate) struct WatchTable {
 
 #[derive(Debug)]
 struct WatchEntry {
+    keyspace: KeyspaceId,
     group: GroupId,
     /// A relay serves it, not the local replica.
     is_relayed: bool,
@@ -95,6 +96,7 @@ impl WatchTable {
             }
             request = Some(Box::new(open.clone()));
         }
+        let keyspace = open.keyspace;
         let group = shard_of_watch(host, &open)?;
         let fence = host.groups.get(group).map_or(0, |it| it.state.fence());
         if is_unknown_fence(host.users(), fence) {
@@ -108,8 +110,11 @@ impl WatchTable {
                 return Err(BadRequest::NoSuchKeyspace.into());
             }
             self.relays.open(group, key, open.into(), now + host.requests.timeout());
-            self.all.insert(key, WatchEntry { group, is_relayed: true, request });
+            self.all.insert(key, WatchEntry { keyspace, group, is_relayed: true, request });
             return Ok(());
+        }
+        if host.groups.get(group).is_some_and(|it| !host.is_filled(it)) {
+            return Err(Unavailable::Rebuilding.into());
         }
         self.watched.insert(group);
         let replica = host.wake(now, group).ok_or(BadRequest::NoSuchKeyspace)?;
@@ -128,7 +133,9 @@ impl WatchTable {
             }
         };
         match opened {
-            Ok(()) => drop(self.all.insert(key, WatchEntry { group, is_relayed: false, request })),
+            Ok(()) => drop(
+                self.all.insert(key, WatchEntry { keyspace, group, is_relayed: false, request }),
+            ),
             Err(NotRetained { oldest }) => {
                 out.push(Action::Watch { key, term, event: WatchEvent::NotRetained { oldest } });
             }
@@ -237,7 +244,9 @@ impl WatchTable {
     ) -> ExecuteResult {
         let group = GroupId(request.keyspace.0);
         let conditions = poll_conditions(host, group);
-        let replica = host.groups.get_mut(group).ok_or(Unavailable::Elsewhere)?;
+        let is_filled = host.groups.get(group).is_some_and(|it| host.is_filled(it));
+        let replica =
+            host.groups.get_mut(group).filter(|_| is_filled).ok_or(Unavailable::Elsewhere)?;
         let state = replica.state.service().ok_or(Unavailable::Elsewhere)?;
         if poll.mode == PollMode::History {
             let response = read_history(&poll, state).ok_or(Unavailable::Elsewhere)?;
@@ -297,9 +306,23 @@ impl WatchTable {
         }
         let is_gone = |group| host.metadata().is_some_and(|it| it.keyspaces().is_gone(group));
         if self.relays.groups().any(is_gone) {
-            self.fail(is_gone, NO_TERM, BadRequest::NoSuchKeyspace.into(), out);
+            self.on_gone(host, is_gone, NO_TERM, out);
         }
         self.relays.tick(now, out).iter().for_each(|key| drop(self.all.remove(key)));
+    }
+
+    /// Ends the watches of deleted groups. If their keyspace has new shards, their clients open them again there.
+    pub(crate) fn on_gone(
+        &mut self,
+        host: &ReplicaHost,
+        is_gone: impl Fn(GroupId) -> bool,
+        term: u64,
+        out: &mut Vec<Action>,
+    ) {
+        let is_rebuilt =
+            |watch: &WatchEntry| is_gone(watch.group) && host.keyspace(watch.keyspace).is_some();
+        self.end(is_rebuilt, term, Unavailable::Rebuilding.into(), out);
+        self.fail(&is_gone, term, BadRequest::NoSuchKeyspace.into(), out);
     }
 
     /// Ends the watches of these groups.

@@ -50,6 +50,8 @@ pub(crate) struct Checkpointer {
     held: Option<ValueChunks>,
     /// The checkpoint that was last being fetched. Its chunks of values stay for the next attempt, until the state is as far.
     fetched: Option<Contents>,
+    /// See [`ValueContext::has_fetched`].
+    pub(super) has_fetched: bool,
     /// The scrub has a job for one of its chunks.
     pub(crate) is_being_scrubbed: bool,
 }
@@ -74,6 +76,7 @@ impl Checkpointer {
             unreadable: None,
             held: None,
             fetched: None,
+            has_fetched: false,
             is_being_scrubbed: false,
         }
     }
@@ -223,7 +226,9 @@ impl Checkpointer {
             in_use: self.stored.value_chunks.clone(),
             of_others: others.flat_map(|it| it.values.iter().copied()).collect(),
             is_disk_short: turn.space.is_short(),
+            has_fetched: self.has_fetched,
         };
+        self.has_fetched &= !values.is_disk_short;
         let job = job::Checkpoint::new(files, older, contents, state.machine.freeze(), values);
         let control = self.stored.begin(turn.wal.key().id());
         turn.out.push(Action::Job(Job::checkpoint(job.controlled_by(control))));

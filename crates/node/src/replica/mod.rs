@@ -38,6 +38,7 @@ use crate::request::response::MoveObstacle;
 use crate::request::snapshot::Snapshot;
 use crate::state::budget::WorkKind;
 use crate::state::machine::GroupMachine;
+
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::limits::SWEEP_SLICE_MAX;
@@ -54,6 +55,7 @@ use log::ReplicatedLog;
 use log::failover::FailoverTimer;
 use log::leadership::LeadershipPolicy;
 use log::unapplied::Unapplied;
+use model::machine::rebuild::ShardPhase;
 use model::value::ValueNeeds;
 use model::{Unavailable, UnknownOutcome};
 use read::ReadPath;
@@ -154,6 +156,7 @@ impl Replica {
             healing,
             contradicted: BTreeMap::new(),
             replaying: false,
+
             log,
         }
     }
@@ -316,7 +319,7 @@ impl Replica {
             };
             let needs = needs_if(true);
             // The outcome of a write is unknown if its response does not fit in memory.
-            let may_respond = needs.missing_bytes() <= turn.values.loaded_bytes_max;
+            let may_respond = turn.values.has_room_for_response(&needs);
             let needs = if may_respond { needs } else { needs_if(false) };
             if !needs.is_met() {
                 base::sometimes!(EntryAwaitedValues);
@@ -430,7 +433,10 @@ impl Replica {
         let lag = self.log_time_lag();
         let backlog = self.log.unapplied.take_delay_of_turn(turn.now);
         let Self { log, state: AppliedState { machine, sessions, .. }, writes, reads, .. } = self;
-        if !log.leads() || !log.protocol().status().serves {
+        if !log.leads()
+            || !log.protocol().status().serves
+            || machine.rebuild_state().phase != ShardPhase::Open
+        {
             for ((origin, query), _) in sessions.stop() {
                 reads.postpone(turn, log, origin, &query);
             }
@@ -604,6 +610,7 @@ impl Replica {
             Err(why) => return *turn.halt = Some(Halt::Disk(why.of_disk(log.sender.group))),
         };
         checkpoints.fetch = None;
+        checkpoints.has_fetched = true;
         let Contents { group, index, ballot, log_time, .. } = kept.contents;
         let place = Place { ballot, index };
         let bytes = kept.contents.bytes() + kept.value_bytes;
@@ -686,6 +693,13 @@ impl Replica {
         self.state.is_stuck && self.log.leader().is_some() && !self.log.leads()
     }
 
+    /// The position of the last entry of its log, or that of its state if no entry follows it.
+    pub(crate) fn log_end(&self) -> Place {
+        let applied = self.state.place;
+        let last = self.log.protocol().entry(self.log.protocol().status().last);
+        last.filter(|it| it.index > applied.index).map_or(applied, |it| it.place(applied.ballot))
+    }
+
     /// The voters that lack entries which this leader wrote a while ago.
     pub(crate) fn lagging_voters(&self, now: Time) -> Vec<NodeId> {
         let mut lagging = self.log.protocol().behind(self.quiescence.group_time(now));
@@ -699,6 +713,7 @@ impl Replica {
     fn lacks_state(&self) -> bool {
         let machine = &self.state.machine;
         !machine.is_loaded()
+            || machine.rebuild_state().phase.is_new()
             || self.state.awaited.is_some() && !self.reads.serves_weak_reads()
             || self.healing.is_some()
             || (self.non_voting && machine.applied() == Index::ZERO)

@@ -13,6 +13,7 @@ use base::codec::CodecError;
 use base::{RequestId, Time};
 use consensus::entry::{Entry, Place};
 use consensus::kind::ProtocolKind;
+use model::machine::rebuild::{RebuildState, ShardPhase};
 use model::quota::Space;
 use model::session::{SessionLeader, Sessions};
 use model::{Limits, Unavailable};
@@ -149,7 +150,10 @@ impl AppliedState {
 
     /// Whether the service has no work that is pending or will become due over time.
     pub(super) fn is_idle(&self) -> bool {
+        let RebuildState { phase, lock_delay_ms, .. } = self.machine.rebuild_state();
         self.policy.as_ref().is_none_or(Policy::is_idle)
+            // The leader opens the shard, and allows its locks.
+            && phase == ShardPhase::Open && lock_delay_ms == 0
             // A higher quota or free memory ends it without a request.
             && self.machine.service().and_then(State::shortage).is_none()
             && session_table(&self.machine).is_none_or(|(table, _)| table.owned().next().is_none())

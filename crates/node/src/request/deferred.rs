@@ -1,13 +1,14 @@
 //! A read that needs large values which are not in memory.
 
+use super::StateQuery;
 use model::value::ValueNeeds;
-use service::{Query, State};
+use service::State;
 
 /// It keeps the state that it was served from. So waiting changes neither its position in the log nor the values that it needs.
 #[derive(Clone, Debug)]
 pub struct DeferredRead {
     pub(crate) state: State,
-    pub(crate) query: Query,
+    pub(crate) query: StateQuery,
     pub(crate) needs: ValueNeeds,
 }
 

@@ -24,6 +24,8 @@ const FENCE: u8 = 2;
 const READ: u8 = 3;
 const POLL: u8 = 4;
 const READ_SNAPSHOT: u8 = 5;
+const REBUILD: u8 = 6;
+const EXPORT: u8 = 7;
 
 /// Kinds of responses.
 const ERROR: u8 = 0;
@@ -31,6 +33,7 @@ const DONE: u8 = 1;
 const SERVICE: u8 = 2;
 const CHANGES: u8 = 3;
 const SNAPSHOT: u8 = 4;
+const EXPORTED: u8 = 5;
 
 /// The caller name of a node's own requests. It is not a valid user name.
 const NODE: &[u8] = &[0];
@@ -47,7 +50,8 @@ pub(crate) fn is_idempotent(group: GroupId, request: &Request) -> bool {
 /// Whether only a replica that knows a leader can serve a request.
 pub(crate) fn needs_leader(request: &Request) -> bool {
     match &request.body {
-        Body::Write(_) | Body::Fence(_) => true,
+        Body::Write(_) | Body::Fence(_) | Body::Rebuild(_) => true,
+        Body::Read(StateQuery::Export(query)) => query.survivor.is_none(),
         Body::Read(StateQuery::Service(_)) => !request.consistency.is_weak(),
         _ => false,
     }
@@ -56,7 +60,7 @@ pub(crate) fn needs_leader(request: &Request) -> bool {
 /// Whether a request is about this node's replica, so that it is forwarded only if the node does not hold the shard.
 pub(crate) fn is_about_replica(request: &Request) -> bool {
     match &request.body {
-        Body::Write(_) | Body::Fence(_) | Body::Poll(_) => false,
+        Body::Write(_) | Body::Fence(_) | Body::Rebuild(_) | Body::Poll(_) => false,
         Body::Read(StateQuery::Service(query)) => query.is_about_replica(),
         _ => true,
     }
@@ -85,6 +89,14 @@ pub(crate) fn encode_request(request: &Request, now: Time, shown: Index) -> Opti
         }
         Body::Read(StateQuery::Service(query)) => {
             bytes.put_u8(READ);
+            query.put(&mut bytes);
+        }
+        Body::Rebuild(step) => {
+            bytes.put_u8(REBUILD);
+            step.put(&mut bytes);
+        }
+        Body::Read(StateQuery::Export(query)) => {
+            bytes.put_u8(EXPORT);
             query.put(&mut bytes);
         }
         Body::Poll(poll) => {
@@ -143,6 +155,8 @@ pub(crate) fn decode_request(body: &Bytes, now: Time) -> Read<Request> {
         FENCE => Body::Fence(reader.varint()?),
         READ => Body::Read(Query::take(&mut reader)?.into()),
         POLL => Body::Poll(Box::new(Poll::take(&mut reader)?)),
+        REBUILD => Body::Rebuild(Codec::take(&mut reader)?),
+        EXPORT => Body::Read(StateQuery::Export(Codec::take(&mut reader)?)),
         READ_SNAPSHOT => {
             let partial = read_flags(&mut reader, 1, "mark of a partial snapshot")? != 0;
             Body::Read(StateQuery::Snapshot { partial })
@@ -185,6 +199,7 @@ pub(crate) fn encode_response(served: Option<&Served>, response: &Response) -> B
         (_, Response::Error(why)) => error(*why),
         (Some(served), Response::Done) => begin(DONE, served, &|_| {}),
         (Some(served), Response::Service(it)) => begin(SERVICE, served, &|out| it.put(out)),
+        (Some(served), Response::Exported(it)) => begin(EXPORTED, served, &|out| it.put(out)),
         (Some(served), Response::Changes(it)) => begin(CHANGES, served, &|out| it.put(out)),
         (Some(served), Response::Snapshot(it)) => begin(SNAPSHOT, served, &|out| it.put_head(out)),
         _ => error(Unavailable::Elsewhere.into()),
@@ -200,6 +215,7 @@ pub(crate) fn decode_response(body: Bytes) -> Read<(Option<Served>, Response)> {
         ERROR => Response::Error(RequestError::take(&mut reader)?),
         DONE => Response::Done,
         SERVICE => Response::Service(ServiceResponse::take(&mut reader)?),
+        EXPORTED => Response::Exported(Codec::take(&mut reader)?),
         CHANGES => Response::Changes(Box::new(PollResponse::take(&mut reader)?)),
         SNAPSHOT => Response::Snapshot(Snapshot::take(&mut reader)?),
         other => return invalid("kind of response", other),

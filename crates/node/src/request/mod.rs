@@ -3,6 +3,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod deferred;
+pub mod export;
 pub(crate) mod forwarding;
 pub mod poll;
 pub mod response;
@@ -17,10 +18,13 @@ use base::consistency::Positions;
 use base::{GroupId, Index, KeyspaceId, NodeId, Revision, Time};
 use bytes::Bytes;
 use core::net::IpAddr;
+use export::{ExportQuery, Upload};
 use metadata::keyspace::KeyspaceChange;
 use metadata::users::{Caller, UsersChange, UsersQuery};
 use model::contract::{Command as _, Operation, Query as _};
+use model::machine::rebuild::RebuildStep;
 use model::servers::Reconfiguration;
+
 use model::{Consistency, Envelope, Version};
 use poll::Poll;
 use service::{Command, Filter, Query, ServiceKind};
@@ -70,6 +74,10 @@ pub enum Body {
     Write(Command),
     /// Make a shard reject all requests that were authorized before this auth revision. Only nodes send it.
     Fence(u64),
+    /// Take a shard one step further in the rebuild of its keyspace. Only nodes send it.
+    Rebuild(Box<RebuildStep>),
+    /// Divide items among the new shards of a rebuild.
+    Upload(Box<Upload>),
     /// Get the changes of a shard for the watches of another node. Only nodes send it.
     Poll(Box<Poll>),
     /// Read the state of the keyspace, or of the metadata group.
@@ -108,6 +116,10 @@ pub enum StateQuery {
         /// Accept the local state if no majority is reachable. The response is then marked as partial.
         partial: bool,
     },
+    /// The data of a shard, for a rebuild. Only nodes ask.
+    Export(Box<ExportQuery>),
+    /// The rebuild that runs, or else the last one.
+    Rebuild,
     /// The members of the cluster.
     Members,
     /// The keyspaces other than `default`, and where their shards are.
@@ -253,13 +265,14 @@ impl Request {
     /// The target keyspace; `None` for requests about the cluster.
     pub(crate) fn target_keyspace(&self) -> Option<KeyspaceId> {
         use StateQuery::{
-            Drained, Keyspaces, Members, Servers, Service, Snapshot, Users, Versions,
+            Drained, Export, Keyspaces, Members, Rebuild, Servers, Service, Snapshot, Users,
+            Versions,
         };
         let of_cluster = match &self.body {
-            Body::Write(_) | Body::Fence(_) | Body::Poll(_) => false,
+            Body::Write(_) | Body::Fence(_) | Body::Rebuild(_) | Body::Poll(_) => false,
             Body::Read(query) => match query {
-                Service(_) | Snapshot { .. } => false,
-                Members | Keyspaces | Drained | Servers | Versions | Users(_) => true,
+                Service(_) | Snapshot { .. } | Export(_) => false,
+                Members | Rebuild | Keyspaces | Drained | Servers | Versions | Users(_) => true,
             },
             _ => true,
         };
@@ -281,6 +294,11 @@ impl Request {
             | (None, Body::MoveLeader(_)) => GroupId::DEFAULT,
             (None, _) => GroupId::METADATA,
         }
+    }
+
+    /// The only node that can serve it, if there is one.
+    pub(crate) fn only_node(&self) -> Option<NodeId> {
+        if let Body::Read(StateQuery::Export(query)) = &self.body { query.survivor } else { None }
     }
 
     /// Addresses the request to one shard. A shard's state uses its group id as its keyspace id.

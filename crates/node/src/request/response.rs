@@ -1,6 +1,7 @@
 //! Defines responses and watch events.
 
 use crate::request::deferred::DeferredRead;
+use crate::request::export::Exported;
 use crate::request::poll::PollResponse;
 use crate::request::snapshot::Snapshot;
 use alloc::boxed::Box;
@@ -8,10 +9,12 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::consistency::{Freshness, Positions};
 use base::{GroupId, Index, NodeId, Revision, WatchKey};
+use consensus::entry::Place;
 use consensus::kind::ProtocolKind;
 use core::time::Duration;
 use metadata::keyspace::{Keyspace, KeyspaceError};
 use metadata::member::{Member, MemberError};
+use metadata::rebuild::Rebuild;
 use metadata::state::ChangeOutcome;
 use metadata::users::{UsersError, UsersResponse};
 use metadata::version::{Supported, Version, VersionReport};
@@ -75,6 +78,12 @@ pub enum Response {
     Keyspaces(Vec<Keyspace>),
     /// The keyspace change was rejected.
     KeyspaceUnchanged(KeyspaceError),
+    /// The rebuild that runs, or else the last one.
+    Rebuild(Option<Box<Rebuild>>),
+    /// A part of a shard, for a rebuild.
+    Exported(Box<Exported>),
+    /// The users have changed, but these shards have no leader, and may still accept what the change forbids.
+    RevocationPending(Vec<ShardName>),
     /// The shards that this node holds.
     Shards(Vec<ShardStatus>),
     /// What this node has served of each keyspace, `default` first.
@@ -105,6 +114,15 @@ pub enum Response {
     Done,
     /// The request failed, or its outcome is unknown.
     Error(RequestError),
+}
+
+/// A shard as operators know it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct ShardName {
+    /// The name of its keyspace.
+    pub keyspace: String,
+    /// Its number there.
+    pub number: usize,
 }
 
 impl From<ChangeOutcome> for Response {
@@ -205,6 +223,10 @@ pub struct ShardStatus {
     pub leader: Option<NodeId>,
     /// The term that clients see.
     pub term: u64,
+    /// The end of its log. The best survivor of a lost quorum has the highest one.
+    pub last: Place,
+    /// For how many milliseconds after it was opened it grants no locks; 0 once it does.
+    pub lock_delay_ms: u64,
     /// The revision of its state.
     pub revision: Revision,
     /// How many keys it has.

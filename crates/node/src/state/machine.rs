@@ -1,10 +1,10 @@
 //! Dispatches to a group's state machine: the cluster metadata or a service.
 
 use crate::request::StateQuery;
-use crate::request::deferred::DeferredRead;
 use crate::request::response::Response;
 use crate::request::rights::check_change;
 use crate::request::snapshot::Source;
+use crate::state::read::read;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use base::codec::CodecError;
@@ -15,6 +15,7 @@ use metadata::state::change::Change;
 use metadata::state::{LocalNode, Metadata};
 use model::LargeValues;
 use model::machine::entry;
+use model::machine::rebuild::RebuildState;
 use model::value::ValueNeeds;
 use model::{BadRequest, Metered, Summary, Version, WriteNumber};
 use service::{ServiceKind, State};
@@ -136,6 +137,11 @@ impl GroupMachine {
         }
     }
 
+    /// How far a rebuild has come with a loaded shard.
+    pub(crate) fn rebuild_state(&self) -> RebuildState {
+        self.service().map(State::rebuild_state).copied().unwrap_or_default()
+    }
+
     /// The part of a service's state that stays on disk.
     pub(crate) fn large_values(&self) -> LargeValues {
         match self {
@@ -212,19 +218,13 @@ impl GroupMachine {
 
     /// Reads the current state. A query for another kind of machine gets [`RequestError::Bad(BadRequest::NoSuchKeyspace)`].
     pub(super) fn query(&self, query: &StateQuery) -> Metered<Response> {
-        if let (Self::Service(state), StateQuery::Service(query)) = (self, query)
-            && let Some(result) = state.query(query)
-        {
-            return match result {
-                Ok(Metered { value, work }) => Metered { value: Response::Service(value), work },
-                Err(Metered { value: needs, work }) => {
-                    let read =
-                        DeferredRead { state: State::clone(state), query: query.clone(), needs };
-                    Metered { value: Response::Deferred(Box::new(read)), work }
-                }
-            };
+        if let Self::Service(state) = self {
+            return read(state, query);
         }
         let value = match (self, query) {
+            (Self::Metadata(metadata), StateQuery::Rebuild) => {
+                Response::Rebuild(metadata.rebuild().cloned().map(Box::new))
+            }
             (Self::Metadata(metadata), StateQuery::Members) => {
                 Response::Members(metadata.members())
             }

@@ -2,6 +2,7 @@
 
 pub(crate) mod budget;
 pub mod machine;
+pub(crate) mod read;
 pub mod restore;
 pub(crate) mod timeline;
 

@@ -70,8 +70,8 @@ fn backups(cluster: &mut Cluster) -> Vec<Vec<Found>> {
 
 /// All but the sum that a file ends with.
 pub(crate) fn backup(cluster: &mut Cluster, group: GroupId) -> Vec<Found> {
-    let has = |at: &usize| cluster.nodes[*at].as_ref().unwrap().lane.applied(group).is_some();
-    let at = (0..3).find(has).unwrap();
+    let has = |at: &usize| cluster.nodes[*at].as_ref().is_some_and(|it| it.lane.holds(group));
+    let at = (0..cluster.nodes.len()).find(has).unwrap();
     let keyspace = KeyspaceId(group.0);
     let saved =
         cluster.answer(at, about(keyspace, Body::Read(StateQuery::Snapshot { partial: false })));

@@ -652,8 +652,8 @@ fn deleting_the_oldest_values_frees_a_full_disk() {
     assert!(is_stored(&mut cluster, 0));
 }
 
-#[test]
-fn deleting_every_second_value_frees_a_full_disk() {
+/// A node whose disk was full when every second value was deleted and compacted.
+fn with_scattered_garbage() -> Cluster {
     let mut cluster = filled(1, small_cache);
     let used = cluster.disks[0].used();
     cluster.disks[0].limit(Some(used + 70_000));
@@ -664,6 +664,37 @@ fn deleting_every_second_value_frees_a_full_disk() {
     }
     let revision = cluster.status(0).state.revision;
     result(answer(&mut cluster, 0, write(Command::Compact(Compact { revision, physical: true }))));
+    cluster
+}
+
+#[test]
+fn a_read_of_a_value_that_hangs_is_a_stall_of_the_disk() {
+    let mut cluster = filled(1, small_cache);
+    cluster.pauses_job_at = Some(|op| matches!(op, DiskOp::Read { .. }));
+    cluster.ask(0, read(one(0)));
+    cluster.run(|it| it.notes.iter().any(|(_, it)| matches!(it, Note::DiskStalled { .. })));
+    assert!(cluster.status(0).disk_stalled.is_some());
+    cluster.resume_job();
+    cluster.run(|it| it.notes.iter().any(|(_, it)| matches!(it, Note::DiskAnswers { .. })));
+    assert_reads(&mut cluster, 0, 0..KEYS);
+}
+
+#[test]
+fn a_restart_does_not_fill_a_freed_disk_with_copies_of_garbage() {
+    let mut cluster = with_scattered_garbage();
+    let before = value_bytes(&cluster, 0);
+    cluster.run(|it| value_bytes(it, 0) < before);
+    cluster.kill(0);
+    cluster.start(0);
+    wait(&mut cluster, Duration::from_secs(50));
+    assert!(value_bytes(&cluster, 0) < before * 3 / 4);
+    assert!(is_stored(&mut cluster, 0));
+    assert!(!cluster.notes.iter().any(|(_, it)| matches!(it, Note::ValueCopiesWritten { .. })));
+}
+
+#[test]
+fn deleting_every_second_value_frees_a_full_disk() {
+    let mut cluster = with_scattered_garbage();
     wait(&mut cluster, Duration::from_secs(50));
     assert!(is_stored(&mut cluster, 0));
 
@@ -689,6 +720,19 @@ fn with_more_values_than_memory(shards: usize) -> (Cluster, KeyspaceId) {
         wait(&mut cluster, Duration::from_millis(200));
     }
     (cluster, keyspace)
+}
+
+/// The harness keeps the responses, like a client that does not read them.
+#[test]
+fn unread_responses_of_writes_leave_memory_for_single_gets() {
+    let (mut cluster, keyspace) = with_more_values_than_memory(1);
+    for first in [0, 15] {
+        let range = KeyRange::Span { start: key(first).into(), end: key(first + 15).into() };
+        let delete = Command::DeleteRange(DeleteRange { range, want_previous: true });
+        let asked = cluster.ask(0, Request { keyspace, ..write(delete) });
+        cluster.run(|it| it.responses.contains_key(&asked));
+    }
+    revision(&cluster.answer(0, Request { keyspace, ..read(one(35)) }));
 }
 
 #[test]

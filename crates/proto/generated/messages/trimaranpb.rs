@@ -7,6 +7,15 @@ pub struct SaveRequest {
     /// The member's own state will do if no quorum confirms that it is complete. The file records this.
     #[prost(bool, tag = "2")]
     pub partial: bool,
+    /// Send what etcd's `Snapshot` sends, which unlike that call does not count as a stored backup. The other fields are ignored.
+    #[prost(bool, tag = "3")]
+    pub etcd_format: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfirmBackupRequest {
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfirmBackupResponse {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RotateKeysRequest {
@@ -133,6 +142,175 @@ pub struct PlaceRequest {
     pub members: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BeginRebuildRequest {
+    /// The new shards. A keyspace that exists keeps its number of replicas.
+    #[prost(message, optional, tag = "1")]
+    pub keyspace: ::core::option::Option<CreateKeyspaceRequest>,
+    #[prost(message, optional, tag = "2")]
+    pub plan: ::core::option::Option<RebuildPlan>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RebuildPlan {
+    #[prost(enumeration = "rebuild_plan::Kind", tag = "1")]
+    pub kind: i32,
+    /// The group of the keyspace's first shard; 0 if there must be no such keyspace.
+    #[prost(uint64, tag = "2")]
+    pub replaces: u64,
+    /// Identifies what will be uploaded; 0 if nothing will.
+    #[prost(uint64, tag = "3")]
+    pub upload: u64,
+    /// The highest revision in the backup.
+    #[prost(uint64, tag = "4")]
+    pub backup_revision: u64,
+    /// The quota of a keyspace that does not exist yet; 0 selects the --quota-backend-bytes of the members.
+    #[prost(uint64, tag = "5")]
+    pub quota: u64,
+    #[prost(message, repeated, tag = "6")]
+    pub lost: ::prost::alloc::vec::Vec<LostShard>,
+    /// Their holders that are stopped for good. They are removed from the cluster.
+    #[prost(uint64, repeated, tag = "7")]
+    pub removed: ::prost::alloc::vec::Vec<u64>,
+    /// How far the revisions rise beyond the highest one that is known.
+    #[prost(uint64, tag = "8")]
+    pub margin: u64,
+    /// For how long no lock is granted. Without it, that follows from the leases and sessions.
+    #[prost(uint64, optional, tag = "9")]
+    pub lock_delay_ms: ::core::option::Option<u64>,
+}
+/// Nested message and enum types in `RebuildPlan`.
+pub mod rebuild_plan {
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+    #[repr(i32)]
+    pub enum Kind {
+        /// The old shards are copied.
+        Reshape = 0,
+        /// Everything is uploaded.
+        Restore = 1,
+        /// Some old shards have lost their quorum.
+        Recover = 2,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Reshape => "RESHAPE",
+                Self::Restore => "RESTORE",
+                Self::Recover => "RECOVER",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "RESHAPE" => Some(Self::Reshape),
+                "RESTORE" => Some(Self::Restore),
+                "RECOVER" => Some(Self::Recover),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LostShard {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    /// The member with its best replica; 0 if it has none.
+    #[prost(uint64, tag = "2")]
+    pub survivor: u64,
+    /// Its data is uploaded, and not taken from that member.
+    #[prost(bool, tag = "3")]
+    pub uploaded: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UploadRequest {
+    #[prost(uint64, tag = "1")]
+    pub rebuild: u64,
+    /// Keys and sessions, in the encoding of the log.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub page: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UploadResponse {
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndUploadRequest {
+    #[prost(uint64, tag = "1")]
+    pub rebuild: u64,
+    /// How many keys and sessions were uploaded, and the sum of their hashes.
+    #[prost(uint64, tag = "2")]
+    pub items: u64,
+    #[prost(fixed64, tag = "3")]
+    pub sum: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelRebuildRequest {
+    #[prost(uint64, tag = "1")]
+    pub rebuild: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Rebuild {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The name of the keyspace. Until the switch, the new shards are listed as the keyspace NAME+new.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub plan: ::core::option::Option<RebuildPlan>,
+    #[prost(enumeration = "rebuild::Stage", tag = "4")]
+    pub stage: i32,
+    /// Why it was cancelled.
+    #[prost(string, tag = "5")]
+    pub reason: ::prost::alloc::string::String,
+    /// Keys and sessions of the old shards.
+    #[prost(uint64, tag = "6")]
+    pub copied: u64,
+    #[prost(uint64, tag = "7")]
+    pub total: u64,
+}
+/// Nested message and enum types in `Rebuild`.
+pub mod rebuild {
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+    #[repr(i32)]
+    pub enum Stage {
+        /// The old shards serve everything.
+        Uploading = 0,
+        /// They serve reads.
+        Copying = 1,
+        /// The new shards are the keyspace, and are being opened.
+        Switched = 2,
+        Done = 3,
+        Cancelled = 4,
+    }
+    impl Stage {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Uploading => "UPLOADING",
+                Self::Copying => "COPYING",
+                Self::Switched => "SWITCHED",
+                Self::Done => "DONE",
+                Self::Cancelled => "CANCELLED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "UPLOADING" => Some(Self::Uploading),
+                "COPYING" => Some(Self::Copying),
+                "SWITCHED" => Some(Self::Switched),
+                "DONE" => Some(Self::Done),
+                "CANCELLED" => Some(Self::Cancelled),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct KeyspacesResponse {
     #[prost(message, repeated, tag = "1")]
     pub keyspaces: ::prost::alloc::vec::Vec<Keyspace>,
@@ -153,6 +331,9 @@ pub struct KeyspacesResponse {
     /// Of the node that answers.
     #[prost(message, optional, tag = "12")]
     pub encryption: ::core::option::Option<EncryptionState>,
+    /// The one that runs, or else the last one.
+    #[prost(message, optional, tag = "13")]
+    pub rebuild: ::core::option::Option<Rebuild>,
 }
 /// How the responding member listens beyond loopback.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -263,6 +444,22 @@ pub struct Held {
     /// The same for writing.
     #[prost(bool, tag = "25")]
     pub anonymous_writes: bool,
+    /// Set while the replica knows no leader.
+    #[prost(message, optional, tag = "26")]
+    pub log_end: ::core::option::Option<LogEnd>,
+    /// It grants no locks until it has been open for this long; 0 once it does.
+    #[prost(uint64, tag = "27")]
+    pub lock_delay_ms: u64,
+}
+/// The last entry of a replica's log. The best survivor of a lost quorum has the highest one, compared in this order.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LogEnd {
+    #[prost(uint64, tag = "1")]
+    pub round: u64,
+    #[prost(uint64, tag = "2")]
+    pub proposer: u64,
+    #[prost(uint64, tag = "3")]
+    pub index: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StalledMove {

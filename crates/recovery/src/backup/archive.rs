@@ -38,20 +38,21 @@ pub fn shards(chunk: &Bytes) -> Result<(Vec<ShardOf>, bool), BackupError> {
         let member = members.iter().find(|member: &&Member| member.id == node);
         member.and_then(|member| member.client_urls.first().cloned())
     };
-    let all = metadata.keyspaces().all().flat_map(|keyspace| {
-        keyspace.shards.iter().enumerate().map(|(number, shard)| {
-            // Until a move completes, the previous holders have the data.
-            let holders = shard.holders.iter().map(|holder| holder.node);
-            let mut nodes = Vec::from([shard.leader]);
-            for node in shard.nodes.iter().copied().chain(holders) {
-                if !nodes.contains(&node) {
-                    nodes.push(node);
+    let all =
+        metadata.keyspaces().all().filter(|it| !metadata.is_staging(it.id)).flat_map(|keyspace| {
+            keyspace.shards.iter().enumerate().map(|(number, shard)| {
+                // Until a move completes, the previous holders have the data.
+                let holders = shard.holders.iter().map(|holder| holder.node);
+                let mut nodes = Vec::from([shard.leader]);
+                for node in shard.nodes.iter().copied().chain(holders) {
+                    if !nodes.contains(&node) {
+                        nodes.push(node);
+                    }
                 }
-            }
-            let holders = nodes.into_iter().filter_map(reached).collect();
-            ShardOf { keyspace: keyspace.name.clone(), number, group: shard.group, holders }
-        })
-    });
+                let holders = nodes.into_iter().filter_map(reached).collect();
+                ShardOf { keyspace: keyspace.name.clone(), number, group: shard.group, holders }
+            })
+        });
     Ok((all.collect(), !metadata.users().is_untouched()))
 }
 

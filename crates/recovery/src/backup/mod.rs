@@ -10,12 +10,14 @@ mod error;
 mod head;
 mod layout;
 mod read;
+mod upload;
 mod write;
 
 pub use archive::{ShardOf, end, missing, read_end, read_missing, shards};
 pub use error::BackupError;
 pub use head::Head;
 pub use read::{Found, Reading, Totals};
+pub use upload::ShardUpload;
 pub use write::{Encoder, Writing};
 
 #[cfg(test)]

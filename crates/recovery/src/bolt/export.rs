@@ -1,4 +1,4 @@
-//! Encodes the keyspace `default` and the users as a snapshot that etcd's tools check and restore.
+//! Encodes one shard and the users as a snapshot that etcd's tools check and restore.
 
 use super::schema::{
     ALARMS, APPLIED_INDEX, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTED, LEASES, META, ROLES,
@@ -53,19 +53,23 @@ struct Pass {
 }
 
 impl EtcdExport {
-    /// The snapshot of this state of `default` with these users. A state that another node has sent is decoded first,
+    /// The snapshot of this state of `shard` with these users. A state that another node has sent is decoded first,
     /// which takes long.
     ///
     /// # Errors
-    /// The snapshot is not one of `default`.
-    pub fn of(mut snapshot: Snapshot, users: &Users) -> Result<Self, SnapshotError> {
+    /// The snapshot is not one of that shard.
+    pub fn of(
+        mut snapshot: Snapshot,
+        shard: KeyspaceId,
+        users: &Users,
+    ) -> Result<Self, SnapshotError> {
         let index = snapshot.place().index;
         if let Source::Service(frozen) = snapshot.source()
             && let StateSnapshot::Etcd(frozen) = &**frozen
         {
             return Ok(Self::new(frozen.data(), index, users));
         }
-        let mut restore = Restore::<Data>::new(KeyspaceId::DEFAULT);
+        let mut restore = Restore::<Data>::new(shard);
         from_fn(|| snapshot.next_chunk()).try_for_each(|chunk| restore.add(&chunk))?;
         Ok(Self::new(&*restore.finish()?, index, users))
     }

@@ -268,7 +268,7 @@ impl Importer {
     ) -> Result<(), ImportError> {
         let contents = &mut replica.contents;
         self.had_users |= state.fence() > 0;
-        state.lift_fence();
+        state.leave_cluster();
         if self.bump > 0 {
             state.raise(self.bump);
         }

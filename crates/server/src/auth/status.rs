@@ -3,7 +3,11 @@
 use api::etcd::error::{self, Status};
 use metadata::keyspace::KeyspaceError;
 use metadata::users::UsersError;
+use node::event::ShardName;
 use node::event::{MemberError, RequestError, Response, ServiceResponse};
+
+/// The most shards that an error names.
+const NAMED_SHARDS_MAX: usize = 32;
 
 /// The error in a response, wherever it stands.
 pub(super) fn failure(response: &Response) -> Option<Status> {
@@ -22,7 +26,10 @@ pub(super) fn failure(response: &Response) -> Option<Status> {
         Response::Unchanged(why) => Some(member_status(*why)),
         Response::KeyspaceUnchanged(why) => Some(keyspace_status(*why)),
         Response::Users(result) => result.as_ref().err().copied().map(users_status),
+        Response::RevocationPending(shards) => Some(pending_status(shards)),
         Response::Members(_)
+        | Response::Rebuild(_)
+        | Response::Exported(_)
         | Response::Joined { .. }
         | Response::Keyspaces(_)
         | Response::Shards(_)
@@ -96,6 +103,22 @@ pub(crate) const fn users_status(why: UsersError) -> Status {
     }
 }
 
+/// The error of a revocation that is recorded, and that these shards have not confirmed.
+pub(super) fn pending_status(shards: &[ShardName]) -> Status {
+    let first: Vec<String> = shards
+        .iter()
+        .take(NAMED_SHARDS_MAX)
+        .map(|it| format!("{} {}", it.keyspace, it.number))
+        .collect();
+    let more = shards.len() - first.len();
+    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+    let text = format!(
+        "trimaran: the revocation is recorded, and pending in shards without a leader: {}{more}. It is in effect everywhere else, and reaches them when they have a quorum again or are recovered",
+        first.join(", ")
+    );
+    Status { code: error::Code::FailedPrecondition, text: text.into() }
+}
+
 pub(crate) fn keyspace_status(why: KeyspaceError) -> Status {
     let code = match why {
         KeyspaceError::Exists => error::Code::AlreadyExists,
@@ -116,6 +139,11 @@ pub(crate) fn keyspace_status(why: KeyspaceError) -> Status {
         | KeyspaceError::Plan(_)
         | KeyspaceError::TooFewHolders { .. }
         | KeyspaceError::Learner
+        | KeyspaceError::Rebuilding
+        | KeyspaceError::NoRebuild
+        | KeyspaceError::Replaced
+        | KeyspaceError::OtherService
+        | KeyspaceError::NotLost
         | KeyspaceError::Moving => error::Code::FailedPrecondition,
     };
     Status { code, text: why.to_string().into() }

@@ -191,6 +191,7 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         Note::ValueCopiesWritten { files } => {
             ("copied", format!("{files} missing copies of values were written"))
         }
+        Note::Rebuild { keyspace, stage } => ("rebuild", format!("{keyspace} {stage}")),
         Note::Healed => ("healed", "the log was repaired from peers".into()),
         Note::Left => ("left", "no longer leads any group, and may stop".into()),
         Note::VersionRaised(version) => ("upgraded", format!("the cluster version is {version}")),

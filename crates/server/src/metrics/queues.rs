@@ -132,7 +132,7 @@ impl LiveMetrics {
             to.register(name, help, counter.clone());
         }
         self.dns.register(to);
-        let backup = "Unix time of the last backup that this process has sent; 0: none";
+        let backup = "Unix time of the last complete backup that this process knows of; 0: none";
         to.register("trimaran_last_backup_seconds", backup, self.last_backup.clone());
         let responses = "Responses that wait for their connections";
         to.register("trimaran_responses_queued", responses, self.responses.clone());

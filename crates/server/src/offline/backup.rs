@@ -1,5 +1,7 @@
 //! Reads a backup, or the data of etcd or ZooKeeper, and makes a member's data directory from it. Needs no server.
 
+use super::age;
+pub use super::age::EncryptingWriter;
 use super::etcd_files::{self, is_etcd};
 pub use super::reading::{Backup, BackupFault, BackupPart, Progress, Stage};
 use super::reading::{hash_of, unfit};
@@ -23,7 +25,7 @@ use recovery::backup::{BackupError, Found, Reading, read_end, read_missing};
 pub use recovery::backup::{Head, ShardOf, end, missing};
 use recovery::import::{ImportOptions, Importer};
 use std::fs::File;
-use std::io::{BufReader, Read};
+use std::io::{BufReader, Cursor, Read};
 use std::path::{Path, PathBuf};
 
 /// The keyspace id under which the metadata group is backed up.
@@ -50,6 +52,8 @@ pub struct Selection<'a> {
     pub skip_hash_check: bool,
     /// ZooKeeper's `dataLogDir`, if its logs are not beside its snapshots.
     pub log_dir: Option<&'a Path>,
+    /// The file with the private key, if the backup is encrypted.
+    pub identity: Option<&'a Path>,
 }
 
 /// A data directory that was made from a backup.
@@ -63,8 +67,8 @@ pub struct Restored {
     pub lost_users: bool,
 }
 
-/// Verifies the whole file and returns its summary.
-pub fn look(path: &Path) -> Result<Backup, BackupFault> {
+/// Verifies the whole file and returns its summary. An encrypted one needs the file with a private key.
+pub fn look(path: &Path, identity: Option<&Path>) -> Result<Backup, BackupFault> {
     refuse_pipe(path)?;
     if is_zookeeper(path) {
         let options = ReadOptions {
@@ -78,7 +82,7 @@ pub fn look(path: &Path) -> Result<Backup, BackupFault> {
         )?
         .0);
     } else if !is_etcd(path) {
-        return read(path, &mut |_| {}, |_| Ok(()));
+        return read(path, identity, &mut |_| {}, |_| Ok(()));
     }
     let has_hash = path.metadata().is_ok_and(|it| etcd_files::has_hash(it.len()));
     let selection = Selection {
@@ -89,6 +93,7 @@ pub fn look(path: &Path) -> Result<Backup, BackupFault> {
         bump: 0,
         skip_hash_check: !has_hash,
         log_dir: None,
+        identity,
     };
     let mut backup = read_etcd(path, selection, &mut |_| {})?.backup;
     let unchecked = "It has no SHA-256, so damage inside its values cannot be detected.";
@@ -96,7 +101,18 @@ pub fn look(path: &Path) -> Result<Backup, BackupFault> {
     Ok(backup)
 }
 
-fn refuse_pipe(path: &Path) -> Result<(), BackupFault> {
+/// Begins an encrypted backup in `file`, which is empty and has this path. A recipient is a public key, or a file of such keys.
+pub fn encrypt(
+    file: &File,
+    path: &Path,
+    recipients: &[String],
+) -> std::io::Result<EncryptingWriter> {
+    EncryptingWriter::new(file, path, recipients, |path, plain| {
+        read_stream(path, plain, &mut |_| {}, |_| Ok(()))
+    })
+}
+
+pub(super) fn refuse_pipe(path: &Path) -> Result<(), BackupFault> {
     match path.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir()) {
         true => Err(unfit(path, "it is read twice, so it must be a regular file")),
         false => Ok(()),
@@ -118,14 +134,14 @@ fn refuse_split(path: &Path, members: usize, selection: Selection<'_>) -> Result
 }
 
 /// What etcd's file holds.
-struct EtcdContents {
-    backup: Backup,
-    machine: etcd::Machine,
+pub(super) struct EtcdContents {
+    pub(super) backup: Backup,
+    pub(super) machine: etcd::Machine,
     users: Users,
     had_users: bool,
 }
 
-fn read_etcd(
+pub(super) fn read_etcd(
     path: &Path,
     selection: Selection<'_>,
     progress: Progress<'_>,
@@ -186,14 +202,14 @@ pub fn head(begin: &Bytes) -> Option<Head> {
 /// Whether this file begins like a backup of Trimaran or of etcd.
 #[must_use]
 pub fn is_backup(path: &Path) -> bool {
-    path.is_file() && is_etcd(path)
-        || BackupFile::open(path).is_ok_and(|mut file| file.head().is_ok())
+    path.is_file() && (is_etcd(path) || age::is_encrypted(path))
+        || age::open(path, None).is_ok_and(|input| BackupFile::new(path, input).head().is_ok())
 }
 
-/// Reads the shards of all keyspaces other than `default`, and whether there are users, from a file that starts with
-/// the backup of the metadata group.
-pub fn shards(path: &Path) -> Result<(Vec<ShardOf>, bool), BackupFault> {
-    let mut file = BackupFile::open(path)?;
+/// Reads the shards of all keyspaces other than `default`, and whether there are users, from the backup of the metadata group,
+/// with which the file at `path` starts.
+pub fn shards(path: &Path, directory: Vec<u8>) -> Result<(Vec<ShardOf>, bool), BackupFault> {
+    let mut file = BackupFile::new(path, Box::new(Cursor::new(directory)));
     file.head()?;
     match file.next()? {
         Found::Chunk(chunk) => recovery::backup::shards(&chunk).map_err(|why| file.unfit(why)),
@@ -309,7 +325,7 @@ fn import_own(
     let hash = hash.map_err(|why| BackupFault::File { path: path.into(), why })?;
     let mut importer = Importer::begin(disk, &import_options(target, selection, &hash))
         .map_err(BackupFault::Found)?;
-    let mut backup = read(path, progress, |next| {
+    let mut backup = read(path, selection.identity, progress, |next| {
         match next {
             Found::Head(head) => importer.open(*head),
             Found::Chunk(chunk) => importer.add(disk, chunk),
@@ -364,10 +380,21 @@ fn import_options(
 /// Reads the whole file and passes every header, chunk and trailer to `each`.
 pub(super) fn read(
     path: &Path,
+    identity: Option<&Path>,
+    progress: Progress<'_>,
+    each: impl FnMut(&Found) -> Result<(), BackupFault>,
+) -> Result<Backup, BackupFault> {
+    read_stream(path, age::open(path, identity)?, progress, each)
+}
+
+/// The same for the plain bytes of that file.
+fn read_stream(
+    path: &Path,
+    input: Box<dyn Read>,
     progress: Progress<'_>,
     mut each: impl FnMut(&Found) -> Result<(), BackupFault>,
 ) -> Result<Backup, BackupFault> {
-    let mut file = BackupFile::open(path)?;
+    let mut file = BackupFile::new(path, input);
     let total = path.metadata().map_or(0, |it| it.len());
     let mut parts = Vec::new();
     let mut partial = false;
@@ -429,7 +456,7 @@ pub(super) fn read(
 /// Reads a single backup, or a sequence of backups that starts with that of the metadata group.
 struct BackupFile {
     path: PathBuf,
-    file: BufReader<File>,
+    file: BufReader<Box<dyn Read>>,
     reading: Reading,
     size: u64,
     /// Whether the file is a sequence of backups.
@@ -441,12 +468,11 @@ struct BackupFile {
 }
 
 impl BackupFile {
-    fn open(path: &Path) -> Result<Self, BackupFault> {
-        let fault = |why| BackupFault::File { path: path.into(), why };
-        let file = BufReader::with_capacity(1 << 20, File::open(path).map_err(fault)?);
+    fn new(path: &Path, input: Box<dyn Read>) -> Self {
+        let file = BufReader::with_capacity(1 << 20, input);
         let reading = Reading::new();
         let missing = Vec::new();
-        Ok(Self { path: path.into(), file, reading, size: 0, multi_part: false, count: 0, missing })
+        Self { path: path.into(), file, reading, size: 0, multi_part: false, count: 0, missing }
     }
 
     /// Reads the next backup's header. `None` at the end; trailing bytes are an error.

@@ -76,8 +76,9 @@ fn read_backup(
     remarks: &mut Vec<String>,
 ) -> Result<Option<GroupMachine>, BackupFault> {
     let mut tree = BackupTree::default();
-    let backup =
-        backup::read(path, &mut |_| {}, |next| tree.add(next).map_err(|why| unfit(path, why)))?;
+    let backup = backup::read(path, None, &mut |_| {}, |next| {
+        tree.add(next).map_err(|why| unfit(path, why))
+    })?;
     if backup.parts.iter().any(|it| it.partial && it.keyspace == ZOOKEEPER_KEYSPACE) {
         remarks.push("The backup is partial: writes that were acknowledged before it was saved may be missing.".into());
     }

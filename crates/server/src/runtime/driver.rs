@@ -369,6 +369,7 @@ impl Driver {
             Note::ValueCopiesWritten { files } => {
                 info!(files, "missing copies of values were written")
             }
+            Note::Rebuild { keyspace, stage } => info!(keyspace, "a keyspace {stage}"),
             Note::Healed => info!("the log was repaired from peers, and this node votes again"),
             Note::Left => info!("no longer leads any group"),
             // Test containers for etcd wait for the message, or for the field.

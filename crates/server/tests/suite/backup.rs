@@ -14,7 +14,7 @@ const AT_ONCE: usize = 4;
 async fn begin(world: &World) -> Result<Streaming<wire::SnapshotResponse>, tonic::Status> {
     let mut client = BackupsClient::new(world.channel(0));
     client
-        .save(proto::trimaranpb::SaveRequest { group: 1, partial: false })
+        .save(proto::trimaranpb::SaveRequest { group: 1, ..Default::default() })
         .await
         .map(tonic::Response::into_inner)
 }

@@ -240,7 +240,7 @@ fn table() -> Vec<(&'static str, For, Bytes)> {
         (
             "trimaranpb.Backups/Save",
             For::Root,
-            frame(&proto::trimaranpb::SaveRequest { group: 1, partial: false }),
+            frame(&proto::trimaranpb::SaveRequest { group: 1, ..Default::default() }),
         ),
         (
             "etcdserverpb.Maintenance/MoveLeader",
@@ -268,6 +268,23 @@ fn table() -> Vec<(&'static str, For, Bytes)> {
         ),
         ("trimaranpb.Keyspaces/Replicate", For::Root, frame(&own::ReplicateRequest::default())),
         ("trimaranpb.Keyspaces/SetQuota", For::Root, frame(&own::SetQuotaRequest::default())),
+        (
+            "trimaranpb.Keyspaces/BeginRebuild",
+            For::Root,
+            frame(&own::BeginRebuildRequest::default()),
+        ),
+        (
+            "trimaranpb.Keyspaces/Upload",
+            For::Root,
+            frame(&own::UploadRequest { rebuild: 0, page: vec![0; 4].into() }),
+        ),
+        ("trimaranpb.Keyspaces/EndUpload", For::Root, frame(&own::EndUploadRequest::default())),
+        (
+            "trimaranpb.Keyspaces/CancelRebuild",
+            For::Root,
+            frame(&own::CancelRebuildRequest::default()),
+        ),
+        ("trimaranpb.Backups/Confirm", For::Root, frame(&own::ConfirmBackupRequest {})),
         ("trimaranpb.Keyspaces/Place", For::Root, frame(&own::PlaceRequest::default())),
         ("trimaranpb.Keyspaces/Offline", For::Root, frame(&own::OfflineRequest::default())),
         ("trimaranpb.Keyspaces/Drain", For::Root, frame(&own::DrainRequest::default())),

@@ -52,6 +52,8 @@ pub enum Theme {
     /// Seven members that grow to nine, with all three APIs, shards that move, and up to seven replicas. The cluster
     /// replaces silent members.
     Large,
+    /// Keyspaces get other shards and protocols, or are restored, with faults aimed at each step.
+    Rebuilds,
 }
 
 impl Theme {
@@ -71,6 +73,7 @@ impl Theme {
         Self::Consul,
         Self::Apis,
         Self::Large,
+        Self::Rebuilds,
     ];
 
     /// Its display name.
@@ -91,6 +94,7 @@ impl Theme {
             Self::Consul => "consul",
             Self::Apis => "apis",
             Self::Large => "large",
+            Self::Rebuilds => "rebuilds",
         }
     }
 }
@@ -400,7 +404,7 @@ impl Params {
     /// Whether authentication is enabled, and the rights of a user change.
     #[must_use]
     pub const fn has_users(&self) -> bool {
-        matches!(self.theme, Theme::Users | Theme::Wan)
+        matches!(self.theme, Theme::Users | Theme::Wan | Theme::Rebuilds)
     }
 
     /// Whether live data may exceed the quota.

@@ -27,6 +27,7 @@ impl Params {
                 return self.prepare_for_sessions(prng);
             }
             Theme::Large => return self.enlarge(prng),
+            Theme::Rebuilds => return self.prepare_for_rebuilds(prng),
             Theme::Checkpoints => {
                 self.stress_checkpoints(prng);
                 self.fill_disks(prng);
@@ -73,6 +74,18 @@ impl Params {
         self.load.clients = 2;
         self.load.watchers = 0;
         self.load.think_time = self.election;
+    }
+
+    /// Time for several rebuilds, whose workload adds faults of its own.
+    fn prepare_for_rebuilds(&mut self, prng: &mut Prng) {
+        self.prepare_for_sessions(prng);
+        self.faults.fills = 0;
+        self.faults.losses = 0;
+        self.faults.log_corruption = 0;
+        self.fault_time = self.election * 20;
+        self.faults.every = self.election * some(prng.between(2, 6));
+        // A page is an eighth of this.
+        self.checkpoint_bytes = one_of(prng, &[4 << 10, 16 << 10]);
     }
 
     /// The largest groups that a cluster can have, and two members beside them.

@@ -44,7 +44,7 @@ pub fn commands<M: DataModel>(entries: &[AppliedEntry]) -> Result<Vec<Logged<M::
                 continue;
             }
             _ if envelope.auth_revision < fence => continue,
-            Payload::ClearAlarm => continue,
+            Payload::ClearAlarm | Payload::Rebuild(_) => continue,
             Payload::Refusal(_) => None,
             Payload::Command(command) => Some(command),
         };

@@ -18,6 +18,7 @@ use crate::workload::shards::ShardWorkload;
 use crate::workload::shards::churn::ChurnWorkload;
 use crate::workload::shards::settled::SettledWorkload;
 use crate::workload::shards::watchers::ShardWatchWorkload;
+use crate::workload::shards::{rebuilds::RebuildOperator, rebuilt::RebuiltClients};
 use crate::workload::zookeeper::ZooKeeperWorkload;
 use crate::world::World;
 use crate::world::script::Step;
@@ -75,6 +76,10 @@ pub(super) fn create(
     }
     if matches!(params.theme, Theme::Consul | Theme::Apis | Theme::Large) {
         all.push(Box::new(ConsulWorkload::new(prng.fork(), world)));
+    }
+    if params.theme == Theme::Rebuilds {
+        all.push(Box::new(RebuildOperator::new(prng.fork(), world)));
+        all.push(Box::new(RebuiltClients::new(prng.fork(), world)));
     }
     if let Some(steps) = script {
         all.push(Box::new(Playback::new(steps, world)));

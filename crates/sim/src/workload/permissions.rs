@@ -38,7 +38,7 @@ use node::event::{Body, Caller, MemberChange, Request, Response, StateQuery};
 use std::collections::BTreeMap;
 
 /// What the keyspace and its user are called.
-const NAME: &str = "ann";
+pub(super) const NAME: &str = "ann";
 
 /// The administrator, those who ask as the user, and the intruder.
 const ACTORS: usize = 5;
@@ -374,7 +374,7 @@ impl PermissionWorkload {
                 wrong("an administrator may do everything".into())
             }
             // It may still be done.
-            (_, Response::Error(_)) => None,
+            (_, Response::Error(_) | Response::RevocationPending(_)) => None,
             (PermissionRequest::Step(AdminStep::Read(left)), _) => {
                 let Some(OpResult::Range(found)) = done else { return wrong(format!("{answer:?}")) };
                 self.stage = left.checked_sub(1).map_or(AdminStep::Role, AdminStep::Read);

@@ -12,6 +12,7 @@ use core::ops::Deref;
 use core::time::Duration;
 use metadata::keyspace::Keyspace;
 use metadata::member::{Presence, Role};
+use metadata::state::Metadata;
 use node::event::Event;
 use std::collections::BTreeMap;
 
@@ -135,10 +136,14 @@ impl Hosts {
         })
     }
 
-    /// The named keyspaces, by the newest metadata of any node.
+    /// The newest metadata of any node.
+    pub(crate) fn metadata(&self) -> Option<&Metadata> {
+        self.iter().filter_map(|host| host.lane.as_ref()?.metadata()).max_by_key(|it| it.applied())
+    }
+
+    /// The named keyspaces there.
     pub(crate) fn keyspaces(&self) -> impl Iterator<Item = &Keyspace> {
-        let all = self.iter().filter_map(|host| host.lane.as_ref()?.metadata());
-        all.max_by_key(|it| it.applied()).into_iter().flat_map(|it| it.keyspaces().all())
+        self.metadata().into_iter().flat_map(|it| it.keyspaces().all())
     }
 
     /// Describes the groups and members that each node knows, for diagnostics.

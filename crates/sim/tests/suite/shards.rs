@@ -95,6 +95,16 @@ fn a_cluster_that_repairs_itself_keeps_its_guarantees() {
 
 #[test]
 #[ignore = "long"]
+fn keyspaces_keep_their_guarantees_while_they_are_rebuilt() {
+    let before = Marks::now();
+    for protocol in ProtocolKind::ALL.iter().copied() {
+        swarm(8, &Options { theme: Some(Theme::Rebuilds), protocol, ..Options::default() });
+    }
+    size::assert_reached(&Marks::now().since(&before), &[Mark::RebuildSwitched]);
+}
+
+#[test]
+#[ignore = "long"]
 fn nine_members_with_the_largest_groups_keep_the_guarantees_of_all_apis() {
     for protocol in ProtocolKind::ALL.iter().copied() {
         swarm(2, &Options { theme: Some(Theme::Large), protocol, ..Options::default() });

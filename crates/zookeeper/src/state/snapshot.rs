@@ -1,5 +1,5 @@
 //! Writes the state as chunks and reads it back: first the sessions by id, then the znodes by path. A parent sorts
-//! before its children.
+//! before its children. A rebuild copies them in the same order.
 
 use super::znodes::{Znode, own_acls};
 use super::{Data, FIXED, Session};
@@ -12,9 +12,11 @@ use base::checksum::hash64;
 use base::codec::Reader;
 use bytes::Bytes;
 use model::chunk::{self, FIRST_KIND, SnapshotError, refuse_if};
-use model::codec::Codec;
-use model::contract::Checkpoint;
+use model::codec::{Codec, decode};
+use model::contract::{Checkpoint, Transfer};
+use model::history::History;
 use model::session::SessionTime;
+use model::transfer::{Fingerprint, ItemHome, PageBuilder, TransferCursor, TransferItem};
 
 const SESSIONS: u8 = FIRST_KIND;
 const ZNODES: u8 = FIRST_KIND + 1;
@@ -92,6 +94,7 @@ impl Checkpoint for Data {
         while items.left() > 0 {
             match kind {
                 SESSIONS => partial
+                    .0
                     .add_session(Session::take(&mut items)?, SessionTime::take(&mut items)?)?,
                 ZNODES => partial.add_znode(&Znode::take(&mut items)?)?,
                 got => return Err(SnapshotError::Kind { got }),
@@ -103,34 +106,103 @@ impl Checkpoint for Data {
     fn finish(Partial(data, _): Partial) -> Result<Self, SnapshotError> {
         let is_missing = |path: &'static str| data.znodes.get(&path.into()).is_none();
         refuse_if(FIXED.into_iter().any(is_missing), "a fixed znode is missing")?;
-        let is_lasting = |it: &Znode| it.mode == Mode::Persistent && it.due == 0;
+
         refuse_if(!data.znodes.get(&"/".into()).is_some_and(is_lasting), "the root can expire")?;
         Ok(data)
     }
 }
 
+impl Transfer for Data {
+    fn export_sessions(&self, from: i64, page: &mut PageBuilder) -> bool {
+        self.sessions.iter_from(&from).zip(self.timers.times_from(from)).all(|(session, time)| {
+            let item =
+                |_: &mut _| TransferItem::of(ItemHome::Session(time.id), &(session.clone(), time));
+            page.add(session.secret.len() as u64, || TransferCursor::Session(time.id), item)
+        })
+    }
+
+    /// There is one shard, so the path need not be the home of its item.
+    fn export_keys(&self, from: &Bytes, page: &mut PageBuilder) {
+        self.znodes.iter_from(&from.clone().into()).all(|znode| {
+            let cursor = || TransferCursor::Key(znode.path.bytes().clone());
+            page.add(znode.cost(), cursor, |_| TransferItem::of(ItemHome::Key(Bytes::new()), znode))
+        });
+    }
+
+    fn advance_to(&mut self, revision: Revision) {
+        self.zxid = revision;
+        self.history = History::after(revision);
+    }
+
+    fn import(&mut self, item: &TransferItem, _: u64) -> Result<(), SnapshotError> {
+        if matches!(item.home, ItemHome::Key(_)) {
+            let znode: Znode = decode(&item.body)?;
+            refuse_if(znode.path.is_root() && !is_lasting(&znode), "the root can expire")?;
+            let parent = self.znodes.get(&znode.path.parent()).map(|it| it.acls.clone());
+            return self.add_znode(&znode, parent.as_ref()).map(drop);
+        }
+        let (session, time): (Session, SessionTime) = decode(&item.body)?;
+        if self.timers.holds(time.id) { Ok(()) } else { self.add_session(session, time) }
+    }
+
+    fn fingerprint(&self) -> Fingerprint {
+        let sum = self.znodes.digest.wrapping_add(self.sessions_digest);
+        Fingerprint { items: self.znodes.count(), sum }.and(self.timers.fingerprint())
+    }
+
+    fn restart_sessions(&mut self, log_time: u64) {
+        self.timers.renew_all(log_time);
+    }
+
+    fn end_sessions(&mut self, _: u64) {
+        self.skip(1);
+    }
+
+    fn lock_lifetime_ms(&self) -> u64 {
+        self.timers.longest_ttl_ms()
+    }
+}
+
+fn is_lasting(znode: &Znode) -> bool {
+    znode.mode == Mode::Persistent && znode.due == 0
+}
+
 impl Partial {
+    fn add_znode(&mut self, read: &Znode) -> Result<(), SnapshotError> {
+        let Self(data, last) = self;
+        refuse_if(
+            last.as_ref().is_some_and(|(last, _)| *last >= read.path),
+            "a znode is out of order",
+        )?;
+        *last = Some(data.add_znode(read, last.as_ref().map(|(_, acls)| acls))?);
+        Ok(())
+    }
+}
+
+impl Data {
     fn add_session(&mut self, session: Session, time: SessionTime) -> Result<(), SnapshotError> {
-        let is_valid = session.id == time.id && time.ttl_ms > 0 && session.id < self.0.next_zxid();
-        refuse_if(!is_valid || !self.0.timers.restore(time), "a session is invalid or repeated")?;
+        let is_valid = session.id == time.id && time.ttl_ms > 0 && session.id < self.next_zxid();
+        refuse_if(!is_valid || !self.timers.restore(time), "a session is invalid or repeated")?;
         let secret = Bytes::copy_from_slice(&session.secret);
-        self.0.set_session(time.id, Some(Session { secret, ..session }));
+        self.set_session(time.id, Some(Session { secret, ..session }));
         Ok(())
     }
 
-    fn add_znode(&mut self, read: &Znode) -> Result<(), SnapshotError> {
-        let Self(data, last) = self;
+    /// Stores a copy of a decoded znode, which shares the ACL `like` if that is equal. Returns its path and its ACL.
+    fn add_znode(
+        &mut self,
+        read: &Znode,
+        like: Option<&Acls>,
+    ) -> Result<(Path, Acls), SnapshotError> {
         let path = read.path.detached();
-        refuse_if(last.as_ref().is_some_and(|(last, _)| *last >= path), "a znode is out of order")?;
-        let has_parent = path.is_root() || data.znodes.get(&path.parent()).is_some();
+        let has_parent = path.is_root() || self.znodes.get(&path.parent()).is_some();
         refuse_if(!path.is_legal() || !has_parent, "a znode has an illegal path or no parent")?;
-        let acls = own_acls(&read.acls, last.as_ref().map(|(_, acls)| acls));
-        *last = Some((path.clone(), acls.clone()));
-        if read.mode == Mode::Ephemeral && !data.timers.holds(read.stat.ephemeral_owner) {
-            data.ended.insert(read.stat.ephemeral_owner);
+        let acls = own_acls(&read.acls, like);
+        if read.mode == Mode::Ephemeral && !self.timers.holds(read.stat.ephemeral_owner) {
+            self.ended.insert(read.stat.ephemeral_owner);
         }
-        let znode = Znode { path, acls, ..read.clone() }.with_data(read.data.as_deref());
-        data.znodes.set(&read.path, Some(znode));
-        Ok(())
+        let znode = Znode { path: path.clone(), acls: acls.clone(), ..read.clone() };
+        self.znodes.set(&path, Some(znode.with_data(read.data.as_deref())));
+        Ok((path, acls))
     }
 }

@@ -150,7 +150,7 @@ impl Znode {
         granted != permission::ALL && !(granted == permission::READ && self.path.bytes() == CONFIG)
     }
 
-    fn cost(&self) -> u64 {
+    pub(super) fn cost(&self) -> u64 {
         (ZNODE_COST + self.path.bytes().len() + self.length() + acl::bytes_of(&self.acls)) as u64
     }
 

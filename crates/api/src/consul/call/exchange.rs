@@ -386,7 +386,8 @@ impl Exchange {
 const fn is_retryable(why: RequestError) -> bool {
     match why {
         RequestError::Unknown(UnknownOutcome::TimedOut | UnknownOutcome::Stopped) => false,
-        RequestError::Unknown(_) | RequestError::Unavailable(Unavailable::RightsChanged) => true,
+        RequestError::Unknown(_)
+        | RequestError::Unavailable(Unavailable::RightsChanged | Unavailable::Rebuilding) => true,
         _ => false,
     }
 }

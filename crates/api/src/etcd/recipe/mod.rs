@@ -74,7 +74,9 @@ impl LastRequest {
         let transient = matches!(
             why,
             RequestError::Unavailable(Unavailable::NoLeader)
-                | RequestError::Unavailable(Unavailable::RightsUnconfirmed)
+                | RequestError::Unavailable(
+                    Unavailable::RightsUnconfirmed | Unavailable::Rebuilding
+                )
                 | RequestError::Unknown(UnknownOutcome::LeaderChanged)
                 | RequestError::Unknown(UnknownOutcome::TimedOut)
                 | RequestError::Unknown(UnknownOutcome::OutcomeLost)

@@ -102,7 +102,7 @@ pub fn end_of_stream(why: RequestError) -> Option<Status> {
         why,
         RequestError::Unavailable(Unavailable::NoLeader)
             | RequestError::Unknown(UnknownOutcome::Stopped)
-            | RequestError::Unavailable(Unavailable::RightsUnconfirmed)
+            | RequestError::Unavailable(Unavailable::RightsUnconfirmed | Unavailable::Rebuilding)
     );
     of_node.then(|| why.into())
 }

@@ -39,9 +39,10 @@ pub(crate) async fn of(
         Some((_, report)) => report.clone(),
         None => context.client.send(ListKeyspacesRequest { serializable: false }).await?,
     };
-    let KeyspacesResponse { keyspaces, held, drained, .. } = listed;
+    let KeyspacesResponse { keyspaces, held, drained, rebuild, .. } = listed;
     let ids: Vec<u64> = members.iter().map(|member| member.id).collect();
     let mut cluster_status = ClusterStatus::new(keyspaces, members, drained);
+    cluster_status.rebuild = rebuild;
     cluster_status.add(held, None);
     for (member, response) in ids.into_iter().zip(responses) {
         let Some((_, report)) = response else { continue };

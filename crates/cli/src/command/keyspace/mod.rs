@@ -1,11 +1,17 @@
 //! `keyspace`, `shard` and `node`: manage keyspaces and the placement of their shards.
 
 pub(crate) mod rebalance;
+mod rebuild;
+mod recover;
+mod reshape;
+mod restore;
 
 use super::cluster::member::member;
 use super::cluster::settle::{POLL_INTERVAL, Progress, settle, shards_left};
 use super::cluster::shards::cluster_status;
-use crate::args::{KeyspaceCommand, KeyspaceCreateArgs, KeyspaceRmArgs, NodeCommand, ShardCommand};
+use crate::args::{
+    KeyspaceCommand, KeyspaceCreateArgs, KeyspaceRmArgs, KeyspaceSetArgs, NodeCommand, ShardCommand,
+};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::{Out, write};
@@ -31,18 +37,20 @@ pub(super) async fn run(
         KeyspaceCommand::Create(args) => create(args, context, out).await,
         KeyspaceCommand::Ls => {
             let cluster_status = cluster_status(context).await?;
+            rebuild::note_state(&cluster_status);
             write(out, print::keyspaces(context.format, &cluster_status))
         }
+        KeyspaceCommand::Restore(args) => restore::run(args, context, out).await,
+        KeyspaceCommand::Cancel { name } => rebuild::cancel(name, context, out).await,
         KeyspaceCommand::Rm(args) => remove(args, context, out).await,
         KeyspaceCommand::Show { name } => {
             let cluster_status = only(cluster_status(context).await?, name)?;
+            rebuild::note_state(&cluster_status);
             write(out, print::keyspaces(context.format, &cluster_status))?;
             write(out, print::shards(context.format, &cluster_status))
         }
-        KeyspaceCommand::Set { name, replicas, quota } => {
-            if let Some(bytes) = quota {
-                set_quota(name, *bytes, context, out).await?;
-            }
+        KeyspaceCommand::Set(args @ KeyspaceSetArgs { name, replicas, .. }) => {
+            reshape::run(args, context, out).await?;
             let Some(replicas) = replicas else { return Ok(()) };
             context
                 .client
@@ -195,7 +203,13 @@ pub(super) async fn shard(
     context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    let all = cluster_status(context).await?;
+    let all = cluster_status(context).await.map_err(|why| {
+        if matches!(command, ShardCommand::Recover(_)) {
+            recover::without_metadata(&why)
+        } else {
+            why
+        }
+    })?;
     match command {
         ShardCommand::Ls { keyspace, top } => {
             let shown = match keyspace {
@@ -209,6 +223,7 @@ pub(super) async fn shard(
                 None => write(out, print::shards(context.format, &shown)),
             }
         }
+        ShardCommand::Recover(args) => recover::run(args, &all, context, out).await,
         ShardCommand::Rebalance { without, .. } => {
             let mut drained = all.drained.clone();
             for it in without {

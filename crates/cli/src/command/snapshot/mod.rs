@@ -1,19 +1,24 @@
 //! `snapshot`, `import` and `export`: create, inspect and restore backups.
 
 pub(super) mod export;
+mod output;
 pub(super) mod restore;
 mod save;
 mod schedule;
 
+use super::cluster::fan_out::{Reached, query_members};
 use crate::args::{BackupFileCommand, FileFormat, SaveArgs, SnapshotCommand};
+use crate::args::{FileArgs, RecipientArgs};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::os::program::Program;
 use crate::output::{Out, note, write};
 use crate::print;
+use client::own::{ConfirmBackupRequest, ListKeyspacesRequest};
+use client::wire::MemberListRequest;
 use server::backup::{self, BackupFault, ShardOf};
-use std::ffi::OsString;
 use std::path::Path;
+use tokio::time::timeout;
 
 pub(super) async fn run(
     command: &SnapshotCommand,
@@ -23,7 +28,7 @@ pub(super) async fn run(
     match command {
         SnapshotCommand::Save(args) => save(args, context, out).await,
         SnapshotCommand::Schedule(args) => schedule::run(args, context, out).await,
-        SnapshotCommand::File(BackupFileCommand::Status(args)) => status(&args.words, context, out),
+        SnapshotCommand::File(BackupFileCommand::Status(args)) => status(args, context, out),
         SnapshotCommand::File(BackupFileCommand::Restore(args)) => {
             restore::run(restore::Purpose::Restore, args, context, out)
         }
@@ -45,7 +50,12 @@ async fn save(args: &SaveArgs, context: &ClientContext, out: Out<'_>) -> Result<
     }
     let default = if is_etcdctl { FileFormat::Etcd } else { FileFormat::Trimaran };
     let format = args.format.unwrap_or(default);
-    let saved = save::save(context, Path::new(path), format).await.map_err(failed)?;
+    let saved =
+        save::save(context, Path::new(path), format, &args.recipients).await.map_err(failed)?;
+    warn_if_plain(context, &args.recipients).await;
+    if saved.warning().is_none() {
+        confirm(context, format).await;
+    }
     let (kind, warning) = match saved.warning() {
         None => ("Snapshot", None),
         warning if saved.missing.is_empty() => ("Partial snapshot", warning),
@@ -58,11 +68,53 @@ async fn save(args: &SaveArgs, context: &ClientContext, out: Out<'_>) -> Result<
     warning.map_or(Ok(()), |warning| Err(Failure::interrupted(warning)))
 }
 
-fn status(words: &[OsString], context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
-    let [path] = words else {
+/// A backup has none of the encryption of the members' disks.
+async fn warn_if_plain(context: &ClientContext, recipients: &RecipientArgs) {
+    let listed = timeout(
+        context.timeouts.dial,
+        context.client.send(ListKeyspacesRequest { serializable: true }),
+    )
+    .await;
+    let is_encrypted =
+        matches!(listed, Ok(Ok(it)) if it.encryption.as_ref().is_some_and(|it| it.master_key != 0));
+    if is_encrypted && recipients.encrypt_to.is_empty() {
+        note!(
+            "Warning: the cluster encrypts its data, and this backup is not encrypted.\n  try: --encrypt-to RECIPIENT"
+        );
+    }
+}
+
+/// Tells the members of a stored backup, if it has all keyspaces. One that does not answer reports an earlier backup.
+async fn confirm(context: &ClientContext, format: FileFormat) {
+    let time_limit = context.timeouts.dial;
+    let Ok(Ok(listed)) =
+        timeout(time_limit, context.client.send(ListKeyspacesRequest { serializable: true })).await
+    else {
+        return;
+    };
+    let is_one = format == FileFormat::Etcd || context.keyspace.is_some();
+    if is_one && !listed.keyspaces.is_empty() {
+        return;
+    }
+    // The members' own addresses may not be reachable from here.
+    let _ = timeout(time_limit, context.client.send(ConfirmBackupRequest {})).await;
+    let Ok(Ok(list)) =
+        timeout(time_limit, context.client.send(MemberListRequest { linearizable: false })).await
+    else {
+        return;
+    };
+    let tell = move |it: Reached| async move {
+        timeout(time_limit, it.client.send(ConfirmBackupRequest {})).await.ok()
+    };
+    query_members(context, &list.members, tell).await;
+}
+
+fn status(args: &FileArgs, context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+    let [path] = &args.words[..] else {
         return Err(Failure::arguments("snapshot status requires exactly one argument"));
     };
-    let backup = backup::look(Path::new(path)).map_err(failure)?;
+    let backup =
+        backup::look(Path::new(path), args.decryption.identity.as_deref()).map_err(failure)?;
     write(out, print::snapshot_status(context.format, &backup))?;
     backup.remarks.iter().for_each(|remark| note!("{remark}"));
     if backup.missing.is_empty() {
@@ -82,7 +134,7 @@ fn shard_names(shards: &[ShardOf]) -> String {
     keyspaces.filter_map(of_keyspace).collect::<Vec<_>>().join("; ")
 }
 
-fn failure(fault: BackupFault) -> Failure {
+pub(super) fn failure(fault: BackupFault) -> Failure {
     Failure::error(match fault {
         BackupFault::Incomplete(missing) => format!(
             "the backup lacks {}; nothing was restored\n  try: a complete backup, --keyspace NAME, or \

@@ -82,6 +82,7 @@ pub(in crate::command) fn run(
         bump: args.bump_revision,
         skip_hash_check: args.skip_hash_check.unwrap_or(false),
         log_dir,
+        identity: args.decryption.identity.as_deref(),
     };
     let restored = backup::restore(path, selection, &config, &mut progress()).map_err(failure)?;
     let contents = print::restored(&restored.backup.parts);
@@ -153,7 +154,7 @@ fn advise(restored: &Restored, count: usize, args: &RestoreArgs, path: &Path) {
 }
 
 /// Is silent for the first second. After that it reports once a second, and each stage that has no measure.
-fn progress() -> impl FnMut(Stage) {
+pub(in crate::command) fn progress() -> impl FnMut(Stage) {
     let began = Instant::now();
     let mut reported_at = began;
     move |stage| {

@@ -1,15 +1,16 @@
 //! `snapshot save`: writes all keyspaces to one file, fetching each shard from a member that holds it.
 
-use crate::args::FileFormat;
+use super::output::BackupOutput;
+use crate::args::{FileFormat, RecipientArgs};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::note;
 use client::{Client, Snapshot};
 use diagnosis::size::size;
-use server::backup::{self, DEFAULT, DIRECTORY, Head, ShardOf};
+use server::backup::{self, Backup, DEFAULT, DIRECTORY, Head, ShardOf};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{Seek, Write};
+
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -18,6 +19,9 @@ pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// After this many failed connections, a member is skipped for further shards. A frozen one fails by a timeout.
 const CONNECTS_MAX: u32 = 2;
+
+/// How often an encrypted backup begins, if members fail in the middle of their shards.
+const BEGINNINGS_MAX: u32 = 4;
 
 /// The group of the keyspace `default`.
 const DEFAULT_GROUP: u64 = 1;
@@ -33,6 +37,8 @@ pub(super) struct Saved {
     pub(super) path: PathBuf,
     /// The version that the server has sent with the data; etcd 3.5 sends none.
     pub(super) server_version: String,
+    /// What it holds, if it was verified before its encryption.
+    pub(super) contents: Option<Backup>,
     /// The parts that may lack writes.
     partial: Vec<Partial>,
     /// The shards that no member provided.
@@ -46,13 +52,10 @@ pub(super) async fn save(
     context: &ClientContext,
     path: &Path,
     format: FileFormat,
+    recipients: &RecipientArgs,
 ) -> Result<Saved, Failure> {
-    if let Some(name) =
-        context.keyspace.as_ref().filter(|it| format == FileFormat::Etcd && *it != DEFAULT)
-    {
-        return Err(Failure::arguments(format!(
-            "etcd's format cannot hold the keyspace {name}\n  try: --format trimaran"
-        )));
+    if format == FileFormat::Etcd && !recipients.encrypt_to.is_empty() {
+        return Err(Failure::arguments("--encrypt-to needs --format trimaran"));
     }
     // The final rename would replace a device or a pipe.
     if fs::metadata(path).is_ok_and(|known| !known.is_file()) {
@@ -60,9 +63,9 @@ pub(super) async fn save(
         return Err(Failure::arguments(why));
     }
     let part = beside(path, ".part");
-    let saving = Saving::begin(context, &part)?;
+    let saving = Saving::begin(context, &part, &recipients.encrypt_to)?;
     // The lock must last until the file has its name.
-    let _lock = saving.file.try_clone().map_err(|why| saving.fault(&why))?;
+    let _lock = saving.output.file.try_clone().map_err(|why| saving.fault(&why))?;
     let named = saving.run(format).await.and_then(|saved| {
         let path = saved.final_name(path)?;
         match fs::rename(&part, &path).and_then(|()| sync_parent(&path)) {
@@ -91,6 +94,11 @@ impl Saved {
                 other.display()
             ))
         })
+    }
+
+    /// How many parts are missing or may lack writes.
+    pub(super) const fn doubts(&self) -> usize {
+        self.partial.len() + self.missing.len()
     }
 
     /// What the backup lacks or may lack, if anything.
@@ -151,7 +159,11 @@ pub(super) fn sync_parent(path: &Path) -> std::io::Result<()> {
 struct Saving<'a> {
     context: &'a ClientContext,
     path: &'a Path,
-    file: File,
+    output: BackupOutput<'a>,
+    /// The backup of the metadata group.
+    directory: Vec<u8>,
+    /// A part was cut off, and the file cannot be truncated.
+    must_begin_again: bool,
     server_version: String,
     partial: Vec<Partial>,
     missing: Vec<ShardOf>,
@@ -169,7 +181,11 @@ struct Saving<'a> {
 }
 
 impl<'a> Saving<'a> {
-    fn begin(context: &'a ClientContext, path: &'a Path) -> Result<Self, Failure> {
+    fn begin(
+        context: &'a ClientContext,
+        path: &'a Path,
+        recipients: &'a [String],
+    ) -> Result<Self, Failure> {
         refuse_other_file(path)?;
         // The other command would give this unfinished file its final name.
         if File::open(path).is_ok_and(|it| matches!(it.try_lock(), Err(TryLockError::WouldBlock))) {
@@ -188,7 +204,9 @@ impl<'a> Saving<'a> {
         Ok(Self {
             context,
             path,
-            file,
+            output: BackupOutput::new(file, path, recipients),
+            directory: Default::default(),
+            must_begin_again: false,
             server_version: Default::default(),
             partial: Default::default(),
             missing: Default::default(),
@@ -202,22 +220,35 @@ impl<'a> Saving<'a> {
     }
 
     async fn run(mut self, format: FileFormat) -> Result<Saved, Failure> {
+        let mut written = self.write_parts(format).await;
+        for _ in 1..BEGINNINGS_MAX {
+            if std::mem::take(&mut self.must_begin_again) {
+                self.back_to(0)?;
+                written = self.write_parts(format).await;
+            }
+        }
+        written?;
+        let contents = self.output.finish().map_err(|why| self.fault(&why))?;
+        // A majority may have come back since the list was read.
+        if let Some(revision) = self.partial_list.filter(|_| self.partial.is_empty()) {
+            self.partial.push(Partial { what: "the list of keyspaces".to_owned(), revision });
+        }
+        let Self { path, server_version, partial, missing, last_error, .. } = self;
+        Ok(Saved { path: path.into(), server_version, contents, partial, missing, last_error })
+    }
+
+    async fn write_parts(&mut self, format: FileFormat) -> Result<(), Failure> {
         let only = self.context.keyspace.as_deref();
         if format == FileFormat::Etcd {
-            self.append(self.context.client.etcd_snapshot().await?, DEFAULT).await??;
+            self.append(self.context.client.etcd_snapshot().await?, only.unwrap_or(DEFAULT))
+                .await??;
         } else if only == Some(DEFAULT) || !self.shards(only).await? {
             // A backup of only `default` is a single part.
             self.back_to(0)?;
             let client = self.context.client.clone();
             self.receive(&client, DEFAULT_GROUP, true, DEFAULT).await?;
         }
-        self.file.sync_all().map_err(|why| self.fault(&why))?;
-        // A majority may have come back since the list was read.
-        if let Some(revision) = self.partial_list.filter(|_| self.partial.is_empty()) {
-            self.partial.push(Partial { what: "the list of keyspaces".to_owned(), revision });
-        }
-        let Self { path, server_version, partial, missing, last_error, .. } = self;
-        Ok(Saved { path: path.into(), server_version, partial, missing, last_error })
+        Ok(())
     }
 
     /// Saves the metadata group, then all keyspaces or only the requested one. Returns false if there is only
@@ -229,7 +260,8 @@ impl<'a> Saving<'a> {
         let partial = directory.as_ref().filter(|head| head.partial && only != Some(DEFAULT));
         self.partial_list = partial.map(|head| head.revision.0);
         let (mut shards, has_users) = match directory {
-            Some(_) => backup::shards(self.path).map_err(super::failure)?,
+            Some(_) => backup::shards(self.path, std::mem::take(&mut self.directory))
+                .map_err(super::failure)?,
             // The server is not Trimaran, and has sent its own format.
             None => (Vec::new(), false),
         };
@@ -254,7 +286,7 @@ impl<'a> Saving<'a> {
             )));
         }
         let end = backup::end(self.count);
-        self.file.write_all(&end).map_err(|why| self.fault(&why))?;
+        self.output.write(&end).map_err(|why| self.fault(&why))?;
         Ok(true)
     }
 
@@ -263,7 +295,7 @@ impl<'a> Saving<'a> {
     async fn shard(&mut self, shard: &ShardOf, alone: bool) -> Result<(), Failure> {
         let what = format!("shard {} of {}", shard.number, shard.keyspace);
         let mut why = None;
-        let begin = self.file.stream_position().map_err(|why| self.fault(&why))?;
+        let begin = self.output.length;
         for partial in [false, true].into_iter().skip(usize::from(alone)) {
             let mut holders = shard.holders.clone();
             holders.retain(|holder| self.unreachable.get(holder) < Some(&CONNECTS_MAX));
@@ -296,15 +328,22 @@ impl<'a> Saving<'a> {
         }
         self.missing.push(shard.clone());
         self.count += 1;
-        self.file.write_all(&backup::missing(shard.group)).map_err(|why| self.fault(&why))
+        self.output.write(&backup::missing(shard.group)).map_err(|why| self.fault(&why))
     }
 
     fn back_to(&mut self, end: u64) -> Result<(), Failure> {
-        let back =
-            self.file.set_len(end).and_then(|()| self.file.seek(std::io::SeekFrom::Start(end)));
-        back.map(drop).map_err(|why| self.fault(&why))?;
+        if !self.output.can_truncate(end) {
+            self.must_begin_again = true;
+            return Err(Failure::error(
+                "nothing was saved: members have failed in the middle of their shards\n  try: trimaran status",
+            ));
+        }
+        self.output.truncate(end).map_err(|why| self.fault(&why))?;
         if end == 0 {
-            (self.count, self.partial) = Default::default();
+            self.count = 0;
+            self.partial.clear();
+            self.missing.clear();
+            self.directory.clear();
         }
         Ok(())
     }
@@ -350,7 +389,10 @@ impl<'a> Saving<'a> {
             if received == 0 {
                 head = backup::head(&next.bytes);
             }
-            self.file.write_all(&next.bytes).map_err(|why| self.fault(&why))?;
+            self.output.write(&next.bytes).map_err(|why| self.fault(&why))?;
+            if head.is_some_and(|it| it.keyspace == DIRECTORY) {
+                self.directory.extend_from_slice(&next.bytes);
+            }
             received += next.bytes.len() as u64;
             if reported_at.elapsed() >= PROGRESS_INTERVAL {
                 reported_at = Instant::now();

@@ -1,31 +1,47 @@
 //! `snapshot schedule`: saves backups to a directory, verifies each, and deletes the oldest.
 //!
-//! Only a complete, verified backup gets a name like `backup-20261227T010203Z.snap`, and only such files are deleted.
+//! Only a complete, verified backup gets a name like `backup-20261227T010203Z.snap`. While shards have no quorum, the other
+//! keyspaces are still saved, as `incomplete-20261227T010203Z.snap`. Those files never take the place of a complete one.
 
-use super::{failure, save};
+use super::{confirm, failure, save, warn_if_plain};
 use crate::args::{FileFormat, ScheduleArgs};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::os::signals::Stop;
 use crate::output::{Out, note, write};
 use crate::print;
+use rustix::process::{Pid, Signal, kill_process_group};
 use server::backup::{self, Backup};
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 use std::time::Duration;
 use time::OffsetDateTime;
+use tokio::process::Command;
+use tokio::time::timeout;
 use tokio::time::{Instant, sleep_until};
 
-/// A failed backup is repeated after this time, unless the next one is due sooner.
+/// A failed backup is repeated after this time, which doubles with each failure, unless the next one is due sooner.
 const RETRY: Duration = Duration::from_secs(60);
 
 /// The names of two backups differ by their seconds.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// A backup that is not verified yet, or the first one since the last good one that may lack writes.
+/// A backup that is not verified yet.
 const UNVERIFIED: &str = "unverified";
+
+/// Has the sum of the revisions in the newest backup, if that is encrypted.
+const REVISIONS: &str = "revisions";
+
+/// A verified backup in the directory.
+struct StoredBackup {
+    path: PathBuf,
+    contents: Backup,
+    /// What it lacks or may lack.
+    warning: Option<String>,
+}
 
 pub(super) async fn run(
     args: &ScheduleArgs,
@@ -35,25 +51,57 @@ pub(super) async fn run(
     if args.every.is_some_and(|every| every < INTERVAL_MIN) {
         return Err(Failure::arguments("--every must be at least 1s"));
     }
+    if args
+        .upload
+        .as_ref()
+        .is_some_and(|it| !["$1", "${1", "$@"].iter().any(|file| it.contains(file)))
+    {
+        return Err(Failure::arguments(
+            "--upload gets the file as \"$1\", and this command does not use it\n  try: --upload 'rclone copy \"$1\" remote:backups'",
+        ));
+    }
     let _lock = lock(&args.directory)
         .map_err(|why| Failure::io(&format!("use {}", args.directory.display()), &why))?;
-    let Some(every) = args.every else { return write(out, back_up(args, context).await?) };
+    warn_if_plain(context, &args.recipients).await;
     let mut stop = Stop::listen()?;
-    let repeat = async {
-        loop {
-            let began = Instant::now();
-            let outcome = back_up(args, context).await;
-            let pause = if outcome.is_ok() { every } else { every.min(RETRY) };
-            // Backups go on if nobody reads the output.
-            if let Err(failure) = outcome.and_then(|text| write(out, text)) {
-                note!("{}", failure.words());
-            }
-            sleep_until(began + pause).await;
-        }
-    };
+    let interrupted = || Failure::interrupted("the backup was interrupted");
     tokio::select! {
-        () = stop.asked() => Ok(()),
-        never = repeat => never,
+        () = stop.asked() => args.every.map(drop).ok_or_else(interrupted),
+        outcome = repeat(args, context, out) => outcome,
+    }
+}
+
+/// Returns only without `--every`.
+async fn repeat(args: &ScheduleArgs, context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+    let mut retry = RETRY;
+    // A complete backup that was not handed over. A new one in its place would push out older ones.
+    let mut unsent: Option<(StoredBackup, Instant)> = None;
+    loop {
+        let began = Instant::now();
+        let is_current = |(_, at): &(_, Instant)| args.every > Some(began - *at);
+        let stored = match unsent.take().filter(is_current) {
+            Some(earlier) => Ok(earlier),
+            None => store(args, context).await.map(|it| (it, began)),
+        };
+        let mut due_from = began;
+        let outcome = match stored {
+            Ok((stored, at)) => {
+                let outcome = hand_over(&stored, args, context).await;
+                due_from = at;
+                unsent = (outcome.is_err() && stored.warning.is_none()).then_some((stored, at));
+                outcome
+            }
+            Err(why) => Err(why),
+        };
+        let Some(every) = args.every else { return write(out, outcome?) };
+        let next =
+            if outcome.is_ok() { due_from + every } else { (due_from + every).min(began + retry) };
+        retry = if outcome.is_ok() { RETRY } else { (retry * 2).min(every) };
+        // Backups go on if nobody reads the output.
+        outcome
+            .and_then(|text| write(out, text))
+            .unwrap_or_else(|failure| note!("{}", failure.words()));
+        sleep_until(next).await;
     }
 }
 
@@ -65,50 +113,128 @@ fn lock(directory: &Path) -> io::Result<File> {
     Ok(lock)
 }
 
-/// Returns a line that describes the new backup.
-async fn back_up(args: &ScheduleArgs, context: &ClientContext) -> Result<String, Failure> {
+/// Saves and verifies a backup. One that is not complete is taken only if no endpoint gives a better one.
+async fn store(args: &ScheduleArgs, context: &ClientContext) -> Result<StoredBackup, Failure> {
     let unverified = args.directory.join(UNVERIFIED);
-    let mut outcome = Err(Failure::arguments("no endpoint is given"));
+    let candidates = [unverified.clone(), save::incomplete_beside(&unverified)];
+    candidates.iter().for_each(|leftover| drop(fs::remove_file(leftover)));
+    let mut best = Err(Failure::arguments("no endpoint is given"));
     for endpoint in &context.endpoints {
-        outcome =
-            save::save(&context.at(endpoint)?, &unverified, args.format).await.and_then(|saved| {
-                let doubt = |it| {
-                    Failure::interrupted(format!(
-                        "{} does not count as a backup: {it}",
-                        saved.path.display()
-                    ))
-                };
-                saved.warning().map(doubt).map_or(Ok(()), Err)
-            });
-        if outcome.is_ok() {
+        let saved =
+            save::save(&context.at(endpoint)?, &unverified, args.format, &args.recipients).await;
+        match (saved, &best) {
+            (Ok(saved), Ok(earlier)) if saved.doubts() >= save::Saved::doubts(earlier) => {
+                drop(fs::remove_file(&saved.path))
+            }
+            (Ok(saved), _) => {
+                best.iter()
+                    .filter(|it| it.path != saved.path)
+                    .for_each(|it| drop(fs::remove_file(&it.path)));
+                best = Ok(saved);
+            }
+            (Err(why), Err(_)) => best = Err(why),
+            (Err(_), Ok(_)) => {}
+        }
+        if best.as_ref().is_ok_and(|it| it.doubts() == 0) {
             break;
         }
     }
-    outcome?;
-    let contents = backup::look(&unverified).map_err(failure)?;
-    let extension = if args.format == FileFormat::Etcd { "db" } else { "snap" };
-    let path = args.directory.join(name(OffsetDateTime::now_utc(), extension));
-    let renamed = fs::rename(&unverified, &path).and_then(|()| save::sync_parent(&path));
+    let saved = best?;
+    let warning = saved.warning();
+    let contents =
+        saved.contents.map_or_else(|| backup::look(&saved.path, None), Ok).map_err(failure)?;
+    let extension = match args.format {
+        FileFormat::Etcd => "db",
+        FileFormat::Trimaran if args.recipients.encrypt_to.is_empty() => "snap",
+        FileFormat::Trimaran => "snap.age",
+    };
+    let kind = if warning.is_none() { "backup" } else { "incomplete" };
+    let path = args.directory.join(name(kind, OffsetDateTime::now_utc(), extension));
+    let renamed = fs::rename(&saved.path, &path).and_then(|()| save::sync_parent(&path));
     renamed
         .map_err(|why| Failure::io(&format!("rename the backup to {}", path.display()), &why))?;
-    // It is older than the verified backup, and would keep the name from a later one.
-    let _ = fs::remove_file(save::incomplete_beside(&unverified));
-    let deleted = prune(&path, &contents, args.keep.into())
-        .map_err(|why| Failure::io("delete an old backup", &why))?;
-    Ok(format!(
-        "Saved and verified {}: {}; deleted {deleted} older\n",
-        path.display(),
-        print::restored(&contents.parts)
-    ))
+    Ok(StoredBackup { path, contents, warning })
 }
 
-fn name(now: OffsetDateTime, extension: &str) -> String {
+/// Uploads a backup and deletes the oldest. Returns a line that describes it, if it is good.
+async fn hand_over(
+    stored: &StoredBackup,
+    args: &ScheduleArgs,
+    context: &ClientContext,
+) -> Result<String, Failure> {
+    let StoredBackup { path, contents, warning } = stored;
+    let uploaded = match &args.upload {
+        Some(command) => upload(command, path, args.upload_timeout).await,
+        None => Ok(()),
+    };
+    // While uploads fail, the local files are the only ones, but the disk must not fill.
+    let keep = usize::from(args.keep) * if uploaded.is_ok() { 1 } else { 2 };
+    let deleted =
+        prune(path, contents, keep).map_err(|why| Failure::io("delete an old backup", &why))?;
+    uploaded.map_err(|why| {
+        Failure::error(format!(
+            "{} was saved and verified, but not uploaded: {why}",
+            path.display()
+        ))
+    })?;
+    let done =
+        if args.upload.is_some() { "Saved, verified and uploaded" } else { "Saved and verified" };
+    let line = format!(
+        "{done} {}: {}; deleted {deleted} older",
+        path.display(),
+        print::restored(&contents.parts)
+    );
+    if let Some(warning) = warning {
+        return Err(Failure::interrupted(format!(
+            "{line}\n  It does not count as a backup of the whole cluster: {warning}"
+        )));
+    }
+    confirm(context, args.format).await;
+    Ok(line + "\n")
+}
+
+/// Kills a process group when it is dropped.
+struct UploadGuard(Option<Pid>);
+
+impl Drop for UploadGuard {
+    fn drop(&mut self) {
+        self.0.into_iter().for_each(|group| _ = kill_process_group(group, Signal::KILL));
+    }
+}
+
+async fn upload(command: &str, path: &Path, time_limit: Duration) -> io::Result<()> {
+    let mut shell = Command::new("sh");
+    shell
+        .args(["-c", command, "upload"])
+        .arg(path)
+        .stdin(Stdio::null())
+        .stdout(io::stderr())
+        .process_group(0);
+    let mut child = shell.spawn()?;
+    let mut guard = UploadGuard(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
+    let late = |_| io::Error::other("the command has not ended within --upload-timeout");
+    let status = timeout(time_limit, child.wait()).await.map_err(late)??;
+    guard.0 = None;
+    if status.success() {
+        Ok(())
+    } else {
+        Err(io::Error::other(format!("the command has ended with {status}")))
+    }
+}
+
+fn name(kind: &str, now: OffsetDateTime, extension: &str) -> String {
     let (year, month, day) = now.to_calendar_date();
     let (hour, minute, second) = now.to_hms();
     format!(
-        "backup-{year:04}{:02}{day:02}T{hour:02}{minute:02}{second:02}Z.{extension}",
+        "{kind}-{year:04}{:02}{day:02}T{hour:02}{minute:02}{second:02}Z.{extension}",
         u8::from(month)
     )
+}
+
+/// The sum of the highest revision of each keyspace. It does not fall when a keyspace gets fewer shards.
+fn revisions(backup: &Backup) -> u128 {
+    let keyspaces = backup.parts.chunk_by(|one, next| one.keyspace == next.keyspace);
+    keyspaces.filter_map(|parts| parts.iter().map(|it| u128::from(it.revision)).max()).sum()
 }
 
 /// Deletes the oldest backups of the format of `newest`, so that `keep` remain. Those with a later time do not count.
@@ -118,19 +244,29 @@ fn prune(newest: &Path, contents: &Backup, keep: usize) -> io::Result<usize> {
     };
     let directory = fs::read_dir(newest.parent().unwrap_or(newest))?;
     let mut older: Vec<PathBuf> = directory.map(|it| Ok(it?.path())).collect::<io::Result<_>>()?;
+    let last_kept =
+        older.iter().filter(|it| it.extension().is_some_and(|it| it == "kept")).max().cloned();
     older.retain(|path| path.as_path() < newest && shape(path) == shape(newest));
     older.sort();
     // A cluster that has lost its disks must not push out the only copy of its data.
-    let revisions =
-        |backup: &Backup| backup.parts.iter().map(|it| u128::from(it.revision)).sum::<u128>();
-    if let Some(last) =
-        older.pop_if(|last| backup::look(last).is_ok_and(|it| revisions(&it) > revisions(contents)))
-    {
+    let record = newest.with_file_name(REVISIONS);
+    let is_complete = !contents.partial && contents.missing.is_empty();
+    let recorded = || fs::read_to_string(&record).ok().filter(|_| is_complete)?.parse().ok();
+    let earlier =
+        |last: &Path| backup::look(last, None).map(|it| revisions(&it)).ok().or_else(recorded);
+    // The upload of one backup may be tried several times.
+    let is_last_copy = |last: &mut PathBuf| {
+        Some(&*last) > last_kept.as_ref() && earlier(last) > Some(revisions(contents))
+    };
+    if let Some(last) = older.pop_if(is_last_copy) {
         let kept = format!("{}.kept", last.display());
         fs::rename(&last, &kept)?;
         note!(
             "The revision has fallen since the last backup: the cluster was restored or has lost data. {kept} is never deleted."
         );
+    }
+    if newest.extension().is_some_and(|it| it == "age") && is_complete {
+        fs::write(record, revisions(contents).to_string())?;
     }
     older.truncate((older.len() + 1).saturating_sub(keep));
     older.iter().try_for_each(fs::remove_file).map(|()| older.len())

@@ -15,7 +15,8 @@ pub(crate) const NOT_MET: &str = "trimaran: consistency not met";
 pub(crate) const UNHEALTHY: &str = "etcdserver: unhealthy cluster";
 
 /// The starts of the errors with which a member declines a call that another member may serve.
-const DECLINED: [&str; 3] = [NO_LEADER, "etcdserver: member cannot confirm permissions", NOT_MET];
+const DECLINED: [&str; 4] =
+    [NO_LEADER, "etcdserver: member cannot confirm permissions", NOT_MET, "trimaran: not done:"];
 
 /// Why an attempt failed.
 #[derive(Debug)]

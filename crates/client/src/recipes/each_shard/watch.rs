@@ -106,7 +106,7 @@ impl Client {
             None => WatchToken { keyspace, next: next_revisions(&clients, &request).await? },
             Some(token) if token.keyspace == keyspace && token.next.len() == clients.len() => token,
             Some(_) => {
-                let why = "the token is of another cluster or keyspace, or of one that was deleted";
+                let why = "the token is of another cluster or keyspace, or of one that was deleted or has new shards";
                 return Err(Error::BadWatchToken { why });
             }
         };
@@ -151,6 +151,11 @@ async fn follow(
         let update = match stream.next().await {
             Ok(response) if response.created && response.events.is_empty() => continue,
             Ok(response) => Ok(ShardResponse { shard, response, next: stream.next_revision() }),
+            Err(Error::Rejected { text, .. }) if text.contains("is no shard of this keyspace") => {
+                Err(Error::BadWatchToken {
+                    why: "the keyspace has new shards, so read its keys again",
+                })
+            }
             Err(error) => Err(error),
         };
         let has_failed = update.is_err();

@@ -1,4 +1,4 @@
-//! Checks sync latency, damaged checkpoints, free disk space and file descriptor usage.
+//! Checks sync latency, damaged checkpoints, free disk space, file descriptor usage and the age of backups.
 
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
@@ -115,6 +115,28 @@ pub(super) fn space(cluster: &ClusterFacts) -> Found {
     Some(findings.collect())
 }
 
+/// A day, and time for the next daily backup.
+const BACKUP_AGE_SECONDS_MAX: f64 = 26.0 * 3600.0;
+
+/// The age of the last complete backup. Members forget the last backup when they restart, so its age is unknown until one of them has run for long.
+pub(super) fn backups(cluster: &ClusterFacts) -> Found {
+    let metrics = || cluster.with_metrics().map(|(_, metrics)| metrics);
+    let problem = match metrics().filter_map(|it| it.backup_age).min_by(f64::total_cmp) {
+        Some(age) if age > BACKUP_AGE_SECONDS_MAX => {
+            format!("the last complete backup was stored {:.0} hours ago", age / 3600.0)
+        }
+        Some(_) => return Some(Vec::new()),
+        None if cluster.is_for_development() => return Some(Vec::new()),
+        None if metrics().any(|it| it.age > Some(BACKUP_AGE_SECONDS_MAX)) => {
+            "no complete backup was stored for more than a day".into()
+        }
+        None => return None,
+    };
+    let impact = "replicas do not protect against a mistaken deletion, or the loss of a majority";
+    let remedy = "read the log of the backup job, or set one up: trimaran snapshot schedule --help";
+    Some(vec![Finding::new(Severity::Notice, problem, impact, remedy)])
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -170,5 +192,22 @@ mod tests {
         cluster.metrics.get_mut(&1).unwrap().files = Some((801.0, 1000.0));
         let problem = &files(&cluster).unwrap()[0].problem;
         assert_eq!(problem, "n1 has 801 files and sockets open, of a limit of 1000");
+    }
+
+    fn backup_findings(uptime_hours: f64, backup_hours: [Option<f64>; 3]) -> Option<usize> {
+        let mut cluster = cluster(nodes(3));
+        for (metrics, hours) in cluster.metrics.values_mut().zip(backup_hours) {
+            metrics.age = Some(uptime_hours * 3600.0);
+            metrics.backup_age = hours.map(|it| it * 3600.0);
+        }
+        backups(&cluster).map(|it| it.len())
+    }
+
+    #[test]
+    fn the_newest_backup_that_a_member_knows_counts() {
+        assert_eq!(backup_findings(100.0, [Some(50.0), Some(1.0), None]), Some(0));
+        assert_eq!(backup_findings(100.0, [Some(50.0), Some(30.0), None]), Some(1));
+        assert_eq!(backup_findings(100.0, [None; 3]), Some(1));
+        assert_eq!(backup_findings(1.0, [None; 3]), None);
     }
 }

@@ -1,6 +1,7 @@
 //! Lists all checks. Findings of equal urgency are reported in this order.
 
 mod access;
+
 mod connections;
 mod disks;
 mod divergence;
@@ -41,6 +42,8 @@ const CLUSTER: &[Check<ClusterFacts>] = &[
     ("placement", shards::hosts),
     ("hosts", votes::machines),
     ("zones", zones::majorities),
+    ("backups", disks::backups),
+    ("rebuild", shards::rebuild),
     ("offline", members::still_offline),
     ("voters", votes::count),
     ("learners", votes::learners),

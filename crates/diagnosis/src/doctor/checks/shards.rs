@@ -3,7 +3,7 @@
 use crate::doctor::facts::{ClusterFacts, host};
 use crate::doctor::finding::{Finding, Found, Severity};
 use crate::health::{KeyspaceHealth, NodeHealth};
-use proto::trimaranpb::{Keyspace, Shard};
+use proto::trimaranpb::{Keyspace, Rebuild, Shard, rebuild::Stage};
 use std::collections::BTreeSet;
 
 /// The replica count that tolerates one failure.
@@ -18,8 +18,13 @@ pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
             1 => name.clone(),
             _ => format!("{some} of {shards} shards of {name}"),
         };
-        let back = "start the unreachable nodes; only if their data is permanently lost, see: trimaran \
-         unsafe-recover --help";
+        let is_alone = name != "default"
+            && cluster.health.keyspaces.iter().all(|it| it.name != "default" || it.lost == 0);
+        let rescue =
+            if is_alone { format!("shard recover {name}") } else { "unsafe-recover --help".into() };
+        let back = format!(
+            "start the unreachable nodes; only if their data is permanently lost, see: trimaran {rescue}"
+        );
         let lost = lost - stalled;
         let lost = (lost > 0).then(|| {
             let problem = format!("no quorum is reachable for {}", part(lost));
@@ -55,6 +60,26 @@ pub(super) fn moves(cluster: &ClusterFacts) -> Found {
         Finding::new(Severity::Warning, problem, impact, remedy)
     };
     Some(cluster.health.cluster_status.as_ref()?.stalled_moves().into_iter().map(finding).collect())
+}
+
+/// A restore whose upload may have been abandoned.
+pub(super) fn rebuild(cluster: &ClusterFacts) -> Found {
+    let finding = |it: &Rebuild| {
+        let name = &it.name;
+        let impact =
+            "they take space, and no other keyspace can be restored or recovered meanwhile";
+        let remedy = format!(
+            "if its command was interrupted, run it again, or: trimaran keyspace cancel {name}"
+        );
+        Finding::new(
+            Severity::Notice,
+            format!("new shards of {name} wait for an upload"),
+            impact,
+            remedy,
+        )
+    };
+    let rebuild = &cluster.health.cluster_status.as_ref()?.rebuild;
+    Some(rebuild.iter().filter(|it| it.stage() == Stage::Uploading).map(finding).collect())
 }
 
 /// Members that can hold shards.

@@ -3,7 +3,7 @@
 use super::placement::holders;
 use super::{Planner, PlannerStep, PlannerView};
 use crate::event::Response;
-use crate::job::{PlanScope, Planning};
+use crate::job::{PlanScope, Planning, Unplanned};
 use crate::replica::Replica;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -20,7 +20,7 @@ use metadata::state::change::Change;
 #[derive(Debug)]
 pub(super) struct Unplaced {
     id: RequestId,
-    new: NewKeyspace,
+    new: Unplanned,
     /// Until when it waits for members that have not started, or have to remove an old keyspace.
     until: Time,
 }
@@ -67,7 +67,7 @@ impl Planner {
         &mut self,
         view: &PlannerView<'_>,
         id: RequestId,
-        new: NewKeyspace,
+        new: Unplanned,
         steps: &mut Vec<PlannerStep>,
     ) {
         self.place_keyspace(view, Unplaced { id, new, until: view.wait_until() }, steps);
@@ -98,7 +98,17 @@ impl Planner {
     /// The input of the placement job. `None` while required members have yet to start, or while members may still
     /// serve a deleted keyspace of the same name.
     fn planning(view: &PlannerView<'_>, it: &Unplaced) -> Result<Option<Planning>, KeyspaceError> {
-        let Unplaced { id, new, until } = it;
+        let Unplaced { id, new: Unplanned { new, rebuild }, until } = it;
+        let mut new = new.clone();
+        let removed = rebuild.as_ref().map_or(&[][..], |it| &it.removed);
+        if let Some(old) = view
+            .metadata
+            .keyspaces()
+            .get(KeyspaceId::named(&new.name))
+            .filter(|_| rebuild.is_some())
+        {
+            new.replicas = (!old.has_automatic_replicas).then_some(old.replicas);
+        }
         let now = view.now;
         let keyspaces = view.metadata.keyspaces();
         match keyspaces.free_id(&new.name) {
@@ -120,13 +130,32 @@ impl Planner {
             view.host.groups.get(GroupId::METADATA).map(|it: &Replica| it.log.members().voters());
         let started = view.metadata.all().filter(|it| it.may_hold()).map(|it| it.id);
         let able: BTreeSet<NodeId> = voters.into_iter().flatten().chain(started).collect();
-        let able = able.into_iter().filter(|id| !keyspaces.is_drained(*id)).count();
+        let able = able
+            .into_iter()
+            .filter(|id| !keyspaces.is_drained(*id) && !removed.contains(id))
+            .count();
+        // A recovery must not fail for want of the members that it removes.
+        new.replicas = new.replicas.map(|it| if removed.is_empty() { it } else { it.min(able) });
         let replicas = new.replicas.unwrap_or(view.metadata.usual_replicas(new.service).min(able));
         let count = |nodes: &[Node]| nodes.iter().filter(|node| node.stays).count();
         // Members that are away get new shards only if the others are too few.
-        let present = Some(holders(view.metadata, |it| it == Presence::Up))
-            .filter(|it| count(it) >= replicas);
-        let nodes = present.unwrap_or_else(|| holders(view.metadata, |_| true));
+        let without = |mut nodes: Vec<Node>, is_excluded: &dyn Fn(NodeId) -> bool| {
+            nodes.iter_mut().for_each(|it| it.stays &= !is_excluded(it.id));
+            nodes
+        };
+        // A rebuild pauses writes until all its shards have a quorum.
+        let emptied = &view.host.connectivity.emptied;
+        let is_silent = |node| view.metadata.member(node).is_some_and(|it| it.is_silent);
+        let cannot_vote = |node| rebuild.is_some() && (is_silent(node) || emptied.contains(&node));
+        let is_removed = |node| removed.contains(&node);
+        let present = without(holders(view.metadata, |it| it == Presence::Up), &|it| {
+            is_removed(it) || cannot_vote(it)
+        });
+        let nodes = if count(&present) >= replicas {
+            present
+        } else {
+            without(holders(view.metadata, |_| true), &is_removed)
+        };
         let there = count(&nodes);
         if there < replicas.min(able) && now < *until {
             return Ok(None);
@@ -137,7 +166,12 @@ impl Planner {
             Placed { replicas, leader }
         };
         let there = keyspaces.shards().map(placed).collect();
-        let wanted = PlanScope::New { id: *id, new: new.clone(), there, replicas };
+        let wanted = PlanScope::New {
+            id: *id,
+            new: Unplanned { new, rebuild: rebuild.clone() },
+            there,
+            replicas,
+        };
         Ok(Some(Planning { nodes, wanted }))
     }
 }
@@ -145,7 +179,7 @@ impl Planner {
 /// Turns a finished placement into the change that creates the keyspace. `protocol` is the default protocol.
 pub(crate) fn planned(
     id: RequestId,
-    new: NewKeyspace,
+    new: Unplanned,
     placed: Result<Vec<Placed>, PlanError>,
     protocol: ProtocolKind,
 ) -> PlannerStep {
@@ -155,6 +189,7 @@ pub(crate) fn planned(
             return PlannerStep::Respond(id, Response::KeyspaceUnchanged(KeyspaceError::Plan(why)));
         }
     };
+    let Unplanned { new, rebuild } = new;
     let has_automatic_replicas = new.replicas.is_none();
     let NewKeyspace { name, service, partition, protocol: wanted, .. } = new;
     let protocol = wanted.unwrap_or(protocol);
@@ -172,7 +207,10 @@ pub(crate) fn planned(
         quota: None,
         shards,
     };
-    PlannerStep::Change(id, Change::CreateKeyspace(keyspace))
+    match rebuild {
+        Some(plan) => PlannerStep::Change(id, Change::BeginRebuild(keyspace, plan)),
+        None => PlannerStep::Change(id, Change::CreateKeyspace(keyspace)),
+    }
 }
 
 /// A shard whose group has no number yet.

@@ -8,6 +8,7 @@ mod liveness;
 mod move_budget;
 mod placement;
 mod removal;
+pub(super) mod strict_check;
 mod substitute;
 mod voters;
 

@@ -21,6 +21,8 @@ pub(crate) struct ChunkCheck {
     current: usize,
     plain: Option<Bytes>,
     unwritten: Vec<ChunkFile>,
+    /// Whether a copy that does not exist is written.
+    writes_missing: bool,
     /// Files under former keys.
     obsolete: Vec<String>,
 }
@@ -33,19 +35,28 @@ pub(crate) struct CheckedChunk {
     pub(crate) damaged: Vec<String>,
     /// How many copies did not exist.
     pub(crate) missing: usize,
-    /// Whether a copy was whole. All are so now.
+    /// Whether those were left so, and nothing was written.
+    pub(crate) is_incomplete: bool,
+    /// Whether a copy was whole.
     pub(crate) is_intact: bool,
 }
 
 impl ChunkCheck {
-    pub(crate) fn new(files: &ValueFiles, chunk: Arc<ValueChunk>) -> Self {
+    pub(crate) fn new(files: &ValueFiles, chunk: Arc<ValueChunk>, writes_missing: bool) -> Self {
         Self {
+            writes_missing,
             unread: files.all(chunk.group, listed(&chunk)).collect(),
             current: files.current(chunk.group, listed(&chunk)).count(),
             plain: None,
             unwritten: Vec::new(),
             obsolete: Vec::new(),
-            result: CheckedChunk { chunk, damaged: Vec::new(), missing: 0, is_intact: false },
+            result: CheckedChunk {
+                chunk,
+                damaged: Vec::new(),
+                missing: 0,
+                is_incomplete: false,
+                is_intact: false,
+            },
         }
     }
 
@@ -53,7 +64,9 @@ impl ChunkCheck {
         if let Some(file) = self.unread.front() {
             return Some(file.read());
         }
-        let plain = self.plain.as_ref()?;
+        self.result.is_incomplete =
+            !self.writes_missing && self.result.missing > 0 && self.result.damaged.is_empty();
+        let plain = self.plain.as_ref().filter(|_| !self.result.is_incomplete)?;
         if let Some(file) = self.unwritten.pop() {
             base::sometimes!(ValueCopyWritten);
             return Some(file.write(plain));

@@ -3,12 +3,12 @@
 //! The first copy is verified before that, and the next checkpoints move the values to new chunks with two copies.
 
 use super::chunks::listed;
-use super::write::ValueContext;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use base::GroupId;
 use bytes::Bytes;
-use journal::checkpoint::{Chunk, ChunkFile};
+use journal::checkpoint::{Chunk, ChunkFile, ValueFiles};
 use journal::disk::DiskOp;
 use model::value::ValueChunk;
 
@@ -34,14 +34,14 @@ pub(crate) struct Thinning {
 impl Thinning {
     /// Takes the first chunks that have both copies in the `listing`: those that only a checkpoint lists, and then sparse ones.
     pub(crate) fn new(
-        context: &ValueContext,
+        files: &ValueFiles,
+        group: GroupId,
         unused: Vec<Chunk>,
         sparse: Vec<Arc<ValueChunk>>,
         listing: &[(String, u64)],
     ) -> Self {
         let candidate = |chunk, in_use| {
-            let mut copies =
-                context.files.current(context.group, chunk).filter(|it| it.is_in(listing));
+            let mut copies = files.current(group, chunk).filter(|it| it.is_in(listing));
             Some(Candidate { kept: copies.next()?, spare: copies.next()?, in_use })
         };
         let unused = unused.into_iter().filter_map(|it| candidate(it, None));

@@ -25,6 +25,8 @@ pub(crate) struct ValueContext {
     /// The chunks that the checkpoint in the other slot lists, or one that was partly fetched.
     pub(crate) of_others: Vec<Chunk>,
     pub(crate) is_disk_short: bool,
+    /// Whether the replica has fetched a checkpoint, whose chunks come with one copy, and its disk has not been short since.
+    pub(crate) has_fetched: bool,
 }
 
 /// What a checkpoint has done with large values.
@@ -175,7 +177,8 @@ impl ValueWriter {
             of_own_slot.iter().chain(&self.context.of_others).copied().collect();
         self.context.in_use.in_use().for_each(|it| _ = unused.remove(&listed(&it)));
         Thinning::new(
-            &self.context,
+            &self.context.files,
+            self.context.group,
             unused.into_iter().collect(),
             sparse.unwrap_or_default(),
             listing,
@@ -188,10 +191,11 @@ impl ValueWriter {
         listing: &[(String, u64)],
         of_own_slot: &[Chunk],
     ) -> Vec<String> {
-        let ValueContext { group, files, in_use, of_others, .. } = &self.context;
+        let ValueContext { group, files, in_use, of_others, has_fetched, .. } = &self.context;
         let of_others = base::mutant!(OlderValuesRemoved, &of_others[..], &[]);
         let mut chunks: BTreeSet<Chunk> = of_own_slot.iter().chain(of_others).copied().collect();
 
+        let sparse: BTreeSet<_> = self.sparse.iter().flatten().map(|it| it.id).collect();
         for chunk in in_use.in_use().chain(self.result.chunks.in_use()) {
             let id = listed(&chunk);
 
@@ -201,9 +205,12 @@ impl ValueWriter {
             let exists = |file: ChunkFile| {
                 listing.binary_search_by(|(name, _)| name.as_str().cmp(file.name())).is_ok()
             };
-            let is_complete = files.current(*group, id).all(|it| it.is_in(listing))
-                && !files.former(*group, id).any(exists);
-            if !is_complete && !chunk.must_move() {
+            let is_rotating = files.former(*group, id).any(exists);
+            let is_complete = !is_rotating && files.current(*group, id).all(|it| it.is_in(listing));
+            if !is_complete && !is_rotating && !has_fetched && sparse.contains(&chunk.id) {
+                // A full disk may have removed its second copy, which would fill that disk again.
+                self.result.has_more_to_move |= chunk.request_move();
+            } else if !is_complete && !chunk.must_move() {
                 self.result.incomplete.push(chunk);
             }
         }

@@ -190,7 +190,7 @@ impl Clients {
     ) {
         let Some(keyspace) = self.all.get(&id).map(|it| it.keyspace) else { return };
         if self.feeds.get(&keyspace).is_some_and(|feed| feed.group != served.group) {
-            // The keyspace was deleted and created again.
+            // The keyspace was rebuilt, or deleted and created again.
             self.close_if(cx.out, CloseReason::Detached, |_, _, it| {
                 it.keyspace == keyspace && it.uses_feed
             });
@@ -408,6 +408,14 @@ impl Clients {
             self.close(cx.out, id, CloseReason::LeaderFound);
         }
         self.close_stuck_connects(cx);
+        let is_gone =
+            |feed: &Feed| cx.host.metadata().is_some_and(|it| it.keyspaces().is_gone(feed.group));
+        if self.feeds.values().any(is_gone) {
+            // The keyspace was rebuilt or deleted. The clients connect again, and set their watches in its new shard.
+            self.close_if(cx.out, CloseReason::Detached, |all, _, it| {
+                it.uses_feed && all.feeds.get(&it.keyspace).is_some_and(is_gone)
+            });
+        }
     }
 
     /// Lets the clients try another node whose sessions cannot begin here.

@@ -7,9 +7,11 @@
 //! ```
 
 mod parts;
+pub(crate) mod paused;
 pub(crate) mod quiescent;
 pub(crate) mod references;
 pub(crate) mod remote;
+pub(crate) mod uploads;
 
 use crate::event::{Consistency, Load, RequestError, Response, Served, WatchOpen};
 use crate::host::ReplicaHost;
@@ -24,16 +26,19 @@ use crate::state::budget::WorkKind;
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::collections::btree_map::Entry;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
-use base::consistency::Freshness;
+use base::consistency::{Freshness, Positions};
 use base::limits::LOADED_VALUES_BYTES_MAX;
 use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
 use model::contract::{Command as _, Filter as _, Operation, Query as _};
 use model::{BadRequest, Route, Unavailable};
+use paused::PausedRequests;
 use quiescent::{QuiescentRead, QuiescentReads, ReadWaiter};
 use references::ReferenceResolver;
 use remote::RemoteCalls;
 use service::sharding::Merge;
+use uploads::Uploads;
 
 /// Set in the id of a keyspace that a user has created, and not in the id of a single shard.
 const NAMED: u64 = 1 << 63;
@@ -44,6 +49,8 @@ pub(crate) struct Router {
     pub(crate) remote: RemoteCalls,
     pub(crate) references: ReferenceResolver,
     pub(crate) quiescent: QuiescentReads,
+    pub(crate) paused: PausedRequests,
+    pub(crate) uploads: Uploads,
     /// Ranges over several shards that wait for their parts. Each is an admitted request.
     merges: BTreeMap<u64, PendingMerge>,
     last_merge: u64,
@@ -70,6 +77,8 @@ impl Router {
             remote,
             references: Default::default(),
             quiescent,
+            paused: Default::default(),
+            uploads: Default::default(),
             merges: Default::default(),
             last_merge: Default::default(),
         }
@@ -105,12 +114,19 @@ impl Router {
         subrequests: &mut Subrequests,
         now: Time,
         id: RequestId,
-        mut request: Box<Request>,
+        request: Box<Request>,
     ) -> Result<Option<Box<Request>>, RequestError> {
         let Some(spread) = host.keyspace(request.keyspace).map(|it| it.spread()) else {
             subrequests.submit(list_keyspaces(), Continuation::Route { id, request });
             return Ok(None);
         };
+        if host.metadata().is_some_and(|it| it.is_staging(request.keyspace)) {
+            return Err(BadRequest::NoSuchKeyspace.into());
+        }
+        let Some(mut request) = self.paused.supervise(host, subrequests, now, id, request) else {
+            return Ok(None);
+        };
+        distrust_stale_shards(host, &mut request);
         let named = request.shard.map(|it| named_shard(host, request.keyspace, it)).transpose()?;
         let route = match (&mut request.body, named) {
             _ if spread.count == 1 => Route::One(0),
@@ -377,6 +393,16 @@ impl Router {
             return host.requests.fail(id, Unavailable::ConsistencyNotMet);
         }
         host.requests.complete(id, served, Response::Service(merge.finish()));
+    }
+}
+
+/// A session that has seen a later group than the keyspace has here may have seen it rebuilt. Its reads are then linearizable,
+/// which a retired shard refuses.
+fn distrust_stale_shards(host: &ReplicaHost, request: &mut Request) {
+    let newest =
+        || host.keyspace(request.keyspace).and_then(|it| it.shards.last()).map(|it| it.group);
+    if request.session.as_ref().is_some_and(|it| it.newest_group() > newest()) {
+        request.session = Some(Arc::new(Positions::OVERFLOWED));
     }
 }
 

@@ -6,7 +6,7 @@ use crate::pipeline::subrequests::{Continuation, ReferringWrite, Subrequests};
 use crate::request::{Body, Request};
 use base::{GroupId, Time};
 use core::time::Duration;
-use model::{BadRequest, Shards};
+use model::{Shards, Unavailable};
 use service::sharding::{self, MissingReferences, ReferenceStep, References};
 
 /// How often the leader of a shard verifies its references.
@@ -117,6 +117,7 @@ pub(super) fn resolve_next(
             let read = step_of(&write.request, other, Body::Read(query.into()));
             subrequests.submit_to(other, read, Continuation::Reference(write));
         }
-        None => host.requests.fail(id, BadRequest::NoSuchKeyspace),
+        // The keyspace may have new shards. If it was deleted, the next attempt finds that out.
+        None => host.requests.fail(id, Unavailable::Rebuilding),
     }
 }

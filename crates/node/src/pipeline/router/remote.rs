@@ -61,6 +61,8 @@ struct RemoteCall {
     idempotent: bool,
     is_write: bool,
     is_poll: bool,
+    /// The only node that can serve it, if there is one.
+    only_node: Option<NodeId>,
     needs_leader: bool,
     /// When it was last dispatched.
     sent_at: Time,
@@ -88,7 +90,8 @@ impl RemoteCall {
 
     /// Sends the call to the best reachable node, if there is one.
     fn dispatch(&mut self, host: &mut ReplicaHost, now: Time, call_id: CallId) {
-        let candidates = host.candidates(now, self.group);
+        let candidates =
+            self.only_node.map_or_else(|| host.candidates(now, self.group), |it| Vec::from([it]));
         let mut usable = candidates
             .iter()
             .copied()
@@ -196,6 +199,7 @@ impl RemoteCalls {
             idempotent,
             is_write: matches!(request.body, Body::Write(_)),
             is_poll: matches!(request.body, Body::Poll(_)),
+            only_node: request.only_node(),
             needs_leader: needs_leader(request),
             sent_at: now,
             is_uncertain: false,
@@ -244,7 +248,18 @@ impl RemoteCalls {
     ) {
         self.parts.expire(now, |call_id| self.sent.contains_key(&call_id));
         self.sent.retain(|call_id, call| {
-            if call.to.is_none() && !call.is_uncertain && host.can_serve(call.group) {
+            if host.metadata().is_some_and(|it| it.keyspaces().is_gone(call.group))
+                && (call.to.is_none() || !call.is_write)
+            {
+                // The keyspace may have new shards. If it was deleted, the next attempt finds that out.
+                call.complete(host, None, Response::Error(Unavailable::Rebuilding.into()));
+                return false;
+            }
+            if call.to.is_none()
+                && !call.is_uncertain
+                && call.only_node.is_none()
+                && host.can_serve(call.group)
+            {
                 // The shard has moved to this node meanwhile.
                 if let Ok(request) = decode_request(&call.body, now)
                     && host.requests.finish(call.id)

@@ -18,6 +18,7 @@ use base::consistency::Freshness;
 use base::{Ballot, Incarnation, Index, Lsn, NodeId, RequestId, Time};
 use bytes::Bytes;
 use consensus::contract::{Input, InputResponse, Lead, Outbox, Refusal, Setup, Write};
+
 use consensus::entry::{Entry, EntryKind};
 use consensus::members::Members;
 use consensus::protocol::Protocol;
@@ -59,6 +60,11 @@ pub(crate) struct ReplicatedLog {
 }
 
 impl ReplicatedLog {
+    /// An entry that is not applied yet.
+    pub(crate) fn unapplied_entry(&self, index: Index) -> Option<&consensus::entry::Entry> {
+        self.unapplied.get(index).or_else(|| self.protocol().entry(index))
+    }
+
     pub(crate) fn new(
         mut protocol: Protocol,
         setup: &Setup,

@@ -26,6 +26,11 @@ impl Unapplied {
         self.entries.front().map(|(entry, _)| entry)
     }
 
+    pub(super) fn get(&self, index: Index) -> Option<&Entry> {
+        let position = index.0.checked_sub(self.first()?.index.0)?;
+        self.entries.get(usize::try_from(position).ok()?).map(|(entry, _)| entry)
+    }
+
     pub(crate) fn pop(&mut self) -> Option<Entry> {
         let (entry, since) = self.entries.pop_front()?;
         self.taken_since.get_or_insert(since);

@@ -26,6 +26,7 @@ use consensus::contract::Input;
 use core::ops::ControlFlow;
 use core::time::Duration;
 use model::contract::Query as _;
+use model::machine::rebuild::ShardPhase;
 use model::session::{SessionOutcome, SessionStatus};
 use service::Query;
 
@@ -233,7 +234,9 @@ impl ReadPath {
             (origin, StateQuery::Service(query)) if query.session().is_some() => {
                 self.serve_as_leader(turn, log, state, origin, query);
             }
-            (ReadOrigin::Client(id), StateQuery::Snapshot { .. }) => {
+            (ReadOrigin::Client(id), StateQuery::Snapshot { .. })
+                if state.machine.rebuild_state().phase.serves_reads() =>
+            {
                 let snapshot = state.snapshot(log.protocol().kind(), false);
                 log.respond(turn, id, state.place.index, Response::Snapshot(snapshot));
             }
@@ -322,6 +325,9 @@ impl ReadPath {
         if auth_revision < state.fence() {
             return turn.requests.fail(id, Unavailable::RightsChanged);
         }
+        if state.machine.rebuild_state().phase == ShardPhase::Retired {
+            return turn.requests.fail(id, Unavailable::Rebuilding);
+        }
         match log.leader() {
             Some(leader) if leader == log.me => base::mutant!(
                 RenewedWithoutQuorum,
@@ -390,7 +396,17 @@ impl ReadPath {
         let Some(((table, _), request)) = session_table(&state.machine).zip(query.session()) else {
             return;
         };
-        match (state.sessions.answer(request, table, turn.group_time), origin) {
+        let outcome = match (state.machine.rebuild_state().phase, origin) {
+            (ShardPhase::Open, _) => state.sessions.answer(request, table, turn.group_time),
+            // No time passes for the sessions until they start again, here or in a new shard.
+            (ShardPhase::Sealed, _) => {
+                let ttl_ms = table.time(request.id).map_or(0, |it| it.ttl_ms);
+                SessionOutcome::Status(SessionStatus { ttl_ms, remaining_ms: ttl_ms })
+            }
+            (_, ReadOrigin::Client(id)) => return turn.requests.fail(id, Unavailable::Rebuilding),
+            (_, ReadOrigin::Peer(..)) => SessionOutcome::Ending,
+        };
+        match (outcome, origin) {
             (SessionOutcome::Status(status), ReadOrigin::Client(id)) => {
                 self.complete(turn, log, state, id, query, status)
             }

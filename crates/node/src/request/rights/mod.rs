@@ -87,12 +87,15 @@ impl Rights {
                 }
                 command.each_need(need);
             }
-            Body::Fence(_) | Body::Poll(_) | Body::Watches { .. } => need(Need::Node),
+            Body::Fence(_) | Body::Rebuild(_) | Body::Poll(_) | Body::Watches { .. } => {
+                need(Need::Node)
+            }
             Body::Read(query) => each_need_of_read(users, caller, query, need),
             Body::Status | Body::KeyspaceStatus | Body::Shards | Body::Load => need(Need::User),
             Body::ChangeMembers(_)
             | Body::ChangeKeyspaces(_)
             | Body::ChangeUsers(_)
+            | Body::Upload(..)
             | Body::MoveLeader(_) => need(Need::Root),
         })
     }
@@ -256,10 +259,12 @@ fn each_need_of_read(
         StateQuery::Members
         | StateQuery::Keyspaces
         | StateQuery::Drained
+        | StateQuery::Rebuild
         | StateQuery::Servers
         | StateQuery::Versions => need(Need::User),
         StateQuery::Users(query) => need(of_query(users, caller, query)),
         StateQuery::Snapshot { .. } => need(Need::Root),
+        StateQuery::Export(_) => need(Need::Node),
     }
 }
 

@@ -12,6 +12,7 @@ mod health;
 mod lost_disk;
 mod prompt;
 mod quota;
+mod rebuild;
 mod repair;
 mod server_list;
 mod serving;
@@ -53,6 +54,12 @@ macro_rules! rows {
             #[ignore = "long"]
             fn encrypted() {
                 super::$row(&mut Site::new(History::Encrypted));
+            }
+
+            #[test]
+            #[ignore = "long"]
+            fn rebuilt() {
+                super::$row(&mut Site::new(History::Rebuilt));
             }
         }
     )*};

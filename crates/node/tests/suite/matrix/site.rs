@@ -34,6 +34,8 @@ pub(super) enum History {
     Restored,
     /// It was founded with four plain members, and encrypted by a rolling restart.
     Encrypted,
+    /// It was founded with four members, and each named keyspace got new shards with another protocol.
+    Rebuilt,
 }
 
 /// What the node of a client is to the shard of [`KEY`].
@@ -71,7 +73,7 @@ fn encrypted_options(name: &str, seed: u64) -> BootOptions {
 impl Site {
     pub(super) fn new(history: History) -> Self {
         let mut site = Self::founded(match history {
-            History::Founded | History::Encrypted => 4,
+            History::Founded | History::Encrypted | History::Rebuilt => 4,
             History::Shrunk => 7,
             History::Grown | History::Restored => 1,
         });
@@ -90,6 +92,7 @@ impl Site {
                 grow(&mut site.cluster, 4, false);
             }
             History::Encrypted => site.encrypt(),
+            History::Rebuilt => super::rebuild::reshape_all(&mut site),
         }
         site.settle();
         site

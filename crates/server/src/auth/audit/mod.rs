@@ -15,6 +15,7 @@ use budget::{LineBudget, Source};
 use bytes::Bytes;
 use etcd::{AlarmChange, AlarmKind, Command as KvCommand};
 use metadata::keyspace::KeyspaceChange;
+use metadata::rebuild::RebuildUpdate;
 use metadata::users::{Permission, Scope, UsersChange, UsersQuery};
 use model::contract::{Command as _, Filter as _, Operation as _};
 use model::servers::Reconfiguration;
@@ -389,6 +390,8 @@ fn operation(body: &Body) -> (String, OperationKind) {
         }
         Body::Write(command) => (describe_command(command), OperationKind::Write),
         Body::Fence(_) => ("Fence".to_owned(), OperationKind::Administration),
+        Body::Rebuild(_) => ("Rebuild".to_owned(), OperationKind::Administration),
+        Body::Upload(upload) => (format!("Upload {}", upload.rebuild.0), OperationKind::Write),
         Body::Poll(_) => ("Poll".to_owned(), OperationKind::Administration),
         Body::Read(StateQuery::Service(_)) => ("Read".to_owned(), OperationKind::Read),
         Body::Read(StateQuery::Snapshot { .. }) => {
@@ -481,6 +484,20 @@ fn describe_keyspace_change(change: &KeyspaceChange) -> String {
             let id = format_keyspace(KeyspaceId::named(&new.name));
             format!("CreateKeyspace {id} {}", truncate(new.name.as_bytes()))
         }
+        KeyspaceChange::BeginRebuild(new, plan) => {
+            let removed: Vec<String> =
+                plan.removed.iter().map(|node| format!(" RemoveMember {:x}", node.0)).collect();
+            format!(
+                "{:?}Keyspace {}{}",
+                plan.kind,
+                truncate(new.name.as_bytes()),
+                truncate(removed.concat().as_bytes())
+            )
+        }
+        KeyspaceChange::UpdateRebuild(rebuild, RebuildUpdate::Cancel(_)) => {
+            format!("CancelRebuild {}", rebuild.0)
+        }
+        KeyspaceChange::UpdateRebuild(rebuild, _) => format!("UpdateRebuild {}", rebuild.0),
         KeyspaceChange::Remove(id) => format!("RemoveKeyspace {}", format_keyspace(*id)),
         KeyspaceChange::Offline { node, on: true } => format!("Offline {:x}", node.0),
         KeyspaceChange::Offline { node, on: false } => format!("Online {:x}", node.0),

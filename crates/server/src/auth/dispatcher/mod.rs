@@ -7,7 +7,7 @@ use super::call::{Authenticated, Call};
 use super::gate::Gate;
 use super::settings::CallSettings;
 use crate::auth::audit::PendingAudit;
-use crate::auth::status::{failure, users_status};
+use crate::auth::status::{failure, pending_status, users_status};
 use crate::config::ServerConfig;
 use crate::lane::event_loop::Execution;
 use crate::lane::inbox::Inbox;
@@ -159,10 +159,11 @@ impl Dispatcher {
         &self,
         request: Authenticated<Request>,
     ) -> Result<(UsersResponse, Header), Status> {
-        let (Response::Users(response), header) = self.request(request).await? else {
-            return Err(Status::WRONG_RESPONSE);
-        };
-        Ok((response.map_err(users_status)?, header))
+        match self.request(request).await? {
+            (Response::Users(response), header) => Ok((response.map_err(users_status)?, header)),
+            (Response::RevocationPending(shards), _) => Err(pending_status(&shards)),
+            _ => Err(Status::WRONG_RESPONSE),
+        }
     }
 
     /// The status of this node and its replica of the call's keyspace.

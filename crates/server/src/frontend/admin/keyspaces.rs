@@ -1,31 +1,36 @@
 //! The Keyspaces service: creates, lists and removes keyspaces, and places their shards.
 
+use super::rebuild_messages;
 use crate::auth::call::{Authenticated, Call};
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::service_named;
 use crate::auth::status::keyspace_status;
+use crate::offline::messages::{from_wire, log_end, to_wire};
 use api::etcd::error::{Code, Status};
 use base::{GroupId, KeyspaceId, NodeId};
-use metadata::keyspace::{Keyspace, KeyspaceChange, NewKeyspace, Partition};
+use metadata::keyspace::{KeyspaceChange, NewKeyspace};
 use node::event::{self, Body, Consistency, ShardStatus, StateQuery};
 use node::lane::boot::ProtocolKind;
 use proto::trimaranpb as wire;
 
-type KeyspacesResult = Result<wire::KeyspacesResponse, Status>;
+pub(super) type KeyspacesResult = Result<wire::KeyspacesResponse, Status>;
 
 pub(crate) async fn create(
     dispatcher: &Dispatcher,
     call: &Call,
     request: wire::CreateKeyspaceRequest,
 ) -> KeyspacesResult {
+    apply(dispatcher, call, KeyspaceChange::Create(new_keyspace(request)?)).await
+}
+
+pub(super) fn new_keyspace(request: wire::CreateKeyspaceRequest) -> Result<NewKeyspace, Status> {
     let wire::CreateKeyspaceRequest { name, shards, replicas, partition, protocol } = request;
     let protocol = parse_protocol(&protocol)?;
     let replicas = Some(replicas as usize).filter(|replicas| *replicas > 0);
     let partition = from_wire(partition.unwrap_or_default())?;
     let service = service_named(&name);
     let shards = shards as usize;
-    let new = NewKeyspace { name, service, shards, replicas, partition, protocol };
-    apply(dispatcher, call, KeyspaceChange::Create(new)).await
+    Ok(NewKeyspace { name, service, shards, replicas, partition, protocol })
 }
 
 pub(crate) async fn remove(
@@ -100,7 +105,11 @@ pub(crate) async fn list(
     respond(dispatcher, call, call.read(StateQuery::Keyspaces).with(level)).await
 }
 
-async fn apply(dispatcher: &Dispatcher, call: &Call, change: KeyspaceChange) -> KeyspacesResult {
+pub(super) async fn apply(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    change: KeyspaceChange,
+) -> KeyspacesResult {
     respond(dispatcher, call, call.request(Body::ChangeKeyspaces(change))).await
 }
 
@@ -124,6 +133,11 @@ async fn respond(
     let event::Response::Drained(drained) = dispatcher.request(drained).await?.0 else {
         return Err(Status::WRONG_RESPONSE);
     };
+    let rebuild = call.read(StateQuery::Rebuild).with(Consistency::EVENTUAL);
+    let event::Response::Rebuild(rebuild) = dispatcher.request(rebuild).await?.0 else {
+        return Err(Status::WRONG_RESPONSE);
+    };
+    let rebuild = rebuild.map(|it| rebuild_messages::to_wire(*it));
     let held = held.into_iter().map(held_to_wire).collect();
     let drained = drained.into_iter().map(|node| node.0).collect();
     let open_ports = Some(dispatcher.settings.open_ports);
@@ -140,17 +154,8 @@ async fn respond(
         current,
         joining,
         encryption,
+        rebuild,
     })
-}
-
-fn from_wire(partition: wire::Partition) -> Result<Partition, Status> {
-    let part = |number| {
-        u8::try_from(number).map_err(|_| Status {
-            code: Code::InvalidArgument,
-            text: "invalid partition; use a delimiter of one byte and a depth of 0 to 255".into(),
-        })
-    };
-    Ok(Partition { delimiter: part(partition.delimiter)?, depth: part(partition.depth)? })
 }
 
 /// Parses a protocol name. An empty name selects the cluster's default.
@@ -162,29 +167,6 @@ fn parse_protocol(name: &str) -> Result<Option<ProtocolKind>, Status> {
     match name {
         "" => Ok(None),
         name => ProtocolKind::named(name).map(Some).ok_or_else(unknown),
-    }
-}
-
-pub(in crate::frontend) fn to_wire(keyspace: Keyspace) -> wire::Keyspace {
-    let Partition { delimiter, depth } = keyspace.partition;
-    let partition = wire::Partition { delimiter: delimiter.into(), depth: depth.into() };
-    let shard = |shard: metadata::keyspace::Shard| wire::Shard {
-        group: shard.group.0,
-        nodes: shard.nodes.iter().map(|node| node.0).collect(),
-        leader: shard.leader.0,
-        moving: shard.moving,
-    };
-    let shards = keyspace.shards.into_iter().map(shard).collect();
-    let protocol = keyspace.protocol.name().to_owned();
-    let replicas = u32::try_from(keyspace.replicas).unwrap_or(u32::MAX);
-    let quota = keyspace.quota.unwrap_or(0);
-    wire::Keyspace {
-        name: keyspace.name,
-        partition: Some(partition),
-        shards,
-        protocol,
-        replicas,
-        quota,
     }
 }
 
@@ -214,6 +196,8 @@ pub(in crate::frontend) fn held_to_wire(held: ShardStatus) -> wire::Held {
         has_acls: held.protection.is_some_and(|it| it.has_acls),
         anonymous_reads: held.protection.is_some_and(|it| it.anonymous.read),
         anonymous_writes: held.protection.is_some_and(|it| it.anonymous.write),
+        log_end: leader.is_none().then_some(log_end(held.last.ballot, held.last.index)),
+        lock_delay_ms: held.lock_delay_ms,
         stalled: ids(held.stalled),
         behind: ids(held.behind),
         full: ids(held.full),

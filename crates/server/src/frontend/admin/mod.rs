@@ -4,4 +4,6 @@ pub(crate) mod encryption;
 pub(crate) mod events;
 pub(crate) mod health;
 pub(crate) mod keyspaces;
+mod rebuild_messages;
+pub(crate) mod rebuilds;
 pub(crate) mod upgrades;

@@ -3,8 +3,8 @@
 
 use super::report::report;
 use crate::auth::probe::Probe;
-use crate::frontend::admin::keyspaces;
 use crate::frontend::etcd::cluster;
+use crate::offline::messages::to_wire;
 use crate::os::clock;
 use crate::peer::PeerConnections;
 use crate::peer::report::{REPORT_TIMEOUT, ask};
@@ -103,7 +103,7 @@ impl Surveyor {
             me: self.probe.dispatcher.header().member_id.0,
             at_ms: clock::wall_ms(),
             members,
-            keyspaces: keyspaces.into_iter().map(keyspaces::to_wire).collect(),
+            keyspaces: keyspaces.into_iter().map(to_wire).collect(),
             drained: drained.into_iter().map(|node| node.0).collect(),
             has_users: self.probe.dispatcher.gate.requires_users(),
             ..Survey::default()

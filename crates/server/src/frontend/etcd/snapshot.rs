@@ -1,4 +1,4 @@
-//! Streams backups: of `default` in etcd's format, and of any group in our own. Each part is built on a blocking
+//! Streams backups: of a keyspace with one shard in etcd's format, and of any group in our own. Each part is built on a blocking
 //! thread, and only after the client has taken the previous one, so a slow client blocks nothing and holds at most one
 //! part in memory.
 
@@ -10,12 +10,14 @@ use api::etcd::error::{Code, Status};
 use api::etcd::maintenance::snapshot::Blobs;
 use base::KeyspaceId;
 use ingress::task;
+use metadata::keyspace::{Keyspace, ServiceKind};
 use metadata::state::Metadata;
-use model::Unavailable;
+use metadata::users::Users;
+use model::{Need, Unavailable};
 use node::event::{RequestError, Response, StateQuery};
 use node::request::snapshot::Snapshot;
 use proto::etcdserverpb::SnapshotResponse;
-use proto::trimaranpb::SaveRequest;
+use proto::trimaranpb::{ConfirmBackupRequest, ConfirmBackupResponse, SaveRequest};
 use recovery::backup::{Encoder, Writing};
 use recovery::bolt::EtcdExport;
 use std::time::Duration;
@@ -44,14 +46,40 @@ pub(crate) async fn save(
     call: &Call,
     request: SaveRequest,
 ) -> Result<ReceiverStream<BlobResult>, Status> {
-    let SaveRequest { group, partial } = request;
+    let SaveRequest { group, partial, etcd_format } = request;
+    if etcd_format {
+        return export(dispatcher, call, Receipt::Confirmed).await;
+    }
     let call = call.about(KeyspaceId(group));
     if call.listener() != KeyspaceId::DEFAULT {
         return Err(Status::SNAPSHOT_OF_SHARDS);
     }
     let snapshot = take(dispatcher, &call, partial).await?;
     let writing = Writing::new(dispatcher.header().cluster_id, call.keyspace, snapshot);
-    Ok(stream(dispatcher, permit(dispatcher)?, &call, Box::new(writing)))
+    Ok(stream(dispatcher, permit(dispatcher)?, &call, Box::new(writing), Receipt::Confirmed))
+}
+
+pub(crate) async fn confirm(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    _: ConfirmBackupRequest,
+) -> Result<ConfirmBackupResponse, Status> {
+    dispatcher.permit(call, Need::Root, "ConfirmBackup", "").await?;
+    record_backup(dispatcher);
+    Ok(ConfirmBackupResponse {})
+}
+
+fn record_backup(dispatcher: &Dispatcher) {
+    dispatcher.metrics().counted.last_backup.set(clock::wall_ms() / 1_000);
+}
+
+/// When a backup counts as stored.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Receipt {
+    /// When its client says so.
+    Confirmed,
+    /// When it is sent, if it has every keyspace. The clients of etcd cannot confirm it.
+    Assumed,
 }
 
 /// Starts a snapshot that etcd's tools read.
@@ -59,25 +87,44 @@ pub(super) async fn for_etcd(
     dispatcher: &Dispatcher,
     call: &Call,
 ) -> Result<ReceiverStream<BlobResult>, Status> {
-    if call.keyspace != KeyspaceId::DEFAULT {
-        return Err(Status::SNAPSHOT_OF_SHARDS);
-    }
-    let snapshot = take(dispatcher, call, false).await?;
-    let permit = permit(dispatcher)?;
+    export(dispatcher, call, Receipt::Assumed).await
+}
+
+async fn export(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    mut receipt: Receipt,
+) -> Result<ReceiverStream<BlobResult>, Status> {
     let chunk = take(dispatcher, &call.about(DIRECTORY), false).await?.next_chunk();
     let metadata =
         chunk.and_then(|chunk| Metadata::decode(&chunk).ok()).ok_or(Status::WRONG_RESPONSE)?;
-    let others: Vec<_> =
-        metadata.keyspaces().all().map(|keyspace| keyspace.name.as_str()).collect();
+    let keyspaces = metadata.keyspaces();
+    let shard = match keyspaces.get(call.keyspace) {
+        None if call.keyspace == KeyspaceId::DEFAULT => call.keyspace,
+        None => return Err(Status::KEYSPACE_NOT_FOUND),
+        Some(Keyspace { service, shards, .. }) => match (service, &shards[..]) {
+            (ServiceKind::Etcd, [only]) => KeyspaceId(only.group.0),
+            _ => return Err(Status::SNAPSHOT_OF_SHARDS),
+        },
+    };
+    let snapshot = take(dispatcher, &call.about(shard), false).await?;
+    let permit = permit(dispatcher)?;
+    let others: Vec<_> = keyspaces.all().map(|keyspace| keyspace.name.as_str()).collect();
     if !others.is_empty() {
+        receipt = Receipt::Confirmed;
+    }
+    if !others.is_empty() && shard == KeyspaceId::DEFAULT {
         warn!(
             left_out = others.join(","),
             "a snapshot in etcd's format has only the keyspace default; `trimaran snapshot save` saves all"
         );
     }
-    let export = spawn_blocking(move || EtcdExport::of(snapshot, metadata.users())).await;
+    // The rights in etcd's format would be those in `default`.
+    let users =
+        if shard == KeyspaceId::DEFAULT { metadata.users().clone() } else { Users::default() };
+    let export = spawn_blocking(move || EtcdExport::of(snapshot, shard, &users)).await;
     let export = export.ok().and_then(Result::ok).ok_or(Status::WRONG_RESPONSE)?;
-    Ok(stream(dispatcher, permit, call, Box::new(export)))
+    Ok(stream(dispatcher, permit, call, Box::new(export), receipt))
 }
 
 /// Freezes the state of the call's group.
@@ -108,11 +155,12 @@ fn stream(
     permit: OwnedSemaphorePermit,
     call: &Call,
     encoder: Box<dyn Encoder>,
+    receipt: Receipt,
 ) -> ReceiverStream<BlobResult> {
     info!(group = call.keyspace.0, "streaming a backup");
     let (blobs, sent) = mpsc::channel(BLOBS_WAITING);
-    let is_default = call.keyspace == KeyspaceId::DEFAULT;
-    task::spawn(serve(BackupWriter(Some(encoder)), blobs, dispatcher.clone(), is_default, permit));
+
+    task::spawn(serve(BackupWriter(Some(encoder)), blobs, dispatcher.clone(), receipt, permit));
     ReceiverStream::new(sent)
 }
 
@@ -120,7 +168,7 @@ async fn serve(
     backup: BackupWriter,
     blobs: mpsc::Sender<BlobResult>,
     dispatcher: Dispatcher,
-    is_default: bool,
+    receipt: Receipt,
     _permit: OwnedSemaphorePermit,
 ) {
     let end = tokio::select! {
@@ -128,8 +176,8 @@ async fn serve(
         () = dispatcher.closing() => Err(Status::STOPPED),
         () = blobs.closed() => return,
     };
-    if end.is_ok() && is_default {
-        dispatcher.metrics().counted.last_backup.set(clock::wall_ms() / 1_000);
+    if end.is_ok() && receipt == Receipt::Assumed {
+        record_backup(&dispatcher);
     }
     if let Err(status) = end {
         // If the channel is full, the missing checksum still marks the file as incomplete.

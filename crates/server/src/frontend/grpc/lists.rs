@@ -17,6 +17,7 @@ enum Layout {
     Watch,
     Strings(u32),
     Numbers(u32),
+    Rebuild,
 }
 
 /// The comparisons and operations of an encoded `TxnRequest` at all levels, unless there are too many.
@@ -32,6 +33,7 @@ pub(crate) fn check(path: &str, message: &[u8]) -> Result<(), Status> {
         "/etcdserverpb.Cluster/MemberAdd" => Layout::Strings(1),
         "/etcdserverpb.Cluster/MemberUpdate" => Layout::Strings(2),
         "/trimaranpb.Keyspaces/Place" => Layout::Numbers(2),
+        "/trimaranpb.Keyspaces/BeginRebuild" => Layout::Rebuild,
         _ => return Ok(()),
     };
     if count(message, layout, DEPTH_MAX).ok_or_else(malformed)? <= LIST_ENTRIES_MAX {
@@ -60,6 +62,9 @@ fn count(mut message: &[u8], layout: Layout, depth: u32) -> Option<usize> {
             (Layout::Txn, 2 | 3) => 1 + count(field, Layout::Operation, depth)?,
             (Layout::Operation, 4) => count(field, Layout::Txn, depth)?,
             (Layout::Watch, 1) => count(field, Layout::Numbers(5), depth)?,
+            (Layout::Rebuild, 2) => {
+                count(field, Layout::Strings(6), depth)? + count(field, Layout::Numbers(7), depth)?
+            }
             (Layout::Strings(list), _) if list == number => 1,
             // Packed: each number ends with a byte below 128.
             (Layout::Numbers(list), _) if list == number => {

@@ -4,7 +4,7 @@
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::refusal;
-use crate::frontend::admin::{encryption, events, health, keyspaces, upgrades};
+use crate::frontend::admin::{encryption, events, health, keyspaces, rebuilds, upgrades};
 use crate::frontend::etcd::recipe::{election, lock};
 use crate::frontend::etcd::{auth, cluster, kv, lease, maintenance, snapshot};
 use api::etcd::error;
@@ -104,6 +104,7 @@ routes! {
     }
     snapshot = "trimaranpb.Backups" {
         Save => streamed save,
+        Confirm => unary confirm,
     }
     encryption = "trimaranpb.Encryption" {
         Rotate => unary rotate,
@@ -120,6 +121,12 @@ routes! {
         Replicate => unary replicate,
         SetQuota => unary set_quota,
         Place => unary place,
+    }
+    rebuilds = "trimaranpb.Keyspaces" {
+        BeginRebuild => unary begin_rebuild,
+        Upload => unary upload,
+        EndUpload => unary end_upload,
+        CancelRebuild => unary cancel_rebuild,
     }
     upgrades = "trimaranpb.Upgrades" {
         Status => unary status,

@@ -78,7 +78,7 @@ impl Replay {
                         None
                     }
                     Ok((envelope, _)) if envelope.auth_revision < fence => None,
-                    Ok((_, Payload::ClearAlarm)) => None,
+                    Ok((_, Payload::ClearAlarm | Payload::Rebuild(_))) => None,
                     Ok((envelope, Payload::Refusal(refusal))) => {
                         let latched = (refusal.effect == model::quota::AlarmEffect::Latch)
                             .then(|| refusal.shortage.alarm());

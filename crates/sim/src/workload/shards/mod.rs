@@ -9,6 +9,8 @@
 //! and must take effect exactly once.
 
 pub(crate) mod churn;
+pub(crate) mod rebuilds;
+pub(crate) mod rebuilt;
 pub(crate) mod settled;
 pub(crate) mod watchers;
 

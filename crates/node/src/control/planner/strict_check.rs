@@ -13,7 +13,7 @@ use metadata::member::Role;
 use metadata::state::change::Change;
 
 /// The response to a request for one more voter, if the members that run would be no quorum with it.
-pub(super) fn refusal(host: &ReplicaHost, now: Time) -> Option<Response> {
+pub(crate) fn refusal(host: &ReplicaHost, now: Time) -> Option<Response> {
     let metadata = host.metadata()?;
     // Another node may have acknowledged a removal that this one has not applied yet.
     let pending = pending_changes(&host.groups.get(GroupId::METADATA)?.log, metadata.applied());

@@ -1,0 +1,358 @@
+//! What `keyspace set`, `keyspace restore` and `shard recover` share: confirms, begins, follows and cancels a rebuild.
+
+use crate::args::ConsentArgs;
+use crate::command::context::ClientContext;
+use crate::command::snapshot::failure;
+use crate::failure::Failure;
+use crate::output::{Out, note, write};
+use client::Error;
+use client::own::rebuild::Stage;
+use client::own::{
+    BeginRebuildRequest, CancelRebuildRequest, CreateKeyspaceRequest, EndUploadRequest, Keyspace,
+    KeyspacesResponse, ListKeyspacesRequest, Rebuild, RebuildPlan, UploadRequest,
+};
+use diagnosis::cluster_status::ClusterStatus;
+use server::upload::{SavedKeyspace, UploadScope};
+use std::time::{Duration, Instant};
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+
+/// Until the switch, the new shards are listed under the name of their keyspace with this ending.
+const STAGING: &str = "+new";
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a call is repeated, as during an election, before the command gives up.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A rebuild that an operator has asked for.
+pub(super) struct RebuildOrder {
+    pub(super) shape: CreateKeyspaceRequest,
+    pub(super) plan: RebuildPlan,
+    /// The data that is uploaded, if any.
+    pub(super) upload: Option<(SavedKeyspace, UploadScope)>,
+}
+
+/// New shards like those of a keyspace.
+pub(super) fn shape_of(keyspace: &Keyspace) -> CreateKeyspaceRequest {
+    let Keyspace { name, partition, shards, protocol, .. } = keyspace.clone();
+    CreateKeyspaceRequest {
+        name,
+        shards: u32::try_from(shards.len()).unwrap_or(u32::MAX),
+        replicas: 0,
+        partition,
+        protocol,
+    }
+}
+
+pub(super) fn first_group(keyspace: &Keyspace) -> u64 {
+    keyspace.shards.first().map_or(0, |it| it.group)
+}
+
+/// `1 shard`, `2 shards`.
+pub(super) fn counted(count: impl TryInto<u64>, noun: &str) -> String {
+    match count.try_into().unwrap_or(u64::MAX) {
+        1 => format!("1 {noun}"),
+        count => format!("{count} {noun}s"),
+    }
+}
+
+/// Says that an error has come before the rebuild began.
+pub(super) fn unchanged(why: &Failure) -> Failure {
+    Failure::error(format!("nothing was changed: {}", why.text()))
+}
+
+/// Prints the plan, and returns whether to carry it out. `risk` is what must be confirmed.
+pub(super) fn consent_to(
+    plan: &[String],
+    risk: Option<&str>,
+    consent: &ConsentArgs,
+    out: Out<'_>,
+) -> Result<bool, Failure> {
+    write(out, format!("{}\n", plan.join("\n  ")))?;
+    match risk {
+        Some(risk) if !consent.yes && !consent.dry_run => Err(Failure::error(format!(
+            "nothing was changed: {risk}\n  try: the same command with --yes"
+        ))),
+        _ => Ok(!consent.dry_run),
+    }
+}
+
+/// What clients notice if acknowledged writes may be lost.
+pub(super) fn describe_loss(plan: &RebuildPlan) -> [String; 4] {
+    let delay = plan.lock_delay_ms.map_or_else(
+        || "until the longest of them has run out".into(),
+        |ms| format!("for {} s", ms.div_ceil(1_000)),
+    );
+    [
+        format!(
+            "Revisions continue {} higher, without history: watchers are told to read again.",
+            plan.margin
+        ),
+        "All its leases and sessions end, and their keys and ephemeral znodes are deleted.".into(),
+        format!("No lock is granted, and no key gets a lease, {delay}."),
+        "Warning: tokens and ACLs of ZooKeeper or Consul that were revoked in it may return."
+            .into(),
+    ]
+}
+
+/// Refuses to seal a keyspace that cannot be.
+pub(super) fn check_led(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(), Failure> {
+    let name = &keyspace.name;
+    match keyspace.shards.len() - status.led(keyspace) {
+        0 => Ok(()),
+        count => Err(Failure::error(format!(
+            "nothing was changed: no leader for {} of {name}\n  try: trimaran status; if their quorum is lost for good: trimaran shard recover {name}",
+            counted(count, "shard")
+        ))),
+    }
+}
+
+fn running(status: &ClusterStatus) -> Option<&Rebuild> {
+    status.rebuild.as_ref().filter(|it| it.stage() < Stage::Done)
+}
+
+/// Whether this rebuild runs already, because an earlier command was interrupted.
+fn is_begun(order: &RebuildOrder, rebuild: &Rebuild, status: &ClusterStatus) -> bool {
+    let wanted = &order.shape;
+    let has_shape = |it: &Keyspace| {
+        let has_protocol = wanted.protocol.is_empty() || it.protocol == wanted.protocol;
+        has_protocol
+            && it.shards.len() == wanted.shards as usize
+            && it.partition.unwrap_or_default() == wanted.partition.unwrap_or_default()
+    };
+    // Its members are removed already.
+    let is_same =
+        |it: &RebuildPlan| *it == RebuildPlan { removed: it.removed.clone(), ..order.plan.clone() };
+    rebuild.plan.as_ref().is_some_and(is_same)
+        && status.keyspace(&format!("{}{STAGING}", wanted.name)).is_some_and(has_shape)
+}
+
+/// Begins or continues a rebuild, and waits for its end. The result says which shards the keyspace has.
+pub(super) async fn carry_out(
+    order: RebuildOrder,
+    status: &ClusterStatus,
+    context: &ClientContext,
+    out: Out<'_>,
+) -> Result<(), Failure> {
+    let began = Instant::now();
+    let rebuild = match running(status).filter(|it| is_begun(&order, it, status)) {
+        Some(rebuild) => rebuild.clone(),
+        None => begin(&order, status.rebuild.as_ref().map_or(0, |it| it.id), context).await?,
+    };
+    let name = &rebuild.name;
+    let mut failed_upload = None;
+    if let Some((saved, scope)) = order.upload.filter(|_| rebuild.stage() == Stage::Uploading)
+        && let Err(why) = upload(saved, scope, &rebuild, context).await
+    {
+        // If the end of the upload has arrived after all, the switch may be first.
+        let _ =
+            patiently(|| context.client.send(CancelRebuildRequest { rebuild: rebuild.id })).await;
+        failed_upload = Some(why.text());
+    }
+    let listed = follow(&rebuild, failed_upload, context).await?;
+    let new = listed.keyspaces.iter().find(|it| it.name == *name);
+    let new = new.ok_or_else(|| Failure::error(format!("{name} was deleted")))?;
+    let seconds = began.elapsed().as_secs_f64();
+    write(
+        out,
+        format!(
+            "{name} serves from its new shards: {} of {}, after {seconds:.1} s\n",
+            counted(new.shards.len(), "shard"),
+            new.protocol
+        ),
+    )?;
+    if let Ok(status) = super::cluster_status(context).await {
+        note_lock_delay(&status, new);
+    }
+    Ok(())
+}
+
+/// `earlier` is the id of the last rebuild before this one.
+async fn begin(
+    order: &RebuildOrder,
+    earlier: u64,
+    context: &ClientContext,
+) -> Result<Rebuild, Failure> {
+    let name = &order.shape.name;
+    let request =
+        BeginRebuildRequest { keyspace: Some(order.shape.clone()), plan: Some(order.plan.clone()) };
+    let listed = match context.client.send(request).await {
+        Err(Error::UnknownOutcome { .. }) => list(name, context).await?,
+        Err(why) => return Err(unchanged(&why.into())),
+        Ok(listed) => listed,
+    };
+    let ours = listed
+        .rebuild
+        .filter(|it| it.id > earlier && it.name == *name && it.plan.as_ref() == Some(&order.plan));
+    ours.ok_or_else(|| Failure::error(format!("it is not known whether the rebuild of {name} will begin\n  try: the same command again")))
+}
+
+/// Repeats a call that may be repeated, while it gets no final answer.
+async fn patiently<T, F: Future<Output = Result<T, Error>>>(
+    call: impl Fn() -> F,
+) -> Result<T, Error> {
+    let began = Instant::now();
+    let mut reported_at = began;
+    loop {
+        let result = call().await;
+        if let Some(why) =
+            result.as_ref().err().filter(|_| reported_at.elapsed() >= PROGRESS_INTERVAL * 5)
+        {
+            reported_at = Instant::now();
+            note!("waiting: {why}");
+        }
+        match result {
+            Err(
+                Error::Unreachable { .. }
+                | Error::Unavailable { .. }
+                | Error::UnknownOutcome { .. },
+            ) if began.elapsed() < PATIENCE => {}
+            Err(Error::Rejected { text, .. })
+                if text.ends_with("too many requests") && began.elapsed() < PATIENCE => {}
+            result => return result,
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn list(name: &str, context: &ClientContext) -> Result<KeyspacesResponse, Failure> {
+    let listed =
+        patiently(|| context.client.send(ListKeyspacesRequest { serializable: false })).await;
+    listed.map_err(|why| Failure::error(format!("it is not known whether {name} has its old or its new shards: {why}\n  try: trimaran keyspace ls")))
+}
+
+async fn upload(
+    saved: SavedKeyspace,
+    scope: UploadScope,
+    rebuild: &Rebuild,
+    context: &ClientContext,
+) -> Result<(), Failure> {
+    let of = if scope.only.is_none() {
+        format!(" of about {}", saved.parts.iter().map(|it| it.keys).sum::<u64>())
+    } else {
+        String::new()
+    };
+    let (pages, mut read) = mpsc::channel(4);
+    let reader = tokio::task::spawn_blocking(move || {
+        saved.upload(&scope, |page| pages.blocking_send(page).is_ok())
+    });
+    let mut items = 0;
+    let mut reported_at = Instant::now();
+    while let Some(page) = read.recv().await {
+        let request = UploadRequest { rebuild: rebuild.id, page: page.bytes };
+        match patiently(|| context.client.send(request.clone())).await {
+            // It was cancelled, or another command has completed the same upload.
+            Err(Error::Rejected { code: client::Code::FailedPrecondition, .. }) => return Ok(()),
+            result => result?,
+        };
+        items += page.items;
+        if reported_at.elapsed() >= PROGRESS_INTERVAL {
+            reported_at = Instant::now();
+            note!("{}: uploaded {items}{of} keys", rebuild.name);
+        }
+    }
+    let fingerprint =
+        reader.await.map_err(|why| Failure::error(why.to_string()))?.map_err(failure)?;
+    let end =
+        EndUploadRequest { rebuild: rebuild.id, items: fingerprint.items, sum: fingerprint.sum };
+    Ok(patiently(|| context.client.send(end)).await.map(drop)?)
+}
+
+/// Waits until a rebuild is done, and returns the keyspaces then.
+async fn follow(
+    rebuild: &Rebuild,
+    failed_upload: Option<String>,
+    context: &ClientContext,
+) -> Result<KeyspacesResponse, Failure> {
+    let name = &rebuild.name;
+    let replaces = rebuild.plan.as_ref().map_or(0, |it| it.replaces);
+    let unchanged = if replaces == 0 {
+        format!("{name} was not created")
+    } else {
+        format!("{name} has its old shards and data")
+    };
+    let mut reported_at = Instant::now();
+    loop {
+        let listed = list(name, context).await?;
+        let first = listed.keyspaces.iter().find(|it| it.name == *name).map_or(0, first_group);
+        match listed.rebuild.as_ref().filter(|it| it.id == rebuild.id) {
+            // The next rebuild has begun since the last look.
+            None if first == replaces => {
+                return Err(Failure::error(format!("cancelled: {unchanged}")));
+            }
+            None => return Ok(listed),
+            Some(it) if it.stage() == Stage::Done => return Ok(listed),
+            Some(it) if it.stage() == Stage::Cancelled && first != replaces => {
+                return Err(Failure::error(format!("cancelled: {}", it.reason)));
+            }
+            Some(it) if it.stage() == Stage::Cancelled => {
+                return Err(Failure::error(format!(
+                    "{unchanged}: {}",
+                    failed_upload.as_ref().unwrap_or(&it.reason)
+                )));
+            }
+            Some(it) if reported_at.elapsed() >= PROGRESS_INTERVAL => {
+                reported_at = Instant::now();
+                note!("{}", describe(it));
+            }
+            Some(_) => {}
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn describe(rebuild: &Rebuild) -> String {
+    let Rebuild { name, copied, total, .. } = rebuild;
+    match rebuild.stage() {
+        Stage::Uploading => format!(
+            "{name}: its new shards wait for an upload; if that was interrupted, run its command again, or: trimaran keyspace cancel {name}"
+        ),
+        Stage::Copying if *total > 0 => {
+            format!("{name}: writes are paused; copied {copied} of {total} keys and sessions")
+        }
+        Stage::Copying => format!("{name}: preparing and verifying its new shards"),
+        Stage::Switched | Stage::Done | Stage::Cancelled => {
+            format!("{name}: has switched to its new shards, which are being opened")
+        }
+    }
+}
+
+/// Reports the running rebuild, and the keyspaces that grant no locks.
+pub(super) fn note_state(status: &ClusterStatus) {
+    running(status).iter().for_each(|it| note!("{}", describe(it)));
+    status
+        .keyspaces
+        .iter()
+        .filter(|it| !it.name.ends_with(STAGING))
+        .for_each(|it| note_lock_delay(status, it));
+}
+
+fn note_lock_delay(status: &ClusterStatus, keyspace: &Keyspace) {
+    let delays = status.shards_of(keyspace).map(|it| it.lock_delay_ms.div_ceil(1_000));
+    if let Some(seconds @ 1..) = delays.max() {
+        note!("{}: grants no locks until {seconds} s after its restore or recovery", keyspace.name);
+    }
+}
+
+/// `keyspace cancel`.
+pub(super) async fn cancel(
+    name: &str,
+    context: &ClientContext,
+    out: Out<'_>,
+) -> Result<(), Failure> {
+    let listed = context.client.send(ListKeyspacesRequest { serializable: false }).await?;
+    let Some(rebuild) = listed.rebuild.filter(|it| it.name == name && it.stage() < Stage::Done)
+    else {
+        return Err(Failure::error(format!("{name} is not being rebuilt")));
+    };
+    match context.client.send(CancelRebuildRequest { rebuild: rebuild.id }).await {
+        Ok(_) => write(out, format!("cancelled: {name} keeps its shards and data\n")),
+        Err(Error::Rejected { code: client::Code::FailedPrecondition, .. }) => {
+            Err(Failure::error(format!("too late: {name} has switched to its new shards")))
+        }
+        Err(why) => Err(Failure::error(format!(
+            "it is not known whether the rebuild is cancelled: {why}\n  try: trimaran keyspace ls"
+        ))),
+    }
+}

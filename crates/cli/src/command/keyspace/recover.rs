@@ -1,0 +1,231 @@
+//! `shard recover`.
+
+use super::rebuild::{
+    RebuildOrder, carry_out, consent_to, counted, describe_loss, first_group, shape_of,
+};
+use super::restore::{find, partial_warning, plan_of, with_backup};
+use super::unknown;
+use crate::args::ShardRecoverArgs;
+use crate::command::context::ClientContext;
+use crate::failure::Failure;
+use crate::output::{Out, note};
+use client::own::rebuild_plan::Kind;
+use client::own::{Keyspace, LostShard, Shard};
+use client::wire::{Member, MemberListRequest};
+use diagnosis::cluster_status::{ClusterStatus, recency};
+use server::upload::{SavedKeyspace, ShardSubset, UploadScope};
+use std::collections::BTreeSet;
+
+const OF_METADATA: &str = "the metadata and `default` are not recovered in a running cluster\n  try: start their voters; if those are lost for good: trimaran unsafe-recover --help";
+
+/// A shard without a quorum, and where its data comes from.
+struct Casualty {
+    number: usize,
+    plan: LostShard,
+    /// Its holders that are members, and report no replica that votes.
+    missing: Vec<u64>,
+    /// What it gets and what may be lost; `None` if it has no source.
+    source: Option<String>,
+}
+
+pub(super) fn without_metadata(why: &Failure) -> Failure {
+    Failure::error(format!("{}\n  If no member answers or has a leader: {OF_METADATA}", why.text()))
+}
+
+pub(super) async fn run(
+    args: &ShardRecoverArgs,
+    status: &ClusterStatus,
+    context: &ClientContext,
+    out: Out<'_>,
+) -> Result<(), Failure> {
+    let name = &args.name;
+    if name == "default" {
+        return Err(Failure::arguments(OF_METADATA));
+    }
+    let old = status.keyspace(name).ok_or_else(|| unknown(name))?;
+    check_settled(status, old)?;
+    let saved =
+        args.from.as_ref().map(|path| find(path, &args.decryption, name, name)).transpose()?;
+    let cluster = context
+        .client
+        .send(MemberListRequest::default())
+        .await?
+        .header
+        .map_or(0, |it| it.cluster_id);
+    let is_foreign = saved.as_ref().is_some_and(|it| it.cluster != cluster);
+    let lost: Vec<Casualty> = (0..old.shards.len())
+        .filter_map(|number| casualty(status, old, number, saved.as_ref(), is_foreign))
+        .collect();
+    if lost.is_empty() {
+        return Err(Failure::error(format!(
+            "nothing was changed: a majority of the holders of each shard of {name} answers\n  try: trimaran status"
+        )));
+    }
+    let mut missing: BTreeSet<u64> =
+        lost.iter().flat_map(|it| it.missing.iter().copied()).collect();
+    missing.retain(|id| lost.iter().all(|it| it.plan.survivor != *id));
+    let mut plan = plan_of(Kind::Recover, first_group(old), &args.loss);
+    plan.lost = lost.iter().map(|it| it.plan).collect();
+    plan.removed = missing.iter().copied().collect();
+    let numbers: Vec<usize> =
+        lost.iter().filter(|it| it.plan.uploaded).map(|it| it.number).collect();
+    let upload = saved.filter(|_| !numbers.is_empty()).map(|it| {
+        (it, UploadScope { past: None, only: Some(ShardSubset { keyspace: old.clone(), numbers }) })
+    });
+    if let Some((saved, scope)) = &upload {
+        plan = with_backup(plan, saved, scope);
+    }
+    let names = missing.iter().map(|id| status.name(*id)).collect::<Vec<_>>().join(",");
+    let mut lines = describe(old, &lost, &names);
+    if let Some((saved, _)) = &upload {
+        lines.extend(
+            is_foreign
+                .then(|| "Warning: the backup is of another cluster, or in etcd's format.".into()),
+        );
+        lines.extend(partial_warning(saved));
+    }
+    lines.extend(describe_loss(&plan));
+    let obstacle = obstacle(args, status, &lost, &missing, &names);
+    let risk = obstacle.is_none().then_some("acknowledged writes may be lost");
+    if !consent_to(&lines, risk, &args.consent, out)? {
+        return Ok(());
+    }
+    if let Some(obstacle) = obstacle {
+        return Err(Failure::error(format!("nothing was changed: {obstacle}")));
+    }
+    let outcome =
+        carry_out(RebuildOrder { shape: shape_of(old), plan, upload }, status, context, out).await;
+    report_removal(&missing, status, context).await;
+    outcome
+}
+
+/// What the operator has yet to say. `names` are those of the `missing` holders.
+fn obstacle(
+    args: &ShardRecoverArgs,
+    status: &ClusterStatus,
+    lost: &[Casualty],
+    missing: &BTreeSet<u64>,
+    names: &str,
+) -> Option<String> {
+    // Those that an earlier recovery has removed may be named again.
+    let is_named = |it: &&Member| {
+        args.stopped.iter().any(|word| *word == it.name || *word == format!("{:x}", it.id))
+    };
+    let stopped: BTreeSet<u64> = status.members.iter().filter(is_named).map(|it| it.id).collect();
+    if lost.iter().any(|it| it.source.is_none()) && !args.allow_missing_shards {
+        Some("a shard would start empty\n  try: --from BACKUP, or --allow-missing-shards".into())
+    } else if stopped != *missing {
+        let flag = if missing.is_empty() {
+            "without --stopped, and with".into()
+        } else {
+            format!("with --stopped {names}")
+        };
+        Some(format!(
+            "--stopped must name exactly the missing holders\n  try: make sure that they are stopped for good, and run the same command {flag} --yes"
+        ))
+    } else {
+        None
+    }
+}
+
+/// `names` are those of the missing holders.
+fn describe(old: &Keyspace, lost: &[Casualty], names: &str) -> Vec<String> {
+    let none = "no replica has survived, and no backup has it. ALL ITS KEYS ARE LOST.";
+    let mut lines = vec![format!(
+        "{}: recover {} without a quorum, of {}",
+        old.name,
+        counted(lost.len(), "shard"),
+        old.shards.len()
+    )];
+    lines.extend(
+        lost.iter()
+            .map(|it| format!("Shard {}: {}", it.number, it.source.as_deref().unwrap_or(none))),
+    );
+    if !names.is_empty() {
+        lines.push(format!("To be removed for good, even if this is cancelled: {names}. They must never start again with their data."));
+    }
+    lines.push("The other shards lose no write. All are copied into new shards, and writes pause meanwhile.".into());
+    lines
+}
+
+/// A member with the last replica of another keyspace's shard stays until that is recovered too.
+async fn report_removal(missing: &BTreeSet<u64>, before: &ClusterStatus, context: &ClientContext) {
+    let Ok(list) = context.client.send(MemberListRequest { linearizable: true }).await else {
+        return;
+    };
+    for id in missing {
+        match list.members.iter().any(|it| it.id == *id) {
+            true => note!(
+                "{} is still a member, and must stay stopped; `trimaran status` shows the shards that name it",
+                before.name(*id)
+            ),
+            false => note!("{} was removed from the cluster", before.name(*id)),
+        }
+    }
+}
+
+fn votes(status: &ClusterStatus, member: u64, group: u64) -> bool {
+    status.holds(member, group) && !status.is_non_voting(member, group)
+}
+
+/// The voters of a shard, unless a majority of them answers.
+fn minority<'a>(status: &'a ClusterStatus, shard: &'a Shard) -> Option<&'a [u64]> {
+    let voters = status
+        .of(shard.group)
+        .map(|it| &it.voters)
+        .filter(|it| !it.is_empty())
+        .unwrap_or(&shard.nodes);
+    (2 * voters.iter().filter(|it| votes(status, **it, shard.group)).count() <= voters.len())
+        .then_some(voters)
+}
+
+/// A leader needs some time to notice that it has lost its quorum. Until then its shard would be taken for a sound one.
+fn check_settled(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(), Failure> {
+    let is_in_doubt = |it: &Shard| {
+        status.of(it.group).is_some_and(|held| held.leader != 0) && minority(status, it).is_some()
+    };
+    let Some(number) = keyspace.shards.iter().position(is_in_doubt) else { return Ok(()) };
+    Err(Failure::error(format!(
+        "nothing was changed: shard {number} has a leader, but most of its holders do not answer this command\n  try: again in some seconds, where all running members can be reached"
+    )))
+}
+
+/// `None` if enough holders answer to elect a leader.
+fn casualty(
+    status: &ClusterStatus,
+    keyspace: &Keyspace,
+    number: usize,
+    saved: Option<&SavedKeyspace>,
+    is_foreign: bool,
+) -> Option<Casualty> {
+    let shard @ Shard { group, .. } = keyspace.shards.get(number)?;
+    let voters = minority(status, shard)?;
+    let votes = |id: &u64| votes(status, *id, *group);
+    let missing = voters
+        .iter()
+        .copied()
+        .filter(|id| !votes(id) && status.members.iter().any(|it| it.id == *id))
+        .collect();
+    let survivor = status.best_survivor(*group);
+    // A position in a log says nothing about another group.
+    let saved_end = saved.filter(|_| !is_foreign).and_then(|it| it.log_ends.get(group).copied());
+    let has_all = saved_end.is_some() || saved.is_some_and(|it| it.missing().is_empty());
+    let uploaded =
+        survivor.map_or(has_all, |(_, held)| saved_end.map(recency) > held.log_end.map(recency));
+    let source = match survivor {
+        _ if uploaded => Some("from the backup. All writes since it was saved are lost.".into()),
+        Some((id, held)) => Some(format!(
+            "from the replica of {}, with {} at revision {} and the rest of its log. Writes that only the other holders had are lost, and one that was never acknowledged may appear.",
+            status.name(id),
+            counted(held.keys, "key"),
+            held.revision
+        )),
+        None => None,
+    };
+    Some(Casualty {
+        number,
+        plan: LostShard { group: *group, survivor: survivor.map_or(0, |(id, _)| id), uploaded },
+        missing,
+        source,
+    })
+}

@@ -1,0 +1,155 @@
+//! `keyspace restore`.
+
+use super::cluster_status;
+use super::rebuild::{
+    RebuildOrder, carry_out, check_led, consent_to, counted, describe_loss, first_group, shape_of,
+    unchanged,
+};
+use crate::args::{IdentityArgs, KeyspaceRestoreArgs, LossArgs};
+use crate::command::context::ClientContext;
+use crate::command::snapshot::{failure, restore::progress};
+use crate::failure::Failure;
+use crate::output::Out;
+use client::own::rebuild::Stage;
+use client::own::rebuild_plan::Kind;
+use client::own::{Rebuild, RebuildPlan};
+use server::upload::{PastShard, SavedKeyspace, UploadScope};
+use std::path::Path;
+
+pub(super) async fn run(
+    args: &KeyspaceRestoreArgs,
+    context: &ClientContext,
+    out: Out<'_>,
+) -> Result<(), Failure> {
+    let name = args.new_name.as_ref().unwrap_or(&args.name);
+    if name == "default" {
+        return Err(Failure::arguments(
+            "default cannot be replaced in a running cluster\n  try: --as NEW, or `trimaran snapshot restore` for a new cluster",
+        ));
+    }
+    let saved = find(&args.from, &args.decryption, &args.name, name)?;
+    if let Some(number) = saved.missing().first() {
+        return Err(Failure::error(format!(
+            "nothing was changed: the backup lacks shard {number} of {}\n  try: a complete backup",
+            args.name
+        )));
+    }
+    let scope = UploadScope { past: past(args, &saved)?, only: None };
+    let status = cluster_status(context).await?;
+    let old = status.keyspace(name);
+    old.map(|it| check_led(&status, it)).transpose()?;
+    let mut shape = shape_of(old.unwrap_or(&saved.shape));
+    shape.name.clone_from(name);
+    let mut plan =
+        with_backup(plan_of(Kind::Restore, old.map_or(0, first_group), &args.loss), &saved, &scope);
+    // No client has seen a revision under a new name.
+    if old.is_none() && *name != args.name {
+        plan.margin = 0;
+    }
+    let keys = counted(saved.parts.iter().map(|it| it.keys).sum::<u64>(), "key");
+    let mut lines = vec![format!(
+        "{name}: restore {} from {}, which has {keys} of it, into {}",
+        args.name,
+        args.from.display(),
+        counted(shape.shards, "shard")
+    )];
+    lines.extend(
+        scope.past.map(|it| {
+            format!("Shard {} is taken as it was at revision {}.", it.number, it.revision)
+        }),
+    );
+    lines.extend(partial_warning(&saved));
+    let is_repeated = |it: &&Rebuild| {
+        it.name == *name
+            && it.stage() == Stage::Done
+            && it.plan.as_ref().is_some_and(|it| it.upload == plan.upload)
+    };
+    lines.extend(
+        status
+            .rebuild
+            .as_ref()
+            .filter(is_repeated)
+            .map(|_| "Warning: an earlier command has restored this backup already.".into()),
+    );
+    let risk = old.map(|it| {
+        format!("this replaces all data of {name}, which has {}", counted(status.keys(it), "key"))
+    });
+    lines.extend(
+        risk.iter()
+            .map(|it| format!("Warning: {it}. It serves them until the upload is complete.")),
+    );
+    if plan.margin > 0 {
+        lines.extend(describe_loss(&plan));
+        lines.extend(old.is_none().then(|| "If it was deleted, --margin must exceed the writes since the backup, and any --bump-revision.".into()));
+    }
+    if !consent_to(&lines, risk.as_deref(), &args.consent, out)? {
+        return Ok(());
+    }
+    carry_out(RebuildOrder { shape, plan, upload: Some((saved, scope)) }, &status, context, out)
+        .await
+}
+
+/// Verifies a backup, whose keyspace `name` is to become `target`.
+pub(super) fn find(
+    path: &Path,
+    decryption: &IdentityArgs,
+    name: &str,
+    target: &str,
+) -> Result<SavedKeyspace, Failure> {
+    let found =
+        SavedKeyspace::find(path.into(), decryption.identity.clone(), name, &mut progress());
+    let saved = found.map_err(|why| unchanged(&failure(why)))?;
+    if !saved.fits(target) {
+        return Err(Failure::error(format!(
+            "nothing was changed: {name} in the backup is of another API than a keyspace named {target}"
+        )));
+    }
+    Ok(saved)
+}
+
+pub(super) fn partial_warning(saved: &SavedKeyspace) -> Option<String> {
+    saved.parts.iter().any(|it| it.partial).then(|| {
+        "Warning: the backup is partial, and may lack writes from before it was saved.".into()
+    })
+}
+
+/// A plan after which acknowledged writes may be missing.
+pub(super) fn plan_of(kind: Kind, replaces: u64, loss: &LossArgs) -> RebuildPlan {
+    let lock_delay_ms = loss.lock_delay.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
+    RebuildPlan {
+        kind: kind.into(),
+        replaces,
+        margin: loss.margin,
+        lock_delay_ms,
+        ..RebuildPlan::default()
+    }
+}
+
+pub(super) fn with_backup(
+    plan: RebuildPlan,
+    saved: &SavedKeyspace,
+    scope: &UploadScope,
+) -> RebuildPlan {
+    let backup_revision = saved.parts.iter().map(|it| it.revision).max().unwrap_or(0);
+    RebuildPlan { upload: saved.source(scope), backup_revision, quota: saved.shape.quota, ..plan }
+}
+
+fn past(args: &KeyspaceRestoreArgs, saved: &SavedKeyspace) -> Result<Option<PastShard>, Failure> {
+    let Some(revision) = args.to_revision else { return Ok(None) };
+    let count = saved.parts.len();
+    let number = args.shard.or((count == 1).then_some(0)).filter(|it| *it < count);
+    match number {
+        _ if !saved.is_etcd() => Err(Failure::arguments(
+            "--to-revision needs a history, which only the keyspaces of etcd's API have",
+        )),
+        None => Err(Failure::arguments(format!(
+            "each shard has its own revisions\n  try: --shard with a number from 0 to {}",
+            count - 1
+        ))),
+        Some(number) => {
+            let past = PastShard { number, revision };
+            saved.check(past).map_err(|why| unchanged(&failure(why)))?;
+            Ok(Some(past))
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! Reshards, restores and recovers one keyspace of real processes.
+
+use crate::harness::zookeeper::{self, EPHEMERAL};
+use crate::harness::{Cluster, Output, PATIENCE, Running, command, consul, run, text, wait_until};
+use client::{Client, Error};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+fn cli(endpoints: &str, line: &str) -> Output {
+    run(&[
+        &["--endpoints", endpoints, "--command-timeout=60s"],
+        &line.split(' ').collect::<Vec<_>>()[..],
+    ]
+    .concat())
+}
+
+fn fails(output: Output, text: &str) {
+    assert!(output.code != Some(0) && output.err.contains(text), "{text}: {output:?}");
+}
+
+/// Writes its key until it is told to stop. The key's version must be the number of these writes.
+async fn count(client: Client, key: String, stops: Arc<AtomicBool>) -> i64 {
+    let mut writes = 0;
+    let mut unknown = 0;
+    let mut revision = 0;
+    while !stops.load(Ordering::Relaxed) {
+        match client.put(&key, "v").await {
+            Ok(_) => writes += 1,
+            // A retry may go to a new shard that does not know the client's last number.
+            Err(why) => unknown += i64::from(matches!(why, Error::UnknownOutcome { .. })),
+        }
+        let Ok(found) = client.get(&key).await else { continue };
+        let Some(entry) = found.entry().filter(|_| writes > 0) else {
+            assert_eq!(writes, 0, "the key is gone");
+            continue;
+        };
+        assert!(
+            (writes..=writes + unknown).contains(&entry.version) && entry.mod_revision >= revision,
+            "{entry:?} after {writes} writes and revision {revision}"
+        );
+        revision = entry.mod_revision;
+    }
+    writes
+}
+
+#[test]
+#[ignore = "long"]
+fn no_write_is_lost_or_doubled_while_shards_and_protocols_change_and_nodes_are_killed() {
+    let cluster = Cluster::up("reshard", 4);
+    let all = cluster.endpoints().join(",");
+    cli(&all, "keyspace create orders --shards 2 --protocol raft").ok();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let _entered = runtime.enter();
+    let client =
+        Client::builder(cluster.endpoints()).keyspace("orders").timeout(PATIENCE).build().unwrap();
+    let load =
+        (0..1_500).map(|it| client.put(format!("item/{it}"), "x".repeat(1_000)).into_future());
+    runtime.block_on(futures_util::StreamExt::for_each(
+        futures_util::StreamExt::buffer_unordered(futures_util::stream::iter(load), 32),
+        async |it| drop(it.unwrap()),
+    ));
+    let stops = Arc::new(AtomicBool::new(false));
+    let counters: Vec<_> = (0..4)
+        .map(|it| runtime.spawn(count(client.clone(), format!("counter/{it}"), Arc::clone(&stops))))
+        .collect();
+
+    for change in ["--shards=8", "--shards=3", "--protocol=zab", "--protocol=paxos"] {
+        let victim = cluster.leader().name;
+        let mut set = command();
+        set.args(["--endpoints", &all, "keyspace", "set", "orders", change]);
+        let mut set = Running::start(set);
+        wait_until("it has begun", || {
+            cli(&all, "keyspace ls").out.contains("orders+new")
+                || set.child.try_wait().unwrap().is_some()
+        });
+        cluster.dev(&["kill", &victim]).ok();
+        assert_eq!(set.wait(), Some(0), "{change}");
+        cluster.dev(&["start", &victim]).ok();
+        wait_until("all are up", || cli(&all, "status").out.contains("healthy"));
+    }
+    stops.store(true, Ordering::Relaxed);
+    counters.into_iter().for_each(|it| assert!(runtime.block_on(it).unwrap() > 0));
+    let listed = cli(&all, "keyspace ls").ok();
+    let row: Vec<&str> = listed.lines().last().unwrap().split_whitespace().collect();
+    assert_eq!((&row[..4], row[6]), (&["orders", "3", "3", "paxos"][..], "1504"), "{listed}");
+}
+
+#[test]
+#[ignore = "long"]
+fn the_locks_of_zookeeper_and_consul_outlast_a_change_of_the_protocol() {
+    let cluster = Cluster::up("reshape-apis", 3);
+    let all = cluster.endpoints().join(",");
+    let port = cluster.ports("zookeeper")[0];
+    let mut holder = zookeeper::Client::connect(port, 0, None);
+    holder.create("/lock", "mine", EPHEMERAL).unwrap();
+    let http =
+        |request: &str| consul::call(cluster.ports("consul")[0], request, "{}", PATIENCE).unwrap();
+    let session = |_| http("PUT /v1/session/create").json()["ID"].as_str().unwrap().to_owned();
+    let [first, second] = [0, 1].map(session);
+    assert_eq!(http(&format!("PUT /v1/kv/lock?acquire={first}")).body.trim(), "true");
+
+    cli(&all, "keyspace set zookeeper --protocol zab").ok();
+    cli(&all, "keyspace set consul --protocol paxos").ok();
+    fails(cli(&all, "keyspace set consul --shards 2"), "shard");
+
+    assert_eq!(http(&format!("PUT /v1/kv/lock?acquire={second}")).body.trim(), "false");
+    let mut rival = zookeeper::Client::connect(port, 0, None);
+    assert!(rival.create("/lock", "theirs", EPHEMERAL).is_err());
+    rival.watch("/lock").unwrap();
+    let resumed = zookeeper::Client::connect(port, holder.zxid, Some(&holder.session));
+    assert_eq!(resumed.session, holder.session);
+    resumed.close().unwrap();
+    assert!(rival.event().contains("/lock"));
+    rival.create("/lock", "theirs", EPHEMERAL).unwrap();
+}
+
+#[test]
+#[ignore = "long"]
+fn one_keyspace_is_restored_into_the_running_cluster() {
+    let cluster = Cluster::up("restore-keyspace", 3);
+    let at = cluster.endpoints().remove(0);
+    let [file, short] = ["backup", "short"].map(|it| cluster.dir.join(it));
+    let restore =
+        |words: &str| cli(&at, &format!("keyspace restore {words} --from {}", text(&file)));
+    for line in [
+        "keyspace create orders --shards 2",
+        "--keyspace orders put a saved",
+        "put k first",
+        "put k mistake",
+    ] {
+        cli(&at, line).ok();
+    }
+    cli(&at, &format!("snapshot save {}", text(&file))).ok();
+    cli(&at, "--keyspace orders put b later").ok();
+    fails(cli(&at, "keyspace set default --shards 2"), "default has one shard");
+    cli(&at, "keyspace set orders --shards 1").ok();
+    fails(cli(&at, "keyspace set orders --shards 3"), "--yes");
+
+    let bytes = std::fs::read(&file).unwrap();
+    std::fs::write(&short, &bytes[..bytes.len() - 1]).unwrap();
+    fails(
+        cli(&at, &format!("keyspace restore orders --yes --from {}", text(&short))),
+        "nothing was changed",
+    );
+    fails(restore("orders"), "--yes");
+    fails(restore("carts"), "only of: default, orders");
+    fails(restore("orders --as consul"), "another API");
+    fails(restore("default"), "--as NEW");
+    fails(restore("default --as past --to-revision 99"), "before revision 99");
+    assert_eq!(cli(&at, "--keyspace orders get b").ok(), "b\nlater\n");
+
+    restore("orders --yes").ok();
+    assert_eq!(cli(&at, "--keyspace orders get a --from-key").ok(), "a\nsaved\n");
+    fails(cli(&at, "--keyspace orders watch a --rev 3"), "compacted");
+    let revision = || {
+        let put: serde_json::Value =
+            serde_json::from_str(&cli(&at, "--keyspace orders put c v -w json").ok()).unwrap();
+        put["header"]["revision"].as_i64().unwrap()
+    };
+    let before = revision();
+    cli(&at, "keyspace rm orders --force").ok();
+    wait_until("the name is free", || restore("orders").code == Some(0));
+    assert!(revision() > before);
+    restore("default --as past --to-revision 2").ok();
+    assert_eq!(cli(&at, "--keyspace past get k").ok(), "k\nfirst\n");
+
+    cli(&at, &format!("--keyspace past snapshot save {} --format etcd", text(&file))).ok();
+    restore("copy --lock-delay 0s").ok();
+    assert_eq!(cli(&at, "--keyspace copy get k").ok(), "k\nfirst\n");
+}
+
+#[test]
+#[ignore = "long"]
+fn shards_without_a_quorum_are_recovered_from_a_survivor_or_a_backup() {
+    let cluster = Cluster::up("recover-shards", 5);
+    let at = cluster.node("n1").endpoint;
+    let [file, directory] = ["backup", "backups"].map(|it| cluster.dir.join(it));
+    cli(&at, "keyspace create orders --shards 10").ok();
+    cli(&at, "keyspace create single --shards 5 --replicas 1").ok();
+    let each_key = |keyspace: &str, value: &str| {
+        (0..20)
+            .for_each(|it| drop(cli(&at, &format!("--keyspace {keyspace} put k{it} {value}")).ok()))
+    };
+    each_key("single", "saved");
+    cli(&at, &format!("snapshot save {}", text(&file))).ok();
+    each_key("orders", "written");
+    for line in ["role add clerk", "user add root:pw", "auth enable"] {
+        cli(&at, line).ok();
+    }
+    let cli = |at: &str, line: &str| cli(at, &format!("--user root:pw {line}"));
+    fails(cli(&at, "shard recover orders --yes"), "nothing was changed");
+    let shards = cli(&at, "shard ls orders").ok();
+    let holders = shards
+        .lines()
+        .skip(1)
+        .map(|line| {
+            line.split_whitespace().skip(4).take(3).filter(|it| *it != "n1").collect::<Vec<_>>()
+        })
+        .next()
+        .unwrap();
+    holders[..2].iter().for_each(|it| drop(cluster.dev(&["kill", it]).ok()));
+    let stopped = holders[..2].join(",");
+
+    wait_until("the loss is seen", || cli(&at, "shard recover orders --dry-run").code == Some(0));
+    cli(&at, "user add ann:pw").ok();
+    fails(cli(&at, "role delete clerk"), "pending in shards without a leader: ");
+    fails(cli(&at, &format!("snapshot schedule {}", text(&directory))), "Saved and verified");
+    fails(cli(&at, "shard recover orders --yes"), "--stopped");
+    fails(cli(&at, "shard recover default"), "unsafe-recover");
+    cli(&at, &format!("shard recover orders --stopped {stopped} --yes")).ok();
+    assert_eq!(cli(&at, "--keyspace orders get k --prefix").ok().matches("written").count(), 20);
+
+    fails(cli(&at, &format!("shard recover single --stopped {stopped} --yes")), "--from BACKUP");
+    cli(&at, &format!("shard recover single --stopped {stopped} --yes --from {}", text(&file)))
+        .ok();
+    assert_eq!(cli(&at, "--keyspace single get k --prefix").ok().matches("saved").count(), 20);
+    assert_eq!(cli(&at, "member list").ok().lines().count(), 3);
+    cli(&at, "user delete ann").ok();
+    holders[..2].iter().for_each(|it| drop(cluster.dev(&["start", it])));
+    wait_until("the lost majority has stopped again", || {
+        holders[..2].iter().all(|it| cluster.node(it).pid.is_none())
+    });
+    wait_until("it is healthy", || cli(&at, "status").out.contains("healthy"));
+}

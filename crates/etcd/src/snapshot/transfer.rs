@@ -1,0 +1,138 @@
+//! Copies leases and the newest version of each key into the shards of a rebuilt keyspace.
+//!
+//! A key whose lease is in another shard, or has not come yet, gets a reference to it ([`crate::sharding`]).
+
+use crate::apply::end_lease;
+use crate::apply::state::Data;
+use crate::error::KvError;
+use crate::read::range::check_revision;
+use crate::store::pair::{Fields, Pair};
+use alloc::vec::Vec;
+use base::Revision;
+use base::limits::LEASE_TTL_S_MAX;
+use bytes::Bytes;
+use model::chunk::{SnapshotError, refuse_if};
+use model::codec::decode;
+use model::contract::{DataModel, Transfer};
+use model::session::SessionTime;
+use model::transfer::{Fingerprint, ItemHome, PageBuilder, TransferCursor, TransferItem};
+use model::{KeyRange, record};
+
+/// A pair without its key.
+struct PairBody {
+    create: u64,
+    modified: u64,
+    version: u64,
+    lease: u64,
+    extension: Bytes,
+    value: Bytes,
+}
+
+record!(PairBody { create, modified, version, lease, extension, value });
+
+impl Transfer for Data {
+    fn export_sessions(&self, from: i64, page: &mut PageBuilder) -> bool {
+        let mut owned = self.leases.times_from(from).filter(|it| it.ttl_ms > 0);
+        owned.all(|it| {
+            page.add(
+                0,
+                || TransferCursor::Session(it.id),
+                |_| TransferItem::of(ItemHome::Session(it.id), &it),
+            )
+        })
+    }
+
+    fn export_keys(&self, from: &Bytes, page: &mut PageBuilder) {
+        let range = KeyRange::From(from.clone());
+        self.store.pairs(&range, self.revision()).all(|pair| {
+            let cursor = || TransferCursor::Key(Bytes::copy_from_slice(pair.key()));
+            page.add(pair.bytes(), cursor, |needs| {
+                let kv = pair
+                    .clone()
+                    .into_key_value(|it| needs.get(it).map(Bytes::from).unwrap_or_default());
+                let body = PairBody {
+                    create: kv.create.0,
+                    modified: kv.modified.0,
+                    version: kv.version,
+                    lease: kv.lease.cast_unsigned(),
+                    extension: kv.extension,
+                    value: kv.value,
+                };
+                TransferItem::of(ItemHome::Key(kv.key), &body)
+            })
+        });
+    }
+
+    fn advance_to(&mut self, revision: Revision) {
+        self.raise(revision.0 - self.revision().0);
+    }
+
+    fn import(&mut self, item: &TransferItem, log_time: u64) -> Result<(), SnapshotError> {
+        let ItemHome::Key(key) = &item.home else {
+            let lease: SessionTime = decode(&item.body)?;
+            let is_valid = lease.id != 0
+                && lease.since <= log_time
+                && (1..=LEASE_TTL_S_MAX * 1_000).contains(&lease.ttl_ms);
+            return refuse_if(!is_valid, "a lease is invalid").map(|()| self.leases.import(lease));
+        };
+        let PairBody { create, modified, version, lease, extension, value } = decode(&item.body)?;
+        let create = Revision(create);
+        let modified = Revision(modified);
+        let lease = lease.cast_signed();
+        let fields =
+            Fields { key, create, modified, version, lease, value: &value, extension: &extension };
+        self.adopt(Pair::for_store(&fields, 0, self.store.large_value_bytes))
+    }
+
+    fn fingerprint(&self) -> Fingerprint {
+        let pairs = Fingerprint { items: self.store.keys(), sum: self.store.digest_of_pairs() };
+        pairs.and(self.leases.fingerprint())
+    }
+
+    fn restart_sessions(&mut self, log_time: u64) {
+        self.leases.renew_all(log_time);
+    }
+
+    /// All at once, references too: a waiter takes a lock by reading that the key before its own is gone.
+    fn end_sessions(&mut self, _: u64) {
+        let ids: Vec<i64> = self.leases.times_from(i64::MIN).map(|it| it.id).collect();
+        ids.into_iter().for_each(|id| _ = end_lease(self, id));
+    }
+
+    fn lock_lifetime_ms(&self) -> u64 {
+        self.leases.longest_ttl_ms()
+    }
+}
+
+impl Data {
+    fn adopt(&mut self, pair: Pair) -> Result<(), SnapshotError> {
+        let lease = pair.lease();
+        if self.store.adopt(pair.clone())? && lease != 0 {
+            self.leases.restore(SessionTime::reference(lease));
+            self.leases.move_key(pair.key(), 0, lease);
+        }
+        Ok(())
+    }
+
+    /// The keys as they were at `revision`, without history, and the leases as they are now. A key whose lease has ended since is
+    /// left out. The revision of the result is above the present one.
+    ///
+    /// # Errors
+    /// The revision is compacted or in the future.
+    pub fn as_of(&self, revision: Revision) -> Result<Self, KvError> {
+        check_revision(&self.store, revision)?;
+        let mut past = Self::default();
+        past.advance_to(self.revision().next());
+        self.leases.owned().for_each(|it| past.leases.import(it));
+        let all = KeyRange::From(Bytes::new());
+        for pair in self
+            .store
+            .pairs(&all, revision)
+            .filter(|it| it.lease() == 0 || self.leases.holds(it.lease()))
+        {
+            let adopted = past.adopt(pair.clone());
+            base::invariant!(I51, adopted.is_ok(), "{pair:?}");
+        }
+        Ok(past)
+    }
+}

@@ -1,0 +1,250 @@
+//! Begins, switches and cancels the rebuild of a keyspace. Until the switch, its new shards are a keyspace of their own, so
+//! they are placed, repaired and fenced like all others.
+
+use super::Metadata;
+use crate::keyspace::{Keyspace, KeyspaceError};
+use crate::member::Role;
+use crate::rebuild::{
+    CURSOR_BYTES_MAX, CancelReason, CopyProgress, Rebuild, RebuildKind, RebuildPlan, RebuildStage,
+    RebuildUpdate,
+};
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use base::codec::{CodecError, Reader, Writer};
+use base::limits::{KEYSPACES_MAX, MEMBERS_MAX};
+use base::{GroupId, Index, KeyspaceId};
+use bytes::Bytes;
+use model::codec::Codec;
+use model::transfer::{Fingerprint, TransferCursor};
+
+/// What the metadata keeps of rebuilds.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub(super) struct Rebuilds {
+    newest: Option<Rebuild>,
+    /// The keyspaces whose shards a rebuild has filled.
+    filled: BTreeSet<KeyspaceId>,
+}
+
+impl Rebuilds {
+    /// Appends nothing if there has been no rebuild.
+    pub(super) fn put(&self, bytes: &mut Vec<u8>) {
+        if let Some(newest) = &self.newest {
+            newest.put(bytes);
+            bytes.put_varint(self.filled.len() as u64);
+            self.filled.iter().for_each(|id| bytes.put_u64(id.0));
+        }
+    }
+
+    /// Reads the rest of a checkpoint.
+    pub(super) fn take(reader: &mut Reader) -> Result<Self, CodecError> {
+        if reader.left() == 0 {
+            return Ok(Self::default());
+        }
+        let newest = Some(Rebuild::take(reader)?);
+        let filled = crate::codec::take_list(reader, KEYSPACES_MAX, |it| it.u64().map(KeyspaceId))?;
+        Ok(Self { newest, filled: filled.into_iter().collect() })
+    }
+}
+
+impl Metadata {
+    /// The rebuild that runs, or else the last one.
+    pub const fn rebuild(&self) -> Option<&Rebuild> {
+        self.rebuilds.newest.as_ref()
+    }
+
+    /// Whether this keyspace has the new shards of a rebuild that has not switched.
+    pub fn is_staging(&self, id: KeyspaceId) -> bool {
+        self.rebuild().is_some_and(|it| it.can_be_cancelled() && it.target() == id)
+    }
+
+    /// Whether a rebuild fills this group, or has filled it. A replica of it has no data until its log says so.
+    pub fn is_filled_by_rebuild(&self, group: GroupId) -> bool {
+        let filled = &self.rebuilds.filled;
+        !filled.is_empty()
+            && self.keyspaces.of_shard(group).is_some_and(|it| filled.contains(&it.id))
+    }
+
+    /// Creates the new shards, which `new` has placed.
+    pub(super) fn begin_rebuild(
+        &mut self,
+        index: Index,
+        mut new: Keyspace,
+        plan: RebuildPlan,
+    ) -> Result<(), KeyspaceError> {
+        self.check_plan(&new, &plan)?;
+        let name = core::mem::take(&mut new.name);
+        new.quota = self.keyspaces.get(new.id).map_or(plan.quota, |old| old.quota);
+        new.name = Rebuild::staging_name(&name);
+        new.id = KeyspaceId::named(&new.name);
+        let id = new.id;
+        let Self { keyspaces, members, .. } = self;
+        let holds = |node| {
+            members.get(&node).is_some_and(|it| it.role != Role::Learner)
+                && !plan.removed.contains(&node)
+        };
+        let first_group = keyspaces.insert(index, new, holds)?;
+        let stage =
+            if plan.upload.is_some() { RebuildStage::Uploading } else { RebuildStage::Copying };
+        let uploaded = Fingerprint::default();
+        let progress = CopyProgress::default();
+        let highest_revision = self.rebuild().map_or(0, |it| it.highest_revision);
+        self.rebuilds.newest = Some(Rebuild {
+            id: index,
+            name,
+            plan,
+            first_group,
+            stage,
+            uploaded,
+            progress,
+            highest_revision,
+        });
+        self.rebuilds.filled.insert(id);
+        self.remove_lost_holders(index);
+        Ok(())
+    }
+
+    fn check_plan(&self, new: &Keyspace, plan: &RebuildPlan) -> Result<(), KeyspaceError> {
+        if self.rebuild().is_some_and(Rebuild::can_be_cancelled) {
+            return Err(KeyspaceError::Rebuilding);
+        }
+        if new.id == KeyspaceId::DEFAULT {
+            return Err(KeyspaceError::Default);
+        }
+        let is_recovery = plan.kind == RebuildKind::Recover;
+        if is_recovery == plan.lost.is_empty() || !is_recovery && !plan.removed.is_empty() {
+            return Err(KeyspaceError::NotLost);
+        }
+        let Some(old) = self.keyspaces.get(new.id) else {
+            let is_new = plan.kind == RebuildKind::Restore && plan.replaces.is_none();
+            return if is_new {
+                self.keyspaces.free_id(&new.name).map(drop)
+            } else {
+                Err(KeyspaceError::Unknown)
+            };
+        };
+        match plan.replaces {
+            None => return Err(KeyspaceError::Exists),
+            replaces if replaces != old.group(0) => return Err(KeyspaceError::Replaced),
+            _ if new.service != old.service => return Err(KeyspaceError::OtherService),
+            _ => {}
+        }
+        // A group that is not sealed must never commit again.
+        let remains = |node| self.has(node) && !plan.removed.contains(&node);
+        let is_lost =
+            |group| old.shards.iter().any(|it| it.group == group && !it.has_majority(remains));
+        let is_bounded = plan.lost.len() <= old.shards.len() && plan.removed.len() <= MEMBERS_MAX;
+        if is_bounded
+            && plan.lost.iter().all(|it| is_lost(it.group) && it.survivor.is_none_or(remains))
+        {
+            Ok(())
+        } else {
+            Err(KeyspaceError::NotLost)
+        }
+    }
+
+    /// A member with the last replica of a shard stays until that shard is replaced.
+    fn remove_lost_holders(&mut self, index: Index) {
+        for node in self.rebuild().map(|it| it.plan.removed.clone()).unwrap_or_default() {
+            let _ = self.remove(index, node, true);
+        }
+    }
+
+    /// Switch and cancellation exclude each other: whichever is applied first makes the other fail.
+    pub(super) fn update_rebuild(
+        &mut self,
+        index: Index,
+        id: Index,
+        update: RebuildUpdate,
+    ) -> Result<(), KeyspaceError> {
+        let rebuild = self
+            .rebuilds
+            .newest
+            .as_mut()
+            .filter(|it| it.id == id)
+            .ok_or(KeyspaceError::NoRebuild)?;
+        match (rebuild.stage, update) {
+            (RebuildStage::Uploading, RebuildUpdate::Uploaded(fingerprint)) => {
+                rebuild.uploaded = fingerprint;
+                rebuild.stage = RebuildStage::Copying;
+            }
+            (_, RebuildUpdate::Uploaded(fingerprint)) if fingerprint == rebuild.uploaded => {}
+            (RebuildStage::Copying, RebuildUpdate::Progress(progress)) => {
+                record_progress(&mut rebuild.progress, progress)
+            }
+            (RebuildStage::Copying, RebuildUpdate::Switch(revision)) => {
+                rebuild.highest_revision = rebuild.highest_revision.max(revision);
+                self.switch(index);
+            }
+            (RebuildStage::Switched, RebuildUpdate::Finish) => rebuild.stage = RebuildStage::Done,
+            (RebuildStage::Uploading | RebuildStage::Copying, RebuildUpdate::Cancel(reason)) => {
+                self.cancel_rebuild(reason)
+            }
+            // It was repeated, because its response was lost.
+            (RebuildStage::Cancelled(_), RebuildUpdate::Cancel(_))
+            | (RebuildStage::Switched | RebuildStage::Done, RebuildUpdate::Switch(_)) => {}
+            _ => return Err(KeyspaceError::NoRebuild),
+        }
+        Ok(())
+    }
+
+    /// The old shards are retired or have no quorum, so their name needs no tombstone.
+    fn switch(&mut self, index: Index) {
+        let Some(rebuild) = &mut self.rebuilds.newest else { return };
+        self.rebuilds.filled.remove(&rebuild.target());
+        self.rebuilds.filled.insert(rebuild.keyspace());
+        self.keyspaces.replace(&rebuild.name, rebuild.target());
+        rebuild.stage = RebuildStage::Switched;
+        self.remove_lost_holders(index);
+    }
+
+    fn cancel_rebuild(&mut self, reason: CancelReason) {
+        if let Some(rebuild) = self.rebuilds.newest.as_mut().filter(|it| it.can_be_cancelled()) {
+            self.rebuilds.filled.remove(&rebuild.target());
+            let _ = self.keyspaces.remove(rebuild.target());
+            rebuild.stage = RebuildStage::Cancelled(reason);
+        }
+    }
+
+    /// Refuses to create or delete a keyspace that a rebuild is making.
+    pub(super) fn check_not_rebuilt(&self, id: KeyspaceId) -> Result<(), KeyspaceError> {
+        let is_made = |it: &Rebuild| {
+            it.can_be_cancelled() && it.plan.replaces.is_none() && it.keyspace() == id
+        };
+        if self.is_staging(id) || self.rebuild().is_some_and(is_made) {
+            Err(KeyspaceError::Rebuilding)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Ends the rebuild of a keyspace that was deleted.
+    pub(super) fn on_keyspace_deleted(&mut self, id: KeyspaceId) {
+        self.rebuilds.filled.remove(&id);
+        match self.rebuilds.newest.as_mut().filter(|it| it.keyspace() == id) {
+            Some(Rebuild { stage: stage @ RebuildStage::Switched, .. }) => {
+                *stage = RebuildStage::Done
+            }
+            Some(_) => self.cancel_rebuild(CancelReason::Deleted),
+            None => {}
+        }
+    }
+
+    /// Drops all that a backup or a new cluster cannot continue.
+    pub(super) fn forget_rebuilds(&mut self) {
+        self.cancel_rebuild(CancelReason::Operator);
+        *self.rebuilds = Rebuilds::default();
+    }
+}
+
+/// A former leader's progress may come late.
+fn record_progress(recorded: &mut CopyProgress, mut new: CopyProgress) {
+    if let TransferCursor::Key(key) = &mut new.cursor {
+        if key.len() > CURSOR_BYTES_MAX {
+            return;
+        }
+        *key = Bytes::copy_from_slice(key);
+    }
+    if new.items >= recorded.items {
+        *recorded = new;
+    }
+}

@@ -1,0 +1,162 @@
+//! Applies the steps of a rebuild, and exports the items of a shard.
+
+use super::Machine;
+use super::rebuild::{
+    Conclusion, RebuildAction, RebuildState, RebuildStep, ShardPhase, ShardReport,
+};
+use super::sequences::LastWrite;
+use crate::chunk::value::ValueNeeds;
+use crate::codec::decode;
+use crate::contract::{Command, DataModel};
+use crate::request::envelope::ClientId;
+use crate::request::error::{BadRequest, RequestError, Unavailable};
+use crate::request::meter::Meter;
+use crate::request::transfer::{ItemHome, PageBuilder, TransferCursor, TransferItem, TransferPage};
+use base::{Index, Revision, mutant};
+use bytes::Bytes;
+
+/// No rebuild raises a revision or a log time above this, so that later writes have room.
+const COUNTER_MAX: u64 = i64::MAX as u64 / 2;
+
+impl<M: DataModel> Machine<M> {
+    /// How far a rebuild has come with this shard.
+    pub const fn rebuild_state(&self) -> &RebuildState {
+        &self.rebuild
+    }
+
+    /// Why this shard refuses a write now, if it does. `None` stands for a write that did not fit in the quota.
+    pub fn check_writable(&self, command: Option<&M::Command>) -> Result<(), Unavailable> {
+        let RebuildState { phase, lock_delay_ms, .. } = self.rebuild;
+        if phase != ShardPhase::Open
+            && mutant!(RetiredShardTakesWrites, true, phase != ShardPhase::Retired)
+        {
+            Err(Unavailable::Rebuilding)
+        } else if lock_delay_ms > 0 && command.is_some_and(Command::may_take_lock) {
+            Err(Unavailable::LocksDelayed)
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(super) fn apply_step(
+        &mut self,
+        RebuildStep { rebuild, action }: &RebuildStep,
+    ) -> Result<(), RequestError> {
+        let reached = (self.rebuild.rebuild, self.rebuild.phase);
+        let is_filling = reached <= (*rebuild, ShardPhase::Filling)
+            && (reached.0 == *rebuild || reached.0 == Index::ZERO);
+        match action {
+            RebuildAction::Fill(page) if is_filling => {
+                self.enter(*rebuild, ShardPhase::Filling);
+                return self.fill(page).ok_or(BadRequest::InvalidItem.into());
+            }
+            RebuildAction::Conclude(Conclusion {
+                revision,
+                fence,
+                lock_delay_ms,
+                ends_sessions,
+            }) if is_filling => {
+                self.enter(*rebuild, ShardPhase::Filled);
+                self.advance_to(*revision);
+                self.fence = self.fence.max(mutant!(RebuildForgetsFence, *fence, 0));
+                self.rebuild.lock_delay_ms = *lock_delay_ms;
+                self.rebuild.ends_sessions = *ends_sessions;
+            }
+            RebuildAction::Enter(phase) if reached < (*rebuild, *phase) => {
+                self.enter(*rebuild, *phase)
+            }
+            RebuildAction::AllowLocks => self.rebuild.lock_delay_ms = 0,
+            RebuildAction::Fill(_) | RebuildAction::Conclude(_) | RebuildAction::Enter(_) => {}
+        }
+        Ok(())
+    }
+
+    pub(super) fn enter(&mut self, rebuild: Index, phase: ShardPhase) {
+        // The next rebuild may seal a new shard before it was opened.
+        if !phase.is_new() && core::mem::take(&mut self.rebuild.ends_sessions) {
+            self.data.end_sessions(self.log_time);
+        }
+        if phase == ShardPhase::Open && self.rebuild.phase != phase {
+            self.data.restart_sessions(self.log_time);
+            self.last_work += self.sessions().map_or(0, |it| it.work_of_scan());
+        }
+        self.rebuild.rebuild = rebuild;
+        self.rebuild.phase = phase;
+    }
+
+    fn advance_to(&mut self, revision: Revision) {
+        let revision = Revision(revision.0.min(COUNTER_MAX));
+        if revision > self.revision() {
+            self.data.advance_to(revision);
+        }
+    }
+
+    /// `None` if an item is invalid. Those before it stay.
+    fn fill(&mut self, page: &TransferPage) -> Option<()> {
+        let skipped = page.log_time.min(COUNTER_MAX).saturating_sub(self.log_time);
+        self.rebuild.time_offset += skipped;
+        self.log_time += skipped;
+        self.advance_to(Revision(page.revision.0.saturating_add(1)));
+        self.last_work += Meter::WRITE * page.items.len() as u64;
+        page.items.iter().try_for_each(|item| match item.home {
+            ItemHome::EveryShard => {
+                // The response must not keep the whole entry in memory.
+                let last: LastWrite<M::Response> =
+                    decode(&Bytes::copy_from_slice(&item.body)).ok()?;
+                let last = last.at(self.applied);
+                mutant!(RebuildForgetsNumbers, self.sequences.import(last), true).then_some(())
+            }
+            ItemHome::Key(_) | ItemHome::Session(_) => self.data.import(item, self.log_time).ok(),
+        })
+    }
+
+    /// The items from `from` on, of about `bytes_max`, and at least one.
+    ///
+    /// # Errors
+    /// Large values must be read first.
+    pub fn export(
+        &self,
+        from: &TransferCursor,
+        bytes_max: u64,
+    ) -> Result<TransferPage, ValueNeeds> {
+        let empty = TransferPage {
+            revision: self.revision(),
+            log_time: self.log_time,
+            ..TransferPage::default()
+        };
+        let mut page = PageBuilder::new(empty, bytes_max);
+        let first_key = match from {
+            TransferCursor::Client { user, id } => {
+                let has_room = self.export_clients(ClientId { user: *user, id: *id }, &mut page);
+                (has_room && self.data.export_sessions(i64::MIN, &mut page)).then(Bytes::new)
+            }
+            TransferCursor::Session(id) => {
+                self.data.export_sessions(*id, &mut page).then(Bytes::new)
+            }
+            TransferCursor::Key(key) => Some(key.clone()),
+        };
+        first_key.iter().for_each(|key| self.data.export_keys(key, &mut page));
+        if page.needs.is_met() { Ok(page.page) } else { Err(page.needs) }
+    }
+
+    fn export_clients(&self, from: ClientId, page: &mut PageBuilder) -> bool {
+        self.sequences.iter_from(from).all(|last| {
+            let ClientId { user, id } = last.client;
+            page.add(
+                last.bytes(),
+                || TransferCursor::Client { user, id },
+                |_| TransferItem::of(ItemHome::EveryShard, last),
+            )
+        })
+    }
+
+    /// What a rebuild must know of this shard.
+    pub fn report(&self) -> ShardReport {
+        ShardReport {
+            revision: self.revision(),
+            fingerprint: self.data.fingerprint(),
+            lock_delay_ms: self.rebuild.lock_delay_ms,
+            lock_lifetime_ms: self.data.lock_lifetime_ms(),
+        }
+    }
+}

@@ -1,0 +1,346 @@
+//! Takes a rebuild through its steps. Each step is a set of calls, and the next one begins when all have succeeded.
+//!
+//! Every call may be repeated. So the next leader of the metadata starts with the first step again, and copies from the
+//! progress that the metadata has.
+
+use super::copy::{CopyCursor, OldShard};
+
+use crate::event::Response;
+use crate::host::ReplicaHost;
+use crate::pipeline::subrequests::{Continuation, Subrequests};
+use crate::request::export::{ExportQuery, Exported, Upload};
+use crate::request::{Body, Request, StateQuery};
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use base::{GroupId, Index, NodeId, Revision, Time, sometimes};
+use metadata::keyspace::KeyspaceChange;
+use metadata::rebuild::{CancelReason, Rebuild, RebuildKind, RebuildStage, RebuildUpdate};
+use metadata::users::Users;
+use model::machine::rebuild::{Conclusion, RebuildAction, RebuildStep, ShardPhase, ShardReport};
+use model::transfer::{Fingerprint, TransferCursor, TransferPage};
+use model::{BadRequest, RequestError, Unavailable};
+
+/// The most bytes of a page. A page is read and written in one turn each, which other keyspaces wait for.
+const PAGE_BYTES_MAX: u64 = 256 << 10;
+/// The rebuild is cancelled after so many election timeouts without a successful call, so that writes go on.
+const STALLED_TIMEOUTS: u32 = 60;
+/// The same while a new shard has no space. A checkpoint may free some.
+const FULL_TIMEOUTS: u32 = 10;
+/// A lost or deleted shard may have had sessions that no replica knows. They are assumed to last at most this long.
+const UNKNOWN_LOCK_LIFETIME_MS: u64 = 60_000;
+
+/// What the calls of a coordinator do.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum CoordinatorStep {
+    /// There are none yet.
+    Start,
+    /// They find that every new shard commits, before any write is paused.
+    Prepare,
+    Seal,
+    /// They get the reports of the old shards.
+    Survey,
+    Copy,
+    Conclude,
+    /// They get the reports of the new shards.
+    Verify,
+    Retire,
+    Switch,
+    Open,
+    Finish,
+    Cancel,
+}
+
+#[derive(Debug)]
+struct CoordinatorCall {
+    /// `None` for a request about the cluster.
+    shard: Option<GroupId>,
+    request: Request,
+}
+
+/// Runs one rebuild at the leader of the metadata.
+#[derive(Debug)]
+pub(super) struct Coordinator {
+    rebuild: Rebuild,
+    old: Vec<OldShard>,
+    new: Vec<GroupId>,
+    step: CoordinatorStep,
+    unsent: Vec<CoordinatorCall>,
+    sent: BTreeMap<u64, CoordinatorCall>,
+    /// These are sent again at the next tick.
+    failed: Vec<CoordinatorCall>,
+    reports: BTreeMap<GroupId, ShardReport>,
+    copy: CopyCursor,
+    /// When a call last succeeded, and when the progress was last recorded.
+    advanced_at: Time,
+    recorded_at: Time,
+    /// Why calls have failed since then.
+    obstacle: CancelReason,
+}
+
+impl Coordinator {
+    pub(super) fn new(host: &ReplicaHost, rebuild: &Rebuild, now: Time) -> Self {
+        let groups =
+            |id| host.keyspace(id).into_iter().flat_map(|it| &it.shards).map(|it| it.group);
+        let has_switched = rebuild.stage == RebuildStage::Switched;
+        Self {
+            old: groups(rebuild.keyspace())
+                .filter(|_| !has_switched)
+                .map(|it| OldShard::of(it, rebuild))
+                .collect(),
+            new: groups(rebuild.target()).collect(),
+            step: if has_switched { CoordinatorStep::Switch } else { CoordinatorStep::Start },
+            unsent: Vec::new(),
+            sent: BTreeMap::new(),
+            failed: Vec::new(),
+            reports: BTreeMap::new(),
+            copy: CopyCursor::new(rebuild.progress.clone()),
+            advanced_at: now,
+            recorded_at: Time::ZERO,
+            obstacle: CancelReason::Stalled,
+            rebuild: rebuild.clone(),
+        }
+    }
+
+    /// Whether it can go on with this rebuild. A former leader's switch may have overtaken it.
+    pub(super) fn can_continue(&self, rebuild: &Rebuild) -> bool {
+        let is_overtaken =
+            self.step < CoordinatorStep::Switch || self.step == CoordinatorStep::Cancel;
+        rebuild.id == self.rebuild.id && !(rebuild.stage == RebuildStage::Switched && is_overtaken)
+    }
+
+    /// Repeats the failed calls, or gives up.
+    pub(super) fn tick(&mut self, host: &ReplicaHost, now: Time) {
+        let timeouts =
+            if self.obstacle == CancelReason::Stalled { STALLED_TIMEOUTS } else { FULL_TIMEOUTS };
+        if now.since(self.advanced_at) > host.election_timeout() * timeouts {
+            self.cancel(self.obstacle);
+        }
+        self.unsent.append(&mut self.failed);
+        self.advance(host, now);
+    }
+
+    pub(super) fn send_calls(&mut self, subrequests: &mut Subrequests, last_call: &mut u64) {
+        for call in self.unsent.drain(..) {
+            *last_call += 1;
+            let continuation = Continuation::Rebuild(*last_call);
+            match call.shard {
+                Some(shard) => subrequests.submit_to(shard, call.request.clone(), continuation),
+                None => subrequests.submit(call.request.clone(), continuation),
+            }
+            self.sent.insert(*last_call, call);
+        }
+    }
+
+    pub(super) fn on_response(
+        &mut self,
+        host: &ReplicaHost,
+        now: Time,
+        number: u64,
+        response: Response,
+    ) {
+        let Some(call) = self.sent.remove(&number) else { return };
+        match response {
+            Response::Done | Response::Keyspaces(_) => {}
+            Response::Exported(exported) => match *exported {
+                Exported::Report(report) => self.reports.extend(call.shard.map(|it| (it, report))),
+                Exported::Page(page) => self.copy.on_page(page),
+            },
+            Response::Error(RequestError::Bad(BadRequest::InvalidItem | BadRequest::TooLarge)) => {
+                return self.cancel(CancelReason::Mismatch);
+            }
+            failure => {
+                match failure {
+                    Response::Error(RequestError::Unavailable(Unavailable::NoSpace)) => {
+                        self.obstacle = CancelReason::NoSpace
+                    }
+                    Response::Error(RequestError::Unavailable(Unavailable::ValueUnreadable)) => {
+                        self.obstacle = CancelReason::Unreadable
+                    }
+                    _ => {}
+                }
+                return self.failed.push(call);
+            }
+        }
+        self.advanced_at = now;
+        self.obstacle = CancelReason::Stalled;
+        self.advance(host, now);
+    }
+
+    /// Once the switch may be in the log, it is repeated until it is.
+    fn cancel(&mut self, reason: CancelReason) {
+        if self.step < CoordinatorStep::Switch {
+            self.step = CoordinatorStep::Cancel;
+            self.sent.clear();
+            self.failed.clear();
+            self.unsent.clear();
+            self.update(RebuildUpdate::Cancel(reason));
+        }
+    }
+
+    /// Begins the next step that has calls, if this one has none left.
+    fn advance(&mut self, host: &ReplicaHost, now: Time) {
+        use CoordinatorStep::{
+            Cancel, Conclude, Copy, Finish, Open, Prepare, Retire, Seal, Start, Survey, Switch,
+            Verify,
+        };
+        while self.unsent.is_empty() && self.sent.is_empty() && self.failed.is_empty() {
+            self.step = match self.step {
+                Start => {
+                    self.step_new(&RebuildAction::Fill(TransferPage::default()));
+                    Prepare
+                }
+                Prepare => {
+                    self.step_old(ShardPhase::Sealed);
+                    Seal
+                }
+                Seal => {
+                    let answering = self.old.iter().filter(|it| it.answers());
+                    self.unsent.extend(answering.map(|it| export(it.group, it.survivor, None, 0)));
+                    // The sessions of a backup may still have their clients.
+                    let uploaded = self.new.iter().filter(|_| self.rebuild.plan.upload.is_some());
+                    self.unsent.extend(uploaded.map(|it| export(*it, None, None, 0)));
+                    Survey
+                }
+                Survey | Copy => {
+                    if self.copy_next(host, now) {
+                        self.step = Copy;
+                        continue;
+                    }
+                    self.step_new(&RebuildAction::Conclude(self.conclusion(host)));
+                    Conclude
+                }
+                Conclude => {
+                    self.unsent.extend(self.new.iter().map(|it| export(*it, None, None, 0)));
+                    Verify
+                }
+                Verify
+                    if self.fingerprint(self.new.iter().copied())
+                        != self.copied().and(self.rebuild.uploaded) =>
+                {
+                    return self.cancel(CancelReason::Mismatch);
+                }
+                Verify => {
+                    self.step_old(ShardPhase::Retired);
+                    Retire
+                }
+                Retire => {
+                    sometimes!(RebuildSwitched);
+                    let revision = self.reports.values().map(|it| it.revision.0).max();
+                    self.update(RebuildUpdate::Switch(revision.unwrap_or(0)));
+                    Switch
+                }
+                Switch => {
+                    self.step_new(&RebuildAction::Enter(ShardPhase::Open));
+                    Open
+                }
+                Open => {
+                    self.update(RebuildUpdate::Finish);
+                    Finish
+                }
+                Finish | Cancel => return,
+            };
+        }
+    }
+
+    /// Writes the page that was read, and reads the next one. Returns whether there was either.
+    fn copy_next(&mut self, host: &ReplicaHost, now: Time) -> bool {
+        self.copy.set_total(self.copied().items);
+        if let Some((page, progress)) = self.copy.take_page() {
+            let request = Request::of_node(
+                GroupId::METADATA,
+                Body::Upload(Box::new(Upload { rebuild: self.rebuild.id, page })),
+            );
+            self.unsent.push(CoordinatorCall { shard: None, request });
+            if now.since(self.recorded_at) >= host.election_timeout() / 2 {
+                self.recorded_at = now;
+                self.update(RebuildUpdate::Progress(progress));
+            }
+        }
+        // Where checkpoints are small, as in the simulator, pages are too.
+        let bytes_max = PAGE_BYTES_MAX.min(host.factory.limits.checkpoint_bytes / 8);
+        let next = self.copy.next_read(&self.old);
+        self.unsent.extend(
+            next.map(|(shard, from)| export(shard.group, shard.survivor, Some(from), bytes_max)),
+        );
+        !self.unsent.is_empty()
+    }
+
+    /// The fingerprint of the old shards that are copied.
+    fn copied(&self) -> Fingerprint {
+        self.fingerprint(self.old.iter().filter(|it| it.is_copied).map(|it| it.group))
+    }
+
+    fn fingerprint(&self, groups: impl Iterator<Item = GroupId>) -> Fingerprint {
+        groups
+            .filter_map(|it| self.reports.get(&it))
+            .map(|it| it.fingerprint)
+            .fold(Fingerprint::default(), Fingerprint::and)
+    }
+
+    fn conclusion(&self, host: &ReplicaHost) -> Conclusion {
+        let plan = &self.rebuild.plan;
+        let highest =
+            |field: fn(&ShardReport) -> u64| self.reports.values().map(field).max().unwrap_or(0);
+        let ends_sessions = plan.may_lose_writes();
+        // A watch may go on at the next revision if nothing was lost. Otherwise it must find that revision compacted.
+        let rise = 1 + u64::from(ends_sessions);
+        let earlier = if plan.margin > 0 { self.rebuild.highest_revision } else { 0 };
+        let revision = highest(|it| it.revision.0)
+            .max(plan.backup_revision)
+            .max(earlier)
+            .saturating_add(plan.margin)
+            .saturating_add(rise);
+        let unknown = if plan.kind == RebuildKind::Recover || plan.replaces.is_none() {
+            UNKNOWN_LOCK_LIFETIME_MS
+        } else {
+            0
+        };
+        let lifetime =
+            if ends_sessions { highest(|it| it.lock_lifetime_ms).max(unknown) } else { 0 };
+        let lock_delay_ms =
+            plan.lock_delay_ms.unwrap_or(lifetime.max(highest(|it| it.lock_delay_ms)));
+        Conclusion {
+            revision: Revision(revision),
+            fence: host.users().map_or(0, Users::fence),
+            lock_delay_ms,
+            ends_sessions,
+        }
+    }
+
+    fn step_new(&mut self, action: &RebuildAction) {
+        let call = |group: &GroupId| CoordinatorCall {
+            shard: Some(*group),
+            request: step_request(*group, self.rebuild.id, action.clone()),
+        };
+        self.unsent.extend(self.new.iter().map(call));
+    }
+
+    fn step_old(&mut self, phase: ShardPhase) {
+        let call = |it: &OldShard| CoordinatorCall {
+            shard: Some(it.group),
+            request: step_request(it.group, self.rebuild.id, RebuildAction::Enter(phase)),
+        };
+        self.unsent.extend(self.old.iter().filter(|it| !it.is_lost).map(call));
+    }
+
+    fn update(&mut self, update: RebuildUpdate) {
+        let change = KeyspaceChange::UpdateRebuild(self.rebuild.id, update);
+        let request = Request::of_node(GroupId::METADATA, Body::ChangeKeyspaces(change));
+        self.unsent.push(CoordinatorCall { shard: None, request });
+    }
+}
+
+fn export(
+    group: GroupId,
+    survivor: Option<NodeId>,
+    from: Option<TransferCursor>,
+    bytes_max: u64,
+) -> CoordinatorCall {
+    let query = StateQuery::Export(Box::new(ExportQuery { from, bytes_max, survivor }));
+    CoordinatorCall { shard: Some(group), request: Request::of_node(group, Body::Read(query)) }
+}
+
+pub(super) fn step_request(group: GroupId, rebuild: Index, action: RebuildAction) -> Request {
+    Request::of_node(group, Body::Rebuild(Box::new(RebuildStep { rebuild, action })))
+}

@@ -1,0 +1,74 @@
+//! Reads what this node has of a shard that has lost its quorum: the state after all entries of its log, which that quorum may
+//! have committed.
+
+use crate::disk::values::{LoadWaiter, ValueLoad};
+use crate::host::ReplicaHost;
+use crate::pipeline::execute::ExecuteResult;
+use crate::request::StateQuery;
+use crate::request::export::ExportQuery;
+use crate::state::budget::WorkKind;
+use crate::state::machine::GroupMachine;
+use crate::state::read::read;
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use base::GroupId;
+use consensus::entry::Place;
+use model::{Metered, Unavailable};
+
+/// The states that a running recovery has asked for.
+#[derive(Default, Debug)]
+pub(crate) struct Salvages(BTreeMap<GroupId, Salvage>);
+
+#[derive(Debug)]
+struct Salvage {
+    /// The end of the log that it follows.
+    last: Place,
+    machine: GroupMachine,
+    /// The large values of its next entry.
+    load: Option<ValueLoad>,
+}
+
+impl Salvages {
+    /// Fails while an entry waits for large values. The coordinator then asks again.
+    pub(crate) fn read(
+        &mut self,
+        host: &mut ReplicaHost,
+        group: GroupId,
+        query: Box<ExportQuery>,
+    ) -> ExecuteResult {
+        let is_survivor = query.survivor == Some(host.own.me);
+        let replica = host
+            .groups
+            .get(group)
+            .filter(|it| is_survivor && it.machine().is_loaded())
+            .ok_or(Unavailable::Elsewhere)?;
+        let last = replica.log_end();
+        self.0.retain(|known, it| *known != group || it.last == last);
+        let Salvage { machine, load, .. } = self.0.entry(group).or_insert_with(|| Salvage {
+            last,
+            machine: replica.machine().clone(),
+            load: None,
+        });
+        while machine.applied() < last.index {
+            let index = machine.applied().next();
+            let entry = replica.log.unapplied_entry(index).ok_or(Unavailable::Elsewhere)?;
+            let needs = machine.needs(entry, &|| false);
+            if !needs.is_met() {
+                load.take_if(|it| host.values.has_ended(it));
+                let load =
+                    load.get_or_insert_with(|| host.values.load(needs, LoadWaiter::Replica(group)));
+                return Err(if host.values.is_failing(load) {
+                    Unavailable::ValueUnreadable
+                } else {
+                    Unavailable::Elsewhere
+                }
+                .into());
+            }
+            machine.apply(entry, &|| false).map_err(|_| Unavailable::Elsewhere)?;
+        }
+        let Metered { value, work } =
+            read(machine.service().ok_or(Unavailable::Elsewhere)?, &StateQuery::Export(query));
+        host.budget.charge(group, WorkKind::Reads, work);
+        Ok(Some(value))
+    }
+}

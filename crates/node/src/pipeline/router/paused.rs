@@ -1,0 +1,119 @@
+//! Holds the requests that the shards of a keyspace refuse while it is rebuilt, and routes them again.
+//!
+//! So a read sees only a short delay at the switch, and a write waits for the copy if that is short. What has waited too long
+//! fails with [`Unavailable::Rebuilding`], which says that it had no effect.
+
+use crate::event::{Response, Served};
+use crate::host::ReplicaHost;
+use crate::pipeline::subrequests::{Continuation, Subrequests, SupervisedRequest};
+use crate::request::forwarding::encode_request;
+use crate::request::{Body, Request, StateQuery};
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use base::{GroupId, KeyspaceId, RequestId, Time};
+use metadata::rebuild::{Rebuild, RebuildStage};
+use model::{RequestError, Unavailable, UnknownOutcome};
+
+/// After a cancellation, the old shards have so many election timeouts to open again.
+const REOPENING_TIMEOUTS: u32 = 3;
+
+/// The requests that wait for their next attempt. Each is an admitted request.
+#[derive(Default, Debug)]
+pub(crate) struct PausedRequests {
+    all: Vec<SupervisedRequest>,
+    /// The keyspace whose rebuild was last seen running, and until when its shards may still be closed.
+    recent: Option<(KeyspaceId, Time)>,
+}
+
+fn running_rebuild<'a>(host: &'a ReplicaHost, request: &Request) -> Option<&'a Rebuild> {
+    host.metadata()?.rebuild().filter(|it| it.is_running() && it.keyspace() == request.keyspace)
+}
+
+fn attempt(subrequests: &mut Subrequests, supervised: SupervisedRequest) {
+    subrequests.submit((*supervised.request).clone(), Continuation::Attempt(supervised));
+}
+
+impl PausedRequests {
+    /// Takes over a request for a keyspace that is being rebuilt. Returns any other, and the attempts.
+    pub(super) fn supervise(
+        &self,
+        host: &ReplicaHost,
+        subrequests: &mut Subrequests,
+        now: Time,
+        id: RequestId,
+        request: Box<Request>,
+    ) -> Option<Box<Request>> {
+        let is_recent = self
+            .recent
+            .is_some_and(|(keyspace, until)| keyspace == request.keyspace && now < until);
+        let is_of_client =
+            matches!(request.body, Body::Write(_) | Body::Read(StateQuery::Service(_)));
+        if !is_recent && running_rebuild(host, &request).is_none()
+            || !is_of_client
+            || subrequests.is_attempt(id)
+        {
+            return Some(request);
+        }
+        // The client should get the refusal before its own deadline makes the outcome unknown.
+        let until = now + request.deadline.since(now).min(host.requests.timeout()) * 2 / 3;
+        attempt(subrequests, SupervisedRequest { id, request, until });
+        None
+    }
+
+    /// Passes on the response to an attempt, or holds its request for another one.
+    pub(crate) fn on_response(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        supervised: SupervisedRequest,
+        served: Option<Served>,
+        response: Response,
+    ) {
+        let SupervisedRequest { id, request, until } = &supervised;
+        let is_repeated = match response {
+            Response::Error(RequestError::Unavailable(Unavailable::Rebuilding)) => true,
+            // Its replica was removed.
+            Response::Error(RequestError::Unknown(UnknownOutcome::LeaderChanged)) => {
+                matches!(request.body, Body::Read(_))
+            }
+            _ => false,
+        };
+        if !is_repeated || *until <= now {
+            return host.requests.respond(*id, served, response);
+        }
+        let bytes = size_of::<Request>()
+            + encode_request(request, now, request.shown).map_or(0, |it| it.len());
+        match host.requests.admit(now, *id, request, GroupId::METADATA, bytes) {
+            Ok(()) => self.all.push(supervised),
+            Err(_) => host.requests.respond(*id, served, response),
+        }
+    }
+
+    /// Begins the next attempts, except those of writes while the shards are sealed. Runs once per heartbeat interval.
+    pub(crate) fn tick(
+        &mut self,
+        host: &mut ReplicaHost,
+        subrequests: &mut Subrequests,
+        now: Time,
+    ) {
+        if let Some(rebuild) =
+            host.metadata().and_then(|it| it.rebuild()).filter(|it| it.is_running())
+        {
+            self.recent =
+                Some((rebuild.keyspace(), now + host.election_timeout() * REOPENING_TIMEOUTS));
+        }
+        for supervised in core::mem::take(&mut self.all) {
+            let SupervisedRequest { id, request, until } = &supervised;
+            let is_sealed =
+                running_rebuild(host, request).is_some_and(|it| it.stage == RebuildStage::Copying);
+            if *until <= now {
+                host.requests.fail(*id, Unavailable::Rebuilding);
+            } else if is_sealed && matches!(request.body, Body::Write(_)) && host.requests.has(*id)
+            {
+                self.all.push(supervised);
+            } else if host.requests.finish(*id) {
+                attempt(subrequests, supervised);
+            }
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Divides a page of items among the new shards of a rebuild.
+
+use crate::event::Response;
+use crate::host::ReplicaHost;
+use crate::pipeline::execute::ExecuteResult;
+use crate::pipeline::subrequests::{Continuation, Subrequests};
+use crate::request::export::Upload;
+use crate::request::{Body, Request};
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use base::{GroupId, RequestId, Time};
+use metadata::keyspace::KeyspaceError;
+use metadata::rebuild::{Rebuild, RebuildStage};
+use metadata::users::Caller;
+use model::Unavailable;
+use model::machine::rebuild::{RebuildAction, RebuildStep};
+use model::transfer::TransferPage;
+
+/// The uploads that wait for their shards, and for how many. Each is an admitted request.
+#[derive(Default, Debug)]
+pub(crate) struct Uploads(BTreeMap<RequestId, usize>);
+
+impl Uploads {
+    /// Sends each new shard its items. The response comes when all have them; after an error the page can be sent again.
+    pub(crate) fn start(
+        &mut self,
+        host: &mut ReplicaHost,
+        subrequests: &mut Subrequests,
+        now: Time,
+        id: RequestId,
+        request: &Request,
+        Upload { rebuild, page }: Upload,
+    ) -> ExecuteResult {
+        let metadata =
+            host.metadata().filter(|it| it.applied() >= rebuild).ok_or(Unavailable::Rebuilding)?;
+        let takes_items = |it: &&Rebuild| {
+            it.id == rebuild
+                && (it.stage == RebuildStage::Uploading
+                    || it.can_be_cancelled() && request.caller == Caller::Node)
+        };
+        let Some(keyspace) =
+            metadata.rebuild().filter(takes_items).and_then(|it| host.keyspace(it.target()))
+        else {
+            return Ok(Some(Response::KeyspaceUnchanged(KeyspaceError::NoRebuild)));
+        };
+        let spread = keyspace.spread();
+        let mut parts: BTreeMap<GroupId, Vec<_>> = BTreeMap::new();
+        let mut bytes = 0;
+        for item in page.items {
+            bytes += item.body.len();
+            let numbers = item.shard(&spread).map_or(0..spread.count, |it| it..it + 1);
+            numbers
+                .filter_map(|it| keyspace.group(it))
+                .for_each(|group| parts.entry(group).or_default().push(item.clone()));
+        }
+        if parts.is_empty() {
+            return Ok(Some(Response::Done));
+        }
+        host.requests.admit(now, id, request, GroupId::METADATA, bytes)?;
+        self.0.insert(id, parts.len());
+        for (group, items) in parts {
+            let action = RebuildAction::Fill(TransferPage { items, next: None, ..page });
+            let fill =
+                Request::of_node(group, Body::Rebuild(Box::new(RebuildStep { rebuild, action })));
+            subrequests.submit_to(group, fill, Continuation::Upload(id));
+        }
+        Ok(None)
+    }
+
+    /// One shard has answered. The last one, or the first error, completes the upload.
+    pub(crate) fn on_response(
+        &mut self,
+        host: &mut ReplicaHost,
+        id: RequestId,
+        response: Response,
+    ) {
+        let Some(left) = self.0.get_mut(&id) else { return };
+        *left -= 1;
+        if *left == 0 || response != Response::Done {
+            self.0.remove(&id);
+            host.requests.complete(id, host.served_locally(GroupId::METADATA), response);
+        }
+    }
+}

@@ -1,0 +1,406 @@
+//! A keyspace gets new shards while the cluster serves: it is reshaped, restored or recovered.
+
+#![expect(
+    clippy::result_large_err,
+    reason = "the tests match on the response that refused a change"
+)]
+
+use super::driver::KEY;
+use super::{Client, History, Keyspace, Site, WayIn, rows};
+use crate::backup_all::backup;
+use crate::harness::{pair, plain, protocol};
+use crate::scaling::{id, metadata};
+use base::{GroupId, Index, NodeId};
+use consensus::kind::ProtocolKind;
+use metadata::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace};
+use metadata::rebuild::{
+    CancelReason, LostShard, RebuildKind, RebuildPlan, RebuildStage, RebuildUpdate,
+};
+use metadata::users::UsersChange;
+use model::Unavailable;
+use model::contract::Response as _;
+use model::machine::rebuild::{RebuildAction, RebuildStep, ShardPhase};
+use node::event::{Body, Caller, Consistency, Request, Response, StateQuery, WatchEvent};
+use node::request::export::Upload;
+use node::state::machine::GroupMachine;
+use node::state::restore::StateRestore;
+use recovery::backup::{Found, ShardUpload};
+use std::time::Duration;
+
+rows!(a_reshape_keeps_keys_locks_and_numbered_writes, a_restore_replaces_the_data_and_delays_locks,);
+
+const NAMED: [Keyspace; 4] =
+    [Keyspace::OneShard, Keyspace::ManyShards, Keyspace::ZooKeeper, Keyspace::Consul];
+const LINEARIZABLE: Consistency = Consistency::LINEARIZABLE;
+const REBUILDING: Response =
+    Response::Error(model::RequestError::Unavailable(Unavailable::Rebuilding));
+
+fn groups(site: &Site, keyspace: Keyspace) -> Vec<GroupId> {
+    metadata(&site.cluster)
+        .keyspaces()
+        .get(keyspace.id())
+        .unwrap()
+        .shards
+        .iter()
+        .map(|it| it.group)
+        .collect()
+}
+
+fn plan(site: &Site, keyspace: Keyspace, kind: RebuildKind) -> RebuildPlan {
+    RebuildPlan::new(kind, Some(groups(site, keyspace)[0]))
+}
+
+fn change(site: &mut Site, change: KeyspaceChange) -> Result<(), Response> {
+    let at = site.running()[0];
+    match site.cluster.answer(at, plain(Body::ChangeKeyspaces(change))) {
+        Response::Keyspaces(_) => Ok(()),
+        other => Err(other),
+    }
+}
+
+/// Begins a rebuild with another protocol, and with another number of shards if there are several.
+fn try_begin(site: &mut Site, keyspace: Keyspace, plan: RebuildPlan) -> Result<Index, Response> {
+    let protocol = ProtocolKind::ALL.iter().copied().find(|it| *it != protocol());
+    let shards = match groups(site, keyspace).len() {
+        1 => 1,
+        3 => 4,
+        _ => 3,
+    };
+    let new = NewKeyspace { shards, protocol, ..keyspace.definition().unwrap() };
+    change(site, KeyspaceChange::BeginRebuild(new, plan.into()))?;
+    Ok(metadata(&site.cluster).rebuild().unwrap().id)
+}
+
+fn await_end(site: &mut Site) -> RebuildStage {
+    for _ in 0..200 {
+        match metadata(&site.cluster).rebuild().unwrap() {
+            it if it.is_running() => site.wait(Duration::from_millis(500)),
+            it => return it.stage,
+        }
+    }
+    panic!("{:?}{}", metadata(&site.cluster).rebuild(), site.cluster.summary());
+}
+
+fn reshape(site: &mut Site, keyspace: Keyspace) {
+    try_begin(site, keyspace, plan(site, keyspace, RebuildKind::Reshape)).unwrap();
+    assert_eq!(await_end(site), RebuildStage::Done, "{keyspace:?}");
+}
+
+/// Twice, so that they have their former numbers of shards.
+pub(super) fn reshape_all(site: &mut Site) {
+    NAMED.into_iter().chain([Keyspace::ManyShards]).for_each(|it| reshape(site, it));
+}
+
+fn read(site: &mut Site, client: Client, key: &str) -> Option<String> {
+    client.read(site, key, LINEARIZABLE).unwrap().map(|it| String::from_utf8(it.into()).unwrap())
+}
+
+fn a_reshape_keeps_keys_locks_and_numbered_writes(site: &mut Site) {
+    for keyspace in NAMED {
+        let client = site.client(keyspace, WayIn::Follower).unwrap();
+        let release = client.lock(site, "/lock").unwrap();
+        let numbered = Request {
+            sequence: Some((7, 1)),
+            ..client.write_request(site, KEY, "numbered").unwrap()
+        };
+        let first = client.send(site, numbered.clone()).unwrap();
+        client.write(site, KEY, "later").unwrap();
+        let watch = client.watch(site, KEY);
+        let old = groups(site, keyspace);
+
+        reshape(site, keyspace);
+        assert!(groups(site, keyspace).iter().all(|it| !old.contains(it)));
+        assert_eq!(client.send(site, numbered), Ok(first), "{keyspace:?}");
+        for at in site.running() {
+            let client = Client { keyspace, at };
+            assert_eq!(read(site, client, KEY).as_deref(), Some("later"), "{client:?}");
+            assert_eq!(client.read(site, KEY, Consistency::EVENTUAL), Ok(Some("later".into())));
+            assert_eq!(read(site, client, "/lock").as_deref(), Some("holder"), "{client:?}");
+        }
+        let ended = (watch, WatchEvent::Error(Unavailable::Rebuilding.into()));
+        site.cluster.run(|it| it.watched.contains(&ended));
+        release.into_iter().for_each(|it| drop(client.run(site, it).unwrap()));
+        site.wait(Duration::from_secs(2));
+        assert_eq!(
+            read(site, client, "/lock").is_some(),
+            keyspace == Keyspace::Consul,
+            "{keyspace:?}"
+        );
+    }
+    site.assert_serves();
+}
+
+fn saved(site: &mut Site, keyspace: Keyspace) -> Vec<ShardUpload> {
+    let all = groups(site, keyspace);
+    let shard = |group| {
+        let found = backup(&mut site.cluster, group);
+        let Found::Head(head) = found[0] else { panic!("no head") };
+        let mut restore = StateRestore::new(group, head.service.unwrap() as u8);
+        found.iter().for_each(|it| {
+            if let Found::Chunk(chunk) = it {
+                restore.add(chunk).unwrap()
+            }
+        });
+        let Ok(GroupMachine::Service(state)) = restore.finish(head.place.index) else {
+            panic!("no state")
+        };
+        ShardUpload::new(*state)
+    };
+    all.into_iter().map(shard).collect()
+}
+
+/// Leaves out the first `skipped` pages.
+fn upload(site: &mut Site, rebuild: Index, shards: Vec<ShardUpload>, skipped: usize) {
+    let fingerprint = shards.iter().map(ShardUpload::fingerprint).reduce(|a, b| a.and(b)).unwrap();
+    for page in shards.into_iter().flatten().skip(skipped) {
+        // The new shards may have no leaders yet.
+        let request = plain(Body::Upload(Upload { rebuild, page }.into()));
+        assert!((0..10).any(|_| site.cluster.answer(0, request.clone()) == Response::Done));
+    }
+    change(site, KeyspaceChange::UpdateRebuild(rebuild, RebuildUpdate::Uploaded(fingerprint)))
+        .unwrap();
+}
+
+fn restore_plan(site: &Site, keyspace: Keyspace) -> RebuildPlan {
+    RebuildPlan {
+        upload: Some(1),
+        lock_delay_ms: Some(5_000),
+        ..plan(site, keyspace, RebuildKind::Restore)
+    }
+}
+
+fn a_restore_replaces_the_data_and_delays_locks(site: &mut Site) {
+    for keyspace in NAMED {
+        let client = site.client(keyspace, WayIn::Follower).unwrap();
+        client.lock(site, "/saved-lock").unwrap();
+        let shards = saved(site, keyspace);
+        let rebuild = try_begin(site, keyspace, restore_plan(site, keyspace)).unwrap();
+        let mistake = client.write_request(site, KEY, "mistake").unwrap();
+        let before = client.send(site, mistake).unwrap().revision();
+        upload(site, rebuild, shards, 0);
+        assert_eq!(await_end(site), RebuildStage::Done, "{keyspace:?}");
+
+        assert_eq!(read(site, client, KEY).as_deref(), Some("first"), "{keyspace:?}");
+        let write = client.write_request(site, KEY, "next").unwrap();
+        assert!(client.send(site, write).unwrap().revision() > before, "{keyspace:?}");
+        assert_eq!(
+            client.lock(site, "/lock").err(),
+            Some(Response::Error(Unavailable::LocksDelayed.into()))
+        );
+        site.wait(Duration::from_secs(6));
+        client.lock(site, "/saved-lock").unwrap();
+    }
+}
+
+fn step(site: &mut Site, group: GroupId, rebuild: Index, phase: ShardPhase) {
+    let step = RebuildStep { rebuild, action: RebuildAction::Enter(phase) };
+    let at = site
+        .running()
+        .into_iter()
+        .find(|at| crate::scaling::lane(&site.cluster, *at).leads(group))
+        .unwrap();
+    let request = Request::new(Caller::Node, base::KeyspaceId(group.0), Body::Rebuild(step.into()));
+    assert_eq!(site.cluster.answer(at, request), Response::Done);
+}
+
+/// The upload never ends, so the steps are those of the test.
+#[test]
+fn a_sealed_shard_takes_no_write_and_a_retired_one_serves_no_read_until_the_rebuild_is_cancelled() {
+    let site = &mut Site::new(History::Founded);
+    let keyspace = Keyspace::OneShard;
+    let client = site.client(keyspace, WayIn::WithoutReplica).unwrap();
+    let grant = etcd::Command::LeaseGrant(etcd::LeaseGrant { id: 5, ttl_s: 8 });
+    client.run(site, grant.into()).unwrap();
+    client
+        .run(site, etcd::Command::Put(etcd::Put { lease: Some(5), ..pair("leased", "v") }).into())
+        .unwrap();
+    let rebuild = try_begin(site, keyspace, restore_plan(site, keyspace)).unwrap();
+    let other = try_begin(site, Keyspace::Consul, restore_plan(site, Keyspace::Consul));
+    assert_eq!(other, Err(Response::KeyspaceUnchanged(KeyspaceError::Rebuilding)));
+
+    site.wait(Duration::from_secs(6));
+    step(site, site.group(keyspace), rebuild, ShardPhase::Sealed);
+    assert_eq!(client.write(site, KEY, "refused"), Err(REBUILDING));
+    site.wait(Duration::from_secs(5));
+    assert_eq!(read(site, client, "leased").as_deref(), Some("v"));
+    step(site, site.group(keyspace), rebuild, ShardPhase::Retired);
+    assert_eq!(client.write(site, KEY, "refused"), Err(REBUILDING));
+    assert_eq!(client.read(site, KEY, LINEARIZABLE), Err(REBUILDING));
+
+    change(
+        site,
+        KeyspaceChange::UpdateRebuild(rebuild, RebuildUpdate::Cancel(CancelReason::Operator)),
+    )
+    .unwrap();
+    assert_eq!(read(site, client, KEY).as_deref(), Some("first"));
+    // The lease has its full TTL again.
+    site.wait(Duration::from_secs(6));
+    assert_eq!(read(site, client, "leased").as_deref(), Some("v"));
+    site.assert_serves();
+}
+
+#[test]
+fn an_upload_that_lacks_a_page_leaves_the_keyspace_as_it_was() {
+    let site = &mut Site::new(History::Founded);
+    let keyspace = Keyspace::OneShard;
+    let old = groups(site, keyspace);
+    let shards = saved(site, keyspace);
+    let rebuild = try_begin(site, keyspace, restore_plan(site, keyspace)).unwrap();
+    upload(site, rebuild, shards, 1);
+    assert_eq!(await_end(site), RebuildStage::Cancelled(CancelReason::Mismatch));
+    assert_eq!(groups(site, keyspace), old);
+    site.assert_serves();
+}
+
+/// It cannot be replaced while a shard that it held has no quorum.
+#[test]
+#[ignore = "long"]
+fn new_shards_avoid_a_member_on_an_empty_disk() {
+    let site = &mut Site::founded(5);
+    site.settle();
+    let keyspace = Keyspace::ManyShards;
+    let holders = site.nodes(Keyspace::OneShard, WayIn::Follower);
+    let emptied = id(&site.cluster, holders[0]);
+    holders.iter().for_each(|at| site.cluster.kill(*at));
+    site.cluster.disks[holders[0]] = journal::memory::MemoryDisk::new();
+    site.cluster.start(holders[0]);
+    site.wait(Duration::from_secs(5));
+    let at = site.running().into_iter().find(|at| *at != holders[0]).unwrap();
+    let begin = KeyspaceChange::BeginRebuild(
+        keyspace.definition().unwrap(),
+        restore_plan(site, keyspace).into(),
+    );
+    site.cluster.answer(at, plain(Body::ChangeKeyspaces(begin)));
+    let newest = metadata(&site.cluster);
+    let staging = newest.keyspaces().get(newest.rebuild().unwrap().target()).unwrap();
+    assert!(staging.shards.iter().all(|it| !it.nodes.contains(&emptied)), "{staging:?}");
+}
+
+#[test]
+fn a_copy_that_exceeds_the_quota_is_cancelled() {
+    let site = &mut Site::new(History::Founded);
+    let client = Client { keyspace: Keyspace::OneShard, at: 0 };
+    (0..20).for_each(|it| client.write(site, &format!("/{it}"), &"v".repeat(1_000)).unwrap());
+    let quota = |quota| KeyspaceChange::SetQuota { keyspace: client.keyspace.id(), quota };
+    change(site, quota(Some(10_000))).unwrap();
+    try_begin(site, client.keyspace, plan(site, client.keyspace, RebuildKind::Reshape)).unwrap();
+    assert_eq!(await_end(site), RebuildStage::Cancelled(CancelReason::NoSpace));
+    change(site, quota(None)).unwrap();
+    site.wait(Duration::from_secs(2));
+    site.assert_serves();
+}
+
+fn as_root(site: &mut Site, request: Request) -> Response {
+    let caller = Caller::User { name: "root".into(), since: u64::MAX };
+    site.cluster.answer(site.running()[0], Request { caller, ..request })
+}
+
+fn change_users(site: &mut Site, change: UsersChange) -> Response {
+    as_root(site, plain(Body::ChangeUsers(change)))
+}
+
+fn enable_authentication(site: &mut Site) {
+    let begin = UsersChange::Begin { password: "hash".into(), secret: "secret".into() };
+    assert!(matches!(change_users(site, begin), Response::Users(Ok(_))));
+}
+
+/// Whether the shard itself knows the last revocation, so that it refuses the requests of nodes that do not.
+fn is_fenced(site: &mut Site, keyspace: Keyspace) -> bool {
+    let group = site.group(keyspace);
+    let request = Request::new(
+        Caller::Node,
+        base::KeyspaceId(group.0),
+        Body::Read(StateQuery::Snapshot { partial: false }),
+    );
+    let at = site.nodes(keyspace, WayIn::Leader)[0];
+    let Response::Snapshot(mut snapshot) = site.cluster.answer(at, request) else {
+        panic!("no snapshot")
+    };
+    let mut restore = service::Restore::new(service::ServiceKind::Etcd, base::KeyspaceId(group.0));
+    std::iter::from_fn(|| snapshot.next_chunk()).for_each(|chunk| restore.add(&chunk).unwrap());
+    let fence = metadata(&site.cluster).users().fence();
+    fence > 0 && restore.finish().unwrap().fence() == fence
+}
+
+#[test]
+fn a_revocation_is_pending_in_a_shard_without_a_quorum_until_it_has_a_leader_again() {
+    let site = &mut Site::founded(5);
+    site.settle();
+    enable_authentication(site);
+    let followers = site.nodes(Keyspace::OneShard, WayIn::Follower);
+    followers.iter().for_each(|at| site.cluster.kill(*at));
+    site.wait(Duration::from_secs(3));
+    assert!(matches!(
+        change_users(site, UsersChange::AddRole("clerk".into())),
+        Response::Users(Ok(_))
+    ));
+    let deleted = change_users(site, UsersChange::DeleteRole("clerk".into()));
+    assert!(
+        matches!(&deleted, Response::RevocationPending(shards) if shards.iter().any(|it| it.keyspace == "one")),
+        "{deleted:?}"
+    );
+    assert!(matches!(
+        change_users(site, UsersChange::AddRole("other".into())),
+        Response::Users(Ok(_))
+    ));
+    followers.iter().for_each(|at| site.cluster.start(*at));
+    site.wait(Duration::from_secs(5));
+    assert!(is_fenced(site, Keyspace::OneShard));
+}
+
+#[test]
+fn new_shards_refuse_what_was_authorized_before_the_last_revocation() {
+    let site = &mut Site::new(History::Founded);
+    let keyspace = Keyspace::OneShard;
+    enable_authentication(site);
+    let rebuild = KeyspaceChange::BeginRebuild(
+        keyspace.definition().unwrap(),
+        plan(site, keyspace, RebuildKind::Reshape).into(),
+    );
+    assert!(matches!(as_root(site, plain(Body::ChangeKeyspaces(rebuild))), Response::Keyspaces(_)));
+    site.cluster.run(|it| metadata(it).rebuild().is_some_and(|it| it.stage == RebuildStage::Done));
+    assert!(is_fenced(site, keyspace));
+}
+
+#[test]
+#[ignore = "long"]
+fn a_shard_without_a_quorum_is_recovered_from_its_survivor() {
+    let site = &mut Site::founded(7);
+    site.settle();
+    let keyspace = Keyspace::ManyShards;
+    let writer = Client { keyspace, at: 0 };
+    (0..30).for_each(|it| writer.write(site, &format!("/{it}"), "v").unwrap());
+    let mut holders =
+        [site.nodes(keyspace, WayIn::Leader), site.nodes(keyspace, WayIn::Follower)].concat();
+    holders.sort_unstable();
+    let removed: Vec<NodeId> = holders[1..].iter().map(|at| id(&site.cluster, *at)).collect();
+    let survivor = |nodes: &[NodeId]| nodes.iter().copied().find(|it| !removed.contains(it));
+    let shards = &metadata(&site.cluster).keyspaces().get(keyspace.id()).unwrap().shards;
+    let lost = shards.iter().filter(|it| removed.iter().all(|node| it.nodes.contains(node)));
+    let lost: Vec<_> = lost
+        .map(|it| LostShard { group: it.group, survivor: survivor(&it.nodes), is_uploaded: false })
+        .collect();
+    holders[1..].iter().for_each(|at| site.cluster.kill(*at));
+    site.wait(Duration::from_secs(3));
+
+    let plan = RebuildPlan { lost, margin: 1_000, ..plan(site, keyspace, RebuildKind::Recover) };
+    let with_all = RebuildPlan { removed: removed[..1].to_vec(), ..plan.clone() };
+    assert_eq!(
+        try_begin(site, keyspace, with_all),
+        Err(Response::KeyspaceUnchanged(KeyspaceError::NotLost))
+    );
+    try_begin(site, keyspace, RebuildPlan { removed: removed.clone(), ..plan }).unwrap();
+    assert_eq!(await_end(site), RebuildStage::Done);
+
+    (0..30).for_each(|it| assert_eq!(read(site, writer, &format!("/{it}")).as_deref(), Some("v")));
+    let write = writer.write_request(site, KEY, "next").unwrap();
+    assert!(writer.send(site, write).unwrap().revision().0 > 1_000);
+    let Response::Members(members) = site.cluster.answer(0, plain(Body::Read(StateQuery::Members)))
+    else {
+        panic!()
+    };
+    assert!(members.iter().all(|it| !removed.contains(&it.id)));
+    holders[1..].iter().for_each(|at| site.cluster.start(*at));
+    site.cluster.run(|it| holders[1..].iter().all(|at| it.removed.contains(at)));
+    assert_eq!(read(site, writer, KEY).as_deref(), Some("next"));
+}

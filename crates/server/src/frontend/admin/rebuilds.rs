@@ -1,0 +1,60 @@
+//! The calls of the Keyspaces service that give a keyspace new shards.
+
+use super::keyspaces::{KeyspacesResult, apply, new_keyspace};
+use super::rebuild_messages::plan_from_wire;
+use crate::auth::call::Call;
+use crate::auth::dispatcher::Dispatcher;
+use crate::auth::status::keyspace_status;
+use api::etcd::error::Status;
+use base::Index;
+use metadata::keyspace::KeyspaceChange;
+use metadata::rebuild::{CancelReason, RebuildUpdate};
+use model::transfer::Fingerprint;
+use node::event::{Body, Response};
+use node::request::export::Upload;
+use proto::trimaranpb as wire;
+
+pub(crate) async fn begin_rebuild(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::BeginRebuildRequest,
+) -> KeyspacesResult {
+    let new = new_keyspace(request.keyspace.unwrap_or_default())?;
+    let plan = plan_from_wire(request.plan.unwrap_or_default())?;
+    apply(dispatcher, call, KeyspaceChange::BeginRebuild(new, Box::new(plan))).await
+}
+
+pub(crate) async fn upload(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::UploadRequest,
+) -> Result<wire::UploadResponse, Status> {
+    // A page takes more memory when it is decoded.
+    dispatcher.permit(call, model::Need::Root, "Upload", "").await?;
+    let page = model::codec::decode(&request.page).map_err(|_| Status::INVALID_ITEM)?;
+    let upload = Box::new(Upload { rebuild: Index(request.rebuild), page });
+    match dispatcher.request(call.request(Body::Upload(upload))).await?.0 {
+        Response::Done => Ok(wire::UploadResponse {}),
+        Response::KeyspaceUnchanged(why) => Err(keyspace_status(why)),
+        _ => Err(Status::WRONG_RESPONSE),
+    }
+}
+
+pub(crate) async fn end_upload(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::EndUploadRequest,
+) -> KeyspacesResult {
+    let wire::EndUploadRequest { rebuild, items, sum } = request;
+    let update = RebuildUpdate::Uploaded(Fingerprint { items, sum });
+    apply(dispatcher, call, KeyspaceChange::UpdateRebuild(Index(rebuild), update)).await
+}
+
+pub(crate) async fn cancel_rebuild(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::CancelRebuildRequest,
+) -> KeyspacesResult {
+    let update = RebuildUpdate::Cancel(CancelReason::Operator);
+    apply(dispatcher, call, KeyspaceChange::UpdateRebuild(Index(request.rebuild), update)).await
+}

@@ -1,0 +1,43 @@
+//! Converts keyspaces to and from the messages of the Keyspaces service, which also describe those of a backup.
+
+use api::etcd::error::{Code, Status};
+use base::{Ballot, Index};
+use metadata::keyspace::{Keyspace, Partition};
+use proto::trimaranpb as wire;
+
+pub(crate) const fn log_end(ballot: Ballot, index: Index) -> wire::LogEnd {
+    wire::LogEnd { round: ballot.round, proposer: ballot.node.0, index: index.0 }
+}
+
+pub(crate) fn from_wire(partition: wire::Partition) -> Result<Partition, Status> {
+    let part = |number| {
+        u8::try_from(number).map_err(|_| Status {
+            code: Code::InvalidArgument,
+            text: "invalid partition; use a delimiter of one byte and a depth of 0 to 255".into(),
+        })
+    };
+    Ok(Partition { delimiter: part(partition.delimiter)?, depth: part(partition.depth)? })
+}
+
+pub(crate) fn to_wire(keyspace: Keyspace) -> wire::Keyspace {
+    let Partition { delimiter, depth } = keyspace.partition;
+    let partition = wire::Partition { delimiter: delimiter.into(), depth: depth.into() };
+    let shard = |shard: metadata::keyspace::Shard| wire::Shard {
+        group: shard.group.0,
+        nodes: shard.nodes.iter().map(|node| node.0).collect(),
+        leader: shard.leader.0,
+        moving: shard.moving,
+    };
+    let shards = keyspace.shards.into_iter().map(shard).collect();
+    let protocol = keyspace.protocol.name().to_owned();
+    let replicas = u32::try_from(keyspace.replicas).unwrap_or(u32::MAX);
+    let quota = keyspace.quota.unwrap_or(0);
+    wire::Keyspace {
+        name: keyspace.name,
+        partition: Some(partition),
+        shards,
+        protocol,
+        replicas,
+        quota,
+    }
+}

@@ -1,0 +1,259 @@
+//! Reads one keyspace of a backup, to restore it into a running cluster. One shard at a time is in memory.
+
+use super::backup::{DEFAULT, DIRECTORY, Selection, read, read_etcd, refuse_pipe};
+use super::etcd_files::is_etcd;
+use super::messages::{from_wire, log_end, to_wire};
+use super::reading::{BackupFault, BackupPart, Progress, unfit};
+use crate::auth::service::service_named;
+use base::checksum::hash64;
+use base::{GroupId, Revision};
+use bytes::Bytes;
+use metadata::keyspace::ServiceKind;
+use metadata::state::Metadata;
+use model::Shards;
+use model::codec::Codec;
+pub use model::transfer::Fingerprint;
+use node::state::machine::GroupMachine;
+use node::state::restore::StateRestore;
+use proto::trimaranpb as wire;
+use recovery::backup::{Found, ShardUpload};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+/// A keyspace in a backup that was verified.
+#[derive(Clone, Debug)]
+pub struct SavedKeyspace {
+    path: PathBuf,
+    identity: Option<PathBuf>,
+    service: ServiceKind,
+    /// Its name, partition, protocol, quota and groups in its cluster.
+    pub shape: wire::Keyspace,
+    /// The shards that the backup has.
+    pub parts: Vec<BackupPart>,
+    /// The id of its cluster; 0 for a snapshot of etcd.
+    pub cluster: u64,
+    /// The last log entry in the state of each group.
+    pub log_ends: BTreeMap<u64, wire::LogEnd>,
+}
+
+/// What to upload of a keyspace.
+#[derive(Clone, Default, Debug)]
+pub struct UploadScope {
+    /// A shard of the backup that is taken as it was earlier.
+    pub past: Option<PastShard>,
+    /// If set, only the keys and sessions of these shards.
+    pub only: Option<ShardSubset>,
+}
+
+/// A shard at an earlier revision.
+#[derive(Clone, Copy, Debug)]
+pub struct PastShard {
+    /// Its number in the backup.
+    pub number: usize,
+    /// The revision.
+    pub revision: u64,
+}
+
+/// Some shards of a keyspace as it is now.
+#[derive(Clone, Debug)]
+pub struct ShardSubset {
+    /// The keyspace.
+    pub keyspace: wire::Keyspace,
+    /// Their numbers.
+    pub numbers: Vec<usize>,
+}
+
+/// A part of an upload.
+#[derive(Debug)]
+pub struct UploadPage {
+    /// The `page` of an [`wire::UploadRequest`].
+    pub bytes: Bytes,
+    /// How many keys and sessions it has.
+    pub items: usize,
+}
+
+impl SavedKeyspace {
+    /// Verifies a whole backup, and finds the keyspace `name` in it. A snapshot of etcd has one, which may be given any name.
+    pub fn find(
+        path: PathBuf,
+        identity: Option<PathBuf>,
+        name: &str,
+        progress: Progress<'_>,
+    ) -> Result<Self, BackupFault> {
+        refuse_pipe(&path)?;
+        let mut shape = wire::Keyspace {
+            name: name.into(),
+            shards: vec![wire::Shard { group: GroupId::DEFAULT.0, ..Default::default() }],
+            ..Default::default()
+        };
+        if is_etcd(&path) {
+            let parts = read_etcd(&path, OF_ETCD, progress)?.backup.parts;
+            return Ok(Self {
+                path,
+                identity,
+                service: ServiceKind::Etcd,
+                shape,
+                parts,
+                cluster: 0,
+                log_ends: BTreeMap::new(),
+            });
+        }
+        let mut service = ServiceKind::Etcd;
+        let mut is_directory = false;
+        let mut cluster = 0;
+        let mut log_ends = BTreeMap::new();
+        let backup = read(&path, identity.as_deref(), progress, |found| {
+            match found {
+                Found::Head(head) => {
+                    is_directory = head.keyspace == DIRECTORY;
+                    cluster = head.cluster.0;
+                    log_ends.insert(head.keyspace.0, log_end(head.place.ballot, head.place.index));
+                }
+                Found::Chunk(chunk) if is_directory => {
+                    let metadata = Metadata::decode(chunk).map_err(|why| unfit(&path, why))?;
+                    if let Some(keyspace) = metadata.keyspaces().all().find(|it| it.name == name) {
+                        service = keyspace.service;
+                        shape = to_wire(keyspace.clone());
+                    }
+                }
+                Found::Chunk(_) | Found::End(_) => {}
+            }
+            Ok(())
+        })?;
+        let mut names: Vec<&str> = backup.parts.iter().map(|it| it.keyspace.as_str()).collect();
+        names.dedup();
+        if !names.contains(&name) {
+            return Err(unfit(
+                &path,
+                format!("it has no data of the keyspace {name:?}, only of: {}", names.join(", ")),
+            ));
+        }
+        let parts = backup.parts.into_iter().filter(|it| it.keyspace == name).collect();
+        Ok(Self { path, identity, service, shape, parts, cluster, log_ends })
+    }
+
+    /// Whether its data model is etcd's.
+    #[must_use]
+    pub fn is_etcd(&self) -> bool {
+        self.service == ServiceKind::Etcd
+    }
+
+    /// Whether a keyspace of this name has its data model.
+    #[must_use]
+    pub fn fits(&self, name: &str) -> bool {
+        name != DEFAULT && service_named(name) == self.service
+    }
+
+    /// The numbers of the shards that the backup lacks.
+    #[must_use]
+    pub fn missing(&self) -> Vec<usize> {
+        (0..self.shape.shards.len())
+            .filter(|number| self.parts.iter().all(|it| it.number != *number))
+            .collect()
+    }
+
+    /// Identifies an upload. It is not 0.
+    #[must_use]
+    pub fn source(&self, scope: &UploadScope) -> u64 {
+        let only = scope.only.as_ref().map(|it| &it.numbers);
+        hash64(format!("{:?} {:?} {only:?}", self.parts, scope.past).as_bytes()).max(1)
+    }
+
+    /// Reads the file again, and passes on the pages until `send` returns false. Returns their fingerprint.
+    pub fn upload(
+        &self,
+        scope: &UploadScope,
+        mut send: impl FnMut(UploadPage) -> bool,
+    ) -> Result<Fingerprint, BackupFault> {
+        let mut fingerprint = Fingerprint::default();
+        self.each_shard(|number, mut upload| {
+            if let Some(past) = scope.past.filter(|it| it.number == number) {
+                upload = self.as_of(upload, past)?;
+            }
+            if let Some(ShardSubset { keyspace, numbers }) = &scope.only {
+                upload = upload.only(&spread(keyspace), numbers);
+            }
+            fingerprint = fingerprint.and(upload.fingerprint());
+            let is_sent = upload.all(|page| {
+                let mut bytes = Vec::new();
+                page.put(&mut bytes);
+                send(UploadPage { bytes: bytes.into(), items: page.items.len() })
+            });
+            if is_sent { Ok(()) } else { Err(unfit(&self.path, "its upload has ended early")) }
+        })?;
+        Ok(fingerprint)
+    }
+
+    /// Fails unless the backup has this revision. It reads the file again.
+    pub fn check(&self, past: PastShard) -> Result<(), BackupFault> {
+        self.each_shard(|number, upload| {
+            if number == past.number { self.as_of(upload, past).map(drop) } else { Ok(()) }
+        })
+    }
+
+    fn as_of(
+        &self,
+        upload: ShardUpload,
+        PastShard { revision, .. }: PastShard,
+    ) -> Result<ShardUpload, BackupFault> {
+        let why = |why| match why {
+            etcd::KvError::Compacted { oldest: Revision(oldest) } => {
+                format!("its history begins at revision {oldest}\n  try: an earlier backup")
+            }
+            _ => format!("it was saved before revision {revision}\n  try: a later backup"),
+        };
+        upload.as_of(Revision(revision)).map_err(|it| unfit(&self.path, why(it)))
+    }
+
+    fn each_shard(
+        &self,
+        mut each: impl FnMut(usize, ShardUpload) -> Result<(), BackupFault>,
+    ) -> Result<(), BackupFault> {
+        let path = &self.path;
+        if is_etcd(path) {
+            return each(
+                0,
+                ShardUpload::new(read_etcd(path, OF_ETCD, &mut |_| {})?.machine.into()),
+            );
+        }
+        let mut open = None;
+        let backup = read(path, self.identity.as_deref(), &mut |_| {}, |found| match found {
+            Found::Head(head) => {
+                let number = self.shape.shards.iter().position(|it| it.group == head.keyspace.0);
+                let restore = StateRestore::new(GroupId(head.keyspace.0), self.service as u8);
+                open = number.map(|number| (number, head.place.index, restore));
+                Ok(())
+            }
+            Found::Chunk(chunk) => open
+                .as_mut()
+                .map_or(Ok(()), |(.., restore)| restore.add(chunk))
+                .map_err(|why| unfit(path, why)),
+            Found::End(_) => {
+                let Some((number, index, restore)) = open.take() else { return Ok(()) };
+                match restore.finish(index).map_err(|why| unfit(path, why))? {
+                    GroupMachine::Service(state) => each(number, ShardUpload::new(*state)),
+                    _ => Err(unfit(path, "it has no state of a shard")),
+                }
+            }
+        })?;
+        let is_unchanged =
+            backup.parts.iter().filter(|it| it.keyspace == self.shape.name).eq(&self.parts);
+        if is_unchanged { Ok(()) } else { Err(unfit(path, "it has changed while it was read")) }
+    }
+}
+
+const OF_ETCD: Selection<'static> = Selection {
+    keyspace: None,
+    users: false,
+    allow_missing: false,
+    bump: 0,
+    allow_alone: true,
+    skip_hash_check: false,
+    log_dir: None,
+    identity: None,
+};
+
+fn spread(keyspace: &wire::Keyspace) -> Shards {
+    let partition = from_wire(keyspace.partition.unwrap_or_default()).unwrap_or_default();
+    Shards { count: keyspace.shards.len(), partition }
+}

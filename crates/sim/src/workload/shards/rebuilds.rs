@@ -1,0 +1,312 @@
+//! An operator who keeps giving keyspaces other shards and protocols, restores one from backups, and cancels some of that.
+//! Faults are aimed at the steps. After healing, the last rebuild must end, and none may have found a mismatch.
+//!
+//! A backup has the same number as the value of all its keys. A read of that keyspace must show one whole backup.
+
+use super::ELECTIONS_MAX;
+use super::rebuilt::NAME;
+use crate::hardware::disk::{Crash, Moment};
+use crate::record::history::etcd_result;
+use crate::record::{Violation, name};
+use crate::workload::pending::{Pending, Sent};
+use crate::workload::{Driver, Signal, Workload, generate, permissions};
+use crate::world::{Message, Observed, World};
+use base::prng::Prng;
+use base::{GroupId, Index, KeyspaceId};
+use consensus::kind::ProtocolKind;
+use core::time::Duration;
+use etcd::{Command, OpResult, Put, Query, RangeQuery, RangeResult};
+use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use metadata::rebuild::{
+    CancelReason, Rebuild, RebuildKind, RebuildPlan, RebuildStage, RebuildUpdate,
+};
+use metadata::state::Metadata;
+use model::Envelope;
+use model::machine::entry::{Payload, decode};
+use model::machine::rebuild::RebuildAction;
+use model::transfer::{Fingerprint, TransferCursor, TransferPage};
+use node::event::{Body, Request, Response};
+use node::request::export::Upload;
+use service::State;
+use std::collections::BTreeMap;
+
+const RESTORED: &str = "restored";
+const BACKUP_KEYS: u64 = 6;
+const OPERATOR: usize = 0;
+const READER: usize = 1;
+
+#[derive(Clone, Copy, Debug)]
+enum OperatorRequest {
+    Change,
+    /// The page with this number, for this rebuild.
+    Upload(Index, usize),
+    /// A read of the restored keyspace, which had at least this backup before.
+    Read(u64),
+}
+
+/// The timer of an actor's next request.
+struct ActorDue(usize);
+
+/// The operator of the theme `rebuilds`.
+#[derive(Debug)]
+pub(crate) struct RebuildOperator {
+    prng: Prng,
+    pending: Pending<OperatorRequest>,
+    last_backup: u64,
+    /// The newest backup that a read has shown.
+    seen_backup: u64,
+    /// The rebuild whose upload has begun, and its next page.
+    upload: (Index, usize),
+    /// How much of the log of each group was searched for steps.
+    searched: BTreeMap<GroupId, usize>,
+    is_stopped: bool,
+}
+
+impl Workload for RebuildOperator {
+    fn on_message(&mut self, message: &Message, world: &mut World) {
+        if let Some(ActorDue(actor)) = message.get() {
+            self.on_timer(*actor, world);
+        }
+    }
+
+    fn on_observed(&mut self, observed: &Observed, world: &mut World) {
+        match observed {
+            Observed::Response { id, response, .. } => {
+                let Some(Sent { node, kind, .. }) = self.pending.take(*id) else { return };
+                let found = self.on_response(kind, response);
+                world.violations.extend(found.map(|what| {
+                    Violation::new("rebuild", format!("{}, asked for {kind:?}: {what}", name(node)))
+                }));
+            }
+            Observed::Down { node } => drop(self.pending.take_lost(*node)),
+            _ => {}
+        }
+    }
+
+    fn stop(&mut self, _world: &mut World) {
+        self.is_stopped = true;
+    }
+
+    /// A rebuild changes the metadata until it has ended.
+    fn drain(&mut self, driver: &mut Driver) {
+        let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
+        let has_ended = |it: &Self, world: &World| {
+            !it.pending.has(OPERATOR)
+                && world
+                    .hosts
+                    .metadata()
+                    .is_some_and(|it| !it.rebuild().is_some_and(Rebuild::is_running))
+        };
+        if !driver.run_until(self, end, has_ended) {
+            let hosts = &driver.world.hosts;
+            let what = format!(
+                "{:?} has not ended{}",
+                hosts.metadata().and_then(Metadata::rebuild),
+                hosts.shards()
+            );
+            driver.world.violations.push(Violation::new("rebuild", what));
+        }
+    }
+
+    fn verify(&mut self, driver: &mut Driver) {
+        self.drain(driver);
+    }
+}
+
+impl RebuildOperator {
+    pub(crate) fn new(prng: Prng, world: &mut World) -> Self {
+        [OPERATOR, READER]
+            .into_iter()
+            .for_each(|actor| world.set_timer(world.params.election, ActorDue(actor)));
+        Self {
+            prng,
+            pending: Pending::default(),
+            last_backup: 0,
+            seen_backup: 0,
+            upload: Default::default(),
+            searched: BTreeMap::new(),
+            is_stopped: false,
+        }
+    }
+
+    fn on_timer(&mut self, actor: usize, world: &mut World) {
+        let is_running =
+            world.hosts.metadata().and_then(Metadata::rebuild).is_some_and(Rebuild::is_running);
+        // Steps follow each other quickly.
+        let pause = world.params.election / if is_running && actor == OPERATOR { 100 } else { 2 };
+        world.set_timer(self.prng.span(Duration::ZERO, pause), ActorDue(actor));
+        if actor == OPERATOR
+            && !self.is_stopped
+            && self.has_new_step(world)
+            && self.prng.chance(1, 6)
+        {
+            self.strike(world);
+        }
+        let Some(metadata) = world.hosts.metadata().filter(|_| !self.pending.has(actor)) else {
+            return;
+        };
+        if metadata
+            .rebuild()
+            .is_some_and(|it| it.stage == RebuildStage::Cancelled(CancelReason::Mismatch))
+        {
+            let what =
+                format!("the new shards differ from their sources: {:?}", metadata.rebuild());
+            return world.violations.push(Violation::new("rebuild", what));
+        }
+        let next = if actor == OPERATOR {
+            self.next_step(metadata, world)
+        } else {
+            self.next_read(metadata)
+        };
+        if let Some(((kind, request), node)) = next.zip(self.prng.pick(&world.up()).copied()) {
+            self.pending.send(actor, node, kind, request, world);
+        }
+    }
+
+    /// Whether a shard has applied a step since the last call, apart from most pages.
+    fn has_new_step(&mut self, world: &World) -> bool {
+        let mut steps = 0;
+        for shard in world.hosts.keyspaces().filter_map(|it| it.shards.first()) {
+            let log = world.invariants.logs.of(shard.group);
+            let searched = self.searched.insert(shard.group, log.len()).unwrap_or(0);
+            for line in log.iter().skip(searched) {
+                if let Ok((_, Payload::Rebuild(step))) =
+                    decode::<etcd::Data>(line.entry.body.clone())
+                {
+                    steps += u32::from(
+                        !matches!(step.action, RebuildAction::Fill(_)) || self.prng.chance(1, 4),
+                    );
+                }
+            }
+        }
+        steps > 0
+    }
+
+    fn strike(&mut self, world: &mut World) {
+        let leads = |node: &usize| {
+            world.hosts.at(*node).lane.as_ref().is_some_and(|it| it.leads(GroupId::METADATA))
+        };
+        let up = world.up();
+        match (self.prng.below(3), up.iter().copied().find(leads)) {
+            (0, Some(node)) if up.len() == world.size() => {
+                world.faults().crash(node, Crash::Power, Moment::Now)
+            }
+            (1, Some(node)) => {
+                let span = world.params.election * 3;
+                world.faults().pause(node, span);
+            }
+            _ => world.signal(Signal::InjectFault),
+        }
+    }
+
+    fn next_step(
+        &mut self,
+        metadata: &Metadata,
+        world: &World,
+    ) -> Option<(OperatorRequest, Request)> {
+        let change = |change| {
+            Some((OperatorRequest::Change, generate::of_cluster(Body::ChangeKeyspaces(change))))
+        };
+        let update = |id, update| change(KeyspaceChange::UpdateRebuild(id, update));
+        match metadata.rebuild().filter(|it| it.is_running()) {
+            Some(it) if !self.is_stopped && self.prng.chance(1, 400) => {
+                update(it.id, RebuildUpdate::Cancel(CancelReason::Operator))
+            }
+            Some(Rebuild { id, stage: RebuildStage::Uploading, plan, .. }) => {
+                let (pages, fingerprint) = backup(plan.upload?);
+                let number = if self.upload.0 == *id { self.upload.1 } else { 0 };
+                let Some(page) = pages.into_iter().nth(number) else {
+                    return update(*id, RebuildUpdate::Uploaded(fingerprint));
+                };
+                Some((
+                    OperatorRequest::Upload(*id, number),
+                    generate::of_cluster(Body::Upload(Upload { rebuild: *id, page }.into())),
+                ))
+            }
+            Some(_) => None,
+            None if self.is_stopped => None,
+            None if metadata.keyspaces().get(KeyspaceId::named(NAME)).is_none() => {
+                change(KeyspaceChange::Create(self.shape(NAME, world)))
+            }
+            None => {
+                let name =
+                    *self.prng.pick(&[NAME, NAME, NAME, NAME, RESTORED, permissions::NAME])?;
+                let replaces =
+                    metadata.keyspaces().get(KeyspaceId::named(name)).and_then(|it| it.group(0));
+                let mut plan = RebuildPlan::new(RebuildKind::Reshape, replaces);
+                if name == RESTORED {
+                    self.last_backup += 1;
+                    plan = RebuildPlan {
+                        kind: RebuildKind::Restore,
+                        upload: Some(self.last_backup),
+                        lock_delay_ms: Some(0),
+                        ..plan
+                    };
+                }
+                change(KeyspaceChange::BeginRebuild(self.shape(name, world), plan.into()))
+            }
+        }
+    }
+
+    fn shape(&mut self, name: &str, world: &World) -> NewKeyspace {
+        NewKeyspace {
+            name: name.into(),
+            service: ServiceKind::Etcd,
+            shards: self.prng.between(1, 3) as usize,
+            // If members can leave, the remaining nodes must be able to hold all replicas.
+            replicas: Some((world.size() - usize::from(world.params.changes_members())).min(3)),
+            partition: Partition::default(),
+            protocol: self.prng.pick(ProtocolKind::ALL).copied(),
+        }
+    }
+
+    fn next_read(&self, metadata: &Metadata) -> Option<(OperatorRequest, Request)> {
+        let keyspace =
+            metadata.keyspaces().get(KeyspaceId::named(RESTORED)).filter(|_| !self.is_stopped)?;
+        let read = Body::Read(Query::Range(RangeQuery::of(generate::everything())).into());
+        Some((OperatorRequest::Read(self.seen_backup), generate::request(keyspace.id, read)))
+    }
+
+    /// Describes the violation, if any.
+    fn on_response(&mut self, asked: OperatorRequest, response: &Response) -> Option<String> {
+        match (asked, response) {
+            (OperatorRequest::Upload(id, number), Response::Done) => self.upload = (id, number + 1),
+            (OperatorRequest::Read(earlier), etcd_result!(Ok(OpResult::Range(found)))) => {
+                let Some(number) = whole_backup(found).filter(|it| *it >= earlier) else {
+                    return Some(format!("{found:?}"));
+                };
+                self.seen_backup = number;
+            }
+            (_, Response::Error(_) | Response::Keyspaces(_) | Response::KeyspaceUnchanged(_)) => {}
+            (_, other) => return Some(format!("{other:?}")),
+        }
+        None
+    }
+}
+
+/// The pages of the backup with this number, and their fingerprint.
+fn backup(number: u64) -> (Vec<TransferPage>, Fingerprint) {
+    let mut state = State::new(ServiceKind::Etcd, KeyspaceId::DEFAULT);
+    for key in 1..=BACKUP_KEYS {
+        let put = Put {
+            key: key.to_string().into(),
+            value: Some(number.to_string().into()),
+            lease: Some(0),
+            want_previous: false,
+        };
+        let body = service::Command::from(Command::Put(put))
+            .encode(&Envelope { keyspace: KeyspaceId::DEFAULT, ..Envelope::default() });
+        drop(state.apply(Index(key), 0, &body, &|| false));
+    }
+    let page = |from: &TransferCursor| state.export(from, 100).ok();
+    let pages =
+        core::iter::successors(page(&TransferCursor::DATA), |last| page(last.next.as_ref()?));
+    (pages.collect(), state.report().fingerprint)
+}
+
+fn whole_backup(found: &RangeResult) -> Option<u64> {
+    let value = &found.kvs.first()?.value;
+    let is_whole =
+        found.kvs.len() as u64 == BACKUP_KEYS && found.kvs.iter().all(|it| it.value == value);
+    core::str::from_utf8(value).ok().filter(|_| is_whole)?.parse().ok()
+}

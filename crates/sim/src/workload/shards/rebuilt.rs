@@ -1,0 +1,387 @@
+//! The clients of a keyspace that is rebuilt again and again, and what they must see.
+//!
+//! - Each counter repeats a numbered put of its key until that is acknowledged, so the key's version is the number of its writes.
+//!   Its revisions rise. A linearizable read, or one of its session, shows all acknowledged writes. No read shows too many.
+//! - The holder of a lease renews it. The lease does not end within its TTL after a renewal, and keeps its key.
+//! - A watcher of the first counter gets every version in order, or is told to read again.
+
+use super::ELECTIONS_MAX;
+use crate::record::history::etcd_result;
+use crate::record::{Violation, name};
+use crate::workload::pending::{Pending, Sent};
+use crate::workload::{Driver, Workload, generate};
+use crate::world::{Message, Observed, World};
+use base::consistency::{Consistency, Level, Positions};
+use base::prng::Prng;
+use base::{KeyspaceId, Revision, Time, WatchKey};
+use bytes::Bytes;
+use core::time::Duration;
+use etcd::{
+    Command, KeyRange, KvError, LeaseGrant, LeaseQuery, OpResult, Put, Query, RangeQuery,
+    WatchFilter,
+};
+use model::{BadRequest, RequestError};
+use node::event::{
+    Body, Event, Events, Request, Response, Served, ServiceResponse, WatchEvent, WatchOpen,
+};
+use std::sync::Arc;
+
+pub(super) const NAME: &str = "rebuilt";
+
+/// The actors: the counters, as many readers, the holder of the lease, and the watcher.
+const COUNTERS: usize = 3;
+const HOLDER: usize = 2 * COUNTERS;
+const WATCHER: usize = HOLDER + 1;
+
+#[derive(Clone, Copy, Debug)]
+enum ClientRequest {
+    Count,
+    /// A read of this counter, which must show at least so many writes.
+    Read {
+        counter: usize,
+        least: u64,
+    },
+    Grant,
+    Attach,
+    Renew,
+    ReadLeased,
+}
+
+#[derive(Default, Debug)]
+struct Counter {
+    acknowledged: u64,
+    revision: Revision,
+    session: Positions,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct HeldLease {
+    id: i64,
+    /// When its last acknowledged grant or renewal was sent.
+    renewed_at: Time,
+    has_key: bool,
+}
+
+#[derive(Default, Debug)]
+struct CounterWatch {
+    open: Option<(usize, WatchKey)>,
+    from: Option<Revision>,
+    /// The last version, unless events may have been left out since.
+    version: Option<u64>,
+}
+
+/// The timer of an actor's next request.
+struct ActorDue(usize);
+
+/// The clients of the theme `rebuilds`.
+#[derive(Debug)]
+pub(crate) struct RebuiltClients {
+    prng: Prng,
+    pending: Pending<ClientRequest>,
+    counters: [Counter; COUNTERS],
+    lease: Option<HeldLease>,
+    ttl_s: u64,
+    watch: CounterWatch,
+    /// Whether some request has found the keyspace.
+    exists: bool,
+    is_stopped: bool,
+}
+
+impl Workload for RebuiltClients {
+    fn on_message(&mut self, message: &Message, world: &mut World) {
+        if let Some(ActorDue(actor)) = message.get() {
+            world.set_timer(
+                self.prng.span(Duration::ZERO, world.params.election / 4),
+                ActorDue(*actor),
+            );
+            self.act(*actor, world);
+        }
+    }
+
+    fn on_observed(&mut self, observed: &Observed, world: &mut World) {
+        let found = match observed {
+            Observed::Response { id, served, response, .. } => {
+                self.pending.take(*id).and_then(|sent| {
+                    world.counts.ok += u64::from(matches!(response, Response::Service(_)));
+                    let what = self.on_response(&sent, served.as_ref(), response, world.now())?;
+                    Some(format!(
+                        "{}, asked by {} for {:?}: {what}",
+                        name(sent.node),
+                        sent.actor,
+                        sent.kind
+                    ))
+                })
+            }
+            Observed::Watch { key, event }
+                if self.watch.open.is_some_and(|(_, own)| own == *key) =>
+            {
+                self.watch.on_event(event)
+            }
+            Observed::Down { node } => {
+                self.pending.take_lost(*node);
+                self.watch.open.take_if(|(at, _)| at == node);
+                None
+            }
+            _ => None,
+        };
+        world.violations.extend(found.map(|what| Violation::new("rebuilt", what)));
+    }
+
+    fn stop(&mut self, _world: &mut World) {
+        self.is_stopped = true;
+    }
+
+    /// Every counter must count again, and the watcher must see that.
+    fn verify(&mut self, driver: &mut Driver) {
+        let before = self.counters.each_ref().map(|it| it.acknowledged);
+        let is_served = |it: &Self, _: &World| {
+            let has_counted =
+                it.counters.iter().zip(before).all(|(it, before)| it.acknowledged > before + 1);
+            !it.exists || has_counted && it.watch.version > before.first().copied()
+        };
+        self.is_stopped = false;
+        let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
+        if !driver.run_until(self, end, is_served) {
+            let what = format!(
+                "the healed keyspace does not serve: {:?}, {:?}{}",
+                self.counters,
+                self.watch,
+                driver.world.hosts.shards()
+            );
+            driver.world.violations.push(Violation::new("rebuilt", what));
+        }
+        self.is_stopped = true;
+    }
+}
+
+impl RebuiltClients {
+    pub(crate) fn new(prng: Prng, world: &mut World) -> Self {
+        (0..=WATCHER).for_each(|actor| world.set_timer(world.params.election, ActorDue(actor)));
+        Self {
+            prng,
+            pending: Pending::default(),
+            counters: Default::default(),
+            lease: None,
+            ttl_s: (world.params.election * 2).as_secs() + 1,
+            watch: CounterWatch::default(),
+            exists: false,
+            is_stopped: false,
+        }
+    }
+
+    fn act(&mut self, actor: usize, world: &mut World) {
+        let Some(node) = self
+            .prng
+            .pick(&world.up())
+            .copied()
+            .filter(|_| !self.is_stopped && !self.pending.has(actor))
+        else {
+            return;
+        };
+        let next = match actor {
+            WATCHER => return self.watch.open(node, world),
+            HOLDER => Some(self.next_of_holder()),
+            0..COUNTERS => self.counters.get(actor).map(|it| {
+                let sequence = Some((actor as u64 + 1, it.acknowledged + 1));
+                let value = vec![7; self.prng.below(600) as usize];
+                (
+                    ClientRequest::Count,
+                    Request { sequence, ..put(counter_key(actor), value.into(), 0) },
+                )
+            }),
+            _ => self.next_read(actor - COUNTERS),
+        };
+        if let Some((kind, request)) = next {
+            self.pending.send(actor, node, kind, request, world);
+        }
+    }
+
+    fn next_read(&mut self, counter: usize) -> Option<(ClientRequest, Request)> {
+        let Counter { acknowledged, session, .. } = self.counters.get(counter)?;
+        let level = *self.prng.pick(&[
+            Level::Linearizable,
+            Level::Linearizable,
+            Level::Session,
+            Level::Eventual,
+        ])?;
+        let least = if level == Level::Eventual { 0 } else { *acknowledged };
+        let read = get(counter_key(counter)).with(Consistency::only(level));
+        Some((
+            ClientRequest::Read { counter, least },
+            Request { session: Some(Arc::new(session.clone())), ..read },
+        ))
+    }
+
+    fn next_of_holder(&mut self) -> (ClientRequest, Request) {
+        match self.lease {
+            None => (
+                ClientRequest::Grant,
+                request(Body::Write(
+                    Command::LeaseGrant(LeaseGrant { id: 0, ttl_s: self.ttl_s }).into(),
+                )),
+            ),
+            Some(HeldLease { id, has_key: false, .. }) if self.prng.chance(1, 3) => {
+                (ClientRequest::Attach, put(format!("leased {id}").into(), Bytes::new(), id))
+            }
+            Some(HeldLease { id, has_key: true, .. }) if self.prng.chance(1, 3) => {
+                (ClientRequest::ReadLeased, get(format!("leased {id}").into()))
+            }
+            Some(HeldLease { id, .. }) => (
+                ClientRequest::Renew,
+                request(Body::Read(Query::Lease(LeaseQuery { id, renew: true }).into())),
+            ),
+        }
+    }
+
+    /// Describes the violation, if any.
+    fn on_response(
+        &mut self,
+        sent: &Sent<ClientRequest>,
+        served: Option<&Served>,
+        response: &Response,
+        now: Time,
+    ) -> Option<String> {
+        let wrong = || Some(format!("{response:?}"));
+        let Response::Service(ServiceResponse::Etcd(etcd::Response { revision, .. })) = response
+        else {
+            return match response {
+                Response::Error(RequestError::Bad(BadRequest::NoSuchKeyspace))
+                    if self.counters.iter().all(|it| it.acknowledged < 3) =>
+                {
+                    None
+                }
+                Response::Error(RequestError::Bad(_)) => wrong(),
+                Response::Error(_) => None,
+                _ => wrong(),
+            };
+        };
+        self.exists = true;
+        match (sent.kind, response) {
+            (ClientRequest::Count, etcd_result!(Ok(OpResult::Put { .. }))) => {
+                let counter = self.counters.get_mut(sent.actor)?;
+                counter.acknowledged += 1;
+                served?.advance(&mut counter.session);
+                let before = core::mem::replace(&mut counter.revision, *revision);
+                (before >= *revision).then(|| format!("revision {revision} follows {before}"))
+            }
+            (ClientRequest::Read { counter, least }, etcd_result!(Ok(OpResult::Range(found)))) => {
+                let most = self.counters.get(counter)?.acknowledged + 1;
+                let version = found.kvs.first().map_or(0, |it| it.version);
+                (!(least..=most).contains(&version))
+                    .then(|| format!("version {version}, and at most {most} writes"))
+            }
+            (ClientRequest::Count | ClientRequest::Read { .. }, _) => wrong(),
+            _ => self.on_lease_response(sent, response, now),
+        }
+    }
+
+    fn on_lease_response(
+        &mut self,
+        sent: &Sent<ClientRequest>,
+        response: &Response,
+        now: Time,
+    ) -> Option<String> {
+        match (sent.kind, response, &mut self.lease) {
+            (ClientRequest::Grant, etcd_result!(Ok(OpResult::LeaseGrant { id, .. })), lease) => {
+                *lease = Some(HeldLease { id: *id, renewed_at: sent.at, has_key: false })
+            }
+            (ClientRequest::Attach, etcd_result!(Ok(_)), Some(lease)) => lease.has_key = true,
+            (
+                ClientRequest::Renew,
+                etcd_result!(Ok(OpResult::Lease { status, .. })),
+                Some(lease),
+            ) if status.ttl_s > 0 => lease.renewed_at = sent.at,
+            (ClientRequest::ReadLeased, etcd_result!(Ok(OpResult::Range(found))), _)
+                if found.count == 1 => {}
+            (
+                _,
+                etcd_result!(
+                    Ok(OpResult::Lease { .. } | OpResult::Range(_)) | Err(KvError::LeaseNotFound)
+                ),
+                lease,
+            ) => {
+                let lived = now.since(lease.take()?.renewed_at);
+                // Clocks drift.
+                return (lived < Duration::from_secs(self.ttl_s) * 9 / 10).then(|| {
+                    format!("the lease of {} s is gone {lived:?} after a renewal", self.ttl_s)
+                });
+            }
+            _ => return Some(format!("{response:?}")),
+        }
+        None
+    }
+}
+
+impl CounterWatch {
+    fn open(&mut self, node: usize, world: &mut World) {
+        if self.open.is_some() {
+            return;
+        }
+        let filter = WatchFilter {
+            range: KeyRange::One(counter_key(0)),
+            no_put: false,
+            no_delete: false,
+            want_previous: false,
+        };
+        let key = WatchKey(world.number());
+        let caller = world.default_caller();
+        let open = WatchOpen {
+            caller,
+            keyspace: KeyspaceId::named(NAME),
+            shard: None,
+            filter: filter.into(),
+            from: self.from,
+            credit: 1 << 20,
+        };
+        world.deliver(node, Event::Watch { key, open });
+        self.open = Some((node, key));
+    }
+
+    /// Describes the violation, if any.
+    fn on_event(&mut self, event: &WatchEvent) -> Option<String> {
+        match event {
+            WatchEvent::Opened { revision } => self.from = self.from.or(Some(revision.next())),
+            WatchEvent::Changes { changes: Events::Etcd(batches), .. } => {
+                for (revision, change) in batches
+                    .iter()
+                    .flat_map(|batch| batch.changes.iter().map(|it| (batch.revision, it)))
+                {
+                    let version = change.kv.fields().version;
+                    if self.from > Some(revision)
+                        || self.version.is_some_and(|last| version != last + 1)
+                    {
+                        return Some(format!("{self:?} gets version {version} at {revision}"));
+                    }
+                    self.version = Some(version);
+                    self.from = Some(revision.next());
+                }
+            }
+            WatchEvent::NotRetained { .. } => *self = Self::default(),
+            WatchEvent::Error(RequestError::Bad(_)) if self.version.is_some() => {
+                return Some(format!("{self:?} gets {event:?}"));
+            }
+            WatchEvent::Error(_) => self.open = None,
+            _ => {}
+        }
+        None
+    }
+}
+
+fn counter_key(counter: usize) -> Bytes {
+    format!("counter {counter}").into()
+}
+
+fn request(body: Body) -> Request {
+    generate::request(KeyspaceId::named(NAME), body)
+}
+
+fn put(key: Bytes, value: Bytes, lease: i64) -> Request {
+    request(Body::Write(
+        Command::Put(Put { key, value: Some(value), lease: Some(lease), want_previous: false })
+            .into(),
+    ))
+}
+
+fn get(key: Bytes) -> Request {
+    request(Body::Read(Query::Range(RangeQuery::of(KeyRange::One(key))).into()))
+}

@@ -23,7 +23,7 @@ const STAGING: &str = "+new";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a call is repeated, as during an election, before the command gives up.
-const PATIENCE: Duration = Duration::from_secs(60);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A rebuild that an operator has asked for.
 pub(super) struct RebuildOrder {
@@ -146,8 +146,8 @@ pub(super) async fn carry_out(
         && let Err(why) = upload(saved, scope, &rebuild, context).await
     {
         // If the end of the upload has arrived after all, the switch may be first.
-        let _ =
-            patiently(|| context.client.send(CancelRebuildRequest { rebuild: rebuild.id })).await;
+        let _ = with_retries(|| context.client.send(CancelRebuildRequest { rebuild: rebuild.id }))
+            .await;
         failed_upload = Some(why.text());
     }
     let listed = follow(&rebuild, failed_upload, context).await?;
@@ -189,7 +189,7 @@ async fn begin(
 }
 
 /// Repeats a call that may be repeated, while it gets no final answer.
-async fn patiently<T, F: Future<Output = Result<T, Error>>>(
+async fn with_retries<T, F: Future<Output = Result<T, Error>>>(
     call: impl Fn() -> F,
 ) -> Result<T, Error> {
     let began = Instant::now();
@@ -207,9 +207,9 @@ async fn patiently<T, F: Future<Output = Result<T, Error>>>(
                 Error::Unreachable { .. }
                 | Error::Unavailable { .. }
                 | Error::UnknownOutcome { .. },
-            ) if began.elapsed() < PATIENCE => {}
+            ) if began.elapsed() < RETRY_TIMEOUT => {}
             Err(Error::Rejected { text, .. })
-                if text.ends_with("too many requests") && began.elapsed() < PATIENCE => {}
+                if text.ends_with("too many requests") && began.elapsed() < RETRY_TIMEOUT => {}
             result => return result,
         }
         sleep(POLL_INTERVAL).await;
@@ -218,7 +218,7 @@ async fn patiently<T, F: Future<Output = Result<T, Error>>>(
 
 async fn list(name: &str, context: &ClientContext) -> Result<KeyspacesResponse, Failure> {
     let listed =
-        patiently(|| context.client.send(ListKeyspacesRequest { serializable: false })).await;
+        with_retries(|| context.client.send(ListKeyspacesRequest { serializable: false })).await;
     listed.map_err(|why| Failure::error(format!("it is not known whether {name} has its old or its new shards: {why}\n  try: trimaran keyspace ls")))
 }
 
@@ -241,7 +241,7 @@ async fn upload(
     let mut reported_at = Instant::now();
     while let Some(page) = read.recv().await {
         let request = UploadRequest { rebuild: rebuild.id, page: page.bytes };
-        match patiently(|| context.client.send(request.clone())).await {
+        match with_retries(|| context.client.send(request.clone())).await {
             // It was cancelled, or another command has completed the same upload.
             Err(Error::Rejected { code: client::Code::FailedPrecondition, .. }) => return Ok(()),
             result => result?,
@@ -256,7 +256,7 @@ async fn upload(
         reader.await.map_err(|why| Failure::error(why.to_string()))?.map_err(failure)?;
     let end =
         EndUploadRequest { rebuild: rebuild.id, items: fingerprint.items, sum: fingerprint.sum };
-    Ok(patiently(|| context.client.send(end)).await.map(drop)?)
+    Ok(with_retries(|| context.client.send(end)).await.map(drop)?)
 }
 
 /// Waits until a rebuild is done, and returns the keyspaces then.

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 const OF_METADATA: &str = "the metadata and `default` are not recovered in a running cluster\n  try: start their voters; if those are lost for good: trimaran unsafe-recover --help";
 
 /// A shard without a quorum, and where its data comes from.
-struct Casualty {
+struct LostShardSource {
     number: usize,
     plan: LostShard,
     /// Its holders that are members, and report no replica that votes.
@@ -53,8 +53,8 @@ pub(super) async fn run(
         .header
         .map_or(0, |it| it.cluster_id);
     let is_foreign = saved.as_ref().is_some_and(|it| it.cluster != cluster);
-    let lost: Vec<Casualty> = (0..old.shards.len())
-        .filter_map(|number| casualty(status, old, number, saved.as_ref(), is_foreign))
+    let lost: Vec<LostShardSource> = (0..old.shards.len())
+        .filter_map(|number| source_if_lost(status, old, number, saved.as_ref(), is_foreign))
         .collect();
     if lost.is_empty() {
         return Err(Failure::error(format!(
@@ -103,7 +103,7 @@ pub(super) async fn run(
 fn obstacle(
     args: &ShardRecoverArgs,
     status: &ClusterStatus,
-    lost: &[Casualty],
+    lost: &[LostShardSource],
     missing: &BTreeSet<u64>,
     names: &str,
 ) -> Option<String> {
@@ -129,7 +129,7 @@ fn obstacle(
 }
 
 /// `names` are those of the missing holders.
-fn describe(old: &Keyspace, lost: &[Casualty], names: &str) -> Vec<String> {
+fn describe(old: &Keyspace, lost: &[LostShardSource], names: &str) -> Vec<String> {
     let none = "no replica has survived, and no backup has it. ALL ITS KEYS ARE LOST.";
     let mut lines = vec![format!(
         "{}: recover {} without a quorum, of {}",
@@ -191,13 +191,13 @@ fn check_settled(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(), Fail
 }
 
 /// `None` if enough holders answer to elect a leader.
-fn casualty(
+fn source_if_lost(
     status: &ClusterStatus,
     keyspace: &Keyspace,
     number: usize,
     saved: Option<&SavedKeyspace>,
     is_foreign: bool,
-) -> Option<Casualty> {
+) -> Option<LostShardSource> {
     let shard @ Shard { group, .. } = keyspace.shards.get(number)?;
     let voters = minority(status, shard)?;
     let votes = |id: &u64| votes(status, *id, *group);
@@ -222,7 +222,7 @@ fn casualty(
         )),
         None => None,
     };
-    Some(Casualty {
+    Some(LostShardSource {
         number,
         plan: LostShard { group: *group, survivor: survivor.map_or(0, |(id, _)| id), uploaded },
         missing,

@@ -97,7 +97,7 @@ impl Saved {
     }
 
     /// How many parts are missing or may lack writes.
-    pub(super) const fn doubts(&self) -> usize {
+    pub(super) const fn incomplete_parts(&self) -> usize {
         self.partial.len() + self.missing.len()
     }
 

@@ -123,7 +123,9 @@ async fn store(args: &ScheduleArgs, context: &ClientContext) -> Result<StoredBac
         let saved =
             save::save(&context.at(endpoint)?, &unverified, args.format, &args.recipients).await;
         match (saved, &best) {
-            (Ok(saved), Ok(earlier)) if saved.doubts() >= save::Saved::doubts(earlier) => {
+            (Ok(saved), Ok(earlier))
+                if saved.incomplete_parts() >= save::Saved::incomplete_parts(earlier) =>
+            {
                 drop(fs::remove_file(&saved.path))
             }
             (Ok(saved), _) => {
@@ -135,7 +137,7 @@ async fn store(args: &ScheduleArgs, context: &ClientContext) -> Result<StoredBac
             (Err(why), Err(_)) => best = Err(why),
             (Err(_), Ok(_)) => {}
         }
-        if best.as_ref().is_ok_and(|it| it.doubts() == 0) {
+        if best.as_ref().is_ok_and(|it| it.incomplete_parts() == 0) {
             break;
         }
     }

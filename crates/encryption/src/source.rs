@@ -200,6 +200,8 @@ mod tests {
             (KeySource::File("/dev/zero".into()), "neither 32 bytes"),
             (KeySource::File("/dev/null".into()), "gives nothing"),
             (KeySource::File(key.clone().into()), "looks like a key"),
+            (KeySource::File(format!("{key}\n{key}").into()), "looks like a key"),
+            (KeySource::File(format!("/etc/0x{key}.key").into()), "looks like a key"),
         ] {
             let error = source.load().unwrap_err();
             let text = format!("{error} {error:?} {source:?}");

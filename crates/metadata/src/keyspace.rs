@@ -259,7 +259,7 @@ impl fmt::Display for KeyspaceError {
             Self::NoRebuild => f.write_str("that rebuild has switched to its new shards, or was cancelled"),
             Self::Replaced => f.write_str("the keyspace got other shards meanwhile: try again"),
             Self::OtherService => f.write_str("the keyspace is of another API than the backup"),
-            Self::NotLost => f.write_str("the remaining holders of a shard are a quorum, so it is not lost"),
+            Self::NotLost => f.write_str("a shard has a leader, or its remaining holders are a quorum, so it is not lost"),
             Self::Changed => f.write_str("members came or went meanwhile: try again"),
         }
     }

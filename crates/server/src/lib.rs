@@ -16,6 +16,7 @@ mod peer;
 mod runtime;
 mod transport;
 
+pub use auth::service::is_sharded;
 pub use config::ServerConfig;
 pub use error::{LayoutError, ServerError};
 pub use offline::{backup, rescue, upload, zookeeper_export};

@@ -99,9 +99,9 @@ pub(crate) struct ConsentArgs {
 /// What protects clients from the loss of acknowledged writes.
 #[derive(Args, Debug)]
 pub(crate) struct LossArgs {
-    /// Continue the revisions this much above the highest known one, so that they exceed all that clients have seen
-    #[arg(long, value_name = "REVISIONS", default_value = "1000000000", value_parser = value_parser!(u64).range(1..1 << 50))]
-    pub(crate) margin: u64,
+    /// Continue the revisions this much above the highest known one, so that they exceed all that clients have seen [default: 1000000000, and none under a new name]
+    #[arg(long, value_name = "REVISIONS", value_parser = value_parser!(u64).range(1..1 << 50))]
+    pub(crate) margin: Option<u64>,
     /// Time for which no lock is granted [default: the longest TTL of a lease or session, and at least 60s if some are unknown]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     pub(crate) lock_delay: Option<Duration>,

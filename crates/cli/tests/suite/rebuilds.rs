@@ -64,6 +64,7 @@ fn no_write_is_lost_or_doubled_while_shards_and_protocols_change_and_nodes_are_k
         .map(|it| runtime.spawn(count(client.clone(), format!("counter/{it}"), Arc::clone(&stops))))
         .collect();
 
+    let mut interrupted = 0;
     for change in ["--shards=8", "--shards=3", "--protocol=zab", "--protocol=paxos"] {
         let victim = cluster.leader().name;
         let mut set = command();
@@ -74,10 +75,12 @@ fn no_write_is_lost_or_doubled_while_shards_and_protocols_change_and_nodes_are_k
                 || set.child.try_wait().unwrap().is_some()
         });
         cluster.dev(&["kill", &victim]).ok();
+        interrupted += usize::from(set.child.try_wait().unwrap().is_none());
         assert_eq!(set.wait(), Some(0), "{change}");
         cluster.dev(&["start", &victim]).ok();
         wait_until("all are up", || cli(&all, "status").out.contains("healthy"));
     }
+    assert!(interrupted > 0, "every rebuild had ended before its kill");
     stops.store(true, Ordering::Relaxed);
     counters.into_iter().for_each(|it| assert!(runtime.block_on(it).unwrap() > 0));
     let listed = cli(&all, "keyspace ls").ok();
@@ -101,7 +104,7 @@ fn the_locks_of_zookeeper_and_consul_outlast_a_change_of_the_protocol() {
 
     cli(&all, "keyspace set zookeeper --protocol zab").ok();
     cli(&all, "keyspace set consul --protocol paxos").ok();
-    fails(cli(&all, "keyspace set consul --shards 2"), "shard");
+    fails(cli(&all, "keyspace set consul --shards 2 --dry-run"), "consul has one shard");
 
     assert_eq!(http(&format!("PUT /v1/kv/lock?acquire={second}")).body.trim(), "false");
     let mut rival = zookeeper::Client::connect(port, 0, None);
@@ -135,6 +138,7 @@ fn one_keyspace_is_restored_into_the_running_cluster() {
     fails(cli(&at, "keyspace set default --shards 2"), "default has one shard");
     cli(&at, "keyspace set orders --shards 1").ok();
     fails(cli(&at, "keyspace set orders --shards 3"), "--yes");
+    fails(cli(&at, "keyspace set orders --shards 4096 --dry-run"), "beside the present ones");
 
     let bytes = std::fs::read(&file).unwrap();
     std::fs::write(&short, &bytes[..bytes.len() - 1]).unwrap();
@@ -161,6 +165,15 @@ fn one_keyspace_is_restored_into_the_running_cluster() {
     cli(&at, "keyspace rm orders --force").ok();
     wait_until("the name is free", || restore("orders").code == Some(0));
     assert!(revision() > before);
+    let before = revision();
+    cli(&at, "keyspace rm orders --force").ok();
+    wait_until("the name is free", || {
+        restore("default --as orders --margin 100 --lock-delay 3s").code == Some(0)
+    });
+    assert!(revision() > before);
+    // It waits for the end of the delay, however short its timeout is.
+    run(&["--endpoints", &at, "--keyspace=orders", "--command-timeout=1s", "lock", "l", "true"])
+        .ok();
     restore("default --as past --to-revision 2").ok();
     assert_eq!(cli(&at, "--keyspace past get k").ok(), "k\nfirst\n");
 

@@ -120,13 +120,34 @@ impl LockRequest {
         outcome.map(|_| None).map_err(|error| error.of_queue().of_lease())
     }
 
+    /// Creates the key, and returns its create revision. It keeps trying, because a restored keyspace delays its locks. If the
+    /// cluster is out of reach, the loss of the lease ends that.
+    async fn enqueue(&self, key: &[u8], lease: i64) -> Result<i64, Error> {
+        let client = &self.queue.client;
+        let put = client.put(key, &self.value).lease(lease).when(Condition::absent(key));
+        // Covering the whole queue makes the transaction fail if the queue spans several shards.
+        let put = put.otherwise(self.queue.oldest());
+        loop {
+            match put.clone().await {
+                Ok(response) if response.succeeded => return Ok(response.revision),
+                // An earlier attempt has created it.
+                Ok(_) => {
+                    let own = client.get_current(key).await?;
+                    return own.entry().map(|it| it.create_revision).ok_or(Error::LeaseLost);
+                }
+                Err(Error::Unavailable { .. } | Error::UnknownOutcome { .. }) => {
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+                Err(why) => return Err(why),
+            }
+        }
+    }
+
     /// Creates the key, waits until it is the oldest, and returns its create revision.
     async fn wait_for_turn(&self, key: &[u8], lease: i64) -> Result<i64, Error> {
-        let Self { queue, value, .. } = self;
+        let queue = &self.queue;
         let client = &queue.client;
-        let put = client.put(key, value).lease(lease).when(Condition::absent(key));
-        // Covering the whole queue makes the transaction fail if the queue spans several shards.
-        let fence = put.otherwise(queue.oldest()).await?.revision;
+        let fence = self.enqueue(key, lease).await?;
         let mut predecessor = queue.oldest().descending();
         predecessor.request.max_create_revision = fence - 1;
         loop {

@@ -156,12 +156,19 @@ impl Keyspaces {
         Ok(first)
     }
 
-    /// Gives this name to the keyspace `staging`. If another one has it, that is removed, and its quota stays.
+    /// Gives this name to the keyspace `staging`. If another one has it, that is removed. Its quota stays, and
+    /// its number of replicas if an operator has chosen that.
     pub(super) fn replace(&mut self, name: &str, staging: KeyspaceId) {
         let Ok(new) = self.remove(staging) else { return };
         let id = KeyspaceId::named(name);
-        let quota = self.remove(id).map_or(new.quota, |old| old.quota);
-        let keyspace = Keyspace { id, name: name.into(), quota, ..new };
+        let mut keyspace = Keyspace { id, name: name.into(), ..new };
+        if let Ok(old) = self.remove(id) {
+            keyspace.quota = old.quota;
+            if !old.has_automatic_replicas {
+                keyspace.replicas = old.replicas;
+                keyspace.has_automatic_replicas = false;
+            }
+        }
         self.places.extend(places(&keyspace));
         self.all.insert(id, keyspace);
     }
@@ -527,6 +534,23 @@ pub(super) mod tests {
 
     pub(in super::super) fn assign(all: &mut Keyspaces, index: u64, to: &[u64]) {
         all.assign(Index(index), GROUP, &nodes(to), NodeId(1), |_| true);
+    }
+
+    /// A recovery on two members left a keyspace with two replicas for good.
+    #[test]
+    fn new_shards_keep_the_chosen_number_of_replicas() {
+        let mut all = keyspaces();
+        let orders = KeyspaceId::named("orders");
+        let staging = Keyspace {
+            id: KeyspaceId::named("staging"),
+            name: "staging".into(),
+            replicas: 2,
+            shards: vec![Shard::new(nodes(&[1, 2]), NodeId(1))],
+            ..all.get(orders).unwrap().clone()
+        };
+        all.create(Index(6), staging, |_| true).unwrap();
+        all.replace("orders", KeyspaceId::named("staging"));
+        assert_eq!(all.get(orders).unwrap().replicas, 3);
     }
 
     #[test]

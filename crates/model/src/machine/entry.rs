@@ -7,7 +7,7 @@
 //! refusal   node v | 1 and needed bytes v, or 2 for memory | effect on the alarm u8
 //! ```
 
-use super::rebuild::RebuildStep;
+use super::rebuild::{RebuildAction, RebuildStep};
 use crate::codec::{Codec, Read, invalid};
 use crate::contract::DataModel;
 use crate::quota::Refusal;
@@ -105,6 +105,15 @@ pub fn decode<M: DataModel>(body: Bytes) -> Read<(Envelope, Payload<M::Command>)
 /// The envelope of an entry of any data model. The rest is not looked at.
 pub fn envelope(body: &Bytes) -> Read<Envelope> {
     take_envelope(&mut Reader::new(body.clone()))
+}
+
+/// Whether this entry, of any data model, says that a new shard has all its items.
+#[must_use]
+pub fn is_conclusion(body: &Bytes) -> bool {
+    let reader = &mut Reader::new(body.clone());
+    take_envelope(reader).is_ok()
+        && reader.u8() == Ok(REBUILD)
+        && RebuildStep::take(reader).is_ok_and(|it| matches!(it.action, RebuildAction::Conclude(_)))
 }
 
 fn take_envelope(reader: &mut Reader) -> Read<Envelope> {

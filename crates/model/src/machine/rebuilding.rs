@@ -8,7 +8,7 @@ use super::sequences::LastWrite;
 use crate::chunk::value::ValueNeeds;
 use crate::codec::decode;
 use crate::contract::{Command, DataModel};
-use crate::request::envelope::ClientId;
+use crate::request::envelope::{ClientId, WriteNumber};
 use crate::request::error::{BadRequest, RequestError, Unavailable};
 use crate::request::meter::Meter;
 use crate::request::transfer::{ItemHome, PageBuilder, TransferCursor, TransferItem, TransferPage};
@@ -99,7 +99,7 @@ impl<M: DataModel> Machine<M> {
         self.advance_to(Revision(page.revision.0.saturating_add(1)));
         self.last_work += Meter::WRITE * page.items.len() as u64;
         page.items.iter().try_for_each(|item| match item.home {
-            ItemHome::EveryShard => {
+            ItemHome::EveryShard(_) => {
                 // The response must not keep the whole entry in memory.
                 let last: LastWrite<M::Response> =
                     decode(&Bytes::copy_from_slice(&item.body)).ok()?;
@@ -142,10 +142,11 @@ impl<M: DataModel> Machine<M> {
     fn export_clients(&self, from: ClientId, page: &mut PageBuilder) -> bool {
         self.sequences.iter_from(from).all(|last| {
             let ClientId { user, id } = last.client;
+            let number = WriteNumber { client: last.client, sequence: last.sequence };
             page.add(
                 last.bytes(),
                 || TransferCursor::Client { user, id },
-                |_| TransferItem::of(ItemHome::EveryShard, last),
+                |_| TransferItem::of(ItemHome::EveryShard(number), last),
             )
         })
     }

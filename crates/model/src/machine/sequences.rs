@@ -44,12 +44,6 @@ pub(super) struct LastWrite<R> {
     response_bytes: u64,
 }
 
-/// An entry of the eviction order.
-#[derive(Clone, Debug)]
-struct Recency {
-    position: Age,
-}
-
 /// Orders the clients of each user by their last commands. Imported ones may share an index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 struct Age {
@@ -89,16 +83,16 @@ impl<R: Clone> Item for LastWrite<R> {
     }
 }
 
-impl Item for Recency {
-    type Key = Age;
-    type Fence = Age;
+impl Item for Age {
+    type Key = Self;
+    type Fence = Self;
 
-    fn key(&self) -> &Age {
-        &self.position
+    fn key(&self) -> &Self {
+        self
     }
 
-    fn fence(&self) -> Age {
-        self.position
+    fn fence(&self) -> Self {
+        *self
     }
 
     fn weight(&self) -> u64 {
@@ -127,7 +121,7 @@ impl Item for Share {
 #[derive(Clone, Debug)]
 pub(super) struct Sequences<R: Clone> {
     clients: Tree<LastWrite<R>>,
-    recency: Tree<Recency>,
+    recency: Tree<Age>,
     shares: Tree<Share>,
     digest: u64,
     bytes: u64,
@@ -187,7 +181,7 @@ impl<R: Response> Sequences<R> {
         let share = self.share(last.client.user);
         self.bytes += bytes;
         self.digest = self.digest.wrapping_add(last.digest());
-        self.recency.insert(Recency { position: last.age() });
+        self.recency.insert(last.age());
         self.clients.insert(last);
         self.shares.insert(Share {
             clients: share.clients + 1,
@@ -213,13 +207,27 @@ impl<R: Response> Sequences<R> {
     }
 
     /// Adds the last write that another shard has of a client, unless this one knows a later one. Returns whether it is valid.
-    pub(super) fn import(&mut self, last: LastWrite<R>) -> bool {
+    ///
+    /// It evicts nothing, because a later shard could bring an older number of the evicted client. So a full table takes no new
+    /// client, and a response is dropped if it would take the bytes that further clients need.
+    pub(super) fn import(&mut self, mut last: LastWrite<R>) -> bool {
         let is_valid = last.bytes() <= CLIENT_COST + SEQUENCE_REPLY_BYTES_MAX && last.sequence > 0;
         let client = last.client;
-        if is_valid && self.clients.get(&client).is_none_or(|it| it.sequence < last.sequence) {
+        let is_wanted = match self.clients.get(&client) {
+            Some(known) => known.sequence < last.sequence,
+            None => self.count() < SEQUENCES_MAX as u64,
+        };
+        if is_valid && is_wanted {
             self.forget(client);
+            let needed = last.response_bytes + CLIENT_COST * (SEQUENCES_MAX as u64 - self.count());
+            let share = if client.user == 0 { 0 } else { self.share(client.user).bytes };
+            if self.bytes + needed > SEQUENCE_BYTES_MAX
+                || share + needed > SEQUENCE_BYTES_PER_USER_MAX
+            {
+                last.response = None;
+                last.response_bytes = 0;
+            }
             self.remember(last);
-            self.evict(client.user);
         }
         is_valid
     }
@@ -257,10 +265,7 @@ impl<R: Response> Sequences<R> {
     }
 
     fn oldest_client(&self, user: u64) -> Option<ClientId> {
-        self.recency
-            .iter_from(&Age { user, ..Age::default() })
-            .next()
-            .map(|it| it.position.client())
+        self.recency.iter_from(&Age { user, ..Age::default() }).next().map(|it| it.client())
     }
 
     fn forget(&mut self, client: ClientId) {
@@ -293,11 +298,8 @@ impl<R: Response> Sequences<R> {
         self.recency.validate();
         let mut bytes = 0;
         let mut sum = 0u64;
-        for recency in self.recency.iter() {
-            let last = self
-                .clients
-                .get(&recency.position.client())
-                .filter(|last| last.age() == recency.position);
+        for age in self.recency.iter() {
+            let last = self.clients.get(&age.client()).filter(|last| last.age() == *age);
             base::invariant!(I67, last.is_some());
             bytes += last.map_or(0, |last| last.bytes());
             sum = sum.wrapping_add(last.map_or(0, LastWrite::digest));
@@ -442,6 +444,34 @@ mod tests {
         assert_eq!(sequences.check(number(client(2), 2), 0), Err(SequenceGap), "it must not go on");
         assert_eq!(sequences.check(number(client(1), 2), 0), Ok(Some(&small(1))), "it wrote again");
         assert_eq!(sequences.check(number(client(3), 1), 0), Ok(Some(&small(3))));
+    }
+
+    /// Its older number took its place, so the retry of its last write ran again.
+    #[test]
+    fn a_client_that_several_shards_know_is_not_imported_with_an_older_number() {
+        let large = Stub(1, SEQUENCE_REPLY_BYTES_MAX);
+        for (user, response) in [(0, small(1)), (0, large.clone()), (1, large)] {
+            let mut sequences = Sequences::new();
+            let client = |id| ClientId { user, id };
+            let mut import = |id, sequence| {
+                assert!(sequences.import(LastWrite {
+                    client: client(id),
+                    sequence,
+                    user_since: 0,
+                    index: Index(sequence),
+                    response: Some(Arc::new(response.clone())),
+                    response_bytes: response.1,
+                }));
+            };
+            let last = SEQUENCES_MAX as u64 + 1;
+            import(0, 6);
+            (1..=last).for_each(|id| import(id, 6));
+            [0, last].into_iter().for_each(|id| import(id, 5));
+            sequences.validate();
+            assert_eq!(sequences.check(number(client(0), 6), 0), Ok(Some(&response)));
+            assert_eq!(sequences.check(number(client(last), 6), 0), Err(SequenceGap));
+            assert_eq!(sequences.user_over_limit(user), None);
+        }
     }
 
     #[test]

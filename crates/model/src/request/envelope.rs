@@ -5,7 +5,7 @@
 //!           | flag 1: client v, sequence v, user since v | flag 2: session keys u64
 //! ```
 
-use crate::codec::{Codec, Read, read_flags};
+use crate::codec::{Codec, Read, read_flags, record};
 use alloc::vec::Vec;
 use base::KeyspaceId;
 use base::checksum::hash64;
@@ -43,6 +43,9 @@ pub struct WriteNumber {
     /// Counts that client's writes from 1.
     pub sequence: u64,
 }
+
+record!(ClientId { user, id });
+record!(WriteNumber { client, sequence });
 
 impl Envelope {
     /// The `auth_revision` of commands that a node proposes on its own behalf.

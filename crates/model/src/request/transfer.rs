@@ -4,9 +4,9 @@
 
 use crate::chunk::value::ValueNeeds;
 use crate::codec::{Codec, record, variants};
+use crate::request::envelope::WriteNumber;
 use crate::request::key_range::KeyRange;
 use crate::request::shards::Shards;
-
 use alloc::vec::Vec;
 use base::Revision;
 use bytes::Bytes;
@@ -19,10 +19,10 @@ pub enum ItemHome {
     /// The session with this id.
     Session(i64),
     /// Nothing: it is the last write of a numbering client, whose retry may go to any shard.
-    EveryShard,
+    EveryShard(WriteNumber),
 }
 
-variants!(ItemHome { 1 => Key(key), 2 => Session(id), 3 => EveryShard });
+variants!(ItemHome { 1 => Key(key), 2 => Session(id), 3 => EveryShard(number) });
 
 /// One key or session.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,7 +49,7 @@ impl TransferItem {
         match &self.home {
             ItemHome::Key(key) => shards.of_range(&KeyRange::One(key.clone())),
             ItemHome::Session(id) => Some(shards.of_session(*id)),
-            ItemHome::EveryShard => None,
+            ItemHome::EveryShard(_) => None,
         }
     }
 }

@@ -175,18 +175,13 @@ impl ControlPlane {
             KeyspaceChange::UpdateRebuild(rebuild, update) => {
                 Change::UpdateRebuild(rebuild, update)
             }
-            KeyspaceChange::Create(new) => {
-                return self.place(host, now, id, request, Unplanned { new, rebuild: None }, out);
+            KeyspaceChange::Create(keyspace) => {
+                let wanted = Unplanned { keyspace, rebuild: None };
+                return self.place(host, now, id, request, wanted, out);
             }
-            KeyspaceChange::BeginRebuild(new, plan) => {
-                return self.place(
-                    host,
-                    now,
-                    id,
-                    request,
-                    Unplanned { new, rebuild: Some(plan) },
-                    out,
-                );
+            KeyspaceChange::BeginRebuild(keyspace, plan) => {
+                let wanted = Unplanned { keyspace, rebuild: Some(plan) };
+                return self.place(host, now, id, request, wanted, out);
             }
         };
         write_metadata(host, now, id, request, &change, out)

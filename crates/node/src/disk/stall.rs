@@ -64,6 +64,11 @@ impl Stall {
         self.since.is_some() || self.read_stall.is_some()
     }
 
+    /// Whether the log has stalled. Only then do writes wait for this disk.
+    pub(crate) const fn is_log_stalled(&self) -> bool {
+        self.since.is_some()
+    }
+
     /// The disk's latency, if it has stalled.
     pub(crate) fn stalled(&self, now: Time) -> Option<Duration> {
         self.since.map(|_| self.latency(now, Duration::ZERO)).max(self.read_stall)
@@ -84,7 +89,8 @@ impl Stall {
             self.begun = None;
         }
         let answers = !waits || self.last.is_none_or(|last| last < self.bound);
-        self.since.take_if(|_| answers).map(|since| now.since(since))
+        let since = self.since.take_if(|_| answers)?;
+        self.read_stall.is_none().then(|| now.since(since))
     }
 
     /// Forgets unreachable peers and checks the local disk. Returns the wait so far if it has just stalled. That
@@ -119,7 +125,7 @@ impl Stall {
         }
     }
 
-    /// Another node says whether its disk has stalled.
+    /// Another node says whether its log has stalled.
     pub(crate) fn on_heartbeat(&mut self, from: NodeId, stalled: bool) {
         if stalled {
             self.others.insert(from);
@@ -141,9 +147,9 @@ impl Stall {
         if enough { Vec::new() } else { self.of(me, members) }
     }
 
-    /// Whether the disk of a node has stalled.
+    /// Whether the log of a node has stalled.
     pub(crate) fn has(&self, me: NodeId, node: NodeId) -> bool {
-        if node == me { self.is_stalled() } else { self.others.contains(&node) }
+        if node == me { self.is_log_stalled() } else { self.others.contains(&node) }
     }
 }
 

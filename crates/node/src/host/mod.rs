@@ -36,6 +36,7 @@ use base::consistency::Freshness;
 use base::prng::Prng;
 use base::{GroupId, KeyspaceId, Lsn, NodeId, Time};
 use consensus::coordinator::lately;
+use consensus::entry::Place;
 use core::time::Duration;
 use journal::disk::DiskDone;
 use journal::wal::Wal;
@@ -43,7 +44,8 @@ use metadata::keyspace::Keyspace;
 use metadata::state::{LocalNode, Metadata};
 use metadata::users::Users;
 use model::Version;
-use model::machine::rebuild::RebuildState;
+use model::machine::entry::is_conclusion;
+use model::machine::rebuild::{RebuildState, ShardPhase};
 
 /// Runs replicas. It knows nothing of routing, authorization or placement: those are its callers.
 #[derive(Debug)]
@@ -277,7 +279,7 @@ impl ReplicaHost {
         let node = NodeHeartbeat {
             hears: self.connectivity.hears(now, to),
             monitors: self.connectivity.monitors(to),
-            disk: DiskHealth { full: self.space.is_short(), stalled: self.stall.is_stalled() },
+            disk: DiskHealth { full: self.space.is_short(), stalled: self.stall.is_log_stalled() },
             memory: self.quotas.memory(),
             leads_default: default.map(|log| DefaultLead {
                 term: log.term(),
@@ -405,6 +407,17 @@ impl ReplicaHost {
         let is_expected =
             || self.metadata().is_some_and(|it| it.is_filled_by_rebuild(replica.log.sender.group));
         if rebuild > Index::ZERO { !phase.is_new() } else { !is_expected() }
+    }
+
+    /// The end of the log of a replica that can stand for its lost shard: it knows no leader, and its log has all the data
+    /// with which the shard began.
+    pub(crate) fn end_of_survivor(&self, replica: &Replica) -> Option<Place> {
+        let has_all_items = || {
+            self.is_filled(replica)
+                || replica.machine().rebuild_state().phase == ShardPhase::Filled
+                || replica.unapplied_entries().any(|it| is_conclusion(&it.body))
+        };
+        (replica.log.leader().is_none() && has_all_items()).then(|| replica.log_end())
     }
 
     /// Whether `node` is this one, or messages get through in both directions.

@@ -142,7 +142,7 @@ impl InstallError {
 /// A keyspace whose shards are to be placed.
 #[derive(Clone, Debug)]
 pub(crate) struct Unplanned {
-    pub(crate) new: NewKeyspace,
+    pub(crate) keyspace: NewKeyspace,
     /// Set if they are the new shards of a rebuild.
     pub(crate) rebuild: Option<Box<RebuildPlan>>,
 }

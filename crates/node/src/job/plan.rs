@@ -36,7 +36,7 @@ impl Planning {
         let nodes = self.nodes;
         match self.wanted {
             PlanScope::New { id, new, there, replicas } => {
-                let placed = place(&nodes, there, replicas, new.new.shards);
+                let placed = place(&nodes, there, replicas, new.keyspace.shards);
                 Outcome::Planned { id, new, placed }
             }
             PlanScope::Existing(all) => {

@@ -474,7 +474,7 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
             group,
             leader,
             term,
-            last: replica.log_end(),
+            last: host.end_of_survivor(replica).unwrap_or_default(),
             lock_delay_ms: replica.machine().rebuild_state().lock_delay_ms,
             revision,
             keys,
@@ -492,8 +492,9 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
                 .of(host.own.me, members)
                 .into_iter()
                 .chain(
-                    (replica.lacks_value(&host.values) && !host.stall.is_stalled())
-                        .then_some(host.own.me),
+                    ((replica.lacks_value(&host.values) || host.stall.is_stalled())
+                        && !host.stall.is_log_stalled())
+                    .then_some(host.own.me),
                 )
                 .collect(),
             behind: replica.lagging_voters(now),

@@ -46,7 +46,7 @@ use base::{Index, NodeId, RequestId, Time};
 use bytes::Bytes;
 use checkpoints::Checkpointer;
 use consensus::contract::{Input, InputResponse, Lead, Setup};
-use consensus::entry::{EntryKind, Place};
+use consensus::entry::{Entry, EntryKind, Place};
 use consensus::members::{self, Members};
 use consensus::repair::LogRepair;
 use core::time::Duration;
@@ -695,9 +695,14 @@ impl Replica {
 
     /// The position of the last entry of its log, or that of its state if no entry follows it.
     pub(crate) fn log_end(&self) -> Place {
-        let applied = self.state.place;
-        let last = self.log.protocol().entry(self.log.protocol().status().last);
-        last.filter(|it| it.index > applied.index).map_or(applied, |it| it.place(applied.ballot))
+        self.unapplied_entries().fold(self.state.place, |before, it| it.place(before.ballot))
+    }
+
+    /// The entries that follow its state without a gap. In Multi-Paxos they include those of earlier ballots, which the
+    /// protocol's last index leaves out.
+    pub(crate) fn unapplied_entries(&self) -> impl Iterator<Item = &Entry> {
+        let indexes = self.state.place.index.next().0..;
+        indexes.map_while(|index| self.log.unapplied_entry(Index(index)))
     }
 
     /// The voters that lack entries which this leader wrote a while ago.

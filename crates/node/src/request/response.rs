@@ -223,7 +223,7 @@ pub struct ShardStatus {
     pub leader: Option<NodeId>,
     /// The term that clients see.
     pub term: u64,
-    /// The end of its log. The best survivor of a lost quorum has the highest one.
+    /// The end of its log if it could stand for a lost quorum, and otherwise zero. The best survivor has the highest one.
     pub last: Place,
     /// For how many milliseconds after it was opened it grants no locks; 0 once it does.
     pub lock_delay_ms: u64,

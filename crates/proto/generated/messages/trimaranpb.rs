@@ -268,6 +268,9 @@ pub struct Rebuild {
     pub copied: u64,
     #[prost(uint64, tag = "7")]
     pub total: u64,
+    /// The group of the first new shard.
+    #[prost(uint64, tag = "8")]
+    pub first_group: u64,
 }
 /// Nested message and enum types in `Rebuild`.
 pub mod rebuild {

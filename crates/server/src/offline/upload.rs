@@ -3,7 +3,7 @@
 use super::backup::{DEFAULT, DIRECTORY, Selection, read, read_etcd, refuse_pipe};
 use super::etcd_files::is_etcd;
 use super::messages::{from_wire, log_end, to_wire};
-use super::reading::{BackupFault, BackupPart, Progress, unfit};
+use super::reading::{Backup, BackupFault, BackupPart, Progress, unfit};
 use crate::auth::service::service_named;
 use base::checksum::hash64;
 use base::{GroupId, Revision};
@@ -30,6 +30,8 @@ pub struct SavedKeyspace {
     pub shape: wire::Keyspace,
     /// The shards that the backup has.
     pub parts: Vec<BackupPart>,
+    /// What an operator should know about the backup, as whole sentences.
+    pub remarks: Vec<String>,
     /// The id of its cluster; 0 for a snapshot of etcd.
     pub cluster: u64,
     /// The last log entry in the state of each group.
@@ -87,13 +89,14 @@ impl SavedKeyspace {
             ..Default::default()
         };
         if is_etcd(&path) {
-            let parts = read_etcd(&path, OF_ETCD, progress)?.backup.parts;
+            let Backup { parts, remarks, .. } = read_etcd(&path, OF_ETCD, progress)?.backup;
             return Ok(Self {
                 path,
                 identity,
                 service: ServiceKind::Etcd,
                 shape,
                 parts,
+                remarks,
                 cluster: 0,
                 log_ends: BTreeMap::new(),
             });
@@ -129,7 +132,16 @@ impl SavedKeyspace {
             ));
         }
         let parts = backup.parts.into_iter().filter(|it| it.keyspace == name).collect();
-        Ok(Self { path, identity, service, shape, parts, cluster, log_ends })
+        Ok(Self {
+            path,
+            identity,
+            service,
+            shape,
+            parts,
+            remarks: backup.remarks,
+            cluster,
+            log_ends,
+        })
     }
 
     /// Whether its data model is etcd's.

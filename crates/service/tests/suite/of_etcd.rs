@@ -1,14 +1,17 @@
 //! etcd's data model. It does not know its callers: the node checks their rights.
 
 use crate::subject::{Subject, assert_every_kind, for_seeds, skewed, text};
-use base::Revision;
 use base::prng::Prng;
+use base::{Index, KeyspaceId, Revision};
 use etcd::{
     Alarm, AlarmChange, AlarmKind, Command, Compact, Compare, CompareHow, CompareWith, Data,
     DeleteRange, KeyRange, LeaseGrant, LeaseQuery, LeaseStatus, Put, Query, RangeQuery, Sort,
     SortTarget, Txn, TxnOp,
 };
+use model::Envelope;
 use model::contract::DataModel;
+use model::machine::entry::encode_rebuild;
+use model::machine::rebuild::{RebuildAction, RebuildStep, ShardPhase};
 
 #[test]
 fn every_request_is_charged_for_what_it_takes() {
@@ -19,6 +22,21 @@ fn every_request_is_charged_for_what_it_takes() {
 #[ignore = "long"]
 fn every_request_to_a_large_state_is_charged_for_what_it_takes() {
     for_seeds(1..2, 5000, check);
+}
+
+/// No renewal reaches the log of a sealed shard, so its next leader would find the leases run out.
+#[test]
+fn leases_have_their_full_ttl_when_a_sealed_shard_is_opened() {
+    let mut subject = Subject::<Data>::new();
+    subject.apply(&Command::LeaseGrant(LeaseGrant { id: 1, ttl_s: 10 }));
+    let machine = &mut subject.machine;
+    for phase in [ShardPhase::Sealed, ShardPhase::Open] {
+        let step = RebuildStep { rebuild: Index(1), action: RebuildAction::Enter(phase) };
+        let envelope = Envelope { keyspace: KeyspaceId(2), ..Envelope::default() };
+        let body = encode_rebuild(&envelope, &step);
+        drop(machine.apply(machine.applied().next(), 60_000, &body, &|| true).unwrap());
+    }
+    assert!(!machine.sessions().unwrap().is_over(1, 69_000));
 }
 
 fn put(key: String, value: Option<String>, lease: i64) -> Put {

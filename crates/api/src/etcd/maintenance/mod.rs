@@ -25,6 +25,8 @@ const DISK_STALLED: &str = "the disk has not answered for";
 const LACKS_VALUE: &str =
     "a shard has stopped on this member: a write needs a large value that it cannot read";
 
+const VALUES_UNREADABLE: &str = "this member cannot read some large values";
+
 const HEALING: &str =
     "this member lost part of its log and is left out of quorums until the log is repaired";
 
@@ -66,6 +68,8 @@ pub struct NodeStatus {
     pub disk_stalled: Option<Duration>,
     /// Whether one of its replicas cannot go on, because an entry needs a large value that it cannot read.
     pub lacks_value: bool,
+    /// Whether it waits for large values that its disk has failed to give.
+    pub has_unreadable_values: bool,
     /// The part of the log that this member lost. Until it is repaired, the member neither votes nor counts towards a
     /// quorum.
     pub healing: Option<String>,
@@ -164,7 +168,8 @@ fn errors(status: &NodeStatus) -> Vec<String> {
     // A repair and a learner's role already explain the missing vote.
     let non_voting = (status.non_voting && !status.learner).then(|| NON_VOTING.to_string());
     let healing = healing.or(non_voting);
-    let lacks_value = status.lacks_value.then(|| LACKS_VALUE.to_string());
+    let unreadable = status.has_unreadable_values.then_some(VALUES_UNREADABLE);
+    let lacks_value = status.lacks_value.then_some(LACKS_VALUE).or(unreadable).map(String::from);
     leaderless
         .into_iter()
         .chain(disk_full)
@@ -201,6 +206,7 @@ mod tests {
             disk_full: false,
             disk_stalled: None,
             lacks_value: false,
+            has_unreadable_values: false,
             learner: true,
             non_voting: false,
             healing: None,
@@ -244,6 +250,13 @@ mod tests {
             "memberID:18446744073709551615 alarm:CORRUPT",
         ];
         assert_eq!(response.errors, expected);
+    }
+
+    /// `trimaran status` said "healthy" while every read of a large value failed.
+    #[test]
+    fn unreadable_values_are_an_error() {
+        let ill = NodeStatus { has_unreadable_values: true, ..led() };
+        assert_eq!(status(&ill, HEADER).errors, [VALUES_UNREADABLE]);
     }
 
     #[test]

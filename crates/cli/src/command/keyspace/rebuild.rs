@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 /// Until the switch, the new shards are listed under the name of their keyspace with this ending.
-const STAGING: &str = "+new";
+pub(super) const STAGING: &str = "+new";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -110,6 +110,20 @@ pub(super) fn check_led(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(
 
 fn running(status: &ClusterStatus) -> Option<&Rebuild> {
     status.rebuild.as_ref().filter(|it| it.stage() < Stage::Done)
+}
+
+/// Refuses to plan on shards that are being replaced, unless `order` continues that rebuild.
+pub(super) fn check_no_other(
+    status: &ClusterStatus,
+    order: Option<&RebuildOrder>,
+) -> Result<(), Failure> {
+    let is_other = |it: &&Rebuild| {
+        it.stage() < Stage::Switched && order.is_none_or(|order| !is_begun(order, it, status))
+    };
+    let Some(Rebuild { name, .. }) = running(status).filter(is_other) else { return Ok(()) };
+    Err(Failure::error(format!(
+        "nothing was changed: {name} is getting new shards\n  try: again when `trimaran keyspace ls` no longer lists {name}{STAGING}, or: trimaran keyspace cancel {name}"
+    )))
 }
 
 /// Whether this rebuild runs already, because an earlier command was interrupted.
@@ -281,7 +295,12 @@ async fn follow(
             None if first == replaces => {
                 return Err(Failure::error(format!("cancelled: {unchanged}")));
             }
-            None => return Ok(listed),
+            None if first == rebuild.first_group => return Ok(listed),
+            None => {
+                return Err(Failure::error(format!(
+                    "another command has replaced or deleted the shards of {name} meanwhile\n  try: trimaran keyspace ls"
+                )));
+            }
             Some(it) if it.stage() == Stage::Done => return Ok(listed),
             Some(it) if it.stage() == Stage::Cancelled && first != replaces => {
                 return Err(Failure::error(format!("cancelled: {}", it.reason)));

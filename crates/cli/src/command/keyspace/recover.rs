@@ -1,9 +1,10 @@
 //! `shard recover`.
 
 use super::rebuild::{
-    RebuildOrder, carry_out, consent_to, counted, describe_loss, first_group, shape_of,
+    RebuildOrder, carry_out, check_no_other, consent_to, counted, describe_loss, first_group,
+    shape_of,
 };
-use super::restore::{find, partial_warning, plan_of, with_backup};
+use super::restore::{find, plan_of, warnings, with_backup};
 use super::unknown;
 use crate::args::ShardRecoverArgs;
 use crate::command::context::ClientContext;
@@ -82,9 +83,11 @@ pub(super) async fn run(
             is_foreign
                 .then(|| "Warning: the backup is of another cluster, or in etcd's format.".into()),
         );
-        lines.extend(partial_warning(saved));
+        lines.extend(warnings(saved));
     }
     lines.extend(describe_loss(&plan));
+    let order = RebuildOrder { shape: shape_of(old), plan, upload };
+    check_no_other(status, Some(&order))?;
     let obstacle = obstacle(args, status, &lost, &missing, &names);
     let risk = obstacle.is_none().then_some("acknowledged writes may be lost");
     if !consent_to(&lines, risk, &args.consent, out)? {
@@ -93,8 +96,7 @@ pub(super) async fn run(
     if let Some(obstacle) = obstacle {
         return Err(Failure::error(format!("nothing was changed: {obstacle}")));
     }
-    let outcome =
-        carry_out(RebuildOrder { shape: shape_of(old), plan, upload }, status, context, out).await;
+    let outcome = carry_out(order, status, context, out).await;
     report_removal(&missing, status, context).await;
     outcome
 }

@@ -1,7 +1,8 @@
 //! `keyspace set --shards`, `--partition` and `--protocol`.
 
 use super::rebuild::{
-    RebuildOrder, carry_out, check_led, consent_to, counted, first_group, shape_of,
+    RebuildOrder, STAGING, carry_out, check_led, check_no_other, consent_to, counted, first_group,
+    shape_of,
 };
 use super::{cluster_status, partition, set_quota, unknown};
 use crate::args::KeyspaceSetArgs;
@@ -9,6 +10,7 @@ use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::{Out, write};
 use crate::print;
+use base::limits::GROUPS_MAX;
 use client::own::{CreateKeyspaceRequest, Keyspace, RebuildPlan};
 use diagnosis::cluster_status::ClusterStatus;
 use diagnosis::size::size;
@@ -23,9 +25,9 @@ pub(super) async fn run(
     context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    let KeyspaceSetArgs { name, shards, protocol, quota, consent, .. } = args;
-    let mut confirmed = None;
-    if shards.is_some() || protocol.is_some() || args.partition.is_some() {
+    let KeyspaceSetArgs { name, quota, consent, .. } = args;
+    let mut quota = *quota;
+    if args.shards.is_some() || args.protocol.is_some() || args.partition.is_some() {
         if name == "default" {
             return Err(Failure::arguments(
                 "default has one shard, and the protocol of the cluster\n  try: trimaran keyspace restore default --from FILE --as NEW",
@@ -33,39 +35,57 @@ pub(super) async fn run(
         }
         let status = cluster_status(context).await?;
         let old = status.keyspace(name).ok_or_else(|| unknown(name))?;
-        let mut shape = shape_of(old);
-        shape.shards = shards.unwrap_or(shape.shards);
-        shape.protocol = protocol.clone().unwrap_or(shape.protocol);
-        shape.partition = args.partition.as_deref().map(partition).transpose()?.or(shape.partition);
-        if shape == shape_of(old) {
-            write(
-                out,
-                format!(
-                    "{name} has {} of {} already\n",
-                    counted(shape.shards, "shard"),
-                    shape.protocol
-                ),
-            )?;
-        } else {
-            check_led(&status, old)?;
-            let risk = risk(old, &shape);
-            if !consent_to(&describe(&status, old, &shape, risk), risk, consent, out)? {
+        if let Some(order) = order(args, &status, old)? {
+            let risk = risk(old, &order.shape);
+            if !consent_to(&describe(&status, old, &order.shape, risk), risk, consent, out)? {
                 return Ok(());
             }
-            let plan = RebuildPlan { replaces: first_group(old), ..RebuildPlan::default() };
-            confirmed = Some((RebuildOrder { shape, plan, upload: None }, status));
+            if let Some(higher) = quota.take_if(|it| *it == 0 || Some(*it) > status.quota(old)) {
+                set_quota(name, higher, context, out).await?;
+            }
+            carry_out(order, &status, context, out).await?;
+        } else {
+            let shards = counted(old.shards.len(), "shard");
+            write(out, format!("{name} has {shards} of {} already\n", old.protocol))?;
         }
     }
-    let present = confirmed.as_ref().and_then(|(_, status)| status.quota(status.keyspace(name)?));
-    let is_higher = *quota == Some(0) || *quota > present;
-    if let Some(bytes) = quota.filter(|_| is_higher) {
-        set_quota(name, bytes, context, out).await?;
-    }
-    if let Some((order, status)) = confirmed {
-        carry_out(order, &status, context, out).await?;
-    }
-    let Some(bytes) = quota.filter(|_| !is_higher) else { return Ok(()) };
+    let Some(bytes) = quota else { return Ok(()) };
     set_quota(name, bytes, context, out).await
+}
+
+/// `None` if the keyspace has these shards, and keeps them.
+fn order(
+    args: &KeyspaceSetArgs,
+    status: &ClusterStatus,
+    old: &Keyspace,
+) -> Result<Option<RebuildOrder>, Failure> {
+    let mut shape = shape_of(old);
+    shape.shards = args.shards.unwrap_or(shape.shards);
+    shape.protocol = args.protocol.clone().unwrap_or(shape.protocol);
+    shape.partition = args.partition.as_deref().map(partition).transpose()?.or(shape.partition);
+    if shape == shape_of(old) {
+        let is_rebuilt = status.rebuild.as_ref().is_some_and(|it| it.name == old.name);
+        return if is_rebuilt { check_no_other(status, None).map(|()| None) } else { Ok(None) };
+    }
+    if shape.shards > 1 && !server::is_sharded(&old.name) {
+        return Err(Failure::arguments(format!(
+            "{} has one shard: only the keyspaces of etcd's API can have several",
+            old.name
+        )));
+    }
+    let plan = RebuildPlan { replaces: first_group(old), ..RebuildPlan::default() };
+    let order = RebuildOrder { shape, plan, upload: None };
+    check_no_other(status, Some(&order))?;
+    check_led(status, old)?;
+    let others = status.keyspaces.iter().filter(|it| !it.name.ends_with(STAGING));
+    let left = GROUPS_MAX.saturating_sub(others.map(|it| it.shards.len()).sum());
+    if order.shape.shards as usize > left {
+        return Err(Failure::error(format!(
+            "nothing was changed: the cluster can hold {} beside the present ones",
+            counted(left, "new shard")
+        )));
+    }
+    Ok(Some(order))
 }
 
 /// What clients can no longer do afterwards.

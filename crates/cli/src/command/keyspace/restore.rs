@@ -2,8 +2,8 @@
 
 use super::cluster_status;
 use super::rebuild::{
-    RebuildOrder, carry_out, check_led, consent_to, counted, describe_loss, first_group, shape_of,
-    unchanged,
+    RebuildOrder, carry_out, check_led, check_no_other, consent_to, counted, describe_loss,
+    first_group, shape_of, unchanged,
 };
 use crate::args::{IdentityArgs, KeyspaceRestoreArgs, LossArgs};
 use crate::command::context::ClientContext;
@@ -15,6 +15,9 @@ use client::own::rebuild_plan::Kind;
 use client::own::{Rebuild, RebuildPlan};
 use server::upload::{PastShard, SavedKeyspace, UploadScope};
 use std::path::Path;
+
+/// Revisions that a keyspace is assumed not to have used since its newest copy.
+const DEFAULT_MARGIN: u64 = 1_000_000_000;
 
 pub(super) async fn run(
     args: &KeyspaceRestoreArgs,
@@ -43,7 +46,7 @@ pub(super) async fn run(
     let mut plan =
         with_backup(plan_of(Kind::Restore, old.map_or(0, first_group), &args.loss), &saved, &scope);
     // No client has seen a revision under a new name.
-    if old.is_none() && *name != args.name {
+    if old.is_none() && *name != args.name && args.loss.margin.is_none() {
         plan.margin = 0;
     }
     let keys = counted(saved.parts.iter().map(|it| it.keys).sum::<u64>(), "key");
@@ -58,7 +61,7 @@ pub(super) async fn run(
             format!("Shard {} is taken as it was at revision {}.", it.number, it.revision)
         }),
     );
-    lines.extend(partial_warning(&saved));
+    lines.extend(warnings(&saved));
     let is_repeated = |it: &&Rebuild| {
         it.name == *name
             && it.stage() == Stage::Done
@@ -81,12 +84,15 @@ pub(super) async fn run(
     if plan.margin > 0 {
         lines.extend(describe_loss(&plan));
         lines.extend(old.is_none().then(|| "If it was deleted, --margin must exceed the writes since the backup, and any --bump-revision.".into()));
+    } else {
+        lines.push(format!("It goes on with the revisions and leases of the backup. If clients have used a deleted keyspace named {name}, add --margin {DEFAULT_MARGIN}."));
     }
+    let order = RebuildOrder { shape, plan, upload: Some((saved, scope)) };
+    check_no_other(&status, Some(&order))?;
     if !consent_to(&lines, risk.as_deref(), &args.consent, out)? {
         return Ok(());
     }
-    carry_out(RebuildOrder { shape, plan, upload: Some((saved, scope)) }, &status, context, out)
-        .await
+    carry_out(order, &status, context, out).await
 }
 
 /// Verifies a backup, whose keyspace `name` is to become `target`.
@@ -107,10 +113,11 @@ pub(super) fn find(
     Ok(saved)
 }
 
-pub(super) fn partial_warning(saved: &SavedKeyspace) -> Option<String> {
-    saved.parts.iter().any(|it| it.partial).then(|| {
-        "Warning: the backup is partial, and may lack writes from before it was saved.".into()
-    })
+/// What is wrong with a backup.
+pub(super) fn warnings(saved: &SavedKeyspace) -> impl Iterator<Item = String> {
+    let partial = "Warning: the backup is partial, and may lack writes from before it was saved.";
+    let is_partial = saved.parts.iter().any(|it| it.partial);
+    saved.remarks.iter().cloned().chain(is_partial.then(|| partial.into()))
 }
 
 /// A plan after which acknowledged writes may be missing.
@@ -119,7 +126,7 @@ pub(super) fn plan_of(kind: Kind, replaces: u64, loss: &LossArgs) -> RebuildPlan
     RebuildPlan {
         kind: kind.into(),
         replaces,
-        margin: loss.margin,
+        margin: loss.margin.unwrap_or(DEFAULT_MARGIN),
         lock_delay_ms,
         ..RebuildPlan::default()
     }

@@ -70,6 +70,9 @@ async fn save(args: &SaveArgs, context: &ClientContext, out: Out<'_>) -> Result<
 
 /// A backup has none of the encryption of the members' disks.
 async fn warn_if_plain(context: &ClientContext, recipients: &RecipientArgs) {
+    if !recipients.encrypt_to.is_empty() {
+        return;
+    }
     let listed = timeout(
         context.timeouts.dial,
         context.client.send(ListKeyspacesRequest { serializable: true }),
@@ -77,7 +80,7 @@ async fn warn_if_plain(context: &ClientContext, recipients: &RecipientArgs) {
     .await;
     let is_encrypted =
         matches!(listed, Ok(Ok(it)) if it.encryption.as_ref().is_some_and(|it| it.master_key != 0));
-    if is_encrypted && recipients.encrypt_to.is_empty() {
+    if is_encrypted {
         note!(
             "Warning: the cluster encrypts its data, and this backup is not encrypted.\n  try: --encrypt-to RECIPIENT"
         );

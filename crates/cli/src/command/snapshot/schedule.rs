@@ -253,14 +253,14 @@ fn prune(newest: &Path, contents: &Backup, keep: usize) -> io::Result<usize> {
     // A cluster that has lost its disks must not push out the only copy of its data.
     let record = newest.with_file_name(REVISIONS);
     let is_complete = !contents.partial && contents.missing.is_empty();
-    let recorded = || fs::read_to_string(&record).ok().filter(|_| is_complete)?.parse().ok();
+    let recorded = || fs::read_to_string(&record).ok()?.parse().ok();
     let earlier =
         |last: &Path| backup::look(last, None).map(|it| revisions(&it)).ok().or_else(recorded);
     // The upload of one backup may be tried several times.
     let is_last_copy = |last: &mut PathBuf| {
         Some(&*last) > last_kept.as_ref() && earlier(last) > Some(revisions(contents))
     };
-    if let Some(last) = older.pop_if(is_last_copy) {
+    if let Some(last) = older.pop_if(|it| is_complete && is_last_copy(it)) {
         let kept = format!("{}.kept", last.display());
         fs::rename(&last, &kept)?;
         note!(

@@ -76,6 +76,8 @@ fn next_steps(args: &RecoverArgs, into: &Path) -> String {
     if is_loopback(url) {
         let start = format!("{start} --listen-peer-urls {url}");
         let join = joining("127.0.0.1:2379");
+        // The recovered member may have been the second one on this machine.
+        let join = if url.ends_with(":12380") { join.replace(":123", ":223") } else { join };
         return format!(
             "{start}\nTo add a node on this machine:\n  {join}\nTo add nodes on other machines, repeat the recovery \
              with \

@@ -13,7 +13,7 @@ use cluster::place::{Node, Placed};
 use cluster::plan::PlanError;
 use consensus::kind::ProtocolKind;
 use metadata::keyspace::{Keyspace, KeyspaceError, NewKeyspace, Shard};
-use metadata::member::Presence;
+use metadata::member::{Member, Presence};
 use metadata::state::change::Change;
 
 /// A requested keyspace whose shards are not placed yet.
@@ -98,8 +98,8 @@ impl Planner {
     /// The input of the placement job. `None` while required members have yet to start, or while members may still
     /// serve a deleted keyspace of the same name.
     fn planning(view: &PlannerView<'_>, it: &Unplaced) -> Result<Option<Planning>, KeyspaceError> {
-        let Unplaced { id, new: Unplanned { new, rebuild }, until } = it;
-        let mut new = new.clone();
+        let Unplaced { id, new: Unplanned { keyspace, rebuild }, until } = it;
+        let mut new = keyspace.clone();
         let removed = rebuild.as_ref().map_or(&[][..], |it| &it.removed);
         if let Some(old) = view
             .metadata
@@ -110,6 +110,10 @@ impl Planner {
             new.replicas = (!old.has_automatic_replicas).then_some(old.replicas);
         }
         let now = view.now;
+        let mut lost = rebuild.iter().flat_map(|it| &it.lost);
+        if lost.any(|it| view.host.has_leader(now, it.group) == Some(true)) {
+            return Err(KeyspaceError::NotLost);
+        }
         let keyspaces = view.metadata.keyspaces();
         match keyspaces.free_id(&new.name) {
             Err(KeyspaceError::Deleted(_)) if now < *until => return Ok(None),
@@ -137,26 +141,9 @@ impl Planner {
         // A recovery must not fail for want of the members that it removes.
         new.replicas = new.replicas.map(|it| if removed.is_empty() { it } else { it.min(able) });
         let replicas = new.replicas.unwrap_or(view.metadata.usual_replicas(new.service).min(able));
-        let count = |nodes: &[Node]| nodes.iter().filter(|node| node.stays).count();
-        // Members that are away get new shards only if the others are too few.
-        let without = |mut nodes: Vec<Node>, is_excluded: &dyn Fn(NodeId) -> bool| {
-            nodes.iter_mut().for_each(|it| it.stays &= !is_excluded(it.id));
-            nodes
-        };
-        // A rebuild pauses writes until all its shards have a quorum.
-        let emptied = &view.host.connectivity.emptied;
-        let is_silent = |node| view.metadata.member(node).is_some_and(|it| it.is_silent);
-        let cannot_vote = |node| rebuild.is_some() && (is_silent(node) || emptied.contains(&node));
-        let is_removed = |node| removed.contains(&node);
-        let present = without(holders(view.metadata, |it| it == Presence::Up), &|it| {
-            is_removed(it) || cannot_vote(it)
-        });
-        let nodes = if count(&present) >= replicas {
-            present
-        } else {
-            without(holders(view.metadata, |_| true), &is_removed)
-        };
-        let there = count(&nodes);
+
+        let nodes = candidates(view, removed, replicas);
+        let there = nodes.iter().filter(|node| node.stays).count();
         if there < replicas.min(able) && now < *until {
             return Ok(None);
         }
@@ -168,12 +155,27 @@ impl Planner {
         let there = keyspaces.shards().map(placed).collect();
         let wanted = PlanScope::New {
             id: *id,
-            new: Unplanned { new, rebuild: rebuild.clone() },
+            new: Unplanned { keyspace: new, rebuild: rebuild.clone() },
             there,
             replicas,
         };
         Ok(Some(Planning { nodes, wanted }))
     }
+}
+
+/// The members that may hold new shards. Of those that are away or cannot vote, it takes only as many as the others lack.
+fn candidates(view: &PlannerView<'_>, removed: &[NodeId], replicas: usize) -> Vec<Node> {
+    let can_vote = |node: NodeId| {
+        let is_up = |it: &Member| it.presence == Presence::Up && !it.is_silent;
+        view.metadata.member(node).is_some_and(is_up)
+            && !view.host.connectivity.emptied.contains(&node)
+    };
+    let mut nodes = holders(view.metadata, |_| true);
+    nodes.iter_mut().for_each(|it| it.stays &= !removed.contains(&it.id));
+    let voting = nodes.iter().filter(|it| it.stays && can_vote(it.id)).count();
+    let others = nodes.iter_mut().filter(|it| it.stays && !can_vote(it.id));
+    others.skip(replicas.saturating_sub(voting)).for_each(|it| it.stays = false);
+    nodes
 }
 
 /// Turns a finished placement into the change that creates the keyspace. `protocol` is the default protocol.
@@ -189,7 +191,7 @@ pub(crate) fn planned(
             return PlannerStep::Respond(id, Response::KeyspaceUnchanged(KeyspaceError::Plan(why)));
         }
     };
-    let Unplanned { new, rebuild } = new;
+    let Unplanned { keyspace: new, rebuild } = new;
     let has_automatic_replicas = new.replicas.is_none();
     let NewKeyspace { name, service, partition, protocol: wanted, .. } = new;
     let protocol = wanted.unwrap_or(protocol);

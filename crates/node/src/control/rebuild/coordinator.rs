@@ -222,6 +222,9 @@ impl Coordinator {
                 }
                 Verify => {
                     self.step_old(ShardPhase::Retired);
+                    // A survivor does not answer if its shard has a leader again.
+                    let survivors = self.old.iter().filter(|it| it.survivor.is_some());
+                    self.unsent.extend(survivors.map(|it| export(it.group, it.survivor, None, 0)));
                     Retire
                 }
                 Retire => {

@@ -1,8 +1,11 @@
 //! Keeps the position of a copy: one page is read while the one before it is written.
 
+use alloc::collections::BTreeMap;
+use base::limits::SEQUENCES_MAX;
 use base::{GroupId, NodeId};
 use metadata::rebuild::{CopyProgress, Rebuild, RebuildKind};
 use model::transfer::{ItemHome, TransferCursor, TransferPage};
+use model::{ClientId, WriteNumber};
 
 /// An old shard.
 #[derive(Clone, Copy, Debug)]
@@ -43,11 +46,14 @@ pub(super) struct CopyCursor {
     next: CopyProgress,
     /// The page that was read last, and where it began.
     unwritten: Option<(TransferPage, CopyProgress)>,
+    /// The last numbers of the clients that the new shards have. It is unknown if an earlier leader has begun the copy.
+    clients: Option<BTreeMap<ClientId, u64>>,
 }
 
 impl CopyCursor {
-    pub(super) const fn new(next: CopyProgress) -> Self {
-        Self { next, unwritten: None }
+    pub(super) fn new(next: CopyProgress) -> Self {
+        let is_at_start = next.shard == 0 && next.cursor == TransferCursor::default();
+        Self { next, unwritten: None, clients: is_at_start.then(BTreeMap::new) }
     }
 
     pub(super) const fn set_total(&mut self, items: u64) {
@@ -62,17 +68,63 @@ impl CopyCursor {
         Some((*shard, self.next.cursor.clone()))
     }
 
-    pub(super) fn on_page(&mut self, page: TransferPage) {
+    pub(super) fn on_page(&mut self, mut page: TransferPage) {
         let start = self.next.clone();
-        self.next.items +=
-            page.items.iter().filter(|it| it.home != ItemHome::EveryShard).count() as u64;
+        page.items.retain(|it| match it.home {
+            ItemHome::EveryShard(number) => self.is_wanted(number),
+            ItemHome::Key(_) | ItemHome::Session(_) => {
+                self.next.items += 1;
+                true
+            }
+        });
         self.next.shard += u64::from(page.next.is_none());
         self.next.cursor = page.next.clone().unwrap_or_default();
         self.unwritten = Some((page, start));
     }
 
+    /// Whether the new shards would import this last write. Each goes to all of them, so sending the others too would make
+    /// the pause grow with the product of the old and the new shards.
+    fn is_wanted(&mut self, number: WriteNumber) -> bool {
+        let Some(clients) = &mut self.clients else { return true };
+        let is_wanted = match clients.get(&number.client) {
+            Some(known) => *known < number.sequence,
+            None => clients.len() < SEQUENCES_MAX,
+        };
+        if is_wanted {
+            clients.insert(number.client, number.sequence);
+        }
+        is_wanted
+    }
+
     /// The page to write, and the progress before it.
     pub(super) const fn take_page(&mut self) -> Option<(TransferPage, CopyProgress)> {
         self.unwritten.take()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::transfer::TransferItem;
+
+    fn written(cursor: &mut CopyCursor, ids: core::ops::Range<u64>, sequence: u64) -> usize {
+        let item = |id| {
+            let number = WriteNumber { client: ClientId { user: 0, id }, sequence };
+            TransferItem::of(ItemHome::EveryShard(number), &0u64)
+        };
+        cursor.on_page(TransferPage { items: ids.map(item).collect(), ..Default::default() });
+        cursor.take_page().unwrap().0.items.len()
+    }
+
+    #[test]
+    fn only_the_clients_that_the_new_shards_keep_are_sent() {
+        let table = SEQUENCES_MAX as u64;
+        let cursor = &mut CopyCursor::new(CopyProgress::default());
+        assert_eq!(written(cursor, 0..2 * table, 5), SEQUENCES_MAX);
+        assert_eq!(written(cursor, 0..2 * table, 5), 0);
+        assert_eq!(written(cursor, table - 1..table + 1, 6), 1);
+
+        let resumed = &mut CopyCursor::new(CopyProgress { shard: 1, ..Default::default() });
+        assert_eq!(written(resumed, 0..2 * table, 5), 2 * SEQUENCES_MAX);
     }
 }

@@ -29,7 +29,7 @@ struct Salvage {
 }
 
 impl Salvages {
-    /// Fails while an entry waits for large values. The coordinator then asks again.
+    /// Fails while an entry waits for large values, or the shard has a leader. The coordinator then asks again.
     pub(crate) fn read(
         &mut self,
         host: &mut ReplicaHost,
@@ -42,7 +42,7 @@ impl Salvages {
             .get(group)
             .filter(|it| is_survivor && it.machine().is_loaded())
             .ok_or(Unavailable::Elsewhere)?;
-        let last = replica.log_end();
+        let last = host.end_of_survivor(replica).ok_or(Unavailable::Elsewhere)?;
         self.0.retain(|known, it| *known != group || it.last == last);
         let Salvage { machine, load, .. } = self.0.entry(group).or_insert_with(|| Salvage {
             last,

@@ -34,6 +34,9 @@ const NAMED: [Keyspace; 4] =
 const LINEARIZABLE: Consistency = Consistency::LINEARIZABLE;
 const REBUILDING: Response =
     Response::Error(model::RequestError::Unavailable(Unavailable::Rebuilding));
+const LOCKS_DELAYED: Response =
+    Response::Error(model::RequestError::Unavailable(Unavailable::LocksDelayed));
+const NOT_LOST: Response = Response::KeyspaceUnchanged(KeyspaceError::NotLost);
 
 fn groups(site: &Site, keyspace: Keyspace) -> Vec<GroupId> {
     metadata(&site.cluster)
@@ -183,10 +186,7 @@ fn a_restore_replaces_the_data_and_delays_locks(site: &mut Site) {
         assert_eq!(read(site, client, KEY).as_deref(), Some("first"), "{keyspace:?}");
         let write = client.write_request(site, KEY, "next").unwrap();
         assert!(client.send(site, write).unwrap().revision() > before, "{keyspace:?}");
-        assert_eq!(
-            client.lock(site, "/lock").err(),
-            Some(Response::Error(Unavailable::LocksDelayed.into()))
-        );
+        assert_eq!(client.lock(site, "/lock").err(), Some(LOCKS_DELAYED));
         site.wait(Duration::from_secs(6));
         client.lock(site, "/saved-lock").unwrap();
     }
@@ -271,9 +271,13 @@ fn new_shards_avoid_a_member_on_an_empty_disk() {
         restore_plan(site, keyspace).into(),
     );
     site.cluster.answer(at, plain(Body::ChangeKeyspaces(begin)));
+    let created = NewKeyspace { name: "created".into(), ..keyspace.definition().unwrap() };
+    site.cluster.answer(at, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(created))));
     let newest = metadata(&site.cluster);
-    let staging = newest.keyspaces().get(newest.rebuild().unwrap().target()).unwrap();
-    assert!(staging.shards.iter().all(|it| !it.nodes.contains(&emptied)), "{staging:?}");
+    for id in [newest.rebuild().unwrap().target(), base::KeyspaceId::named("created")] {
+        let new = newest.keyspaces().get(id).unwrap();
+        assert!(new.shards.iter().all(|it| !it.nodes.contains(&emptied)), "{new:?}");
+    }
 }
 
 #[test]
@@ -362,37 +366,100 @@ fn new_shards_refuse_what_was_authorized_before_the_last_revocation() {
     assert!(is_fenced(site, keyspace));
 }
 
-#[test]
-#[ignore = "long"]
-fn a_shard_without_a_quorum_is_recovered_from_its_survivor() {
-    let site = &mut Site::founded(7);
-    site.settle();
-    let keyspace = Keyspace::ManyShards;
-    let writer = Client { keyspace, at: 0 };
-    (0..30).for_each(|it| writer.write(site, &format!("/{it}"), "v").unwrap());
+/// The holders of the shard of [`KEY`] apart from one, which is the first node if that is among them.
+fn majority(site: &Site, keyspace: Keyspace) -> Vec<usize> {
     let mut holders =
         [site.nodes(keyspace, WayIn::Leader), site.nodes(keyspace, WayIn::Follower)].concat();
     holders.sort_unstable();
-    let removed: Vec<NodeId> = holders[1..].iter().map(|at| id(&site.cluster, *at)).collect();
+    holders.split_off(1)
+}
+
+/// Recovers the shards that these nodes hold together.
+fn recovery_plan(site: &Site, keyspace: Keyspace, stopped: &[usize]) -> RebuildPlan {
+    let removed: Vec<NodeId> = stopped.iter().map(|at| id(&site.cluster, *at)).collect();
     let survivor = |nodes: &[NodeId]| nodes.iter().copied().find(|it| !removed.contains(it));
     let shards = &metadata(&site.cluster).keyspaces().get(keyspace.id()).unwrap().shards;
-    let lost = shards.iter().filter(|it| removed.iter().all(|node| it.nodes.contains(node)));
-    let lost: Vec<_> = lost
+    let lost = shards
+        .iter()
+        .filter(|it| removed.iter().all(|node| it.nodes.contains(node)))
         .map(|it| LostShard { group: it.group, survivor: survivor(&it.nodes), is_uploaded: false })
         .collect();
+    RebuildPlan {
+        lost,
+        removed,
+        margin: 1_000,
+        lock_delay_ms: Some(5_000),
+        ..plan(site, keyspace, RebuildKind::Recover)
+    }
+}
+
+/// It would have stood for its whole shard, and a backup was ignored.
+#[test]
+fn a_replica_that_lacks_some_items_is_no_survivor() {
+    let site = &mut Site::founded(7);
+    site.settle();
+    let keyspace = Keyspace::OneShard;
+    try_begin(site, keyspace, restore_plan(site, keyspace)).unwrap();
+    site.wait(Duration::from_secs(2));
+    let new = metadata(&site.cluster).rebuild().unwrap().first_group;
+    let mut holders = site.running();
+    holders.retain(|at| crate::scaling::lane(&site.cluster, *at).holds(new));
     holders[1..].iter().for_each(|at| site.cluster.kill(*at));
     site.wait(Duration::from_secs(3));
+    let Response::Shards(held) = site.cluster.answer(holders[0], plain(Body::Shards)) else {
+        panic!("no status")
+    };
+    assert_eq!(held.iter().find(|it| it.group == new).unwrap().last.index, Index::ZERO);
+}
 
-    let plan = RebuildPlan { lost, margin: 1_000, ..plan(site, keyspace, RebuildKind::Recover) };
-    let with_all = RebuildPlan { removed: removed[..1].to_vec(), ..plan.clone() };
-    assert_eq!(
-        try_begin(site, keyspace, with_all),
-        Err(Response::KeyspaceUnchanged(KeyspaceError::NotLost))
-    );
-    try_begin(site, keyspace, RebuildPlan { removed: removed.clone(), ..plan }).unwrap();
-    assert_eq!(await_end(site), RebuildStage::Done);
+/// An operator who could not reach the holders took them for lost.
+#[test]
+fn a_shard_that_has_a_leader_is_not_recovered() {
+    let site = &mut Site::new(History::Founded);
+    let keyspace = Keyspace::OneShard;
+    let plan = recovery_plan(site, keyspace, &majority(site, keyspace));
+    assert_eq!(try_begin(site, keyspace, plan), Err(NOT_LOST));
+}
 
-    (0..30).for_each(|it| assert_eq!(read(site, writer, &format!("/{it}")).as_deref(), Some("v")));
+#[test]
+#[ignore = "long"]
+fn a_shard_without_a_quorum_is_recovered_from_its_survivor() {
+    for keyspace in NAMED {
+        let site = &mut Site::founded(7);
+        site.settle();
+        change(site, KeyspaceChange::Replicate { keyspace: keyspace.id(), replicas: 3 }).unwrap();
+        recover_from_survivor(site, keyspace);
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn an_encrypted_shard_with_values_on_disk_is_recovered_from_its_survivor() {
+    let site = &mut Site::founded(7);
+    site.encrypt();
+    recover_from_survivor(site, Keyspace::ManyShards);
+}
+
+fn recover_from_survivor(site: &mut Site, keyspace: Keyspace) {
+    site.settle();
+    let writer = Client { keyspace, at: 0 };
+    writer.lock(site, "/lock").unwrap();
+    (0..30).for_each(|it| writer.write(site, &format!("/{it}"), "value").unwrap());
+    let stopped = majority(site, keyspace);
+    let plan = recovery_plan(site, keyspace, &stopped);
+    let removed = plan.removed.clone();
+    stopped.iter().for_each(|at| site.cluster.kill(*at));
+    site.wait(Duration::from_secs(3));
+
+    let with_minority = RebuildPlan { removed: removed[..1].to_vec(), ..plan.clone() };
+    assert_eq!(try_begin(site, keyspace, with_minority), Err(NOT_LOST));
+    try_begin(site, keyspace, plan).unwrap();
+    assert_eq!(await_end(site), RebuildStage::Done, "{keyspace:?}");
+
+    assert_eq!(writer.lock(site, "/lock").err(), Some(LOCKS_DELAYED), "{keyspace:?}");
+    for key in 0..30 {
+        assert_eq!(read(site, writer, &format!("/{key}")).as_deref(), Some("value"));
+    }
     let write = writer.write_request(site, KEY, "next").unwrap();
     assert!(writer.send(site, write).unwrap().revision().0 > 1_000);
     let Response::Members(members) = site.cluster.answer(0, plain(Body::Read(StateQuery::Members)))
@@ -400,7 +467,25 @@ fn a_shard_without_a_quorum_is_recovered_from_its_survivor() {
         panic!()
     };
     assert!(members.iter().all(|it| !removed.contains(&it.id)));
-    holders[1..].iter().for_each(|at| site.cluster.start(*at));
-    site.cluster.run(|it| holders[1..].iter().all(|at| it.removed.contains(at)));
+    stopped.iter().for_each(|at| site.cluster.start(*at));
+    site.cluster.run(|it| stopped.iter().all(|at| it.removed.contains(at)));
     assert_eq!(read(site, writer, KEY).as_deref(), Some("next"));
+    site.wait(Duration::from_secs(6));
+    writer.lock(site, "/lock").unwrap();
+}
+
+/// The coordinator repeats a switch whose response was lost, and waited for ever.
+#[test]
+fn a_switch_may_be_repeated_but_not_cancelled() {
+    let site = &mut Site::new(History::Founded);
+    reshape(site, Keyspace::OneShard);
+    let new = groups(site, Keyspace::OneShard);
+    let id = metadata(&site.cluster).rebuild().unwrap().id;
+    let mut update = |update| change(site, KeyspaceChange::UpdateRebuild(id, update));
+    assert_eq!(update(RebuildUpdate::Switch(1)), Ok(()));
+    assert_eq!(
+        update(RebuildUpdate::Cancel(CancelReason::Operator)),
+        Err(Response::KeyspaceUnchanged(KeyspaceError::NoRebuild))
+    );
+    assert_eq!(groups(site, Keyspace::OneShard), new);
 }

@@ -45,6 +45,12 @@ pub(crate) fn service_named(name: &str) -> ServiceKind {
     [ZOOKEEPER, CONSUL].iter().find(|it| it.name == name).map_or(ServiceKind::Etcd, |it| it.service)
 }
 
+/// Whether the keyspace of this name can have several shards.
+#[must_use]
+pub fn is_sharded(name: &str) -> bool {
+    service_named(name).is_sharded()
+}
+
 /// A request of the node itself.
 pub(super) async fn ask(
     dispatcher: &Dispatcher,

@@ -71,5 +71,6 @@ pub(super) fn to_wire(rebuild: Rebuild) -> wire::Rebuild {
         reason: reason.unwrap_or_default(),
         copied: rebuild.progress.items,
         total: rebuild.progress.total,
+        first_group: rebuild.first_group.0,
     }
 }

@@ -188,6 +188,7 @@ fn to_api(status: &event::Status) -> NodeStatus {
         disk_full: status.disk_full,
         disk_stalled: status.disk_stalled,
         lacks_value: status.queues.values.stuck_shards > 0,
+        has_unreadable_values: status.queues.values.unreadable > 0,
         healing: status.healing.as_deref().map(String::from),
         diverged: status.diverged.as_deref().map(String::from),
     }

@@ -15,7 +15,7 @@ use base::prng::Prng;
 use base::{GroupId, Index, KeyspaceId};
 use consensus::kind::ProtocolKind;
 use core::time::Duration;
-use etcd::{Command, OpResult, Put, Query, RangeQuery, RangeResult};
+use etcd::{Command, OpResult, Put, Query, RangeQuery};
 use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use metadata::rebuild::{
     CancelReason, Rebuild, RebuildKind, RebuildPlan, RebuildStage, RebuildUpdate,
@@ -271,9 +271,9 @@ impl RebuildOperator {
     fn on_response(&mut self, asked: OperatorRequest, response: &Response) -> Option<String> {
         match (asked, response) {
             (OperatorRequest::Upload(id, number), Response::Done) => self.upload = (id, number + 1),
-            (OperatorRequest::Read(earlier), etcd_result!(Ok(OpResult::Range(found)))) => {
-                let Some(number) = whole_backup(found).filter(|it| *it >= earlier) else {
-                    return Some(format!("{found:?}"));
+            (OperatorRequest::Read(earlier), etcd_result!(Ok(_))) => {
+                let Some(number) = whole_backup(response).filter(|it| *it >= earlier) else {
+                    return Some(format!("{response:?}"));
                 };
                 self.seen_backup = number;
             }
@@ -304,9 +304,25 @@ fn backup(number: u64) -> (Vec<TransferPage>, Fingerprint) {
     (pages.collect(), state.report().fingerprint)
 }
 
-fn whole_backup(found: &RangeResult) -> Option<u64> {
+/// The number of the backup, if a read has found all its keys and no others.
+fn whole_backup(response: &Response) -> Option<u64> {
+    let etcd_result!(Ok(OpResult::Range(found))) = response else { return None };
     let value = &found.kvs.first()?.value;
     let is_whole =
         found.kvs.len() as u64 == BACKUP_KEYS && found.kvs.iter().all(|it| it.value == value);
     core::str::from_utf8(value).ok().filter(|_| is_whole)?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::rebuilt::tests::found;
+    use super::*;
+
+    #[test]
+    fn a_part_of_a_backup_or_a_mixture_of_two_is_no_backup() {
+        assert_eq!(whole_backup(&found(&[4; 6])), Some(4));
+        for wrong in [&[][..], &[4; 5], &[4; 7], &[4, 4, 4, 5, 5, 5]] {
+            assert_eq!(whole_backup(&found(wrong)), None);
+        }
+    }
 }

@@ -157,12 +157,16 @@ impl Workload for RebuiltClients {
 impl RebuiltClients {
     pub(crate) fn new(prng: Prng, world: &mut World) -> Self {
         (0..=WATCHER).for_each(|actor| world.set_timer(world.params.election, ActorDue(actor)));
+        Self::with_ttl(prng, (world.params.election * 2).as_secs() + 1)
+    }
+
+    fn with_ttl(prng: Prng, ttl_s: u64) -> Self {
         Self {
             prng,
             pending: Pending::default(),
             counters: Default::default(),
             lease: None,
-            ttl_s: (world.params.election * 2).as_secs() + 1,
+            ttl_s,
             watch: CounterWatch::default(),
             exists: false,
             is_stopped: false,
@@ -260,7 +264,7 @@ impl RebuiltClients {
             (ClientRequest::Count, etcd_result!(Ok(OpResult::Put { .. }))) => {
                 let counter = self.counters.get_mut(sent.actor)?;
                 counter.acknowledged += 1;
-                served?.advance(&mut counter.session);
+                served.iter().for_each(|it| it.advance(&mut counter.session));
                 let before = core::mem::replace(&mut counter.revision, *revision);
                 (before >= *revision).then(|| format!("revision {revision} follows {before}"))
             }
@@ -384,4 +388,62 @@ fn put(key: Bytes, value: Bytes, lease: i64) -> Request {
 
 fn get(key: Bytes) -> Request {
     request(Body::Read(Query::Range(RangeQuery::of(KeyRange::One(key))).into()))
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use etcd::{KeyValue, RangeResult};
+
+    fn response(revision: u64, result: OpResult) -> Response {
+        let response = etcd::Response { revision: Revision(revision), result: Ok(result) };
+        Response::Service(ServiceResponse::Etcd(response))
+    }
+
+    /// The response to a read, with one key for each of these versions. Its value is that number too.
+    pub(in super::super) fn found(versions: &[u64]) -> Response {
+        let pair = |version: &u64| KeyValue {
+            key: Bytes::new(),
+            create: Revision(1),
+            modified: Revision(1),
+            version: *version,
+            lease: 0,
+            value: version.to_string().into(),
+            extension: Bytes::new(),
+        };
+        let kvs: Vec<_> = versions.iter().map(pair).collect();
+        response(9, OpResult::Range(RangeResult { count: kvs.len() as u64, kvs, more: false }))
+    }
+
+    /// Whether a response is a violation, after three writes up to revision 9, and so long after the renewal of a lease of 10 s.
+    fn is_violation(kind: ClientRequest, response: &Response, seconds: u64) -> bool {
+        let mut clients = RebuiltClients::with_ttl(Prng::new(0), 10);
+        clients.counters[0] =
+            Counter { acknowledged: 3, revision: Revision(9), ..Counter::default() };
+        clients.lease = Some(HeldLease { id: 1, renewed_at: Time::ZERO, has_key: true });
+        let sent = Sent { actor: 0, node: 0, at: Time::ZERO, kind };
+        let now = Time::ZERO + Duration::from_secs(seconds);
+        clients.on_response(&sent, None, response, now).is_some()
+    }
+
+    #[test]
+    fn a_lost_or_doubled_write_is_a_violation() {
+        let read = ClientRequest::Read { counter: 0, least: 3 };
+        let violations = [2, 3, 4, 5].map(|version| is_violation(read, &found(&[version]), 0));
+        assert_eq!(violations, [true, false, false, true]);
+        assert!(is_violation(read, &Response::Error(BadRequest::NoSuchKeyspace.into()), 0));
+    }
+
+    #[test]
+    fn a_revision_that_does_not_rise_is_a_violation() {
+        let put = |revision| response(revision, OpResult::Put { previous: None });
+        assert!(is_violation(ClientRequest::Count, &put(9), 0));
+        assert!(!is_violation(ClientRequest::Count, &put(10), 0));
+    }
+
+    #[test]
+    fn a_lease_that_ends_early_is_a_violation() {
+        assert!(is_violation(ClientRequest::ReadLeased, &found(&[]), 8));
+        assert!(!is_violation(ClientRequest::ReadLeased, &found(&[]), 10));
+    }
 }

@@ -146,7 +146,7 @@ impl Transfer for Data {
                 refuse_if(!is_valid_timer(&self.table, time), "a timer is invalid")?;
                 self.table.timers_mut().import(time);
             }
-            ItemHome::Key(_) | ItemHome::EveryShard(_) => {
+            ItemHome::Key(_) | ItemHome::EveryShard { .. } => {
                 _ = self.table.store(detach(decode(&item.body)?))
             }
         }

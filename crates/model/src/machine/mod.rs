@@ -274,7 +274,9 @@ impl<M: DataModel> Machine<M> {
         let Executed { response, is_dropped } = execute(self);
         base::invariant!(I55, response.is_ok() || self.revision() == before);
         if let Some(number) = number.filter(|_| mutant!(ErrorNotCached, true, response.is_ok())) {
-            self.sequences.record(number, envelope.user_since, self.applied, &response);
+            let has_evicted =
+                self.sequences.record(number, envelope.user_since, self.applied, &response);
+            self.rebuild.has_evicted |= has_evicted && self.rebuild.rebuild > Index::ZERO;
         }
         if is_dropped { Err(UnknownOutcome::OutcomeLost.into()) } else { Ok(response) }
     }

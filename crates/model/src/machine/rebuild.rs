@@ -55,9 +55,11 @@ pub struct RebuildState {
     pub(super) ends_sessions: bool,
     /// What is added to the times in its log, so that its log time goes on from that of the old shards.
     pub(super) time_offset: u64,
+    /// Whether it has evicted a numbering client since a rebuild. Another shard may have inherited an older number of that client.
+    pub(super) has_evicted: bool,
 }
 
-record!(RebuildState { rebuild, phase, lock_delay_ms, ends_sessions, time_offset });
+record!(RebuildState { rebuild, phase, lock_delay_ms, ends_sessions, time_offset, has_evicted });
 
 /// A log entry of a rebuild. It may be repeated or delayed: a shard that has passed the step ignores it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -111,9 +113,11 @@ pub struct ShardReport {
     pub lock_delay_ms: u64,
     /// [`crate::contract::Transfer::lock_lifetime_ms`].
     pub lock_lifetime_ms: u64,
+    /// Whether it has evicted a numbering client since a rebuild.
+    pub has_evicted: bool,
 }
 
-record!(ShardReport { revision, fingerprint, lock_delay_ms, lock_lifetime_ms });
+record!(ShardReport { revision, fingerprint, lock_delay_ms, lock_lifetime_ms, has_evicted });
 
 impl RebuildStep {
     /// Whether it stores nothing.

@@ -99,11 +99,11 @@ impl<M: DataModel> Machine<M> {
         self.advance_to(Revision(page.revision.0.saturating_add(1)));
         self.last_work += Meter::WRITE * page.items.len() as u64;
         page.items.iter().try_for_each(|item| match item.home {
-            ItemHome::EveryShard(_) => {
+            ItemHome::EveryShard { .. } => {
                 // The response must not keep the whole entry in memory.
                 let last: LastWrite<M::Response> =
                     decode(&Bytes::copy_from_slice(&item.body)).ok()?;
-                let last = last.at(self.applied);
+                let last = last.into_inherited();
                 mutant!(RebuildForgetsNumbers, self.sequences.import(last), true).then_some(())
             }
             ItemHome::Key(_) | ItemHome::Session(_) => self.data.import(item, self.log_time).ok(),
@@ -143,10 +143,11 @@ impl<M: DataModel> Machine<M> {
         self.sequences.iter_from(from).all(|last| {
             let ClientId { user, id } = last.client;
             let number = WriteNumber { client: last.client, sequence: last.sequence };
+            let home = ItemHome::EveryShard { number, is_inherited: last.is_inherited() };
             page.add(
                 last.bytes(),
                 || TransferCursor::Client { user, id },
-                |_| TransferItem::of(ItemHome::EveryShard(number), last),
+                |_| TransferItem::of(home, last),
             )
         })
     }
@@ -158,6 +159,7 @@ impl<M: DataModel> Machine<M> {
             fingerprint: self.data.fingerprint(),
             lock_delay_ms: self.rebuild.lock_delay_ms,
             lock_lifetime_ms: self.data.lock_lifetime_ms(),
+            has_evicted: self.rebuild.has_evicted,
         }
     }
 }

@@ -158,14 +158,14 @@ impl<R: Response> Sequences<R> {
         same.and_then(|last| last.response.as_deref()).map(Some).ok_or(BadRequest::SequenceOld)
     }
 
-    /// Records a newly applied command and its response.
+    /// Records a newly applied command and its response. Returns whether that has evicted a client.
     pub(super) fn record(
         &mut self,
         WriteNumber { client, sequence }: WriteNumber,
         user_since: u64,
         index: Index,
         response: &R,
-    ) {
+    ) -> bool {
         let last_sequence = self.clients.get(&client).map_or(0, |last| last.sequence);
         base::invariant!(I67, last_sequence + 1 == sequence);
         self.forget(client);
@@ -173,7 +173,9 @@ impl<R: Response> Sequences<R> {
         let response = bytes.map(|_| Arc::new(response.clone()));
         let response_bytes = bytes.unwrap_or(0);
         self.remember(LastWrite { client, sequence, user_since, index, response, response_bytes });
+        let count = self.count();
         self.evict(client.user);
+        self.count() < count
     }
 
     fn remember(&mut self, last: LastWrite<R>) {
@@ -326,9 +328,13 @@ fn stored_bytes(response: &impl Response) -> u64 {
 }
 
 impl<R: Response> LastWrite<R> {
-    /// The same write at another index.
-    pub(super) fn at(self, index: Index) -> Self {
-        Self { index, ..self }
+    /// The same write in a new shard. It is evicted before all that the shard has applied itself.
+    pub(super) fn into_inherited(self) -> Self {
+        Self { index: Index::ZERO, ..self }
+    }
+
+    pub(super) fn is_inherited(&self) -> bool {
+        self.index == Index::ZERO
     }
 
     const fn age(&self) -> Age {

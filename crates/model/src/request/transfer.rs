@@ -19,10 +19,15 @@ pub enum ItemHome {
     /// The session with this id.
     Session(i64),
     /// Nothing: it is the last write of a numbering client, whose retry may go to any shard.
-    EveryShard(WriteNumber),
+    EveryShard {
+        /// That write.
+        number: WriteNumber,
+        /// Whether the old shard knows it only from an earlier rebuild.
+        is_inherited: bool,
+    },
 }
 
-variants!(ItemHome { 1 => Key(key), 2 => Session(id), 3 => EveryShard(number) });
+variants!(ItemHome { 1 => Key(key), 2 => Session(id), 3 => EveryShard { number, is_inherited } });
 
 /// One key or session.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,7 +54,7 @@ impl TransferItem {
         match &self.home {
             ItemHome::Key(key) => shards.of_range(&KeyRange::One(key.clone())),
             ItemHome::Session(id) => Some(shards.of_session(*id)),
-            ItemHome::EveryShard(_) => None,
+            ItemHome::EveryShard { .. } => None,
         }
     }
 }

@@ -64,11 +64,6 @@ impl Stall {
         self.since.is_some() || self.read_stall.is_some()
     }
 
-    /// Whether the log has stalled. Only then do writes wait for this disk.
-    pub(crate) const fn is_log_stalled(&self) -> bool {
-        self.since.is_some()
-    }
-
     /// The disk's latency, if it has stalled.
     pub(crate) fn stalled(&self, now: Time) -> Option<Duration> {
         self.since.map(|_| self.latency(now, Duration::ZERO)).max(self.read_stall)
@@ -125,7 +120,7 @@ impl Stall {
         }
     }
 
-    /// Another node says whether its log has stalled.
+    /// Another node says whether its disk has stalled.
     pub(crate) fn on_heartbeat(&mut self, from: NodeId, stalled: bool) {
         if stalled {
             self.others.insert(from);
@@ -147,9 +142,9 @@ impl Stall {
         if enough { Vec::new() } else { self.of(me, members) }
     }
 
-    /// Whether the log of a node has stalled.
+    /// Whether the disk of a node has stalled.
     pub(crate) fn has(&self, me: NodeId, node: NodeId) -> bool {
-        if node == me { self.is_log_stalled() } else { self.others.contains(&node) }
+        if node == me { self.is_stalled() } else { self.others.contains(&node) }
     }
 }
 

@@ -279,7 +279,7 @@ impl ReplicaHost {
         let node = NodeHeartbeat {
             hears: self.connectivity.hears(now, to),
             monitors: self.connectivity.monitors(to),
-            disk: DiskHealth { full: self.space.is_short(), stalled: self.stall.is_log_stalled() },
+            disk: DiskHealth { full: self.space.is_short(), stalled: self.stall.is_stalled() },
             memory: self.quotas.memory(),
             leads_default: default.map(|log| DefaultLead {
                 term: log.term(),

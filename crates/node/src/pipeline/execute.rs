@@ -492,9 +492,8 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
                 .of(host.own.me, members)
                 .into_iter()
                 .chain(
-                    ((replica.lacks_value(&host.values) || host.stall.is_stalled())
-                        && !host.stall.is_log_stalled())
-                    .then_some(host.own.me),
+                    (replica.lacks_value(&host.values) && !host.stall.is_stalled())
+                        .then_some(host.own.me),
                 )
                 .collect(),
             behind: replica.lagging_voters(now),

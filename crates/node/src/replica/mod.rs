@@ -693,9 +693,10 @@ impl Replica {
         self.state.is_stuck && self.log.leader().is_some() && !self.log.leads()
     }
 
-    /// The position of the last entry of its log, or that of its state if no entry follows it.
+    /// The highest position of its log and its state. In Multi-Paxos, entries of an earlier ballot may follow it.
     pub(crate) fn log_end(&self) -> Place {
-        self.unapplied_entries().fold(self.state.place, |before, it| it.place(before.ballot))
+        let applied = self.state.place;
+        self.unapplied_entries().map(|it| it.place(applied.ballot)).fold(applied, Place::max)
     }
 
     /// The entries that follow its state without a gap. In Multi-Paxos they include those of earlier ballots, which the

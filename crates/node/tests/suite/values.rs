@@ -673,9 +673,7 @@ fn a_read_of_a_value_that_hangs_is_a_stall_of_the_disk() {
     cluster.pauses_job_at = Some(|op| matches!(op, DiskOp::Read { .. }));
     cluster.ask(0, read(one(0)));
     cluster.run(|it| it.notes.iter().any(|(_, it)| matches!(it, Note::DiskStalled { .. })));
-    let status = cluster.status(0);
-    assert!(status.disk_stalled.is_some());
-    assert_eq!(status.stalled_disks, [], "writes do not wait");
+    assert!(cluster.status(0).disk_stalled.is_some());
     cluster.resume_job();
     cluster.run(|it| it.notes.iter().any(|(_, it)| matches!(it, Note::DiskAnswers { .. })));
     assert_reads(&mut cluster, 0, 0..KEYS);

@@ -79,21 +79,23 @@ pub(super) fn consent_to(
 }
 
 /// What clients notice if acknowledged writes may be lost.
-pub(super) fn describe_loss(plan: &RebuildPlan) -> [String; 4] {
+pub(super) fn describe_loss(name: &str, plan: &RebuildPlan) -> Vec<String> {
     let delay = plan.lock_delay_ms.map_or_else(
         || "until the longest of them has run out".into(),
         |ms| format!("for {} s", ms.div_ceil(1_000)),
     );
-    [
+    let mut lines = vec![
         format!(
             "Revisions continue {} higher, without history: watchers are told to read again.",
             plan.margin
         ),
         "All its leases and sessions end, and their keys and ephemeral znodes are deleted.".into(),
         format!("No lock is granted, and no key gets a lease, {delay}."),
-        "Warning: tokens and ACLs of ZooKeeper or Consul that were revoked in it may return."
-            .into(),
-    ]
+    ];
+    if !server::is_sharded(name) {
+        lines.push("Warning: tokens and ACLs that were revoked in it may return.".into());
+    }
+    lines
 }
 
 /// Refuses to seal a keyspace that cannot be.
@@ -120,9 +122,12 @@ pub(super) fn check_no_other(
     let is_other = |it: &&Rebuild| {
         it.stage() < Stage::Switched && order.is_none_or(|order| !is_begun(order, it, status))
     };
-    let Some(Rebuild { name, .. }) = running(status).filter(is_other) else { return Ok(()) };
+    let Some(other @ Rebuild { name, .. }) = running(status).filter(is_other) else {
+        return Ok(());
+    };
     Err(Failure::error(format!(
-        "nothing was changed: {name} is getting new shards\n  try: again when `trimaran keyspace ls` no longer lists {name}{STAGING}, or: trimaran keyspace cancel {name}"
+        "nothing was changed, because one rebuild runs at a time\n  {}\n  try: again when `trimaran keyspace ls` no longer lists {name}{STAGING}, or: trimaran keyspace cancel {name}",
+        describe(other)
     )))
 }
 

@@ -84,13 +84,16 @@ pub(super) async fn run(
                 .then(|| "Warning: the backup is of another cluster, or in etcd's format.".into()),
         );
         lines.extend(warnings(saved));
+    } else if args.from.is_some() {
+        lines.push("The backup is not used: it has no newer copy of these shards.".into());
     }
-    lines.extend(describe_loss(&plan));
+    lines.extend(describe_loss(name, &plan));
     let order = RebuildOrder { shape: shape_of(old), plan, upload };
     check_no_other(status, Some(&order))?;
     let obstacle = obstacle(args, status, &lost, &missing, &names);
     let risk = obstacle.is_none().then_some("acknowledged writes may be lost");
     if !consent_to(&lines, risk, &args.consent, out)? {
+        obstacle.iter().for_each(|it| note!("{it}"));
         return Ok(());
     }
     if let Some(obstacle) = obstacle {

@@ -82,7 +82,7 @@ pub(super) async fn run(
             .map(|it| format!("Warning: {it}. It serves them until the upload is complete.")),
     );
     if plan.margin > 0 {
-        lines.extend(describe_loss(&plan));
+        lines.extend(describe_loss(name, &plan));
         lines.extend(old.is_none().then(|| "If it was deleted, --margin must exceed the writes since the backup, and any --bump-revision.".into()));
     } else {
         lines.push(format!("It goes on with the revisions and leases of the backup. If clients have used a deleted keyspace named {name}, add --margin {DEFAULT_MARGIN}."));

@@ -296,7 +296,10 @@ impl<'a> Saving<'a> {
         let what = format!("shard {} of {}", shard.number, shard.keyspace);
         let mut why = None;
         let begin = self.output.length;
-        for partial in [false, true].into_iter().skip(usize::from(alone)) {
+        // A holder waits some seconds for a leader before it refuses. That is worth it only if another one could do better.
+        let reachable = shard.holders.iter().filter(|it| !self.unreachable.contains_key(*it));
+        let has_choice = !alone && reachable.count() > 1;
+        for partial in [false, true].into_iter().skip(usize::from(!has_choice)) {
             let mut holders = shard.holders.clone();
             holders.retain(|holder| self.unreachable.get(holder) < Some(&CONNECTS_MAX));
             holders.sort_by_key(|holder| self.silent.contains(holder));

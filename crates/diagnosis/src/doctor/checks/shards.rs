@@ -123,7 +123,9 @@ pub(super) fn copies(cluster: &ClusterFacts) -> Found {
         };
         let remedy = format!("trimaran keyspace set {name} --replicas {better}");
         let impact = "the failure of one node stops writes to some of its keys";
-        (wanted < better).then(|| Finding::new(Severity::Notice, problem, impact, remedy))
+        // Without a leader a shard gets no replicas, and lost holders may have been removed from it.
+        let is_led = cluster_status.led(keyspace) == keyspace.shards.len();
+        (wanted < better && is_led).then(|| Finding::new(Severity::Notice, problem, impact, remedy))
     };
     Some(cluster_status.keyspaces.iter().filter_map(finding).collect())
 }
@@ -251,6 +253,7 @@ mod tests {
         assert_eq!(found[0].problem, "orders has only one replica");
         assert_eq!(found[0].remedy, "trimaran keyspace set orders --replicas 3");
         assert_eq!(problem(copies(&made(nodes(1), &[(1, &[1])]))), NONE, "there is nobody else");
+        assert_eq!(problem(copies(&made(nodes(3), &[(0, &[1])]))), NONE, "it needs a recovery");
     }
 
     #[test]

@@ -14,6 +14,7 @@ use cluster::plan::PlanError;
 use consensus::kind::ProtocolKind;
 use metadata::keyspace::{Keyspace, KeyspaceError, NewKeyspace, Shard};
 use metadata::member::{Member, Presence};
+use metadata::rebuild::{RebuildKind, RebuildPlan};
 use metadata::state::change::Change;
 
 /// A requested keyspace whose shards are not placed yet.
@@ -138,11 +139,12 @@ impl Planner {
             .into_iter()
             .filter(|id| !keyspaces.is_drained(*id) && !removed.contains(id))
             .count();
-        // A recovery must not fail for want of the members that it removes.
-        new.replicas = new.replicas.map(|it| if removed.is_empty() { it } else { it.min(able) });
+        // A recovery must not fail for want of the members that it or an earlier one removes.
+        let is_recovery = rebuild.as_ref().is_some_and(|it| it.kind == RebuildKind::Recover);
+        new.replicas = new.replicas.map(|it| if is_recovery { it.min(able) } else { it });
         let replicas = new.replicas.unwrap_or(view.metadata.usual_replicas(new.service).min(able));
 
-        let nodes = candidates(view, removed, replicas);
+        let nodes = candidates(view, rebuild.as_deref(), replicas);
         let there = nodes.iter().filter(|node| node.stays).count();
         if there < replicas.min(able) && now < *until {
             return Ok(None);
@@ -163,18 +165,36 @@ impl Planner {
     }
 }
 
-/// The members that may hold new shards. Of those that are away or cannot vote, it takes only as many as the others lack.
-fn candidates(view: &PlannerView<'_>, removed: &[NodeId], replicas: usize) -> Vec<Node> {
-    let can_vote = |node: NodeId| {
-        let is_up = |it: &Member| it.presence == Presence::Up && !it.is_silent;
-        view.metadata.member(node).is_some_and(is_up)
-            && !view.host.connectivity.emptied.contains(&node)
+/// How likely a member is to take part in a new shard soon; the best comes first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Availability {
+    Up,
+    Silent,
+    Offline,
+    Emptied,
+    Dead,
+}
+
+/// The members that may hold new shards: the most available ones, and less available ones only while those are too few.
+fn candidates(view: &PlannerView<'_>, rebuild: Option<&RebuildPlan>, replicas: usize) -> Vec<Node> {
+    let availability = |node: &Node| match view.metadata.member(node.id) {
+        Some(Member { presence: Presence::Dead, .. }) | None => Availability::Dead,
+        Some(_) if view.host.connectivity.emptied.contains(&node.id) => Availability::Emptied,
+        Some(Member { presence: Presence::Offline, .. }) => Availability::Offline,
+        // A rebuild pauses writes until all its shards have a quorum. Other keyspaces rather keep their zones.
+        Some(it) if it.is_silent && rebuild.is_some() => Availability::Silent,
+        Some(_) => Availability::Up,
     };
     let mut nodes = holders(view.metadata, |_| true);
-    nodes.iter_mut().for_each(|it| it.stays &= !removed.contains(&it.id));
-    let voting = nodes.iter().filter(|it| it.stays && can_vote(it.id)).count();
-    let others = nodes.iter_mut().filter(|it| it.stays && !can_vote(it.id));
-    others.skip(replicas.saturating_sub(voting)).for_each(|it| it.stays = false);
+    nodes
+        .iter_mut()
+        .for_each(|it| it.stays &= rebuild.is_none_or(|plan| !plan.removed.contains(&it.id)));
+    let mut ranked: Vec<&mut Node> = nodes.iter_mut().filter(|it| it.stays).collect();
+    ranked.sort_by_key(|it| availability(it));
+    ranked
+        .into_iter()
+        .skip(replicas)
+        .for_each(|it| it.stays = availability(it) == Availability::Up);
     nodes
 }
 

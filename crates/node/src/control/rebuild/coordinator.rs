@@ -144,7 +144,10 @@ impl Coordinator {
             Response::Done | Response::Keyspaces(_) => {}
             Response::Exported(exported) => match *exported {
                 Exported::Report(report) => self.reports.extend(call.shard.map(|it| (it, report))),
-                Exported::Page(page) => self.copy.on_page(page),
+                Exported::Page(page) => {
+                    let has_evicted = self.reports.values().any(|it| it.has_evicted);
+                    self.copy.on_page(page, !has_evicted && self.rebuild.plan.lost.is_empty());
+                }
             },
             Response::Error(RequestError::Bad(BadRequest::InvalidItem | BadRequest::TooLarge)) => {
                 return self.cancel(CancelReason::Mismatch);

@@ -68,10 +68,14 @@ impl CopyCursor {
         Some((*shard, self.next.cursor.clone()))
     }
 
-    pub(super) fn on_page(&mut self, mut page: TransferPage) {
+    /// `knows_newest` is whether the newest number of every client is in some old shard. Otherwise an inherited one may be
+    /// older, and would let a retry take effect again.
+    pub(super) fn on_page(&mut self, mut page: TransferPage, knows_newest: bool) {
         let start = self.next.clone();
         page.items.retain(|it| match it.home {
-            ItemHome::EveryShard(number) => self.is_wanted(number),
+            ItemHome::EveryShard { number, is_inherited } => {
+                (knows_newest || !is_inherited) && self.is_wanted(number)
+            }
             ItemHome::Key(_) | ItemHome::Session(_) => {
                 self.next.items += 1;
                 true
@@ -107,13 +111,26 @@ mod tests {
     use super::*;
     use model::transfer::TransferItem;
 
-    fn written(cursor: &mut CopyCursor, ids: core::ops::Range<u64>, sequence: u64) -> usize {
+    fn page(ids: core::ops::Range<u64>, sequence: u64, is_inherited: bool) -> TransferPage {
         let item = |id| {
             let number = WriteNumber { client: ClientId { user: 0, id }, sequence };
-            TransferItem::of(ItemHome::EveryShard(number), &0u64)
+            TransferItem::of(ItemHome::EveryShard { number, is_inherited }, &0u64)
         };
-        cursor.on_page(TransferPage { items: ids.map(item).collect(), ..Default::default() });
+        TransferPage { items: ids.map(item).collect(), ..Default::default() }
+    }
+
+    fn written(cursor: &mut CopyCursor, ids: core::ops::Range<u64>, sequence: u64) -> usize {
+        cursor.on_page(page(ids, sequence, true), true);
         cursor.take_page().unwrap().0.items.len()
+    }
+
+    #[test]
+    fn inherited_numbers_are_not_sent_if_a_newer_one_may_be_gone() {
+        for is_inherited in [false, true] {
+            let mut cursor = CopyCursor::new(CopyProgress::default());
+            cursor.on_page(page(0..1, 5, is_inherited), false);
+            assert_eq!(cursor.take_page().unwrap().0.items.is_empty(), is_inherited);
+        }
     }
 
     #[test]

@@ -49,9 +49,10 @@ impl Salvages {
             machine: replica.machine().clone(),
             load: None,
         });
-        while machine.applied() < last.index {
-            let index = machine.applied().next();
-            let entry = replica.log.unapplied_entry(index).ok_or(Unavailable::Elsewhere)?;
+        if machine.applied() < replica.machine().applied() {
+            *machine = replica.machine().clone();
+        }
+        while let Some(entry) = replica.log.unapplied_entry(machine.applied().next()) {
             let needs = machine.needs(entry, &|| false);
             if !needs.is_met() {
                 load.take_if(|it| host.values.has_ended(it));

@@ -225,7 +225,7 @@ fn check_disk_stall(status: &Status) -> Result<(), String> {
         return Ok(());
     }
     let stalled: Vec<String> = status.stalled_disks.iter().map(ToString::to_string).collect();
-    Err(format!("the disks of {} do not answer: writes wait for them", stalled.join(", ")))
+    Err(format!("the disks of {} do not answer: writes may wait for them", stalled.join(", ")))
 }
 
 /// The values of a query parameter. None of the known values needs percent-decoding.

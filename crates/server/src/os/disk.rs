@@ -11,6 +11,7 @@ use std::fs::File;
 use std::io::{self, IoSlice, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// Linux's limit on the slices in one vectored write.
 const PARTS_MAX: usize = 1024;
@@ -18,6 +19,11 @@ const PARTS_MAX: usize = 1024;
 /// The size of one write of zeros. The kernel caches a file in pieces as large as its writes, and every later append and
 /// sync takes time in proportion to the piece that it touches.
 const ZEROS_BYTES: usize = 32 << 10;
+
+/// Zeros are synced after so many bytes, because a sync of the log waits for all that the disk was given before it. Where that
+/// takes longer than [`SLOW_SYNC`], they are synced less often, or a segment would take minutes.
+const ZEROS_PER_SYNC_MIN: u64 = 256 << 10;
+const SLOW_SYNC: Duration = Duration::from_millis(5);
 
 /// A data directory on a real disk, locked by this process.
 #[derive(Debug)]
@@ -189,10 +195,21 @@ fn reserve(file: &File, size: u64) -> io::Result<()> {
 fn write_zeros(mut file: &File, size: u64) -> io::Result<()> {
     let zeros = vec![0; ZEROS_BYTES];
     let mut left = size;
+    let mut unsynced = 0;
+    let mut bytes_per_sync = ZEROS_PER_SYNC_MIN;
     while left > 0 {
+        if unsynced >= bytes_per_sync {
+            let began = Instant::now();
+            file.sync_data()?;
+            let is_slow = began.elapsed() > SLOW_SYNC;
+            bytes_per_sync =
+                ZEROS_PER_SYNC_MIN.max(if is_slow { unsynced * 4 } else { unsynced / 4 });
+            unsynced = 0;
+        }
         let count = left.min(zeros.len() as u64);
         file.write_all(zeros.get(..count as usize).unwrap_or(&zeros))?;
         left -= count;
+        unsynced += count;
     }
     Ok(())
 }

@@ -69,9 +69,7 @@ class Pods:
         run("install", "-d", "-g", group, "-m", "2775", self.runtime.volume(name))
         variables: dict[str, str] = {}
         for reference in (source["configMapRef"] for source in self.container["envFrom"]):
-            found = self._objects.get(("ConfigMap", reference["name"]))
-            check(found or reference.get("optional"), f"{reference} is missing")
-            variables |= found["data"] if found else {}
+            variables |= self._objects["ConfigMap", reference["name"]]["data"]
         fields = {"metadata.name": name, "metadata.namespace": NAMESPACE}
         variables |= {it["name"]: fields[it["valueFrom"]["fieldRef"]["fieldPath"]] for it in self.container["env"]}
         arguments = [re.sub(r"\$\((\w+)\)", lambda it: variables[it[1]], word) for word in self.container["args"]]
@@ -126,7 +124,6 @@ def test(lab: Lab, packages: Path) -> None:
     with step("three pods form a cluster"):
         pods = Pods(api, runtime)
         pods.roll_out()
-        api.kubectl("delete", "configmap", "trimaran-first-start")
         running["trimaran-0"].exec("trimaran", "put", "greeting", "hello")
         runtime.check_cluster()
         first = runtime.members()

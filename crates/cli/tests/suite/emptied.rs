@@ -164,3 +164,41 @@ fn first_member_of_a_grown_cluster_stops_with_a_join_hint_when_its_disk_is_empti
     let _successor = start(0, Some(1));
     assert_eq!(call(0, &["get", "key"]).ok(), "key\nfirst\n");
 }
+
+/// An orchestrator gives all its nodes the same flags, for the first start and for all later ones.
+#[test]
+#[ignore = "long"]
+fn nodes_with_both_initial_cluster_and_join_found_a_cluster_only_if_there_is_none() {
+    let dir = directory("found-or-join");
+    let clients: [u16; 3] = ports();
+    let peers: [u16; 3] = ports();
+    let endpoint = |at: usize| format!("127.0.0.1:{}", clients[at]);
+    let peer_url = |at: usize| format!("http://127.0.0.1:{}", peers[at]);
+    let start = |at: usize| {
+        let mut server = command();
+        server.current_dir(&dir).args([
+            "server".to_owned(),
+            format!("--name={}", NAMES[at]),
+            format!("--data-dir={}", NAMES[at]),
+            format!("--listen-client-urls=http://{}", endpoint(at)),
+            format!("--listen-peer-urls={}", peer_url(at)),
+            format!("--initial-cluster=n1={},n2={}", peer_url(0), peer_url(1)),
+            format!("--join={},{}", endpoint(0), endpoint(2)),
+        ]);
+        Running::start(server)
+    };
+    let cli = |at: usize, words: &[&str]| run(&[&["--endpoints", &endpoint(at)], words].concat());
+    let has_key = |at: usize| cli(at, &["get", "key", "--print-value-only"]).out == "value\n";
+    let _first = start(0);
+    wait_until("n1 listens", || std::net::TcpStream::connect(endpoint(0)).is_ok());
+    let mut second = start(1);
+    wait_until("they have a leader", || cli(0, &["put", "key", "value"]).code == Some(0));
+    let _third = start(2);
+    wait_until("n3 has joined", || has_key(2) && cli(0, &["status"]).out.contains("any one node"));
+
+    cli(0, &["member", "remove", "n2"]).ok();
+    second.wait();
+    std::fs::remove_dir_all(dir.join("n2")).unwrap();
+    let _again = start(1);
+    wait_until("n2 has joined as a new member", || has_key(1));
+}

@@ -1,0 +1,74 @@
+# Checks every change, runs the long proofs every week and for a release, and builds a release's packages.
+# The scripts are those that a developer runs: see CONTRIBUTING.md.
+name: CI
+
+on:
+  pull_request:
+  push:
+    branches: [main]
+    tags: ["v*"]
+  schedule:
+    - cron: "17 2 * * 6"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  check:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+        with: {persist-credentials: false}
+      - uses: mamba-org/setup-micromamba@v2
+      # Some tests mount file systems and create network devices.
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/run
+
+  prove:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    strategy:
+      fail-fast: false
+      matrix:
+        task:
+          - prove
+          - swarm --minutes 60 --protocol raft
+          - swarm --minutes 60 --protocol paxos
+          - swarm --minutes 60 --protocol zab
+          - soak chaos
+          - soak --minutes 60
+    steps:
+      - uses: actions/checkout@v4
+        with: {persist-credentials: false}
+      - uses: mamba-org/setup-micromamba@v2
+      - run: sudo --preserve-env env "PATH=$PATH" bash -c 'source .ci/install && cargo xtask ${{ matrix.task }}'
+
+  packages:
+    if: github.ref_type == 'tag'
+    needs: [check, prove]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with: {persist-credentials: false}
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          environment-name: packages
+          create-args: --channel conda-forge syft
+      - run: sudo apt-get update -q && sudo apt-get install -q -y help2man umoci
+      - run: micromamba run --name packages cargo xtask dist
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages
+          path: target/packages
+          if-no-files-found: error

@@ -2,6 +2,7 @@
 //! `:authority`, refuse the pages of other sites, frame gRPC messages, translate JSON calls to gRPC, divide budgets among
 //! clients, and agree on how a proxy names its callers.
 
+pub mod allocator;
 pub mod authority;
 pub mod budget;
 pub mod evict;

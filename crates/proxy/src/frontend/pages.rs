@@ -103,6 +103,7 @@ impl Pages {
     fn metrics(&self) -> String {
         let mut registry = Registry::with_prefix("trimaran_proxy");
         self.shared.cluster.metrics.register(&mut registry);
+        ingress::allocator::register(&mut registry);
         for (name, budget) in
             [("buffer_bytes", &self.shared.memory), ("connections", &self.connections)]
         {

@@ -55,6 +55,8 @@ pub(crate) struct LiveMetrics {
     /// Writes that ended without a result, for lack of a leader, time or room in a queue.
     pub(crate) proposals_failed: Counter,
     pub(crate) slow_applies: Counter,
+    /// The seconds that the event loop has worked.
+    pub(crate) loop_busy: Counter<f64, AtomicU64>,
     pub(crate) damaged_checkpoints: Counter,
     /// Whether no file has plaintext, whether a data key is rotated, and the bytes that are left of that.
     pub(crate) encrypted: Gauge,
@@ -132,6 +134,8 @@ impl LiveMetrics {
             to.register(name, help, counter.clone());
         }
         self.dns.register(to);
+        let busy = "Time that the event loop has worked";
+        to.register("trimaran_event_loop_busy_seconds", busy, self.loop_busy.clone());
         let backup = "Unix time of the last complete backup that this process knows of; 0: none";
         to.register("trimaran_last_backup_seconds", backup, self.last_backup.clone());
         let responses = "Responses that wait for their connections";

@@ -117,6 +117,7 @@ impl Scrape {
             ("trimaran_disk_bytes", "Bytes of the disk that has the data", disk.size),
             ("trimaran_disk_free_bytes", "Free bytes of that disk", disk.free),
         ]);
+        ingress::allocator::register(self.0.sub_registry_with_prefix("trimaran"));
         let started = ConstGauge::new(process.started);
         let clock = ConstGauge::new(process.clock);
         self.0.register("process_start_time_seconds", "Unix time of the process's start", started);

@@ -107,6 +107,7 @@ impl EventLoop for Driver {
             warn!(took_ms = took.as_millis() as u64, "one turn of the event loop was slow");
         }
         self.perform()?;
+        self.metrics.counted.loop_busy.inc_by(clock::now().since(now).as_secs_f64());
         for (peer, took) in self.lane.take_round_trips() {
             self.metrics.counted.round_trip(peer, took);
             self.metrics.counted.failure_timeout(peer, self.lane.failure_timeout(now, peer));

@@ -1,0 +1,27 @@
+//! Exports the allocator's count of live bytes. Unlike the resident size, it tells a leak from memory that is kept for reuse.
+
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::registry::Registry;
+
+/// Adds the present count to the metrics of one scrape. The system's allocator has none.
+pub fn register(to: &mut Registry) {
+    if let Some(bytes) = allocated_bytes() {
+        to.register(
+            "allocated_bytes",
+            "Memory that is allocated and not freed",
+            ConstGauge::new(bytes as u64),
+        );
+    }
+}
+
+#[cfg(feature = "jemalloc")]
+fn allocated_bytes() -> Option<usize> {
+    // The counts are those of the last epoch.
+    tikv_jemalloc_ctl::epoch::advance().ok()?;
+    tikv_jemalloc_ctl::stats::allocated::read().ok()
+}
+
+#[cfg(not(feature = "jemalloc"))]
+const fn allocated_bytes() -> Option<usize> {
+    None
+}

@@ -441,10 +441,11 @@ mod tests {
     fn the_least_recently_active_client_is_evicted() {
         let mut sequences = Sequences::new();
         let clients = SEQUENCES_MAX as u64;
-        (1..=clients)
-            .for_each(|it| sequences.record(number(client(it), 1), 0, Index(it), &small(it)));
-        sequences.record(number(client(1), 2), 0, Index(clients + 1), &small(1));
-        sequences.record(number(client(clients + 1), 1), 0, Index(clients + 2), &small(1));
+        for id in 1..=clients {
+            sequences.record(number(client(id), 1), 0, Index(id), &small(id));
+        }
+        assert!(!sequences.record(number(client(1), 2), 0, Index(clients + 1), &small(1)));
+        assert!(sequences.record(number(client(clients + 1), 1), 0, Index(clients + 2), &small(1)));
         sequences.validate();
         assert_eq!(sequences.check(number(client(2), 1), 0), Ok(None), "forgotten");
         assert_eq!(sequences.check(number(client(2), 2), 0), Err(SequenceGap), "it must not go on");

@@ -69,7 +69,9 @@ class Pods:
         run("install", "-d", "-g", group, "-m", "2775", self.runtime.volume(name))
         variables: dict[str, str] = {}
         for reference in (source["configMapRef"] for source in self.container["envFrom"]):
-            variables |= self._objects["ConfigMap", reference["name"]]["data"]
+            found = self._objects.get(("ConfigMap", reference["name"]))
+            check(found or reference.get("optional"), f"{reference} is missing")
+            variables |= found["data"] if found else {}
         fields = {"metadata.name": name, "metadata.namespace": NAMESPACE}
         variables |= {it["name"]: fields[it["valueFrom"]["fieldRef"]["fieldPath"]] for it in self.container["env"]}
         arguments = [re.sub(r"\$\((\w+)\)", lambda it: variables[it[1]], word) for word in self.container["args"]]
@@ -124,6 +126,7 @@ def test(lab: Lab, packages: Path) -> None:
     with step("three pods form a cluster"):
         pods = Pods(api, runtime)
         pods.roll_out()
+        api.kubectl("delete", "configmap", "trimaran-first-start")
         running["trimaran-0"].exec("trimaran", "put", "greeting", "hello")
         runtime.check_cluster()
         first = runtime.members()

@@ -6,7 +6,6 @@ use client::own::UpgradeStatusRequest;
 use client::wire::{Member, MemberAddRequest, MemberListRequest, StatusRequest};
 use client::{Client, Transport};
 use diagnosis::address::is_loopback;
-use futures_util::future::try_join_all;
 use server::config::{self, Joining, ProtocolKind, ServerConfig, Supported, Version};
 use std::time::{Duration, Instant};
 use tls::{Files, Options, Role};
@@ -30,22 +29,6 @@ pub(super) fn prepare(join: Option<&str>, config: &mut ServerConfig) -> Result<(
     });
     config.joining = Some(joining?);
     Ok(())
-}
-
-/// Whether a member of a cluster that has begun answers at one of these addresses. It need not have a leader.
-pub(super) fn finds_cluster(endpoints: Option<&str>, config: &ServerConfig) -> bool {
-    let has_begun = async |endpoint: &str| {
-        let client = Client::builder([endpoint]).transport(transport(config)?).build()?;
-        Ok(match tokio::time::timeout(PROBE_TIMEOUT, client.send(StatusRequest {})).await {
-            Ok(Ok(status)) => status.response.raft_term > 0 || status.response.raft_index > 0,
-            Ok(Err(why)) => why.is_denied(),
-            Err(_) => false,
-        })
-    };
-    let all = endpoints.into_iter().flat_map(|it| it.split(','));
-    let found = crate::os::block_on(async { try_join_all(all.map(has_begun)).await });
-    // The attempt to join reports a wrong address or certificate.
-    found.map_or(true, |it| it.contains(&true))
 }
 
 /// Checks that a cluster with a quorum serves this client address. The inner error says why none seems to.

@@ -73,7 +73,8 @@ pub(crate) fn run<R>(
     // Those who run etcd parse every line of its output.
     let has_banner =
         settings.program == Program::Trimaran && !outputs.iter().any(|it| it == "stdout");
-
+    let banner =
+        if has_banner { banner::of(&resolved.config, resolved.joins) } else { String::new() };
     let mut config = resolved.config;
     files.review.log();
     report_zookeeper_settings(&config, &settings);
@@ -83,11 +84,8 @@ pub(crate) fn run<R>(
     let start = || {
         serve::load_keys(&mut config)?;
         auto_tls::prepare(&config, resolved.validity)?;
-        let join = resolved.join.as_deref();
-        let joins = resolved.joins && (!resolved.may_found || join::finds_cluster(join, &config));
-        let banner = if has_banner { banner::of(&config, joins) } else { String::new() };
-        if joins {
-            join::prepare(join, &mut config)?;
+        if resolved.joins {
+            join::prepare(resolved.join.as_deref(), &mut config)?;
         }
         serve::serve(config, &banner, || reload(&args, &log)).map(drop)
     };

@@ -43,8 +43,6 @@ pub(crate) struct Resolved {
     pub(crate) config: ServerConfig,
     /// Whether this node has no data and joins an existing cluster.
     pub(crate) joins: bool,
-    /// Whether it starts from `--initial-cluster` instead, if there is no cluster to join.
-    pub(crate) may_found: bool,
     /// Members of the cluster to join.
     pub(crate) join: Option<String>,
     /// The validity of generated certificates in years.
@@ -62,10 +60,7 @@ pub(crate) fn resolve(args: &ServerArgs, settings: &Settings<'_>) -> Result<Reso
     let reads_members = is_new || config.server_file.is_some() && awaits_peers(&config.data_dir);
     let is_existing = reads_members && begin(&mut config, args, settings)?;
     let joins = is_new && (is_existing || join.is_some());
-    // Several founders notice if one of them has data. A single one would begin a second cluster.
-    let may_found =
-        joins && !is_existing && is_founder(&config) && config.initial_cluster.len() > 1;
-    Ok(Resolved { config, joins, may_found, join, validity })
+    Ok(Resolved { config, joins, join, validity })
 }
 
 /// The configuration for a restored data directory. It matches that of a server with the same flags, so that server
@@ -338,10 +333,7 @@ fn begin(
         }
         (Some(text), None) => {
             config.initial_cluster = members(&text)?;
-            // With --join, a node that the list does not name is a later member.
-            if is_founder(config) || settings.of(&args.join, "join").is_none() {
-                check_membership(config)?;
-            }
+            check_membership(config)?;
         }
         (None, Some(domain)) => {
             let suffix = settings.of(&args.discovery_srv_name, "discovery-srv-name");
@@ -457,11 +449,6 @@ fn members(text: &str) -> Result<Vec<(String, Vec<String>)>, String> {
         }
     }
     Ok(members)
-}
-
-/// Whether `--initial-cluster` names this node.
-fn is_founder(config: &ServerConfig) -> bool {
-    config.initial_cluster.iter().any(|(name, _)| *name == config.name)
 }
 
 /// etcd's rule: a node finds itself among the members, by name and by URLs.

@@ -86,7 +86,7 @@ pub(crate) struct ServerArgs {
     /// Suffix of those service names, for several clusters in one domain
     #[arg(long, value_name = "NAME")]
     pub(crate) discovery_srv_name: Option<String>,
-    /// Join the cluster that serves clients at these addresses; ignored once this node has data, and if none answers while --initial-cluster names this node and others
+    /// Join the cluster that serves clients at these addresses; ignored once this node has data
     #[arg(long, value_name = "HOST:PORT,…")]
     pub(crate) join: Option<String>,
     /// `new`, or `existing` for a node that `member add` has added [default: new]

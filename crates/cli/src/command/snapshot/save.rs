@@ -297,13 +297,9 @@ impl<'a> Saving<'a> {
         let mut why = None;
         let begin = self.output.length;
         // A holder waits some seconds for a leader before it refuses. That is worth it only if another one could do better.
-        let reachable = shard.holders.iter().filter(|it| !self.unreachable.contains_key(*it));
-        let has_choice = !alone && reachable.count() > 1;
+        let has_choice = !alone && self.holders_to_ask(shard).len() > 1;
         for partial in [false, true].into_iter().skip(usize::from(!has_choice)) {
-            let mut holders = shard.holders.clone();
-            holders.retain(|holder| self.unreachable.get(holder) < Some(&CONNECTS_MAX));
-            holders.sort_by_key(|holder| self.silent.contains(holder));
-            for holder in holders {
+            for holder in self.holders_to_ask(shard) {
                 let client = match self.members.get(&holder) {
                     Some(client) => client.clone(),
                     None => self.context.of(&holder)?,
@@ -332,6 +328,14 @@ impl<'a> Saving<'a> {
         self.missing.push(shard.clone());
         self.count += 1;
         self.output.write(&backup::missing(shard.group)).map_err(|why| self.fault(&why))
+    }
+
+    /// The holders that are not given up. Those that have failed come last.
+    fn holders_to_ask(&self, shard: &ShardOf) -> Vec<String> {
+        let mut holders = shard.holders.clone();
+        holders.retain(|holder| self.unreachable.get(holder) < Some(&CONNECTS_MAX));
+        holders.sort_by_key(|holder| self.silent.contains(holder));
+        holders
     }
 
     fn back_to(&mut self, end: u64) -> Result<(), Failure> {

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Shows whether memory grows while things are created and removed again, by the allocator's count of live bytes.
 
-Usage: bench/growth.py PROGRAM [MINUTES [ROUNDS_PER_SECOND]]
+Usage: bench/growth.py PROGRAM [MINUTES [ROUNDS_PER_SECOND [API]...]]
 
 PROGRAM must be built with the feature jemalloc. Each API gets a cluster of three nodes. etcd's clients go through a proxy,
 and Consul's through an agent. No name is used twice, and half of the sessions are left to expire.
@@ -25,7 +25,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 VALUE = b"v" * 4000
-PERIODS = 6
+PERIODS = 8
 
 
 def call(port, method, path, body=None):
@@ -148,7 +148,7 @@ def start_all(program, directory, stack):
     return work, observed
 
 
-def main(program, minutes="20", rate="20"):
+def main(program, minutes="20", rate="20", *apis):
     samples = defaultdict(list)
     rounds = Counter()
     end = time.monotonic() + float(minutes) * 60
@@ -165,8 +165,8 @@ def main(program, minutes="20", rate="20"):
 
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
         work, observed = start_all(Path(program).resolve(), directory, stack)
-        for item in work.items():
-            threading.Thread(target=repeat, args=item, daemon=True).start()
+        for api in apis or work:
+            threading.Thread(target=repeat, args=(api, work[api]), daemon=True).start()
         while time.monotonic() < end:
             time.sleep(5)
             for name, port in observed.items():
@@ -180,4 +180,4 @@ def main(program, minutes="20", rate="20"):
 
 
 if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]) if 2 <= len(sys.argv) <= 4 else __doc__)
+    sys.exit(main(*sys.argv[1:]) if sys.argv[1:] else __doc__)

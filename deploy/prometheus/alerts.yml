@@ -202,6 +202,14 @@ groups:
           summary: "{{ $labels.instance }} cannot load the changed {{ $labels.file }} file for {{ $labels.port }}."
           action: Its log gives the reason. Repair the file before the member is restarted.
           guide: docs/guides/tls.md
+      - alert: TrimaranPeerCertificateRefused
+        expr: trimaran_peer_certificate_refused == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not accept its own peer certificate, so new connections between members may fail."
+          action: Its log gives the reason. Restart no member until the files are repaired.
+          guide: docs/guides/tls.md
       - alert: TrimaranAuditLinesLost
         expr: increase(trimaran_audit_lines_lost_total[10m]) > 0
         labels: {severity: warning}

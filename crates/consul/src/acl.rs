@@ -2,6 +2,7 @@
 
 use crate::key;
 use crate::uuid::Uuid;
+use alloc::borrow::Cow;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -77,7 +78,7 @@ pub struct AclPolicy {
     pub description: String,
     /// The rules as their author wrote them.
     pub text: String,
-    /// The state sorts them.
+    /// The state sorts them, and makes their names [canonical](Resource::canonical).
     pub rules: Vec<Rule>,
 }
 
@@ -130,8 +131,8 @@ pub(crate) enum Rights<'a> {
 pub(crate) struct Sources<'a> {
     pub(crate) policies: Vec<&'a AclPolicy>,
     pub(crate) default: DefaultPolicy,
-    services: BTreeSet<&'a str>,
-    nodes: BTreeSet<&'a str>,
+    services: BTreeSet<Cow<'a, str>>,
+    nodes: BTreeSet<Cow<'a, str>>,
 }
 
 /// How specific a rule is, and what it grants. The greatest match decides.
@@ -158,6 +159,17 @@ impl Resource {
         Self::Acl,
         Self::Operator,
     ];
+
+    /// The name by which rules match. The catalog ignores the case of nodes and services, so rules must too.
+    #[must_use]
+    pub fn canonical(self, name: &str) -> Cow<'_, str> {
+        let ignores_case = matches!(self, Self::Service | Self::Node | Self::Session);
+        if ignores_case && name.bytes().any(|it| it.is_ascii_uppercase()) {
+            name.to_ascii_lowercase().into()
+        } else {
+            name.into()
+        }
+    }
 }
 
 impl DefaultPolicy {
@@ -234,8 +246,8 @@ impl Token {
 impl<'a> Sources<'a> {
     /// Adds the identities of a token or a role.
     pub(crate) fn add(&mut self, services: &'a [String], nodes: &'a [String]) {
-        self.services.extend(services.iter().map(String::as_str));
-        self.nodes.extend(nodes.iter().map(String::as_str));
+        self.services.extend(services.iter().map(|it| Resource::Service.canonical(it)));
+        self.nodes.extend(nodes.iter().map(|it| Resource::Node.canonical(it)));
     }
 
     fn identity(&self, resource: Resource, name: &str) -> Option<Match> {
@@ -263,6 +275,7 @@ impl Rights<'_> {
     /// `as_prefix`: what holds for the names below `name` that have no rule of their own.
     fn grant(&self, resource: Resource, name: &str, as_prefix: bool) -> Grant {
         let Self::Of(sources) = self else { return Grant::Write };
+        let name = &*resource.canonical(name);
         let of_policy = |policy: &&AclPolicy| {
             let exact = policy.exact(resource, name).filter(|_| !as_prefix);
             exact.or_else(|| policy.longest_prefix(resource, name.as_bytes()))

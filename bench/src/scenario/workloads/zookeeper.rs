@@ -26,6 +26,8 @@ use xtask::Result;
 const PEER: &str = "zookeeper";
 /// The time that allocators get to return free pages to the kernel.
 const RELEASE_DELAY: Duration = Duration::from_secs(2);
+/// The sessions that the clients share in the pipelined rows.
+const PIPELINED_SESSIONS: usize = 16;
 /// The number of the first znode with large data.
 const FIRST_LARGE: u64 = 90_000_000;
 
@@ -39,6 +41,8 @@ pub(super) const SUITE: Suite = Suite {
             rows: &[
                 ("zk-set", sets),
                 ("zk-get", gets),
+                ("zk-set-pipelined", pipelined_sets),
+                ("zk-get-pipelined", pipelined_gets),
                 ("zk-one-set", sets_of_one_client),
                 ("zk-list", lists),
                 ("zk-cas", swaps),
@@ -133,6 +137,18 @@ fn gets(flags: &Flags, side: &mut Side) -> Result<Sample> {
     let plan = plan(flags, side, "")?;
     let timing = measure(&plan, &get(plan.val_size, false))?;
     Ok(Sample::throughput(format!("getData of {}", size(plan.val_size)), timing))
+}
+
+fn pipelined_sets(flags: &Flags, side: &mut Side) -> Result<Sample> {
+    let plan = plan(flags, side, &format!("--conns {PIPELINED_SESSIONS}"))?;
+    let timing = measure(&plan, &set(plan.val_size))?;
+    Ok(Sample::throughput(format!("setData, pipelined in {PIPELINED_SESSIONS} sessions"), timing))
+}
+
+fn pipelined_gets(flags: &Flags, side: &mut Side) -> Result<Sample> {
+    let plan = plan(flags, side, &format!("--conns {PIPELINED_SESSIONS}"))?;
+    let timing = measure(&plan, &get(plan.val_size, false))?;
+    Ok(Sample::throughput(format!("getData, pipelined in {PIPELINED_SESSIONS} sessions"), timing))
 }
 
 fn sets_of_one_client(flags: &Flags, side: &mut Side) -> Result<Sample> {

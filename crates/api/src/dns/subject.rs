@@ -13,7 +13,7 @@ use simple_dns::Name;
 pub(super) enum Subject {
     /// The domain itself.
     Apex,
-    /// `[tag.]name.service[.dc].consul`, or `_name._tag.service[.dc].consul` (RFC 2782), where `_tcp` means no tag.
+    /// `[tag.]name.service[.dc].consul`, or `_name._tag[.service][.dc].consul` (RFC 2782), where `_tcp` means no tag.
     Service { name: String, tag: Option<String> },
     /// `name.node[.dc].consul`.
     Node(String),
@@ -42,6 +42,13 @@ impl Subject {
             [] => Self::Apex,
             // A zero byte separates the parts of the catalog's keys.
             _ if labels.iter().any(|it| it.contains('\0')) => Self::Missing,
+            [name, tag, datacenter @ ..]
+                if name.starts_with('_')
+                    && tag.starts_with('_')
+                    && is_local(datacenter, settings) =>
+            {
+                Self::of_kind(&[name, tag], "service").unwrap_or(Self::Missing)
+            }
             [rest @ .., kind, datacenter]
                 if datacenter.eq_ignore_ascii_case(&settings.datacenter) =>
             {
@@ -82,6 +89,15 @@ impl Subject {
             (_, "query" | "connect" | "ingress" | "virtual") => Self::Unsupported,
             _ => return None,
         })
+    }
+}
+
+/// Whether these labels name this datacenter, or none.
+fn is_local(labels: &[&str], settings: &Settings) -> bool {
+    match labels {
+        [] => true,
+        [datacenter] => datacenter.eq_ignore_ascii_case(&settings.datacenter),
+        _ => false,
     }
 }
 

@@ -176,6 +176,10 @@ statuses! {
     LIST_CHANGING = FailedPrecondition, "an earlier change of the list of servers is not complete";
     /// The new list of servers would have no quorum.
     LIST_WITHOUT_QUORUM = FailedPrecondition, "most participants of the new list of servers are not up";
+    /// A change of peer URLs would leave no quorum.
+    URLS_WITHOUT_QUORUM = FailedPrecondition,
+        "most voters would not answer at their peer URLs; let the member listen at the new ones first, and start or \
+         correct the others (--strict-reconfig-check=false skips this check)";
     /// A later version than the cluster's has introduced the request.
     NEEDS_UPGRADE = FailedPrecondition,
         "this request needs a higher cluster version: see `trimaran upgrade status`";

@@ -1,5 +1,6 @@
 //! The audit log names what was changed or attempted, and an unauthenticated caller cannot fill it.
 
+use crate::encryption::KeyFile;
 use crate::harness::{Output, Running, directory, run, text, wait_until};
 use crate::readers::{answer, call, connect};
 use crate::secure::alone;
@@ -59,6 +60,23 @@ impl Audited {
 
 fn has_line(log: &str, parts: &[&str]) -> bool {
     log.lines().any(|line| parts.iter().all(|part| line.contains(part)))
+}
+
+#[test]
+#[ignore = "long"]
+fn administration_outside_the_log_is_logged_with_its_result() {
+    let node = Audited::start("audit-results", &[]);
+    node.call("root", "defrag").ok();
+    assert_ne!(node.call("ann", "defrag").code, Some(0));
+    let key = KeyFile::new("audit-results");
+    let encrypted = Audited::start("audit-rotation", &[&key.flag()]);
+    key.prepend();
+    key.drop_former();
+    assert_ne!(encrypted.call("root", "encryption rotate").code, Some(0));
+    let log = node.flushed("first") + &encrypted.flushed("second");
+    assert!(has_line(&log, &["RotateKeys", "which is in use"]), "{log}");
+    assert!(has_line(&log, &["Defragment", "root", "\"ok\""]), "{log}");
+    assert!(has_line(&log, &["Defragment", "ann", "permission denied"]), "{log}");
 }
 
 #[test]

@@ -265,3 +265,36 @@ fn only_the_owner_of_a_node_administers_a_keyspace_with_acls() {
     let enabled = ours(&at, &["auth", "enable"]);
     assert!(enabled.code == Some(0) && enabled.err.contains(gap), "{enabled:?}");
 }
+
+#[test]
+fn rules_for_services_nodes_and_sessions_ignore_case_as_the_catalog_does() {
+    let cluster = Cluster::up("consul-case", 1);
+    let at = format!("127.0.0.1:{}", cluster.ports("consul")[0]);
+    let put = |path: &str, token: &str, body: Value| {
+        let request = format!("PUT /v1/{path}?token={token}");
+        Response::read(send(&at, &request, &body.to_string(), PATIENCE).expect("a connection"))
+            .expect("a response")
+    };
+    let secret =
+        |response: Response| response.json()["SecretID"].as_str().expect("a secret").to_owned();
+    let instance = |node: &str, name: &str| json!({"Node": node, "Address": "10.0.0.1", "Service": {"Service": name}});
+    let root = secret(put("acl/bootstrap", "", json!({})));
+    put("catalog/register", &root, instance("victim", "db")).json();
+    let rules = r#"
+        node_prefix "" { policy = "write" }
+        node "Closed" { policy = "deny" }
+        service_prefix "" { policy = "write" }
+        service "db" { policy = "read" }
+        session_prefix "" { policy = "write" }
+        session "victim" { policy = "deny" }"#;
+    put("acl/policy", &root, json!({"Name": "most", "Rules": rules})).json();
+    let token = secret(put("acl/token", &root, json!({"Policies": [{"Name": "most"}]})));
+    for (path, body, status) in [
+        ("catalog/register", instance("other", "Web"), 200),
+        ("catalog/register", instance("other", "DB"), 403),
+        ("catalog/register", instance("closed", "web"), 403),
+        ("session/create", json!({"Node": "VICTIM", "NodeChecks": []}), 403),
+    ] {
+        assert_eq!(put(path, &token, body.clone()).status, status, "{body}");
+    }
+}

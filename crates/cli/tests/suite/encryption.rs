@@ -15,10 +15,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 const MARKER: &str = "m4rk3r";
 
 /// A file with a new master key, in a directory of its own.
-struct KeyFile(PathBuf);
+pub(crate) struct KeyFile(PathBuf);
 
 impl KeyFile {
-    fn new(name: &str) -> Self {
+    pub(crate) fn new(name: &str) -> Self {
         let home = directory(&format!("{name}-keys"));
         fs::create_dir_all(&home).unwrap();
         let path = home.join("master.key");
@@ -30,11 +30,11 @@ impl KeyFile {
         format!("encryption-key-file={}", self.0.display())
     }
 
-    fn flag(&self) -> String {
+    pub(crate) fn flag(&self) -> String {
         format!("--{}", self.setting())
     }
 
-    fn prepend(&self) {
+    pub(crate) fn prepend(&self) {
         run(&["encryption", "keygen", "--prepend", text(&self.0)]).ok();
     }
 
@@ -42,7 +42,7 @@ impl KeyFile {
         fs::read_to_string(&self.0).unwrap().lines().next().unwrap().to_owned()
     }
 
-    fn drop_former(&self) {
+    pub(crate) fn drop_former(&self) {
         fs::write(&self.0, self.current()).unwrap();
     }
 }

@@ -131,3 +131,20 @@ fn a_schedule_keeps_the_newest_backups_and_deletes_nothing_else() {
     );
     fs::remove_dir_all(dir).expect("it goes");
 }
+
+#[test]
+fn a_schedule_keeps_the_last_backup_of_a_lost_keyspace_although_others_have_advanced() {
+    let cluster = Cluster::up("import-lost-keyspace", 1);
+    let endpoint = &cluster.endpoints()[0];
+    let call = |words: &[&str]| run(&[&["--endpoints", endpoint], words].concat()).ok();
+    let dir = cluster.dir.join("backups");
+    fs::create_dir(&dir).expect("a directory");
+    let last = dir.join("backup-20210101T000000Z.snap");
+    call(&["keyspace", "create", "orders", "--shards=1"]);
+    call(&["snapshot", "save", text(&last)]);
+    call(&["keyspace", "rm", "orders", "--force"]);
+    (0..3).for_each(|_| drop(call(&["put", "k", "v"])));
+    call(&["snapshot", "schedule", text(&dir), "--keep=1"]);
+    assert!(last.with_extension("snap.kept").exists());
+    fs::remove_dir_all(dir).expect("it goes");
+}

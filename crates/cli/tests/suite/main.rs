@@ -52,6 +52,7 @@ mod names;
 mod once;
 mod outage;
 mod parity;
+mod peer_certificates;
 mod protocol;
 mod proxy;
 mod quota;

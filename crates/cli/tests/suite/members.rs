@@ -1,7 +1,7 @@
 //! Every node of a cluster is replaced by another one while clients write: the cluster goes
 //! on, and has everything that was acknowledged.
 
-use crate::harness::{Cluster, PATIENCE, send, wait_until};
+use crate::harness::{Cluster, PATIENCE, port, run, send, wait_until};
 use client::Client;
 use client::wire::{PutRequest, RangeRequest};
 use rustix::process::Signal;
@@ -48,6 +48,27 @@ fn replacing_every_initial_member_loses_no_acknowledged_write() {
     cluster.dev(&["stop"]).ok();
     cluster.dev(&["-d"]).ok();
     assert!(written.is_subset(&runtime.block_on(keys(&endpoints))));
+}
+
+#[test]
+fn an_update_of_peer_urls_that_would_leave_no_quorum_is_refused() {
+    let cluster = Cluster::up("members-update", 3);
+    let endpoint = &cluster.endpoints()[2];
+    let call = |words: &[&str]| run(&[&["--endpoints", endpoint], words].concat());
+    let members = call(&["member", "list"]).ok();
+    let own = members.lines().find(|it| it.contains(", n1, ")).expect("n1 is listed");
+    let own = own.split(", ").nth(3).expect("its peer URL");
+    let update = |name: &str, url: &str| call(&["member", "update", name, "--peer-urls", url]);
+    // The response may be lost with the leader.
+    let wrong = format!("http://127.0.0.1:{}", port());
+    wait_until("the others are a quorum", || update("n1", &wrong).code == Some(0));
+    // Nobody listens at the first, and another member at the second.
+    for url in [&format!("http://127.0.0.1:{}", port()), own] {
+        wait_until("it is refused", || {
+            update("n2", url).err.contains("most voters would not answer")
+        });
+    }
+    wait_until("it is corrected", || update("n1", own).code == Some(0));
 }
 
 /// Writes one key after another until it is stopped or its nodes are gone.

@@ -35,6 +35,8 @@ pub struct MemberMetrics {
     pub certificate: Option<i64>,
     /// The TLS files that it cannot reload: the port, and which file.
     pub unloaded: Vec<(String, String)>,
+    /// Whether it would refuse its own peer certificate.
+    pub refuses_own_certificate: bool,
     /// The peers that it cannot dial because of DNS.
     pub unresolved: Vec<u64>,
 }
@@ -79,6 +81,7 @@ impl MemberMetrics {
                 .filter_map(|labels| labels.split_once("\",file=\""))
                 .map(|(port, file)| (port.to_owned(), file.to_owned()))
                 .collect(),
+            refuses_own_certificate: number("trimaran_peer_certificate_refused") == Some(1.0),
             unresolved: raised(page, "trimaran_peer_unresolved{To=")
                 .filter_map(|id| u64::from_str_radix(id.trim_start_matches('n'), 16).ok())
                 .collect(),

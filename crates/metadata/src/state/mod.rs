@@ -145,6 +145,11 @@ impl Metadata {
         self.gone.get(&node)
     }
 
+    /// The removed members that [`Self::gone`] knows.
+    pub fn all_gone(&self) -> impl Iterator<Item = NodeId> {
+        self.gone.keys().copied()
+    }
+
     /// The keyspaces other than `default`.
     pub const fn keyspaces(&self) -> &Keyspaces {
         &self.keyspaces

@@ -130,7 +130,13 @@ pub(super) fn is_decidable(host: &mut ReplicaHost, now: Time, request: &Request)
 /// Refuses a request unless every keyspace that it reaches is known to use no ACLs.
 pub(super) fn check(host: &ReplicaHost, now: Time, request: &Request) -> Result<(), RequestError> {
     let is_open = |group| host.shard_status(now, group).and_then(|it| it.has_acls) == Some(false);
-    if reach(host, request).groups(host).all(is_open) {
+    let reach = reach(host, request);
+    // The shard of a rebuild has no ACLs until they are copied.
+    let is_staging = |it: &Keyspace| {
+        it.service.has_acls() && host.metadata().is_some_and(|all| all.is_staging(it.id))
+    };
+    let names_staging = reach != Reach::All && reach.keyspaces(host).any(is_staging);
+    if !names_staging && reach.groups(host).all(is_open) {
         Ok(())
     } else {
         Err(Forbidden::NotOwner.into())

@@ -22,6 +22,7 @@ use base::{GroupId, NodeId, RequestId, Time};
 use bytes::Bytes;
 use consensus::members::quorum::Quorum;
 use metadata::member::Role;
+use metadata::state::Metadata;
 use metadata::state::change::Change;
 use model::contract::Command as _;
 use model::machine::entry::{encode_fence, encode_rebuild, encode_refusal};
@@ -444,8 +445,15 @@ pub(crate) fn status(
         diverged: divergence.map(Box::from),
         queues: Queues { requests, request_bytes, log_bytes, messages, ..status.queues },
         delays: host.delays,
+        removed_members: host.metadata().map(|it| unneeded_members(host, it)).unwrap_or_default(),
         ..status
     }))))
+}
+
+/// The removed members whose votes no group needs any more.
+fn unneeded_members(host: &ReplicaHost, metadata: &Metadata) -> Vec<NodeId> {
+    let is_needed = |node: NodeId| host.peers.has(node) || metadata.keyspaces().has_holder(node);
+    metadata.all_gone().filter(|node| !is_needed(*node)).collect()
 }
 
 /// Reports the health of the request's keyspace, at once if this node knows it.

@@ -754,6 +754,7 @@ impl Replica {
             healing: None,
             diverged: None,
             non_voting: self.non_voting,
+            removed_members: Vec::new(),
             version: VersionStatus::default(),
             delays: Default::default(),
             queues: Queues {

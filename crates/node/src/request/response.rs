@@ -178,6 +178,8 @@ pub struct Status {
     pub diverged: Option<Box<str>>,
     /// The node counts for no quorum: its data directory is new, and it may have voted with an earlier one.
     pub non_voting: bool,
+    /// The former members that the metadata still names, and that no group needs.
+    pub removed_members: Vec<NodeId>,
     /// The cluster version, and how far an upgrade is.
     pub version: VersionStatus,
     /// The lane's queue lengths.

@@ -71,6 +71,8 @@ pub(crate) struct LiveMetrics {
     pub(crate) leases_renewed: Counter,
     /// When this member last sent a whole backup of `default`, in seconds since 1970.
     pub(crate) last_backup: Number,
+    /// 1 while this member would not accept its own peer certificate.
+    pub(crate) peer_certificate_refused: Number,
     pub(crate) dns: agent_runtime::dns::Metrics,
     budget_used: Family<Labels<2>, Number>,
     budget_max: Family<Labels<2>, Number>,
@@ -138,6 +140,12 @@ impl LiveMetrics {
         to.register("trimaran_event_loop_busy_seconds", busy, self.loop_busy.clone());
         let backup = "Unix time of the last complete backup that this process knows of; 0: none";
         to.register("trimaran_last_backup_seconds", backup, self.last_backup.clone());
+        let refused = "Whether this node would refuse its own peer certificate";
+        to.register(
+            "trimaran_peer_certificate_refused",
+            refused,
+            self.peer_certificate_refused.clone(),
+        );
         let responses = "Responses that wait for their connections";
         to.register("trimaran_responses_queued", responses, self.responses.clone());
         let used = "What clients have reserved of a budget";

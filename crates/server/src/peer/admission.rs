@@ -1,10 +1,17 @@
 //! Checks that a peer's TLS certificate was issued for a node. A valid signature is not enough, because clients may
 //! use the same certificate authority.
 
-use crate::config::{PeerNames, ServerConfig};
+use crate::auth::probe::Probe;
+use crate::config::{PeerNames, ServerConfig, is_wildcard};
 use crate::transport::certificates::{PeerTls, TlsContexts};
 use std::iter;
+use std::time::Duration;
 use tls::{Peer, Refused, Target};
+use tokio::time::sleep;
+use tracing::error;
+
+/// A rehearsal costs both sides of a TLS handshake.
+const REHEARSAL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Checks the certificate against the allowed names or, if there are none, against the hosts in `urls`.
 pub(super) fn check<'a>(
@@ -24,9 +31,6 @@ pub(super) fn is_of_a_node(peer: Option<&Peer>, tls: &PeerTls) -> bool {
 /// the first refusal, which names its file.
 pub fn rehearse_peers(config: &ServerConfig) -> Result<(), String> {
     let tls = TlsContexts::load(config).map_err(|why| why.to_string())?.peer;
-    let Some((dials, accepts)) = tls.for_dialling().zip(tls.security.as_deref()) else {
-        return Ok(());
-    };
     let describe = |refused| {
         let (options, why) = match refused {
             Refused::Server(why) => (config.peer_tls.as_ref(), why),
@@ -37,12 +41,44 @@ pub fn rehearse_peers(config: &ServerConfig) -> Result<(), String> {
         let own = options.and_then(|it| it.files.own.as_ref());
         own.map_or_else(String::new, |it| format!("{}: ", it.certificate.display())) + &why
     };
-    let urls = config.initial_advertise_peer_urls.iter().map(|url| Target::new(url));
-    for url in urls.filter(Target::is_secure) {
-        let shown = tls::rehearse(dials, accepts, url.host()).map_err(describe)?;
-        let admit = |peer: Option<Peer>| check(peer.as_ref(), &tls, iter::once(&url));
-        admit(shown.server).map_err(Refused::Server).map_err(describe)?;
-        admit(shown.client).map_err(Refused::Client).map_err(describe)?;
+    rehearse(&tls, &config.initial_advertise_peer_urls).map_err(describe)
+}
+
+/// Repeats the rehearsal while the node runs. Its files may be replaced by ones that load and do not fit each other, and
+/// the open links would hide that until the next restart of a node.
+pub(crate) async fn keep_rehearsing(probe: Probe) {
+    let dispatcher = &probe.dispatcher;
+    let is_refused = &dispatcher.metrics().counted.peer_certificate_refused;
+    while dispatcher.peer_tls.security.is_some() {
+        sleep(REHEARSAL_INTERVAL).await;
+        let Ok((_, members)) = probe.members().await else { continue };
+        let me = dispatcher.header().member_id;
+        let Some(own) = members.iter().find(|it| it.id == me) else { continue };
+        // Nobody dials a member that is alone, or a wildcard.
+        let is_dialled = |url: &&String| members.len() > 1 && !is_wildcard(url);
+        let urls = Vec::from_iter(own.peer_urls.iter().filter(is_dialled).cloned());
+        let outcome = rehearse(&dispatcher.peer_tls, &urls);
+        let was_refused = is_refused.set(outcome.is_err().into()) != 0;
+        if let Err(Refused::Server(why) | Refused::Client(why)) = outcome
+            && !was_refused
+        {
+            error!(
+                why,
+                "this node does not accept its own peer certificate; new connections between nodes may fail"
+            );
+        }
+    }
+}
+
+fn rehearse(tls: &PeerTls, urls: &[String]) -> Result<(), Refused> {
+    let Some((dials, accepts)) = tls.for_dialling().zip(tls.security.as_deref()) else {
+        return Ok(());
+    };
+    for url in urls.iter().map(|url| Target::new(url)).filter(Target::is_secure) {
+        let shown = tls::rehearse(dials, accepts, url.host())?;
+        let admit = |peer: Option<Peer>| check(peer.as_ref(), tls, iter::once(&url));
+        admit(shown.server).map_err(Refused::Server)?;
+        admit(shown.client).map_err(Refused::Client)?;
     }
     Ok(())
 }

@@ -24,9 +24,9 @@ use crate::os::socket;
 use crate::os::threads;
 use crate::os::threads::{Breakdown, Handle};
 use crate::os::watch_runtime::watch_runtime;
+use crate::peer::admission::keep_rehearsing;
 use crate::peer::bootstrap_guard::{BootstrapGuard, mark, was_watching};
-use crate::peer::join::JoinService;
-use crate::peer::join::find_current_id;
+use crate::peer::join::{JoinService, detect_removal, find_current_id};
 use crate::peer::{LocalIdentity, NewPeers, PeerAcceptor, PeerConnections, PeerOptions, dial};
 use crate::runtime::driver::{DIVERGED, Driver, Waiters};
 use crate::runtime::log_thread;
@@ -105,6 +105,7 @@ pub async fn run(
         () = supervise(&server) => Ok(()),
         error = server.ended() => Err(error),
         Some(rejoin) = find_current_id(&config) => Err(rejoin),
+        Some(error) = async { detect_removal(server.probe.as_ref()?, &config.data_dir).await } => Err(error),
         Some(error) = server.follow_file(&config) => Err(error),
         Some(error) = async { server.bootstrap_guard.detect_earlier_cluster(server.probe.as_ref()?, &config.data_dir).await } => Err(error),
     };
@@ -171,7 +172,8 @@ impl Server {
         let gate = Gate::new(config, authenticator, logins, &metrics)?;
         let dispatcher =
             Dispatcher::new(config, inbox, node_view, metrics, gate, server.closing.subscribe())
-                .with_keys(config, agent_files);
+                .with_keys(config, agent_files)
+                .with_peer_tls(transport.peer.clone());
         let options = ServeOptions {
             guard: Arc::new(config.completed_guard()),
             watch_runtime,
@@ -191,6 +193,7 @@ impl Server {
         transport.keep_fresh();
         let probe = Probe { dispatcher: dispatcher.clone(), keyspace: KeyspaceId::DEFAULT };
         task::spawn(keep_sampling(probe.clone()));
+        task::spawn(keep_rehearsing(probe.clone()));
         let dashboard = Dashboard::new(config, probe.clone(), Arc::clone(&peers)).map(Arc::new);
         // Peers first: a cluster that has no leader cannot serve its clients.
         let clients = serve_peers(take(&mut listeners.peer), config, peers, new_peers, &probe)

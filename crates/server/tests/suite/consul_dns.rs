@@ -173,6 +173,8 @@ fn service_node_address_and_reverse_lookups_return_their_records() {
         ("web.service.consul", TYPE::AAAA, &[]),
         ("web.service.consul", TYPE::SRV, &located),
         ("_web._tcp.service.consul", TYPE::SRV, &located),
+        ("_web._tcp.consul", TYPE::SRV, &located),
+        ("_web._blue.dc1.consul", TYPE::SRV, &located[1..]),
         ("_web._blue.service.dc1.consul", TYPE::SRV, &located[1..]),
         ("cache.service.consul", TYPE::AAAA, &["2001:db8::6"]),
         ("db.service.consul", TYPE::A, &["CNAME db.example.org"]),

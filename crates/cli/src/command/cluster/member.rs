@@ -94,9 +94,16 @@ pub(crate) fn find(word: &str, known: &[Member]) -> Result<u64, Failure> {
     if let Some(id) = id.filter(|id| known.iter().any(|member| member.id == *id)) {
         return Ok(id);
     }
-    let named = known.iter().find(|member| !word.is_empty() && member.name == word);
+    let named = Vec::from_iter(known.iter().filter(|it| !word.is_empty() && it.name == word));
+    if named.len() > 1 {
+        let describe = |it: &&Member| format!("{:x} at {}", it.id, it.peer_urls.join(","));
+        let all = Vec::from_iter(named.iter().map(describe)).join(", ");
+        return Err(Failure::arguments(format!(
+            "several members are called {word:?}: {all}\n  try: an id in place of the name"
+        )));
+    }
     // An unknown id is passed on, so that the server refuses it.
-    named.map(|member| member.id).or(id).ok_or_else(|| {
+    named.first().map(|member| member.id).or(id).ok_or_else(|| {
         let names = known.iter().map(|it| it.name.as_str()).filter(|name| !name.is_empty());
         let names = names.collect::<Vec<_>>().join(", ");
         Failure::arguments(format!("member {word:?} does not exist; the members are {names}"))
@@ -106,6 +113,15 @@ pub(crate) fn find(word: &str, known: &[Member]) -> Result<u64, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_that_several_members_have_is_refused() {
+        let member = |id| Member { id, name: "n2".into(), ..Member::default() };
+        let known = [member(0xa), member(0xb)];
+        let output = find("n2", &known).expect_err("it is ambiguous").words();
+        assert!(output.contains("several members are called"), "{output}");
+        assert_eq!(find("b", &known).ok(), Some(0xb));
+    }
 
     #[test]
     fn a_member_is_found_by_its_id_or_its_name() {

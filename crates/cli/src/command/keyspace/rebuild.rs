@@ -94,6 +94,7 @@ pub(super) fn describe_loss(name: &str, plan: &RebuildPlan) -> Vec<String> {
     ];
     if !server::is_sharded(name) {
         lines.push("Warning: tokens and ACLs that were revoked in it may return.".into());
+        lines.push("Warning: sequence numbers, versions and lock indexes may repeat. Only zxids and modify indexes keep rising.".into());
     }
     lines
 }

@@ -117,7 +117,7 @@ fn describe(
         format!("{name}: from {} of {} to {} of {}", counted(old.shards.len(), "shard"), old.protocol, counted(shape.shards, "shard"), shape.protocol),
         format!("It has {} in {}. The members need space for a second copy until the switch.", counted(keys, "key"), size(bytes)),
         format!("Reads go on. Writes wait, or are refused as not done, for an estimated {seconds} s."),
-        "Leases and sessions stay. History does not: a watcher that is behind is told to read again.".into(),
+        "Leases and sessions stay. History does not: a watcher may be told to read again, and a client of etcd that waits for a lock may fail.".into(),
         format!("Until the switch: trimaran keyspace cancel {name}"),
     ];
     lines.extend((shape.partition != old.partition).then(|| {

@@ -71,7 +71,7 @@ pub(super) async fn run(
         status
             .rebuild
             .as_ref()
-            .filter(is_repeated)
+            .filter(|it| old.is_some() && is_repeated(it))
             .map(|_| "Warning: an earlier command has restored this backup already.".into()),
     );
     let risk = old.map(|it| {
@@ -87,6 +87,10 @@ pub(super) async fn run(
     } else {
         lines.push(format!("It goes on with the revisions and leases of the backup. If clients have used a deleted keyspace named {name}, add --margin {DEFAULT_MARGIN}."));
     }
+    lines.extend(
+        old.is_none()
+            .then(|| "No permissions are restored: if there are users, grant them again.".into()),
+    );
     let order = RebuildOrder { shape, plan, upload: Some((saved, scope)) };
     check_no_other(&status, Some(&order))?;
     if !consent_to(&lines, risk.as_deref(), &args.consent, out)? {

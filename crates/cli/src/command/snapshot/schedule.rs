@@ -12,6 +12,7 @@ use crate::output::{Out, note, write};
 use crate::print;
 use rustix::process::{Pid, Signal, kill_process_group};
 use server::backup::{self, Backup};
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
@@ -32,7 +33,7 @@ const INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// A backup that is not verified yet.
 const UNVERIFIED: &str = "unverified";
 
-/// Has the sum of the revisions in the newest backup, if that is encrypted.
+/// Has the revision of each keyspace in the newest backup, if that is encrypted.
 const REVISIONS: &str = "revisions";
 
 /// A verified backup in the directory.
@@ -233,10 +234,21 @@ fn name(kind: &str, now: OffsetDateTime, extension: &str) -> String {
     )
 }
 
-/// The sum of the highest revision of each keyspace. It does not fall when a keyspace gets fewer shards.
-fn revisions(backup: &Backup) -> u128 {
-    let keyspaces = backup.parts.chunk_by(|one, next| one.keyspace == next.keyspace);
-    keyspaces.filter_map(|parts| parts.iter().map(|it| u128::from(it.revision)).max()).sum()
+/// The highest revision of each keyspace. It does not fall when a keyspace gets fewer shards.
+type Revisions = BTreeMap<String, u64>;
+
+fn revisions(backup: &Backup) -> Revisions {
+    let mut revisions = Revisions::new();
+    for part in &backup.parts {
+        let highest = revisions.entry(part.keyspace.clone()).or_default();
+        *highest = part.revision.max(*highest);
+    }
+    revisions
+}
+
+/// Whether a keyspace is missing now, or is at a lower revision.
+fn has_fallen(before: &Revisions, now: &Revisions) -> bool {
+    before.iter().any(|(keyspace, revision)| now.get(keyspace) < Some(revision))
 }
 
 /// Deletes the oldest backups of the format of `newest`, so that `keep` remain. Those with a later time do not count.
@@ -253,22 +265,23 @@ fn prune(newest: &Path, contents: &Backup, keep: usize) -> io::Result<usize> {
     // A cluster that has lost its disks must not push out the only copy of its data.
     let record = newest.with_file_name(REVISIONS);
     let is_complete = !contents.partial && contents.missing.is_empty();
-    let recorded = || fs::read_to_string(&record).ok()?.parse().ok();
+    let now = revisions(contents);
+    let recorded = || serde_json::from_slice(&fs::read(&record).ok()?).ok();
     let earlier =
         |last: &Path| backup::look(last, None).map(|it| revisions(&it)).ok().or_else(recorded);
     // The upload of one backup may be tried several times.
     let is_last_copy = |last: &mut PathBuf| {
-        Some(&*last) > last_kept.as_ref() && earlier(last) > Some(revisions(contents))
+        Some(&*last) > last_kept.as_ref() && earlier(last).is_some_and(|it| has_fallen(&it, &now))
     };
     if let Some(last) = older.pop_if(|it| is_complete && is_last_copy(it)) {
         let kept = format!("{}.kept", last.display());
         fs::rename(&last, &kept)?;
         note!(
-            "The revision has fallen since the last backup: the cluster was restored or has lost data. {kept} is never deleted."
+            "Since the last backup a keyspace is gone, or its revision has fallen: data was deleted, restored or lost. {kept} is never deleted."
         );
     }
     if newest.extension().is_some_and(|it| it == "age") && is_complete {
-        fs::write(record, revisions(contents).to_string())?;
+        fs::write(record, serde_json::to_vec(&now)?)?;
     }
     older.truncate((older.len() + 1).saturating_sub(keep));
     older.iter().try_for_each(fs::remove_file).map(|()| older.len())

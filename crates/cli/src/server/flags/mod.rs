@@ -159,7 +159,7 @@ pub(crate) struct ServerArgs {
     /// Further time after which such a node is removed, once its vote and shards are elsewhere, or `off` [default: 24h]
     #[arg(long, value_name = "TIME")]
     pub(crate) remove_after: Option<String>,
-    /// Refuse `member add` while the members that run would be no quorum with the new one [default: true]
+    /// Refuse a `member add` or `member update` after which the members that answer would be no quorum [default: true]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) strict_reconfig_check: Option<String>,
     /// Allow listeners that other machines can reach without authentication; anyone who reaches them has full access

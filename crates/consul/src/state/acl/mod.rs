@@ -280,6 +280,9 @@ pub(super) fn set_policy(
         ));
     }
     let mut new = policy.clone();
+    for rule in &mut new.rules {
+        rule.name = rule.resource.canonical(&rule.name).into_owned();
+    }
     new.rules.sort_unstable();
     table.set(key.clone(), Value::Policy(new.into()));
     Ok(table.cloned(&key))

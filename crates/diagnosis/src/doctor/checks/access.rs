@@ -128,7 +128,11 @@ pub(super) fn certificates(cluster: &ClusterFacts) -> Found {
 }
 
 fn end(days: i64) -> String {
-    if days < 0 { "has expired".to_owned() } else { format!("expires in {days} days") }
+    match days {
+        ..=-1 => "has expired".to_owned(),
+        1 => "expires in 1 day".to_owned(),
+        _ => format!("expires in {days} days"),
+    }
 }
 
 const fn urgency(days: i64) -> Severity {

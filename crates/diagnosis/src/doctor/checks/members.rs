@@ -3,6 +3,7 @@
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
 use crate::health::{HealthState, INCOMPLETE_REMEDY, NO_VOTE, NodeHealth, SPLIT_REMEDY};
+use std::collections::BTreeMap;
 
 /// A member that lags by more entries is not about to catch up.
 const LAG: u64 = 10_000;
@@ -63,6 +64,21 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
         Finding::new(Severity::Critical, problem, impact, INCOMPLETE_REMEDY)
     });
     Some(incomplete.into_iter().chain(cluster.unreachable().map(finding)).collect())
+}
+
+/// Names that several members have.
+pub(super) fn names(cluster: &ClusterFacts) -> Found {
+    let mut ids: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for member in cluster.health.nodes.iter().map(|it| &it.member) {
+        ids.entry(&member.name).or_default().push(format!("{:x}", member.id));
+    }
+    ids.retain(|name, ids| !name.is_empty() && ids.len() > 1);
+    let finding = |(name, ids): (&str, Vec<String>)| {
+        let problem = format!("the members {} have the same name, {name}", ids.join(", "));
+        let impact = "reports do not tell them apart, and commands need their ids";
+        Finding::new(Severity::Warning, problem, impact, "restart one with another --name")
+    };
+    Some(ids.into_iter().map(finding).collect())
 }
 
 /// The prefix of the error of a member that refuses the nodes of another cluster.
@@ -226,6 +242,15 @@ mod tests {
         let found = unreachable(&cluster(some)).unwrap();
         assert_eq!(found[0].impact, "some or all keys cannot be written");
         assert_eq!(found[0].remedy, "start it", "nobody is there to agree to a removal");
+    }
+
+    #[test]
+    fn members_with_the_same_name_are_reported() {
+        let mut some = nodes(3);
+        assert_eq!(names(&cluster(some.clone())), Some(Vec::new()));
+        some[2].member.name = "n2".into();
+        let found = names(&cluster(some)).unwrap();
+        assert_eq!(found[0].problem, "the members 2, 3 have the same name, n2");
     }
 
     #[test]

@@ -24,6 +24,7 @@ const CLUSTER: &[Check<ClusterFacts>] = &[
     ("dns", connections::dns),
     ("tls", connections::tls),
     ("members", members::unreachable),
+    ("names", members::names),
     ("leader-links", members::without_leader),
     ("peer-links", members::unconnected),
     ("errors", members::errors),

@@ -84,6 +84,11 @@ impl PendingAudit {
         }
     }
 
+    /// Has the operation logged whatever the policy selects, as all administration is.
+    pub(crate) fn log_always(&mut self) {
+        self.record.iter_mut().for_each(|it| it.wanted = true);
+    }
+
     /// Adds the keys that the revocation of a lease deletes.
     pub(crate) fn add_deleted(&mut self, keys: Vec<Bytes>) {
         if let Some(record) = &mut self.record {

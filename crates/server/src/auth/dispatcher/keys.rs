@@ -50,7 +50,11 @@ impl Dispatcher {
         call: &Call,
         renews_data_key: bool,
     ) -> Result<EncryptionState, Status> {
-        self.authorize(call, UsersQuery::Administer, "RotateKeys", "").await?;
+        let rotation = self.rotate_alone(renews_data_key);
+        self.administer(call, UsersQuery::Administer, "RotateKeys", "", rotation).await
+    }
+
+    async fn rotate_alone(&self, renews_data_key: bool) -> Result<EncryptionState, Status> {
         let advice = "this member is not encrypted; restart it with --encryption-key-file";
         let keys = self.keys.clone().ok_or_else(|| refusal(advice))?;
         let turn = Arc::clone(&keys.turn).try_lock_owned();

@@ -19,6 +19,7 @@ use crate::lane::watch_queue::WatchQueue;
 use crate::metrics::events::RecordedEvent;
 use crate::metrics::{InboxDepth, Metrics};
 use crate::os::clock;
+use crate::transport::certificates::PeerTls;
 use agent_runtime::Store;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
@@ -60,6 +61,7 @@ pub(crate) struct Dispatcher {
     pub(crate) gate: Arc<Gate>,
     pub(crate) leaders: Leaders,
     pub(crate) settings: Arc<CallSettings>,
+    pub(crate) peer_tls: Arc<PeerTls>,
 }
 
 /// What a rotation of the keys needs beside the lane.
@@ -103,11 +105,17 @@ impl Dispatcher {
             leaders: Leaders::new(&node_view, config.election),
             settings: Arc::new(CallSettings::new(config)),
             keys: None,
+            peer_tls: Arc::default(),
             inbox,
             node_view,
             metrics,
             closing,
         }
+    }
+
+    /// Lets it dial the members with these certificates.
+    pub(crate) fn with_peer_tls(self, tls: PeerTls) -> Self {
+        Self { peer_tls: tls.into(), ..self }
     }
 
     /// Whether this node has started without a vote that it should have, and is not ready yet.
@@ -329,19 +337,50 @@ impl Dispatcher {
         verb: &str,
         target: &str,
     ) -> Result<(), Status> {
-        self.authorize(call, UsersQuery::Right(right), verb, target).await
+        let (request, record) = self.authorization(call, UsersQuery::Right(right), verb, target);
+        self.authorize(request, record).await
     }
 
-    async fn authorize(
+    /// Does administrative `work` outside the lane, if `query` permits it to the caller. The audit log always gets its result.
+    pub(crate) async fn administer<T>(
         &self,
         call: &Call,
         query: UsersQuery,
         verb: &str,
         target: &str,
-    ) -> Result<(), Status> {
+        work: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        let (request, mut record) = self.authorization(call, query, verb, target);
+        record.iter_mut().for_each(PendingAudit::log_always);
+        let result = match self.authorize(request, None).await {
+            Ok(()) => work.await,
+            Err(why) => Err(why),
+        };
+        if let Some(record) = &mut record {
+            record.end(result.as_ref().map(drop).map_err(|why| &*why.text));
+        }
+        result
+    }
+
+    /// The request that checks a permission, and the audit record of the operation.
+    fn authorization(
+        &self,
+        call: &Call,
+        query: UsersQuery,
+        verb: &str,
+        target: &str,
+    ) -> (Authenticated<Request>, Option<PendingAudit>) {
         let request = call.read(StateQuery::Users(query)).with(Consistency::EVENTUAL);
         let mut record = self.gate.audit().and_then(|audit| audit.record(&request));
         record.iter_mut().for_each(|it| it.rename(verb, target));
+        (request, record)
+    }
+
+    async fn authorize(
+        &self,
+        request: Authenticated<Request>,
+        record: Option<PendingAudit>,
+    ) -> Result<(), Status> {
         match self.exchange(request, 0, record).await? {
             (Response::Users(Ok(UsersResponse::Done)), _) => Ok(()),
             _ => Err(Status::WRONG_RESPONSE),

@@ -244,6 +244,8 @@ impl ConsulKeyspace {
             Local::Update { id, .. } => ("CheckUpdate", vec![id]),
             Local::Control(Control::Leave) => ("Leave", vec![&whole_node]),
             Local::Control(Control::Reload) => ("Reload", vec![&whole_node]),
+            Local::Control(Control::SetDefaultToken(_)) => ("SetDefaultToken", vec![&whole_node]),
+            Local::Control(Control::SetAgentToken(_)) => ("SetAgentToken", vec![&whole_node]),
             _ => return None,
         };
         let write = |id: &String| {
@@ -254,6 +256,9 @@ impl ConsulKeyspace {
         let request = caller.call.request(Body::Write(Command::from(action).into()));
         let mut record = audit.record(&request)?;
         record.rename(operation, "");
+        if matches!(local, Local::Control(_)) {
+            record.log_always();
+        }
         Some(record)
     }
 

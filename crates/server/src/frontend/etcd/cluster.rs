@@ -3,11 +3,14 @@
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::member_status;
-use crate::config::urls_of;
+use crate::config::{is_wildcard, urls_of};
+use crate::peer::join::majority_answers;
 use api::etcd::cluster as etcd_api;
 use api::etcd::error::Status;
 use base::{KeyspaceId, NodeId};
+use diagnosis::address::is_loopback;
 use metadata::member::{Presence, Role};
+use metadata::users::UsersQuery;
 use node::event::{self, Body, Consistency, MemberChange, StateQuery};
 use proto::etcdserverpb as wire;
 
@@ -45,9 +48,40 @@ pub(crate) async fn member_update(
 ) -> Result<wire::MemberUpdateResponse, Status> {
     let wire::MemberUpdateRequest { id, peer_urls } = request;
     let peer_urls = etcd_api::peer_urls(peer_urls)?;
+    if dispatcher.settings.strict_reconfig_check {
+        let check = check_peer_urls(dispatcher, call, NodeId(id), &peer_urls);
+        let target = format!("{id:x} {}", peer_urls.join(","));
+        dispatcher
+            .administer(call, UsersQuery::Administer, "CheckPeerUrls", &target, check)
+            .await?;
+    }
     let change = MemberChange::Update { node: NodeId(id), peer_urls };
     let (_, members, header) = apply(dispatcher, call, change).await?;
     Ok(wire::MemberUpdateResponse { header, members })
+}
+
+/// Refuses URLs with which most voters could not be dialled: without a quorum, nobody could correct them.
+async fn check_peer_urls(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    node: NodeId,
+    peer_urls: &[String],
+) -> Result<(), Status> {
+    let (response, _) = dispatcher.request(call.read(StateQuery::Members)).await?;
+    let event::Response::Members(mut voters) = response else { return Err(Status::WRONG_RESPONSE) };
+    voters.retain(|it| it.role == Role::Voter);
+    // This node may reach itself at an address at which other machines do not.
+    let is_remote = |it: &event::Member| !it.peer_urls.iter().any(|url| is_loopback(url));
+    let has_remote = voters.iter().any(|it| it.id != node && is_remote(it));
+    let is_local = |url: &String| is_wildcard(url) || is_loopback(url);
+    let Some(moved) = voters.iter_mut().find(|it| it.id == node) else { return Ok(()) };
+    moved.peer_urls =
+        peer_urls.iter().filter(|url| !(has_remote && is_local(url))).cloned().collect();
+    if voters.len() == 1 || majority_answers(&dispatcher.peer_tls, &voters).await {
+        Ok(())
+    } else {
+        Err(Status::URLS_WITHOUT_QUORUM)
+    }
 }
 
 pub(crate) async fn member_list(

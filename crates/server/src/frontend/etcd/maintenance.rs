@@ -11,7 +11,7 @@ use api::etcd::maintenance::downgrade;
 use api::etcd::maintenance::{self as etcd_api, HashOfKv, NodeStatus};
 use base::{KeyspaceId, Revision};
 use etcd::{AlarmChange, AlarmKind, Command, OpResult, Query};
-use metadata::users::Need;
+use metadata::users::{Need, UsersQuery};
 use node::event;
 use node::event::{Body, Consistency, Summary};
 use proto::etcdserverpb as wire;
@@ -58,9 +58,11 @@ pub(crate) async fn defragment(
     call: &Call,
     _: wire::DefragmentRequest,
 ) -> Result<wire::DefragmentResponse, Status> {
-    dispatcher.permit(call, Need::Root, "Defragment", "").await?;
-    info!("defragment: nothing to do, the storage does not fragment");
-    Ok(etcd_api::defragment())
+    let work = async {
+        info!("defragment: nothing to do, the storage does not fragment");
+        Ok(etcd_api::defragment())
+    };
+    dispatcher.administer(call, UsersQuery::Right(Need::Root), "Defragment", "", work).await
 }
 
 pub(crate) async fn hash(
@@ -106,8 +108,10 @@ pub(crate) async fn downgrade(
     call: &Call,
     request: wire::DowngradeRequest,
 ) -> Result<wire::DowngradeResponse, Status> {
-    dispatcher.permit(call, Need::Root, "Downgrade", &request.version).await?;
-    Err(downgrade::downgrade(&request))
+    let work = async { Err(downgrade::downgrade(&request)) };
+    dispatcher
+        .administer(call, UsersQuery::Right(Need::Root), "Downgrade", &request.version, work)
+        .await
 }
 
 async fn alarms(

@@ -13,6 +13,7 @@ use ingress::task;
 use metadata::keyspace::{Keyspace, ServiceKind};
 use metadata::state::Metadata;
 use metadata::users::Users;
+use metadata::users::UsersQuery;
 use model::{Need, Unavailable};
 use node::event::{RequestError, Response, StateQuery};
 use node::request::snapshot::Snapshot;
@@ -64,9 +65,11 @@ pub(crate) async fn confirm(
     call: &Call,
     _: ConfirmBackupRequest,
 ) -> Result<ConfirmBackupResponse, Status> {
-    dispatcher.permit(call, Need::Root, "ConfirmBackup", "").await?;
-    record_backup(dispatcher);
-    Ok(ConfirmBackupResponse {})
+    let work = async {
+        record_backup(dispatcher);
+        Ok(ConfirmBackupResponse {})
+    };
+    dispatcher.administer(call, UsersQuery::Right(Need::Root), "ConfirmBackup", "", work).await
 }
 
 fn record_backup(dispatcher: &Dispatcher) {

@@ -8,6 +8,7 @@ use crate::peer::handshake::{HandshakeError, JOINING, receive, send};
 use crate::peer::peers::{HELLO_TIMEOUT, PeerConnections};
 use crate::transport::certificates::PeerTls;
 use api::etcd::error::Status;
+use base::NodeId;
 use diagnosis::address::is_loopback;
 use node::event::MemberChange;
 use std::path::PathBuf;
@@ -95,6 +96,11 @@ impl JoinService {
         }
         // The certificate is checked first, so that an unauthenticated caller learns nothing about the members.
         caller.check(urls)?;
+        if let Some(node) = request.asks_if_removed {
+            let status = self.probe.node_status().await.map_err(Failure::Unknown)?;
+            let is_removed = status.removed_members.contains(&NodeId(node));
+            return Ok(JoinResponse { is_removed, ..JoinResponse::default() });
+        }
         // Until then this node's members are only those of its own file, which may never found a cluster.
         let has_begun = !awaits_peers(&self.data_dir) || self.token.contains(RESTORED_FROM);
         if request.asks_for_cluster {

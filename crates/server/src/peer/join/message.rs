@@ -7,7 +7,7 @@ use std::time::Duration;
 /// How long one member may take.
 pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);
 
-pub(super) const REQUEST_BYTES_MAX: usize = URLS_MAX * (URL_BYTES_MAX + 4) + 2;
+pub(super) const REQUEST_BYTES_MAX: usize = URLS_MAX * (URL_BYTES_MAX + 4) + 16;
 pub(super) const RESPONSE_BYTES_MAX: usize = MEMBERS_MAX * 2 * REQUEST_BYTES_MAX;
 
 #[derive(Clone, PartialEq, Message)]
@@ -26,6 +26,9 @@ pub(super) struct JoinRequest {
     /// The node has a cluster, and wants only [`JoinResponse::has_begun`].
     #[prost(bool, tag = "5")]
     pub(super) asks_for_cluster: bool,
+    /// The node has this id, and wants only [`JoinResponse::is_removed`].
+    #[prost(uint64, optional, tag = "6")]
+    pub(super) asks_if_removed: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -50,4 +53,7 @@ pub(super) struct JoinResponse {
     /// In place of all other fields: whether the cluster in the member's hello has been founded.
     #[prost(bool, tag = "8")]
     pub(super) has_begun: bool,
+    /// In place of all other fields: whether the node was removed, and no group needs it.
+    #[prost(bool, tag = "9")]
+    pub(super) is_removed: bool,
 }

@@ -12,9 +12,11 @@
 //! address (docs/decisions/0077-server-list.md).
 
 mod answer;
+mod checks;
 mod message;
 
 pub(crate) use answer::JoinService;
+pub(crate) use checks::{detect_removal, majority_answers};
 use message::{ATTEMPT_TIMEOUT, JoinRequest, JoinResponse, RESPONSE_BYTES_MAX};
 
 use super::admission;
@@ -28,6 +30,7 @@ use crate::error::ServerError;
 use crate::transport::certificates::{PeerTls, TlsContexts};
 use base::{ClusterId, NodeId};
 use node::lane::boot::Origin;
+use node::peer::hello::Hello;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use std::collections::BTreeMap;
@@ -164,7 +167,7 @@ async fn ask_listed_servers(
                 is_check: true,
                 number: Some(file.own.number),
                 dialled_url: url.clone(),
-                asks_for_cluster: false,
+                ..JoinRequest::default()
             };
             let outcome =
                 timeout(ATTEMPT_TIMEOUT, exchange(&tls, &Target::new(&url), &request)).await;
@@ -173,8 +176,8 @@ async fn ask_listed_servers(
         let mut attempts: FuturesUnordered<_> =
             file.others.iter().map(|it| attempt(it.peer_url.clone())).collect();
         while let Some(outcome) = attempts.next().await {
-            let Some((url, (cluster, response))) = outcome else { continue };
-            match next_start(config, own, cluster, response) {
+            let Some((url, (hello, response))) = outcome else { continue };
+            match next_start(config, own, hello.cluster, response) {
                 Ok(Some(next)) if awaits_peers(&config.data_dir) => return Some(next),
                 Err(why) if !why.is_empty() && refusals.get(&url) != Some(&why) => {
                     warn!(server = url, why, "cannot join the cluster of a listed server; waiting");
@@ -202,7 +205,7 @@ pub(crate) async fn has_other_cluster(
     };
     let target = Target::new(&server.peer_url);
     let outcome = timeout(CHECK_INTERVAL, exchange(&tls, &target, &request)).await;
-    matches!(outcome, Ok(Ok((cluster, response))) if response.has_begun && cluster != own)
+    matches!(outcome, Ok(Ok((hello, response))) if response.has_begun && hello.cluster != own)
 }
 
 /// How the node must start again after this response of a listed server, if at all. The error is that server's refusal.
@@ -246,22 +249,22 @@ async fn ask(
     target: &Target,
     request: &JoinRequest,
 ) -> Result<Admission, HandshakeError> {
-    let (cluster, response) = exchange(tls, target, request).await?;
-    Admission::new(cluster, response).map_err(HandshakeError::Join)
+    let (hello, response) = exchange(tls, target, request).await?;
+    Admission::new(hello.cluster, response).map_err(HandshakeError::Join)
 }
 
-/// Returns the member's cluster with its response.
+/// Returns the member's hello with its response.
 async fn exchange(
     tls: &PeerTls,
     target: &Target,
     request: &JoinRequest,
-) -> Result<(ClusterId, JoinResponse), HandshakeError> {
+) -> Result<(Hello, JoinResponse), HandshakeError> {
     let mut connection = tls::dial_target(tls.for_dialling(), target).await?;
     admission::check(connection.peer(), tls, iter::once(target))
         .map_err(HandshakeError::Certificate)?;
     send(&mut connection, JOINING.encode(), request).await?;
-    let cluster = read_hello(&mut connection).await?.cluster;
-    Ok((cluster, receive(&mut connection, RESPONSE_BYTES_MAX).await?))
+    let hello = read_hello(&mut connection).await?;
+    Ok((hello, receive(&mut connection, RESPONSE_BYTES_MAX).await?))
 }
 
 impl Admission {

@@ -22,9 +22,10 @@ impl Caller {
     /// An exact name wins over a prefix, a longer prefix over a shorter one, then `deny` over `write` over `read`.
     fn grant(&self, resource: Resource, name: &str) -> Grant {
         let Self::Token { rules, allows_by_default, .. } = self else { return Grant::Write };
+        let name = resource.canonical(name);
         let matches = |it: &&Rule| {
-            it.resource == resource
-                && (it.name == name || it.is_prefix && name.starts_with(&it.name))
+            let own = resource.canonical(&it.name);
+            it.resource == resource && (own == name || it.is_prefix && name.starts_with(&*own))
         };
         let best =
             rules.iter().filter(matches).max_by_key(|it| (!it.is_prefix, it.name.len(), it.grant));
@@ -304,6 +305,9 @@ impl ConsulModel {
         let has_own_name = self.policy_named(&policy.name).is_none_or(|it| it.id == policy.id);
         require(policy.id != MANAGEMENT && has_own_name, CONFLICT)?;
         let mut new = policy.clone();
+        for rule in &mut new.rules {
+            rule.name = rule.resource.canonical(&rule.name).into_owned();
+        }
         new.rules.sort();
         self.policies.set(policy.id, new, &mut self.clock);
         Ok(self.policies.row(&policy.id))

@@ -1,0 +1,95 @@
+//! Nodes with TLS between them, each at a host of its own.
+
+use crate::harness::http::page;
+use crate::harness::{Output, Running, command, directory, ports, run, text, wait_until};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+const NODES: usize = 3;
+
+struct Hosts {
+    dir: PathBuf,
+    client_ports: [u16; NODES],
+    peer_ports: [u16; NODES],
+}
+
+fn host(node: usize) -> String {
+    format!("127.0.0.{}", 11 + node)
+}
+
+fn certs(dir: &Path, words: &[&str]) {
+    run(&[&["certs", "--dir", text(dir)], words].concat()).ok();
+}
+
+impl Hosts {
+    fn new(name: &str) -> Self {
+        let dir = directory(name);
+        certs(&dir, &["init"]);
+        (0..NODES).for_each(|node| certs(&dir, &["node", &format!("n{node}"), &host(node)]));
+        Self { dir, client_ports: ports(), peer_ports: ports() }
+    }
+
+    fn peer_url(&self, node: usize) -> String {
+        format!("https://{}:{}", host(node), self.peer_ports[node])
+    }
+
+    fn start(&self, node: usize) -> Running {
+        let dir = text(&self.dir);
+        let all = Vec::from_iter((0..NODES).map(|it| format!("n{it}={}", self.peer_url(it))));
+        let mut program = command();
+        program.args([
+            "server".into(),
+            format!("--name=n{node}"),
+            format!("--data-dir={dir}/n{node}"),
+            format!("--initial-cluster={}", all.join(",")),
+            format!("--listen-client-urls=http://127.0.0.1:{}", self.client_ports[node]),
+            format!("--listen-peer-urls={}", self.peer_url(node)),
+            format!("--initial-advertise-peer-urls={}", self.peer_url(node)),
+            format!("--peer-cert-file={dir}/n{node}.crt"),
+            format!("--peer-key-file={dir}/n{node}.key"),
+            format!("--peer-trusted-ca-file={dir}/ca.crt"),
+        ]);
+        program.stderr(fs::File::create(format!("{dir}/n{node}.log")).expect("a log"));
+        Running::start(program)
+    }
+
+    fn start_all(&self) -> Vec<Running> {
+        let running = (0..NODES).map(|node| self.start(node)).collect();
+        wait_until("it is healthy", || self.call(&["status"]).out.starts_with("healthy"));
+        running
+    }
+
+    fn call(&self, words: &[&str]) -> Output {
+        run(&[&["--endpoints", &format!("127.0.0.1:{}", self.client_ports[0])], words].concat())
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_node_that_was_removed_while_it_was_down_learns_that_and_exits() {
+    let hosts = Hosts::new("peer-certificates-removed");
+    let mut running = hosts.start_all();
+    running.pop();
+    wait_until("it is removed", || hosts.call(&["member", "remove", "n2"]).code == Some(0));
+    // The others forget its host once no group needs it.
+    let metrics = || page(&format!("127.0.0.1:{}", hosts.client_ports[0]), "/metrics");
+    wait_until("it is forgotten", || metrics().matches("trimaran_peer_unresolved{").count() == 1);
+    assert_eq!(hosts.start(2).wait(), Some(0));
+}
+
+#[test]
+#[ignore = "long"]
+fn doctor_reports_a_new_authority_that_has_not_signed_the_certificates() {
+    let hosts = Hosts::new("peer-certificates-authority");
+    let _running = hosts.start_all();
+    let is_reported =
+        || hosts.call(&["doctor"]).out.contains("does not accept its own peer certificate");
+    let trusted = hosts.dir.join("ca.crt");
+    let other = hosts.dir.join("other");
+    certs(&other, &["init"]);
+    fs::copy(&trusted, other.join("old.crt")).expect("room for a file");
+    fs::rename(other.join("ca.crt"), &trusted).expect("a file");
+    wait_until("it is reported", is_reported);
+    fs::rename(other.join("old.crt"), &trusted).expect("a file");
+    wait_until("it is not reported any more", || !is_reported());
+}

@@ -220,6 +220,12 @@ fn shards_without_a_quorum_are_recovered_from_a_survivor_or_a_backup() {
     fails(cli(&at, &format!("snapshot schedule {}", text(&directory))), "Saved and verified");
     fails(cli(&at, "shard recover orders --yes"), "--stopped");
     fails(cli(&at, "shard recover default"), "unsafe-recover");
+    cli(&at, "keyspace set orders --quota 100").ok();
+    fails(
+        cli(&at, &format!("shard recover orders --stopped {stopped} --yes")),
+        "its part of the quota is",
+    );
+    cli(&at, "keyspace set orders --quota 100000000").ok();
     cli(&at, &format!("shard recover orders --stopped {stopped} --yes")).ok();
     assert_eq!(cli(&at, "--keyspace orders get k --prefix").ok().matches("written").count(), 20);
 

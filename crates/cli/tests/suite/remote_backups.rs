@@ -1,6 +1,8 @@
 //! Backups that leave the machine: encrypted with age, and uploaded by rclone to an S3 server.
 
-use crate::harness::{Cluster, Output, Running, command, http, output, ports, text, wait_until};
+use crate::harness::{
+    Cluster, Output, Running, command, http, output, ports, run, text, wait_until,
+};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -114,4 +116,23 @@ fn an_encrypted_backup_is_uploaded_to_s3_and_restored_from_there() {
     line(command(), "snapshot restore fetched --identity key --data-dir restored").ok();
     line(command(), "keyspace restore orders --as copy --from fetched --identity key").ok();
     assert_eq!(line(command(), "--keyspace copy get k --print-value-only").ok().trim(), MARKER);
+}
+
+#[test]
+fn a_plain_backup_is_refused_in_place_of_an_encrypted_one() {
+    let cluster = Cluster::up("backup-in-place", 1);
+    let endpoint = &cluster.endpoints()[0];
+    let file = cluster.dir.join("plain.age");
+    let call = |words: &[&str]| run(&[&["--endpoints", endpoint], words, &[text(&file)]].concat());
+    call(&["snapshot", "save"]).ok();
+    let restored = cluster.dir.join("restored");
+    for words in [
+        &["snapshot", "status", "--identity=key"][..],
+        &["snapshot", "restore", "--identity=key", "--data-dir", text(&restored)],
+        &["keyspace", "restore", "default", "--as=copy", "--identity=key", "--from"],
+    ] {
+        let refused = call(words);
+        assert!(refused.err.contains("it is not encrypted"), "{words:?}: {refused:?}");
+    }
+    std::fs::remove_file(file).unwrap();
 }

@@ -69,7 +69,7 @@ pub struct Restored {
 
 /// Verifies the whole file and returns its summary. An encrypted one needs the file with a private key.
 pub fn look(path: &Path, identity: Option<&Path>) -> Result<Backup, BackupFault> {
-    refuse_pipe(path)?;
+    check_file(path, identity)?;
     if is_zookeeper(path) {
         let options = ReadOptions {
             checks_digest: true,
@@ -112,11 +112,19 @@ pub fn encrypt(
     })
 }
 
-pub(super) fn refuse_pipe(path: &Path) -> Result<(), BackupFault> {
-    match path.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir()) {
-        true => Err(unfit(path, "it is read twice, so it must be a regular file")),
-        false => Ok(()),
+/// Refuses a pipe, and a plain file in place of an encrypted one.
+pub(super) fn check_file(path: &Path, identity: Option<&Path>) -> Result<(), BackupFault> {
+    let Ok(metadata) = path.metadata() else { return Ok(()) };
+    if !metadata.is_file() && !metadata.is_dir() {
+        return Err(unfit(path, "it is read twice, so it must be a regular file"));
     }
+    if identity.is_some() && File::open(path).is_ok() && !age::is_encrypted(path) {
+        return Err(unfit(
+            path,
+            "it is not encrypted, although --identity is given\n  try: without --identity, if you expect a plain backup",
+        ));
+    }
+    Ok(())
 }
 
 fn refuse_split(path: &Path, members: usize, selection: Selection<'_>) -> Result<(), BackupFault> {
@@ -228,7 +236,7 @@ pub fn restore(
     config: &ServerConfig,
     progress: Progress<'_>,
 ) -> Result<Restored, BackupFault> {
-    refuse_pipe(path)?;
+    check_file(path, selection.identity)?;
     if is_zookeeper(path) && has_node(&config.data_dir) {
         let why = "it holds an earlier import, and all that was written to it since; nothing was changed\n  try: to \
                    import again, as after a rehearsal, stop the nodes and move this directory away on every member";

@@ -1,6 +1,6 @@
 //! Reads one keyspace of a backup, to restore it into a running cluster. One shard at a time is in memory.
 
-use super::backup::{DEFAULT, DIRECTORY, Selection, read, read_etcd, refuse_pipe};
+use super::backup::{DEFAULT, DIRECTORY, Selection, check_file, read, read_etcd};
 use super::etcd_files::is_etcd;
 use super::messages::{from_wire, log_end, to_wire};
 use super::reading::{Backup, BackupFault, BackupPart, Progress, unfit};
@@ -82,7 +82,7 @@ impl SavedKeyspace {
         name: &str,
         progress: Progress<'_>,
     ) -> Result<Self, BackupFault> {
-        refuse_pipe(&path)?;
+        check_file(&path, identity.as_deref())?;
         let mut shape = wire::Keyspace {
             name: name.into(),
             shards: vec![wire::Shard { group: GroupId::DEFAULT.0, ..Default::default() }],

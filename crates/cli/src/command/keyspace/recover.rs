@@ -14,6 +14,7 @@ use client::own::rebuild_plan::Kind;
 use client::own::{Keyspace, LostShard, Shard};
 use client::wire::{Member, MemberListRequest};
 use diagnosis::cluster_status::{ClusterStatus, recency};
+use diagnosis::size::size;
 use server::upload::{SavedKeyspace, ShardSubset, UploadScope};
 use std::collections::BTreeSet;
 
@@ -90,7 +91,8 @@ pub(super) async fn run(
     lines.extend(describe_loss(name, &plan));
     let order = RebuildOrder { shape: shape_of(old), plan, upload };
     check_no_other(status, Some(&order))?;
-    let obstacle = obstacle(args, status, &lost, &missing, &names);
+    let obstacle =
+        over_quota(status, old).or_else(|| obstacle(args, status, &lost, &missing, &names));
     let risk = obstacle.is_none().then_some("acknowledged writes may be lost");
     if !consent_to(&lines, risk, &args.consent, out)? {
         obstacle.iter().for_each(|it| note!("{it}"));
@@ -102,6 +104,19 @@ pub(super) async fn run(
     let outcome = carry_out(order, status, context, out).await;
     report_removal(&missing, status, context).await;
     outcome
+}
+
+/// The copy could be cancelled, after the missing holders have been removed.
+fn over_quota(status: &ClusterStatus, keyspace: &Keyspace) -> Option<String> {
+    let share = status.quota(keyspace)? / keyspace.shards.len().max(1) as u64;
+    let largest = status.shards_of(keyspace).map(|it| it.stored).max().filter(|it| *it > share)?;
+    Some(format!(
+        "a shard has {}, and its part of the quota is {}\n  try: trimaran keyspace set {} --quota {}",
+        size(largest),
+        size(share),
+        keyspace.name,
+        largest.saturating_mul(2 * keyspace.shards.len() as u64)
+    ))
 }
 
 /// What the operator has yet to say. `names` are those of the `missing` holders.
@@ -149,7 +164,7 @@ fn describe(old: &Keyspace, lost: &[LostShardSource], names: &str) -> Vec<String
     if !names.is_empty() {
         lines.push(format!("To be removed for good, even if this is cancelled: {names}. They must never start again with their data."));
     }
-    lines.push("The other shards lose no write. All are copied into new shards, and writes pause meanwhile.".into());
+    lines.push("Shards with a quorum lose no write. All are copied into new shards, and writes pause meanwhile.".into());
     lines
 }
 

@@ -13,6 +13,7 @@ use crate::output::Out;
 use client::own::rebuild::Stage;
 use client::own::rebuild_plan::Kind;
 use client::own::{Rebuild, RebuildPlan};
+use diagnosis::cluster_status::ClusterStatus;
 use server::upload::{PastShard, SavedKeyspace, UploadScope};
 use std::path::Path;
 
@@ -62,18 +63,9 @@ pub(super) async fn run(
         }),
     );
     lines.extend(warnings(&saved));
-    let is_repeated = |it: &&Rebuild| {
-        it.name == *name
-            && it.stage() == Stage::Done
-            && it.plan.as_ref().is_some_and(|it| it.upload == plan.upload)
-    };
-    lines.extend(
-        status
-            .rebuild
-            .as_ref()
-            .filter(|it| old.is_some() && is_repeated(it))
-            .map(|_| "Warning: an earlier command has restored this backup already.".into()),
-    );
+    if old.is_some() && is_repeated(&status, name, &plan) {
+        lines.push("Warning: an earlier command has restored this backup already.".into());
+    }
     let risk = old.map(|it| {
         format!("this replaces all data of {name}, which has {}", counted(status.keys(it), "key"))
     });
@@ -97,6 +89,15 @@ pub(super) async fn run(
         return Ok(());
     }
     carry_out(order, &status, context, out).await
+}
+
+/// Whether the last rebuild has restored the same backup under this name.
+fn is_repeated(status: &ClusterStatus, name: &str, plan: &RebuildPlan) -> bool {
+    let is_same = |it: &Rebuild| it.plan.as_ref().is_some_and(|it| it.upload == plan.upload);
+    status
+        .rebuild
+        .as_ref()
+        .is_some_and(|it| it.name == name && it.stage() == Stage::Done && is_same(it))
 }
 
 /// Verifies a backup, whose keyspace `name` is to become `target`.

@@ -277,7 +277,7 @@ fn prune(newest: &Path, contents: &Backup, keep: usize) -> io::Result<usize> {
         let kept = format!("{}.kept", last.display());
         fs::rename(&last, &kept)?;
         note!(
-            "Since the last backup a keyspace is gone, or its revision has fallen: data was deleted, restored or lost. {kept} is never deleted."
+            "This backup lacks a keyspace of the last one, or its revision has fallen: data may have been lost. {kept} is never deleted."
         );
     }
     if newest.extension().is_some_and(|it| it == "age") && is_complete {

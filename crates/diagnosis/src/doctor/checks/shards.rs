@@ -22,9 +22,14 @@ pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
             && cluster.health.keyspaces.iter().all(|it| it.name != "default" || it.lost == 0);
         let rescue =
             if is_alone { format!("shard recover {name}") } else { "unsafe-recover --help".into() };
-        let back = format!(
-            "start the unreachable nodes; only if their data is permanently lost, see: trimaran {rescue}"
-        );
+        let back = match cluster.unreachable().next() {
+            Some(_) => format!(
+                "start the unreachable members; only if their data is permanently lost, see: trimaran {rescue}"
+            ),
+            None => format!(
+                "check the links between the members; if holders were removed, do not start them, and see: trimaran {rescue}"
+            ),
+        };
         let lost = lost - stalled;
         let lost = (lost > 0).then(|| {
             let problem = format!("no quorum is reachable for {}", part(lost));

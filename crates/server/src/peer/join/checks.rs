@@ -1,7 +1,6 @@
 //! Questions that a running node asks at the peer URLs of members, without a link to them.
 
-use super::message::JoinRequest;
-use super::{CHECK_INTERVAL, exchange};
+use super::message::{JoinRequest, exchange};
 use crate::auth::probe::Probe;
 use crate::config::{Member, awaits_peers, origin_in};
 use crate::error::ServerError;
@@ -17,6 +16,9 @@ use tokio::time::{sleep, timeout};
 
 /// How long a member may take to answer. It is below the usual deadline of a client.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How often a node without a leader asks whether it was removed.
+const REMOVAL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Whether more than half of these members answer at one of their peer URLs, each under its own id.
 pub(crate) async fn majority_answers(tls: &PeerTls, members: &[Member]) -> bool {
@@ -51,7 +53,7 @@ pub(crate) async fn detect_removal(probe: &Probe, data_dir: &Path) -> Option<Ser
     tls.for_dialling()?;
     let own = origin_in(data_dir)?;
     loop {
-        sleep(CHECK_INTERVAL).await;
+        sleep(REMOVAL_INTERVAL).await;
         // A node on an empty disk may have the id of one that it is to replace.
         if probe.dispatcher.leaders.has_leader(KeyspaceId::METADATA) || awaits_peers(data_dir) {
             continue;

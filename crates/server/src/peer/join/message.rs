@@ -1,14 +1,20 @@
 //! The request of a node that wants to join, and its response.
 
+use crate::peer::admission;
+use crate::peer::handshake::{HandshakeError, JOINING, read_hello, receive, send};
+use crate::transport::certificates::PeerTls;
 use base::limits::{MEMBERS_MAX, URL_BYTES_MAX, URLS_MAX};
+use node::peer::hello::Hello;
 use prost::Message;
+use std::iter;
 use std::time::Duration;
+use tls::Target;
 
 /// How long one member may take.
 pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);
 
 pub(super) const REQUEST_BYTES_MAX: usize = URLS_MAX * (URL_BYTES_MAX + 4) + 16;
-pub(super) const RESPONSE_BYTES_MAX: usize = MEMBERS_MAX * 2 * REQUEST_BYTES_MAX;
+const RESPONSE_BYTES_MAX: usize = MEMBERS_MAX * 2 * REQUEST_BYTES_MAX;
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct JoinRequest {
@@ -56,4 +62,18 @@ pub(super) struct JoinResponse {
     /// In place of all other fields: whether the node was removed, and no group needs it.
     #[prost(bool, tag = "9")]
     pub(super) is_removed: bool,
+}
+
+/// Returns the member's hello with its response.
+pub(super) async fn exchange(
+    tls: &PeerTls,
+    target: &Target,
+    request: &JoinRequest,
+) -> Result<(Hello, JoinResponse), HandshakeError> {
+    let mut connection = tls::dial_target(tls.for_dialling(), target).await?;
+    admission::check(connection.peer(), tls, iter::once(target))
+        .map_err(HandshakeError::Certificate)?;
+    send(&mut connection, JOINING.encode(), request).await?;
+    let hello = read_hello(&mut connection).await?;
+    Ok((hello, receive(&mut connection, RESPONSE_BYTES_MAX).await?))
 }

@@ -17,10 +17,9 @@ mod message;
 
 pub(crate) use answer::JoinService;
 pub(crate) use checks::{detect_removal, majority_answers};
-use message::{ATTEMPT_TIMEOUT, JoinRequest, JoinResponse, RESPONSE_BYTES_MAX};
+use message::{ATTEMPT_TIMEOUT, JoinRequest, JoinResponse, exchange};
 
-use super::admission;
-use super::handshake::{HandshakeError, JOINING, read_hello, receive, send};
+use super::handshake::HandshakeError;
 
 use crate::config::{
     Joining, ListedServer, Member, ProtocolKind, RESTORED_FROM, ServerConfig, ServerFile,
@@ -30,11 +29,9 @@ use crate::error::ServerError;
 use crate::transport::certificates::{PeerTls, TlsContexts};
 use base::{ClusterId, NodeId};
 use node::lane::boot::Origin;
-use node::peer::hello::Hello;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use std::collections::BTreeMap;
-use std::iter;
 use std::time::Duration;
 use tls::Target;
 use tokio::time::{Instant, sleep, timeout};
@@ -251,20 +248,6 @@ async fn ask(
 ) -> Result<Admission, HandshakeError> {
     let (hello, response) = exchange(tls, target, request).await?;
     Admission::new(hello.cluster, response).map_err(HandshakeError::Join)
-}
-
-/// Returns the member's hello with its response.
-async fn exchange(
-    tls: &PeerTls,
-    target: &Target,
-    request: &JoinRequest,
-) -> Result<(Hello, JoinResponse), HandshakeError> {
-    let mut connection = tls::dial_target(tls.for_dialling(), target).await?;
-    admission::check(connection.peer(), tls, iter::once(target))
-        .map_err(HandshakeError::Certificate)?;
-    send(&mut connection, JOINING.encode(), request).await?;
-    let hello = read_hello(&mut connection).await?;
-    Ok((hello, receive(&mut connection, RESPONSE_BYTES_MAX).await?))
 }
 
 impl Admission {

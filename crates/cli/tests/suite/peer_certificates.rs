@@ -2,12 +2,13 @@
 
 use crate::harness::http::page;
 use crate::harness::{Output, Running, command, directory, ports, run, text, wait_until};
+use crate::tls::certs;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 const NODES: usize = 3;
 
-struct Hosts {
+struct TlsCluster {
     dir: PathBuf,
     client_ports: [u16; NODES],
     peer_ports: [u16; NODES],
@@ -17,15 +18,13 @@ fn host(node: usize) -> String {
     format!("127.0.0.{}", 11 + node)
 }
 
-fn certs(dir: &Path, words: &[&str]) {
-    run(&[&["certs", "--dir", text(dir)], words].concat()).ok();
-}
-
-impl Hosts {
+impl TlsCluster {
     fn new(name: &str) -> Self {
         let dir = directory(name);
-        certs(&dir, &["init"]);
-        (0..NODES).for_each(|node| certs(&dir, &["node", &format!("n{node}"), &host(node)]));
+        certs(&dir, &["init"]).ok();
+        for node in 0..NODES {
+            certs(&dir, &["node", &format!("n{node}"), &host(node)]).ok();
+        }
         Self { dir, client_ports: ports(), peer_ports: ports() }
     }
 
@@ -67,26 +66,26 @@ impl Hosts {
 #[test]
 #[ignore = "long"]
 fn a_node_that_was_removed_while_it_was_down_learns_that_and_exits() {
-    let hosts = Hosts::new("peer-certificates-removed");
-    let mut running = hosts.start_all();
+    let cluster = TlsCluster::new("peer-certificates-removed");
+    let mut running = cluster.start_all();
     running.pop();
-    wait_until("it is removed", || hosts.call(&["member", "remove", "n2"]).code == Some(0));
+    wait_until("it is removed", || cluster.call(&["member", "remove", "n2"]).code == Some(0));
     // The others forget its host once no group needs it.
-    let metrics = || page(&format!("127.0.0.1:{}", hosts.client_ports[0]), "/metrics");
+    let metrics = || page(&format!("127.0.0.1:{}", cluster.client_ports[0]), "/metrics");
     wait_until("it is forgotten", || metrics().matches("trimaran_peer_unresolved{").count() == 1);
-    assert_eq!(hosts.start(2).wait(), Some(0));
+    assert_eq!(cluster.start(2).wait(), Some(0));
 }
 
 #[test]
 #[ignore = "long"]
 fn doctor_reports_a_new_authority_that_has_not_signed_the_certificates() {
-    let hosts = Hosts::new("peer-certificates-authority");
-    let _running = hosts.start_all();
+    let cluster = TlsCluster::new("peer-certificates-authority");
+    let _running = cluster.start_all();
     let is_reported =
-        || hosts.call(&["doctor"]).out.contains("does not accept its own peer certificate");
-    let trusted = hosts.dir.join("ca.crt");
-    let other = hosts.dir.join("other");
-    certs(&other, &["init"]);
+        || cluster.call(&["doctor"]).out.contains("does not accept its own peer certificate");
+    let trusted = cluster.dir.join("ca.crt");
+    let other = cluster.dir.join("other");
+    certs(&other, &["init"]).ok();
     fs::copy(&trusted, other.join("old.crt")).expect("room for a file");
     fs::rename(other.join("ca.crt"), &trusted).expect("a file");
     wait_until("it is reported", is_reported);

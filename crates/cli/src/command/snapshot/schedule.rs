@@ -235,10 +235,10 @@ fn name(kind: &str, now: OffsetDateTime, extension: &str) -> String {
 }
 
 /// The highest revision of each keyspace. It does not fall when a keyspace gets fewer shards.
-type Revisions = BTreeMap<String, u64>;
+type RevisionByKeyspace = BTreeMap<String, u64>;
 
-fn revisions(backup: &Backup) -> Revisions {
-    let mut revisions = Revisions::new();
+fn revisions(backup: &Backup) -> RevisionByKeyspace {
+    let mut revisions = RevisionByKeyspace::new();
     for part in &backup.parts {
         let highest = revisions.entry(part.keyspace.clone()).or_default();
         *highest = part.revision.max(*highest);
@@ -247,7 +247,7 @@ fn revisions(backup: &Backup) -> Revisions {
 }
 
 /// Whether a keyspace is missing now, or is at a lower revision.
-fn has_fallen(before: &Revisions, now: &Revisions) -> bool {
+fn has_fallen(before: &RevisionByKeyspace, now: &RevisionByKeyspace) -> bool {
     before.iter().any(|(keyspace, revision)| now.get(keyspace) < Some(revision))
 }
 

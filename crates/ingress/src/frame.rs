@@ -1,6 +1,6 @@
 //! Encodes and decodes gRPC frames: a flag and a length before each message, which may be compressed.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use flate2::bufread::GzDecoder;
 use prost::Message;
 use std::io::Read;
@@ -118,25 +118,21 @@ pub fn head(bytes: usize) -> Option<[u8; HEAD_BYTES]> {
     Some([0, a, b, c, d])
 }
 
-/// Encodes a message and splits it off `buffer`, so that small messages share an allocation. `None` as for [`head`].
-pub fn encode_in(message: &impl Message, buffer: &mut BytesMut) -> Option<Bytes> {
-    append(message, buffer).map(|()| buffer.split().freeze())
-}
-
-/// Encodes a message that is known to be within gRPC's limit.
+/// The frame of a message. `None` as for [`head`].
 #[must_use]
-pub fn encode(message: &impl Message) -> Bytes {
-    let mut buffer = BytesMut::new();
-    append(message, &mut buffer).map(|()| buffer.freeze()).unwrap_or_default()
-}
-
-fn append(message: &impl Message, buffer: &mut BytesMut) -> Option<()> {
+pub fn try_encode(message: &impl Message) -> Option<Bytes> {
     let bytes = message.encoded_len();
     let head = head(bytes)?;
-    buffer.reserve(HEAD_BYTES + bytes);
-    buffer.put_slice(&head);
-    message.encode_raw(buffer);
-    Some(())
+    let mut frame = Vec::with_capacity(HEAD_BYTES + bytes);
+    frame.extend_from_slice(&head);
+    message.encode_raw(&mut frame);
+    Some(frame.into())
+}
+
+/// The frame of a message that is known to be within gRPC's limit.
+#[must_use]
+pub fn encode(message: &impl Message) -> Bytes {
+    try_encode(message).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -62,6 +62,11 @@ pub trait Command: Operation {
     /// The most bytes that applying it stores beyond its own size.
     fn copied_bytes(&self) -> usize;
 
+    /// Roughly how many bytes of keys and values it has, so that its entry is allocated once. 0 is always allowed.
+    fn size_hint(&self) -> usize {
+        0
+    }
+
     /// Fills in what the client left open and all replicas must agree on, such as the id of a new session.
     fn complete(&mut self, _prng: &mut Prng, _session_ttl_min: Duration) {}
 

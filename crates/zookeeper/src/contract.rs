@@ -158,6 +158,16 @@ impl Operation for Command {
 }
 
 impl contract::Command for Command {
+    fn size_hint(&self) -> usize {
+        let bytes = |op: &Op| match op {
+            Op::Create { data: Some(data), .. } | Op::SetData { data: Some(data), .. } => {
+                data.len()
+            }
+            _ => 0,
+        };
+        self.ops().map(bytes).sum()
+    }
+
     fn name(&self) -> &'static str {
         match (self, self.ops().next(), self.ops().nth(1)) {
             (_, Some(Op::Create { .. }), None) => "create",

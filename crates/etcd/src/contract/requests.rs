@@ -57,6 +57,11 @@ impl Operation for Command {
 }
 
 impl contract::Command for Command {
+    fn size_hint(&self) -> usize {
+        let Self::Put(put) = self else { return 0 };
+        put.key.len() + put.value.as_deref().map_or(0, <[u8]>::len)
+    }
+
     fn name(&self) -> &'static str {
         match self {
             Self::Put(_) => "Put",

@@ -9,7 +9,7 @@
 
 use super::rebuild::{RebuildAction, RebuildStep};
 use crate::codec::{Codec, Read, invalid};
-use crate::contract::DataModel;
+use crate::contract::{Command as _, DataModel};
 use crate::quota::Refusal;
 use crate::request::envelope::Envelope;
 use alloc::boxed::Box;
@@ -45,7 +45,7 @@ pub enum Payload<C> {
 
 /// Encodes a command of the data model `M`.
 pub fn encode<M: DataModel>(envelope: &Envelope, command: &M::Command) -> Bytes {
-    let mut out = begin(envelope, M::SERVICE);
+    let mut out = begin(envelope, M::SERVICE, command.size_hint());
     command.put(&mut out);
     out.into()
 }
@@ -53,7 +53,7 @@ pub fn encode<M: DataModel>(envelope: &Envelope, command: &M::Command) -> Bytes 
 /// Encodes a fence, which a shard of any data model applies.
 #[must_use]
 pub fn encode_fence(envelope: &Envelope, auth_revision: u64) -> Bytes {
-    let mut out = begin(envelope, FENCE);
+    let mut out = begin(envelope, FENCE, 0);
     out.put_varint(auth_revision);
     out.into()
 }
@@ -61,7 +61,7 @@ pub fn encode_fence(envelope: &Envelope, auth_revision: u64) -> Bytes {
 /// Encodes the refusal of the command that has this envelope.
 #[must_use]
 pub fn encode_refusal(envelope: &Envelope, refusal: Refusal) -> Bytes {
-    let mut out = begin(envelope, REFUSAL);
+    let mut out = begin(envelope, REFUSAL, 0);
     refusal.put(&mut out);
     out.into()
 }
@@ -69,18 +69,18 @@ pub fn encode_refusal(envelope: &Envelope, refusal: Refusal) -> Bytes {
 /// Encodes a step of a rebuild, which a shard of any data model applies.
 #[must_use]
 pub fn encode_rebuild(envelope: &Envelope, step: &RebuildStep) -> Bytes {
-    let mut out = begin(envelope, REBUILD);
+    let mut out = begin(envelope, REBUILD, 0);
     step.put(&mut out);
     out.into()
 }
 
 /// Encodes [`Payload::ClearAlarm`].
 pub(super) fn encode_clear_alarm(envelope: &Envelope) -> Bytes {
-    begin(envelope, CLEAR_ALARM).into()
+    begin(envelope, CLEAR_ALARM, 0).into()
 }
 
-fn begin(envelope: &Envelope, service: u8) -> Vec<u8> {
-    let mut out = Vec::with_capacity(128);
+fn begin(envelope: &Envelope, service: u8, size_hint: usize) -> Vec<u8> {
+    let mut out = Vec::with_capacity(128 + size_hint);
     out.put_u8(FORMAT);
     envelope.put(&mut out);
     out.put_u8(service);

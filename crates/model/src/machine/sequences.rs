@@ -17,7 +17,7 @@ use crate::contract::Response;
 use crate::digest::digest;
 use crate::request::envelope::{ClientId, WriteNumber};
 use crate::request::error::BadRequest;
-use crate::tree::{Item, Tree};
+use crate::tree::{Edit, Item, Tree};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Index;
@@ -166,30 +166,51 @@ impl<R: Response> Sequences<R> {
         index: Index,
         response: &R,
     ) -> bool {
-        let last_sequence = self.clients.get(&client).map_or(0, |last| last.sequence);
-        base::invariant!(I67, last_sequence + 1 == sequence);
-        self.forget(client);
         let bytes = Some(stored_bytes(response)).filter(|it| *it <= SEQUENCE_REPLY_BYTES_MAX);
         let response = bytes.map(|_| Arc::new(response.clone()));
         let response_bytes = bytes.unwrap_or(0);
-        self.remember(LastWrite { client, sequence, user_since, index, response, response_bytes });
+        let old = self.remember(LastWrite {
+            client,
+            sequence,
+            user_since,
+            index,
+            response,
+            response_bytes,
+        });
+        base::invariant!(I67, old.map_or(0, |old| old.sequence) + 1 == sequence);
         let count = self.count();
         self.evict(client.user);
         self.count() < count
     }
 
-    fn remember(&mut self, last: LastWrite<R>) {
-        let bytes = last.bytes();
-        let share = self.share(last.client.user);
-        self.bytes += bytes;
+    /// Stores the last write of a client. Returns the one that it replaces.
+    fn remember(&mut self, last: LastWrite<R>) -> Option<LastWrite<R>> {
+        let client = last.client;
+        let mut share = self.share(client.user);
+        share.clients += 1;
+        share.bytes += last.bytes();
+        self.bytes += last.bytes();
         self.digest = self.digest.wrapping_add(last.digest());
-        self.recency.insert(last.age());
-        self.clients.insert(last);
-        self.shares.insert(Share {
-            clients: share.clients + 1,
-            bytes: share.bytes + bytes,
-            ..share
+        let age = last.age();
+        let old = self.clients.alter(&client, |old| match old {
+            Some(old) => (Edit::Keep, Some(core::mem::replace(old, last))),
+            None => (Edit::Set(last), None),
         });
+        if let Some(old) = &old {
+            self.subtract(old, &mut share);
+        }
+        self.recency.insert(age);
+        self.shares.insert(share);
+        old
+    }
+
+    /// Takes a write that has left `clients` out of the order, the totals and its user's share.
+    fn subtract(&mut self, old: &LastWrite<R>, share: &mut Share) {
+        self.recency.remove(&old.age());
+        self.digest = self.digest.wrapping_sub(old.digest());
+        self.bytes -= old.bytes();
+        share.clients -= 1;
+        share.bytes -= old.bytes();
     }
 
     /// The last write of each client, ascending from `client`.
@@ -273,17 +294,13 @@ impl<R: Response> Sequences<R> {
     fn forget(&mut self, client: ClientId) {
         let Some(last) = self.clients.get(&client).cloned() else { return };
         self.clients.remove(&client);
-        self.recency.remove(&last.age());
-        let share = self.share(client.user);
-        let clients = share.clients - 1;
-        let bytes = share.bytes - last.bytes();
-        if clients == 0 {
+        let mut share = self.share(client.user);
+        self.subtract(&last, &mut share);
+        if share.clients == 0 {
             self.shares.remove(&client.user);
         } else {
-            self.shares.insert(Share { clients, bytes, ..share });
+            self.shares.insert(share);
         }
-        self.digest = self.digest.wrapping_sub(last.digest());
-        self.bytes -= last.bytes();
     }
 
     pub(super) const fn digest(&self) -> u64 {

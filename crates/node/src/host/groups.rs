@@ -14,8 +14,7 @@ use metadata::state::Metadata;
 /// The replicas of a lane.
 #[derive(Debug)]
 pub(crate) struct Groups {
-    /// Boxed, so that a lookup reads a few compact nodes and not a page for each.
-    all: BTreeMap<GroupId, Box<Replica>>,
+    all: Replicas,
     /// The replicas that are not quiescent, each with its timer on the node's clock. A timer may be early, but never
     /// late.
     awake: BTreeMap<GroupId, Option<Time>>,
@@ -29,6 +28,43 @@ pub(crate) struct Groups {
     quiescent: BTreeMap<GroupId, Time>,
     /// Quiescent leaders with a follower that missed the announcement.
     unannounced: BTreeSet<GroupId>,
+}
+
+/// Replicas in the order of their groups. Every message looks one up, and a search of the ids alone takes half the time of
+/// one in a tree.
+#[derive(Debug)]
+struct Replicas {
+    groups: Vec<GroupId>,
+    /// Boxed, so that an insertion moves little.
+    replicas: Vec<Box<Replica>>,
+}
+
+impl Replicas {
+    fn get(&self, group: GroupId) -> Option<&Replica> {
+        self.replicas.get(self.groups.binary_search(&group).ok()?).map(Box::as_ref)
+    }
+
+    fn get_mut(&mut self, group: GroupId) -> Option<&mut Replica> {
+        self.replicas.get_mut(self.groups.binary_search(&group).ok()?).map(Box::as_mut)
+    }
+
+    fn iter_from(&self, first: GroupId) -> impl Iterator<Item = (GroupId, &Replica)> {
+        let all = self.groups.iter().copied().zip(self.replicas.iter().map(Box::as_ref));
+        all.skip(self.groups.partition_point(|it| *it < first))
+    }
+
+    fn insert(&mut self, group: GroupId, replica: Replica) {
+        self.remove(group);
+        let place = self.groups.partition_point(|it| *it < group);
+        self.groups.insert(place, group);
+        self.replicas.insert(place, Box::new(replica));
+    }
+
+    fn remove(&mut self, group: GroupId) -> Option<Replica> {
+        let place = self.groups.binary_search(&group).ok()?;
+        self.groups.remove(place);
+        Some(*self.replicas.remove(place))
+    }
 }
 
 /// Selects the replicas to visit.
@@ -53,19 +89,21 @@ impl Groups {
         let quiescent = BTreeMap::new();
         let unannounced = BTreeSet::new();
         let due = BTreeSet::new();
-        let all = all.into_iter().map(|(group, replica)| (group, Box::new(replica))).collect();
+        let (groups, replicas) = all.into_iter().map(|(group, it)| (group, Box::new(it))).unzip();
+        let all = Replicas { groups, replicas };
         let mut groups = Self { all, awake, due, touched, writing, quiescent, unannounced };
         groups.end_turn(Time::ZERO);
         groups
     }
 
     pub(crate) fn get(&self, group: GroupId) -> Option<&Replica> {
-        self.all.get(&group).map(Box::as_ref)
+        self.all.get(group)
     }
 
     /// The cluster's metadata, as far as this node has applied it.
     pub(crate) fn metadata(&self) -> Option<&Metadata> {
-        self.get(GroupId::METADATA)?.machine().metadata()
+        // Its group is the first, and no other has metadata.
+        self.all.replicas.first()?.machine().metadata()
     }
 
     /// Accesses a replica without waking it, for changes that create no work.
@@ -73,7 +111,7 @@ impl Groups {
         if self.awake.contains_key(&group) {
             self.touch(group);
         }
-        self.all.get_mut(&group).map(Box::as_mut)
+        self.all.get_mut(group)
     }
 
     /// Marks an awake replica as touched.
@@ -93,22 +131,22 @@ impl Groups {
     /// Accesses all replicas without waking them.
     pub(crate) fn all_mut(&mut self) -> impl Iterator<Item = &mut Replica> {
         self.touch_all();
-        self.all.values_mut().map(Box::as_mut)
+        self.all.replicas.iter_mut().map(Box::as_mut)
     }
 
     pub(crate) fn has(&self, group: GroupId) -> bool {
-        self.all.contains_key(&group)
+        self.all.get(group).is_some()
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (GroupId, &Replica)> {
-        self.all.iter().map(|(group, replica)| (*group, &**replica))
+        self.all.iter_from(GroupId::METADATA)
     }
 
     pub(crate) fn range(
         &self,
         from: RangeFrom<GroupId>,
     ) -> impl Iterator<Item = (GroupId, &Replica)> {
-        self.all.range(from).map(|(group, replica)| (*group, &**replica))
+        self.all.iter_from(from.start)
     }
 
     pub(crate) fn awake(&self) -> impl Iterator<Item = &Replica> {
@@ -141,7 +179,7 @@ impl Groups {
         }
         let Self { all, touched, .. } = self;
         for group in touched.iter() {
-            all.get_mut(group).into_iter().for_each(|replica| work(replica));
+            all.get_mut(*group).into_iter().for_each(&mut work);
         }
     }
 
@@ -149,7 +187,7 @@ impl Groups {
     pub(crate) fn end_turn(&mut self, now: Time) {
         let Self { all, awake, due, touched, writing, .. } = self;
         touched.retain(|group| {
-            let Some(replica) = all.get(group) else { return false };
+            let Some(replica) = all.get(*group) else { return false };
             let alarm = awake.entry(*group).or_default();
             let next = replica.deadline().map(|due| replica.quiescence.node_time(due));
             // Most events only postpone the deadline. One early timer is cheaper than reinserting it in every turn.
@@ -173,7 +211,7 @@ impl Groups {
 
     pub(crate) fn insert(&mut self, group: GroupId, replica: Replica) {
         self.unschedule(group);
-        self.all.insert(group, Box::new(replica));
+        self.all.insert(group, replica);
         self.awake.insert(group, None);
         self.touch(group);
     }
@@ -181,7 +219,7 @@ impl Groups {
     pub(crate) fn remove(&mut self, group: GroupId) -> Option<Replica> {
         self.unschedule(group);
         self.quiescent.remove(&group);
-        self.all.remove(&group).map(|replica| *replica)
+        self.all.remove(group)
     }
 
     /// Wakes and touches a replica. `heard` returns the time of a node's last heartbeat.
@@ -192,11 +230,11 @@ impl Groups {
         heard: impl Fn(NodeId) -> Option<Time>,
     ) -> Option<&mut Replica> {
         if self.touched.binary_search(&group).is_ok() {
-            return self.all.get_mut(&group).map(Box::as_mut);
+            return self.all.get_mut(group);
         }
         if self.quiescent.remove(&group).is_some() {
             base::sometimes!(Woken);
-            let Replica { log, quiescence, .. } = &mut **self.all.get_mut(&group)?;
+            let Replica { log, quiescence, .. } = self.all.get_mut(group)?;
             quiescence.wake(now, log.leader().filter(|_| !log.leads()).and_then(heard));
             self.awake.insert(group, None);
         }
@@ -249,9 +287,7 @@ impl Groups {
         heartbeat: &Heartbeat,
     ) -> bool {
         let is_quiescent = self.quiescent.contains_key(&group);
-        let Some(Replica { log, .. }) =
-            self.all.get(&group).map(Box::as_ref).filter(|_| is_quiescent)
-        else {
+        let Some(Replica { log, .. }) = self.all.get(group).filter(|_| is_quiescent) else {
             return false;
         };
         let position = (log.protocol().status().ballot, log.protocol().last());

@@ -364,7 +364,8 @@ impl WatchTable {
     ) {
         let mut unauthorized = self.find_unauthorized(host, authorizer, now);
         let is_fenced = |it: &&Replica| is_unknown_fence(host.users(), it.state.fence());
-        for replica in host.groups.touched().filter(is_fenced) {
+        for replica in host.groups.touched().take_while(|_| !self.all.is_empty()).filter(is_fenced)
+        {
             let watches = self.all.iter().filter(|(_, it)| it.group == replica.log.sender.group);
             unauthorized.extend(
                 watches.map(|(key, _)| {

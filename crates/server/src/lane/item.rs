@@ -8,6 +8,9 @@ use node::event::{ClientOutput, ConnectionId, Event, Request, WatchOpen};
 use std::sync::Arc;
 use tokio::sync::mpsc::UnboundedSender;
 
+/// A map by ids that the dispatcher has issued. No client chooses them, so a cheap hash function is safe.
+pub(crate) type IdMap<K, V> = fnv::FnvHashMap<K, V>;
+
 /// An input for the lane.
 #[derive(Debug)]
 pub(crate) enum InboxItem {

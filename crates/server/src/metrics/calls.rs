@@ -129,7 +129,11 @@ impl CallMeters {
         let parts = path.strip_prefix('/').and_then(|path| path.split_once('/'));
         self.known
             .iter()
-            .find(|it| Some((it.name.service, it.name.method)) == parts)
+            .find(|it| {
+                parts.is_some_and(|(service, method)| {
+                    it.name.method == method && it.name.service == service
+                })
+            })
             .unwrap_or(&self.unknown)
     }
 }
@@ -148,14 +152,16 @@ const fn labels(CallName { service, method, kind }: CallName) -> Labels<3> {
 }
 
 impl CallMeter {
-    /// `unary`, `server_stream` or `bidi_stream`; `None` if there is no such call.
-    pub(crate) fn kind(&self) -> Option<&'static str> {
-        (self.name != UNKNOWN).then_some(self.name.kind)
-    }
-
     pub(crate) fn begin(self: &Arc<Self>) -> CountedCall {
         self.started.inc();
         CountedCall { meter: Arc::clone(self), began: Instant::now(), code: CANCELED }
+    }
+}
+
+impl CountedCall {
+    /// `unary`, `server_stream` or `bidi_stream`; `None` if there is no such call.
+    pub(crate) fn kind(&self) -> Option<&'static str> {
+        (self.meter.name != UNKNOWN).then_some(self.meter.name.kind)
     }
 }
 
@@ -193,7 +199,7 @@ mod tests {
             CallName { service: "etcdserverpb.Watch", method: "Watch", kind: "bidi_stream" }
         );
         for path in ["", "/", "/etcdserverpb.KV/Nothing", "/no.such.Service/Range", "x/y/z"] {
-            assert_eq!(meters.of(path).kind(), None, "{path}");
+            assert_eq!(meters.of(path).begin().kind(), None, "{path}");
         }
     }
 }

@@ -12,6 +12,9 @@ const HEADER_BYTES: usize = 8;
 /// Begins a frame that reports a clock. The node's own frames begin with their version, which is never 0.
 const CLOCK: [u8; 2] = [0, 0];
 
+/// Beyond this, the buffer of a frame grows only as data arrives, so a forged length allocates little.
+const RESERVED_BYTES_MAX: usize = 64 << 10;
+
 /// Linux's limit on the slices in one vectored write.
 const SLICES_MAX: usize = 1024;
 
@@ -103,8 +106,7 @@ pub(super) async fn read(connection: &mut (impl AsyncRead + Unpin)) -> io::Resul
     if length > FRAME_BYTES_MAX {
         return Err(damaged("a frame longer than allowed"));
     }
-    // The buffer grows only as data arrives, so a forged length allocates nothing.
-    let mut frame = Vec::new();
+    let mut frame = Vec::with_capacity(length.min(RESERVED_BYTES_MAX));
     let count = connection.take(length as u64).read_to_end(&mut frame).await?;
     if count < length {
         return Err(io::ErrorKind::UnexpectedEof.into());

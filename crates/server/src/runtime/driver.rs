@@ -5,7 +5,7 @@ use crate::auth::authenticator::Authenticator;
 use crate::error::ServerError;
 use crate::lane::event_batch::LastBatch;
 use crate::lane::event_loop::{EventLoop, Execution, LoopControl};
-use crate::lane::item::InboxItem;
+use crate::lane::item::{IdMap, InboxItem};
 use crate::lane::node_view::NodeView;
 use crate::lane::responses::{LaneResponse, Responder, ResponseQueue};
 use crate::lane::watch_queue::{WatchPayload, WatchQueue};
@@ -25,7 +25,7 @@ use node::event::{
 };
 use node::job::Job;
 use node::lane::Lane;
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, SyncSender};
 use std::time::Duration;
@@ -71,12 +71,12 @@ pub(crate) struct Driver {
 /// The requests and watches that await output from the lane.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
-    requests: HashMap<RequestId, (Responder, Option<RequestTimes>)>,
+    requests: IdMap<RequestId, (Responder, Option<RequestTimes>)>,
     times: LoopTimes,
     /// Queues that received a response in this turn and have not been woken yet.
     to_wake: Vec<Arc<ResponseQueue>>,
-    watches: HashMap<WatchKey, Arc<WatchQueue>>,
-    clients: HashMap<ConnectionId, UnboundedSender<ClientOutput>>,
+    watches: IdMap<WatchKey, Arc<WatchQueue>>,
+    clients: IdMap<ConnectionId, UnboundedSender<ClientOutput>>,
     /// The last batch sent to a watch in this turn.
     event_batch: LastBatch,
 }

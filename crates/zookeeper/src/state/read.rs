@@ -1,10 +1,10 @@
 //! Answers queries.
 
 use super::Data;
+use super::write::permitted;
 use super::znodes::Znode;
 use crate::acl::permission::{ADMIN, READ, WRITE};
 use crate::acl::{self, Acl, Identity, Scheme};
-use crate::path::Path;
 use crate::request::{Attachment, Query, Read, WatchKind};
 use crate::response::{Code, Event, OUTCOME_COST, Outcome, Response};
 use alloc::vec::Vec;
@@ -56,7 +56,6 @@ impl Data {
         let session = session.map_or(0, |it| it.id);
         let mut read = |read| {
             meter.check()?;
-            meter.charge(self.work_of_read(read, caller));
             let outcome = self.read(session, caller, read, meter).unwrap_or_else(Outcome::from);
             // The names of a list were charged one by one.
             let is_list = matches!(outcome, Outcome::Children { .. } | Outcome::Paths { .. });
@@ -73,64 +72,58 @@ impl Data {
         read: &Read,
         meter: &mut Meter,
     ) -> Result<Outcome, Code> {
+        let found = self.look_up(read, caller, meter);
+        let znode = |wanted| permitted(found, caller, wanted);
         Ok(match read {
-            Read::Exists { path, .. } => {
-                Outcome::Stat { stat: self.find(path, caller, READ)?.stat }
-            }
+            Read::Exists { .. } => Outcome::Stat { stat: znode(READ)?.stat },
             Read::Data { path, .. } => {
-                let Znode { data, stat, .. } = self.find(path, caller, READ)?;
+                let Znode { data, stat, .. } = znode(READ)?;
                 Outcome::Data { data: self.usage_text(path).or_else(|| data.clone()), stat: *stat }
             }
             Read::Children { path, .. } => {
-                let stat = self.find(path, caller, READ)?.stat;
+                let stat = znode(READ)?.stat;
                 let names = self.znodes.children(path).map(|it| it.path.name());
                 Outcome::Children { names: list(names, b"", meter)?, stat }
             }
             Read::ChildPage { path, from } => self.child_page(path, from, caller)?,
-            Read::Acl { path } => {
-                let Znode { acls, stat, .. } = self.find(path, caller, READ | ADMIN)?;
+            Read::Acl { .. } => {
+                let Znode { acls, stat, .. } = znode(READ | ADMIN)?;
                 let is_admin = acl::allows(acls, caller, ADMIN);
                 let acls =
                     if is_admin { acls.clone() } else { acls.iter().map(without_digest).collect() };
                 Outcome::Acl { acls, stat: *stat }
             }
             Read::Descendants { path } => {
-                self.find(path, caller, READ)?;
+                znode(READ)?;
                 Outcome::Count { count: self.znodes.below(path).0 }
             }
             Read::Ephemerals { prefix } => {
                 let all = self.znodes.ephemerals_of(session).map(|it| it.bytes().clone());
                 Outcome::Paths { paths: list(all, prefix, meter)? }
             }
-            Read::Watch { path, kind, since } => match self.missed(path, caller, *kind, *since) {
+            Read::Watch { path, kind, since } => match missed(znode(READ), *kind, *since) {
                 Some(event) => Outcome::Missed { path: path.clone(), event },
                 None => Outcome::Done,
             },
             // The node that has the connection answers it.
             Read::FindWatch { .. } => Outcome::Done,
             Read::Configuration => {
-                let Znode { data, stat, .. } = self.find(&crate::CONFIG.into(), caller, WRITE)?;
+                let Znode { data, stat, .. } = znode(WRITE)?;
                 Outcome::Data { data: data.clone(), stat: *stat }
             }
             Read::Denied => return Err(Code::NoAuth),
         })
     }
+}
 
-    /// What a one-shot watch has missed after the zxid `since`.
-    fn missed(
-        &self,
-        path: &Path,
-        caller: &[Identity],
-        kind: WatchKind,
-        since: i64,
-    ) -> Option<Event> {
-        match (kind, self.find(path, caller, READ)) {
-            (WatchKind::Data | WatchKind::Children, Err(Code::NoNode)) => Some(Event::Deleted),
-            (WatchKind::Data, Ok(znode)) if znode.stat.mzxid > since => Some(Event::Data),
-            (WatchKind::Children, Ok(znode)) if znode.stat.pzxid > since => Some(Event::Children),
-            (WatchKind::Exists, Ok(_)) => Some(Event::Created),
-            _ => None,
-        }
+/// What a one-shot watch has missed after the zxid `since`.
+fn missed(znode: Result<&Znode, Code>, kind: WatchKind, since: i64) -> Option<Event> {
+    match (kind, znode) {
+        (WatchKind::Data | WatchKind::Children, Err(Code::NoNode)) => Some(Event::Deleted),
+        (WatchKind::Data, Ok(znode)) if znode.stat.mzxid > since => Some(Event::Data),
+        (WatchKind::Children, Ok(znode)) if znode.stat.pzxid > since => Some(Event::Children),
+        (WatchKind::Exists, Ok(_)) => Some(Event::Created),
+        _ => None,
     }
 }
 

@@ -26,22 +26,30 @@ impl Data {
         work_of_lookup(path, guard, caller) + change
     }
 
-    /// What a read costs beside its response.
-    pub(super) fn work_of_read(&self, read: &Read, caller: &[Identity]) -> u64 {
-        match read {
+    /// Finds the znode that a read is about, and charges what the read costs beside its response.
+    pub(super) fn look_up(
+        &self,
+        read: &Read,
+        caller: &[Identity],
+        meter: &mut Meter,
+    ) -> Option<&Znode> {
+        let path = match read {
             Read::Exists { path, .. }
             | Read::Data { path, .. }
             | Read::Children { path, .. }
             | Read::ChildPage { path, .. }
             | Read::Acl { path }
             | Read::Descendants { path }
-            | Read::Watch { path, .. } => work_of_lookup(path, self.znodes.get(path), caller),
-            Read::Configuration => {
-                let path = crate::CONFIG.into();
-                work_of_lookup(&path, self.znodes.get(&path), caller)
+            | Read::Watch { path, .. } => path,
+            Read::Configuration => &crate::CONFIG.into(),
+            Read::Ephemerals { .. } | Read::FindWatch { .. } | Read::Denied => {
+                meter.charge(Meter::STEP);
+                return None;
             }
-            Read::Ephemerals { .. } | Read::FindWatch { .. } | Read::Denied => Meter::STEP,
-        }
+        };
+        let znode = self.znodes.get(path);
+        meter.charge(work_of_lookup(path, znode, caller));
+        znode
     }
 
     /// The limits of every ancestor are looked up.

@@ -139,8 +139,7 @@ impl Data {
         caller: &[Identity],
         wanted: i32,
     ) -> Result<&Znode, Code> {
-        let znode = self.znodes.get(path).ok_or(Code::NoNode)?;
-        acl::allows(&znode.acls, caller, wanted).then_some(znode).ok_or(Code::NoAuth)
+        permitted(self.znodes.get(path), caller, wanted)
     }
 
     fn create(
@@ -225,6 +224,16 @@ impl Znode {
             self.due = log_time.saturating_add(ms).saturating_add(1);
         }
     }
+}
+
+/// The znode, if it exists and the caller has one of the `wanted` permissions on it.
+pub(super) fn permitted<'a>(
+    znode: Option<&'a Znode>,
+    caller: &[Identity],
+    wanted: i32,
+) -> Result<&'a Znode, Code> {
+    let znode = znode.ok_or(Code::NoNode)?;
+    acl::allows(&znode.acls, caller, wanted).then_some(znode).ok_or(Code::NoAuth)
 }
 
 const fn refuse_if(wrong: bool, code: Code) -> Result<(), Code> {

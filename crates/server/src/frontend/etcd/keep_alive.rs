@@ -9,7 +9,7 @@ use crate::frontend::grpc::frame::{decoded, outgoing};
 use crate::frontend::grpc::trailers;
 use crate::transport::budget::share::Share;
 use api::etcd::error::Status;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
@@ -93,7 +93,7 @@ impl HttpBody for KeepAliveBody {
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         self.begin_renewals(context);
         loop {
-            let encode = |it: Renewed| outgoing(&it?, &mut BytesMut::new());
+            let encode = |it: Renewed| outgoing(&it?);
             match ready!(self.renewals.poll_next_unpin(context)).map(encode) {
                 Some(Ok(message)) => return Poll::Ready(Some(Ok(Frame::data(message)))),
                 Some(Err(why)) => {

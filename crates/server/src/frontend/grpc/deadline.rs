@@ -1,11 +1,11 @@
 //! Parses a call's deadline from its `grpc-timeout` header.
 
 use api::etcd::error::{Code, Status};
-use http::HeaderMap;
+use http::{HeaderMap, HeaderName};
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-const GRPC_TIMEOUT: &str = "grpc-timeout";
+const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
 /// gRPC's limit on the digits of a timeout.
 const DIGITS_MAX: usize = 8;

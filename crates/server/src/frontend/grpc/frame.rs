@@ -3,7 +3,7 @@
 use super::content::ENCODING;
 use crate::config::bounds::UNAUTHENTICATED_MESSAGE_BYTES_MAX;
 use api::etcd::error::{Code, Status};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
 use ingress::frame::{self, FrameError, Reassembler, Rules};
 use prost::Message;
@@ -105,9 +105,9 @@ pub(crate) fn framed(message: &[u8]) -> Result<Bytes, Status> {
     Ok([&head(message.len())?, message].concat().into())
 }
 
-/// Encodes a message and splits it off `buffer`, so that small messages share an allocation.
-pub(crate) fn outgoing(message: &impl Message, buffer: &mut BytesMut) -> Result<Bytes, Status> {
-    frame::encode_in(message, buffer).ok_or_else(beyond_limit)
+/// Encodes a message.
+pub(crate) fn outgoing(message: &impl Message) -> Result<Bytes, Status> {
+    frame::try_encode(message).ok_or_else(beyond_limit)
 }
 
 fn beyond_limit() -> Status {
@@ -177,7 +177,7 @@ mod tests {
     fn outgoing_frame_round_trips() {
         let message = proto::etcdserverpb::PutRequest { key: "k".into(), ..Default::default() };
         let mut incoming = MessageBuffer::default();
-        let frame = outgoing(&message, &mut BytesMut::new()).unwrap();
+        let frame = outgoing(&message).unwrap();
         incoming.push(frame, PLAIN).unwrap();
         assert_eq!(incoming.finish(PLAIN).unwrap(), message.encode_to_vec());
     }

@@ -20,6 +20,7 @@ use crate::frontend::grpc::leader;
 use crate::frontend::grpc::trailers;
 use crate::frontend::http::{HttpClient, HttpRoutes};
 use crate::lane::event_loop::Execution;
+use crate::lane::item::IdMap;
 use crate::lane::responses::{LaneResponse, ResponseQueue};
 use crate::metrics::calls::{CallMeter, CountedCall};
 use crate::transport::budget::share::{Budgets, Share, Shares};
@@ -29,7 +30,7 @@ use crate::transport::traffic::Traffic;
 use crate::transport::watchdog::Watchdog;
 use api::etcd::error::Status;
 use base::RequestId;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, Stream};
 use h2::server::SendResponse;
@@ -37,7 +38,7 @@ use h2::{Reason, RecvStream};
 use http::request::Parts;
 use http::{HeaderMap, Request};
 use ingress::gateway::RequestBody;
-use std::collections::HashMap;
+
 use std::future::{poll_fn, ready};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -51,9 +52,6 @@ use tracing::debug;
 
 /// How often to check for cancelled calls. Deadlines are timed separately.
 const SWEEP: Duration = Duration::from_millis(100);
-
-/// Size of the buffer from which small responses are split off.
-const BUFFER_BYTES: usize = 16 << 10;
 
 /// Larger responses are sent with flow control.
 const SMALL_BYTES: usize = CALL_BYTES;
@@ -112,11 +110,10 @@ pub(crate) struct Connection {
     slow: FuturesUnordered<SlowFuture>,
     /// Requests of this turn, submitted to the lane as one batch.
     requests: Batch,
-    waiting: HashMap<RequestId, UnaryCall>,
+    waiting: IdMap<RequestId, UnaryCall>,
     responses: Arc<ResponseQueue>,
     /// Responses of this turn; kept to reuse the allocation.
     arrived: Vec<(RequestId, LaneResponse)>,
-    buffer: BytesMut,
     sweep: Pin<Box<Sleep>>,
     swept: bool,
     watches: WatchPresence,
@@ -165,10 +162,9 @@ impl Connection {
             http2,
             slow: FuturesUnordered::new(),
             requests: Batch::default(),
-            waiting: HashMap::new(),
+            waiting: IdMap::default(),
             responses: Arc::new(ResponseQueue::counted(waiting)),
             arrived: Vec::new(),
-            buffer: BytesMut::new(),
             sweep: Box::pin(sleep_until(Instant::now())),
             swept: true,
             watches: WatchPresence::None,
@@ -300,7 +296,7 @@ impl Connection {
             Err(why) => {
                 let from = self.client.origin.caller_address(headers);
                 self.shared.dispatcher.gate.audit_unauthenticated(path, from, &why);
-                return refuse_unread(counted, respond, &why);
+                return self.refuse_caller(counted, respond, &why);
             }
         };
         let share =
@@ -334,6 +330,20 @@ impl Connection {
             counted,
         };
         self.read(unary, MessageReader::new(body, rules, overhead), context);
+    }
+
+    fn refuse_caller(
+        &self,
+        mut counted: CountedCall,
+        mut respond: SendResponse<Bytes>,
+        why: &Status,
+    ) {
+        counted.code = why.code as i32;
+        let mut refusal = trailers::refusal(why);
+        refusal
+            .headers_mut()
+            .insert(proto::metadata::MEMBER, self.shared.dispatcher.header().member_id.0.into());
+        let _ = respond.send_response(refusal, true);
     }
 
     /// Serves a request that is not gRPC. Probes use the budgets of unauthenticated callers, so no long poll can crowd them out.
@@ -382,7 +392,7 @@ impl Connection {
                 Some(socket) => Box::pin(call.check_ownership(&socket)).await,
                 None => call,
             };
-            counted.code = relay.call(call, request).await;
+            counted.code = relay.call(call, counted.kind(), request).await;
             drop(counted);
             Slow::Ended
         })));
@@ -516,9 +526,6 @@ impl Connection {
             self.shared.dispatcher.metrics().counted.served(level);
         }
         let header = self.shared.dispatcher.header_in(term);
-        if self.buffer.capacity() == 0 {
-            self.buffer.reserve(BUFFER_BYTES);
-        }
         let response = UnaryResponse::new(unary.method, response, header);
         if let Some(record) = &mut unary.record {
             record.end(response.as_ref().map(drop).map_err(|why| &*why.text));
@@ -531,7 +538,7 @@ impl Connection {
             }
             response => response,
         };
-        match response.and_then(|response| response.frame(&mut self.buffer)) {
+        match response.and_then(|response| response.frame()) {
             Ok(frame) => unary.send_small(frame, self.watchdog.token()),
             Err(why) if why == Status::LEASE_NOT_FOUND => self.look_for_leases(unary),
             Err(why) => unary.refuse(&why),

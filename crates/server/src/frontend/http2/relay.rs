@@ -107,9 +107,14 @@ impl HttpRequest {
 }
 
 impl Relay {
-    /// Serves a gRPC call until it completes or is cancelled. Returns its gRPC code.
-    pub(super) async fn call(mut self, call: Call, request: Request<RecvStream>) -> i32 {
-        let outcome = self.read_and_serve(call, request).await;
+    /// Serves a gRPC call until it completes or is cancelled. `kind` is that of its method, if there is one. Returns its gRPC code.
+    pub(super) async fn call(
+        mut self,
+        call: Call,
+        kind: Option<&str>,
+        request: Request<RecvStream>,
+    ) -> i32 {
+        let outcome = self.read_and_serve(call, kind, request).await;
         outcome.unwrap_or_else(|why| {
             // The client may have disconnected.
             let _ = self.respond.send_response(trailers::refusal(&why), true);
@@ -140,12 +145,13 @@ impl Relay {
     async fn read_and_serve(
         &mut self,
         call: Call,
+        kind: Option<&str>,
         request: Request<RecvStream>,
     ) -> Result<i32, Status> {
         let (parts, body) = request.into_parts();
         let path = parts.uri.path();
         let deadline = deadline::deadline(&parts.headers)?;
-        let kind = self.dispatcher.metrics().calls.of(path).kind().ok_or_else(|| unknown(path))?;
+        let kind = kind.ok_or_else(|| unknown(path))?;
         let mut rules = MessageRules::of(&parts.headers, self.share.message_bytes_max)?;
         if path == keep_alive::PATH {
             rules.0.bytes_max = keep_alive::MESSAGE_BYTES_MAX;
@@ -186,8 +192,9 @@ impl Relay {
         let message = message?;
         lists::check(parts.uri.path(), &message)?;
         let body = Body::new(Full::new(frame::framed(&message)?));
-        let response = pin!(route(Arc::clone(&self.dispatcher), call, parts, body));
-        self.serve(response, shape, demands).await
+        // It is large, and the streams above do not need it.
+        let mut response = Box::pin(route(Arc::clone(&self.dispatcher), call, parts, body));
+        self.serve(response.as_mut(), shape, demands).await
     }
 
     /// Waits for a leader if the call requires one, and responds with `response`.
@@ -227,6 +234,7 @@ impl Relay {
             Ok::<_, Status>((response.await, slot))
         };
         let (response, mut slot) = tokio::select! {
+            biased;
             // The lane has the call's deadline too, and may notice it first.
             response = response => Some(response?).filter(|_| !deadline::has_passed(deadline)).ok_or(deadline::exceeded())?,
             _ = poll_fn(|context| self.respond.poll_reset(context)) => return Ok(Code::Canceled as i32),

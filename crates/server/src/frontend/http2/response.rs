@@ -110,13 +110,13 @@ impl UnaryResponse {
         }
     }
 
-    /// Encodes the response into `buffer`. Fails for a streamed range.
-    pub(super) fn frame(&self, buffer: &mut BytesMut) -> Result<Bytes, Status> {
+    /// Encodes the response. Fails for a streamed range.
+    pub(super) fn frame(&self) -> Result<Bytes, Status> {
         match self {
-            Self::Range(message) => outgoing(message, buffer),
-            Self::Put(message) => outgoing(message, buffer),
-            Self::DeleteRange(message) => outgoing(message, buffer),
-            Self::Txn(message) => outgoing(message, buffer),
+            Self::Range(message) => outgoing(message),
+            Self::Put(message) => outgoing(message),
+            Self::DeleteRange(message) => outgoing(message),
+            Self::Txn(message) => outgoing(message),
             Self::Scan(..) | Self::Parts(..) => Err(Status::WRONG_RESPONSE),
         }
     }
@@ -179,7 +179,7 @@ impl UnaryResponse {
                 send_pieces(unary, bytes, huge.into_pieces(), reserved.into()).await
             }
             whole => {
-                let frame = whole.frame(&mut BytesMut::new());
+                let frame = whole.frame();
                 drop(whole);
                 reserved.resize(bytes);
                 match frame {
@@ -366,8 +366,7 @@ async fn send_parts(
         let rest = if is_last { std::mem::take(&mut last) } else { wire::RangeResponse::default() };
         let part =
             wire::RangeStreamResponse { range_response: Some(wire::RangeResponse { kvs, ..rest }) };
-        let frame =
-            outgoing(&part, &mut BytesMut::new()).map_err(|_| h2::Reason::INTERNAL_ERROR)?;
+        let frame = outgoing(&part).map_err(|_| h2::Reason::INTERNAL_ERROR)?;
         send(&mut stream, guarded(frame, Arc::clone(&reserved)), &unary.share, Patience::Limited)
             .await?;
         if is_last {

@@ -19,6 +19,7 @@ use ingress::task;
 use model::{RequestError, Unavailable};
 use std::collections::HashMap;
 use std::convert::Infallible;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedMutexGuard, Semaphore, watch};
@@ -31,11 +32,19 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time limits of a heartbeat and of other calls.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(3);
 const CALL_TIMEOUT: Duration = Duration::from_secs(8);
-/// The statuses are saved this often, and after a change, but then at most this often.
+/// The statuses are saved this often, and after news, but then at most this often. Only a client's change is saved at once.
 const SAVE_INTERVAL: Duration = Duration::from_secs(5);
-const SAVE_PAUSE: Duration = Duration::from_millis(100);
+const SAVE_PAUSE: Duration = Duration::from_millis(250);
 /// Views are rendered on other threads, so many at a time: a filter can take a second, and heartbeats must not wait for it.
 const RENDERINGS_MAX: usize = 2;
+
+#[derive(Debug)]
+struct LastSave {
+    /// The `status_changes` that it has.
+    changes: u64,
+    was_empty: bool,
+    has_failed: bool,
+}
 
 /// The way to the servers.
 pub trait Servers: Send + Sync {
@@ -77,6 +86,10 @@ pub struct Runtime {
     /// Notified when the agent must be polled, and when its statuses should be saved.
     woken: Notify,
     has_new_status: Notify,
+    /// How often clients have changed a status. It rises only while `agent` is locked.
+    status_changes: AtomicU64,
+    /// Locked while the statuses are saved.
+    last_save: Arc<tokio::sync::Mutex<LastSave>>,
     stop_asked: Notify,
     progress: watch::Sender<Progress>,
     installed: watch::Sender<()>,
@@ -134,7 +147,9 @@ impl Runtime {
         let registry = agent.plan_from(saved, &change, &Caller::default()).map_err(text_of)?;
         let clock = Clock::start();
         agent.install(registry, clock.now());
-        agent.restore_statuses(store.load_statuses(), clock.now(), wall_ms());
+        let statuses = store.load_statuses();
+        let last_save = LastSave { changes: 0, was_empty: statuses.is_empty(), has_failed: false };
+        agent.restore_statuses(statuses, clock.now(), wall_ms());
         config.ignored.iter().for_each(|it| info!("{it}"));
         Ok(Arc::new(Self {
             agent: Mutex::new(agent),
@@ -150,6 +165,8 @@ impl Runtime {
             renderings: Arc::new(Semaphore::new(RENDERINGS_MAX)),
             woken: Notify::new(),
             has_new_status: Notify::new(),
+            status_changes: AtomicU64::new(0),
+            last_save: Arc::new(last_save.into()),
             stop_asked: Notify::new(),
             progress: watch::Sender::default(),
             installed: watch::Sender::default(),
@@ -312,24 +329,34 @@ impl Runtime {
     }
 
     async fn keep_statuses(&self) -> Infallible {
-        let mut had_some = !self.store.load_statuses().is_empty();
-        let mut has_failed = false;
         loop {
             _ = timeout(SAVE_INTERVAL, self.has_new_status.notified()).await;
-            let statuses = self.lock().statuses(self.clock.now(), wall_ms());
-            if std::mem::replace(&mut had_some, !statuses.is_empty()) || had_some {
-                let store = self.store.clone();
-                let failure = spawn_blocking(move || store.save_statuses(statuses).err())
-                    .await
-                    .ok()
-                    .flatten();
-                if let Some(why) = failure.as_ref().filter(|_| !has_failed) {
-                    warn!(%why, "cannot save the statuses of the checks; they start anew after a restart");
-                }
-                has_failed = failure.is_some();
-            }
+            self.save_statuses(u64::MAX).await;
             sleep(SAVE_PAUSE).await;
         }
+    }
+
+    /// Saves the statuses, unless an earlier save has so many `changes`. Concurrent updates thus share one.
+    async fn save_statuses(&self, changes: u64) {
+        let mut last = Arc::clone(&self.last_save).lock_owned().await;
+        if last.changes >= changes {
+            return;
+        }
+        last.changes = self.status_changes.load(Ordering::Acquire);
+        let statuses = self.lock().statuses(self.clock.now(), wall_ms());
+        if std::mem::replace(&mut last.was_empty, statuses.is_empty()) && statuses.is_empty() {
+            return;
+        }
+        let store = self.store.clone();
+        // It holds the lock also if a request is cancelled.
+        let save = move || {
+            let failure = store.save_statuses(statuses).err();
+            if let Some(why) = failure.as_ref().filter(|_| !last.has_failed) {
+                warn!(%why, "cannot save the statuses of the checks; they start anew after a restart");
+            }
+            last.has_failed = failure.is_some();
+        };
+        _ = spawn_blocking(save).await;
     }
 
     /// Ends the probes, and saves the statuses for the next start. It blocks.
@@ -412,12 +439,22 @@ impl Runtime {
         }
     }
 
-    /// Takes a client's update of a check with a TTL.
+    /// Takes a client's update of a check with a TTL. As a rule a new status is saved before the reply, and a renewal soon after it.
     pub async fn update(&self, id: &str, outcome: Outcome, permit: &Permit) -> Reply {
-        match self.alter(|agent| agent.update(id, outcome, permit, self.clock.now())) {
-            Ok(ticket) => self.wait_for(|it| it.settled >= ticket).map(|()| Reply::done()).await,
-            Err(why) => why.into(),
-        }
+        let update = |agent: &mut Agent| {
+            let old = agent.status(id);
+            let updated = agent.update(id, outcome, permit, self.clock.now());
+            self.status_changes.fetch_add((agent.status(id) != old).into(), Ordering::Release);
+            updated
+        };
+        let ticket = match self.alter(update) {
+            Ok(ticket) => ticket,
+            Err(why) => return why.into(),
+        };
+        self.has_new_status.notify_one();
+        let saved = self.save_statuses(self.status_changes.load(Ordering::Acquire));
+        _ = tokio::join!(timeout(SETTLE_TIMEOUT, saved), self.wait_for(|it| it.settled >= ticket));
+        Reply::done()
     }
 
     /// Shows services and checks, and waits for their change if the request asks for that.

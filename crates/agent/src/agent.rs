@@ -235,6 +235,12 @@ impl Agent {
         Ok(if has_news { Ticket(self.reconciler.last_ticket()) } else { Ticket::default() })
     }
 
+    /// The status of a check, if there is one with this id.
+    #[must_use]
+    pub fn status(&self, id: &str) -> Option<Health> {
+        self.monitors.get(id).map(|it| it.status)
+    }
+
     /// The changes up to this one need not be waited for: they are in the catalog, were refused there, or cannot be sent now.
     #[must_use]
     pub fn settled(&self) -> Ticket {

@@ -183,8 +183,8 @@ impl Monitors {
         core::mem::take(&mut self.cancelled)
     }
 
-    /// Follows new definitions. A check that is registered again keeps its status, and starts its TTL again. If its
-    /// probe is the same, that keeps its rhythm and its counts.
+    /// Follows new definitions. A check that is registered again keeps its status, and starts its TTL and the time
+    /// until its service is removed again. If its probe is the same, that keeps its rhythm and its counts.
     pub(crate) fn follow(&mut self, registry: &Registry, now: Time) {
         let mut before = core::mem::take(&mut self.all);
         for (id, entry) in &registry.checks {
@@ -221,8 +221,6 @@ impl Monitors {
         } else {
             self.cancel(old.attempt);
         }
-        let keeps_time = old.entry.value.deregister_after_ms == entry.value.deregister_after_ms;
-        new.reap_at = old.reap_at.filter(|_| keeps_time);
         new.valid_until = new.valid_until.max(old.valid_until);
         new.set(old.status, old.output, now);
         new

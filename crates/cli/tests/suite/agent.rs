@@ -206,6 +206,20 @@ fn a_restart_keeps_services_statuses_and_sessions() {
     assert_eq!(lock_holder(&server.at), session["ID"]);
 }
 
+#[test]
+fn an_acknowledged_status_outlasts_a_crash_of_the_agent() {
+    let server = Server::start("agent-crash", &[]);
+    let mut agent = Agent::up("agent-crash", &server.at);
+    agent.put(REGISTER, r#"{"Name":"web","Check":{"TTL":"1h"}}"#);
+    for update in ["pass", "fail", "warn"] {
+        agent.put(&format!("agent/check/{update}/service:web"), "");
+    }
+    agent.stop(Signal::KILL);
+    agent.start();
+    agent.wait_until_heard();
+    assert_eq!(agent.get("agent/checks")["service:web"]["Status"], "warning");
+}
+
 /// Each server is killed in turn, so the leader is among them, and so is the only one that the agent was told.
 #[test]
 #[ignore = "long"]

@@ -46,6 +46,20 @@ fn a_healthy_service_outlives_a_partition_that_is_longer_than_its_time_to_deregi
     assert_eq!(address_count(&site, "web"), 1);
 }
 
+/// An application that had restarted lost its service seconds after it had registered it.
+#[test]
+fn a_registration_starts_the_time_to_deregister_again() {
+    let mut site = Site::with_hosts(1);
+    site.hosts[0].health = Critical;
+    for _ in 0..2 {
+        site.register(&probed("web", json!({ "DeregisterCriticalServiceAfter": "1m" })));
+        site.wait(55_000);
+        assert_eq!(site.names("agent/services"), "web");
+    }
+    site.wait(10_000);
+    assert_eq!(site.names("agent/services"), "");
+}
+
 #[test]
 fn what_happens_during_a_partition_reaches_the_catalog_afterwards() {
     for condition in [Condition::CutOff, Condition::Deaf] {

@@ -1,12 +1,15 @@
 //! `trimaran proxy` as a process: TLS on both sides, and a member that is paused.
 
+use crate::as_etcd::words;
 use crate::certificates::{N1, authority, call, files, serving};
-use crate::harness::{Cluster, Running, command, run, send, text, wait_until};
-use proto::client::WatchClient;
+use crate::harness::http::page;
+use crate::harness::{Cluster, Running, command, directory, ports, run, send, text, wait_until};
+use proto::client::{MaintenanceClient, WatchClient};
 use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
+use proto::etcdserverpb::{StatusRequest, WatchCreateRequest, WatchRequest};
 use rustix::process::Signal;
 use std::fs;
+use std::net::TcpStream;
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::transport::Channel;
@@ -110,4 +113,93 @@ fn proxied_watch_moves_off_a_partitioned_member() {
     cluster.dev(&["partition", &leader, "/"].into_iter().chain(others).collect::<Vec<_>>()).ok();
     put("after");
     assert_eq!(next().events[0].kv.as_ref().expect("a pair").value, "after");
+}
+
+#[test]
+fn the_proxy_of_a_keyspace_reports_the_health_and_the_status_of_that_keyspace() {
+    let cluster = Cluster::up("proxy-health", 1);
+    let at = cluster.endpoints().remove(0);
+    let (_proxy, url) = proxy(&[format!("--endpoints={at}"), "--keyspace=orders".into()]);
+    let is_healthy = || page(url.trim_start_matches("http://"), "/health").contains(r#""true""#);
+    assert!(!is_healthy());
+    run(&["--endpoints", &at, "keyspace", "create", "orders", "--quota", "7654321"]).ok();
+    wait_until("it is healthy", is_healthy);
+    let status = run(&["--endpoints", &url, "endpoint", "status", "-w", "json"]).ok();
+    assert!(status.contains("7654321"), "{status}");
+}
+
+/// Only calls on keys made it list the members, so a lease expired and a watch fell silent in a healthy cluster.
+#[test]
+#[ignore = "long"]
+fn a_watch_through_the_proxy_outlives_the_member_that_the_proxy_was_given() {
+    watch_while_the_only_member_is_replaced("proxy-turnover", true);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_watch_of_our_client_outlives_the_member_that_it_was_given() {
+    watch_while_the_only_member_is_replaced("client-turnover", false);
+}
+
+fn watch_while_the_only_member_is_replaced(name: &str, is_proxied: bool) {
+    let cluster = Cluster::up(name, 1);
+    let old = cluster.endpoints().remove(0);
+    let call = |at: &str, line: &str| {
+        run(&[&["--endpoints", at, "--user=root:secret"], &words(line)[..]].concat())
+    };
+    for line in ["user add root:secret", "user grant-role root root", "auth enable"] {
+        run(&[&["--endpoints", &old], &words(line)[..]].concat()).ok();
+    }
+    call(&old, "put k before").ok();
+    let (_proxy, url) = proxy(&[format!("--endpoints={old}")]);
+    let mut watch = command();
+    watch.args(["--endpoints", if is_proxied { &url } else { &old }]);
+    watch.args(words("--user=root:secret watch k --rev=1"));
+    let mut watch = Running::start(watch);
+    watch.until("before");
+    let dir = directory(&format!("{name}-new"));
+    fs::create_dir_all(&dir).expect("a directory");
+    fs::write(dir.join("password"), "secret").expect("room for a file");
+    let [new, peer] = ports().map(|port| format!("127.0.0.1:{port}"));
+    let mut server = command();
+    server.current_dir(&dir).stderr(std::process::Stdio::null()).args([
+        "server",
+        "--name=n2",
+        "--root-password-file=password",
+    ]);
+    server.args(words(&format!(
+        "--join {old} --listen-client-urls http://{new} --listen-peer-urls http://{peer}"
+    )));
+    let _server = Running::start(server);
+    // Whoever finds the new member asks it for its status.
+    let series = r#"grpc_server_handled_total{grpc_type="unary",grpc_service="etcdserverpb.Maintenance",grpc_method="Status",grpc_code="OK"} "#;
+    wait_until("it listens", || TcpStream::connect(&new).is_ok());
+    wait_until("it is found", || {
+        let metrics = page(&new, "/metrics");
+        metrics.lines().any(|it| it.strip_prefix(series).is_some_and(|count| count != "0"))
+    });
+    wait_until("it is removed", || call(&new, "member remove n1").code == Some(0));
+    wait_until("it has stopped", || TcpStream::connect(old.trim_start_matches("http://")).is_err());
+    wait_until("it leads", || call(&new, "put k after").code == Some(0));
+    watch.until("after");
+}
+
+/// A new member refuses a token that only the others have extended. Its holder must still learn whom the address leads to.
+#[test]
+fn the_refusal_of_a_token_names_the_member() {
+    let cluster = Cluster::up("proxy-refusal", 1);
+    let at = cluster.endpoints().remove(0);
+    tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+        let url = format!("http://{}", at.trim_start_matches("http://"));
+        let channel = Channel::from_shared(url).expect("a URL").connect().await;
+        let mut client = MaintenanceClient::new(channel.expect("it listens"));
+        let header = client.status(StatusRequest {}).await.unwrap().into_inner().header.unwrap();
+        for line in ["user add root:secret", "user grant-role root root", "auth enable"] {
+            run(&[&["--endpoints", &at], &words(line)[..]].concat()).ok();
+        }
+        let mut request = tonic::Request::new(StatusRequest {});
+        request.metadata_mut().insert("token", "expired".parse().unwrap());
+        let refusal = client.status(request).await.unwrap_err();
+        assert_eq!(client::balance::refusing_member(&refusal), Some(header.member_id));
+    });
 }

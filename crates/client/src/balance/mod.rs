@@ -27,3 +27,9 @@ pub use writer::{IDLE_WRITERS_MAX, SEQUENCE_GAP, first_number, no_op_write};
 
 /// The metadata key by which a proxy marks a list of members. The client then calls none of them directly.
 pub const PROXIED: &str = "trimaran-proxied";
+
+/// The id of the member that has refused an auth token with this status.
+#[must_use]
+pub fn refusing_member(status: &tonic::Status) -> Option<u64> {
+    status.metadata().get(proto::metadata::MEMBER)?.to_str().ok()?.parse().ok()
+}

@@ -2,6 +2,7 @@
 
 use crate::client::Client;
 use crate::error::{self, Error, try_elsewhere};
+use crate::members::pool::DISCOVERY_INTERVAL;
 use crate::retry::routing::CallTarget;
 use crate::timeouts::TIMEOUT_MAX;
 use proto::client::WatchClient;
@@ -67,7 +68,11 @@ impl WatchStream {
                 self.open = Some(self.reopen().await?);
                 continue;
             };
-            match open.responses.message().await {
+            self.client.maybe_discover();
+            let Ok(message) = timeout(DISCOVERY_INTERVAL, open.responses.message()).await else {
+                continue;
+            };
+            match message {
                 Ok(Some(response)) if response.canceled && self.log_in_again(&response).await => {
                     self.open = None;
                     continue;

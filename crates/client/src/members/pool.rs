@@ -9,11 +9,14 @@ use crate::timeouts::Timeouts;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tonic::transport::Channel;
 
 /// The maximum number of cached members beyond the configured endpoints.
 const OTHERS_MAX: usize = 1024;
+
+/// How often a client that is in use lists the members.
+pub(crate) const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The members of one cluster, in the order they were given.
 #[derive(Debug)]
@@ -22,6 +25,8 @@ pub(crate) struct Endpoints {
     pub(crate) balancer: Balancer,
     /// The voting members, as last discovered.
     members: Mutex<Vec<Arc<MemberSlot>>>,
+    /// When they were last requested, or else when the client was made: a short-lived one does not need them.
+    discovered_at: Mutex<Instant>,
     /// Members discovered through the cluster, by address.
     others: Mutex<BTreeMap<String, Arc<MemberSlot>>>,
     timeouts: Timeouts,
@@ -62,6 +67,7 @@ impl Endpoints {
             slots,
             balancer: Balancer::default(),
             members: Mutex::default(),
+            discovered_at: Mutex::new(Instant::now()),
             others: Mutex::default(),
             timeouts: *timeouts,
             transport,
@@ -121,6 +127,21 @@ impl Endpoints {
         let members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
         let others = members.iter().filter(|it| !it.is_silent() && self.number_of(it).is_none());
         self.slots.iter().chain(others).cloned().collect()
+    }
+
+    /// Whether the caller should list the members.
+    pub(crate) fn claim_discovery(&self) -> bool {
+        let mut at = self.discovered_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_due = at.elapsed() >= DISCOVERY_INTERVAL;
+        if is_due {
+            *at = Instant::now();
+        }
+        is_due
+    }
+
+    /// Lets the next interval begin after `pause`.
+    pub(crate) fn postpone_discovery(&self, pause: Duration) {
+        *self.discovered_at.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now() + pause;
     }
 
     pub(crate) fn set_members(&self, members: Vec<Arc<MemberSlot>>) {

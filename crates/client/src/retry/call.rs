@@ -104,6 +104,7 @@ impl Client {
         let retry = Retry { repeat: plan.repeat, first, deadline: Some(plan.deadline.into_std()) };
         let attempt = |target| self.attempt(target, plan, call);
         let (response, target) = run_attempts(Members(self), retry, attempt).await?;
+        self.maybe_discover();
         if let Role::Configured(number) = target.role {
             self.endpoints.prefer(number);
         }
@@ -120,9 +121,11 @@ impl Client {
         let share = match target.role {
             _ if !plan.repeat.is_idempotent() => return plan.deadline,
             Role::Leader => share.min(LEADER_PATIENCE),
-            Role::Configured(_) => share,
-            Role::Balanced if self.endpoints.all().len() == 1 => share,
-            Role::Balanced | Role::Other => share.min(self.timeouts.command / 2),
+            Role::Configured(_) if self.plain || self.endpoints.len() > 1 => share,
+            Role::Configured(_) | Role::Balanced if self.endpoints.all().len() == 1 => share,
+            Role::Configured(_) | Role::Balanced | Role::Other => {
+                share.min(self.timeouts.command / 2)
+            }
         };
         plan.deadline.min(Instant::now() + share)
     }

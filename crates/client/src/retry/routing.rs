@@ -1,6 +1,6 @@
 //! Orders the members for a call, and discovers members and shards in the background.
 
-use crate::balance::{Balancer, Load, PROXIED, Policy, Route, ShardMap};
+use crate::balance::{Balancer, Load, PROXIED, Policy, Route, ShardMap, refusing_member};
 use crate::client::Client;
 use crate::error::Error;
 use crate::members::metadata::CallMetadata;
@@ -15,6 +15,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 use tonic::Response;
+
+/// The pause after a client was not allowed to list the members.
+const REFUSED_PAUSE: Duration = Duration::from_secs(60);
 
 /// The member that an attempt is sent to.
 #[derive(Clone, Debug)]
@@ -151,6 +154,19 @@ impl Client {
         map.map(|map| self.route_in(&map, key))
     }
 
+    /// Lists the members if that is due, so that a client which only renews a lease or watches outlives those that it was given.
+    pub(crate) fn maybe_discover(&self) {
+        if !self.plain && self.endpoints.claim_discovery() {
+            let client = self.clone();
+            tokio::spawn(async move {
+                // Each refusal is a line in the member's audit log.
+                if let Err(Error::Rejected { .. } | Error::Login { .. }) = client.discover().await {
+                    client.endpoints.postpone_discovery(REFUSED_PAUSE);
+                }
+            });
+        }
+    }
+
     async fn fetch_map(&self) -> Result<Arc<MemberMap>, Error> {
         let members = self.discover().await?;
         let member = |id| members.get(&id).cloned();
@@ -192,6 +208,7 @@ impl Client {
             let metadata = self.context.metadata.clone();
             tokio::spawn(probe(*id, Arc::clone(slot), metadata, self.timeouts.command));
         }
+        self.endpoints.postpone_discovery(Duration::ZERO);
         self.endpoints.set_members(members.values().cloned().collect());
         Ok(members)
     }
@@ -199,11 +216,12 @@ impl Client {
 
 /// Marks the endpoint as responsive if member `id` answers there.
 async fn probe(id: u64, slot: Arc<MemberSlot>, metadata: CallMetadata, wait_max: Duration) {
-    let status = async {
+    let member = async {
         let channel = slot.channel().await.ok()?;
-        MaintenanceClient::new(metadata.on(channel)).status(StatusRequest {}).await.ok()
+        match MaintenanceClient::new(metadata.on(channel)).status(StatusRequest {}).await {
+            Ok(response) => Some(response.into_inner().header?.member_id),
+            Err(status) => refusing_member(&status),
+        }
     };
-    let response = timeout(wait_max, status).await.ok().flatten();
-    let header = response.and_then(|response| response.into_inner().header);
-    slot.set_silent(header.is_none_or(|header| header.member_id != id));
+    slot.set_silent(timeout(wait_max, member).await != Ok(Some(id)));
 }

@@ -35,7 +35,7 @@ pub(crate) struct Shared {
     allowance: usize,
     pub(super) feeds: Arc<Feeds>,
     pub(crate) writers: Writers,
-    pub(super) keyspace: Option<HeaderValue>,
+    pub(crate) keyspace: Option<HeaderValue>,
     pub(super) consistency: Consistency,
     /// Random; it shows that a call has been here before.
     id: HeaderValue,
@@ -82,11 +82,11 @@ impl Shared {
         }))
     }
 
-    /// Discovers the members before the first call. That works only in a cluster without users.
-    pub(crate) fn discover(self: &Arc<Self>) {
-        let nobody = Client::new(self, Ipv4Addr::UNSPECIFIED.into(), None);
+    /// Discovers the members before the first call, and follows them between calls. That works only in a cluster without users.
+    pub(crate) async fn discover(self: Arc<Self>) {
+        let nobody = Client::new(&self, Ipv4Addr::UNSPECIFIED.into(), None);
         if let Ok(head) = nobody.head(PathAndQuery::from_static("/"), HeaderMap::new()) {
-            self.cluster.maybe_refresh(&head);
+            self.cluster.follow_members_anonymously(&head).await;
         }
     }
 }

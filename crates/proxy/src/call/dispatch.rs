@@ -6,9 +6,9 @@ use crate::bounds::{CALL_BYTES, HEADER_BYTES, REQUEST_BYTES_MAX};
 use crate::grpc::message::Messages;
 use crate::grpc::output::Output;
 use crate::grpc::peek::{self, Access};
-use crate::upstream::cluster::Placement;
+use crate::upstream::cluster::{Cluster, Placement};
 use crate::upstream::exchange::Reply;
-use crate::upstream::head::{HAS_LEADER, KEYSPACE};
+use crate::upstream::head::{HAS_LEADER, Head, KEYSPACE};
 use crate::upstream::retry::Plan;
 use crate::watch;
 use client::balance::{PROXIED, Repeat};
@@ -116,15 +116,8 @@ async fn forward(
     let reply = match method {
         Method::Kv(peek) => output.unless_gone(kv::call(client, head, requests, peek)).await?,
         Method::Unary(repeat) => {
-            let call = Box::pin(async {
-                let request = requests.only().await?;
-                let plan = Plan::new(Placement::Leader, repeat);
-                cluster.unary(&head, plan, request.bytes.clone()).await
-            });
-            let mut reply = output.unless_gone(call).await?;
-            reply.headers.insert(PROXIED, TRUE);
-            cluster.maybe_extend_token(&head);
-            reply
+            let call = unary(cluster, &head, repeat, requests);
+            output.unless_gone(while_waiting(cluster, &head, call)).await?
         }
         Method::Watch => {
             let context = watch::watcher::Context {
@@ -133,13 +126,16 @@ async fn forward(
                 head: head.sibling("/etcdserverpb.Watch/Watch"),
                 wants_leader,
             };
-            return Box::pin(watch::stream::serve(context, &client.order, requests, output)).await;
+            let call = watch::stream::serve(context, &client.order, requests, output);
+            return while_waiting(cluster, &head, call).await;
         }
         Method::KeepAlive => {
-            return Box::pin(streams::keep_alive(cluster, &head, requests, output)).await;
+            let call = streams::keep_alive(cluster, &head, requests, output);
+            return while_waiting(cluster, &head, call).await;
         }
         Method::Observe(field) => {
-            return Box::pin(streams::observe(cluster, &head, field, requests, output)).await;
+            let call = streams::observe(cluster, &head, field, requests, output);
+            return while_waiting(cluster, &head, call).await;
         }
         Method::Parts => {
             return Box::pin(streams::parts(cluster, &head, requests, output)).await;
@@ -149,6 +145,40 @@ async fn forward(
     output.begin(headers);
     output.push(frame);
     Ok(())
+}
+
+/// Forwards a call with one request and one response that is not about keys.
+async fn unary(
+    cluster: &Arc<Cluster>,
+    head: &Head,
+    repeat: Repeat,
+    requests: Messages,
+) -> Result<Reply, Status> {
+    let request = requests.only().await?;
+    let plan = Plan::new(Placement::Leader, repeat);
+    let mut reply = cluster.unary(head, plan, request.bytes.clone()).await?;
+    reply.headers.insert(PROXIED, TRUE);
+    // These succeed without a user, who is needed to list the members.
+    if !["/Authenticate", "/Check"].iter().any(|name| head.path.path().ends_with(name)) {
+        cluster.maybe_refresh(head);
+    }
+    Ok(reply)
+}
+
+/// Follows the members during a call that may last long.
+fn while_waiting<T>(
+    cluster: &Cluster,
+    head: &Head,
+    call: impl Future<Output = T>,
+) -> impl Future<Output = T> {
+    let call = Box::pin(call);
+    Box::pin(async {
+        tokio::select! {
+            biased;
+            outcome = call => outcome,
+            never = cluster.follow_members(head) => match never {},
+        }
+    })
 }
 
 fn is_grpc(headers: &HeaderMap) -> bool {

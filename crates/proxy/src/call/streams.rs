@@ -19,7 +19,7 @@ use tonic::Status;
 
 /// Forwards each renewal as a call of its own, so that it is retried and hedged like a read.
 pub(super) async fn keep_alive(
-    cluster: &Cluster,
+    cluster: &Arc<Cluster>,
     head: &Head,
     mut requests: Messages,
     output: &mut Output,
@@ -39,7 +39,7 @@ pub(super) async fn keep_alive(
             status = output.gone() => return Err(status),
             Some(reply) = renewals.next() => {
                 output.send(reply?).await?;
-                cluster.maybe_extend_token(head);
+                cluster.maybe_refresh(head);
             }
             request = requests.next(), if is_open && renewals.len() < RENEWALS_MAX => match request? {
                 Some(request) => renewals.push_back(renew(request)),

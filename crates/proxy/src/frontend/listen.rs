@@ -120,8 +120,10 @@ impl Proxy {
     /// Serves until `stop` completes, and then gives the calls under way two seconds.
     pub async fn serve(self, stop: impl Future<Output = ()>) {
         let Self { listener, frontend } = self;
+        // It ends with this function.
+        let mut discovery = tokio::task::JoinSet::new();
         if frontend.agent.is_none() {
-            frontend.shared.discover();
+            discovery.spawn(Arc::clone(&frontend.shared).discover());
         }
         let closing = watch::Sender::new(());
         let mut stop = pin!(stop);

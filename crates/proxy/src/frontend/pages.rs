@@ -80,7 +80,7 @@ impl Pages {
         response
     }
 
-    /// Whether any member reports that it is healthy, or for an agent whether the servers hear it.
+    /// Whether any member reports that it is healthy for the proxy's keyspace, or for an agent whether the servers hear it.
     async fn is_healthy(&self) -> bool {
         if let Some(agent) = &self.agent {
             return agent.is_heard();
@@ -90,7 +90,9 @@ impl Pages {
             return is_healthy;
         }
         let members = self.shared.cluster.members();
-        let mut checks: FuturesUnordered<_> = members.iter().map(|it| it.check_health()).collect();
+        let keyspace = self.shared.keyspace.as_ref();
+        let mut checks: FuturesUnordered<_> =
+            members.iter().map(|it| it.check_health(keyspace)).collect();
         let any = async {
             while checks.next().await?.is_none() {}
             Some(())

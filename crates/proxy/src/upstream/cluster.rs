@@ -16,11 +16,11 @@ use std::time::{Duration, Instant};
 use tls::Security;
 
 /// How often a shard map is fetched while calls succeed, and after one has failed.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(200);
 
 /// The pause after a caller was not allowed to fetch a shard map.
-const REFUSED_PAUSE: Duration = Duration::from_secs(60);
+pub(super) const REFUSED_PAUSE: Duration = Duration::from_secs(60);
 
 /// How often an auth token in use is shown to every member.
 const TOKEN_INTERVAL: Duration = Duration::from_secs(30);
@@ -154,6 +154,15 @@ impl Cluster {
         }
         maps.insert(name, CachedMap { map: None, requested_at: now, is_suspect: false });
         true
+    }
+
+    /// Whether calls have succeeded with this keyspace, and with this auth token if there is one.
+    pub(super) fn has_served(&self, head: &Head) -> bool {
+        let Known { maps, tokens, .. } = &*self.known();
+        maps.contains_key(&head.keyspace().cloned())
+            && head
+                .token()
+                .is_none_or(|token| tokens.contains_key(&tokens.hasher().hash_one(token)))
     }
 
     /// Whether the caller should use this auth token at every member.

@@ -1,21 +1,24 @@
 //! Fetches the members and the shard map in the background.
 //!
-//! Any user may list them, but the proxy has no user. It asks in the name of a caller whose call has just succeeded.
+//! Any user may list them, but the proxy has no user. It asks in the name of a caller whose call has just succeeded or still runs.
 
-use super::cluster::{Cluster, Placement};
-use super::head::{CONSUL_KEYSPACE, HAS_LEADER, Head};
+use super::cluster::{Cluster, Placement, REFRESH_INTERVAL, REFUSED_PAUSE};
+use super::head::{CONSUL_KEYSPACE, HAS_LEADER, Head, KEYSPACE};
 use super::member::Member;
 use super::retry::Plan;
 use crate::bounds::DIAL_TIMEOUT;
-use client::balance::{RETRY_TIME, Repeat, ShardMap};
+use client::balance::{Failure, PROXIED, RETRY_TIME, Repeat, ShardMap, refusing_member};
 use ingress::frame::encode;
 use ingress::task;
 use prost::Message;
 use proto::etcdserverpb::{MemberListRequest, MemberListResponse, StatusRequest, StatusResponse};
 use proto::trimaranpb::{KeyspacesResponse, ListKeyspacesRequest};
+use std::convert::Infallible;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use tokio::time::timeout;
+use std::time::Instant;
+use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 use tracing::{debug, info, warn};
 
@@ -29,22 +32,60 @@ impl Cluster {
             return;
         }
         let cluster = Arc::clone(self);
-        let mut head = head.sibling(STATUS);
-        head.headers.remove(HAS_LEADER);
-        task::spawn(async move {
-            if let Ok(Err(why)) = timeout(RETRY_TIME, cluster.refresh(&head)).await {
-                debug!(why = why.message(), "cannot discover the members");
-                // A Consul token is no user. Each refusal is a line in the member's audit log.
-                if head.keyspace() == Some(&CONSUL_KEYSPACE) && why.code() != Code::Unavailable {
-                    cluster.postpone_refresh(&head);
+        let head = head.sibling(STATUS);
+        task::spawn(async move { cluster.try_refresh(head).await });
+    }
+
+    /// Keeps the members current while a caller waits, who may make no other call for days. It adds no keyspace and no token to
+    /// those that have had a success.
+    pub(crate) async fn follow_members(&self, head: &Head) -> Infallible {
+        let mut paused_until = Instant::now();
+        loop {
+            sleep(REFRESH_INTERVAL).await;
+            if self.has_served(head) {
+                self.maybe_extend_token(head);
+                if paused_until <= Instant::now() && !self.refresh_if_due(head).await {
+                    paused_until = Instant::now() + REFUSED_PAUSE;
                 }
             }
-        });
+        }
+    }
+
+    /// Keeps the members current until the cluster asks for a user.
+    pub(crate) async fn follow_members_anonymously(&self, head: &Head) {
+        while self.refresh_if_due(head).await {
+            sleep(REFRESH_INTERVAL).await;
+        }
+    }
+
+    /// Returns false if the caller is refused. The next one then need not wait.
+    async fn refresh_if_due(&self, head: &Head) -> bool {
+        let is_refused = self.claim_refresh(head) && !self.try_refresh(head.sibling(STATUS)).await;
+        if is_refused {
+            self.suspect_map(head);
+        }
+        !is_refused
+    }
+
+    /// Returns false if the caller may not list the members.
+    async fn try_refresh(&self, mut head: Head) -> bool {
+        head.headers.remove(HAS_LEADER);
+        let Ok(Err(why)) = timeout(RETRY_TIME, self.refresh(&head)).await else { return true };
+        debug!(why = why.message(), "cannot discover the members");
+        let is_refused = matches!(
+            why.code(),
+            Code::Unauthenticated | Code::PermissionDenied | Code::InvalidArgument
+        );
+        // A Consul token is no user. Each refusal is a line in the member's audit log.
+        if head.keyspace() == Some(&CONSUL_KEYSPACE) && why.code() != Code::Unavailable {
+            self.postpone_refresh(&head);
+        }
+        !is_refused
     }
 
     /// Uses the call's auth token at every member, if that is due. A member lets a token expire that it does not see, so
     /// one that only the leader saw would fail at the next failover.
-    pub(crate) fn maybe_extend_token(&self, head: &Head) {
+    fn maybe_extend_token(&self, head: &Head) {
         if head.token().is_some_and(|token| self.claim_extension(token)) {
             for member in self.members() {
                 let head = head.sibling(STATUS);
@@ -96,11 +137,16 @@ impl Cluster {
 }
 
 /// An advertised address may be unreachable from here, or be that of another machine.
-async fn verify(id: u64, member: Arc<Member>, head: Head) -> Option<()> {
-    let reply = member.unary(&head, encode(&StatusRequest {})).await.ok()?;
-    let is_direct = !reply.headers.contains_key(client::balance::PROXIED);
-    let header = reply.frame.decode::<StatusResponse>().ok()?.header?;
-    if is_direct && header.member_id == id && !member.is_verified.swap(true, Relaxed) {
+async fn verify(id: u64, member: Arc<Member>, mut head: Head) -> Option<()> {
+    // The keyspace may not exist yet.
+    head.headers.remove(KEYSPACE);
+    let found = match member.unary(&head, encode(&StatusRequest {})).await {
+        Ok(reply) if reply.headers.contains_key(PROXIED) => return None,
+        Ok(reply) => reply.frame.decode::<StatusResponse>().ok()?.header?.member_id,
+        Err(Failure::Final(status)) => refusing_member(&status)?,
+        Err(_) => return None,
+    };
+    if found == id && !member.is_verified.swap(true, Relaxed) {
         info!(url = member.url(), "discovered a member");
     }
     Some(())

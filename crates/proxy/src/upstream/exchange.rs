@@ -1,6 +1,6 @@
 //! Makes one attempt of a call at one member, and classifies its failure by the effect that it may have had.
 
-use super::head::Head;
+use super::head::{Head, KEYSPACE};
 use super::member::{Connection, Member, Traffic};
 use crate::grpc::message::{Frame, Messages, broken};
 use crate::grpc::output::GRPC_STATUS;
@@ -9,7 +9,7 @@ use client::balance::Failure;
 use h2::client::ResponseFuture;
 use h2::{Reason, SendStream};
 use http::uri::PathAndQuery;
-use http::{HeaderMap, Method, Request, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tonic::{Code, Status};
@@ -119,10 +119,11 @@ impl Member {
         }
     }
 
-    /// Whether its page `/health` reports success.
-    pub(crate) async fn check_health(&self) -> Option<()> {
+    /// Whether its page `/health` reports success, for this keyspace or else that of its port.
+    pub(crate) async fn check_health(&self, keyspace: Option<&HeaderValue>) -> Option<()> {
         let connection = self.connection(Traffic::Calls).await.ok()?;
-        let request = Request::get(self.uri("/health".parse().ok()?)).body(()).ok()?;
+        let mut request = Request::get(self.uri("/health".parse().ok()?)).body(()).ok()?;
+        request.headers_mut().extend(keyspace.map(|name| (KEYSPACE, name.clone())));
         let (response, _) = connection.sender.clone().send_request(request, true).ok()?;
         response.await.ok()?.status().is_success().then_some(())
     }

@@ -10,11 +10,16 @@ use base::consistency::Positions;
 use base::{GroupId, KeyspaceId, Revision};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use node::event::{Body, Caller, Consistency, Filter, Request, StateQuery, WatchOpen};
-use proto::metadata::{GROUP, KEYSPACE, NUMBER, Number};
+use proto::metadata::Number;
 use std::net::IpAddr;
 use std::ops::Deref;
 use std::sync::Arc;
 use tokio::time::Instant;
+
+// A lookup by a string would check and copy the name for every call.
+const GROUP: HeaderName = HeaderName::from_static(proto::metadata::GROUP);
+const KEYSPACE: HeaderName = HeaderName::from_static(proto::metadata::KEYSPACE);
+const NUMBER: HeaderName = HeaderName::from_static(proto::metadata::NUMBER);
 
 /// An authenticated call. Only this folder can make one or choose its caller.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -32,6 +37,8 @@ pub(crate) struct Call {
     number: Option<Number>,
     /// Whether the caller is known to own the node.
     is_owner: bool,
+    /// It names its keyspace, and says that it has come through a proxy.
+    is_proxied: bool,
 }
 
 /// A request or a watch that a [`Call`] has built. The dispatcher takes no other.
@@ -46,12 +53,13 @@ impl Call {
         headers: &HeaderMap,
     ) -> Result<Self, Status> {
         let name = headers.get(KEYSPACE).map(|value| String::from_utf8_lossy(value.as_bytes()));
-        let keyspace = name.map_or(origin.keyspace, |name| KeyspaceId::named(&name));
+        let keyspace = name.as_deref().map_or(origin.keyspace, KeyspaceId::named);
         if keyspace != origin.keyspace && origin.keyspace != KeyspaceId::DEFAULT {
             return Err(Status::OTHER_KEYSPACE);
         }
         let origin = Some((origin.caller_address(headers), origin.keyspace));
-        Ok(Self { caller, origin, ..Self::of_node(keyspace) })
+        let is_proxied = name.is_some() && headers.contains_key(ingress::forwarded::VIA);
+        Ok(Self { caller, origin, is_proxied, ..Self::of_node(keyspace) })
     }
 
     /// A call of the node itself, which has every right.
@@ -64,6 +72,7 @@ impl Call {
             origin: None,
             number: None,
             is_owner: false,
+            is_proxied: false,
         }
     }
 
@@ -100,6 +109,11 @@ impl Call {
         self.origin.map_or(self.keyspace, |(_, keyspace)| keyspace)
     }
 
+    /// The keyspace of the port that its client has dialled, which may be that of a proxy.
+    pub(crate) fn port_keyspace(&self) -> KeyspaceId {
+        if self.is_proxied { self.keyspace } else { self.listener() }
+    }
+
     /// Reads the shard that a call on keys or a watch stream names.
     pub(crate) fn in_shard(self, headers: &HeaderMap) -> Result<Self, Status> {
         let read = |text: &HeaderValue| text.to_str().ok()?.parse().ok().map(GroupId);
@@ -122,7 +136,7 @@ impl Call {
     /// Echoes the request number in the response, to confirm that it was honoured.
     pub(crate) fn echo_number(&self, headers: &mut HeaderMap) {
         if let Some(Ok(number)) = self.number.map(|it| HeaderValue::from_str(&it.to_string())) {
-            headers.insert(HeaderName::from_static(NUMBER), number);
+            headers.insert(NUMBER, number);
         }
     }
 
@@ -224,8 +238,7 @@ mod tests {
         let orders = KeyspaceId::named("orders");
         let of = |listener, name: Option<&'static str>| {
             let origin = Origin::plain([127, 0, 0, 1].into(), listener);
-            let header =
-                name.map(|it| (HeaderName::from_static(KEYSPACE), HeaderValue::from_static(it)));
+            let header = name.map(|it| (KEYSPACE, HeaderValue::from_static(it)));
             Call::new(Caller::Anonymous, &origin, &HeaderMap::from_iter(header))
                 .map(|call| call.keyspace)
         };

@@ -3,13 +3,16 @@
 use super::health::{self, LIVE, READY};
 use crate::auth::probe::Probe;
 use crate::auth::service::zookeeper;
+use api::etcd::error::Status;
 use api::etcd::{STORAGE_VERSION, VERSION};
 use axum::Router;
 use axum::extract::{RawQuery, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use http::StatusCode;
+use base::KeyspaceId;
 use http::header::CONTENT_TYPE;
+use http::{HeaderMap, StatusCode};
+use proto::metadata::KEYSPACE;
 use serde::Serialize;
 use serde_json::json;
 
@@ -37,8 +40,20 @@ pub(super) fn routes() -> Router<Probe> {
     routes.method_not_allowed_fallback((StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n"))
 }
 
-async fn health(State(probe): State<Probe>, RawQuery(query): RawQuery) -> (StatusCode, Response) {
-    let outcome = health::check_all(&probe, &query.unwrap_or_default()).await;
+/// A proxy names its keyspace. The listener of a keyspace describes no other.
+async fn health(
+    State(mut probe): State<Probe>,
+    headers: HeaderMap,
+    RawQuery(query): RawQuery,
+) -> (StatusCode, Response) {
+    let own = probe.keyspace;
+    if let Some(name) = headers.get(KEYSPACE) {
+        probe.keyspace = KeyspaceId::named(&String::from_utf8_lossy(name.as_bytes()));
+    }
+    let outcome = match own == KeyspaceId::DEFAULT || own == probe.keyspace {
+        true => health::check_all(&probe, &query.unwrap_or_default()).await,
+        false => Err(Status::OTHER_KEYSPACE.text.into_owned()),
+    };
     probe.dispatcher.metrics().checked(outcome.is_ok());
     match outcome {
         Ok(()) => (StatusCode::OK, json(&json!({ "health": "true", "reason": "" }))),

@@ -45,7 +45,10 @@ fn failure(output: Output) -> String {
 pub(crate) fn node(data: &Path, flags: &[&str]) -> (Running, String) {
     let [port] = ports();
     let mut server = command();
-    server.args(["server", "--data-dir", text(data), "--segment-bytes=1048576"]).args(flags);
+    server
+        .args(["server", "--data-dir", text(data)])
+        .args(flags)
+        .env("TRIMARAN_SEGMENT_BYTES", "1048576");
     server.arg(format!("--listen-client-urls=http://127.0.0.1:{port}")).stderr(Stdio::null());
     let running = Running::start(server);
     let at = format!("127.0.0.1:{port}");

@@ -34,6 +34,7 @@ mod failover;
 mod failover_apis;
 mod flags;
 mod gateway;
+mod golden;
 mod harness;
 mod hosts;
 mod images;

@@ -1,0 +1,102 @@
+//! What the program of release 0.1 has written stays readable: an encrypted data directory with large values, users, a keyspace
+//! that was resharded and the files of its agent, and a backup of it. `node` has the fixtures of logs, entries and messages.
+
+use crate::as_etcd::words;
+use crate::consul::{CONSUL, node, served};
+use crate::harness::{Output, Running, directory, run, send, text, wait_until};
+use rustix::process::Signal;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// Large enough to stay on disk.
+fn large_value() -> String {
+    "0123456789".repeat(200)
+}
+
+fn fixture(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/0.1/program").join(name)
+}
+
+fn copy(from: &Path, to: &Path) {
+    Output::from(Command::new("cp").arg("-r").args([from, to]).output().expect("cp runs")).ok();
+}
+
+fn cli(at: &str, line: &str) -> Output {
+    let options = ["--endpoints", at, "--command-timeout=60s", "--user=root:secret"];
+    run(&[&options, &words(line)[..]].concat())
+}
+
+/// A node with the fixture's key, and its client address.
+fn start(data: &Path, more: &[&str]) -> (Running, String) {
+    let key = format!("--encryption-key-file={}", text(&fixture("key")));
+    node(data, &[&[CONSUL, "--bcrypt-cost=4", &key], more].concat())
+}
+
+fn assert_data(at: &str) {
+    let get = |line: &str| cli(at, &format!("{line} --print-value-only")).ok();
+    assert_eq!(get("get large").trim_end(), large_value());
+    assert_eq!(get("get last"), "in-the-log\n");
+    assert_eq!(get("--keyspace orders get a"), "resharded\n");
+    assert!(cli(at, "lease list").ok().contains("found 1 leases"));
+    assert!(cli(at, "role get reader").ok().contains("large"));
+    assert_eq!(served(at, "GET /v1/kv/k?raw", "").body, "v");
+    run(&["--endpoints", at, "auth", "enable"]).ok();
+    assert_eq!(get("get last"), "in-the-log\n");
+}
+
+fn make() {
+    let dir = directory("golden-make");
+    fs::create_dir_all(fixture("")).unwrap();
+    run(&["encryption", "keygen", text(&fixture("key"))]).ok();
+    let small = ["--segment-bytes=65536", "--checkpoint-bytes=1"];
+    let stop = |mut server: Running| {
+        send(server.pid(), Signal::TERM);
+        assert_eq!(server.wait(), Some(0));
+    };
+    let (server, at) = start(&dir, &small);
+    for line in [
+        &format!("put large {}", large_value()),
+        "lease grant 9000000000",
+        "user add root:secret",
+        "user grant-role root root",
+        "role add reader",
+        "role grant-permission reader read large",
+        "keyspace create orders --shards 2",
+        "--keyspace orders put a resharded",
+        "keyspace set orders --shards 3 --yes",
+    ] {
+        cli(&at, line).ok();
+    }
+    served(&at, "PUT /v1/kv/k", "v");
+    served(&at, "PUT /v1/agent/service/register", r#"{"Name":"web","Check":{"TTL":"1h"}}"#);
+    let has_values = |it: fs::DirEntry| it.file_name().to_string_lossy().contains("-values-");
+    wait_until("the large value is in a file of its own", || {
+        fs::read_dir(dir.join("member/snap/db")).unwrap().flatten().any(has_values)
+    });
+    stop(server);
+    let (server, at) = start(&dir, &small[..1]);
+    cli(&at, "put last in-the-log").ok();
+    cli(&at, &format!("snapshot save {}", text(&fixture("backup")))).ok();
+    stop(server);
+    copy(&dir, &fixture("data"));
+}
+
+/// `MAKE_GOLDEN=1` makes the fixture if there is none.
+#[test]
+fn the_encrypted_directory_and_the_backup_of_release_0_1_are_readable() {
+    if std::env::var_os("MAKE_GOLDEN").is_some() && !fixture("").exists() {
+        make();
+    }
+    let dir = directory("golden-program");
+    fs::create_dir_all(&dir).unwrap();
+    copy(&fixture("data"), &dir.join("data"));
+    let (_server, at) = start(&dir.join("data"), &[]);
+    assert!(served(&at, "GET /v1/agent/checks", "").body.contains("service:web"));
+    assert_data(&at);
+
+    let restored = dir.join("restored");
+    run(&["snapshot", "restore", text(&fixture("backup")), "--data-dir", text(&restored)]).ok();
+    let (_server, at) = start(&restored, &[]);
+    assert_data(&at);
+}

@@ -1,4 +1,4 @@
-# A cluster of three pods. Its first start also needs first-start.yaml. See docs/start/install.md.
+# A cluster of three pods. Its first start also needs the Job in first-start.yaml. See docs/start/install.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -8,8 +8,11 @@ data:
   TRIMARAN_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
   TRIMARAN_LISTEN_PEER_URLS: http://0.0.0.0:2380
   TRIMARAN_LISTEN_METRICS_URLS: http://0.0.0.0:2381
-  # A pod that has data ignores this.
+  # A pod without data joins the cluster. Only while the Job of first-start.yaml runs may the first three create it.
   TRIMARAN_JOIN: trimaran:2379
+  TRIMARAN_INITIAL_CLUSTER: "trimaran-0=http://trimaran-0.trimaran-peers:2380,\
+    trimaran-1=http://trimaran-1.trimaran-peers:2380,\
+    trimaran-2=http://trimaran-2.trimaran-peers:2380"
   # No TLS: only the NetworkPolicy below restricts access.
   TRIMARAN_INSECURE: "true"
   # The memory and the volume of a pod must grow with it: see docs/guides/three-machines.md.
@@ -104,15 +107,15 @@ spec:
             - --name=$(POD)
             - --advertise-client-urls=http://$(POD).trimaran-peers.$(NAMESPACE).svc:2379
             - --initial-advertise-peer-urls=http://$(POD).trimaran-peers:2380
+            # An absolute name, which no wildcard in a search domain can match. Change it if your cluster has another domain.
+            - --bootstrap-signal=trimaran-first-start.$(NAMESPACE).svc.cluster.local.
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-          # The second overrides the first.
           envFrom:
             - configMapRef: {name: trimaran}
-            - configMapRef: {name: trimaran-first-start, optional: true}
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}

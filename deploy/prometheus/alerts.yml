@@ -194,6 +194,13 @@ groups:
           summary: "The certificate that {{ $labels.instance }} shows to {{ $labels.shown_to }} expires within 14 days."
           action: Replace the files. The member loads them without a restart.
           guide: docs/guides/tls.md
+      - alert: TrimaranAuthorityExpires
+        expr: (trimaran_authority_expiry_seconds - time()) / 86400 < 14
+        labels: {severity: warning}
+        annotations:
+          summary: "A CA that {{ $labels.instance }} trusts for {{ $labels.port }} expires within 14 days."
+          action: Replace the CA and all that it has signed, or remove it from the trusted file.
+          guide: docs/guides/tls.md
       - alert: TrimaranCertificateUnusable
         expr: trimaran_tls_reload_failed == 1
         for: 5m

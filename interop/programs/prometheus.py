@@ -133,6 +133,7 @@ def start(lab: Lab, cluster: Cluster) -> Prometheus:
     targets = {member: f"127.0.0.1:{free_port()}" for member in cluster.members}
     for member, target in targets.items():
         member.flags += [f"--listen-metrics-urls=https://{target}", f"--cert-file={certificate}", f"--key-file={key}"]
+        member.flags += [f"--trusted-ca-file={certificate}"]
     cluster.start()
     prometheus = Prometheus(lab, targets, certificate)
     wait_for("three targets", lambda: prometheus.values("up") == [1, 1, 1])

@@ -23,5 +23,5 @@ pub use offline::{backup, rescue, upload, zookeeper_export};
 pub use os::{disk, memory};
 pub use peer::admission::rehearse_peers;
 pub use peer::join::join_by_peer_urls;
-pub use runtime::server::{Server, run};
+pub use runtime::server::{Server, check_start, run};
 pub use transport::listen::Listeners;

@@ -100,7 +100,7 @@ pub(crate) fn explain(error: &rustls::Error) -> String {
 fn certificate(why: &CertificateError) -> String {
     match why {
         CertificateError::ExpiredContext { not_after, .. } => {
-            format!("expired on {}", date(not_after.as_secs()))
+            format!("expired on {}, or that of its CA did", date(not_after.as_secs()))
         }
         CertificateError::NotValidYetContext { not_before, .. } => format!(
             "is valid from {} on, which is in the future for the clock of this machine",

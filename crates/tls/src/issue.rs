@@ -17,6 +17,8 @@ const CLOCK_SKEW: Duration = Duration::hours(1);
 /// The validity of a CRL, long enough that it applies until it is replaced.
 const CRL_DAYS: i64 = 3650;
 
+const LIST_END: &str = "-----END X509 CRL-----";
+
 /// A validity period, in days from now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Days {
@@ -91,13 +93,27 @@ impl Authority {
         self.list(&[])
     }
 
-    /// Creates a CRL with all `certificates` (PEM) and all entries of `older`.
+    /// Adds `certificates` to this CA's list among the lists `older`, and keeps those of other CAs. All are PEM.
     pub fn revoke(&self, certificates: &str, older: Option<&str>) -> Result<String, String> {
-        let mut serials = older.map(serials).transpose()?.unwrap_or_default();
-        serials.extend(serials_of(certificates)?);
+        let own = RevocationLists::read(self.revoke_nothing()?.as_bytes())?;
+        let mut serials = serials_of(certificates)?;
+        let mut others = String::new();
+        // A file that cannot be read as a whole is not replaced.
+        older.map(self::serials).transpose()?;
+        for text in
+            older.unwrap_or_default().split_inclusive(LIST_END).filter(|it| it.ends_with(LIST_END))
+        {
+            let list = RevocationLists::read(text.as_bytes())?;
+            if list.has_issuers_of(&own) {
+                serials.extend(list.serials());
+            } else {
+                others += text.trim_start();
+                others.push('\n');
+            }
+        }
         serials.sort();
         serials.dedup();
-        self.list(&serials)
+        Ok(self.list(&serials)? + &others)
     }
 
     fn list(&self, serials: &[Vec<u8>]) -> Result<String, String> {

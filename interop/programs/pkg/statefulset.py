@@ -11,10 +11,12 @@ from typing import Any
 from harness import ROOT, Failure, Lab, Member, check, fetch, free_port, run, step, wait_for
 from k8s.node import PROGRAMS
 
-from .containers import HOST, Runtime
+from .containers import HOST, Container, Runtime
 
 MANIFESTS = ROOT / "deploy/kubernetes"
 NAMESPACE = "store"
+KINDS = "statefulsets,jobs,configmaps,services"
+FIRST_START = "trimaran-first-start"
 DOMAIN = f"{NAMESPACE}.svc.cluster.local"
 
 
@@ -42,15 +44,16 @@ class ApiServer:
 
 
 class Pods:
-    """Does the part of the StatefulSet's controller, the kubelet and the cluster's DNS."""
+    """Does the part of the controllers of the StatefulSet and the Job, the kubelet and the cluster's DNS."""
 
     def __init__(self, api: ApiServer, runtime: Runtime) -> None:
         self.api, self.runtime = api, runtime
         self._objects: dict[tuple[str, str], Any] = {}
+        self._job: Container | None = None
 
     def reconcile(self) -> None:
         """Deletes the pods beyond `replicas`, and creates those that are missing."""
-        items = json.loads(self.api.kubectl("get", "statefulsets,configmaps,services", "--output=json"))["items"]
+        items = json.loads(self.api.kubectl("get", KINDS, "--output=json"))["items"]
         self._objects = {(it["kind"], it["metadata"]["name"]): it for it in items}
         self.spec = self._objects["StatefulSet", "trimaran"]["spec"]
         (self.container,) = self.spec["template"]["spec"]["containers"]
@@ -64,14 +67,34 @@ class Pods:
             self._start(name)
         self._publish()
 
+    def run_job(self) -> None:
+        """Runs the Job of the first start until it has succeeded."""
+        template = self._objects["Job", FIRST_START]["spec"]["template"]
+        service = self._objects["Service", FIRST_START]["spec"]
+        (container,) = template["spec"]["containers"]
+        check(container["image"] == self.runtime.image.name, "the Job has another image")
+        check(service["clusterIP"] == "None", "the name would resolve for ever")
+        check(service["selector"].items() <= template["metadata"]["labels"].items(), "the name would never resolve")
+        self.runtime.volume(FIRST_START).mkdir()
+        job = self._job = Container(self.runtime, FIRST_START, container["args"], {})
+        self.roll_out()
+        job.wait_for_exit(0, "healthy")
+        self._job = None
+        self._publish()
+
+    def wait_for_attempts(self) -> None:
+        """Reconciles, waits until each pod has tried twice to join, and checks that none has begun a cluster."""
+        self.reconcile()
+        for pod in self.runtime.containers.values():
+            wait_for(f"{pod.name} to try to join", lambda: pod.process.output().count("cannot join the cluster") > 1)
+            check(not self._passes(pod.address, "livenessProbe"), f"{pod.name} has started")
+
     def _start(self, name: str) -> None:
         group = str(self.spec["template"]["spec"]["securityContext"]["fsGroup"])
         run("install", "-d", "-g", group, "-m", "2775", self.runtime.volume(name))
         variables: dict[str, str] = {}
         for reference in (source["configMapRef"] for source in self.container["envFrom"]):
-            found = self._objects.get(("ConfigMap", reference["name"]))
-            check(found or reference.get("optional"), f"{reference} is missing")
-            variables |= found["data"] if found else {}
+            variables |= self._objects["ConfigMap", reference["name"]]["data"]
         fields = {"metadata.name": name, "metadata.namespace": NAMESPACE}
         variables |= {it["name"]: fields[it["valueFrom"]["fieldRef"]["fieldPath"]] for it in self.container["env"]}
         arguments = [re.sub(r"\$\((\w+)\)", lambda it: variables[it[1]], word) for word in self.container["args"]]
@@ -86,6 +109,8 @@ class Pods:
                 records.append((pod.address, f"{pod.name}.{headless}.{DOMAIN}"))
             if is_ready and ("Service", "trimaran") in self._objects:
                 records.append((pod.address, f"trimaran.{DOMAIN}"))
+        if self._job:
+            records.append((self._job.address, f"{FIRST_START}.{DOMAIN}"))
         self.runtime.publish(records)
 
     def _passes(self, address: str, probe: str) -> bool:
@@ -123,10 +148,10 @@ def test(lab: Lab, packages: Path) -> None:
         api.kubectl("create", "namespace", NAMESPACE)
         api.kubectl("label", "namespace", NAMESPACE, "pod-security.kubernetes.io/warn=restricted")
         api.kubectl("apply", "--validate=strict", "--filename", MANIFESTS)
-    with step("three pods form a cluster"):
+    with step("three pods wait for the Job, and then form a cluster"):
         pods = Pods(api, runtime)
-        pods.roll_out()
-        api.kubectl("delete", "configmap", "trimaran-first-start")
+        pods.wait_for_attempts()
+        pods.run_job()
         running["trimaran-0"].exec("trimaran", "put", "greeting", "hello")
         runtime.check_cluster()
         first = runtime.members()
@@ -160,4 +185,9 @@ def test(lab: Lab, packages: Path) -> None:
     with step("with its old volume deleted, a removed pod joins again"):
         shutil.rmtree(runtime.volume("trimaran-3"))
         pods.scale(4)
+    with step("the manifests are applied again, and pods that have all lost their volumes begin no cluster"):
+        api.kubectl("apply", "--filename", MANIFESTS)
+        for name in list(running):
+            runtime.lose_volume(name)
+        pods.wait_for_attempts()
     runtime.close()

@@ -106,7 +106,7 @@ statuses! {
     SHARD_CHOSEN = InvalidArgument, "a put goes to the shard of its key, send it without trimaran-group";
     /// A snapshot in etcd's format of a keyspace with several shards, or one in our format at a keyspace's port. Not in etcd.
     SNAPSHOT_OF_SHARDS = FailedPrecondition,
-        "a snapshot in etcd's format holds one shard: to save this keyspace, run `trimaran \
+        "this port gives only a snapshot of one shard in etcd's format: run `trimaran \
          snapshot save` at a port of --listen-client-urls";
     /// The request uses the placeholder revision of a multi-shard response. Not in etcd.
     REVISION_OF_SEVERAL = InvalidArgument,

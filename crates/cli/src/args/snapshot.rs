@@ -157,7 +157,7 @@ pub(crate) struct RestoreArgs {
     #[arg(long)]
     pub(crate) allow_missing_shards: bool,
     /// Add this much to the revision, so that it exceeds every one that clients have seen; needs --mark-compacted
-    #[arg(long, value_name = "REVISIONS", default_value = "0", hide_default_value = true, value_parser = value_parser!(u64).range(..1 << 62))]
+    #[arg(long, value_name = "REVISIONS", default_value = "0", hide_default_value = true, value_parser = value_parser!(u64).range(..1 << 61))]
     pub(crate) bump_revision: u64,
     /// Discard the history, so that watchers learn that they must read again; needs --bump-revision
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = value::switch)]

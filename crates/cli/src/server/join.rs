@@ -7,6 +7,7 @@ use client::wire::{Member, MemberAddRequest, MemberListRequest, StatusRequest};
 use client::{Client, Transport};
 use diagnosis::address::is_loopback;
 use server::config::{self, Joining, ProtocolKind, ServerConfig, Supported, Version};
+use std::net::ToSocketAddrs;
 use std::time::{Duration, Instant};
 use tls::{Files, Options, Role};
 
@@ -17,17 +18,23 @@ const PAUSE: Duration = Duration::from_millis(500);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Records the membership in `config`. With the client addresses `join` the node adds itself; without them, it must
-/// have been added.
-pub(super) fn prepare(join: Option<&str>, config: &mut ServerConfig) -> Result<(), Failure> {
-    let joining = crate::os::block_on(async {
+/// have been added. If no cluster answers there while `signal` resolves, it records none, and the node creates the cluster.
+pub(super) fn prepare(
+    join: Option<&str>,
+    signal: Option<&str>,
+    config: &mut ServerConfig,
+) -> Result<(), Failure> {
+    // A node that was added and cannot start would stay in the member list.
+    server::check_start(config).map_err(super::serve::failure)?;
+    config.joining = crate::os::block_on(async {
         match join {
-            Some(endpoints) => request_join(endpoints, config).await,
+            Some(endpoints) => request_join(endpoints, signal, config).await,
             None => server::join_by_peer_urls(config)
                 .await
+                .map(Some)
                 .map_err(|why| Failure::error(why.to_string())),
         }
-    });
-    config.joining = Some(joining?);
+    })?;
     Ok(())
 }
 
@@ -52,8 +59,12 @@ pub(super) async fn members_at(endpoint: &str, config: &ServerConfig) -> Option<
     Some(tokio::time::timeout(PROBE_TIMEOUT, request).await.ok()?.ok()?.members)
 }
 
-/// Retries until the cluster responds, for at most `TIMEOUT`.
-async fn request_join(endpoints: &str, config: &ServerConfig) -> Result<Joining, Failure> {
+/// Retries until the cluster responds, for at most `TIMEOUT`. `None` if `signal` resolves first.
+async fn request_join(
+    endpoints: &str,
+    signal: Option<&str>,
+    config: &ServerConfig,
+) -> Result<Option<Joining>, Failure> {
     let mut builder = Client::builder([endpoints]).transport(transport(config)?);
     if let Some(password) = config.root_password().map_err(|why| Failure::error(why.to_string()))? {
         builder = builder.user("root", password);
@@ -62,9 +73,20 @@ async fn request_join(endpoints: &str, config: &ServerConfig) -> Result<Joining,
     let until = Instant::now() + TIMEOUT;
     loop {
         match attempt(&client, endpoints, config).await {
-            Ok(joining) => return joining,
+            Ok(joining) => return joining.map(Some),
             // Retrying cannot fix a denied request.
             Err(why) if why.is_denied() => return Err(refused(&why)),
+            // A cluster without a leader still lists its members.
+            Err(_)
+                if signal.is_some_and(resolves)
+                    && members_at(endpoints, config).await.is_none() =>
+            {
+                tracing::info!(
+                    signal,
+                    "no cluster answers, and the bootstrap signal is given: creating one"
+                );
+                return Ok(None);
+            }
             Err(why) if Instant::now() >= until => {
                 return Err(Failure::from(why).while_doing("join the cluster"));
             }
@@ -74,6 +96,11 @@ async fn request_join(endpoints: &str, config: &ServerConfig) -> Result<Joining,
             }
         }
     }
+}
+
+/// It blocks, which is harmless: nothing else runs yet.
+fn resolves(host: &str) -> bool {
+    (host, 0).to_socket_addrs().is_ok_and(|mut found| found.next().is_some())
 }
 
 fn refused(why: &client::Error) -> Failure {

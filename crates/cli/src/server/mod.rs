@@ -85,7 +85,11 @@ pub(crate) fn run<R>(
         serve::load_keys(&mut config)?;
         auto_tls::prepare(&config, resolved.validity)?;
         if resolved.joins {
-            join::prepare(resolved.join.as_deref(), &mut config)?;
+            join::prepare(
+                resolved.join.as_deref(),
+                resolved.bootstrap_signal.as_deref(),
+                &mut config,
+            )?;
         }
         serve::serve(config, &banner, || reload(&args, &log)).map(drop)
     };

@@ -129,7 +129,7 @@ fn notify(states: &[NotifyState<'_>]) {
     }
 }
 
-fn failure(error: ServerError) -> Failure {
+pub(super) fn failure(error: ServerError) -> Failure {
     let help = match &error {
         ServerError::Listen { port: Some(port), .. } => format!(
             "\n  try: stop the process that uses the port (see `ss -ltnp 'sport = :{port}'`), or choose other \

@@ -133,3 +133,17 @@ fn doctor_tries_the_flags_the_peer_rules_and_a_client_of_a_start_line() {
     let dials = "--peer-client-cert-file app.crt --peer-client-key-file app.key";
     assert_refused(&check(app, dials), &["app.crt: ", "is for clients only"]);
 }
+
+/// The holder of a client certificate in the trusted file could sign one for `root`.
+#[test]
+#[ignore = "needs openssl"]
+fn a_trusted_certificate_signs_others_only_if_it_is_a_ca() {
+    for (root, problem) in [
+        (LEAF, "not that of a CA"),
+        ("-addext keyUsage=digitalSignature", "not that of a CA"),
+        ("-addext basicConstraints=CA:TRUE,pathlen:0", "length of the chain"),
+    ] {
+        let dir = Chain { root, ..USUAL }.issue("variants-no-authority");
+        assert_refused(&doctor(&dir, "127.0.0.1", "", ""), &["critical node.", problem]);
+    }
+}

@@ -1,5 +1,6 @@
 //! What a certificate gives and what it does not, with certificates and revocation lists that OpenSSL has made.
 
+use crate::harness::http::page;
 use crate::harness::{Cluster, Output, Running, command, directory, output, run, text, wait_until};
 use crate::tls::{certs, free, logged, server, showing};
 use std::fs;
@@ -152,7 +153,9 @@ fn every_revocation_list_in_a_pem_file_is_enforced() {
 #[ignore = "long"]
 fn all_clients_are_rejected_while_the_revocation_list_is_unreadable() {
     let dir = authority("broken-list", &["good", "bad"]);
-    let flags = files(&dir, &[&N1[..], &[("client-crl-file", "served.pem")]].concat());
+    let mut flags = files(&dir, &[&N1[..], &[("client-crl-file", "served.pem")]].concat());
+    let [probes, _] = free();
+    flags.push(format!("--listen-metrics-urls=http://{probes}"));
     fs::copy(dir.join("crl.pem"), dir.join("served.pem")).expect("a copy");
     let (_server, at, log) = serving("broken-list-data", &flags);
     call(&dir, "bad", &at, &["put", "k", "before"]).ok();
@@ -168,6 +171,8 @@ fn all_clients_are_rejected_while_the_revocation_list_is_unreadable() {
     wait_until("the revoked client is refused", || is_denied("bad", &["get", "k"]));
     logged(&log, "its connection is closed");
     assert!(is_denied("good", &["doctor"]));
+    assert!(page(&probes, "/readyz").contains("revocation_list failed"));
+    assert!(page(&probes, "/health").contains("REVOCATION_LIST"));
     // A broken file of CAs holds back no list.
     fs::rename(dir.join("ca.crt"), dir.join("ca.away")).expect("a file");
     fs::write(dir.join("served.pem"), list).expect("room for a file");
@@ -236,4 +241,38 @@ fn unusable_certificate_or_key_error_suggests_an_openssl_fix() {
     let (_server, at, _) = serving("refused-files-data", &flags("nameless", "nameless"));
     let got = run(&["--endpoints", &at, "--cacert", text(&dir.join("nameless.crt")), "get", "k"]);
     assert!(got.err.contains("-addext subjectAltName=IP:127.0.0.1"), "{got:?}");
+}
+
+/// Each of these has undone revocations: commands at the same time, the list of a former CA in the file, and a missing file.
+#[test]
+fn no_revocation_is_lost() {
+    let names = ["a", "b", "c", "d", "e", "f"];
+    let old = authority("revocations-old", &["thief"]);
+    let new = authority("revocations-new", &names);
+    certs(&old, &["revoke", "thief"]).ok();
+    let read = |dir: &Path| fs::read_to_string(dir.join("crl.pem")).expect("a list");
+    fs::write(new.join("crl.pem"), read(&new) + &read(&old)).expect("room for a file");
+    std::thread::scope(|scope| {
+        for name in names {
+            let new = &new;
+            scope.spawn(move || certs(new, &["revoke", name]).ok());
+        }
+    });
+    assert_eq!(certs(&new, &["ls"]).ok().matches("revoked").count(), names.len());
+    assert!(read(&new).contains(&read(&old)));
+    fs::remove_file(new.join("crl.pem")).expect("a file");
+    assert!(certs(&new, &["revoke", "n1"]).err.contains("would undo all earlier revocations"));
+}
+
+#[test]
+fn a_former_ca_in_the_file_does_not_shorten_new_certificates() {
+    let old = directory("former-ca-old");
+    certs(&old, &["init", "--days=3"]).ok();
+    let new = authority("former-ca-new", &[]);
+    let read = |path: PathBuf| fs::read_to_string(path).expect("a certificate");
+    fs::write(new.join("ca.crt"), read(new.join("ca.crt")) + &read(old.join("ca.crt"))).unwrap();
+    certs(&new, &["client", "app"]).ok();
+    assert!(
+        ::tls::Certificate::read_pem(read(new.join("app.crt")).as_bytes())[0].days_left() > 300
+    );
 }

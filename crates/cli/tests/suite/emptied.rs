@@ -4,6 +4,8 @@ use crate::harness::{
     Cluster, PATIENCE, Running, command, consul, directory, output, ports, run, text, wait_until,
     zookeeper,
 };
+use std::path::Path;
+use std::process::{Command, Stdio};
 
 const NAMES: [&str; 3] = ["n1", "n2", "n3"];
 
@@ -163,4 +165,57 @@ fn first_member_of_a_grown_cluster_stops_with_a_join_hint_when_its_disk_is_empti
     std::fs::remove_dir_all(dir.join("n1")).unwrap();
     let _successor = start(0, Some(1));
     assert_eq!(call(0, &["get", "key"]).ok(), "key\nfirst\n");
+}
+
+/// A node of a cluster whose nodes all have the same flags. `localhost` is a signal that is given.
+fn with_shared_flags(
+    dir: &Path,
+    name: &str,
+    [client, peer]: [u16; 2],
+    founder: [u16; 2],
+) -> Command {
+    let mut server = command();
+    server.args(["server", "--name", name, "--data-dir", text(&dir.join(name))]);
+    server.arg(format!("--listen-client-urls=http://127.0.0.1:{client}"));
+    server.arg(format!("--listen-peer-urls=http://127.0.0.1:{peer}"));
+    server.arg(format!("--join=127.0.0.1:{}", founder[0]));
+    server.arg(format!("--initial-cluster=n1=http://127.0.0.1:{}", founder[1]));
+    server.arg("--bootstrap-signal=localhost").stderr(Stdio::null());
+    server
+}
+
+#[test]
+#[ignore = "long"]
+fn only_a_listed_node_creates_the_cluster_at_the_bootstrap_signal() {
+    let dir = directory("emptied-signal");
+    let founder = ports();
+    let later = ports();
+    let _later = Running::start(with_shared_flags(&dir, "n2", later, founder));
+    let _founder = Running::start(with_shared_flags(&dir, "n1", founder, founder));
+    let list = || run(&["--endpoints", &format!("127.0.0.1:{}", later[0]), "member", "list"]).out;
+    wait_until("both are members", || list().matches("started, n").count() == 2);
+}
+
+#[test]
+fn a_node_that_cannot_start_does_not_join() {
+    let dir = directory("emptied-cannot-start");
+    let cluster = Cluster::up("emptied-cannot-start-cluster", 1);
+    let endpoint = cluster.node("n1").endpoint;
+    let [client, peer] = ports().map(|port| format!("127.0.0.1:{port}"));
+    std::fs::create_dir_all(&dir).unwrap();
+    std::fs::write(dir.join("file"), "").unwrap();
+    for (client, data_dir, audit, problem) in [
+        (&endpoint, "n2", "audit", "in use"),
+        (&client, "file/n2", "audit", "file/n2"),
+        (&client, "n2", "file/audit", "file/audit"),
+    ] {
+        let mut server = command();
+        server.args(["server", "--name", "n2", "--data-dir", text(&dir.join(data_dir))]);
+        server.arg(format!("--listen-client-urls=http://{client}"));
+        server.arg(format!("--listen-peer-urls=http://{peer}"));
+        let failed = output(server, &["--join", &endpoint, "--audit-log", text(&dir.join(audit))]);
+        assert!(failed.code == Some(1) && failed.err.contains(problem), "{failed:?}");
+        assert!(!dir.join("n2").exists());
+        assert_eq!(run(&["--endpoints", &endpoint, "member", "list"]).ok().lines().count(), 1);
+    }
 }

@@ -1,6 +1,7 @@
 //! Every node of a cluster is replaced by another one while clients write: the cluster goes
 //! on, and has everything that was acknowledged.
 
+use crate::harness::zookeeper;
 use crate::harness::{Cluster, PATIENCE, port, run, send, wait_until};
 use client::Client;
 use client::wire::{PutRequest, RangeRequest};
@@ -103,4 +104,21 @@ async fn keys(endpoints: &[String]) -> BTreeSet<String> {
     };
     let found = client.send(all).await.expect("the cluster answers").kvs;
     found.iter().map(|kv| String::from_utf8_lossy(&kv.key).into_owned()).collect()
+}
+
+/// The list was renewed only while a client was connected.
+#[test]
+#[ignore = "long"]
+fn a_short_session_of_zookeeper_reads_the_present_members() {
+    let cluster = Cluster::up("members-config", 1);
+    let servers = || {
+        let mut client = zookeeper::Client::connect(cluster.ports("zookeeper")[0], 0, None);
+        let config = client.text("/zookeeper/config").unwrap();
+        client.close().unwrap();
+        config.matches("server.").count()
+    };
+    assert_eq!(servers(), 1);
+    cluster.dev(&["join"]).ok();
+    // A slow node lets a client in before the list is renewed.
+    assert!((0..3).any(|_| servers() == 2));
 }

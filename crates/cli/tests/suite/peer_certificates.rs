@@ -78,7 +78,7 @@ fn a_node_that_was_removed_while_it_was_down_learns_that_and_exits() {
 
 #[test]
 #[ignore = "long"]
-fn doctor_reports_a_new_authority_that_has_not_signed_the_certificates() {
+fn status_and_doctor_report_a_new_authority_that_has_not_signed_the_certificates() {
     let cluster = TlsCluster::new("peer-certificates-authority");
     let _running = cluster.start_all();
     let is_reported =
@@ -89,6 +89,7 @@ fn doctor_reports_a_new_authority_that_has_not_signed_the_certificates() {
     fs::copy(&trusted, other.join("old.crt")).expect("room for a file");
     fs::rename(other.join("ca.crt"), &trusted).expect("a file");
     wait_until("it is reported", is_reported);
+    assert!(cluster.call(&["status"]).out.starts_with("degraded"));
     fs::rename(other.join("old.crt"), &trusted).expect("a file");
     wait_until("it is not reported any more", || !is_reported());
 }

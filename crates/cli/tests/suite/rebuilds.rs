@@ -1,7 +1,9 @@
 //! Reshards, restores and recovers one keyspace of real processes.
 
 use crate::harness::zookeeper::{self, EPHEMERAL};
-use crate::harness::{Cluster, Output, PATIENCE, Running, command, consul, run, text, wait_until};
+use crate::harness::{
+    Cluster, Output, PATIENCE, Running, command, consul, directory, ports, run, text, wait_until,
+};
 use client::{Client, Error};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -240,4 +242,28 @@ fn shards_without_a_quorum_are_recovered_from_a_survivor_or_a_backup() {
         holders[..2].iter().all(|it| cluster.node(it).pid.is_none())
     });
     wait_until("it is healthy", || cli(&at, "status").out.contains("healthy"));
+}
+
+#[test]
+#[ignore = "long"]
+fn the_largest_value_can_be_restored() {
+    let dir = directory("restore-largest");
+    let [client, peer] = ports();
+    let at = format!("127.0.0.1:{client}");
+    let mut server = command();
+    server.args(["server", "--data-dir", text(&dir), "--max-request-bytes=10485760"]);
+    server.arg(format!("--listen-client-urls=http://{at}"));
+    server.arg(format!("--listen-peer-urls=http://127.0.0.1:{peer}"));
+    server.stderr(std::process::Stdio::null());
+    let _server = Running::start(server);
+    wait_until("it serves", || cli(&at, "keyspace create orders").code == Some(0));
+    let value = vec![b'v'; (10 << 20) - 100];
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let client = Client::builder([&at]).timeout(PATIENCE).build().unwrap();
+    runtime.block_on(async { client.in_keyspace("orders")?.put("k", &value).await }).unwrap();
+    let file = text(&dir.join("backup")).to_owned();
+    cli(&at, &format!("snapshot save {file}")).ok();
+    cli(&at, &format!("keyspace restore orders --as copy --from {file}")).ok();
+    let restored = cli(&at, "--keyspace copy get k --print-value-only").ok();
+    assert!(restored.trim_end().as_bytes() == value);
 }

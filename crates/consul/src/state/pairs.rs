@@ -77,7 +77,7 @@ pub(super) fn run(table: &mut Table, rights: &Rights, op: &Op) -> Result<Vec<Arc
         Verb::Delete | Verb::DeleteCas => old.iter().for_each(|row| delete(table, row)),
         Verb::Lock if holder.is_none() || holder != session => {
             acquire(table, name, &key, holder, session)?;
-            lock_index += base::mutant!(LockIndexNotRaised, 1, 0);
+            lock_index = lock_index.saturating_add(base::mutant!(LockIndexNotRaised, 1, 0));
             holder = session;
         }
         Verb::Unlock => {

@@ -33,10 +33,10 @@ pub struct MemberMetrics {
     pub backup_age: Option<f64>,
     /// The days until its client or peer certificate expires, whichever is first.
     pub certificate: Option<i64>,
+    /// The days until the first CA that it trusts expires.
+    pub authority: Option<i64>,
     /// The TLS files that it cannot reload: the port, and which file.
     pub unloaded: Vec<(String, String)>,
-    /// Whether it would refuse its own peer certificate.
-    pub refuses_own_certificate: bool,
     /// The peers that it cannot dial because of DNS.
     pub unresolved: Vec<u64>,
 }
@@ -76,12 +76,12 @@ impl MemberMetrics {
             backup_age: now
                 .zip(number("trimaran_last_backup_seconds").filter(|it| *it > 0.0))
                 .map(|(now, stored)| now - stored),
-            certificate: days_left(page),
+            certificate: days_left(page, "trimaran_certificate_expiry_seconds{"),
+            authority: days_left(page, "trimaran_authority_expiry_seconds{"),
             unloaded: raised(page, "trimaran_tls_reload_failed{port=")
                 .filter_map(|labels| labels.split_once("\",file=\""))
                 .map(|(port, file)| (port.to_owned(), file.to_owned()))
                 .collect(),
-            refuses_own_certificate: number("trimaran_peer_certificate_refused") == Some(1.0),
             unresolved: raised(page, "trimaran_peer_unresolved{To=")
                 .filter_map(|id| u64::from_str_radix(id.trim_start_matches('n'), 16).ok())
                 .collect(),
@@ -106,12 +106,11 @@ fn quoted(page: &str, begins: &str) -> Option<String> {
     rest.split_once('"').map(|(text, _)| text.to_owned())
 }
 
-/// Whole days until the first of the member's certificates expires, by the member's clock.
-fn days_left(page: &str) -> Option<i64> {
+/// Whole days until the first time among the series that start with `begins`, by the member's clock.
+fn days_left(page: &str, begins: &str) -> Option<i64> {
     let now = value(page, "trimaran_clock_seconds")?.parse::<f64>().ok()?;
     let ends = |line: &str| {
-        let (_, time) =
-            line.strip_prefix("trimaran_certificate_expiry_seconds{")?.split_once("} ")?;
+        let (_, time) = line.strip_prefix(begins)?.split_once("} ")?;
         time.parse::<f64>().ok()
     };
     let first = page.lines().filter_map(ends).min_by(f64::total_cmp)?;

@@ -91,8 +91,11 @@ impl<M: DataModel> Machine<M> {
         }
     }
 
-    /// `None` if an item is invalid. Those before it stay.
+    /// `None` if an item is invalid, or the revision cannot be reached. The items before it stay.
     fn fill(&mut self, page: &TransferPage) -> Option<()> {
+        if page.revision.0 >= COUNTER_MAX {
+            return None;
+        }
         let skipped = page.log_time.min(COUNTER_MAX).saturating_sub(self.log_time);
         self.rebuild.time_offset += skipped;
         self.log_time += skipped;

@@ -73,7 +73,10 @@ impl Head {
         let revision = Revision(reader.u64()?);
         let keys = reader.u64()?;
         let [flags, service, protocol, _] = reader.u32()?.to_le_bytes();
-        if crc32c(bytes.get(..CRC_AT).unwrap_or_default()) != reader.u32()? {
+        // A key takes at least a byte.
+        if crc32c(bytes.get(..CRC_AT).unwrap_or_default()) != reader.u32()?
+            || keys > base::limits::STATE_BYTES_MAX
+        {
             return Err(BackupError::Damaged { what: "head" });
         }
         let unknown = |what, got: u8| BackupError::OtherVersion { what, got: got.into() };

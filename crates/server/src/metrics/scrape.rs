@@ -134,6 +134,13 @@ impl Scrape {
         let all = certificates.iter();
         let expiry = all.clone().filter_map(|(to, it)| Some(([("shown_to", *to)], it.expires()?)));
         self.labelled("trimaran_certificate_expiry_seconds", "Unix time of expiry", expiry);
+        let expiry =
+            all.clone().filter_map(|(port, it)| Some(([("port", *port)], it.authority_expires()?)));
+        self.labelled(
+            "trimaran_authority_expiry_seconds",
+            "Unix time at which the first trusted CA expires",
+            expiry,
+        );
         let failures = all.flat_map(|(port, it)| {
             let files = it.reload_failures().into_iter();
             files.map(|(file, failed)| ([("port", *port), ("file", file)], failed.into()))

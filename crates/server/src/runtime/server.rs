@@ -1,10 +1,12 @@
 //! Starts and stops the components of a server in the right order.
 
+use crate::auth::audit::Audit;
 use crate::auth::authenticator::Authenticator;
 use crate::auth::authenticator::logins::Logins;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::gate::Gate;
 use crate::auth::probe::Probe;
+use crate::config::AuditConfig;
 use crate::config::ServerFile;
 use crate::config::{Listen, ServerConfig, origin_in};
 use crate::error::ServerError;
@@ -37,15 +39,17 @@ use crate::transport::listen;
 use crate::transport::listen::{Bound, Listeners};
 use agent_runtime::{Store, StoreError};
 use base::limits::STATE_BYTES_MAX;
-use base::{KeyspaceId, Time};
+use base::{ClusterId, KeyspaceId, Time};
 use encryption::MasterKeys;
 use ingress::task;
 use metadata::bootstrap::MemberSpec;
 use node::event::Event;
 use node::lane::Lane;
 use node::lane::boot::{BootOptions, Booted, Supported, Timing, boot};
+use rustix::fs::{Access, access};
 use std::io;
 use std::mem::take;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread;
@@ -112,6 +116,25 @@ pub async fn run(
     let stopping = tokio::task::spawn_blocking(move || server.stop());
     stopping.await.map_err(|_| ServerError::BrokeDown("stopping"))?;
     outcome
+}
+
+/// Finds the usual reasons why a new node would not start, without creating its data directory.
+///
+/// # Errors
+/// An address cannot be bound, a certificate or key cannot be used, or the directory or the audit log cannot be written.
+pub fn check_start(config: &ServerConfig) -> Result<(), ServerError> {
+    Listeners::bind(config)?;
+    TlsContexts::load(config)?;
+    let authenticator = Authenticator::new(ClusterId(0), &config.token_kind)?;
+    // Start scripts for etcd take what they find in the data directory for a member.
+    let is_outside =
+        |it: &AuditConfig| it.file.as_ref().is_some_and(|it| !it.starts_with(&config.data_dir));
+    if let Some(policy) = config.audit.clone().filter(is_outside) {
+        Audit::open(policy, Arc::new(authenticator), Default::default())?;
+    }
+    let existing = config.data_dir.ancestors().find(|it| it.exists()).unwrap_or(Path::new(""));
+    access(existing.join("."), Access::WRITE_OK)
+        .map_err(|why| ServerError::Directory { path: config.data_dir.clone(), why: why.into() })
 }
 
 impl Server {

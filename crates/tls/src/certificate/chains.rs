@@ -1,16 +1,18 @@
-//! Has the library verify a chain, with Go's rule for extended key usages.
+//! Has the library verify a chain, with Go's rules for extended key usages and for trusted CAs.
 //!
-//! The verifiers of rustls do not know `anyExtendedKeyUsage` and ignore the usages of a trusted CA. They call the same
+//! The verifiers of rustls do not know `anyExtendedKeyUsage` and ignore the usages, dates and constraints of a trusted CA. They call the same
 //! function of webpki as this file, but offer none of its hooks.
 
 use crate::certificate::{Certificate, algorithms};
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use rustls::{CertificateError, DistinguishedName, OtherError, RootCertStore};
 use std::sync::Arc;
+use std::time::Duration;
 use webpki::{
     EndEntityCert, Error, ExtendedKeyUsageValidator, KeyPurposeIdIter, KeyUsage,
     RequiredEkuNotFoundContext, VerifiedPath,
 };
+use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 
 /// The object identifier of `anyExtendedKeyUsage` (RFC 5280, 4.2.1.12).
 const ANY_USAGE: &[usize] = &[2, 5, 29, 37, 0];
@@ -81,7 +83,28 @@ impl Roots {
         self.anchors.is_empty()
     }
 
-    /// Checks that a chain leads from `own` over `others` to a root, and that all of it permits this side.
+    /// Whether a chain for a client leads to a root, even to one that may not sign it any more.
+    pub(crate) fn has_signed(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+    ) -> bool {
+        EndEntityCert::try_from(own).is_ok_and(|own| {
+            let now = UnixTime::now();
+            own.verify_for_usage(
+                algorithms().all,
+                &self.anchors,
+                others,
+                now,
+                Side::Client,
+                None,
+                None,
+            )
+            .is_ok()
+        })
+    }
+
+    /// Checks that a chain leads from `own` over `others` to a root, and that all of it is valid for this side.
     pub(crate) fn verify(
         &self,
         side: Side,
@@ -91,9 +114,11 @@ impl Roots {
     ) -> Result<(), CertificateError> {
         let check_root = |path: &VerifiedPath<'_>| {
             let roots = self.anchors.iter().zip(&self.certificates);
-            let mut used = roots.filter(|(anchor, _)| *anchor == path.anchor());
-            let permits = |der| Certificate::read(der).is_some_and(|it| side.is_permitted_by(&it));
-            if used.any(|(_, der)| permits(der)) { Ok(()) } else { Err(side.wrong_usage()) }
+            let used = roots.filter(|(anchor, _)| *anchor == path.anchor());
+            let intermediates = path.intermediate_certificates().count();
+            // A CA that was renewed with its key has several certificates.
+            let verdicts = used.map(|(_, der)| check_authority(der, side, intermediates, now));
+            verdicts.reduce(Result::or).unwrap_or(Err(Error::UnknownIssuer))
         };
         let own = EndEntityCert::try_from(own).map_err(convert)?;
         let all = algorithms().all;
@@ -101,6 +126,57 @@ impl Roots {
             own.verify_for_usage(all, &self.anchors, others, now, side, None, Some(&check_root));
         path.map(drop).map_err(convert)
     }
+}
+
+/// Checks that a trusted certificate may sign a chain with so many intermediate CAs (RFC 5280, 4.2.1.3 and 4.2.1.9). The library
+/// takes only its name and its key, so the holder of a trusted client certificate could sign one for any other user.
+fn check_authority(
+    der: &[u8],
+    side: Side,
+    intermediates: usize,
+    time: UnixTime,
+) -> Result<(), Error> {
+    let (_, parsed) = X509Certificate::from_der(der).map_err(|_| Error::BadDer)?;
+    let read = Certificate::read(der).ok_or(Error::BadDer)?;
+    let constraints = parsed.basic_constraints().map_err(|_| Error::BadDer)?;
+    let usage = parsed.key_usage().map_err(|_| Error::BadDer)?;
+    // Version 1 has no extensions.
+    let may_sign = (read.is_authority || parsed.version() == X509Version::V1)
+        && usage.is_none_or(|it| it.value.key_cert_sign());
+    let intermediates_max = constraints.and_then(|it| it.value.path_len_constraint);
+    if !may_sign {
+        return Err(Error::EndEntityUsedAsCa);
+    }
+    if intermediates_max.is_some_and(|most| intermediates > most as usize) {
+        return Err(Error::PathLenConstraintViolated);
+    }
+    check_validity(&read, side, time)
+}
+
+/// Checks the dates and the usages of a certificate in the trusted file.
+fn check_validity(certificate: &Certificate, side: Side, time: UnixTime) -> Result<(), Error> {
+    let [not_before, not_after] = [certificate.not_before, certificate.not_after].map(|seconds| {
+        UnixTime::since_unix_epoch(Duration::from_secs(seconds.try_into().unwrap_or(0)))
+    });
+    if time < not_before {
+        Err(Error::CertNotValidYet { time, not_before })
+    } else if time > not_after {
+        Err(Error::CertExpired { time, not_after })
+    } else if side.is_permitted_by(certificate) {
+        Ok(())
+    } else {
+        Err(side.wrong_usage())
+    }
+}
+
+/// Checks a certificate that is itself in the trusted file.
+pub(crate) fn check_trusted(
+    certificate: &CertificateDer<'_>,
+    time: UnixTime,
+    side: Side,
+) -> Result<(), CertificateError> {
+    let read = Certificate::read(certificate).ok_or(CertificateError::BadEncoding)?;
+    check_validity(&read, side, time).map_err(convert)
 }
 
 /// The variant decides which alert the other side gets.

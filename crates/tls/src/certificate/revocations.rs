@@ -67,6 +67,11 @@ impl RevocationLists {
         serials.is_some_and(|serials| serials.contains(&parsed.serial.to_bytes_be()))
     }
 
+    /// Whether both are of the same issuers.
+    pub(crate) fn has_issuers_of(&self, other: &Self) -> bool {
+        self.0.keys().eq(other.0.keys())
+    }
+
     /// The serial numbers of all issuers.
     pub(crate) fn serials(self) -> Vec<Vec<u8>> {
         self.0.into_values().flatten().collect()

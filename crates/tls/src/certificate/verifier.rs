@@ -4,10 +4,10 @@
 //! certificate that is itself in the trusted file, as Go does: `openssl req -x509` marks its certificates as those of
 //! a CA, which the library never accepts at the end of a chain.
 
-use crate::certificate::chains::{Roots, Side};
+use crate::certificate::algorithms;
+use crate::certificate::chains::{Roots, Side, check_trusted};
 use crate::certificate::flaws::refine;
 use crate::certificate::revocations::RevocationLists;
-use crate::certificate::{Certificate, algorithms};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -16,7 +16,6 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use std::slice;
 use std::sync::Arc;
-use std::time::Duration;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// What the files say about the certificates of the other side.
@@ -80,7 +79,7 @@ impl Trust {
     /// Whether a trusted CA has issued this chain for a client, whatever the revocation list says.
     pub(crate) fn has_issued(&self, chain: &[CertificateDer<'_>]) -> bool {
         let Some((own, others)) = chain.split_first() else { return false };
-        self.has(own) || self.roots.verify(Side::Client, own, others, UnixTime::now()).is_ok()
+        self.has(own) || self.roots.has_signed(own, others)
     }
 
     /// Checks that the certificate is not revoked, nor an intermediate one that came with it.
@@ -118,27 +117,6 @@ fn is_signed_by(certificate: &CertificateDer<'_>, issuer: &CertificateDer<'_>) -
             .all
             .iter()
             .any(|it| it.verify_signature(key, signed.tbs_certificate.as_ref(), signature).is_ok())
-}
-
-/// Checks the dates and the purpose of a certificate that is trusted as itself.
-fn check_trusted(
-    certificate: &CertificateDer<'_>,
-    time: UnixTime,
-    side: Side,
-) -> Result<(), CertificateError> {
-    let read = Certificate::read(certificate).ok_or(CertificateError::BadEncoding)?;
-    let [not_before, not_after] = [read.not_before, read.not_after].map(|seconds| {
-        UnixTime::since_unix_epoch(Duration::from_secs(seconds.try_into().unwrap_or(0)))
-    });
-    if time < not_before {
-        Err(CertificateError::NotValidYetContext { time, not_before })
-    } else if time > not_after {
-        Err(CertificateError::ExpiredContext { time, not_after })
-    } else if side.is_permitted_by(&read) {
-        Ok(())
-    } else {
-        Err(CertificateError::InvalidPurpose)
-    }
 }
 
 /// The library's verification of chains, with the rules of this module.

@@ -7,6 +7,7 @@ use crate::connection::plaintext;
 use crate::connection::stream::{Peer, Stream};
 use crate::connection::target::Target;
 use crate::error::{Error, TlsFailure, explained};
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -152,6 +153,22 @@ impl Security {
         let read = self.state();
         let (chain, _) = self.options.files.own(&read.contents).ok()??;
         chain.iter().filter_map(|it| Some(Certificate::read(it)?.not_after)).min()
+    }
+
+    /// When the first of the trusted CAs expires, in seconds since 1970. Of one that was renewed, the last certificate counts.
+    #[must_use]
+    pub fn authority_expires(&self) -> Option<i64> {
+        let mut ends = BTreeMap::<String, i64>::new();
+        for Certificate { subject, not_after, .. } in self.authorities() {
+            ends.entry(subject).and_modify(|end| *end = not_after.max(*end)).or_insert(not_after);
+        }
+        ends.into_values().min()
+    }
+
+    /// Whether every certificate is refused, because the revocation list cannot be loaded.
+    #[must_use]
+    pub fn refuses_all(&self) -> bool {
+        self.state().list_failures >= LIST_FAILURES_MAX
     }
 
     /// For the files `certificate`, `crl` and `ca`: whether their last reload failed.

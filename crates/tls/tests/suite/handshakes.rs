@@ -460,3 +460,22 @@ async fn directly_trusted_certificate_is_rejected_without_its_private_key() {
         assert!(why.contains("a signature that does not verify"), "{why}");
     }
 }
+
+#[tokio::test]
+async fn an_expired_authority_is_not_trusted() {
+    let home = Home::new("expired-authority");
+    let mut server = home.node("server", LOCAL, YEAR);
+    let mut client = home.node("client", LOCAL, YEAR);
+    let old = Authority::create("old", Days { from: -9, until: -2 }).unwrap();
+    let issued = Authority::load(&old).unwrap().issue("client", Purpose::Client, YEAR).unwrap();
+    fs::write(home.dir.join("client.crt"), issued.certificate).unwrap();
+    fs::write(home.dir.join("client.key"), issued.key).unwrap();
+    fs::write(home.dir.join("old.crt"), old.certificate).unwrap();
+    server.files.authorities = Some(home.dir.join("old.crt"));
+    client.role = Role::Client { verify: true };
+    server.role = Role::Server { client_certificates: true };
+    let server = security(&server);
+    let refusal = meet(&security(&client), &server, LOCAL).await.1.unwrap_err().to_string();
+    assert!(refusal.contains("expired"), "{refusal}");
+    assert_eq!(server.authority_expires(), Some(server.authorities()[0].not_after));
+}

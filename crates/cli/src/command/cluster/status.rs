@@ -45,7 +45,7 @@ async fn healthy(context: &ClientContext) -> ClusterHealth {
                 format!("still joining: {}", awaiting.join(", "))
             }
             Ok(health) => print::headline(&health),
-            Err(failure) => failure.words(),
+            Err(failure) => format!("waiting: {}", failure.words().trim_start_matches("Error: ")),
         };
         if heard != printed {
             note!("{}", heard.trim_end());

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After this many failed connections, a member is skipped for further shards. A frozen one fails by a timeout.
+/// After this many failed connections in a row, a member is skipped for further shards. A frozen one fails by a timeout.
 const CONNECTS_MAX: u32 = 2;
 
 /// How often an encrypted backup begins, if members fail in the middle of their shards.
@@ -312,7 +312,10 @@ impl<'a> Saving<'a> {
                     let named = self.context.client.clone();
                     received = self.try_receive(&named, shard.group.0, partial, &what).await?;
                 }
-                let Err(error) = received else { return Ok(()) };
+                let Err(error) = received else {
+                    self.unreachable.remove(&holder);
+                    return Ok(());
+                };
                 note!("{what}: no copy from {holder}: {error}");
                 if matches!(error, client::Error::Unreachable { .. }) {
                     *self.unreachable.entry(holder.clone()).or_default() += 1;

@@ -3,7 +3,7 @@
 use crate::failure::Failure;
 use crate::os::key_file;
 use crate::output::note;
-use std::fs::{self, DirBuilder};
+use std::fs::{self, DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use tls::Certificate;
@@ -83,6 +83,8 @@ impl CertStore {
     /// Revokes the replaced certificates of a name and, unless `keep_current`, its current one.
     pub(crate) fn revoke(&self, name: &str, keep_current: bool) -> Result<PathBuf, Failure> {
         check_name(name)?;
+        let authority = self.authority()?;
+        let _lock = self.lock()?;
         let certificates = match keep_current {
             true if !self.file(name, REPLACED).exists() => {
                 return Err(Failure::error(format!("no certificate of {name} was replaced")));
@@ -91,8 +93,13 @@ impl CertStore {
             false => self.all_issued(name)?,
         };
         let list = self.dir.join(REVOKED);
-        let older = list.exists().then(|| read(&list)).transpose()?;
-        let revoked = self.authority()?.revoke(&certificates, older.as_deref());
+        if !list.exists() {
+            return Err(Failure::error(format!(
+                "{} is missing, and a new list would undo all earlier revocations\n  try: copy it back from a node",
+                list.display()
+            )));
+        }
+        let revoked = authority.revoke(&certificates, Some(&read(&list)?));
         key_file::replace(&list, &revoked.map_err(Failure::error)?)?;
         Ok(list)
     }
@@ -106,8 +113,10 @@ impl CertStore {
     ) -> Result<(), Failure> {
         check_name(name)?;
         let authority = self.authority()?;
+        let _lock = self.lock()?;
         let ends = read(&self.file(AUTHORITY, "crt"))?;
-        let ends = Certificate::read_pem(ends.as_bytes()).iter().map(Certificate::days_left).min();
+        // Former CAs may follow the one that signs.
+        let ends = Certificate::read_pem(ends.as_bytes()).first().map(Certificate::days_left);
         // A certificate must not outlive its CA.
         let left = u16::try_from(ends.unwrap_or_default().max(1)).unwrap_or(u16::MAX);
         if left < days {
@@ -134,6 +143,12 @@ impl CertStore {
         let replaced = self.file(name, REPLACED);
         let replaced = replaced.exists().then(|| read(&replaced)).transpose()?;
         Ok(replaced.unwrap_or_default() + &read(&self.file(name, "crt"))?)
+    }
+
+    /// Waits until no other command changes the directory, and keeps it so until the result is dropped.
+    fn lock(&self) -> Result<File, Failure> {
+        let locked = File::open(&self.dir).and_then(|dir| dir.lock().map(|()| dir));
+        locked.map_err(|why| Failure::io(&format!("lock {}", self.dir.display()), &why))
     }
 
     fn authority(&self) -> Result<Authority, Failure> {

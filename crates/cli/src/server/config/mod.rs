@@ -45,6 +45,8 @@ pub(crate) struct Resolved {
     pub(crate) joins: bool,
     /// Members of the cluster to join.
     pub(crate) join: Option<String>,
+    /// While this name resolves, the node may create the cluster instead of joining it.
+    pub(crate) bootstrap_signal: Option<String>,
     /// The validity of generated certificates in years.
     pub(crate) validity: i64,
 }
@@ -58,9 +60,21 @@ pub(crate) fn resolve(args: &ServerArgs, settings: &Settings<'_>) -> Result<Reso
     let is_new = !has_node(&config.data_dir);
     // A zoo.cfg may still be corrected while its cluster has not begun.
     let reads_members = is_new || config.server_file.is_some() && awaits_peers(&config.data_dir);
-    let is_existing = reads_members && begin(&mut config, args, settings)?;
+    let signal = settings.of(&args.bootstrap_signal, "bootstrap-signal").filter(|_| is_new);
+    let listed = settings.of(&args.initial_cluster, "initial-cluster");
+    if signal.is_some() && (join.is_none() || listed.is_none()) {
+        return Err("--bootstrap-signal needs --join and --initial-cluster".into());
+    }
+    // All nodes of a cluster that grows may share their flags, so the list need not have this one.
+    let is_later = signal.is_some()
+        && !members(listed.as_deref().unwrap_or_default())?
+            .iter()
+            .any(|(name, _)| *name == config.name);
+    let is_existing =
+        reads_members && begin(&mut config, listed.filter(|_| !is_later), args, settings)?;
+    let bootstrap_signal = signal.filter(|_| !is_later && !is_existing);
     let joins = is_new && (is_existing || join.is_some());
-    Ok(Resolved { config, joins, join, validity })
+    Ok(Resolved { config, joins, join, bootstrap_signal, validity })
 }
 
 /// The configuration for a restored data directory. It matches that of a server with the same flags, so that server
@@ -312,6 +326,7 @@ fn compaction(
 /// Resolves the bootstrap flags of a node without data. Returns whether the cluster already exists.
 fn begin(
     config: &mut ServerConfig,
+    initial_cluster: Option<String>,
     args: &ServerArgs,
     settings: &Settings<'_>,
 ) -> Result<bool, String> {
@@ -324,10 +339,7 @@ fn begin(
     let own = server::config::MemberSpec { name: config.name.clone(), peer_urls };
     own.check().map_err(|why| why.to_string())?;
     config.initial_advertise_peer_urls = own.peer_urls;
-    match (
-        settings.of(&args.initial_cluster, "initial-cluster"),
-        settings.of(&args.discovery_srv, "discovery-srv"),
-    ) {
+    match (initial_cluster, settings.of(&args.discovery_srv, "discovery-srv")) {
         (Some(_), Some(_)) => {
             return Err("--initial-cluster and --discovery-srv are mutually exclusive".into());
         }

@@ -105,7 +105,11 @@ pub(in crate::state) fn on_timer(mut catalog: Catalog, old: &Presence) {
                 && old.extensions < EXTENSIONS_MAX =>
         {
             base::sometimes!(MostAgentsUnheard);
-            enter(table, Presence { extensions: old.extensions + 1, ..old.clone() }, Suspect);
+            enter(
+                table,
+                Presence { extensions: old.extensions.saturating_add(1), ..old.clone() },
+                Suspect,
+            );
         }
         Suspect => {
             enter(table, old.clone(), Silent);

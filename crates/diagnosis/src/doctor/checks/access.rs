@@ -118,10 +118,12 @@ pub(super) fn certificates(cluster: &ClusterFacts) -> Found {
         );
         Finding::new(urgency(days), problem, impact, remedy)
     });
-    let authority = cluster.authority.filter(|days| *days < DAYS_LEFT_MIN).map(|days| {
+    let trusted =
+        cluster.with_metrics().filter_map(|(_, it)| it.authority).chain(cluster.authority);
+    let authority = trusted.min().filter(|days| *days < DAYS_LEFT_MIN).map(|days| {
         let problem = format!("the certificate authority {}", end(days));
-        let impact = "after that, clients refuse all certificates that it has signed";
-        let remedy = "create a new CA, and trust both until all certificates are replaced";
+        let impact = "after that, clients and nodes refuse all certificates that it has signed";
+        let remedy = "create a new CA, trust both until all certificates are replaced, and then remove the old one";
         Finding::new(urgency(days), problem, impact, remedy)
     });
     Some(authority.into_iter().chain(ends).collect())

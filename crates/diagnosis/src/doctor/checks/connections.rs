@@ -35,14 +35,6 @@ pub(super) fn dns(cluster: &ClusterFacts) -> Found {
 pub(super) fn tls(cluster: &ClusterFacts) -> Found {
     let mut found = Vec::new();
     for (node, metrics) in cluster.with_metrics() {
-        if metrics.refuses_own_certificate {
-            let name = node.name();
-            let problem = format!("{name} does not accept its own peer certificate");
-            let impact =
-                "open connections between nodes go on, but new ones may fail: restart no node";
-            let remedy = format!("the log of {name} says why; while a CA is replaced, trust both");
-            found.push(Finding::new(Severity::Critical, problem, impact, remedy));
-        }
         for (port, file) in &metrics.unloaded {
             let (severity, file, impact) = match file.as_str() {
                 "crl" => (

@@ -2,7 +2,9 @@
 
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
-use crate::health::{HealthState, INCOMPLETE_REMEDY, NO_VOTE, NodeHealth, SPLIT_REMEDY};
+use crate::health::{
+    HealthState, INCOMPLETE_REMEDY, NO_VOTE, NodeHealth, REFUSES_OWN_CERTIFICATE, SPLIT_REMEDY,
+};
 use std::collections::BTreeMap;
 
 /// A member that lags by more entries is not about to catch up.
@@ -163,8 +165,8 @@ pub(super) fn errors(cluster: &ClusterFacts) -> Found {
                 let impact = "it acknowledges no writes, so they depend on the other disks";
                 (impact, format!("{LOOK}{}", if enough { STOP } else { "" }))
             } else if node.has_diverged() {
-                let impact = "a member was rolled back to older data and voted, so the cluster has lost \
-                           acknowledged writes; this member may have the only copy";
+                let impact = "other members have voted with older data or on empty disks, so the cluster \
+                              has lost acknowledged writes; this member may have the only copy";
                 let remedy = "keep its data directory. Stop it, and read its writes with: trimaran \
                               unsafe-recover DIR --into NEW (see docs/guides/damage.md)";
                 (impact, remedy.to_owned())
@@ -172,6 +174,10 @@ pub(super) fn errors(cluster: &ClusterFacts) -> Found {
                 let remedy = "start all other members. If most have lost data, waiting does not help: keep \
                               all data directories, and see docs/guides/damage.md";
                 ("its repair needs a leader that the others elect", remedy.to_owned())
+            } else if error == REFUSES_OWN_CERTIFICATE {
+                let impact =
+                    "open connections between nodes go on, but new ones may fail: restart no node";
+                (impact, "its log says why; while a CA is replaced, trust both".to_owned())
             } else if error.starts_with(NO_VOTE) {
                 let remedy = "start all other members: they replace a member that has lost its disk. If this \
                               persists, its log and `trimaran events` at that member say why";

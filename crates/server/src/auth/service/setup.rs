@@ -85,6 +85,11 @@ impl KeyspaceSetup {
         }
     }
 
+    /// Brings that list up to date after a time in which it was not needed, unless that takes long.
+    pub(crate) async fn catch_up(&self) {
+        let _ = timeout(self.list.interval, self.list_members(Consistency::EVENTUAL)).await;
+    }
+
     async fn attempt(&self, call: Option<&Call>) -> Result<(), NoKeyspace> {
         let exists = self.keyspace.exists(&self.dispatcher).await;
         let step = self.state().on_searched(exists);

@@ -10,6 +10,7 @@ use api::etcd::maintenance::alarm::AlarmOperation;
 use api::etcd::maintenance::downgrade;
 use api::etcd::maintenance::{self as etcd_api, HashOfKv, NodeStatus};
 use base::{KeyspaceId, Revision};
+use diagnosis::health::REFUSES_OWN_CERTIFICATE;
 use etcd::{AlarmChange, AlarmKind, Command, OpResult, Query};
 use metadata::users::{Need, UsersQuery};
 use node::event;
@@ -26,10 +27,11 @@ pub(crate) async fn status(
     call: &Call,
     _: wire::StatusRequest,
 ) -> Result<Response<wire::StatusResponse>, Status> {
-    let (mut status, header) = dispatcher.status(&call.about(call.listener())).await?;
-    if call.listener() != KeyspaceId::DEFAULT {
+    let keyspace = call.port_keyspace();
+    let (mut status, header) = dispatcher.status(&call.about(keyspace)).await?;
+    if keyspace != KeyspaceId::DEFAULT {
         // This node may hold none of the keyspace's shards, or only some.
-        let health = dispatcher.keyspace_status(call.listener()).await;
+        let health = dispatcher.keyspace_status(keyspace).await;
         status.leader = health.ok().and_then(|it| it.leader);
     }
     let mut response = Response::new(status_to_wire(dispatcher, &status, header));
@@ -167,7 +169,11 @@ pub(in crate::frontend) fn status_to_wire(
     header: Header,
 ) -> wire::StatusResponse {
     let mut response = etcd_api::status(&to_api(status), header);
-    response.errors.extend(dispatcher.metrics().counted.other_cluster.report());
+    let counted = &dispatcher.metrics().counted;
+    response.errors.extend(counted.other_cluster.report());
+    response.errors.extend(
+        (counted.peer_certificate_refused.get() != 0).then(|| REFUSES_OWN_CERTIFICATE.into()),
+    );
     response
 }
 

@@ -35,6 +35,8 @@ pub(super) enum HealthCheck {
     DiskSpace,
     /// The local disk responds, as do enough others to commit writes.
     DiskStall,
+    /// The certificates of clients can be checked. Only a node that checks them has this.
+    RevocationList,
     /// ZooKeeper's clients can be served. Only a node that listens for them has this check.
     ZooKeeper,
     /// The same for the clients of Consul's HTTP API.
@@ -50,6 +52,7 @@ pub(super) const READY: &[HealthCheck] = &[
     HealthCheck::Voting,
     HealthCheck::DiskSpace,
     HealthCheck::DiskStall,
+    HealthCheck::RevocationList,
     HealthCheck::ZooKeeper,
     HealthCheck::Consul,
 ];
@@ -64,6 +67,7 @@ impl HealthCheck {
             Self::Voting => "voting",
             Self::DiskSpace => "disk_space",
             Self::DiskStall => "disk_stall",
+            Self::RevocationList => "revocation_list",
             Self::ZooKeeper => "zookeeper",
             Self::Consul => "consul",
         }
@@ -74,6 +78,7 @@ impl HealthCheck {
         let is_served = match self {
             Self::ZooKeeper => probe.dispatcher.metrics().zookeeper.is_served,
             Self::Consul => probe.dispatcher.metrics().serves_consul,
+            Self::RevocationList => return probe.dispatcher.peer_tls.clients.is_some(),
             _ => return true,
         };
         is_served && probe.keyspace == KeyspaceId::DEFAULT
@@ -96,6 +101,12 @@ impl HealthCheck {
             // which may need a leader. A kubelet would kill the process meanwhile.
             Self::SerializableRead => probe.node_status().await.map(drop),
             Self::LinearizableRead => check_read(probe).await,
+            Self::RevocationList => match &probe.dispatcher.peer_tls.clients {
+                Some(tls) if tls.refuses_all() => {
+                    Err("the list cannot be loaded: every certificate is refused".into())
+                }
+                _ => Ok(()),
+            },
             Self::ZooKeeper => ZOOKEEPER.check_ready(&probe.dispatcher).await,
             Self::Consul => CONSUL.check_ready(&probe.dispatcher).await,
         }
@@ -165,7 +176,7 @@ pub(super) async fn check_all(probe: &Probe, query: &str) -> Result<(), String> 
     }
     check_vote(&status)?;
     in_time(probe, until, check_read(probe)).await.map_err(|why| format!("RANGE ERROR:{why}"))?;
-    for check in [HealthCheck::ZooKeeper, HealthCheck::Consul] {
+    for check in [HealthCheck::RevocationList, HealthCheck::ZooKeeper, HealthCheck::Consul] {
         if check.applies(probe) && !excluded(check.name()) {
             let outcome = in_time(probe, until, check.run(probe)).await;
             outcome.map_err(|why| format!("{} ERROR:{why}", check.name().to_uppercase()))?;

@@ -170,7 +170,10 @@ pub(super) async fn serve(
     let Some(handler) = handler_of(request.uri().path()) else {
         return refusal(error::Status::WRONG_RESPONSE).into_http();
     };
-    Grpc::new(AnyCodec).server_streaming(BoundHandler { dispatcher, call, handler }, request).await
+    Grpc::new(AnyCodec)
+        .max_decoding_message_size(usize::MAX)
+        .server_streaming(BoundHandler { dispatcher, call, handler }, request)
+        .await
 }
 
 /// A handler with its other arguments, as tonic calls it.

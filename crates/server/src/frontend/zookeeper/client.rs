@@ -11,6 +11,7 @@ use crate::transport::budget::share::{Share, Shares};
 use crate::transport::identity::Origin;
 use api::zookeeper::{Connection, Disconnect, Login, Peer, Step};
 use bytes::{Buf, BytesMut};
+use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, OptionFuture};
 use model::codec::Codec;
 use node::event::{
@@ -93,6 +94,10 @@ pub(super) async fn serve(
     };
     if service.setup.prepare(Some(&call)).await.is_err() {
         return "there is no keyspace";
+    }
+    if !service.dispatcher.metrics().zookeeper.has_clients() {
+        // It is large, and most connections do not need it.
+        Box::pin(service.setup.catch_up()).await;
     }
     let Some(mut client) = Client::new(service, accepted, call) else {
         return "there are no random bytes for its password";
@@ -190,7 +195,8 @@ impl<'a> Client<'a> {
                 biased;
                 written = write, if !unsent.is_empty() || !is_flushed => {
                     let count = written.map_err(|_| BROKEN)?;
-                    is_flushed = count == 0;
+                    // Nearly always nothing is left to flush, which saves a round of this loop.
+                    is_flushed = count == 0 || matches!(writer.flush().now_or_never(), Some(Ok(())));
                     self.on_written(count);
                 }
                 output = self.lane.next() => {

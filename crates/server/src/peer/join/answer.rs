@@ -94,13 +94,17 @@ impl JoinService {
         {
             return Ok(JoinResponse { peer_url, ..JoinResponse::default() });
         }
-        // The certificate is checked first, so that an unauthenticated caller learns nothing about the members.
-        caller.check(urls)?;
-        if let Some(node) = request.asks_if_removed {
+        // A node that has applied its removal no longer knows its URLs.
+        if let Some(node) = request
+            .asks_if_removed
+            .filter(|_| admission::is_of_a_node(caller.certificate, caller.tls))
+        {
             let status = self.probe.node_status().await.map_err(Failure::Unknown)?;
             let is_removed = status.removed_members.contains(&NodeId(node));
             return Ok(JoinResponse { is_removed, ..JoinResponse::default() });
         }
+        // The certificate is checked first, so that an unauthenticated caller learns nothing about the members.
+        caller.check(urls)?;
         // Until then this node's members are only those of its own file, which may never found a cluster.
         let has_begun = !awaits_peers(&self.data_dir) || self.token.contains(RESTORED_FROM);
         if request.asks_for_cluster {

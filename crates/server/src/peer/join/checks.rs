@@ -59,9 +59,8 @@ pub(crate) async fn detect_removal(probe: &Probe, data_dir: &Path) -> Option<Ser
             continue;
         }
         let Ok((_, members)) = probe.members().await else { continue };
-        let (me, others): (Vec<_>, Vec<_>) = members.into_iter().partition(|it| it.id == own.node);
+        let others = members.into_iter().filter(|it| it.id != own.node);
         let request = JoinRequest {
-            peer_urls: me.into_iter().flat_map(|it| it.peer_urls).collect(),
             is_check: true,
             asks_if_removed: Some(own.node.0),
             ..JoinRequest::default()
@@ -72,7 +71,7 @@ pub(crate) async fn detect_removal(probe: &Probe, data_dir: &Path) -> Option<Ser
             matches!(answer, Ok(Ok((hello, it))) if hello.cluster == own.cluster && it.is_removed)
         };
         let attempts: FuturesUnordered<_> =
-            others.into_iter().flat_map(|it| it.peer_urls).map(attempt).collect();
+            others.flat_map(|it| it.peer_urls).map(attempt).collect();
         if attempts.any(ready).await {
             return Some(ServerError::Removed);
         }

@@ -163,7 +163,7 @@ pub(super) fn check_address(network: &Network, config: &ServerConfig) -> Result<
 
 /// A cluster with ACLs lets only the owner of a member change its members.
 fn join_at(endpoint: &str, network: &Network, config: &mut ServerConfig) -> Result<(), Failure> {
-    join::prepare(Some(endpoint), config).map_err(|why| {
+    join::prepare(Some(endpoint), None, config).map_err(|why| {
         Failure::error(format!(
             "{}\n  try: if the cluster has ACLs, run this as root at {endpoint}, and start this server again: \
              trimaran --endpoints {endpoint} member add {} --peer-urls {}",

@@ -429,6 +429,8 @@ impl Runtime {
         }
         let ticket = self.alter(|agent| agent.install(registry, self.clock.now()));
         self.installed.send_replace(());
+        // After a crash, a later check with the same id would get the status of one that was removed.
+        _ = timeout(SETTLE_TIMEOUT, self.save_statuses(u64::MAX)).await;
         // What files define is not saved anyway.
         match saved {
             Err(_) if !matches!(change, Change::Files(_)) => Err(Reply::error(

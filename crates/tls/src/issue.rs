@@ -68,6 +68,11 @@ impl Authority {
     /// Loads an existing CA.
     pub fn load(issued: &Issued) -> Result<Self, String> {
         let key = KeyPair::from_pem(&issued.key).map_err(text)?;
+        let first = CertificateDer::from_pem_slice(issued.certificate.as_bytes()).map_err(text)?;
+        let (_, parsed) = X509Certificate::from_der(&first).map_err(text)?;
+        if *parsed.public_key().subject_public_key.data != *key.public_key_raw() {
+            return Err("its first certificate is not that of the CA's key".into());
+        }
         let issuer = Issuer::from_ca_cert_pem(&issued.certificate, key).map_err(text)?;
         Ok(Self { issuer })
     }
@@ -162,8 +167,12 @@ fn params(name: &str, hosts: &[String], days: Days) -> Result<CertificateParams,
 
 /// Whether the CRL `list` contains all of `certificates`. Both are PEM.
 pub fn is_revoked(certificates: &str, list: &str) -> Result<bool, String> {
-    let revoked = serials(list)?;
-    Ok(serials_of(certificates)?.iter().all(|serial| revoked.contains(serial)))
+    let revoked = RevocationLists::read(list.as_bytes())?;
+    // It fails unless all can be read.
+    serials_of(certificates)?;
+    Ok(CertificateDer::pem_slice_iter(certificates.as_bytes())
+        .flatten()
+        .all(|it| revoked.contains(&it)))
 }
 
 /// The serial numbers of one or more certificates.

@@ -76,14 +76,10 @@ async fn request_join(
             Ok(joining) => return joining.map(Some),
             // Retrying cannot fix a denied request.
             Err(why) if why.is_denied() => return Err(refused(&why)),
-            // A cluster without a leader still lists its members.
-            Err(_)
-                if signal.is_some_and(resolves)
-                    && members_at(endpoints, config).await.is_none() =>
-            {
+            Err(why) if may_create(config, &why) && signal.is_some_and(resolves) => {
                 tracing::info!(
                     signal,
-                    "no cluster answers, and the bootstrap signal is given: creating one"
+                    "no cluster can be joined, and the bootstrap signal is given: starting as an initial member"
                 );
                 return Ok(None);
             }
@@ -96,6 +92,12 @@ async fn request_join(
             }
         }
     }
+}
+
+/// One of several initial members votes only when all are new, and else joins the cluster of the others. A single one would serve an
+/// empty store at once, so a member that answers at all holds it back.
+fn may_create(config: &ServerConfig, why: &client::Error) -> bool {
+    config.initial_cluster.len() > 1 || matches!(why, client::Error::Unreachable { .. })
 }
 
 /// It blocks, which is harmless: nothing else runs yet.

@@ -218,6 +218,14 @@ fn an_acknowledged_status_outlasts_a_crash_of_the_agent() {
     agent.start();
     agent.wait_until_heard();
     assert_eq!(agent.get("agent/checks")["service:web"]["Status"], "warning");
+
+    // Another check with the same id has not reported yet.
+    agent.put("agent/service/deregister/web", "");
+    agent.put(REGISTER, r#"{"Name":"web","Check":{"TTL":"1h"}}"#);
+    agent.stop(Signal::KILL);
+    agent.start();
+    agent.wait_until_heard();
+    assert_eq!(agent.get("agent/checks")["service:web"]["Status"], "critical");
 }
 
 /// Each server is killed in turn, so the leader is among them, and so is the only one that the agent was told.

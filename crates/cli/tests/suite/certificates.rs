@@ -260,6 +260,8 @@ fn no_revocation_is_lost() {
     });
     assert_eq!(certs(&new, &["ls"]).ok().matches("revoked").count(), names.len());
     assert!(read(&new).contains(&read(&old)));
+    fs::copy(old.join("n1.crt"), new.join("foreign.crt")).expect("a copy");
+    assert!(certs(&new, &["revoke", "foreign"]).err.contains("is from another CA"));
     fs::remove_file(new.join("crl.pem")).expect("a file");
     assert!(certs(&new, &["revoke", "n1"]).err.contains("would undo all earlier revocations"));
 }

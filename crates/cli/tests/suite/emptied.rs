@@ -172,14 +172,14 @@ fn with_shared_flags(
     dir: &Path,
     name: &str,
     [client, peer]: [u16; 2],
-    founder: [u16; 2],
+    join: u16,
+    members: &str,
 ) -> Command {
     let mut server = command();
     server.args(["server", "--name", name, "--data-dir", text(&dir.join(name))]);
     server.arg(format!("--listen-client-urls=http://127.0.0.1:{client}"));
     server.arg(format!("--listen-peer-urls=http://127.0.0.1:{peer}"));
-    server.arg(format!("--join=127.0.0.1:{}", founder[0]));
-    server.arg(format!("--initial-cluster=n1=http://127.0.0.1:{}", founder[1]));
+    server.arg(format!("--join=127.0.0.1:{join}")).args(["--initial-cluster", members]);
     server.arg("--bootstrap-signal=localhost").stderr(Stdio::null());
     server
 }
@@ -188,12 +188,31 @@ fn with_shared_flags(
 #[ignore = "long"]
 fn only_a_listed_node_creates_the_cluster_at_the_bootstrap_signal() {
     let dir = directory("emptied-signal");
-    let founder = ports();
+    let founder = ports::<2>();
     let later = ports();
-    let _later = Running::start(with_shared_flags(&dir, "n2", later, founder));
-    let _founder = Running::start(with_shared_flags(&dir, "n1", founder, founder));
+    let members = format!("n1=http://127.0.0.1:{}", founder[1]);
+    let _later = Running::start(with_shared_flags(&dir, "n2", later, founder[0], &members));
+    let _founder = Running::start(with_shared_flags(&dir, "n1", founder, founder[0], &members));
     let list = || run(&["--endpoints", &format!("127.0.0.1:{}", later[0]), "member", "list"]).out;
     wait_until("both are members", || list().matches("started, n").count() == 2);
+}
+
+/// The second took the first, which waited for it, for a running cluster.
+#[test]
+#[ignore = "long"]
+fn initial_members_that_start_in_turn_form_a_cluster_at_the_bootstrap_signal() {
+    let dir = directory("emptied-signal-turns");
+    let first = ports::<2>();
+    let second = ports::<2>();
+    let members = format!("n1=http://127.0.0.1:{},n2=http://127.0.0.1:{}", first[1], second[1]);
+    let start = |name, own| Running::start(with_shared_flags(&dir, name, own, first[0], &members));
+    let call = |words: &[&str]| {
+        run(&[&["--endpoints", &format!("127.0.0.1:{}", first[0])], words].concat())
+    };
+    let _first = start("n1", first);
+    wait_until("the first waits", || call(&["member", "list", "--consistency=s"]).code == Some(0));
+    let _second = start("n2", second);
+    wait_until("they serve", || call(&["put", "k", "v"]).code == Some(0));
 }
 
 #[test]

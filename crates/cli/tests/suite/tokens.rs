@@ -130,3 +130,35 @@ fn fresh_token_is_valid_on_all_nodes_despite_clock_skew() {
         wait_until("the token is valid", || runtime.block_on(ask(issuer, verifier)) == "0");
     }
 }
+
+/// A member also refuses a token that only others have extended, so every failover ended a long watch or wait for a lock.
+#[test]
+fn a_watch_logs_in_again_when_it_resumes_with_a_token_that_is_refused() {
+    let (dir, password) = with_password("watch-login");
+    let [at] = ports().map(|port| format!("127.0.0.1:{port}"));
+    let start = |key: &str| {
+        fs::write(dir.join("key"), key.repeat(64)).expect("room for a file");
+        let mut server = command();
+        server.args([
+            "server",
+            "--data-dir",
+            text(&dir.join("data")),
+            "--bcrypt-cost=4",
+            &password,
+        ]);
+        server.arg(jwt(&dir, "priv-key=key,sign-method=HS256"));
+        server.arg(format!("--listen-client-urls=http://{at}")).stderr(Stdio::null());
+        let server = Running::start(server);
+        wait_until("it serves", || serves(&at));
+        server
+    };
+    let first = start("a");
+    let mut watch = command();
+    watch.args(["--endpoints", &at, "--user=root:secret", "watch", "k", "--rev=1"]);
+    let mut watch = Running::start(watch);
+    watch.until("v");
+    drop(first);
+    let _second = start("b");
+    run(&["--endpoints", &at, "--user=root:secret", "put", "k", "after"]).ok();
+    watch.until("after");
+}

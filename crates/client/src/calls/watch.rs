@@ -73,7 +73,9 @@ impl WatchStream {
                 continue;
             };
             match message {
-                Ok(Some(response)) if response.canceled && self.log_in_again(&response).await => {
+                Ok(Some(response))
+                    if response.canceled && self.log_in_again(&refusal(&response)).await =>
+                {
                     self.open = None;
                     continue;
                 }
@@ -87,6 +89,10 @@ impl WatchStream {
                 }
                 Ok(None) => (),
                 Err(status) if can_resume(&status) => (),
+                Err(status) if self.log_in_again(&status).await => {
+                    self.open = None;
+                    continue;
+                }
                 Err(status) => return Err(Error::of(status)),
             }
             if let Some(open) = self.open.take() {
@@ -109,16 +115,14 @@ impl WatchStream {
     }
 
     /// Renews the token, which may have expired while the watch was idle. Returns whether to reopen the watch.
-    async fn log_in_again(&mut self, response: &WatchResponse) -> bool {
+    async fn log_in_again(&mut self, status: &Status) -> bool {
         let Some(open) = self.open.as_ref().filter(|_| self.logins < LOGINS_MAX) else {
             return false;
         };
-        let reason = response.cancel_reason.as_str();
-        let denied = reason.ends_with("permission denied");
-        let code = if denied { Code::PermissionDenied } else { Code::Unauthenticated };
+
         let Ok(channel) = open.at.slot.channel().await else { return false };
         self.logins += 1;
-        self.client.context.metadata.log_in_again(&channel, &Status::new(code, reason)).await
+        self.client.context.metadata.log_in_again(&channel, status).await
     }
 
     /// Advances the resume revision, or returns the error that ended the watch.
@@ -197,10 +201,7 @@ impl WatchStream {
                 return Ok(Err(format!("{}: {why}", at.slot.name)));
             }
         };
-        let (requests, receiver) = mpsc::channel(REQUESTS_MAX);
-        let create = RequestUnion::CreateRequest(self.request.clone());
-        // The channel is new, so it cannot be full.
-        let _ = requests.try_send(WatchRequest { request_union: Some(create) });
+
         let metadata = self.client.shard_metadata();
         if let Err(status) = metadata.log_in(&channel).await {
             return if can_resume(&status) {
@@ -209,8 +210,29 @@ impl WatchStream {
                 Err(Error::of(status))
             };
         }
-        match WatchClient::new(metadata.on(channel)).watch(ReceiverStream::new(receiver)).await {
-            Ok(responses) => Ok(Ok(OpenStream { at, responses: responses.into_inner(), requests })),
+        let open = || async {
+            let (requests, receiver) = mpsc::channel(REQUESTS_MAX);
+            let create = RequestUnion::CreateRequest(self.request.clone());
+            // The channel is new, so it cannot be full.
+            let _ = requests.try_send(WatchRequest { request_union: Some(create) });
+            let mut client = WatchClient::new(metadata.clone().on(channel.clone()));
+            client.watch(ReceiverStream::new(receiver)).await.map(|responses| (requests, responses))
+        };
+        let opened = match open().await {
+            // Each member counts the lifetime of a token for itself.
+            Err(status) if metadata.log_in_again(&channel, &status).await => match open().await {
+                // The login has failed for now, for example during an election.
+                Err(status) if status.code() == Code::Unauthenticated => {
+                    return Ok(Err(format!("{}: {}", at.slot.name, status.message())));
+                }
+                opened => opened,
+            },
+            opened => opened,
+        };
+        match opened {
+            Ok((requests, responses)) => {
+                Ok(Ok(OpenStream { at, responses: responses.into_inner(), requests }))
+            }
             Err(status) if can_resume(&status) => {
                 let rejection = at.slot.rejection();
                 self.leave(&at).await;
@@ -220,6 +242,13 @@ impl WatchStream {
             Err(status) => Err(Error::of(status)),
         }
     }
+}
+
+/// The status that a cancellation would be if it were about the token.
+fn refusal(response: &WatchResponse) -> Status {
+    let reason = response.cancel_reason.as_str();
+    let is_denied = reason.ends_with("permission denied");
+    Status::new(if is_denied { Code::PermissionDenied } else { Code::Unauthenticated }, reason)
 }
 
 /// Whether the watch can resume on another member.

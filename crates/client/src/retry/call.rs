@@ -107,6 +107,7 @@ impl Client {
         self.maybe_discover();
         if let Role::Configured(number) = target.role {
             self.endpoints.prefer(number);
+            target.slot.set_silent(false);
         }
         let token = response.metadata().get(SESSION).and_then(|it| it.to_str().ok());
         if let Some(Ok(token)) = token.map(str::parse) {

@@ -101,6 +101,7 @@ impl Client {
             rest = endpoints.balancer.order(Policy::Random, &rest, Instant::now());
             let preferred = Some(endpoints.preferred());
             rest.sort_by_key(|it| endpoints.number_of(it) != preferred || !it.load.is_healthy());
+            rest.sort_by_key(|it| it.is_silent() || !it.load.is_healthy());
         }
         targets.extend(rest.into_iter().map(|slot| {
             let role = endpoints.number_of(&slot).map_or(Role::Other, Role::Configured);
@@ -112,6 +113,8 @@ impl Client {
     /// Directs later calls to other members.
     pub(crate) fn avoid(&self, target: &CallTarget) {
         match target.role {
+            // The discovered members come first until it answers again.
+            Role::Configured(_) if self.endpoints.len() == 1 => target.slot.set_silent(true),
             Role::Configured(number) => self.endpoints.avoid(number),
             // Of many calls that fail together, only the first has the map fetched again.
             Role::Leader if !target.slot.is_silent() => {
@@ -224,4 +227,22 @@ async fn probe(id: u64, slot: Arc<MemberSlot>, metadata: CallMetadata, wait_max:
         }
     };
     slot.set_silent(timeout(wait_max, member).await != Ok(Some(id)));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Every renewal waited for it first, until a lock was lost.
+    #[tokio::test]
+    async fn the_only_configured_endpoint_comes_last_after_it_has_failed() {
+        let client = Client::new(["http://127.0.0.1:1"]).expect("an address");
+        let other = client.endpoints.at("http://127.0.0.1:2").expect("an address");
+        other.set_silent(false);
+        client.endpoints.set_members(vec![other]);
+        let roles = || Vec::from_iter(client.targets(None).into_iter().map(|it| it.role));
+        assert_eq!(roles(), [Role::Configured(0), Role::Other]);
+        client.avoid(&client.targets(None).remove(0));
+        assert_eq!(roles(), [Role::Other, Role::Configured(0)]);
+    }
 }

@@ -31,9 +31,9 @@ use tracing::warn;
 /// does no harm: the state refuses an update that comes late.
 const HEDGE_AFTER: Duration = Duration::from_millis(400);
 const ATTEMPTS_MAX: usize = 3;
-/// How often the members are listed once all are known, how often while heartbeats fail, and the time limit for that.
-const DISCOVERY_INTERVAL: Duration = Duration::from_secs(60);
-const DISCOVERY_PAUSE: Duration = Duration::from_secs(5);
+/// How often the members are listed once one has answered, and the time limit for that. An agent loses a cluster whose members are
+/// all replaced between two lists.
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(10);
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The secrets of an agent's tokens. An empty one is not set.
@@ -163,17 +163,12 @@ impl Link {
             let is_complete = timeout(DISCOVERY_TIMEOUT, self.list_members(node, runtime)).await
                 == Ok(Some(true));
             let is_heard = self.last_heard().is_some();
-            let interval = match (is_complete, is_heard) {
-                (true, _) => DISCOVERY_INTERVAL,
-                (false, true) => DISCOVERY_INTERVAL / 6,
-                (false, false) => DISCOVERY_INTERVAL / 60,
-            };
-            let until = Instant::now() + interval;
-            // A member that stops answering may be the first of several that are replaced.
-            let first = self.first.load(Relaxed);
-            while Instant::now() < until && self.first.load(Relaxed) == first {
-                sleep(interval.min(DISCOVERY_PAUSE)).await;
-            }
+            sleep(if is_complete || is_heard {
+                DISCOVERY_INTERVAL
+            } else {
+                DISCOVERY_INTERVAL / 10
+            })
+            .await;
         }
     }
 

@@ -141,8 +141,9 @@ fn check_authority(
     let constraints = parsed.basic_constraints().map_err(|_| Error::BadDer)?;
     let usage = parsed.key_usage().map_err(|_| Error::BadDer)?;
     // Version 1 has no extensions.
-    let may_sign = (read.is_authority || parsed.version() == X509Version::V1)
-        && usage.is_none_or(|it| it.value.key_cert_sign());
+    let is_old_root = parsed.version() == X509Version::V1 && parsed.subject() == parsed.issuer();
+    let may_sign =
+        (read.is_authority || is_old_root) && usage.is_none_or(|it| it.value.key_cert_sign());
     let intermediates_max = constraints.and_then(|it| it.value.path_len_constraint);
     if !may_sign {
         return Err(Error::EndEntityUsedAsCa);

@@ -100,7 +100,16 @@ impl CertStore {
             )));
         }
         let revoked = authority.revoke(&certificates, Some(&read(&list)?));
-        key_file::replace(&list, &revoked.map_err(Failure::error)?)?;
+        let revoked = revoked.map_err(Failure::error)?;
+        key_file::replace(&list, &revoked)?;
+        if is_revoked(&certificates, &revoked) != Ok(true) {
+            return Err(Failure::error(format!(
+                "a certificate of {name} is from another CA, and stays valid where that is trusted. Those of this CA are \
+                 revoked: copy {} to every node\n  try: revoke it with the --dir of that CA; if that is trusted no more, delete {}",
+                list.display(),
+                self.file(name, REPLACED).display()
+            )));
+        }
         Ok(list)
     }
 

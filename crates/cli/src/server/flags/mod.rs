@@ -89,7 +89,7 @@ pub(crate) struct ServerArgs {
     /// Join the cluster that serves clients at these addresses; ignored once this node has data
     #[arg(long, value_name = "HOST:PORT,…")]
     pub(crate) join: Option<String>,
-    /// With --join and --initial-cluster: a listed node creates the cluster if none answers while this DNS name resolves
+    /// With --join and --initial-cluster: a listed node creates the cluster if it cannot join while this DNS name resolves
     #[arg(long, value_name = "HOST")]
     pub(crate) bootstrap_signal: Option<String>,
     /// `new`, or `existing` for a node that `member add` has added [default: new]

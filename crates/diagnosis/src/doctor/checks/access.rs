@@ -118,15 +118,22 @@ pub(super) fn certificates(cluster: &ClusterFacts) -> Found {
         );
         Finding::new(urgency(days), problem, impact, remedy)
     });
+    // A trusted file may have CAs that nobody uses, so this is never critical.
     let trusted =
-        cluster.with_metrics().filter_map(|(_, it)| it.authority).chain(cluster.authority);
-    let authority = trusted.min().filter(|days| *days < DAYS_LEFT_MIN).map(|days| {
+        cluster.with_metrics().filter_map(|(node, it)| Some((node.name(), it.authority?)));
+    let trusted = trusted.filter(|(_, days)| *days < DAYS_LEFT_MIN).map(|(name, days)| {
+        let problem = format!("a CA that {name} trusts {}", end(days));
+        let impact = "the member then refuses all certificates that it has signed";
+        let remedy = "replace that CA if it is in use, and remove it from the trusted file";
+        Finding::new(Severity::Warning, problem, impact, remedy)
+    });
+    let authority = cluster.authority.filter(|days| *days < DAYS_LEFT_MIN).map(|days| {
         let problem = format!("the certificate authority {}", end(days));
         let impact = "after that, clients and nodes refuse all certificates that it has signed";
         let remedy = "create a new CA, trust both until all certificates are replaced, and then remove the old one";
         Finding::new(urgency(days), problem, impact, remedy)
     });
-    Some(authority.into_iter().chain(ends).collect())
+    Some(authority.into_iter().chain(ends).chain(trusted).collect())
 }
 
 fn end(days: i64) -> String {

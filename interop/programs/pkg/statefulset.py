@@ -190,4 +190,7 @@ def test(lab: Lab, packages: Path) -> None:
         for name in list(running):
             runtime.lose_volume(name)
         pods.wait_for_attempts()
+        # A node handles SIGTERM only once it has joined.
+        for name in list(running):
+            runtime.lose_volume(name)
     runtime.close()

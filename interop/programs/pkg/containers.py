@@ -46,6 +46,8 @@ class Runtime:
         self.directory.mkdir()
         self.image = Image(self.directory, packages)
         self.containers: dict[str, Container] = {}
+        # A bridge takes the lowest address of its ports, so a new container would cut the others off from DNS for a minute.
+        run("ip", "link", "set", "wire", "address", "02:00:00:00:00:fe")
         run("ip", "address", "replace", f"{HOST}/24", "dev", "wire")
         (self.image.root / "etc/resolv.conf").write_text(f"nameserver {HOST}\n{search}\n")
         self._hosts = self.directory / "hosts"

@@ -32,7 +32,7 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time limits of a heartbeat and of other calls.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(3);
 const CALL_TIMEOUT: Duration = Duration::from_secs(8);
-/// The statuses are saved this often, and after news, but then at most this often. Only a client's change is saved at once.
+/// The background task saves the statuses at this interval. After a change or a renewal it saves sooner, with this pause between saves.
 const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 const SAVE_PAUSE: Duration = Duration::from_millis(250);
 /// Views are rendered on other threads, so many at a time: a filter can take a second, and heartbeats must not wait for it.
@@ -40,7 +40,7 @@ const RENDERINGS_MAX: usize = 2;
 
 #[derive(Debug)]
 struct LastSave {
-    /// The `status_changes` that it has.
+    /// The value of `status_changes` when the save began.
     changes: u64,
     was_empty: bool,
     has_failed: bool,
@@ -336,7 +336,8 @@ impl Runtime {
         }
     }
 
-    /// Saves the statuses, unless an earlier save has so many `changes`. Concurrent updates thus share one.
+    /// Saves the statuses, unless an earlier save covers the first `changes` changes, so concurrent updates share one write.
+    /// `u64::MAX` always saves.
     async fn save_statuses(&self, changes: u64) {
         let mut last = Arc::clone(&self.last_save).lock_owned().await;
         if last.changes >= changes {
@@ -348,7 +349,7 @@ impl Runtime {
             return;
         }
         let store = self.store.clone();
-        // It holds the lock also if a request is cancelled.
+        // The closure owns the lock, so a cancelled request cannot release it during the write.
         let save = move || {
             let failure = store.save_statuses(statuses).err();
             if let Some(why) = failure.as_ref().filter(|_| !last.has_failed) {

@@ -183,8 +183,8 @@ impl Monitors {
         core::mem::take(&mut self.cancelled)
     }
 
-    /// Follows new definitions. A check that is registered again keeps its status, and starts its TTL and the time
-    /// until its service is removed again. If its probe is the same, that keeps its rhythm and its counts.
+    /// Follows new definitions. A check that is registered again keeps its status, and restarts its TTL and its
+    /// deregistration timer. If its probe is the same, that keeps its rhythm and its counts.
     pub(crate) fn follow(&mut self, registry: &Registry, now: Time) {
         let mut before = core::mem::take(&mut self.all);
         for (id, entry) in &registry.checks {

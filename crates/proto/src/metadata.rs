@@ -30,7 +30,7 @@ pub const GROUP: &str = "trimaran-group";
 pub const PROTOCOL: &str = "trimaran-protocol";
 
 /// In the refusal of an auth token: the id of the member, in decimal. A new member refuses a token that others have extended,
-/// and its holder must still learn whom an address leads to.
+/// and the client must still be able to verify that member's address.
 pub const MEMBER: &str = "trimaran-member";
 
 /// Identifies a write by client id and per-shard sequence number, starting at 1. The text form is `CLIENT.SEQUENCE`

@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Records the membership in `config`. With the client addresses `join` the node adds itself; without them, it must
-/// have been added. If no cluster answers there while `signal` resolves, it records none, and the node creates the cluster.
+/// have been added. If the join fails while the DNS name `signal` resolves, the node bootstraps the cluster instead.
 pub(super) fn prepare(
     join: Option<&str>,
     signal: Option<&str>,
@@ -94,8 +94,8 @@ async fn request_join(
     }
 }
 
-/// One of several initial members votes only when all are new, and else joins the cluster of the others. A single one would serve an
-/// empty store at once, so a member that answers at all holds it back.
+/// Whether bootstrapping is safe after this failure to join. Of several initial members, none votes until all have confirmed that
+/// they are new. A single one would serve an empty store at once, so it bootstraps only if no endpoint accepts a connection.
 fn may_create(config: &ServerConfig, why: &client::Error) -> bool {
     config.initial_cluster.len() > 1 || matches!(why, client::Error::Unreachable { .. })
 }

@@ -119,7 +119,6 @@ impl WatchStream {
         let Some(open) = self.open.as_ref().filter(|_| self.logins < LOGINS_MAX) else {
             return false;
         };
-
         let Ok(channel) = open.at.slot.channel().await else { return false };
         self.logins += 1;
         self.client.context.metadata.log_in_again(&channel, status).await
@@ -244,7 +243,7 @@ impl WatchStream {
     }
 }
 
-/// The status that a cancellation would be if it were about the token.
+/// Converts the reason of a cancelled watch to a gRPC status, from which the login decides whether to renew its token.
 fn refusal(response: &WatchResponse) -> Status {
     let reason = response.cancel_reason.as_str();
     let is_denied = reason.ends_with("permission denied");

@@ -25,7 +25,7 @@ pub(crate) struct Endpoints {
     pub(crate) balancer: Balancer,
     /// The voting members, as last discovered.
     members: Mutex<Vec<Arc<MemberSlot>>>,
-    /// When they were last requested, or else when the client was made: a short-lived one does not need them.
+    /// When the client last listed the members. It starts as the time of creation, so a short-lived client never lists them.
     discovered_at: Mutex<Instant>,
     /// Members discovered through the cluster, by address.
     others: Mutex<BTreeMap<String, Arc<MemberSlot>>>,

@@ -157,7 +157,7 @@ impl Client {
         map.map(|map| self.route_in(&map, key))
     }
 
-    /// Lists the members if that is due, so that a client which only renews a lease or watches outlives those that it was given.
+    /// Lists the members in the background if that is due. A client that only renews or watches must learn of new members too.
     pub(crate) fn maybe_discover(&self) {
         if !self.plain && self.endpoints.claim_discovery() {
             let client = self.clone();

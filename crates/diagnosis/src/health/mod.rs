@@ -25,7 +25,7 @@ pub const SPLIT_REMEDY: &str = "save a snapshot of each cluster, stop the member
 /// What to do if the member list comes from a member that has stopped serving.
 pub const INCOMPLETE_REMEDY: &str = "repeat the command with --endpoints of another member";
 
-/// The error of a member whose peers would refuse it, or it them, if they have the same CAs.
+/// The status error of a member whose trusted CAs do not accept its own peer certificate.
 pub const REFUSES_OWN_CERTIFICATE: &str = "this member does not accept its own peer certificate";
 
 /// The health of a cluster.

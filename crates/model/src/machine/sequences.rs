@@ -204,7 +204,7 @@ impl<R: Response> Sequences<R> {
         old
     }
 
-    /// Takes a write that has left `clients` out of the order, the totals and its user's share.
+    /// Removes a write that is no longer in `clients` from `recency`, the totals and its user's share.
     fn subtract(&mut self, old: &LastWrite<R>, share: &mut Share) {
         self.recency.remove(&old.age());
         self.digest = self.digest.wrapping_sub(old.digest());

@@ -30,8 +30,8 @@ pub(crate) struct Groups {
     unannounced: BTreeSet<GroupId>,
 }
 
-/// Replicas in the order of their groups. Every message looks one up, and a search of the ids alone takes half the time of
-/// one in a tree.
+/// A map from group to replica, as two sorted vectors. Every message looks up a replica, and a binary search of the ids takes
+/// about half the instructions of a lookup in a B-tree.
 #[derive(Debug)]
 struct Replicas {
     groups: Vec<GroupId>,
@@ -102,7 +102,7 @@ impl Groups {
 
     /// The cluster's metadata, as far as this node has applied it.
     pub(crate) fn metadata(&self) -> Option<&Metadata> {
-        // Its group is the first, and no other has metadata.
+        // The metadata group has the lowest id. Any other replica returns `None`.
         self.all.replicas.first()?.machine().metadata()
     }
 

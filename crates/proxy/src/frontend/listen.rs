@@ -120,7 +120,7 @@ impl Proxy {
     /// Serves until `stop` completes, and then gives the calls under way two seconds.
     pub async fn serve(self, stop: impl Future<Output = ()>) {
         let Self { listener, frontend } = self;
-        // It ends with this function.
+        // Dropping the set aborts the task.
         let mut discovery = tokio::task::JoinSet::new();
         if frontend.agent.is_none() {
             discovery.spawn(Arc::clone(&frontend.shared).discover());

@@ -36,8 +36,8 @@ impl Cluster {
         task::spawn(async move { cluster.try_refresh(head).await });
     }
 
-    /// Keeps the members current while a caller waits, who may make no other call for days. It adds no keyspace and no token to
-    /// those that have had a success.
+    /// Refreshes the member list in a caller's name while its call is open. It acts only for a keyspace and a token that an earlier
+    /// successful call has used, so an unauthenticated caller cannot fill those caches.
     pub(crate) async fn follow_members(&self, head: &Head) -> Infallible {
         let mut paused_until = Instant::now();
         loop {

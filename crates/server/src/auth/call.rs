@@ -37,7 +37,7 @@ pub(crate) struct Call {
     number: Option<Number>,
     /// Whether the caller is known to own the node.
     is_owner: bool,
-    /// It names its keyspace, and says that it has come through a proxy.
+    /// The call has both the header of a keyspace and that of a proxy.
     is_proxied: bool,
 }
 

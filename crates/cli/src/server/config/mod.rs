@@ -65,7 +65,7 @@ pub(crate) fn resolve(args: &ServerArgs, settings: &Settings<'_>) -> Result<Reso
     if signal.is_some() && (join.is_none() || listed.is_none()) {
         return Err("--bootstrap-signal needs --join and --initial-cluster".into());
     }
-    // All nodes of a cluster that grows may share their flags, so the list need not have this one.
+    // Nodes that are added later have the same flags, so --initial-cluster does not name them. They can only join.
     let is_later = signal.is_some()
         && !members(listed.as_deref().unwrap_or_default())?
             .iter()

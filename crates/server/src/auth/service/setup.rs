@@ -85,7 +85,7 @@ impl KeyspaceSetup {
         }
     }
 
-    /// Brings that list up to date after a time in which it was not needed, unless that takes long.
+    /// Updates the stored list of the members once, and waits at most one interval for that.
     pub(crate) async fn catch_up(&self) {
         let _ = timeout(self.list.interval, self.list_members(Consistency::EVENTUAL)).await;
     }

@@ -35,7 +35,7 @@ pub(super) enum HealthCheck {
     DiskSpace,
     /// The local disk responds, as do enough others to commit writes.
     DiskStall,
-    /// The certificates of clients can be checked. Only a node that checks them has this.
+    /// The revocation list for clients is loaded. Only a node that verifies client certificates has this check.
     RevocationList,
     /// ZooKeeper's clients can be served. Only a node that listens for them has this check.
     ZooKeeper,

@@ -40,7 +40,7 @@ pub(super) fn routes() -> Router<Probe> {
     routes.method_not_allowed_fallback((StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n"))
 }
 
-/// A proxy names its keyspace. The listener of a keyspace describes no other.
+/// Checks the keyspace that a proxy names in a header, or else the listener's. The listener of another keyspace responds with 503.
 async fn health(
     State(mut probe): State<Probe>,
     headers: HeaderMap,

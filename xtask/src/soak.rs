@@ -22,7 +22,7 @@ Usage: cargo xtask soak --minutes N [--protocol raft|paxos|zab]
              checked (200). TRIMARAN_SOAK_SEED selects the faults. With 20 rounds or more
              it fails if nothing was compacted, resumed, leased or checkpointed, and with
              100 if no checkpoint was installed from another node
-  chaos      N minutes with five nodes and twelve shards. Nodes are killed, frozen, restarted,
+  chaos      N minutes with nine encrypted nodes and twelve shards. Nodes are killed, frozen, restarted,
              drained, replaced, added and removed while clients increment their own keys and
              check every read (60). TRIMARAN_SOAK_SEED selects the faults
   growth     a cluster in three zones grows to N processes under checked load, loses a zone

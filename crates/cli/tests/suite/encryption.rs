@@ -26,7 +26,7 @@ impl KeyFile {
         Self(path)
     }
 
-    fn setting(&self) -> String {
+    pub(crate) fn setting(&self) -> String {
         format!("encryption-key-file={}", self.0.display())
     }
 

@@ -66,8 +66,8 @@ pub(crate) struct Host {
     pub(crate) since: Time,
     /// Which cluster it belongs to.
     pub(crate) cluster: ClusterId,
-    /// Whether, at the start of the turn, it knew everything that earlier processes had served.
-    pub(crate) remembers: bool,
+    /// The turn since which it has known everything that earlier processes served; `None` while it does not.
+    pub(crate) recovered_at: Option<Time>,
 }
 
 /// Why a node does not start.
@@ -128,7 +128,7 @@ impl Host {
             lost_as: None,
             since: Time::ZERO,
             cluster: ClusterId(0),
-            remembers: false,
+            recovered_at: None,
         }
     }
 

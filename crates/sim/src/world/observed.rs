@@ -1,14 +1,19 @@
 //! What the world passes to the workloads: its observations, and their own messages.
 
-use base::{RequestId, WatchKey};
+use base::{RequestId, Time, WatchKey};
 use core::any::Any;
 use node::event::{ClientOutput, ConnectionId, Response, Served, WatchEvent};
 
 /// Something that happened in the cluster.
 #[derive(Debug)]
 pub(crate) enum Observed {
-    /// A node has responded to a request. `remembers`: it knew everything that its earlier processes had served.
-    Response { id: RequestId, served: Option<Served>, response: Response, remembers: bool },
+    /// A node has responded to a request. Since `recovered_at`, it has known everything that its earlier processes served.
+    Response {
+        id: RequestId,
+        served: Option<Served>,
+        response: Response,
+        recovered_at: Option<Time>,
+    },
     /// A node has sent a watch event.
     Watch { key: WatchKey, event: WatchEvent },
     /// A node has sent something on an ordered connection.

@@ -34,7 +34,8 @@ impl World {
         let steps = host.inbox.len() as u64 + 1;
         let mut actions = core::mem::take(&mut self.actions);
         let host = self.hosts.at_mut(node);
-        host.remembers = host.lane.as_ref().is_some_and(|it| it.remembers(GroupId::DEFAULT));
+        let remembers = host.lane.as_ref().is_some_and(|it| it.remembers(GroupId::DEFAULT));
+        host.recovered_at = remembers.then(|| host.recovered_at.unwrap_or(now));
         host.turn(now, &mut actions);
         let pending_crash = host.pending_crash.take_if(|(_, moment)| *moment == Moment::InTurn);
         self.counts.turns += 1;
@@ -69,8 +70,8 @@ impl World {
             Action::Respond { id, served, response } => {
                 let content = || format!("response {} {id} {response:?}", name(node));
                 self.trace(Traced::Response, &[node as u64, id.0], content);
-                let remembers = self.hosts.at(node).remembers;
-                self.observed.push(Observed::Response { id, served, response, remembers });
+                let recovered_at = self.hosts.at(node).recovered_at;
+                self.observed.push(Observed::Response { id, served, response, recovered_at });
             }
             Action::Watch { key, event, .. } => {
                 self.trace(Traced::Watch, &[node as u64, key.0], || {

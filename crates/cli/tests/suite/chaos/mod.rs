@@ -5,12 +5,14 @@
 //! At first nodes only come, are drained and go as people have them do it, and then no call of etcd's API
 //! may fail. The other two clients do not retry, so they notice when their node leaves.
 //!
-//! `TRIMARAN_SOAK_CHAOS=60` goes on for so many minutes, `TRIMARAN_SOAK_SEED` decides what happens.
+//! The nodes encrypt their files. `TRIMARAN_SOAK_CHAOS=60` goes on for so many minutes, with nine nodes in place of five.
+//! `TRIMARAN_SOAK_SEED` decides what happens.
 
 mod growth;
 mod load;
 mod stores;
 
+use crate::encryption::KeyFile;
 use crate::harness::{Cluster, Node, command, send, wait_until};
 use load::{Load, Shared};
 use rustix::process::Signal;
@@ -23,6 +25,8 @@ use stores::{NAME, Targets};
 /// Faults of a short run, and how many of them are in good order. Of a long run that is a sixth.
 const FAULTS: u64 = 8;
 const ORDERLY: u64 = 3;
+/// The nodes that start the cluster. Further ones join it.
+const FOUNDERS: usize = 5;
 
 #[test]
 #[ignore = "long"]
@@ -32,7 +36,7 @@ fn cluster_under_load_survives_maintenance_and_random_faults() {
     let seed = std::env::var("TRIMARAN_SOAK_SEED").map_or(7, |it| it.parse().expect("a number"));
     let begun = Instant::now();
     let length = Duration::from_secs(60 * minutes.unwrap_or_default());
-    let mut life = Life::begin(seed);
+    let mut life = Life::begin(seed, if minutes.is_some() { 9 } else { FOUNDERS });
     let load = Load::start(&life.shared);
     life.live(&load, ORDERLY, begun + length / 6);
     let failed = life.shared.unknown.each_ref().map(|it| it.load(Ordering::Relaxed));
@@ -46,17 +50,24 @@ fn cluster_under_load_survives_maintenance_and_random_faults() {
 /// A cluster, and what befell it so far.
 struct Life {
     cluster: Cluster,
+    /// The number of nodes at the start. At times there is one more.
+    size: usize,
     shared: Arc<Shared>,
     dice: u64,
     faults: BTreeMap<&'static str, u64>,
 }
 
 impl Life {
-    fn begin(seed: u64) -> Self {
-        let cluster = Cluster::up_with("chaos", 5, &["--with", "replace-after=10s"]);
+    fn begin(seed: u64, size: usize) -> Self {
+        let key = KeyFile::new("chaos").setting();
+        let flags = ["--with", "replace-after=10s", "--with", &key];
+        let cluster = Cluster::up_with("chaos", FOUNDERS, &flags);
+        for _ in FOUNDERS..size {
+            cluster.dev(&["join"]).ok();
+        }
         let shared = Arc::new(Shared::default());
         let faults = BTreeMap::new();
-        let life = Self { cluster, shared, dice: seed, faults };
+        let life = Self { cluster, size, shared, dice: seed, faults };
         life.tell_clients();
         life.output(&["keyspace", "create", NAME, "--shards", "12"]);
         life
@@ -122,8 +133,8 @@ impl Life {
                 self.cluster.dev(&["start", name]).ok();
                 "restarted"
             }
-            // The first five nodes each got a replica of ZooKeeper's and Consul's keyspaces, so a drain needs a sixth.
-            4 if nodes.len() > 5 => {
+            // Each of the first nodes may hold a replica of ZooKeeper's and Consul's keyspaces, so a drain needs one more.
+            4 if nodes.len() > self.size => {
                 self.output(&["node", "drain", name]);
                 self.output(&["node", "undrain", name]);
                 "drained"
@@ -136,7 +147,7 @@ impl Life {
                 self.cluster.dev(&["join"]).ok();
                 "replaced"
             }
-            _ if nodes.len() < 6 => {
+            _ if nodes.len() <= self.size => {
                 self.cluster.dev(&["join"]).ok();
                 "added"
             }

@@ -11,8 +11,8 @@ use crate::workload::etcd::wire::codec::Codec;
 use crate::workload::{Signal, generate};
 use crate::world::script::ScriptAction;
 use crate::world::{Message, World};
-use base::RequestId;
 use base::prng::Prng;
+use base::{RequestId, Time};
 use core::time::Duration;
 use etcd::{Command, DeleteRange, KeyRange, Put};
 use model::Unavailable;
@@ -201,13 +201,16 @@ impl SimClients {
         &mut self,
         id: RequestId,
         answer: &Response,
-        remembers: bool,
+        recovered_at: Option<Time>,
         world: &mut World,
         history: &mut History,
     ) -> Option<usize> {
         let index = self.complete(id, history)?;
         let op = history.ops.get_mut(index)?;
-        op.process = op.process.filter(|_| !remembers);
+        // A read that waits for values on disk keeps the state in which it began.
+        if recovered_at.is_some_and(|at| at < op.invoke.time) {
+            op.process = None;
+        }
         let outcome = wire::translate_response(
             &mut self.codec,
             &op.what,

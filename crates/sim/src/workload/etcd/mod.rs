@@ -91,8 +91,8 @@ impl Workload for EtcdWorkload {
 
     fn on_observed(&mut self, observed: &Observed, world: &mut World) {
         match observed {
-            Observed::Response { id, response, remembers, .. } => {
-                self.on_response(*id, response, *remembers, world)
+            Observed::Response { id, response, recovered_at, .. } => {
+                self.on_response(*id, response, *recovered_at, world)
             }
             Observed::Watch { key, event } => {
                 self.watchers.on_event(*key, event, world, &mut self.history)
@@ -221,10 +221,10 @@ impl EtcdWorkload {
         &mut self,
         id: RequestId,
         response: &Response,
-        remembers: bool,
+        recovered_at: Option<Time>,
         world: &mut World,
     ) {
-        let index = self.clients.on_response(id, response, remembers, world, &mut self.history);
+        let index = self.clients.on_response(id, response, recovered_at, world, &mut self.history);
         let Some(op) = index.and_then(|index| self.history.ops.get(index)) else { return };
         world.counts.compactions += u64::from(op.compacted() && self.watchers.any_open());
         self.completed.push((id, op.succeeded()));

@@ -1,6 +1,7 @@
 //! Issues certificates, for clusters without a certificate authority and for tests.
 
 use crate::certificate::revocations::RevocationLists;
+use crate::certificate::verifier::is_signed_by;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
@@ -54,6 +55,8 @@ const KEY_ALGORITHM: &rcgen::SignatureAlgorithm = &rcgen::PKCS_ECDSA_P256_SHA256
 #[derive(Debug)]
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
+    /// Its name, as the certificates that it has issued give it.
+    subject: String,
 }
 
 impl Authority {
@@ -74,7 +77,7 @@ impl Authority {
             return Err("its first certificate is not that of the CA's key".into());
         }
         let issuer = Issuer::from_ca_cert_pem(&issued.certificate, key).map_err(text)?;
-        Ok(Self { issuer })
+        Ok(Self { issuer, subject: parsed.subject().to_string() })
     }
 
     /// Signs a certificate with a new key.
@@ -98,10 +101,13 @@ impl Authority {
         self.list(&[])
     }
 
-    /// Adds `certificates` to this CA's list among the lists `older`, and keeps those of other CAs. All are PEM.
+    /// Adds those of `certificates` that this CA has issued to its list among the lists `older`, and keeps the lists of other CAs.
+    /// All are PEM. Neither this CA nor the issuers in a chain are revoked.
     pub fn revoke(&self, certificates: &str, older: Option<&str>) -> Result<String, String> {
         let own = RevocationLists::read(self.revoke_nothing()?.as_bytes())?;
-        let mut serials = serials_of(certificates)?;
+        let is_issued = |it: &Named| it.issuer == self.subject && !it.is_self_signed;
+        let issued = without_issuers(certificates)?.into_iter().filter(is_issued);
+        let mut serials = Vec::from_iter(issued.map(|it| it.serial));
         let mut others = String::new();
         // A file that cannot be read as a whole is not replaced.
         older.map(self::serials).transpose()?;
@@ -165,27 +171,35 @@ fn params(name: &str, hosts: &[String], days: Days) -> Result<CertificateParams,
     Ok(params)
 }
 
-/// Whether the CRL `list` contains all of `certificates`. Both are PEM.
+/// Whether the CRL `list` contains all of `certificates`, except the issuers in a chain. Both are PEM.
 pub fn is_revoked(certificates: &str, list: &str) -> Result<bool, String> {
     let revoked = RevocationLists::read(list.as_bytes())?;
-    // It fails unless all can be read.
-    serials_of(certificates)?;
-    Ok(CertificateDer::pem_slice_iter(certificates.as_bytes())
-        .flatten()
-        .all(|it| revoked.contains(&it)))
+    Ok(without_issuers(certificates)?.iter().all(|it| revoked.contains(&it.der)))
 }
 
-/// The serial numbers of one or more certificates.
-fn serials_of(certificates: &str) -> Result<Vec<Vec<u8>>, String> {
-    let serial = |der: Result<CertificateDer<'_>, _>| {
+/// A certificate, and what names it in a CRL.
+struct Named {
+    der: CertificateDer<'static>,
+    issuer: String,
+    serial: Vec<u8>,
+    is_self_signed: bool,
+}
+
+/// The certificates of one or more chains, in any order, without those that have signed another one.
+fn without_issuers(certificates: &str) -> Result<Vec<Named>, String> {
+    let read = |der: Result<CertificateDer<'static>, _>| {
         let der = der.map_err(|_| "a certificate is not valid PEM")?;
         let (_, parsed) =
             X509Certificate::from_der(&der).map_err(|_| "a certificate is malformed")?;
-        Ok(parsed.serial.to_bytes_be())
+        let issuer = parsed.issuer().to_string();
+        let serial = parsed.serial.to_bytes_be();
+        Ok(Named { issuer, serial, is_self_signed: is_signed_by(&der, &der), der })
     };
-    let all: Vec<_> = CertificateDer::pem_slice_iter(certificates.as_bytes())
-        .map(serial)
-        .collect::<Result<_, String>>()?;
+    let all = CertificateDer::pem_slice_iter(certificates.as_bytes()).map(read);
+    let mut all = all.collect::<Result<Vec<_>, String>>()?;
+    let signed = all.iter().filter(|it| !it.is_self_signed);
+    let signed = Vec::from_iter(signed.map(|it| it.der.clone()));
+    all.retain(|it| !signed.iter().any(|other| is_signed_by(other, &it.der)));
     if all.is_empty() { Err("there is no certificate in PEM".into()) } else { Ok(all) }
 }
 

@@ -6,6 +6,7 @@ use client::own::UpgradeStatusRequest;
 use client::wire::{Member, MemberAddRequest, MemberListRequest, StatusRequest};
 use client::{Client, Transport};
 use diagnosis::address::is_loopback;
+use futures_util::future::join_all;
 use server::config::{self, Joining, ProtocolKind, ServerConfig, Supported, Version};
 use std::net::ToSocketAddrs;
 use std::time::{Duration, Instant};
@@ -54,9 +55,17 @@ pub(super) async fn probe(
 
 /// The members, as the server at this client address knows them. `None` if it does not tell.
 pub(super) async fn members_at(endpoint: &str, config: &ServerConfig) -> Option<Vec<Member>> {
+    list_members(endpoint, config).await?.ok()
+}
+
+/// Asks without a login, which would need a quorum. `None` if there is no response in time.
+async fn list_members(
+    endpoint: &str,
+    config: &ServerConfig,
+) -> Option<Result<Vec<Member>, client::Error>> {
     let client = Client::builder([endpoint]).transport(transport(config).ok()?).build().ok()?;
     let request = client.send(MemberListRequest { linearizable: false });
-    Some(tokio::time::timeout(PROBE_TIMEOUT, request).await.ok()?.ok()?.members)
+    Some(tokio::time::timeout(PROBE_TIMEOUT, request).await.ok()?.map(|it| it.members))
 }
 
 /// Retries until the cluster responds, for at most `TIMEOUT`. `None` if `signal` resolves first.
@@ -76,7 +85,9 @@ async fn request_join(
             Ok(joining) => return joining.map(Some),
             // Retrying cannot fix a denied request.
             Err(why) if why.is_denied() => return Err(refused(&why)),
-            Err(why) if may_create(config, &why) && signal.is_some_and(resolves) => {
+            Err(why)
+                if signal.is_some_and(resolves) && may_create(endpoints, config, &why).await =>
+            {
                 tracing::info!(
                     signal,
                     "no cluster can be joined, and the bootstrap signal is given: starting as an initial member"
@@ -94,10 +105,22 @@ async fn request_join(
     }
 }
 
-/// Whether bootstrapping is safe after this failure to join. Of several initial members, none votes until all have confirmed that
-/// they are new. A single one would serve an empty store at once, so it bootstraps only if no endpoint accepts a connection.
-fn may_create(config: &ServerConfig, why: &client::Error) -> bool {
-    config.initial_cluster.len() > 1 || matches!(why, client::Error::Unreachable { .. })
+/// Whether to bootstrap after this failure to join. A single initial member would serve an empty store at once, so it does so only if no
+/// endpoint accepts a connection. Of several, none votes until all have confirmed that they are new. They do not ask members that
+/// joined later, so an endpoint holds them back if it lists such a member, or has users.
+async fn may_create(endpoints: &str, config: &ServerConfig, why: &client::Error) -> bool {
+    if config.initial_cluster.len() <= 1 {
+        return matches!(why, client::Error::Unreachable { .. });
+    }
+    let is_initial = |member: &Member| {
+        let mut urls = config.initial_cluster.iter().flat_map(|(_, urls)| urls);
+        urls.any(|url| member.peer_urls.contains(url))
+    };
+    let lists = join_all(endpoints.split(',').map(|it| list_members(it, config))).await;
+    lists.iter().flatten().all(|list| match list {
+        Ok(members) => members.iter().all(is_initial),
+        Err(why) => !why.is_denied(),
+    })
 }
 
 /// It blocks, which is harmless: nothing else runs yet.

@@ -261,9 +261,31 @@ fn no_revocation_is_lost() {
     assert_eq!(certs(&new, &["ls"]).ok().matches("revoked").count(), names.len());
     assert!(read(&new).contains(&read(&old)));
     fs::copy(old.join("n1.crt"), new.join("foreign.crt")).expect("a copy");
-    assert!(certs(&new, &["revoke", "foreign"]).err.contains("is from another CA"));
+    assert!(certs(&new, &["revoke", "foreign"]).err.contains("not issued by this CA"));
     fs::remove_file(new.join("crl.pem")).expect("a file");
     assert!(certs(&new, &["revoke", "n1"]).err.contains("would undo all earlier revocations"));
+}
+
+/// The CA at the end of a chain was revoked too, and with it every node.
+#[test]
+#[ignore = "needs openssl"]
+fn revoking_a_chain_revokes_neither_its_ca_nor_a_number_of_another_ca() {
+    let read = |dir: &Path, name: &str| fs::read_to_string(dir.join(name)).expect("a file");
+    let dir = authority("revoke-chain", &["app"]);
+    let other = authority("revoke-chain-other", &[]);
+    let entries = || {
+        openssl(&dir, "crl -in crl.pem -text -noout -out crl.txt");
+        read(&dir, "crl.txt").matches("Serial Number").count()
+    };
+    let chain = read(&dir, "app.crt") + &read(&dir, "ca.crt");
+    fs::write(dir.join("app.crt"), chain).expect("room for a file");
+    certs(&dir, &["revoke", "app"]).ok();
+    assert_eq!(entries(), 1);
+    fs::copy(other.join("n1.crt"), dir.join("foreign.crt")).expect("a copy");
+    assert!(certs(&dir, &["revoke", "foreign"]).err.contains("not issued by this CA"));
+    fs::copy(dir.join("ca.crt"), dir.join("copy.crt")).expect("a copy");
+    assert!(certs(&dir, &["revoke", "copy"]).err.contains("not issued by this CA"));
+    assert_eq!(entries(), 1);
 }
 
 #[test]

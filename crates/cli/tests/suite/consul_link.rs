@@ -203,6 +203,30 @@ fn a_server_is_refused_at_a_new_address_and_an_agent_remembers_the_others() {
     assert!(refusal.code == Some(1) && refusal.err.contains("member update"), "{refusal:?}");
 }
 
+/// It trusted a remembered server only if most of the remembered ones were still members.
+#[test]
+#[ignore = "long"]
+fn an_agent_finds_the_one_server_that_is_left_of_those_it_remembers() {
+    let dir = directory("consul-link-left");
+    let join = "-retry-join 127.56.30.1";
+    let first = Host::start(&dir, "127.56.30.1", "-server -bootstrap");
+    let second = Host::start(&dir, "127.56.30.2", &format!("-server {join}"));
+    second.wait_for_count("/v1/status/peers", 2);
+    second.wait_for_status("PUT /v1/kv/k", 200);
+    let client = || Host::start(&dir, "127.56.30.3", join);
+    let agent = client();
+    logged(&agent.log, "discovered a member");
+    agent.stop(Signal::TERM);
+    let remove = words("--endpoints 127.56.30.2:8301 member remove 127.56.30.1");
+    wait_until("the first is removed", || {
+        output(called("trimaran", &dir), &remove).code == Some(0)
+    });
+    second.wait_for_count("/v1/status/peers", 1);
+    second.wait_for_status("PUT /v1/kv/k", 200);
+    wait_until("it has stopped", || first.call("GET /v1/status/leader", "").is_none());
+    client().wait_for_status("PUT /v1/kv/k", 200);
+}
+
 #[test]
 fn a_default_token_holds_only_at_the_agents_listener_and_outlasts_a_restart_if_the_files_say_so() {
     let dir = directory("consul-link-tokens");

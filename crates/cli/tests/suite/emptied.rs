@@ -215,6 +215,31 @@ fn initial_members_that_start_in_turn_form_a_cluster_at_the_bootstrap_signal() {
     wait_until("they serve", || call(&["put", "k", "v"]).code == Some(0));
 }
 
+/// They created an empty cluster, whose answers the survivor passed on.
+#[test]
+#[ignore = "long"]
+fn emptied_initial_members_ignore_the_bootstrap_signal_while_a_later_member_answers() {
+    let dir = directory("emptied-signal-grown");
+    let [first, second, later] = [(); 3].map(|()| ports::<2>());
+    let members = format!("n1=http://127.0.0.1:{},n2=http://127.0.0.1:{}", first[1], second[1]);
+    let server = |name, own, join: [u16; 2]| with_shared_flags(&dir, name, own, join[0], &members);
+    let founders = [("n1", first), ("n2", second)];
+    let founders = founders.map(|(name, own)| Running::start(server(name, own, first)));
+    let _later = Running::start(server("n3", later, first));
+    let put = || run(&["--endpoints", &format!("127.0.0.1:{}", later[0]), "put", "k", "v"]);
+    wait_until("the later member serves", || put().code == Some(0));
+    drop(founders);
+
+    std::fs::remove_dir_all(dir.join("n1")).expect("a directory");
+    let log = dir.join("n1.log");
+    let mut emptied = server("n1", first, later);
+    emptied.stderr(std::fs::File::create(&log).expect("room for a file"));
+    let _emptied = Running::start(emptied);
+    let logged = |text| std::fs::read_to_string(&log).expect("a log").contains(text);
+    wait_until("it has decided", || logged("cannot join the cluster yet") || logged("signal is"));
+    assert!(!logged("starting as an initial member"));
+}
+
 #[test]
 fn a_node_that_cannot_start_does_not_join() {
     let dir = directory("emptied-cannot-start");

@@ -3,6 +3,7 @@
 use crate::calls::send::Call;
 use crate::client::Client;
 use crate::error::Error;
+use crate::members::pool::Lifetime;
 use proto::client::LeaseClient;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
@@ -44,6 +45,8 @@ impl Call for LeaseKeepAliveRequest {
             let lost = || Status::unavailable("the stream ended without a response");
             response.map(Response::new).ok_or_else(lost)
         };
-        client.read(call).await
+        let response = client.read(call).await?;
+        client.maybe_discover(Lifetime::Long);
+        Ok(response)
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::error::{self, Error, try_elsewhere};
-use crate::members::pool::DISCOVERY_INTERVAL;
+use crate::members::pool::{DISCOVERY_INTERVAL, Lifetime};
 use crate::retry::routing::CallTarget;
 use crate::timeouts::TIMEOUT_MAX;
 use proto::client::WatchClient;
@@ -68,7 +68,7 @@ impl WatchStream {
                 self.open = Some(self.reopen().await?);
                 continue;
             };
-            self.client.maybe_discover();
+            self.client.maybe_discover(Lifetime::Long);
             let Ok(message) = timeout(DISCOVERY_INTERVAL, open.responses.message()).await else {
                 continue;
             };

@@ -18,6 +18,15 @@ const OTHERS_MAX: usize = 1024;
 /// How often a client that is in use lists the members.
 pub(crate) const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
 
+/// What a call shows about the lifetime of its client.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Lifetime {
+    /// The call may be its only one.
+    Unknown,
+    /// It holds a lease or a watch, and must know the other members before its own fails.
+    Long,
+}
+
 /// The members of one cluster, in the order they were given.
 #[derive(Debug)]
 pub(crate) struct Endpoints {
@@ -27,6 +36,8 @@ pub(crate) struct Endpoints {
     members: Mutex<Vec<Arc<MemberSlot>>>,
     /// When the client last listed the members. It starts as the time of creation, so a short-lived client never lists them.
     discovered_at: Mutex<Instant>,
+    /// Whether a listing was ever begun.
+    has_discovered: AtomicBool,
     /// Members discovered through the cluster, by address.
     others: Mutex<BTreeMap<String, Arc<MemberSlot>>>,
     timeouts: Timeouts,
@@ -45,6 +56,8 @@ pub(crate) struct MemberSlot {
     channel: tokio::sync::Mutex<Option<Channel>>,
     /// It did not answer lately, or was never reached yet.
     silent: AtomicBool,
+    /// A call has failed there, and none has succeeded since. It is tried after the others.
+    suspect: AtomicBool,
     /// Counts responses on all connections to it, plus connections dropped as unresponsive.
     responses: AtomicU64,
 }
@@ -68,6 +81,7 @@ impl Endpoints {
             balancer: Balancer::default(),
             members: Mutex::default(),
             discovered_at: Mutex::new(Instant::now()),
+            has_discovered: AtomicBool::new(false),
             others: Mutex::default(),
             timeouts: *timeouts,
             transport,
@@ -130,10 +144,12 @@ impl Endpoints {
     }
 
     /// Whether the caller should list the members.
-    pub(crate) fn claim_discovery(&self) -> bool {
+    pub(crate) fn claim_discovery(&self, lifetime: Lifetime) -> bool {
         let mut at = self.discovered_at.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_due = at.elapsed() >= DISCOVERY_INTERVAL;
+        let is_first = lifetime == Lifetime::Long && !self.has_discovered.load(Ordering::Relaxed);
+        let is_due = is_first || at.elapsed() >= DISCOVERY_INTERVAL;
         if is_due {
+            self.has_discovered.store(true, Ordering::Relaxed);
             *at = Instant::now();
         }
         is_due
@@ -184,6 +200,7 @@ impl MemberSlot {
             dialer,
             channel: tokio::sync::Mutex::new(None),
             silent: AtomicBool::new(false),
+            suspect: AtomicBool::new(false),
             responses: AtomicU64::new(0),
         })
     }
@@ -212,6 +229,14 @@ impl MemberSlot {
 
     pub(crate) fn set_silent(&self, silent: bool) {
         self.silent.store(silent, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_suspect(&self) -> bool {
+        self.suspect.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_suspect(&self, suspect: bool) {
+        self.suspect.store(suspect, Ordering::Relaxed);
     }
 
     pub(crate) fn responses(&self) -> u64 {
@@ -258,6 +283,18 @@ mod tests {
         let urls = ["http://b:1", "https://b:2"].map(String::from);
         assert_eq!(secure.choose_url(&urls), urls.last());
         assert_eq!(secure.choose_url(&urls[..1]), None);
+    }
+
+    /// A lock or a watch was lost if its only endpoint failed in the first five seconds.
+    #[test]
+    fn a_long_lived_client_lists_the_members_at_once_and_only_once() {
+        let endpoints = Endpoints::new(&["a:1"], &Timeouts::default(), Transport::default());
+        let endpoints = endpoints.expect("an address");
+        endpoints.postpone_discovery(Duration::from_secs(3600));
+        assert!(!endpoints.claim_discovery(Lifetime::Unknown));
+        assert!(endpoints.claim_discovery(Lifetime::Long));
+        endpoints.postpone_discovery(Duration::from_secs(3600));
+        assert!(!endpoints.claim_discovery(Lifetime::Long));
     }
 
     #[tokio::test]

@@ -4,6 +4,7 @@ use crate::balance::{Failure, LEADER_PATIENCE, Repeat, Retry};
 use crate::client::Client;
 use crate::error::{self, Error, never_sent, try_elsewhere};
 use crate::members::metadata::{CallMetadata, MemberConnection};
+use crate::members::pool::Lifetime;
 use crate::members::shard_map::KeyRoute;
 use crate::retry::driver::run_attempts;
 use crate::retry::routing::{CallTarget, Members, Role};
@@ -87,7 +88,7 @@ impl Client {
         self.shard_metadata().in_session()
     }
 
-    fn plan<'a>(&self, repeat: Repeat, metadata: &'a CallMetadata) -> Plan<'a> {
+    pub(super) fn plan<'a>(&self, repeat: Repeat, metadata: &'a CallMetadata) -> Plan<'a> {
         Plan { repeat, metadata, deadline: Instant::now() + self.timeouts.command }
     }
 
@@ -104,7 +105,8 @@ impl Client {
         let retry = Retry { repeat: plan.repeat, first, deadline: Some(plan.deadline.into_std()) };
         let attempt = |target| self.attempt(target, plan, call);
         let (response, target) = run_attempts(Members(self), retry, attempt).await?;
-        self.maybe_discover();
+        self.maybe_discover(Lifetime::Unknown);
+        target.slot.set_suspect(false);
         if let Role::Configured(number) = target.role {
             self.endpoints.prefer(number);
             target.slot.set_silent(false);

@@ -1,10 +1,10 @@
 //! Orders the members for a call, and discovers members and shards in the background.
 
-use crate::balance::{Balancer, Load, PROXIED, Policy, Route, ShardMap, refusing_member};
+use crate::balance::{Balancer, Load, PROXIED, Policy, Repeat, Route, ShardMap, refusing_member};
 use crate::client::Client;
 use crate::error::Error;
 use crate::members::metadata::CallMetadata;
-use crate::members::pool::MemberSlot;
+use crate::members::pool::{Lifetime, MemberSlot};
 use crate::members::shard_map::{KeyRoute, MemberMap};
 use proto::client::ClusterClient;
 use proto::client::MaintenanceClient;
@@ -14,7 +14,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
-use tonic::Response;
 
 /// The pause after a client was not allowed to list the members.
 const REFUSED_PAUSE: Duration = Duration::from_secs(60);
@@ -101,7 +100,7 @@ impl Client {
             rest = endpoints.balancer.order(Policy::Random, &rest, Instant::now());
             let preferred = Some(endpoints.preferred());
             rest.sort_by_key(|it| endpoints.number_of(it) != preferred || !it.load.is_healthy());
-            rest.sort_by_key(|it| it.is_silent() || !it.load.is_healthy());
+            rest.sort_by_key(|it| (it.is_silent(), it.is_suspect() || !it.load.is_healthy()));
         }
         targets.extend(rest.into_iter().map(|slot| {
             let role = endpoints.number_of(&slot).map_or(Role::Other, Role::Configured);
@@ -121,7 +120,8 @@ impl Client {
                 target.slot.set_silent(true);
                 self.context.shard_map.invalidate();
             }
-            Role::Leader | Role::Balanced | Role::Other => {}
+            Role::Other => target.slot.set_suspect(true),
+            Role::Leader | Role::Balanced => {}
         }
     }
 
@@ -158,8 +158,8 @@ impl Client {
     }
 
     /// Lists the members in the background if that is due. A client that only renews or watches must learn of new members too.
-    pub(crate) fn maybe_discover(&self) {
-        if !self.plain && self.endpoints.claim_discovery() {
+    pub(crate) fn maybe_discover(&self, lifetime: Lifetime) {
+        if !self.plain && self.endpoints.claim_discovery(lifetime) {
             let client = self.clone();
             tokio::spawn(async move {
                 // Each refusal is a line in the member's audit log.
@@ -195,11 +195,13 @@ impl Client {
     async fn discover(&self) -> Result<BTreeMap<u64, Arc<MemberSlot>>, Error> {
         let list = |connection| async {
             let request = MemberListRequest { linearizable: false };
-            let response = ClusterClient::new(connection).member_list(request).await?;
-            let is_direct = !response.metadata().contains_key(PROXIED);
-            Ok(Response::new(if is_direct { response.into_inner().members } else { Vec::new() }))
+            ClusterClient::new(connection).member_list(request).await
         };
-        let voters = self.read(list).await?.into_iter().filter(|member| !member.is_learner);
+        let plan = self.plan(Repeat::SlowRead, &self.context.metadata);
+        let (response, source) = self.run(plan, Vec::new(), &list).await?;
+        let is_direct = !response.metadata().contains_key(PROXIED);
+        let list = response.into_inner();
+        let voters = list.members.iter().filter(|member| is_direct && !member.is_learner);
         let members: BTreeMap<_, _> = voters
             .filter_map(|it| {
                 Some((it.id, self.endpoints.at(self.endpoints.choose_url(&it.client_urls)?)?))
@@ -212,7 +214,11 @@ impl Client {
             tokio::spawn(probe(*id, Arc::clone(slot), metadata, self.timeouts.command));
         }
         self.endpoints.postpone_discovery(Duration::ZERO);
-        self.endpoints.set_members(members.values().cloned().collect());
+        // The source may be configured under another name. With both, a call would wait twice for it when it hangs.
+        let is_configured = matches!(source.role, Role::Configured(_));
+        let configured = list.header.map(|it| it.member_id).filter(|_| is_configured);
+        let others = members.iter().filter(|(id, _)| Some(**id) != configured);
+        self.endpoints.set_members(others.map(|(_, slot)| Arc::clone(slot)).collect());
         Ok(members)
     }
 }
@@ -244,5 +250,18 @@ mod tests {
         assert_eq!(roles(), [Role::Configured(0), Role::Other]);
         client.avoid(&client.targets(None).remove(0));
         assert_eq!(roles(), [Role::Other, Role::Configured(0)]);
+    }
+
+    #[tokio::test]
+    async fn a_discovered_member_comes_last_after_it_has_failed_and_is_not_forgotten() {
+        let client = Client::new(["http://127.0.0.1:1"]).expect("an address");
+        let others = ["http://127.0.0.1:2", "http://127.0.0.1:3"];
+        let others = others.map(|url| client.endpoints.at(url).expect("an address"));
+        others.iter().for_each(|it| it.set_silent(false));
+        client.endpoints.set_members(others.to_vec());
+        client.avoid(&CallTarget { slot: Arc::clone(&others[0]), role: Role::Other });
+        for _ in 0..20 {
+            assert!(Arc::ptr_eq(&client.targets(None)[2].slot, &others[0]));
+        }
     }
 }

@@ -66,6 +66,13 @@ pub(super) struct Link {
     join: Vec<String>,
 }
 
+/// A list of the servers.
+struct Listing {
+    servers: link::Servers,
+    /// It is from the agent's last run, so most of them may have been replaced.
+    is_remembered: bool,
+}
+
 /// Reads for DNS queries.
 #[derive(Debug)]
 pub(super) struct DnsSource(pub(super) Arc<Link>);
@@ -173,14 +180,15 @@ impl Link {
     }
 
     /// The members by a server's list. While no server has answered since the start, those of the last run.
-    async fn members(&self, call: &Call, runtime: &Arc<Runtime>) -> Option<link::Servers> {
+    async fn members(&self, call: &Call, runtime: &Arc<Runtime>) -> Option<Listing> {
         let secret = self.tokens().agent.clone();
         let listed = timeout(DISCOVERY_TIMEOUT / 2, self.send::<link::Servers>(secret, call)).await;
         let Ok(Ok(servers)) = listed else {
             let is_silent = self.last_heard().is_none()
                 && matches!(listed, Err(_) | Ok(Err(CallError::Unavailable(_))));
             let is_usable = |it: &Learned| is_silent && it.join == self.join;
-            return runtime.learned(|it| is_usable(it).then(|| it.servers.clone()));
+            let servers = runtime.learned(|it| is_usable(it).then(|| it.servers.clone()))?;
+            return Some(Listing { servers, is_remembered: true });
         };
         let remember = |it: &mut Learned| {
             it.servers.clone_from(&servers);
@@ -189,14 +197,14 @@ impl Link {
         if let Err(why) = runtime.learn(remember).await {
             warn!(why, "cannot save the list of the servers");
         }
-        Some(servers)
+        Some(Listing { servers, is_remembered: false })
     }
 
     /// Returns whether every member has answered at its address, which may be that of another cluster from here.
     async fn list_members(&self, node: &str, runtime: &Arc<Runtime>) -> Option<bool> {
         let secret = self.tokens().agent.clone();
         let call = Call::Servers { node: node.into() };
-        let servers = self.members(&call, runtime).await?;
+        let Listing { servers, is_remembered } = self.members(&call, runtime).await?;
         let members = self
             .client
             .shared
@@ -204,19 +212,22 @@ impl Link {
             .set_members(servers.iter().map(|(id, urls)| (*id, urls.as_slice())));
         let head = self.head(secret).ok()?;
         let request = self.request(&call);
-        let verify = async |member: &Arc<Member>| {
+        let count_shared = async |member: &&Arc<Member>| {
             let own = attempt::<link::Servers>(member, &head, &request).await;
-            let shared =
-                own.map_or(0, |it| it.keys().filter(|id| servers.contains_key(id)).count());
-            let is_of_cluster = 2 * shared > servers.len();
-            if is_of_cluster && !member.is_verified.swap(true, Relaxed) {
+            own.map_or(0, |it| it.keys().filter(|id| servers.contains_key(id)).count())
+        };
+        let new = Vec::from_iter(members.values().filter(|it| !it.is_verified.load(Relaxed)));
+        let shared = join_all(new.iter().map(count_shared)).await;
+        // A server that has bootstrapped again, on an empty disk, shares its own id.
+        let majority = servers.len() / 2 + 1;
+        let best = shared.iter().copied().max().filter(|_| is_remembered);
+        let needed = best.map_or(majority, |best| best.clamp(1, majority));
+        for (member, shared) in new.iter().zip(&shared) {
+            if *shared >= needed && !member.is_verified.swap(true, Relaxed) {
                 info!(url = member.url(), "discovered a member");
             }
-            is_of_cluster
-        };
-        let new = members.values().filter(|it| !it.is_verified.load(Relaxed));
-        let verdicts = join_all(new.map(verify)).await;
-        Some(members.len() == servers.len() && verdicts.into_iter().all(|it| it))
+        }
+        Some(members.len() == servers.len() && shared.iter().all(|it| *it >= needed))
     }
 
     fn request(&self, call: &Call) -> HttpRequest {

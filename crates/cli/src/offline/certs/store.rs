@@ -104,10 +104,9 @@ impl CertStore {
         key_file::replace(&list, &revoked)?;
         if is_revoked(&certificates, &revoked) != Ok(true) {
             return Err(Failure::error(format!(
-                "a certificate of {name} is from another CA, and stays valid where that is trusted. Those of this CA are \
-                 revoked: copy {} to every node\n  try: revoke it with the --dir of that CA; if that is trusted no more, delete {}",
-                list.display(),
-                self.file(name, REPLACED).display()
+                "a certificate of {name} was not issued by this CA, and stays valid where that is trusted. Those of this CA are \
+                 revoked: copy {} to every node\n  try: revoke it with the --dir of its CA, or remove that CA from the trusted ones",
+                list.display()
             )));
         }
         Ok(list)

@@ -8,7 +8,7 @@ use base::codec::{CodecError, Reader, Writer};
 use base::{ClusterId, Incarnation, NodeId};
 use bytes::Bytes;
 
-/// Until the first release, a build reads only the format that it writes.
+/// The format of release 0.1, which every later release must read.
 const FORMAT: u16 = 4;
 
 /// The number of the only cipher: AES-256-GCM, with keys derived by HMAC-SHA-256.

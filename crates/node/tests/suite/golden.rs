@@ -4,7 +4,7 @@
 //! Each release has three nodes' directories with several terms. They hold data of etcd under Raft, of ZooKeeper under
 //! Zab and of Consul under Multi-Paxos: the older keys in checkpoints, and the newest in the log.
 
-use crate::harness::fixtures::{self, RELEASES, folder};
+use crate::harness::fixtures::{self, folder, releases};
 use crate::harness::{Cluster, about, options, plain, put, revision};
 use base::{GroupId, KeyspaceId, Time};
 use bytes::Bytes;
@@ -173,7 +173,7 @@ fn golden_directories_open_and_hold_what_was_acknowledged() {
     if let Some(folder) = fixtures::folder_to_write() {
         make(&folder);
     }
-    for release in RELEASES {
+    for release in releases() {
         let mut cluster = open(NODES.map(|name| load(&folder(release).join(name))).into());
         for node in cluster.nodes.iter().flatten() {
             for group in (0..4).map(GroupId) {

@@ -1,15 +1,23 @@
 //! The bytes that each release has written, in `tests/golden/RELEASE`. The unit tests use this file too.
 //!
-//! `MAKE_GOLDEN=1 cargo test -p node golden` rewrites the folder of the last release in [`RELEASES`]. That of a
-//! published release never changes.
+//! `MAKE_GOLDEN=1 cargo test -p node golden` rewrites the folder of the [`COMING`] release. That of a published release never
+//! changes.
 
 #![allow(dead_code, reason = "the unit tests and the suite each use a part")]
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// The releases whose formats this build must know, oldest first.
-pub(crate) const RELEASES: [&str; 1] = ["0.1"];
+/// The published releases that have changed a format, oldest first.
+const PUBLISHED: &[&str] = &["0.1"];
+
+/// The next release, once it changes a format.
+const COMING: Option<&str> = None;
+
+/// The releases whose formats this build must know.
+pub(crate) fn releases() -> impl Iterator<Item = &'static str> {
+    PUBLISHED.iter().copied().chain(COMING)
+}
 
 pub(crate) fn folder(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden").join(release)
@@ -17,7 +25,9 @@ pub(crate) fn folder(release: &str) -> PathBuf {
 
 /// The folder to rewrite, if that was asked for.
 pub(crate) fn folder_to_write() -> Option<PathBuf> {
-    std::env::var_os("MAKE_GOLDEN").and(RELEASES.last()).map(|release| folder(release))
+    std::env::var_os("MAKE_GOLDEN")?;
+    let Some(release) = COMING else { panic!("published fixtures never change; set COMING") };
+    Some(folder(release))
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -35,7 +45,7 @@ pub(crate) fn write(folder: &Path, name: &str, samples: &[impl AsRef<[u8]>]) {
 pub(crate) fn read(name: &str) -> Vec<Vec<u8>> {
     let text = |release| std::fs::read_to_string(folder(release).join(format!("{name}.hex")));
     let byte = |pair: &[u8]| u8::from_str_radix(str::from_utf8(pair).unwrap(), 16).unwrap();
-    let lines = RELEASES.map(|release| text(release).unwrap()).concat();
+    let lines: String = releases().map(|release| text(release).unwrap()).collect();
     lines.lines().map(|line| line.as_bytes().chunks(2).map(byte).collect()).collect()
 }
 

@@ -117,22 +117,27 @@ impl LeaseValidity {
         let length = Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
         Self { length, until: requested_at + length }
     }
+
+    /// When to renew. It also counts from the request, so that a slow renewal leaves the next one no less time.
+    fn renewal(self) -> Instant {
+        self.until - self.length + self.length / RENEWALS
+    }
 }
 
 /// Renews a lease until it may have expired.
 async fn keep_alive(client: Client, lease: i64, renewed: watch::Sender<LeaseValidity>) {
     let mut validity = *renewed.borrow();
-    let mut pause = validity.length / RENEWALS;
+    let mut next = validity.renewal();
     loop {
-        sleep_until(validity.until.min(Instant::now() + pause)).await;
+        sleep_until(validity.until.min(next)).await;
         let requested_at = Instant::now();
         match timeout_at(validity.until, client.send(LeaseKeepAliveRequest { id: lease })).await {
             Ok(Ok(response)) if response.ttl > 0 => {
                 validity = LeaseValidity::since(requested_at, response.ttl);
                 renewed.send_replace(validity);
-                pause = validity.length / RENEWALS;
+                next = validity.renewal();
             }
-            Ok(Err(_)) if Instant::now() < validity.until => pause = RETRY_PAUSE,
+            Ok(Err(_)) if Instant::now() < validity.until => next = Instant::now() + RETRY_PAUSE,
             _ => return,
         }
     }
@@ -155,6 +160,14 @@ mod tests {
         let lease = Lease { client, id: 1, validity, keeper, revoke_on_drop: false };
         lease.expiring(seconds(2)).await;
         assert_eq!(begun.elapsed().as_secs(), 11);
+    }
+
+    /// The pause began with the response, so two slow renewals in a row lost a lock.
+    #[test]
+    fn the_next_renewal_counts_from_the_request() {
+        let requested_at = Instant::now();
+        let renewal = LeaseValidity::since(requested_at, 9).renewal();
+        assert_eq!(renewal, requested_at + Duration::from_secs(3));
     }
 
     /// A slow grant leaves less of the TTL than the pause before the first renewal. The clock is simulated.

@@ -161,6 +161,9 @@ def check_our_queries(cluster: Cluster, prometheus: Prometheus) -> None:
         prometheus.wait_for_data(expressions(json.loads(DASHBOARD.read_text())), lambda: work(cluster))
     with step("every rule of ours has an action, a guide, and data to compare with its threshold"):
         rules = prometheus.rules()
+        # Two rules concern only the other keyspaces.
+        create = ["keyspace", "create", "other", f"--quota={1 << 20}"]
+        run(cluster.lab.trimaran, f"--endpoints={cluster.members[0].url}", *create)
         for rule in rules:
             notes = rule["annotations"]
             check(notes["action"] and (ROOT / notes["guide"]).is_file(), f"{rule['name']} has {notes}")

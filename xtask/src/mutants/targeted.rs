@@ -127,7 +127,11 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
     writes("LoggedWriteRetried"),
     crash_points("TornWriteTakenForCorruption"),
     crash_points("RecoveryDoesNotSync"),
-    crash_points("RestoreReleasesKeptLog"),
+    TargetedMutant {
+        name: "RestoreReleasesKeptLog",
+        test: "crates/journal/tests/suite/retire.rs",
+        protocol: "",
+    },
     flips("CorruptionTakenForTornWrite"),
     TargetedMutant {
         name: "ExpiryHitsRegrantedLease",

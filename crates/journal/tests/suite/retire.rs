@@ -1,7 +1,7 @@
 //! The front of the log goes when checkpoints hold it, and takes no promise with
 //! it; what is left of an old file is never believed.
 
-use crate::kit::{drain, entry, maintenance, restore, vote};
+use crate::kit::{choose_mutant, drain, entry, maintenance, restore, vote};
 use base::{Ballot, GroupId, Incarnation, Index, Lsn, NodeId, Time};
 use bytes::Bytes;
 use journal::disk::{Disk, DiskOp};
@@ -214,6 +214,21 @@ fn restore_record_sets_the_base_and_keeps_or_discards_later_entries() {
         assert_eq!(one.entries.keys().copied().collect::<Vec<_>>(), left);
         assert_eq!(one.base, Some((Index(3), Ballot::new(5, NodeId(3)))));
     }
+}
+
+#[test]
+fn restore_record_that_keeps_the_log_keeps_the_older_segments() {
+    choose_mutant();
+    let mut disk = MemoryDisk::new();
+    let mut wal = begin(&mut disk);
+    (1..=4).for_each(|index| _ = wal.append(entry(2, index, false, b"old")));
+    write(&mut wal, &mut disk, 1, 11);
+    wal.append(restore(2, 3, true));
+    write(&mut wal, &mut disk, 12, 22);
+    wal.release(TWO, Index(3));
+    wal.release(ONE, Index(22));
+    drain(&mut wal, &mut disk, Time(1));
+    assert!(start(&mut disk).groups[&TWO].entries.contains_key(&Index(4)));
 }
 
 #[test]

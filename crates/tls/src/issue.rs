@@ -1,7 +1,6 @@
 //! Issues certificates, for clusters without a certificate authority and for tests.
 
 use crate::certificate::revocations::RevocationLists;
-use crate::certificate::verifier::is_signed_by;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
@@ -101,12 +100,14 @@ impl Authority {
         self.list(&[])
     }
 
-    /// Adds those of `certificates` that this CA has issued to its list among the lists `older`, and keeps the lists of other CAs.
-    /// All are PEM. Neither this CA nor the issuers in a chain are revoked.
+    /// Adds those of `certificates` that name this CA as their issuer to its list among the lists `older`, and keeps the lists
+    /// of other CAs. All are PEM. It never revokes itself.
     pub fn revoke(&self, certificates: &str, older: Option<&str>) -> Result<String, String> {
         let own = RevocationLists::read(self.revoke_nothing()?.as_bytes())?;
-        let is_issued = |it: &Named| it.issuer == self.subject && !it.is_self_signed;
-        let issued = without_issuers(certificates)?.into_iter().filter(is_issued);
+        let is_issued = |it: &Named| {
+            it.issuer == self.subject && it.public_key != self.issuer.key().public_key_raw()
+        };
+        let issued = read_all(certificates)?.into_iter().filter(is_issued);
         let mut serials = Vec::from_iter(issued.map(|it| it.serial));
         let mut others = String::new();
         // A file that cannot be read as a whole is not replaced.
@@ -171,10 +172,10 @@ fn params(name: &str, hosts: &[String], days: Days) -> Result<CertificateParams,
     Ok(params)
 }
 
-/// Whether the CRL `list` contains all of `certificates`, except the issuers in a chain. Both are PEM.
+/// Whether the CRL `list` contains all of `certificates`. Both are PEM.
 pub fn is_revoked(certificates: &str, list: &str) -> Result<bool, String> {
     let revoked = RevocationLists::read(list.as_bytes())?;
-    Ok(without_issuers(certificates)?.iter().all(|it| revoked.contains(&it.der)))
+    Ok(read_all(certificates)?.iter().all(|it| revoked.contains(&it.der)))
 }
 
 /// A certificate, and what names it in a CRL.
@@ -182,24 +183,22 @@ struct Named {
     der: CertificateDer<'static>,
     issuer: String,
     serial: Vec<u8>,
-    is_self_signed: bool,
+    public_key: Vec<u8>,
 }
 
-/// The certificates of one or more chains, in any order, without those that have signed another one.
-fn without_issuers(certificates: &str) -> Result<Vec<Named>, String> {
+/// Reads one or more certificates.
+fn read_all(certificates: &str) -> Result<Vec<Named>, String> {
     let read = |der: Result<CertificateDer<'static>, _>| {
         let der = der.map_err(|_| "a certificate is not valid PEM")?;
         let (_, parsed) =
             X509Certificate::from_der(&der).map_err(|_| "a certificate is malformed")?;
         let issuer = parsed.issuer().to_string();
         let serial = parsed.serial.to_bytes_be();
-        Ok(Named { issuer, serial, is_self_signed: is_signed_by(&der, &der), der })
+        let public_key = parsed.public_key().subject_public_key.data.to_vec();
+        Ok(Named { der, issuer, serial, public_key })
     };
     let all = CertificateDer::pem_slice_iter(certificates.as_bytes()).map(read);
-    let mut all = all.collect::<Result<Vec<_>, String>>()?;
-    let signed = all.iter().filter(|it| !it.is_self_signed);
-    let signed = Vec::from_iter(signed.map(|it| it.der.clone()));
-    all.retain(|it| !signed.iter().any(|other| is_signed_by(other, &it.der)));
+    let all = all.collect::<Result<Vec<_>, String>>()?;
     if all.is_empty() { Err("there is no certificate in PEM".into()) } else { Ok(all) }
 }
 

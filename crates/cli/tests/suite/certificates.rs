@@ -277,7 +277,7 @@ fn revoking_a_chain_revokes_neither_its_ca_nor_a_number_of_another_ca() {
         openssl(&dir, "crl -in crl.pem -text -noout -out crl.txt");
         read(&dir, "crl.txt").matches("Serial Number").count()
     };
-    let chain = read(&dir, "app.crt") + &read(&dir, "ca.crt");
+    let chain = read(&dir, "app.crt") + &read(&dir, "ca.crt") + &read(&other, "ca.crt");
     fs::write(dir.join("app.crt"), chain).expect("room for a file");
     certs(&dir, &["revoke", "app"]).ok();
     assert_eq!(entries(), 1);
@@ -286,6 +286,12 @@ fn revoking_a_chain_revokes_neither_its_ca_nor_a_number_of_another_ca() {
     fs::copy(dir.join("ca.crt"), dir.join("copy.crt")).expect("a copy");
     assert!(certs(&dir, &["revoke", "copy"]).err.contains("not issued by this CA"));
     assert_eq!(entries(), 1);
+
+    // Without a final newline, the replaced certificate hid the current one.
+    fs::write(dir.join("n1.crt"), read(&dir, "n1.crt").trim_end()).expect("room for a file");
+    certs(&dir, &["node", "n1", "127.0.0.1", "--force"]).ok();
+    certs(&dir, &["revoke", "n1"]).ok();
+    assert_eq!(entries(), 3);
 }
 
 #[test]

@@ -217,11 +217,13 @@ fn an_agent_finds_the_one_server_that_is_left_of_those_it_remembers() {
     let agent = client();
     logged(&agent.log, "discovered a member");
     agent.stop(Signal::TERM);
+    let third = Host::start(&dir, "127.56.30.4", &format!("-server {join}"));
+    third.wait_for_count("/v1/status/peers", 3);
     let remove = words("--endpoints 127.56.30.2:8301 member remove 127.56.30.1");
     wait_until("the first is removed", || {
         output(called("trimaran", &dir), &remove).code == Some(0)
     });
-    second.wait_for_count("/v1/status/peers", 1);
+    second.wait_for_count("/v1/status/peers", 2);
     second.wait_for_status("PUT /v1/kv/k", 200);
     wait_until("it has stopped", || first.call("GET /v1/status/leader", "").is_none());
     client().wait_for_status("PUT /v1/kv/k", 200);

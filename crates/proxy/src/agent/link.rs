@@ -212,22 +212,20 @@ impl Link {
             .set_members(servers.iter().map(|(id, urls)| (*id, urls.as_slice())));
         let head = self.head(secret).ok()?;
         let request = self.request(&call);
-        let count_shared = async |member: &&Arc<Member>| {
-            let own = attempt::<link::Servers>(member, &head, &request).await;
-            own.map_or(0, |it| it.keys().filter(|id| servers.contains_key(id)).count())
-        };
-        let new = Vec::from_iter(members.values().filter(|it| !it.is_verified.load(Relaxed)));
-        let shared = join_all(new.iter().map(count_shared)).await;
-        // A server that has bootstrapped again, on an empty disk, shares its own id.
-        let majority = servers.len() / 2 + 1;
-        let best = shared.iter().copied().max().filter(|_| is_remembered);
-        let needed = best.map_or(majority, |best| best.clamp(1, majority));
-        for (member, shared) in new.iter().zip(&shared) {
-            if *shared >= needed && !member.is_verified.swap(true, Relaxed) {
+        let verify = async |member: &Arc<Member>| {
+            let own = attempt::<link::Servers>(member, &head, &request).await.unwrap_or_default();
+            let shared = own.keys().filter(|id| servers.contains_key(id)).count();
+            // A server that has bootstrapped again on an empty disk has its former id, and lists only itself.
+            let is_survivor = is_remembered && shared > 0 && own.len() > 1;
+            let is_of_cluster = 2 * shared > servers.len() || is_survivor;
+            if is_of_cluster && !member.is_verified.swap(true, Relaxed) {
                 info!(url = member.url(), "discovered a member");
             }
-        }
-        Some(members.len() == servers.len() && shared.iter().all(|it| *it >= needed))
+            is_of_cluster
+        };
+        let new = members.values().filter(|it| !it.is_verified.load(Relaxed));
+        let verdicts = join_all(new.map(verify)).await;
+        Some(members.len() == servers.len() && verdicts.into_iter().all(|it| it))
     }
 
     fn request(&self, call: &Call) -> HttpRequest {

@@ -104,7 +104,7 @@ impl Trust {
 }
 
 /// The name of the issuer is not enough: a CA that replaces a revoked one may have the same.
-pub(crate) fn is_signed_by(certificate: &CertificateDer<'_>, issuer: &CertificateDer<'_>) -> bool {
+fn is_signed_by(certificate: &CertificateDer<'_>, issuer: &CertificateDer<'_>) -> bool {
     let [Ok((_, signed)), Ok((_, issuer))] =
         [certificate.as_ref(), issuer.as_ref()].map(X509Certificate::from_der)
     else {

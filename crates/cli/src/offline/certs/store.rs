@@ -15,6 +15,7 @@ const AUTHORITY: &str = "ca";
 const REVOKED: &str = "crl.pem";
 /// The extension of the file that keeps a name's earlier certificates, so that they can still be revoked.
 const REPLACED: &str = "replaced";
+const CERTIFICATE_END: &str = "-----END CERTIFICATE-----";
 /// Added to every node certificate, so that local clients can connect.
 const HERE: [&str; 2] = ["localhost", "127.0.0.1"];
 
@@ -76,7 +77,7 @@ impl CertStore {
 
     /// Whether the current certificate of a name is in the revocation list.
     pub(crate) fn is_revoked(&self, name: &str) -> bool {
-        let files = read(&self.file(name, "crt")).ok().zip(read(&self.dir.join(REVOKED)).ok());
+        let files = self.current(name).ok().zip(read(&self.dir.join(REVOKED)).ok());
         files.is_some_and(|(certificate, list)| is_revoked(&certificate, &list) == Ok(true))
     }
 
@@ -105,7 +106,7 @@ impl CertStore {
         if is_revoked(&certificates, &revoked) != Ok(true) {
             return Err(Failure::error(format!(
                 "a certificate of {name} was not issued by this CA, and stays valid where that is trusted. Those of this CA are \
-                 revoked: copy {} to every node\n  try: revoke it with the --dir of its CA, or remove that CA from the trusted ones",
+                 revoked: copy {} to every node\n  try: revoke it with the --dir of its CA; if that is trusted no more, delete it from {name}.{REPLACED} or {name}.crt",
                 list.display()
             )));
         }
@@ -150,7 +151,17 @@ impl CertStore {
     fn all_issued(&self, name: &str) -> Result<String, Failure> {
         let replaced = self.file(name, REPLACED);
         let replaced = replaced.exists().then(|| read(&replaced)).transpose()?;
-        Ok(replaced.unwrap_or_default() + &read(&self.file(name, "crt"))?)
+        Ok(format!("{}\n{}", replaced.unwrap_or_default().trim_end(), self.current(name)?))
+    }
+
+    /// The certificate of a name, in PEM, without the CAs that may follow it in its file.
+    fn current(&self, name: &str) -> Result<String, Failure> {
+        let path = self.file(name, "crt");
+        let chain = read(&path)?;
+        let missing =
+            || Failure::error(format!("{}: there is no certificate in PEM", path.display()));
+        let (first, _) = chain.split_once(CERTIFICATE_END).ok_or_else(missing)?;
+        Ok(format!("{first}{CERTIFICATE_END}\n"))
     }
 
     /// Waits until no other command changes the directory, and keeps it so until the result is dropped.

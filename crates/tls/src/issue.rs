@@ -104,10 +104,10 @@ impl Authority {
     /// of other CAs. All are PEM. It never revokes itself.
     pub fn revoke(&self, certificates: &str, older: Option<&str>) -> Result<String, String> {
         let own = RevocationLists::read(self.revoke_nothing()?.as_bytes())?;
-        let is_issued = |it: &Named| {
+        let is_issued = |it: &ParsedCertificate| {
             it.issuer == self.subject && it.public_key != self.issuer.key().public_key_raw()
         };
-        let issued = read_all(certificates)?.into_iter().filter(is_issued);
+        let issued = parse_certificates(certificates)?.into_iter().filter(is_issued);
         let mut serials = Vec::from_iter(issued.map(|it| it.serial));
         let mut others = String::new();
         // A file that cannot be read as a whole is not replaced.
@@ -175,11 +175,11 @@ fn params(name: &str, hosts: &[String], days: Days) -> Result<CertificateParams,
 /// Whether the CRL `list` contains all of `certificates`. Both are PEM.
 pub fn is_revoked(certificates: &str, list: &str) -> Result<bool, String> {
     let revoked = RevocationLists::read(list.as_bytes())?;
-    Ok(read_all(certificates)?.iter().all(|it| revoked.contains(&it.der)))
+    Ok(parse_certificates(certificates)?.iter().all(|it| revoked.contains(&it.der)))
 }
 
-/// A certificate, and what names it in a CRL.
-struct Named {
+/// A certificate with the fields that a revocation needs.
+struct ParsedCertificate {
     der: CertificateDer<'static>,
     issuer: String,
     serial: Vec<u8>,
@@ -187,7 +187,7 @@ struct Named {
 }
 
 /// Reads one or more certificates.
-fn read_all(certificates: &str) -> Result<Vec<Named>, String> {
+fn parse_certificates(certificates: &str) -> Result<Vec<ParsedCertificate>, String> {
     let read = |der: Result<CertificateDer<'static>, _>| {
         let der = der.map_err(|_| "a certificate is not valid PEM")?;
         let (_, parsed) =
@@ -195,7 +195,7 @@ fn read_all(certificates: &str) -> Result<Vec<Named>, String> {
         let issuer = parsed.issuer().to_string();
         let serial = parsed.serial.to_bytes_be();
         let public_key = parsed.public_key().subject_public_key.data.to_vec();
-        Ok(Named { der, issuer, serial, public_key })
+        Ok(ParsedCertificate { der, issuer, serial, public_key })
     };
     let all = CertificateDer::pem_slice_iter(certificates.as_bytes()).map(read);
     let all = all.collect::<Result<Vec<_>, String>>()?;

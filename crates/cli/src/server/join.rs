@@ -106,8 +106,8 @@ async fn request_join(
 }
 
 /// Whether to bootstrap after this failure to join. A single initial member would serve an empty store at once, so it does so only if no
-/// endpoint accepts a connection. Of several, none votes until all have confirmed that they are new. They do not ask members that
-/// joined later, so an endpoint holds them back if it lists such a member, or has users.
+/// endpoint accepts a connection. Several initial members confirm to each other that they are new, but do not ask members that joined
+/// later. So they do not bootstrap if an endpoint lists such a member or requires a login: both show that a cluster exists.
 async fn may_create(endpoints: &str, config: &ServerConfig, why: &client::Error) -> bool {
     if config.initial_cluster.len() <= 1 {
         return matches!(why, client::Error::Unreachable { .. });

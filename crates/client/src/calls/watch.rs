@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::error::{self, Error, try_elsewhere};
-use crate::members::pool::{DISCOVERY_INTERVAL, Lifetime};
+use crate::members::pool::{ClientLifetime, DISCOVERY_INTERVAL};
 use crate::retry::routing::CallTarget;
 use crate::timeouts::TIMEOUT_MAX;
 use proto::client::WatchClient;
@@ -68,7 +68,7 @@ impl WatchStream {
                 self.open = Some(self.reopen().await?);
                 continue;
             };
-            self.client.maybe_discover(Lifetime::Long);
+            self.client.maybe_discover(ClientLifetime::Long);
             let Ok(message) = timeout(DISCOVERY_INTERVAL, open.responses.message()).await else {
                 continue;
             };

@@ -20,10 +20,10 @@ pub(crate) const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What a call shows about the lifetime of its client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Lifetime {
-    /// The call may be its only one.
+pub(crate) enum ClientLifetime {
+    /// The client may exit after this call.
     Unknown,
-    /// It holds a lease or a watch, and must know the other members before its own fails.
+    /// The client holds a lease or a watch, and must know the other members before its endpoint fails.
     Long,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct Endpoints {
     pub(crate) balancer: Balancer,
     /// The voting members, as last discovered.
     members: Mutex<Vec<Arc<MemberSlot>>>,
-    /// When the client last listed the members. It starts as the time of creation, so a short-lived client never lists them.
+    /// When the client last listed the members. It starts as the time of creation, so only a [`ClientLifetime::Long`] call lists them early.
     discovered_at: Mutex<Instant>,
     /// Whether a listing was ever begun.
     has_discovered: AtomicBool,
@@ -144,9 +144,10 @@ impl Endpoints {
     }
 
     /// Whether the caller should list the members.
-    pub(crate) fn claim_discovery(&self, lifetime: Lifetime) -> bool {
+    pub(crate) fn claim_discovery(&self, lifetime: ClientLifetime) -> bool {
         let mut at = self.discovered_at.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_first = lifetime == Lifetime::Long && !self.has_discovered.load(Ordering::Relaxed);
+        let is_first =
+            lifetime == ClientLifetime::Long && !self.has_discovered.load(Ordering::Relaxed);
         let is_due = is_first || at.elapsed() >= DISCOVERY_INTERVAL;
         if is_due {
             self.has_discovered.store(true, Ordering::Relaxed);
@@ -291,10 +292,10 @@ mod tests {
         let endpoints = Endpoints::new(&["a:1"], &Timeouts::default(), Transport::default());
         let endpoints = endpoints.expect("an address");
         endpoints.postpone_discovery(Duration::from_secs(3600));
-        assert!(!endpoints.claim_discovery(Lifetime::Unknown));
-        assert!(endpoints.claim_discovery(Lifetime::Long));
+        assert!(!endpoints.claim_discovery(ClientLifetime::Unknown));
+        assert!(endpoints.claim_discovery(ClientLifetime::Long));
         endpoints.postpone_discovery(Duration::from_secs(3600));
-        assert!(!endpoints.claim_discovery(Lifetime::Long));
+        assert!(!endpoints.claim_discovery(ClientLifetime::Long));
     }
 
     #[tokio::test]

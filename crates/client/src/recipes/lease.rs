@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::members::pool::Lifetime;
+use crate::members::pool::ClientLifetime;
 use proto::etcdserverpb::LeaseKeepAliveRequest;
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -38,7 +38,7 @@ impl Client {
         let ttl = i64::try_from(ttl.as_nanos().div_ceil(1_000_000_000)).unwrap_or(i64::MAX);
         let requested_at = Instant::now();
         let granted = self.lease_grant_retried(ttl).await?;
-        self.maybe_discover(Lifetime::Long);
+        self.maybe_discover(ClientLifetime::Long);
         let (renewed, validity) = watch::channel(LeaseValidity::since(requested_at, granted.ttl));
         let keeper = tokio::spawn(keep_alive(self.clone(), granted.id, renewed));
         Ok(Lease { client: self.clone(), id: granted.id, validity, keeper, revoke_on_drop: true })
@@ -118,7 +118,7 @@ impl LeaseValidity {
         Self { length, until: requested_at + length }
     }
 
-    /// When to renew. It also counts from the request, so that a slow renewal leaves the next one no less time.
+    /// The time of the next renewal. It counts from the last request, so that a slow response does not delay it.
     fn renewal(self) -> Instant {
         self.until - self.length + self.length / RENEWALS
     }

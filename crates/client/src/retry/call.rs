@@ -4,7 +4,7 @@ use crate::balance::{Failure, LEADER_PATIENCE, Repeat, Retry};
 use crate::client::Client;
 use crate::error::{self, Error, never_sent, try_elsewhere};
 use crate::members::metadata::{CallMetadata, MemberConnection};
-use crate::members::pool::Lifetime;
+use crate::members::pool::ClientLifetime;
 use crate::members::shard_map::KeyRoute;
 use crate::retry::driver::run_attempts;
 use crate::retry::routing::{CallTarget, Members, Role};
@@ -105,7 +105,7 @@ impl Client {
         let retry = Retry { repeat: plan.repeat, first, deadline: Some(plan.deadline.into_std()) };
         let attempt = |target| self.attempt(target, plan, call);
         let (response, target) = run_attempts(Members(self), retry, attempt).await?;
-        self.maybe_discover(Lifetime::Unknown);
+        self.maybe_discover(ClientLifetime::Unknown);
         target.slot.set_suspect(false);
         if let Role::Configured(number) = target.role {
             self.endpoints.prefer(number);

@@ -4,7 +4,7 @@ use crate::balance::{Balancer, Load, PROXIED, Policy, Repeat, Route, ShardMap, r
 use crate::client::Client;
 use crate::error::Error;
 use crate::members::metadata::CallMetadata;
-use crate::members::pool::{Lifetime, MemberSlot};
+use crate::members::pool::{ClientLifetime, MemberSlot};
 use crate::members::shard_map::{KeyRoute, MemberMap};
 use proto::client::ClusterClient;
 use proto::client::MaintenanceClient;
@@ -158,7 +158,7 @@ impl Client {
     }
 
     /// Lists the members in the background if that is due. A client that only renews or watches must learn of new members too.
-    pub(crate) fn maybe_discover(&self, lifetime: Lifetime) {
+    pub(crate) fn maybe_discover(&self, lifetime: ClientLifetime) {
         if !self.plain && self.endpoints.claim_discovery(lifetime) {
             let client = self.clone();
             tokio::spawn(async move {
@@ -214,7 +214,7 @@ impl Client {
             tokio::spawn(probe(*id, Arc::clone(slot), metadata, self.timeouts.command));
         }
         self.endpoints.postpone_discovery(Duration::ZERO);
-        // The source may be configured under another name. With both, a call would wait twice for it when it hangs.
+        // The member that answered may be configured under another address. With both addresses, a call would time out twice if it hangs.
         let is_configured = matches!(source.role, Role::Configured(_));
         let configured = list.header.map(|it| it.member_id).filter(|_| is_configured);
         let others = members.iter().filter(|(id, _)| Some(**id) != configured);

@@ -67,9 +67,9 @@ pub(super) struct Link {
 }
 
 /// A list of the servers.
-struct Listing {
+struct KnownServers {
     servers: link::Servers,
-    /// It is from the agent's last run, so most of them may have been replaced.
+    /// The list is from the agent's last run, so most of its servers may have been replaced.
     is_remembered: bool,
 }
 
@@ -180,7 +180,7 @@ impl Link {
     }
 
     /// The members by a server's list. While no server has answered since the start, those of the last run.
-    async fn members(&self, call: &Call, runtime: &Arc<Runtime>) -> Option<Listing> {
+    async fn members(&self, call: &Call, runtime: &Arc<Runtime>) -> Option<KnownServers> {
         let secret = self.tokens().agent.clone();
         let listed = timeout(DISCOVERY_TIMEOUT / 2, self.send::<link::Servers>(secret, call)).await;
         let Ok(Ok(servers)) = listed else {
@@ -188,7 +188,7 @@ impl Link {
                 && matches!(listed, Err(_) | Ok(Err(CallError::Unavailable(_))));
             let is_usable = |it: &Learned| is_silent && it.join == self.join;
             let servers = runtime.learned(|it| is_usable(it).then(|| it.servers.clone()))?;
-            return Some(Listing { servers, is_remembered: true });
+            return Some(KnownServers { servers, is_remembered: true });
         };
         let remember = |it: &mut Learned| {
             it.servers.clone_from(&servers);
@@ -197,14 +197,14 @@ impl Link {
         if let Err(why) = runtime.learn(remember).await {
             warn!(why, "cannot save the list of the servers");
         }
-        Some(Listing { servers, is_remembered: false })
+        Some(KnownServers { servers, is_remembered: false })
     }
 
     /// Returns whether every member has answered at its address, which may be that of another cluster from here.
     async fn list_members(&self, node: &str, runtime: &Arc<Runtime>) -> Option<bool> {
         let secret = self.tokens().agent.clone();
         let call = Call::Servers { node: node.into() };
-        let Listing { servers, is_remembered } = self.members(&call, runtime).await?;
+        let KnownServers { servers, is_remembered } = self.members(&call, runtime).await?;
         let members = self
             .client
             .shared

@@ -292,6 +292,10 @@ fn revoking_a_chain_revokes_neither_its_ca_nor_a_number_of_another_ca() {
     certs(&dir, &["node", "n1", "127.0.0.1", "--force"]).ok();
     certs(&dir, &["revoke", "n1"]).ok();
     assert_eq!(entries(), 3);
+
+    fs::write(dir.join("app.crt"), "").expect("room for a file");
+    assert!(certs(&dir, &["revoke", "app"]).err.contains("there is no certificate"));
+    certs(&dir, &["client", "app", "--force"]).ok();
 }
 
 #[test]

@@ -168,6 +168,13 @@ pub fn forget(files: &[(String, u64)], groups: &BTreeSet<GroupId>) -> Vec<DiskOp
     [&manifests, &chunks].into_iter().flat_map(|all| remove(all)).collect()
 }
 
+/// Returns the operations that remove the chunks in the [`list`] of a group, unless it has a manifest.
+#[must_use]
+pub fn discard(files: &[(String, u64)], group: GroupId) -> Vec<DiskOp> {
+    let has_manifest = files.iter().any(|(name, _)| manifest_of(name).is_some());
+    if has_manifest { Vec::new() } else { forget(files, &[group].into()) }
+}
+
 /// Returns the operations that remove these files, with one sync per batch.
 pub fn remove(files: &[String]) -> impl Iterator<Item = DiskOp> {
     files.chunks(REMOVED_AT_ONCE).map(|files| DiskOp::Remove { files: files.to_vec() })

@@ -17,8 +17,8 @@ pub(crate) use chunk::key_of_chunk;
 pub use chunk::{CHUNK_HEAD_BYTES, ChunkError};
 pub use contents::{Chunk, Contents};
 pub use find::{
-    CheckpointError, FileDefect, FoundCheckpoint, find, forget, group_of_values, list, list_all,
-    remove,
+    CheckpointError, FileDefect, FoundCheckpoint, discard, find, forget, group_of_values, list,
+    list_all, remove,
 };
 pub(crate) use find::{chunk_of, group_of};
 pub(crate) use manifest::{Manifest, decode as decode_manifest, manifest_of};

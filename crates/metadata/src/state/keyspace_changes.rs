@@ -100,7 +100,7 @@ impl Metadata {
 
     fn delete_keyspace(&mut self, index: Index, id: KeyspaceId) -> Result<(), KeyspaceError> {
         self.check_not_rebuilt(id)?;
-        self.keyspaces.delete(index, id)?;
+        self.keyspaces.delete(index, id, |node| self.members.contains_key(&node))?;
         self.users.forget_keyspace(id);
         self.on_keyspace_deleted(id);
         Ok(())

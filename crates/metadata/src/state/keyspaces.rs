@@ -276,9 +276,14 @@ impl Keyspaces {
     }
 
     /// Deletes a keyspace and reserves its name until its nodes have confirmed.
-    pub(super) fn delete(&mut self, index: Index, id: KeyspaceId) -> Result<(), KeyspaceError> {
+    pub(super) fn delete(
+        &mut self,
+        index: Index,
+        id: KeyspaceId,
+        is_member: impl Fn(NodeId) -> bool,
+    ) -> Result<(), KeyspaceError> {
         let gone = self.remove(id)?;
-        self.tombstones.add(index, &gone);
+        self.tombstones.add(index, &gone, is_member);
         Ok(())
     }
 

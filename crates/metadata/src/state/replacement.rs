@@ -105,6 +105,20 @@ mod tests {
         assert_eq!((shard.made, shard.since(NEW)), (Index(5), Some(Index(7))));
     }
 
+    /// It stays a holder until the move has settled, and never confirms a deletion.
+    #[test]
+    fn a_deleted_name_does_not_wait_for_a_holder_that_was_removed_before() {
+        let mut metadata = metadata();
+        let id = base::KeyspaceId::named("orders");
+        metadata.apply(Index(7), Some(Change::Replace { old: OLD, new: NEW }));
+        metadata.apply(Index(8), Some(Change::DeleteKeyspace(id)));
+        for node in nodes(&[2, 3, 9]) {
+            assert!(metadata.keyspaces.free_id("orders").is_err());
+            metadata.apply(Index(8 + node.0), Some(Change::Cleared { node, until: Index(8) }));
+        }
+        assert_eq!(metadata.keyspaces.free_id("orders"), Ok(id));
+    }
+
     /// A node on a volume that does not survive its restarts.
     #[test]
     fn successors_that_never_catch_up_do_not_exceed_the_holders_of_a_shard() {

@@ -38,8 +38,10 @@ struct RemainingHolders {
 }
 
 impl RemainingHolders {
-    fn of(shard: &Shard) -> Self {
-        let mut nodes: Vec<NodeId> = shard.holders.iter().map(|holder| holder.node).collect();
+    /// A removed member stays a holder until the move has settled. It would never confirm, so it is left out.
+    fn of(shard: &Shard, is_member: impl Fn(NodeId) -> bool) -> Self {
+        let holders = shard.holders.iter().map(|holder| holder.node);
+        let mut nodes: Vec<NodeId> = holders.filter(|node| is_member(*node)).collect();
         nodes.sort_unstable();
         // During a move, the metadata does not know which holders are voters.
         let quorum = if shard.moving { 1 } else { nodes.len() as u64 / 2 + 1 };
@@ -59,9 +61,14 @@ impl Tombstones {
         sets().nth(GROUPS_MAX).and_then(|_| sets().find_map(|it| it.nodes.first().copied()))
     }
 
-    pub(super) fn add(&mut self, deleted: Index, keyspace: &Keyspace) {
+    pub(super) fn add(
+        &mut self,
+        deleted: Index,
+        keyspace: &Keyspace,
+        is_member: impl Fn(NodeId) -> bool,
+    ) {
         let mut left: Vec<RemainingHolders> =
-            keyspace.shards.iter().map(RemainingHolders::of).collect();
+            keyspace.shards.iter().map(|shard| RemainingHolders::of(shard, &is_member)).collect();
         left.sort_unstable();
         left.dedup();
         self.0.insert(keyspace.id, Tombstone { deleted, left });
@@ -133,7 +140,7 @@ mod tests {
         }
         let id = KeyspaceId::named(ORDERS);
         let mut tombstones = Tombstones::default();
-        tombstones.add(Index(9), all.get(id).expect("it was made"));
+        tombstones.add(Index(9), all.get(id).expect("it was made"), |_| true);
         (tombstones, move |it| it.holder(id).is_none())
     }
 

@@ -141,6 +141,9 @@ impl JobScheduler {
             Outcome::Cancelled(group) => {
                 host.with_replica(now, out, group, |it, _| it.checkpoints.stored.abandon());
             }
+            Outcome::Discarded(group) => {
+                host.with_replica(now, out, group, |it, _| it.checkpoints.on_discarded());
+            }
             Outcome::Verified(damaged) => {
                 for (group, slot, id) in damaged {
                     host.with_replica(now, out, group, |it, turn| {
@@ -207,6 +210,12 @@ impl JobScheduler {
             };
             let groups = found.values.iter().filter(can_move);
             found.slots.extend(groups.flat_map(|group| Slot::ALL.map(|slot| (*group, slot))));
+        }
+        for (group, _) in &found.slots {
+            if let Some(replica) = host.groups.get_mut(*group) {
+                let applied = replica.machine().applied();
+                out.extend(replica.checkpoints.maybe_discard(*group, applied).map(Action::Job));
+            }
         }
         let mut groups = self.rotation.on_surveyed(host, now, &found, out);
         self.round.iter().for_each(|group| _ = groups.remove(group));

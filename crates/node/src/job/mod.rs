@@ -79,6 +79,8 @@ enum JobKind {
     Drop(Option<Box<GroupMachine>>),
     /// Removes the checkpoints of removed groups.
     Clear(BTreeSet<GroupId>, Option<VecDeque<DiskOp>>),
+    /// Removes the fetched chunks of a group that has no checkpoint.
+    Discard(GroupId, Option<VecDeque<DiskOp>>),
     /// Writes the key file.
     StoreKeys(Option<DiskOp>),
     /// Looks for files under former data keys.
@@ -168,6 +170,10 @@ impl Job {
         Self::new(JobKind::Clear(groups, None))
     }
 
+    pub(crate) const fn discard(group: GroupId) -> Self {
+        Self::new(JobKind::Discard(group, None))
+    }
+
     pub(crate) fn plan(planning: Planning) -> Self {
         Self::new(JobKind::Plan(Box::new(planning)))
     }
@@ -199,7 +205,10 @@ impl Job {
             JobKind::Survey(job) => job.next_op(),
             JobKind::Healed(None) => Some(DiskOp::LIST),
             JobKind::Clear(_, None) => Some(kept::list_all()),
-            JobKind::Healed(Some(ops)) | JobKind::Clear(_, Some(ops)) => ops.pop_front(),
+            JobKind::Discard(group, None) => Some(kept::list(*group)),
+            JobKind::Healed(Some(ops))
+            | JobKind::Clear(_, Some(ops))
+            | JobKind::Discard(_, Some(ops)) => ops.pop_front(),
             JobKind::Plan(_) => None,
             JobKind::Drop(machine) => {
                 drop(machine.take());
@@ -221,6 +230,9 @@ impl Job {
             }
             (DiskDone::Listed(files), JobKind::Clear(groups, ops)) => {
                 *ops = Some(kept::forget(&files, groups).into());
+            }
+            (DiskDone::Listed(files), JobKind::Discard(group, ops)) => {
+                *ops = Some(kept::discard(&files, *group).into());
             }
             (DiskDone::Read(file), JobKind::Checkpoint(job)) => job.on_read(&file),
             (DiskDone::Read(file), JobKind::Verify(job)) => job.on_read(&file),
@@ -260,6 +272,7 @@ impl Job {
             JobKind::Survey(job) => Outcome::Surveyed(job.finish()),
             JobKind::Drop(_) => Outcome::Nothing,
             JobKind::Clear(groups, _) => Outcome::Cleared(groups),
+            JobKind::Discard(group, _) => Outcome::Discarded(group),
             JobKind::Plan(job) => job.finish(),
         }))
     }

@@ -56,6 +56,8 @@ pub(crate) enum Outcome {
     Healed,
     /// The checkpoints of these removed groups are deleted.
     Cleared(BTreeSet<GroupId>),
+    /// The fetched chunks of this group are deleted.
+    Discarded(GroupId),
     /// The placement of a new keyspace's shards, or why there is none.
     Planned { id: RequestId, new: Unplanned, placed: Result<Vec<Placed>, PlanError> },
     /// These shards should move or change their leader.

@@ -54,6 +54,8 @@ pub(crate) struct Checkpointer {
     pub(super) has_fetched: bool,
     /// The scrub has a job for one of its chunks.
     pub(crate) is_being_scrubbed: bool,
+    /// A job removes the chunks of an abandoned fetch, so no new one may count on them.
+    is_discarding: bool,
 }
 
 #[derive(Debug)]
@@ -78,6 +80,7 @@ impl Checkpointer {
             fetched: None,
             has_fetched: false,
             is_being_scrubbed: false,
+            is_discarding: false,
         }
     }
 
@@ -152,9 +155,9 @@ impl Checkpointer {
             || self.is_wasteful(machine)
     }
 
-    /// Whether no checkpoint is being written or fetched.
+    /// Whether no checkpoint is being written, fetched or discarded.
     pub(crate) const fn is_idle(&self) -> bool {
-        !self.stored.is_writing() && self.fetch.is_none()
+        !self.stored.is_writing() && self.fetch.is_none() && !self.is_discarding
     }
 
     pub(super) fn deadline(&self, election_timeout: Duration) -> Option<Time> {
@@ -233,6 +236,21 @@ impl Checkpointer {
         let control = self.stored.begin(turn.wal.key().id());
         turn.out.push(Action::Job(Job::checkpoint(job.controlled_by(control))));
         true
+    }
+
+    /// Returns the job that removes the chunks of an abandoned fetch, if the replica has neither a state nor a checkpoint.
+    /// Otherwise its next checkpoint removes them.
+    pub(crate) fn maybe_discard(&mut self, group: GroupId, applied: Index) -> Option<Job> {
+        if applied > Index::ZERO || self.stored.newest().is_some() || !self.is_idle() {
+            return None;
+        }
+        self.is_discarding = true;
+        self.fetched = None;
+        Some(Job::discard(group))
+    }
+
+    pub(crate) const fn on_discarded(&mut self) {
+        self.is_discarding = false;
     }
 
     /// A checkpoint is on disk, so the log up to the older one can be released.
@@ -364,7 +382,9 @@ impl Checkpointer {
     ) {
         let machine = &state.machine;
         let applied = machine.applied();
-        let useful = offer.index > applied && turn.space.may_fetch(turn.now);
+        // A replica that has never promised anything could not install it.
+        let useful =
+            offer.index > applied && log.lead.ballot.round > 0 && turn.space.may_fetch(turn.now);
         // A running fetch is completed even if a newer checkpoint exists: the log continues from either.
         let free = self.fetch.as_ref().is_none_or(|fetch| {
             let source = fetch.from();
@@ -375,7 +395,7 @@ impl Checkpointer {
             let stays = heard && (source == from || sends);
             fetch.is_over(applied) || !stays && !fetch.is_busy()
         });
-        if !useful || !free {
+        if !useful || !free || self.is_discarding {
             return;
         }
         base::sometimes!(CheckpointOffered);

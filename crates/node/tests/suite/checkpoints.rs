@@ -320,7 +320,7 @@ fn leadership_transfers_to_a_valid_target_and_away_from_a_leaving_node() {
     assert_ne!(cluster.leader(), next);
 }
 
-fn three_voters(name: &str, seed: u64) -> BootOptions {
+pub(crate) fn three_voters(name: &str, seed: u64) -> BootOptions {
     let options = crate::harness::options(name, seed);
     BootOptions { repair: RepairPolicy { voters: Some(3), ..options.repair }, ..options }
 }

@@ -1,7 +1,8 @@
 //! Encrypted directories: wrong keys, and rotations that meet crashes, full disks and damage. The matrix has the rest.
 
+use crate::checkpoints::three_voters;
 use crate::harness::{Cluster, NAMES, options};
-use crate::scaling::{lane, wait};
+use crate::scaling::{grow, lane, wait};
 use base::cipher::{KEY_BYTES, Key, MasterKeys};
 use base::prng::Prng;
 use journal::disk::{Disk, DiskOp};
@@ -174,6 +175,41 @@ fn a_conversion_keeps_uncommitted_entries_and_needs_no_quorum() {
     cluster.start(others[0]);
     cluster.run(Cluster::led);
     assert_eq!(cluster.get(leader, "uncommitted").as_deref(), Some(SECRET.as_bytes()));
+}
+
+/// Only a checkpoint removed such chunks, and a replica without a state writes none.
+#[test]
+#[ignore = "long"]
+fn the_chunks_of_an_abandoned_first_fetch_do_not_block_a_rotation() {
+    const STANDBY: usize = 3;
+    let mut cluster = filled(|name, seed| BootOptions {
+        master_keys: master(1, &[]),
+        ..three_voters(name, seed)
+    });
+    grow(&mut cluster, 4, false);
+    for _ in 0..3000 {
+        cluster.put(0, "last", SECRET);
+    }
+    let is_of_default = |file: &str| file.starts_with("state-1-");
+    cluster.sick = Some(Box::new(move |at, op, _| {
+        at == STANDBY && matches!(op, DiskOp::Read { file, .. } if is_of_default(file))
+    }));
+    let has_chunks = |it: &Cluster| it.disks[STANDBY].contents().any(|it| is_of_default(it.0));
+    cluster.kill(0);
+    cluster.run(has_chunks);
+    cluster.kill(1);
+    cluster.kill(2);
+    wait(&mut cluster, Duration::from_secs(10));
+    cluster.sick = None;
+    assert!(has_chunks(&cluster));
+
+    rotate(&mut cluster, STANDBY, 2);
+    cluster.run(is_encrypted);
+    assert!(!has_chunks(&cluster));
+    cluster.start(1);
+    cluster.start(2);
+    cluster.run(|it| lane(it, STANDBY).holds(base::GroupId::DEFAULT) && it.led());
+    assert_eq!(cluster.get(STANDBY, "last").as_deref(), Some(SECRET.as_bytes()));
 }
 
 #[test]

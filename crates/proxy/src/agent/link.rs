@@ -212,20 +212,31 @@ impl Link {
             .set_members(servers.iter().map(|(id, urls)| (*id, urls.as_slice())));
         let head = self.head(secret).ok()?;
         let request = self.request(&call);
-        let verify = async |member: &Arc<Member>| {
-            let own = attempt::<link::Servers>(member, &head, &request).await.unwrap_or_default();
-            let shared = own.keys().filter(|id| servers.contains_key(id)).count();
-            // A server that has bootstrapped again on an empty disk has its former id, and lists only itself.
-            let is_survivor = is_remembered && shared > 0 && own.len() > 1;
-            let is_of_cluster = 2 * shared > servers.len() || is_survivor;
-            if is_of_cluster && !member.is_verified.swap(true, Relaxed) {
+        let trust = |member: &Member| {
+            if !member.is_verified.swap(true, Relaxed) {
                 info!(url = member.url(), "discovered a member");
             }
-            is_of_cluster
         };
-        let new = members.values().filter(|it| !it.is_verified.load(Relaxed));
-        let verdicts = join_all(new.map(verify)).await;
-        Some(members.len() == servers.len() && verdicts.into_iter().all(|it| it))
+        let verify = async |member: &Arc<Member>| {
+            let listed = attempt::<link::Servers>(member, &head, &request);
+            let listed = timeout(DISCOVERY_TIMEOUT / 3, listed).await;
+            let overlap = match listed {
+                Ok(Ok(own)) => Overlap::between(&own, &servers),
+                _ => Overlap::None,
+            };
+            if overlap == Overlap::Majority {
+                trust(member);
+            }
+            overlap
+        };
+        let asked = members.values().filter(|it| is_remembered || !it.is_verified.load(Relaxed));
+        let overlaps = join_all(asked.clone().map(verify)).await;
+        if is_remembered && !overlaps.contains(&Overlap::Majority) {
+            let survivors = asked.zip(overlaps).filter(|(_, it)| *it == Overlap::Minority);
+            survivors.for_each(|(member, _)| trust(member));
+        }
+        let are_verified = members.values().all(|it| it.is_verified.load(Relaxed));
+        Some(members.len() == servers.len() && are_verified)
     }
 
     fn request(&self, call: &Call) -> HttpRequest {
@@ -233,6 +244,29 @@ impl Link {
             method: Method::PUT,
             path: self.path.clone(),
             body: link::encode(call).into(),
+        }
+    }
+}
+
+/// How many of the known servers another list names.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Overlap {
+    None,
+    /// The other servers may have been replaced while the agent was down.
+    Minority,
+    Majority,
+}
+
+impl Overlap {
+    fn between(listed: &link::Servers, known: &link::Servers) -> Self {
+        let shared = listed.keys().filter(|id| known.contains_key(id)).count();
+        if 2 * shared > known.len() {
+            Self::Majority
+        } else if shared > 0 && listed.len() > 1 {
+            Self::Minority
+        } else {
+            // A server that has bootstrapped again on an empty disk has its former id, and lists only itself.
+            Self::None
         }
     }
 }

@@ -136,7 +136,8 @@ impl CertStore {
         }
         let issued =
             authority.issue(name, purpose, lasting(days.min(left))).map_err(Failure::error)?;
-        if force && self.file(name, "crt").exists() {
+        let previous = self.file(name, "crt");
+        if force && previous.exists() && read(&previous)?.contains(CERTIFICATE_END) {
             key_file::replace(&self.file(name, REPLACED), &self.all_issued(name)?)?;
             if !self.is_revoked(name) {
                 note!(

@@ -4,7 +4,7 @@ use crate::disk::values::{LoadWaiter, PeerQuestion, ValueLoad};
 use crate::event::{Action, Class, Note, Response, Served};
 use crate::host::ReplicaHost;
 use crate::peer::wire::PeerMessage;
-
+use crate::pipeline::router::remote::POLL_TIMEOUTS_MAX;
 use crate::request::admission::QueuedResponse;
 use crate::request::deferred::DeferredRead;
 use crate::state::budget::WorkKind;
@@ -59,13 +59,12 @@ impl ValueWaits {
         now: Time,
         queued: QueuedResponse,
     ) -> Option<QueuedResponse> {
-        if !matches!(
-            queued.response,
-            Response::Deferred(_) | Response::Changes(_) | Response::Values(_)
-        ) {
-            return Some(queued);
-        }
-        self.complete_by(host, now + host.requests.timeout(), queued)
+        let timeouts = match queued.response {
+            Response::Deferred(_) | Response::Values(_) => 1,
+            Response::Changes(_) => POLL_TIMEOUTS_MAX,
+            _ => return Some(queued),
+        };
+        self.complete_by(host, now + host.requests.timeout() * timeouts, queued)
     }
 
     fn complete_by(

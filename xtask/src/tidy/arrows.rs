@@ -197,6 +197,7 @@ const OUTSIDE: &[(&str, &[&str])] = &[
             "percent-encoding",
             "prost",
             "regex-automata",
+            "regex-syntax",
             "serde",
             "serde_json",
             "sha1",

@@ -4,6 +4,8 @@ use super::metadata::Package;
 use super::tokens::Token;
 use super::tree::RepoTree;
 use super::{Diagnostic, IMPURE_CRATES};
+use std::collections::BTreeSet;
+use xtask::{Result, shell};
 
 const NO_STD: &str = "#![cfg_attr(not(test), no_std)]";
 const PRINTS: &[&str] = &["print", "println", "eprint", "eprintln"];
@@ -73,6 +75,26 @@ pub(super) fn features(package: &Package) -> Option<Diagnostic> {
     package.enables.iter().find(|feature| feature.rsplit('/').next() == Some("mutants"))?;
     let message = "only `cargo xtask mutants` may enable the feature `mutants`".into();
     Some(Diagnostic::error(&format!("crates/{}/Cargo.toml", package.name), 1, "banned", message))
+}
+
+/// Checks that `cargo test --workspace` can use the libraries that `cargo run` has built. One more feature in one library
+/// compiles most of the workspace a second time.
+pub(super) fn shared_build() -> Result<Vec<Diagnostic>> {
+    const TREE: &str = "cargo tree --locked --prefix none --format {p}|{f}|";
+    let program = shell::output(&format!("{TREE} --package cli --edges normal,build"))?;
+    let tests = shell::output(&format!("{TREE} --workspace"))?;
+    let finding = |library: &str| {
+        let message = format!(
+            "the tests build this library with other features than the program: {library}; give it all of them here"
+        );
+        Diagnostic::error("Cargo.toml", 1, "shared build", message)
+    };
+    Ok(libraries(&program).difference(&libraries(&tests)).map(|it| finding(it)).collect())
+}
+
+/// Each package of a tree with its features, without the mark of a repetition.
+fn libraries(tree: &str) -> BTreeSet<&str> {
+    tree.lines().filter_map(|line| Some(line.rsplit_once('|')?.0)).collect()
 }
 
 #[cfg(test)]

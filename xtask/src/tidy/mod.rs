@@ -87,6 +87,7 @@ pub(crate) fn run() -> Result {
     found.extend(layout::check(&tree));
     found.extend(links::check(&tree));
     found.extend(protos::check(&tree));
+    found.extend(banned::shared_build()?);
     found.sort();
     found.dedup();
     found.iter().for_each(|finding| println!("{finding}"));

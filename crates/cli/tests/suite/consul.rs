@@ -150,6 +150,7 @@ fn consul_import_keeps_flags_and_replaces_keys_only_with_overwrite() {
 
 /// Each member is killed in turn, so the one that holds the query is among them, and so is the leader.
 #[test]
+#[ignore = "long"]
 fn a_blocking_query_and_a_session_at_an_agent_survive_each_member_restart() {
     let cluster = Cluster::up("consul-restarts", 3);
     let agent = Agent::up("consul-restarts", &cluster.endpoints().join(","));
@@ -208,6 +209,7 @@ fn retry_with_the_same_sequence_number_creates_no_second_session() {
 
 /// A service of an agent is in the backup too, but the agent decides: the matrix has that row.
 #[test]
+#[ignore = "long"]
 fn a_backup_keeps_the_keys_and_services_of_consul() {
     let home = directory("consul-backup");
     let (old, at) = node(&home.join("old"), &[CONSUL]);

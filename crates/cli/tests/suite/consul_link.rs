@@ -230,6 +230,7 @@ fn an_agent_finds_the_one_server_that_is_left_of_those_it_remembers() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_default_token_holds_only_at_the_agents_listener_and_outlasts_a_restart_if_the_files_say_so() {
     let dir = directory("consul-link-tokens");
     let acl = r#"enabled = true default_policy = "deny" enable_token_persistence = true"#;

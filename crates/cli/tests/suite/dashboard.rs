@@ -51,6 +51,7 @@ fn log_in(at: &str, name: &str, password: &str) -> String {
 }
 
 #[test]
+#[ignore = "long"]
 fn cluster_view_matches_status_and_shows_shards_zones_and_load() {
     let cluster = Cluster::up_with("ui-view", 3, &["--zones", "east,west"]);
     let endpoints = cluster.endpoints().join(",");

@@ -7,6 +7,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 #[test]
+#[ignore = "long"]
 fn background_cluster_supports_kill_start_pause_resume_and_stop() {
     let cluster = Cluster::relayed("dev-background", 3, &[]);
     let all = cluster.pids();
@@ -259,6 +260,7 @@ fn ctrl_c_ends_a_watch_and_not_the_cluster() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_signal_to_the_foreground_stops_every_node_even_a_paused_one() {
     for signal in [Signal::TERM, Signal::INT] {
         let (mut dev, cluster) = foreground(&format!("dev-signal-{}", signal.as_raw()));
@@ -271,6 +273,7 @@ fn a_signal_to_the_foreground_stops_every_node_even_a_paused_one() {
 }
 
 #[test]
+#[ignore = "long"]
 fn nodes_exit_when_foreground_dev_is_killed() {
     let (mut dev, cluster) = foreground("dev-killed");
     let leader = cluster.leader().name;

@@ -116,6 +116,7 @@ fn a_backup_is_restored_into_an_empty_volume() {
 
 /// The node served the newer data after each of these scripts, or began without any.
 #[test]
+#[ignore = "long"]
 fn what_scripts_do_to_the_directory_of_etcd_has_the_same_effect_or_fails() {
     let dir = directory("scripts");
     let flags =

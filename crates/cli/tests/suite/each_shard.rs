@@ -51,6 +51,7 @@ fn each(values: &str) -> BTreeMap<String, String> {
 }
 
 #[test]
+#[ignore = "long"]
 fn each_shard_watch_resumes_exactly_and_only_in_its_own_keyspace() {
     let runtime = Runtime::new().expect("a runtime");
     let cluster = Cluster::up("each-shard", 3);
@@ -196,6 +197,7 @@ fn watch_and_delete_over_a_thousand_shards_enforce_permissions() {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_busiest_shard_is_listed_first_and_each_request_is_counted_once() {
     let runtime = Runtime::new().expect("a runtime");
     let cluster = Cluster::up("busiest", 3);

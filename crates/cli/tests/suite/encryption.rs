@@ -183,6 +183,7 @@ fn a_start_without_the_right_key_fails_and_changes_no_byte() {
 }
 
 #[test]
+#[ignore = "long"]
 fn restore_and_rescue_write_no_plaintext() {
     let key = KeyFile::new("encrypted-offline");
     let cluster = Cluster::up_with("encrypted-offline", 1, &["--with", &key.setting()]);

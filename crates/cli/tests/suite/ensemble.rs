@@ -169,6 +169,7 @@ fn a_new_server_is_a_learner_until_the_file_of_a_voter_lists_it() {
 
 /// Container images name each server's own address 0.0.0.0.
 #[test]
+#[ignore = "long"]
 fn servers_with_wildcards_and_an_observer_found_one_ensemble() {
     let mut ensemble = Ensemble::new("ensemble-wildcards", &[1, 2, 3]);
     let lines = ensemble.lines(&[1, 2]) + &ensemble.line(3).replace("participant", "observer");

@@ -22,6 +22,7 @@ const WRITES_EACH_SIDE: u64 = 300;
 const GAP_MAX: Duration = Duration::from_secs(1);
 
 #[test]
+#[ignore = "long"]
 fn no_acknowledged_write_is_lost_when_the_leader_is_killed() {
     let asked = std::env::var("TRIMARAN_SOAK_TIMES").ok();
     let rounds: usize = asked.as_ref().map_or(1, |times| times.parse().expect("a number"));

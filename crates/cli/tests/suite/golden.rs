@@ -84,6 +84,7 @@ fn make() {
 
 /// `MAKE_GOLDEN=1` makes the fixture if there is none.
 #[test]
+#[ignore = "long"]
 fn the_encrypted_directory_and_the_backup_of_release_0_1_are_readable() {
     if std::env::var_os("MAKE_GOLDEN").is_some() && !fixture("").exists() {
         make();

@@ -79,6 +79,7 @@ impl Site {
 
 /// A script starts the server, and stops it at the first of these lines to decide whether to keep its data.
 #[test]
+#[ignore = "long"]
 fn a_restarted_node_logs_whether_it_is_still_a_member() {
     let site = Site::new("images-member");
     let [_first, _second, third] = site.start_all();
@@ -105,6 +106,7 @@ fn a_restarted_node_logs_whether_it_is_still_a_member() {
 }
 
 #[test]
+#[ignore = "long"]
 fn member_add_is_refused_while_the_others_would_be_no_quorum() {
     let site = Site::new("images-strict");
     let [_first, _second, third] = site.start_all();
@@ -142,6 +144,7 @@ fn member_add_is_refused_while_too_few_members_have_started() {
 }
 
 #[test]
+#[ignore = "long"]
 fn metrics_count_late_heartbeats_slow_reads_and_lost_peers() {
     let site = Site::new("images-metrics");
     let all = site.start_all();

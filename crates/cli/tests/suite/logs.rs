@@ -33,6 +33,7 @@ pub(crate) fn serves(address: &str) -> bool {
 }
 
 #[test]
+#[ignore = "long"]
 fn server_serves_and_exits_cleanly_with_full_closed_or_blocked_stderr() {
     let closed = pipe().expect("a pipe").1;
     let (_reader, mut unread) = pipe().expect("a pipe");

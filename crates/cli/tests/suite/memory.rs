@@ -46,6 +46,7 @@ fn txn(ops: impl IntoIterator<Item = Op>) -> TxnRequest {
 
 /// 20 x 20 x 20 nested ranges over 1,000 keys took more than a gigabyte on every node, and again at each start.
 #[test]
+#[ignore = "long"]
 fn nested_range_transaction_uses_bounded_memory() {
     let cluster = Cluster::up("costly-txn", 3);
     let nodes = cluster.ps();

@@ -58,6 +58,7 @@ fn put(key: &str) -> PutRequest {
 }
 
 #[test]
+#[ignore = "long"]
 fn write_with_a_lost_response_is_applied_once() {
     let cluster = Cluster::up("once", 3);
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");

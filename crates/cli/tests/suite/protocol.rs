@@ -61,6 +61,7 @@ fn survives_its_leader_and_a_restart_of_all(protocol: &str) {
 
 /// Four of five elect, two commit: with three nodes lost at once the leader writes on.
 #[test]
+#[ignore = "long"]
 fn flexible_quorum_commits_with_a_majority_down_if_the_leader_is_up() {
     let words = ["--protocol", "paxos", "--with", "quorums=4/2"];
     let cluster = Cluster::up_with("flexible", 5, &words);

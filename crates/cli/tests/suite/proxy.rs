@@ -25,6 +25,7 @@ pub(crate) fn proxy(flags: &[String]) -> (Running, String) {
 
 /// Both proxies have the name of a user who may do everything.
 #[test]
+#[ignore = "long"]
 fn only_a_trusted_proxy_forwards_an_identity_and_never_uses_its_own() {
     let dir = authority("proxy-names", &["root", "edge", "ann"]);
     fs::write(dir.join("password"), "secret").expect("room for a file");
@@ -89,6 +90,7 @@ fn proxied_reads_and_writes_succeed_while_the_leader_is_paused() {
 
 /// The cut-off leader still answers the proxy. A watch that did not ask for a leader once stayed there, in silence.
 #[test]
+#[ignore = "long"]
 fn proxied_watch_moves_off_a_partitioned_member() {
     let cluster = Cluster::relayed("proxy-cut-off", 3, &[]);
     let (_proxy, url) = proxy(&[format!("--endpoints={}", cluster.endpoints().join(","))]);

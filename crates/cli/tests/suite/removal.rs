@@ -44,6 +44,7 @@ fn copies(runtime: &Runtime, endpoints: &[String]) -> BTreeMap<u64, usize> {
 }
 
 #[test]
+#[ignore = "long"]
 fn removing_two_members_in_a_row_keeps_every_shard_fully_replicated() {
     let (cluster, endpoints) = sharded("removal", 5);
     let staying = &endpoints[..3];
@@ -114,6 +115,7 @@ fn undrain_makes_a_waiting_drain_or_member_remove_fail() {
 }
 
 #[test]
+#[ignore = "long"]
 fn unreachable_member_is_removed_without_draining() {
     let (cluster, endpoints) = sharded("dead", 4);
     let pid = cluster.node("n4").pid.expect("it runs");

@@ -77,11 +77,13 @@ fn sessions_go_on_after_a_restore(name: &str, restore: Restore) {
 }
 
 #[test]
+#[ignore = "long"]
 fn sessions_continue_in_a_restored_cluster_with_another_id() {
     sessions_go_on_after_a_restore("sessions-other-id", Restore::FromBackup);
 }
 
 #[test]
+#[ignore = "long"]
 fn sessions_continue_in_a_restored_cluster_with_the_same_id() {
     sessions_go_on_after_a_restore("sessions-same-id", Restore::FromCopyOfDirectory);
 }

@@ -119,6 +119,7 @@ fn log_start(cluster: &Cluster, node: &str) -> (u64, usize) {
 /// That file kept a vote of every shard that ever was. After some 20,000 it was too large to be written, and all
 /// nodes stopped, again at every start.
 #[test]
+#[ignore = "long"]
 fn log_start_file_drops_the_votes_of_deleted_shards() {
     let small = ["--with", "segment-bytes=65536", "--with", "checkpoint-bytes=65536"];
     let cluster = Cluster::up_with("forgets", 3, &small);

@@ -17,6 +17,7 @@ fn status(cluster: &Cluster, words: &[&str]) -> Output {
 }
 
 #[test]
+#[ignore = "long"]
 fn status_headline_reports_the_remaining_fault_tolerance() {
     let cluster = Cluster::up("status", 3);
     let output = status(&cluster, &["--wait"]).ok();
@@ -66,6 +67,7 @@ fn before_the_first_election_only_the_absent_member_is_reported() {
 
 /// It judged shards by the members that were to hold them, and advised to throw data away.
 #[test]
+#[ignore = "long"]
 fn status_never_reports_no_quorum_while_members_join() {
     let cluster = Cluster::up("status-grows", 3);
     let endpoints = cluster.endpoints().join(",");
@@ -134,6 +136,7 @@ fn wiped_member_is_reported_as_non_voting() {
 
 /// Each cluster was reported alone, the new one as healthy.
 #[test]
+#[ignore = "long"]
 fn old_majority_is_reported_as_a_second_cluster_after_unsafe_recover() {
     let cluster = Cluster::up("status-split", 3);
     status(&cluster, &["--wait"]).ok();

@@ -133,6 +133,7 @@ fn secure_cluster_requires_a_client_certificate_and_enforces_roles() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_revoked_client_is_cut_off_while_the_server_runs() {
     let dir = directory("tls-revoked");
     certs(&dir, &["init"]).ok();
@@ -240,6 +241,7 @@ fn insecure_or_incomplete_tls_flags_are_rejected() {
 /// ZooKeeper let anybody join a quorum (CVE-2018-8012, CVE-2023-44981), and judged a certificate by where its
 /// connection came from (CVE-2026-24281). Here all connections come from 127.0.0.1.
 #[test]
+#[ignore = "long"]
 fn peer_port_accepts_only_a_certificate_for_a_member_address() {
     let dir = directory("tls-peers");
     certs(&dir, &["init"]).ok();

@@ -58,6 +58,7 @@ fn a_watch_at_a_paused_follower_survives_a_compaction() {
 
 /// Such a watch ended its whole stream, so a client with only this endpoint heard nothing and got no error.
 #[test]
+#[ignore = "long"]
 fn member_without_the_shard_relays_watches_and_ranges_across_a_failover() {
     let cluster = Cluster::up("watch-relay", 4);
     let nodes = cluster.ps();

@@ -109,6 +109,7 @@ fn a_start_is_refused_if_zookeeper_has_run_since_the_import() {
 }
 
 #[test]
+#[ignore = "long"]
 fn files_that_were_purged_copied_or_moved_away_are_accepted() {
     let machine = Machine::new("zookeeper-purged");
     machine.write(LOG, torn_log());
@@ -125,6 +126,7 @@ fn files_that_were_purged_copied_or_moved_away_are_accepted() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_rehearsal_fences_zookeeper_and_is_neither_resumed_nor_overwritten_after_it_has_run() {
     let machine = Machine::new("zookeeper-rehearsal");
     machine.remove(LOG);

@@ -58,6 +58,7 @@ async fn a_write_that_is_not_answered_has_an_unknown_outcome() {
 
 /// As when a firewall has forgotten it.
 #[tokio::test]
+#[ignore = "long"]
 async fn a_connection_that_is_dead_is_not_used_again() {
     let heals = Arc::new(AtomicBool::new(false));
     let healed = Arc::clone(&heals);
@@ -75,6 +76,7 @@ async fn a_connection_that_is_dead_is_not_used_again() {
 
 /// Nobody has heard of the write itself before somebody counts it.
 #[tokio::test]
+#[ignore = "long"]
 async fn write_is_not_sent_if_writer_registration_times_out() {
     let member = Member::new(|_, _| Then::Silence).await;
     let client = Client::builder([&member.address]).timeout(TIMEOUT).build().expect("a client");

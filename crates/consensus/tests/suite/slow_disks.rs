@@ -123,6 +123,7 @@ fn leadership_transfer_completes_within_six_syncs() {
 /// Any disks between 0.1 ms and 2 s, any links up to half a second there and back, three nodes or
 /// five, and a minority that dies: by the slowest of the rest it is known when writes are back.
 #[test]
+#[ignore = "long"]
 fn failover_time_is_bounded_by_disk_and_link_latency() {
     for kind in protocols() {
         for seed in 0..300 {

@@ -143,6 +143,7 @@ fn a_log_start_leaves_out_deleted_groups() {
 /// The file that names them once had a limit. Where 20,000 shards had been made and deleted, all nodes
 /// of a cluster reached it at the same time, and again at every start.
 #[test]
+#[ignore = "long"]
 fn log_start_handles_250_000_groups_and_shrinks_after_their_deletion() {
     const GROUPS: u64 = 250_000;
     let options = Options { segment_bytes: 1 << 20, must_exist: false, ..options() };

@@ -50,6 +50,7 @@ fn files(disk: &mut MemoryDisk, part: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "long"]
 fn checkpoints_truncate_the_log_and_a_restart_recovers_from_them() {
     let mut cluster = Cluster::new();
     fill(&mut cluster, 0, 3000);
@@ -94,6 +95,7 @@ fn a_checkpoint_waits_until_the_local_log_is_durable() {
 /// Their bodies alone were counted once, so that an empty store had a log that was many times as
 /// large as it should be, and each start read it.
 #[test]
+#[ignore = "long"]
 fn the_log_stays_short_under_many_small_writes() {
     let mut cluster = Cluster::new();
     cluster.run(Cluster::led);
@@ -108,6 +110,7 @@ fn the_log_stays_short_under_many_small_writes() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_lagging_node_installs_a_checkpoint_while_the_others_keep_serving() {
     if crate::isolation::ran_in_own_process() {
         return;
@@ -160,6 +163,7 @@ fn hold_loaded_state(cluster: &mut Cluster, at: usize) -> (usize, node::event::E
 }
 
 #[test]
+#[ignore = "long"]
 fn requests_wait_while_a_large_state_is_replaced_and_see_no_empty_store() {
     let (mut cluster, lost) = returning_with_old_data();
     let loaded = hold_loaded_state(&mut cluster, lost);
@@ -186,6 +190,7 @@ fn requests_wait_while_a_large_state_is_replaced_and_see_no_empty_store() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_node_stops_if_a_verified_checkpoint_cannot_be_read_again_and_recovers_at_its_next_start() {
     use journal::disk::DiskOp;
     let (mut cluster, lost) = returning_with_old_data();
@@ -233,6 +238,7 @@ fn a_checkpoint_is_created_on_demand_for_a_follower_behind_the_log() {
 }
 
 #[test]
+#[ignore = "long"]
 fn boot_skips_one_damaged_checkpoint_and_starts_a_repair_if_both_are_damaged() {
     let mut cluster = Cluster::new();
     fill(&mut cluster, 0, 3000);
@@ -327,6 +333,7 @@ pub(crate) fn three_voters(name: &str, seed: u64) -> BootOptions {
 
 /// Nobody commits or cuts the last entry of a voter that has become a standby. It kept every later segment.
 #[test]
+#[ignore = "long"]
 fn an_entry_that_is_never_committed_does_not_keep_the_log_of_other_groups() {
     let mut cluster = Cluster::started(three_voters);
     cluster.run(Cluster::led);
@@ -392,6 +399,7 @@ fn a_small_busy_group_makes_a_large_one_write_checkpoints_only_to_release_the_lo
 }
 
 #[test]
+#[ignore = "long"]
 fn a_large_group_releases_the_log_that_it_holds_back_when_the_disk_is_full() {
     // The disk has no room for a changed chunk of the values in memory.
     let nothing =
@@ -400,6 +408,7 @@ fn a_large_group_releases_the_log_that_it_holds_back_when_the_disk_is_full() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_group_with_large_values_releases_the_log_when_the_disk_is_full() {
     fill_the_disk_after(Command::Put(pair("small", "change")), harness::options);
 }

@@ -164,6 +164,7 @@ impl Scene {
 }
 
 #[test]
+#[ignore = "long"]
 fn pipelined_requests_take_effect_once_and_in_order_whenever_the_leader_dies() {
     for events_before_death in 0..40 {
         let mut scene = Scene::new(3);

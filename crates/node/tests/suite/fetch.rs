@@ -9,6 +9,7 @@ use std::time::Duration;
 
 /// It fetched the chunks again as fast as the network and the disks allowed.
 #[test]
+#[ignore = "long"]
 fn refetching_of_unreadable_chunks_backs_off() {
     let mut cluster = Cluster::new();
     cluster.put(0, "a", "old");

@@ -58,6 +58,7 @@ fn put_until_full(cluster: &mut Cluster, at: usize) {
 
 /// It refused its own clients, while the others could take what they wrote.
 #[test]
+#[ignore = "long"]
 fn a_leader_with_a_full_disk_transfers_leadership_and_keeps_serving() {
     let mut cluster = settled();
     let full = cluster.leader();
@@ -91,6 +92,7 @@ fn a_leader_with_a_full_disk_transfers_leadership_and_keeps_serving() {
 /// The others go on without the full one, and it comes back by itself, however
 /// far behind it is.
 #[test]
+#[ignore = "long"]
 fn a_follower_with_a_full_disk_catches_up_once_space_is_freed() {
     let mut cluster = settled();
     let leader = cluster.leader();

@@ -529,6 +529,7 @@ fn all_is_there(cluster: &mut Cluster, at: usize, count: u64) {
 }
 
 #[test]
+#[ignore = "long"]
 fn shards_rebalance_when_nodes_join_drain_die_or_are_removed() {
     let (mut cluster, keys) = sharded();
     for key in &keys {

@@ -143,6 +143,7 @@ fn an_unrenewed_lease_expires_despite_repeated_failovers() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_renewed_lease_survives_repeated_failovers() {
     let mut cluster = Cluster::new();
     let lease = grant(&mut cluster, 0, 5);

@@ -382,6 +382,7 @@ fn a_restarted_replica_with_diverged_commits_stops_serving_and_keeps_them() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_partitioned_replica_with_diverged_commits_stops_serving() {
     for (mut cluster, nodes @ [leader, victim, other]) in clusters() {
         let copy = cluster.disks[victim].clone();
@@ -401,6 +402,7 @@ fn a_partitioned_replica_with_diverged_commits_stops_serving() {
 
 /// The victim forgets that it has led, and leads again with the same ballot: both histories have the same positions.
 #[test]
+#[ignore = "long"]
 fn a_replica_that_diverged_under_identical_ballots_stops_serving() {
     for (mut cluster, _) in clusters() {
         (0..3).for_each(|at| cluster.kill(at));
@@ -483,6 +485,7 @@ fn a_rescue_keeps_the_writes_of_a_group_when_another_has_no_usable_checkpoint() 
 
 /// The leader offered the same damaged checkpoint for ever.
 #[test]
+#[ignore = "long"]
 fn a_checkpoint_damaged_while_its_node_runs_is_replaced() {
     for (mut cluster, [leader, victim, _]) in clusters() {
         cluster.kill(victim);

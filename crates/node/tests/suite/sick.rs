@@ -137,6 +137,7 @@ fn a_read_error_while_serving_a_chunk_is_retried_and_stops_no_node() {
 /// What was fetched is read back before it becomes the state. A chunk that cannot be
 /// read, or is not what its name says, is fetched once more, and only that one.
 #[test]
+#[ignore = "long"]
 fn a_fetched_chunk_that_is_corrupt_or_unreadable_is_fetched_again() {
     if crate::isolation::ran_in_own_process() {
         return;

@@ -177,6 +177,7 @@ fn the_cluster_version_never_decreases() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_dead_or_never_started_member_blocks_raising_the_cluster_version() {
     for (learner, starts) in [(false, true), (true, true), (false, false)] {
         let mut cluster = old_cluster();

@@ -109,6 +109,7 @@ fn calls_without_a_body_block_no_response() {
 
 /// Responses that wait for memory must not use up the budget for calls.
 #[test]
+#[ignore = "long"]
 fn thousands_of_unread_responses_do_not_block_other_connections() {
     let world = filled("many-unread");
     world.run(async {

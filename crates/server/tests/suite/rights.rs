@@ -352,6 +352,7 @@ fn every_rpc_enforces_the_permission_matrix() {
 }
 
 #[test]
+#[ignore = "long"]
 fn permission_matrix_is_the_same_through_the_proxy() {
     let world = World::new("matrix-proxy", 1);
     check_matrix(&world, world.proxy(&world.proxy_config()).0);

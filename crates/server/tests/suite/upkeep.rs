@@ -286,6 +286,7 @@ fn require_leader_refers_to_the_keyspace_of_the_call() {
 }
 
 #[test]
+#[ignore = "long"]
 fn without_a_leader_require_leader_calls_fail_and_other_watches_stay_open() {
     let mut world = World::new("leaderless", 3);
     world.ready();

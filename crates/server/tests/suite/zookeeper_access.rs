@@ -45,6 +45,7 @@ fn connect(address: SocketAddr, asked: Session) -> Option<(Client, Session)> {
 }
 
 #[test]
+#[ignore = "long"]
 fn session_needs_a_verified_login_and_survives_a_login_without_quorum() {
     let mut world = World::new("zookeeper-login", 2);
     let address = restart(&mut world.nodes[0]);

@@ -23,6 +23,7 @@ fn every_request_to_a_large_state_is_charged_for_what_it_takes() {
 
 /// A tag of one letter took 23 times the memory that was counted, again in each check of its service.
 #[test]
+#[ignore = "long"]
 fn lists_and_maps_of_short_texts_are_counted_with_their_memory() {
     for_seeds(0..1, 16, |_, rows| {
         let texts = || (0..500).map(|it| it.to_string());

@@ -82,7 +82,7 @@ fn make() {
     copy(&dir, &fixture("data"));
 }
 
-/// `MAKE_GOLDEN=1` makes the fixture if there is none.
+/// With `MAKE_GOLDEN=1` and `--ignored`, it makes the fixture if there is none.
 #[test]
 #[ignore = "long"]
 fn the_encrypted_directory_and_the_backup_of_release_0_1_are_readable() {

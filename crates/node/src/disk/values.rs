@@ -222,6 +222,11 @@ impl ValueLoader {
         self.loads.get(&*load.0).is_none_or(|it| it.missing == 0)
     }
 
+    /// Whether a job has taken the first value of a load.
+    pub(crate) fn has_begun(&self, load: &ValueLoad) -> bool {
+        self.loads.get(&*load.0).is_none_or(|it| it.bytes == 0)
+    }
+
     /// Whether a load has not begun, because other responses have the memory that it needs.
     pub(crate) fn waits_for_memory(&self, load: &ValueLoad) -> bool {
         self.loads.get(&*load.0).is_some_and(|it| it.bytes > 0 && !self.has_room(it))

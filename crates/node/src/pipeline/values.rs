@@ -4,7 +4,6 @@ use crate::disk::values::{LoadWaiter, PeerQuestion, ValueLoad};
 use crate::event::{Action, Class, Note, Response, Served};
 use crate::host::ReplicaHost;
 use crate::peer::wire::PeerMessage;
-use crate::pipeline::router::remote::POLL_TIMEOUTS_MAX;
 use crate::request::admission::QueuedResponse;
 use crate::request::deferred::DeferredRead;
 use crate::state::budget::WorkKind;
@@ -59,12 +58,13 @@ impl ValueWaits {
         now: Time,
         queued: QueuedResponse,
     ) -> Option<QueuedResponse> {
-        let timeouts = match queued.response {
-            Response::Deferred(_) | Response::Values(_) => 1,
-            Response::Changes(_) => POLL_TIMEOUTS_MAX,
-            _ => return Some(queued),
-        };
-        self.complete_by(host, now + host.requests.timeout() * timeouts, queued)
+        if !matches!(
+            queued.response,
+            Response::Deferred(_) | Response::Changes(_) | Response::Values(_)
+        ) {
+            return Some(queued);
+        }
+        self.complete_by(host, now + host.requests.timeout(), queued)
     }
 
     fn complete_by(
@@ -126,11 +126,15 @@ impl ValueWaits {
                 return false;
             }
             let is_late = it.deadline.since(now) < host.requests.timeout() / 2;
+            // Its sender still waits for a poll, and would only ask for the same values again.
+            let is_advancing_poll = matches!(it.response, Response::Changes(_))
+                && host.values.has_begun(&it.load)
+                && !host.stall.is_stalled();
             let why: RequestError = if host.values.is_failing(&it.load) {
                 Unavailable::ValueUnreadable.into()
             } else if is_late && host.values.waits_for_memory(&it.load) {
                 Unavailable::TooManyRequests.into()
-            } else if it.deadline <= now {
+            } else if it.deadline <= now && !is_advancing_poll {
                 UnknownOutcome::TimedOut.into()
             } else {
                 return true;

@@ -11,7 +11,7 @@ pub(crate) fn ran_in_own_process() -> bool {
         return false;
     }
     let mut child = Command::new(env::current_exe().unwrap());
-    child.args([thread::current().name().unwrap(), "--exact"]).env(CHILD, "1");
+    child.args([thread::current().name().unwrap(), "--exact", "--include-ignored"]).env(CHILD, "1");
     let output = child.output().unwrap();
     let [stdout, stderr] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
     assert!(stdout.contains("test result: ok. 1 passed"), "{stdout}{stderr}");

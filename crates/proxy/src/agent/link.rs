@@ -35,6 +35,8 @@ const ATTEMPTS_MAX: usize = 3;
 /// all replaced between two lists.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(10);
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// For one member's own list: more than a dial may take, and less than half of a discovery.
+const VERIFY_TIMEOUT: Duration = Duration::from_millis(2400);
 
 /// The secrets of an agent's tokens. An empty one is not set.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -219,7 +221,7 @@ impl Link {
         };
         let verify = async |member: &Arc<Member>| {
             let listed = attempt::<link::Servers>(member, &head, &request);
-            let listed = timeout(DISCOVERY_TIMEOUT / 3, listed).await;
+            let listed = timeout(VERIFY_TIMEOUT, listed).await;
             let overlap = match listed {
                 Ok(Ok(own)) => Overlap::between(&own, &servers),
                 _ => Overlap::None,

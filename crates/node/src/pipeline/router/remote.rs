@@ -23,9 +23,9 @@ use model::Consistency;
 use model::contract::Response as _;
 use model::{BadRequest, Unavailable, UnknownOutcome};
 
-/// A poll may take this many request timeouts. On a narrow link or a slow disk its response needs more than one, and a new
-/// poll would only queue the same changes behind it.
-pub(crate) const POLL_TIMEOUTS_MAX: u32 = 16;
+/// A poll may take this many request timeouts. On a narrow link its response needs more than one, and a new poll would
+/// only queue the same changes behind it.
+const POLL_TIMEOUTS_MAX: u32 = 16;
 
 /// A request that another node has forwarded.
 pub(crate) struct IncomingCall {

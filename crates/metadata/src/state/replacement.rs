@@ -105,7 +105,7 @@ mod tests {
         assert_eq!((shard.made, shard.since(NEW)), (Index(5), Some(Index(7))));
     }
 
-    /// It stays a holder until the move has settled, and never confirms a deletion.
+    /// A removed member stays a holder until the move has settled, and never confirms a deletion.
     #[test]
     fn a_deleted_name_does_not_wait_for_a_holder_that_was_removed_before() {
         let mut metadata = metadata();

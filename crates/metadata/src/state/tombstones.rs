@@ -38,7 +38,7 @@ struct RemainingHolders {
 }
 
 impl RemainingHolders {
-    /// A removed member stays a holder until the move has settled. It would never confirm, so it is left out.
+    /// A removed member stays a holder until the move has settled. It would never confirm the deletion, so it is left out.
     fn of(shard: &Shard, is_member: impl Fn(NodeId) -> bool) -> Self {
         let holders = shard.holders.iter().map(|holder| holder.node);
         let mut nodes: Vec<NodeId> = holders.filter(|node| is_member(*node)).collect();

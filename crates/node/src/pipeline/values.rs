@@ -126,7 +126,7 @@ impl ValueWaits {
                 return false;
             }
             let is_late = it.deadline.since(now) < host.requests.timeout() / 2;
-            // Its sender still waits for a poll, and would only ask for the same values again.
+            // A poll outlasts its deadline while the disk reads its values: a retry would start the same reads from the beginning.
             let is_advancing_poll = matches!(it.response, Response::Changes(_))
                 && host.values.has_begun(&it.load)
                 && !host.stall.is_stalled();

@@ -54,7 +54,7 @@ pub(crate) struct Checkpointer {
     pub(super) has_fetched: bool,
     /// The scrub has a job for one of its chunks.
     pub(crate) is_being_scrubbed: bool,
-    /// A job removes the chunks of an abandoned fetch, so no new one may count on them.
+    /// A job is removing the chunks of an abandoned fetch. No new fetch may start, because it would reuse them.
     is_discarding: bool,
 }
 
@@ -239,7 +239,7 @@ impl Checkpointer {
     }
 
     /// Returns the job that removes the chunks of an abandoned fetch, if the replica has neither a state nor a checkpoint.
-    /// Otherwise its next checkpoint removes them.
+    /// Other replicas remove such chunks with their next checkpoint; that of a new shard must receive its state first.
     pub(crate) fn maybe_discard(&mut self, group: GroupId, applied: Index) -> Option<Job> {
         if applied > Index::ZERO || self.stored.newest().is_some() || !self.is_idle() {
             return None;
@@ -382,7 +382,7 @@ impl Checkpointer {
     ) {
         let machine = &state.machine;
         let applied = machine.applied();
-        // A replica that has never promised anything could not install it.
+        // A replica must have persisted a term, epoch or ballot before it can install a checkpoint.
         let useful =
             offer.index > applied && log.lead.ballot.round > 0 && turn.space.may_fetch(turn.now);
         // A running fetch is completed even if a newer checkpoint exists: the log continues from either.

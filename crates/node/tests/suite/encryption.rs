@@ -177,7 +177,7 @@ fn a_conversion_keeps_uncommitted_entries_and_needs_no_quorum() {
     assert_eq!(cluster.get(leader, "uncommitted").as_deref(), Some(SECRET.as_bytes()));
 }
 
-/// Only a checkpoint removed such chunks, and a replica without a state writes none.
+/// A replica without a state writes no checkpoint, so nothing removed these chunks, and they kept the old key in use.
 #[test]
 #[ignore = "long"]
 fn the_chunks_of_an_abandoned_first_fetch_do_not_block_a_rotation() {

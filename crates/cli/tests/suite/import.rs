@@ -132,6 +132,24 @@ fn a_schedule_keeps_the_newest_backups_and_deletes_nothing_else() {
     fs::remove_dir_all(dir).expect("it goes");
 }
 
+/// The next run compared its backup only with the interrupted one, and deleted the last good one.
+#[test]
+fn a_schedule_that_is_killed_in_an_upload_keeps_the_last_backup_before_a_loss() {
+    let cluster = Cluster::up("import-killed-upload", 1);
+    let endpoint = &cluster.endpoints()[0];
+    let call = |words: &[&str]| run(&[&["--endpoints", endpoint], words].concat());
+    let last = cluster.dir.join("backups/backup-20210101T000000Z.snap");
+    let dir = last.parent().expect("a directory");
+    fs::create_dir(dir).expect("a directory");
+    call(&["keyspace", "create", "orders", "--shards=1"]).ok();
+    call(&["snapshot", "save", text(&last)]).ok();
+    call(&["keyspace", "rm", "orders", "--force"]).ok();
+    let killed = call(&["snapshot", "schedule", text(dir), "--upload=: $1; kill -9 $PPID"]);
+    assert_eq!(killed.code, None, "{killed:?}");
+    assert!(last.with_extension("snap.kept").exists());
+    fs::remove_dir_all(dir).expect("it goes");
+}
+
 #[test]
 fn a_schedule_keeps_the_last_backup_of_a_lost_keyspace_although_others_have_advanced() {
     let cluster = Cluster::up("import-lost-keyspace", 1);

@@ -7,6 +7,7 @@ use super::{confirm, failure, save, warn_if_plain};
 use crate::args::{FileFormat, ScheduleArgs};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
+use crate::os::key_file;
 use crate::os::signals::Stop;
 use crate::output::{Out, note, write};
 use crate::print;
@@ -153,6 +154,9 @@ async fn store(args: &ScheduleArgs, context: &ClientContext) -> Result<StoredBac
     };
     let kind = if warning.is_none() { "backup" } else { "incomplete" };
     let path = args.directory.join(name(kind, OffsetDateTime::now_utc(), extension));
+    if !contents.partial && contents.missing.is_empty() {
+        keep_last_copy(&path, &contents)?;
+    }
     let renamed = fs::rename(&saved.path, &path).and_then(|()| save::sync_parent(&path));
     renamed
         .map_err(|why| Failure::io(&format!("rename the backup to {}", path.display()), &why))?;
@@ -172,8 +176,7 @@ async fn hand_over(
     };
     // While uploads fail, the local files are the only ones, but the disk must not fill.
     let keep = usize::from(args.keep) * if uploaded.is_ok() { 1 } else { 2 };
-    let deleted =
-        prune(path, contents, keep).map_err(|why| Failure::io("delete an old backup", &why))?;
+    let deleted = prune(path, keep).map_err(|why| Failure::io("delete an old backup", &why))?;
     uploaded.map_err(|why| {
         Failure::error(format!(
             "{} was saved and verified, but not uploaded: {why}",
@@ -251,38 +254,53 @@ fn has_fallen(before: &RevisionByKeyspace, now: &RevisionByKeyspace) -> bool {
     before.iter().any(|(keyspace, revision)| now.get(keyspace) < Some(revision))
 }
 
-/// Deletes the oldest backups of the format of `newest`, so that `keep` remain. Those with a later time do not count.
-fn prune(newest: &Path, contents: &Backup, keep: usize) -> io::Result<usize> {
+/// The files in the directory of `newest`, in the order of their names.
+fn files_beside(newest: &Path) -> io::Result<Vec<PathBuf>> {
+    let directory = fs::read_dir(newest.parent().unwrap_or(newest))?;
+    let mut files: Vec<PathBuf> = directory.map(|it| Ok(it?.path())).collect::<io::Result<_>>()?;
+    files.sort();
+    Ok(files)
+}
+
+/// Whether a file is an earlier backup of the kind and format of `newest`.
+fn precedes(file: &Path, newest: &Path) -> bool {
     let shape = |path: &Path| {
         path.file_name().map(|it| it.to_string_lossy().replace(|it: char| it.is_ascii_digit(), "0"))
     };
-    let directory = fs::read_dir(newest.parent().unwrap_or(newest))?;
-    let mut older: Vec<PathBuf> = directory.map(|it| Ok(it?.path())).collect::<io::Result<_>>()?;
-    let last_kept =
-        older.iter().filter(|it| it.extension().is_some_and(|it| it == "kept")).max().cloned();
-    older.retain(|path| path.as_path() < newest && shape(path) == shape(newest));
-    older.sort();
-    // A cluster that has lost its disks must not push out the only copy of its data.
-    let record = newest.with_file_name(REVISIONS);
-    let is_complete = !contents.partial && contents.missing.is_empty();
+    file < newest && shape(file) == shape(newest)
+}
+
+/// Keeps the last backup for good if the one that is to be named `next` has less: a cluster that has lost its disks must
+/// not push out the only copy of its data. This precedes the naming, so that no interruption can skip it.
+fn keep_last_copy(next: &Path, contents: &Backup) -> Result<(), Failure> {
+    let fault = |why| Failure::io("compare the backup with the last one", &why);
+    let files = files_beside(next).map_err(fault)?;
+    let last_kept = files.iter().rfind(|it| it.extension().is_some_and(|it| it == "kept"));
+    let last = files.iter().rfind(|it| precedes(it, next) && Some(*it) > last_kept);
+    let record = next.with_file_name(REVISIONS);
     let now = revisions(contents);
     let recorded = || serde_json::from_slice(&fs::read(&record).ok()?).ok();
-    let earlier =
-        |last: &Path| backup::look(last, None).map(|it| revisions(&it)).ok().or_else(recorded);
-    // The upload of one backup may be tried several times.
-    let is_last_copy = |last: &mut PathBuf| {
-        Some(&*last) > last_kept.as_ref() && earlier(last).is_some_and(|it| has_fallen(&it, &now))
-    };
-    if let Some(last) = older.pop_if(|it| is_complete && is_last_copy(it)) {
+    if let Some(last) = last
+        && let Some(before) =
+            backup::look(last, None).map(|it| revisions(&it)).ok().or_else(recorded)
+        && has_fallen(&before, &now)
+    {
         let kept = format!("{}.kept", last.display());
-        fs::rename(&last, &kept)?;
+        fs::rename(last, &kept).and_then(|()| save::sync_parent(last)).map_err(fault)?;
         note!(
             "This backup lacks a keyspace of the last one, or its revision has fallen: data may have been lost. {kept} is never deleted."
         );
     }
-    if newest.extension().is_some_and(|it| it == "age") && is_complete {
-        fs::write(record, serde_json::to_vec(&now)?)?;
+    if next.extension().is_some_and(|it| it == "age") {
+        key_file::replace(&record, &serde_json::json!(now).to_string())?;
     }
+    Ok(())
+}
+
+/// Deletes the oldest backups of the format of `newest`, so that `keep` remain. Those with a later time do not count.
+fn prune(newest: &Path, keep: usize) -> io::Result<usize> {
+    let mut older = files_beside(newest)?;
+    older.retain(|it| precedes(it, newest));
     older.truncate((older.len() + 1).saturating_sub(keep));
     older.iter().try_for_each(fs::remove_file).map(|()| older.len())
 }

@@ -320,3 +320,18 @@ impl Source for DnsSource {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_that_lists_only_itself_is_not_taken_for_a_survivor() {
+        let servers = |ids: &[u64]| ids.iter().map(|id| (*id, Vec::new())).collect();
+        let overlap = |listed| Overlap::between(&servers(listed), &servers(&[1, 2, 3]));
+        assert_eq!(overlap(&[1]), Overlap::None);
+        assert_eq!(overlap(&[4, 5]), Overlap::None);
+        assert_eq!(overlap(&[1, 4]), Overlap::Minority);
+        assert_eq!(overlap(&[1, 2]), Overlap::Majority);
+    }
+}

@@ -11,7 +11,7 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::cipher::{Key, KeyId};
-use base::{ClusterId, GroupId, Index, KeyspaceId, NodeId, RequestId, WatchKey};
+use base::{ClusterId, GroupId, Incarnation, Index, KeyspaceId, NodeId, RequestId, WatchKey};
 use bytes::Bytes;
 use consensus::kind::ProtocolKind;
 use consensus::members::Members;
@@ -270,11 +270,21 @@ pub struct Peer {
     pub name: String,
     /// Where it is reached.
     pub urls: Vec<String>,
+    /// Its disk, if this node's metadata has registered one.
+    pub registered: Option<Incarnation>,
+}
+
+impl Peer {
+    /// A peer without a registered disk.
+    #[must_use]
+    pub const fn new(id: NodeId, name: String, urls: Vec<String>) -> Self {
+        Self { id, name, urls, registered: None }
+    }
 }
 
 impl From<&Member> for Peer {
     fn from(member: &Member) -> Self {
-        Self { id: member.id, name: member.name.clone(), urls: member.peer_urls.clone() }
+        Self::new(member.id, member.name.clone(), member.peer_urls.clone())
     }
 }
 

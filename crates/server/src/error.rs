@@ -138,10 +138,11 @@ pub enum ServerError {
          shows it, and start it with an empty directory"
     )]
     Removed,
-    /// The node began a cluster of one on an empty directory, while the cluster that it had bootstrapped before still runs.
+    /// The node began a cluster on an empty directory, while the cluster that it had bootstrapped before still runs.
     #[error(
         "this node has bootstrapped a new, empty cluster, but a member of its earlier cluster still runs at {caller}\n  try: \
-         move the data directory away, and start with --join HOST:PORT, the client address of such a member\n  or, to give \
+         move the data directory away, and start with --join HOST:PORT, the client address of such a member\n  or, if that cluster has lost \
+         most of its voters: trimaran unsafe-recover, with the directories of its remaining members\n  or, to give \
          up the earlier cluster: stop all its members, and delete {}",
         marker.display()
     )]

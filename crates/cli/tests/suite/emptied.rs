@@ -240,6 +240,40 @@ fn emptied_initial_members_ignore_the_bootstrap_signal_while_a_later_member_answ
     assert!(!logged("starting as an initial member"));
 }
 
+/// They served an empty store for as long as they ran, and the later member passed on their answers.
+#[test]
+#[ignore = "long"]
+fn initial_members_that_have_bootstrapped_again_stop_when_a_later_member_calls() {
+    let dir = directory("emptied-all-initial");
+    let [first, second, later] = [(); 3].map(|()| ports::<2>());
+    let members = format!("n1=http://127.0.0.1:{},n2=http://127.0.0.1:{}", first[1], second[1]);
+    let server = |name, own| with_shared_flags(&dir, name, own, first[0], &members);
+    let start_initial = || [server("n1", first), server("n2", second)].map(Running::start);
+    let call = |at: [u16; 2], words: &[&str]| {
+        run(&[&["--endpoints", &format!("127.0.0.1:{}", at[0])], words].concat())
+    };
+    let initial = start_initial();
+    let survivor = Running::start(server("n3", later));
+    call(later, &["status", "--wait"]).ok();
+    for value in ["old", "kept", "kept"] {
+        call(later, &["put", "key", value]).ok();
+    }
+    drop(survivor);
+    drop(initial);
+    for name in ["n1", "n2"] {
+        std::fs::remove_dir_all(dir.join(name)).expect("a directory");
+    }
+    let initial = start_initial();
+    wait_until("they serve", || call(first, &["put", "key", "other"]).code == Some(0));
+
+    let _survivor = Running::start(server("n3", later));
+    for mut node in initial {
+        assert_eq!(node.wait(), Some(1));
+    }
+    let read = || call(later, &["get", "key", "--consistency=s"]).out;
+    wait_until("the later member serves its own data", || read() == "key\nkept\n");
+}
+
 #[test]
 fn a_node_that_cannot_start_does_not_join() {
     let dir = directory("emptied-cannot-start");

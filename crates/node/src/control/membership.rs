@@ -109,7 +109,10 @@ impl MembershipReconciler {
             // This node is about to join, or has not applied the metadata yet.
             known.extend(host.own.bootstrap.members.iter().map(|it| (it.id, it.into())));
         }
-        known.extend(metadata.all().map(|it| (it.id, it.into())));
+        for member in metadata.all() {
+            let registered = metadata.incarnation(member.id);
+            known.insert(member.id, PeerRef { registered, ..member.into() });
+        }
         for member in &joining {
             known.entry(member.id).or_insert(member.into());
         }
@@ -117,7 +120,7 @@ impl MembershipReconciler {
             let participants = host.groups.awake().flat_map(|it| it.log.participants());
             for id in participants.chain(self.former_members.keys().copied()) {
                 if let Some(urls) = metadata.gone(id) {
-                    known.entry(id).or_insert(PeerRef { id, name: "", urls });
+                    known.entry(id).or_insert(PeerRef { id, name: "", urls, registered: None });
                 }
             }
         }

@@ -4,8 +4,8 @@ use crate::event::Peer;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::NodeId;
 use base::limits::MEMBERS_MAX;
+use base::{Incarnation, NodeId};
 use metadata::bootstrap::Bootstrap;
 use metadata::member::Member;
 
@@ -15,24 +15,30 @@ pub(crate) struct PeerRef<'a> {
     pub(crate) id: NodeId,
     pub(crate) name: &'a str,
     pub(crate) urls: &'a [String],
+    pub(crate) registered: Option<Incarnation>,
 }
 
 impl<'a> From<&'a Member> for PeerRef<'a> {
     fn from(member: &'a Member) -> Self {
-        Self { id: member.id, name: &member.name, urls: &member.peer_urls }
+        Self { id: member.id, name: &member.name, urls: &member.peer_urls, registered: None }
     }
 }
 
 impl PartialEq<Peer> for PeerRef<'_> {
     fn eq(&self, other: &Peer) -> bool {
-        let Peer { id, name, urls } = other;
-        (self.id, self.name, self.urls) == (*id, name.as_str(), urls.as_slice())
+        let Peer { id, name, urls, registered } = other;
+        *self == PeerRef { id: *id, name, urls, registered: *registered }
     }
 }
 
 impl From<PeerRef<'_>> for Peer {
     fn from(peer: PeerRef<'_>) -> Self {
-        Self { id: peer.id, name: peer.name.into(), urls: peer.urls.to_vec() }
+        Self {
+            id: peer.id,
+            name: peer.name.into(),
+            urls: peer.urls.to_vec(),
+            registered: peer.registered,
+        }
     }
 }
 
@@ -71,7 +77,7 @@ impl Peers {
     /// Records the announced address of an unknown member.
     pub(crate) fn on_member_address(&mut self, id: NodeId, urls: Vec<String>) {
         if self.announced.len() < MEMBERS_MAX {
-            self.announced.insert(id, Peer { id, name: String::new(), urls });
+            self.announced.insert(id, Peer::new(id, String::new(), urls));
         }
     }
 
@@ -97,7 +103,7 @@ mod tests {
 
     fn peer(id: u64) -> (NodeId, Peer) {
         let id = NodeId(id);
-        (id, Peer { id, name: String::new(), urls: vec![format!("http://{id}:1")] })
+        (id, Peer::new(id, String::new(), vec![format!("http://{id}:1")]))
     }
 
     #[test]

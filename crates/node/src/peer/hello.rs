@@ -26,6 +26,19 @@ pub struct Hello {
     pub to: NodeId,
     /// What the connection is for.
     pub class: Class,
+    /// The disk that the dialling side's metadata has registered for the receiver.
+    pub registered: Option<IncarnationTag>,
+}
+
+/// The low 23 bits of an incarnation and a set bit above them. Different tags prove different disks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct IncarnationTag([u8; 3]);
+
+impl From<Incarnation> for IncarnationTag {
+    fn from(incarnation: Incarnation) -> Self {
+        let [low, middle, high, ..] = incarnation.0.to_le_bytes();
+        Self([low, middle, high | 0x80])
+    }
 }
 
 /// Why a connection is refused. Nothing was changed.
@@ -82,7 +95,7 @@ impl Hello {
         bytes.put_u16(VERSION_MIN);
         bytes.put_u16(VERSION);
         bytes.put_u8(self.class as u8);
-        bytes.extend_from_slice(&[0; 3]);
+        bytes.extend_from_slice(&self.registered.map_or([0; 3], |tag| tag.0));
         bytes.put_u64(0); // feature bits that the other side must know
         bytes.put_u64(self.cluster.0);
         bytes.put_u64(self.node.0);
@@ -115,7 +128,7 @@ impl Hello {
             return Ok(Err(HelloError::Version { oldest, newest }));
         }
         let class = Class::decode(reader.u8()?).unwrap_or(Class::Urgent);
-        reader.take(3)?;
+        let tag = [reader.u8()?, reader.u8()?, reader.u8()?];
         let features = reader.u64()?;
         if features != 0 {
             return Ok(Err(HelloError::Features(features)));
@@ -126,6 +139,7 @@ impl Hello {
             incarnation: Incarnation(reader.u64()?),
             to: NodeId(reader.u64()?),
             class,
+            registered: (tag != [0; 3]).then_some(IncarnationTag(tag)),
         };
         let cipher = reader.u32()?;
         Ok(if cipher == 0 { Ok(hello) } else { Err(HelloError::Cipher(cipher)) })
@@ -154,6 +168,7 @@ mod tests {
             incarnation: Incarnation(9),
             to: NodeId(2),
             class: Class::Bulk,
+            registered: None,
         }
     }
 
@@ -168,6 +183,15 @@ mod tests {
         assert_eq!(hello().check(&foreign), Err(HelloError::Cluster(ClusterId(7))));
         let other = Hello { node: NodeId(3), ..own };
         assert_eq!(hello().check(&other), Err(HelloError::WrongNode(NodeId(2))));
+    }
+
+    #[test]
+    fn the_registered_disk_has_fixed_bytes_that_are_never_all_zero() {
+        for (incarnation, tag) in [(0x0403_0201, [1, 2, 0x83]), (1 << 24, [0, 0, 0x80])] {
+            let hello = Hello { registered: Some(Incarnation(incarnation).into()), ..hello() };
+            assert_eq!(hello.encode()[13..16], tag);
+            assert_eq!(Hello::decode(&hello.encode()), Ok(hello));
+        }
     }
 
     #[test]

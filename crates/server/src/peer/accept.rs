@@ -100,12 +100,11 @@ impl PeerAcceptor {
             let accepted = accepted.await.map_err(|_| HandshakeError::Slow)?;
             let mut connection = accepted.map_err(HandshakeError::before_hello)?;
             let admit = |hello: &Hello, peer: Option<&_>| {
-                if bootstrap_guard.is_alone()
-                    && hello.cluster == identity.cluster
+                if let Some(guard) = bootstrap_guard
                     && admission::is_of_a_node(peer, &options.tls)
+                    && guard.refuses(hello, identity.incarnation, from.ip())
                 {
-                    bootstrap_guard.on_caller(from.ip());
-                    return Err(HandshakeError::UnknownNode(hello.node));
+                    return Err(HandshakeError::EarlierCluster(hello.node));
                 }
                 self.peers.admit(hello.node, peer).map_err(HandshakeError::Certificate)?;
                 let remote =
@@ -239,7 +238,9 @@ mod tests {
 
     async fn call(at: SocketAddr) -> Stream {
         let mut connection = Stream::Plain(TcpStream::connect(at).await.unwrap());
-        handshake::as_caller(&mut connection, identity(CALLER), CALLEE, Class::Bulk).await.unwrap();
+        handshake::as_caller(&mut connection, identity(CALLER).hello(CALLEE, Class::Bulk))
+            .await
+            .unwrap();
         connection
     }
 
@@ -299,7 +300,8 @@ mod tests {
         remote.incarnation.send_replace(Some(Incarnation(2)));
         assert_eq!(early.read(&mut [0]).await.unwrap(), 0);
         let mut late = Stream::Plain(TcpStream::connect(address).await.unwrap());
-        let refused = handshake::as_caller(&mut late, identity(CALLER), CALLEE, Class::Bulk).await;
+        let refused =
+            handshake::as_caller(&mut late, identity(CALLER).hello(CALLEE, Class::Bulk)).await;
         assert!(matches!(refused, Err(HandshakeError::Duplicate(CALLER))), "{refused:?}");
         remote.incarnation.send_replace(None);
         call(address).await;

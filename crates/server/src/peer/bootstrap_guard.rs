@@ -1,89 +1,108 @@
-//! Stops a node that has bootstrapped a cluster of one where an earlier cluster still runs.
+//! Stops an initial member that has bootstrapped a cluster where an earlier one still runs.
 //!
-//! A node whose `--initial-cluster` names only itself has no peer to ask. On an empty disk it bootstraps a second cluster
-//! with the same ids. It detects that only when a member of the first cluster dials it, as each does every few seconds.
+//! Initial members ask only each other whether their cluster is new. If all have empty disks, they bootstrap a second
+//! cluster with the same ids. Members that joined the first one dial them every few seconds, and their handshakes show
+//! that another disk is registered for the node that they dial.
 //!
 //! [`BOOTSTRAPPED_FILE`] exists while the node watches for such a call. After one it holds the caller's address, and keeps the
 //! directory from being started again.
 
-use crate::auth::probe::Probe;
-use crate::config::files_in;
+use crate::config::{awaits_peers, files_in, origin_in};
 use crate::error::ServerError;
-use node::lane::boot::BOOTSTRAPPED_FILE;
+use base::Incarnation;
+use node::event::Peer;
+use node::lane::boot::{BOOTSTRAPPED_FILE, Origin};
+use node::peer::hello::Hello;
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 /// After a run of this length a cluster is in use, and a stray node of an abandoned one must not stop it.
 const WATCH_TIME: Duration = Duration::from_secs(600);
+/// How often a node without a vote checks whether it has bootstrapped.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Whether this node may have bootstrapped a cluster for the second time.
-#[derive(Debug, Default)]
+/// Whether an initial member has bootstrapped its cluster for the second time.
+#[derive(Debug)]
 pub(crate) struct BootstrapGuard {
-    /// It has bootstrapped a cluster lately, which has never had another member.
-    is_alone: watch::Sender<bool>,
-    /// The address of the last caller that belongs to a cluster with the same id.
+    data_dir: PathBuf,
+    origin: Origin,
+    is_watching: bool,
+    /// Notified when the node's own cluster has gained a member.
+    grown: Notify,
+    /// The address of the last caller that belongs to an earlier cluster.
     caller: watch::Sender<Option<IpAddr>>,
 }
 
 impl BootstrapGuard {
-    pub(crate) fn set_alone(&self, is_alone: bool) {
-        self.is_alone.send_replace(is_alone);
+    /// `None` if the node has joined an existing cluster.
+    pub(crate) fn new(data_dir: &Path, is_watching: bool) -> Option<Self> {
+        let origin = origin_in(data_dir).filter(|it| !it.has_joined)?;
+        let guard = Self {
+            data_dir: data_dir.into(),
+            origin,
+            is_watching,
+            grown: Notify::new(),
+            caller: watch::Sender::new(None),
+        };
+        if is_watching {
+            guard.mark("");
+        }
+        Some(guard)
     }
 
-    pub(super) fn is_alone(&self) -> bool {
-        *self.is_alone.borrow()
+    pub(super) fn on_peers(&self, peers: &[Peer]) {
+        if peers.iter().any(|it| it.registered.is_some() && !self.origin.lists(it.id)) {
+            self.grown.notify_one();
+        }
     }
 
-    pub(super) fn on_caller(&self, from: IpAddr) {
+    /// Records a caller of an earlier cluster, and returns whether to refuse it. A node without a vote does not refuse
+    /// it: such a node has bootstrapped nothing, and that cluster will replace it.
+    pub(super) fn refuses(&self, hello: &Hello, own: Incarnation, from: IpAddr) -> bool {
+        if !self.origin.is_disputed_by(hello, own) {
+            return false;
+        }
         self.caller.send_replace(Some(from));
+        !awaits_peers(&self.data_dir)
     }
 
     /// Waits for a member of an earlier cluster, and marks the directory. `None` if none has called in time.
-    pub(crate) async fn detect_earlier_cluster(
-        &self,
-        probe: &Probe,
-        data_dir: &Path,
-    ) -> Option<ServerError> {
-        let marker = files_in(data_dir).join(BOOTSTRAPPED_FILE);
-        let mut is_alone = self.is_alone.subscribe();
-        // The value must not stay borrowed, because it is set below.
-        let has_peer = async { drop(is_alone.wait_for(|it| !it).await) };
+    pub(crate) async fn detect_earlier_cluster(&self) -> Option<ServerError> {
+        if !self.is_watching {
+            return None;
+        }
+        while awaits_peers(&self.data_dir) {
+            sleep(POLL_INTERVAL).await;
+        }
+        let marker = marker_in(&self.data_dir);
+        let mut callers = self.caller.subscribe();
         let caller = tokio::select! {
-            Some(caller) = self.unknown_caller(probe) => caller.to_string(),
-            _ = timeout(WATCH_TIME, has_peer) => {
-                self.set_alone(false);
-                // The file is already gone at later starts.
+            biased;
+            Ok(caller) = callers.wait_for(Option::is_some) => (*caller)?.to_string(),
+            _ = timeout(WATCH_TIME, self.grown.notified()) => {
+                // A marker that stays only makes the next start watch again.
                 let _ = std::fs::remove_file(&marker);
                 return None;
             }
         };
-        mark(data_dir, &caller);
+        self.mark(&caller);
         Some(ServerError::BootstrappedTwice { caller, marker })
     }
 
-    /// The address of the first caller that is no member.
-    async fn unknown_caller(&self, probe: &Probe) -> Option<IpAddr> {
-        let mut callers = self.caller.subscribe();
-        loop {
-            callers.changed().await.ok()?;
-            // A member that was just added may call before the transport knows it.
-            let is_only = probe.members().await.is_ok_and(|(_, members)| members.len() == 1);
-            if is_only && self.is_alone() {
-                return *callers.borrow();
-            }
+    /// Writes the marker: empty for a node that watches, or with the address of a caller.
+    fn mark(&self, caller: &str) {
+        if let Err(why) = std::fs::write(marker_in(&self.data_dir), caller) {
+            warn!(%why, "cannot mark the data directory");
         }
     }
 }
 
-/// Writes the marker: empty for a node that watches, or with the address of a caller.
-pub(crate) fn mark(data_dir: &Path, caller: &str) {
-    if let Err(why) = std::fs::write(files_in(data_dir).join(BOOTSTRAPPED_FILE), caller) {
-        warn!(%why, "cannot mark the data directory");
-    }
+fn marker_in(data_dir: &Path) -> PathBuf {
+    files_in(data_dir).join(BOOTSTRAPPED_FILE)
 }
 
 /// Whether the node in this directory still watched for an earlier cluster when it stopped.
@@ -91,7 +110,7 @@ pub(crate) fn mark(data_dir: &Path, caller: &str) {
 /// # Errors
 /// [`BootstrapGuard::detect_earlier_cluster`] has found one.
 pub(crate) fn was_watching(data_dir: &Path) -> Result<bool, ServerError> {
-    let marker = files_in(data_dir).join(BOOTSTRAPPED_FILE);
+    let marker = marker_in(data_dir);
     match std::fs::read_to_string(&marker) {
         Ok(caller) if caller.is_empty() => Ok(true),
         Ok(caller) => Err(ServerError::BootstrappedTwice { caller, marker }),

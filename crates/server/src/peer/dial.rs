@@ -11,7 +11,7 @@ use base::prng::Prng;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use ingress::task;
 use node::event::{Class, Connections};
-use node::peer::hello::HelloError;
+use node::peer::hello::{Hello, HelloError};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -175,9 +175,16 @@ async fn call(
     // The TLS handshake has already verified that the certificate covers the host.
     admission::check(connection.peer(), tls, iter::once(url))
         .map_err(HandshakeError::Certificate)?;
-    let incarnation = handshake::as_caller(&mut connection, peers.identity, to.id, class).await?;
+    let registered = *to.registered.borrow();
+    let hello =
+        Hello { registered: registered.map(Into::into), ..peers.identity.hello(to.id, class) };
+    let incarnation = handshake::as_caller(&mut connection, hello).await?;
     if class == Class::Urgent {
         to.incarnation.send_replace(Some(incarnation));
+    }
+    // The registration may have become known during the handshake. The next attempt then sends it.
+    if registered.is_none() && to.registered.borrow().is_some_and(|it| it != incarnation) {
+        return Err(HandshakeError::OtherDisk);
     }
     Ok(connection)
 }
@@ -342,7 +349,7 @@ mod tests {
         async fn new() -> Self {
             let far = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let urls = vec![format!("http://{}", far.local_addr().unwrap())];
-            let known = vec![Peer { id: PEER, name: "far".into(), urls }];
+            let known = vec![Peer::new(PEER, "far".into(), urls)];
             let inbox = Arc::new(Inbox::new());
             let options = PeerOptions { silence: Duration::from_secs(60), tls: PeerTls::default() };
             let (peers, new_peers) = PeerConnections::new(

@@ -21,6 +21,7 @@ pub(super) const JOINING: Hello = Hello {
     incarnation: Incarnation(0),
     to: NodeId(0),
     class: Class::Urgent,
+    registered: None,
 };
 
 /// In place of the receiver in a response: the caller is not the process that answers at its member's peer URL.
@@ -45,6 +46,12 @@ pub(super) enum HandshakeError {
     Slow,
     #[error("the node {0} is not a member")]
     UnknownNode(NodeId),
+    #[error(
+        "the node {0} expects another disk here, so it may belong to an earlier cluster with the same id"
+    )]
+    EarlierCluster(NodeId),
+    #[error("it has another disk than the registered one")]
+    OtherDisk,
     #[error("too many handshakes at once")]
     Busy,
     #[error("{0}")]
@@ -74,18 +81,15 @@ impl HandshakeError {
 /// The dialling side sends first, and learns the incarnation of the other. The caller applies the timeout.
 pub(super) async fn as_caller(
     connection: &mut Stream,
-    us: LocalIdentity,
-    to: NodeId,
-    class: Class,
+    own: Hello,
 ) -> Result<Incarnation, HandshakeError> {
-    let own = us.hello(to, class);
     connection.write_all(&own.encode()).await?;
     let theirs = read_hello(connection).await?;
     if theirs.to == DUPLICATE {
-        return Err(HandshakeError::Duplicate(us.me));
+        return Err(HandshakeError::Duplicate(own.node));
     }
     theirs.check(&own)?;
-    if theirs.node == to {
+    if theirs.node == own.to {
         Ok(theirs.incarnation)
     } else {
         Err(HelloError::WrongNode(theirs.node).into())

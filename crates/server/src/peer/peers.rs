@@ -39,7 +39,14 @@ pub(crate) struct LocalIdentity {
 
 impl LocalIdentity {
     pub(super) fn hello(self, to: NodeId, class: Class) -> Hello {
-        Hello { cluster: self.cluster, node: self.me, incarnation: self.incarnation, to, class }
+        Hello {
+            cluster: self.cluster,
+            node: self.me,
+            incarnation: self.incarnation,
+            to,
+            class,
+            registered: None,
+        }
     }
 }
 
@@ -69,7 +76,8 @@ pub(crate) struct PeerConnections {
     pub(super) options: PeerOptions,
     pub(super) inbox: Arc<Inbox>,
     pub(crate) clocks: Arc<PeerClocks>,
-    pub(crate) bootstrap_guard: Arc<BootstrapGuard>,
+    /// Only an initial member has one.
+    pub(crate) bootstrap_guard: Option<Arc<BootstrapGuard>>,
     pub(super) counted: LiveMetrics,
     remotes: RwLock<BTreeMap<NodeId, Arc<RemoteNode>>>,
     /// Peers still to be dialled; bounded by the number of peers.
@@ -95,6 +103,8 @@ pub(crate) struct RemoteNode {
     orders: watch::Sender<Connections>,
     /// The disk of the process that answers at its URLs, while this node is connected to it.
     pub(super) incarnation: watch::Sender<Option<Incarnation>>,
+    /// Its disk according to the metadata.
+    pub(super) registered: watch::Sender<Option<Incarnation>>,
     /// Set to close its connections when it is removed or its URLs change.
     retired: watch::Sender<bool>,
 }
@@ -120,19 +130,38 @@ impl RemoteNode {
         });
         let received = if member { counted.received_from(peer.id) } else { Counter::default() };
         let unresolved = if member { counted.unresolved(peer.id) } else { Gauge::default() };
-        let Peer { id, name, urls } = peer;
+        let Peer { id, name, urls, registered } = peer;
         // A member that has not started has no name yet, and keeps its connections when it gets one.
         let name = urls.first().filter(|_| name.is_empty()).cloned().unwrap_or(name);
         let urls = urls.iter().map(|url| Target::new(url)).collect();
         let orders = watch::Sender::new(Connections::Keep);
         let retired = watch::Sender::new(false);
         let incarnation = watch::Sender::new(None);
-        Self { id, name, urls, unresolved, link, outbound, received, orders, incarnation, retired }
+        Self {
+            id,
+            name,
+            urls,
+            unresolved,
+            link,
+            outbound,
+            received,
+            orders,
+            incarnation,
+            registered: watch::Sender::new(registered),
+            retired,
+        }
     }
 
     /// Whether a process with another disk than this one answers at its URLs. Only that process is the member.
     pub(super) fn is_other_than(&self, incarnation: Incarnation) -> bool {
         self.incarnation.borrow().is_some_and(|it| it != incarnation)
+    }
+
+    /// Records the disk that the metadata names, and returns whether the connections may stay. If another disk has
+    /// answered them, a new handshake must tell it so.
+    fn register(&self, disk: Option<Incarnation>) -> bool {
+        let is_known = self.registered.send_replace(disk) == disk;
+        is_known || !disk.is_some_and(|it| self.is_other_than(it))
     }
 
     /// Waits until [`Self::is_other_than`] holds.
@@ -179,7 +208,7 @@ impl PeerConnections {
             options,
             inbox,
             clocks: Arc::default(),
-            bootstrap_guard: Arc::default(),
+            bootstrap_guard: None,
             counted,
             remotes: RwLock::default(),
             new_peers,
@@ -190,15 +219,16 @@ impl PeerConnections {
 
     /// Replaces the set of peers. Those with unchanged URLs keep their connections.
     pub(crate) fn replace(&self, peers: Vec<Peer>) {
-        if !peers.is_empty() {
-            self.bootstrap_guard.set_alone(false);
+        if let Some(guard) = &self.bootstrap_guard {
+            guard.on_peers(&peers);
         }
         let mut remotes = self.remotes.write().unwrap_or_else(PoisonError::into_inner);
         let mut before = std::mem::take(&mut *remotes);
         for peer in peers {
             let same = before
                 .remove(&peer.id)
-                .filter(|remote| remote.urls.iter().map(Target::url).eq(&peer.urls));
+                .filter(|remote| remote.urls.iter().map(Target::url).eq(&peer.urls))
+                .filter(|remote| remote.register(peer.registered));
             let remote = same.unwrap_or_else(|| {
                 let remote = Arc::new(RemoteNode::new(peer, &self.inbox, &self.counted));
                 // Fails only during shutdown.
@@ -245,7 +275,7 @@ impl PeerConnections {
         let mut remotes = self.remotes.write().unwrap_or_else(PoisonError::into_inner);
         let unknown = remotes.values().filter(|remote| remote.urls.is_empty()).count();
         (unknown < UNKNOWN_NODES_MAX).then(|| {
-            let peer = Peer { id, name: String::new(), urls: Vec::new() };
+            let peer = Peer::new(id, String::new(), Vec::new());
             let remote = Arc::new(RemoteNode::new(peer, &self.inbox, &self.counted));
             Arc::clone(remotes.entry(id).or_insert(remote))
         })

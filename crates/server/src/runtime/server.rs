@@ -27,7 +27,7 @@ use crate::os::threads;
 use crate::os::threads::{Breakdown, Handle};
 use crate::os::watch_runtime::watch_runtime;
 use crate::peer::admission::keep_rehearsing;
-use crate::peer::bootstrap_guard::{BootstrapGuard, mark, was_watching};
+use crate::peer::bootstrap_guard::{BootstrapGuard, was_watching};
 use crate::peer::join::{JoinService, detect_removal, find_current_id};
 use crate::peer::{LocalIdentity, NewPeers, PeerAcceptor, PeerConnections, PeerOptions, dial};
 use crate::runtime::driver::{DIVERGED, Driver, Waiters};
@@ -77,7 +77,7 @@ pub struct Server {
     /// Set once the sockets are served.
     probe: Option<Probe>,
     agent: Option<Arc<agent_runtime::Runtime>>,
-    bootstrap_guard: Arc<BootstrapGuard>,
+    bootstrap_guard: Option<Arc<BootstrapGuard>>,
     /// The lane's thread comes first: the others exit when it drops their queues.
     threads: Vec<Handle>,
     services: Option<JoinHandle<()>>,
@@ -111,7 +111,7 @@ pub async fn run(
         Some(rejoin) = find_current_id(&config) => Err(rejoin),
         Some(error) = async { detect_removal(server.probe.as_ref()?, &config.data_dir).await } => Err(error),
         Some(error) = server.follow_file(&config) => Err(error),
-        Some(error) = async { server.bootstrap_guard.detect_earlier_cluster(server.probe.as_ref()?, &config.data_dir).await } => Err(error),
+        Some(error) = async { server.bootstrap_guard.as_ref()?.detect_earlier_cluster().await } => Err(error),
     };
     let stopping = tokio::task::spawn_blocking(move || server.stop());
     stopping.await.map_err(|_| ServerError::BrokeDown("stopping"))?;
@@ -159,10 +159,6 @@ impl Server {
         let root_password = config.root_password()?;
         let is_new = was_watching(&config.data_dir)? || origin_in(&config.data_dir).is_none();
         let (disk, booted, agent_files) = open(config)?;
-        let is_alone = is_new && booted.peers.is_empty();
-        if is_alone {
-            mark(&config.data_dir, "");
-        }
         let Booted { lane, cluster, me, incarnation, peers, damaged, .. } = booted;
         let inbox = Arc::new(Inbox::new());
         let node_view = Arc::new(NodeView::new(cluster, me));
@@ -173,9 +169,9 @@ impl Server {
         metrics.counted.damaged_checkpoints.inc_by(damaged.len() as u64);
         let silence = socket::peer_silence(config.election);
         let options = PeerOptions { silence, tls: transport.peer.clone() };
-        let (peers, new_peers) =
+        let (mut peers, new_peers) =
             PeerConnections::new(identity, options, peers, &inbox, &metrics.counted);
-        peers.bootstrap_guard.set_alone(is_alone);
+        peers.bootstrap_guard = BootstrapGuard::new(&config.data_dir, is_new).map(Arc::new);
         let peers = Arc::new(peers);
 
         let authenticator = Authenticator::new(cluster, &config.token_kind)?
@@ -236,7 +232,7 @@ impl Server {
         shared: Shared,
     ) -> Result<Self, ServerError> {
         let Shared { inbox, peers, node_view, authenticator, metrics } = shared;
-        let bootstrap_guard = Arc::clone(&peers.bootstrap_guard);
+        let bootstrap_guard = peers.bootstrap_guard.clone();
         let (ready, is_ready) = watch::channel(false);
         let (left, has_left) = watch::channel(false);
         let (breakdown, ended) = mpsc::unbounded_channel();

@@ -3,6 +3,7 @@
 
 mod error;
 mod log;
+mod origin;
 mod rejoin;
 mod resolve;
 
@@ -55,6 +56,7 @@ pub use crate::control::RepairPolicy;
 pub use journal::names::{BOOTSTRAPPED_FILE, IMPORTED_FILE, is_own as is_own_file};
 pub use metadata::member::Site;
 pub use metadata::version::Supported;
+pub use origin::{Origin, origin_in};
 
 /// Returns the node's original name from the content of [`IDENTITY_FILE`], or `None` if that cannot be decoded
 /// ([`boot`] reports why).
@@ -65,35 +67,6 @@ pub fn name_in(identity: &Bytes) -> Option<String> {
 
 /// The file that exists while a node with a new data directory must not vote.
 pub const NON_VOTING_FILE: &str = identity::NON_VOTING_FILE;
-
-/// How a data directory began.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Origin {
-    /// Its cluster.
-    pub cluster: ClusterId,
-    /// Its node.
-    pub node: NodeId,
-    /// The token of the cluster.
-    pub token: String,
-    /// The members at that time.
-    pub members: Vec<Peer>,
-    /// Whether the cluster existed before.
-    pub has_joined: bool,
-}
-
-/// Reads the content of [`IDENTITY_FILE`].
-#[must_use]
-pub fn origin_in(identity: &Bytes) -> Option<Origin> {
-    let Identity { owner, bootstrap, .. } = identity::decode(identity).ok()?;
-    let peer = |it: identity::Member| Peer { id: it.node, name: it.name, urls: it.peer_urls };
-    Some(Origin {
-        cluster: owner.cluster,
-        node: owner.node,
-        token: String::from_utf8_lossy(&bootstrap.token).into(),
-        members: bootstrap.members.into_iter().map(peer).collect(),
-        has_joined: bootstrap.joined,
-    })
-}
 
 /// The startup options of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]

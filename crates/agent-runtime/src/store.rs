@@ -136,6 +136,20 @@ impl Store {
         Ok(store)
     }
 
+    /// Deletes the files of a stopped agent, and its directory if nothing else is in it.
+    ///
+    /// # Errors
+    /// A file cannot be deleted.
+    pub fn delete(directory: &Path) -> io::Result<()> {
+        for name in SECRET_FILES.into_iter().chain([NODE_ID, LOCK]) {
+            let path = directory.join(name);
+            let files = [path.with_extension("new"), path];
+            files.iter().filter(|it| it.is_file()).try_for_each(fs::remove_file)?;
+        }
+        _ = fs::remove_dir(directory);
+        Ok(())
+    }
+
     /// Seals all files under the current one of these keys, from now on too. It blocks.
     ///
     /// # Errors

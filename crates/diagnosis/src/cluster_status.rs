@@ -42,7 +42,7 @@ pub struct ClusterStatus {
 pub enum Gap {
     /// The anonymous token of this keyspace may read something, and perhaps also write.
     AnonymousToken { keyspace: String, writes: bool },
-    /// A peer port has no TLS, although this keyspace has ACLs.
+    /// A peer port verifies no certificates, although this keyspace has ACLs.
     PeerPort { keyspace: String },
 }
 

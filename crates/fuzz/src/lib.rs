@@ -1,4 +1,4 @@
-//! The fuzz targets: for each parser, a function that gives it arbitrary bytes and checks what comes out.
+//! The fuzz targets: functions that give a parser arbitrary bytes and check what comes out.
 //!
 //! `cargo xtask fuzz` runs them under libFuzzer, and the tests replay the corpus in `tests/fuzz/corpus`. A target
 //! recomputes the checksums of its input, so that mutations reach the code behind them

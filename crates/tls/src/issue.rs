@@ -103,12 +103,20 @@ impl Authority {
     /// Adds those of `certificates` that name this CA as their issuer to its list among the lists `older`, and keeps the lists
     /// of other CAs. All are PEM. It never revokes itself.
     pub fn revoke(&self, certificates: &str, older: Option<&str>) -> Result<String, String> {
-        let own = RevocationLists::read(self.revoke_nothing()?.as_bytes())?;
         let is_issued = |it: &ParsedCertificate| {
             it.issuer == self.subject && it.public_key != self.issuer.key().public_key_raw()
         };
         let issued = parse_certificates(certificates)?.into_iter().filter(is_issued);
-        let mut serials = Vec::from_iter(issued.map(|it| it.serial));
+        self.extend_list(issued.map(|it| it.serial).collect(), older)
+    }
+
+    /// Returns the lists `older`, in PEM, with these serial numbers added to the one of this CA. Fails if they cannot be read.
+    pub fn extend_list(
+        &self,
+        mut serials: Vec<Vec<u8>>,
+        older: Option<&str>,
+    ) -> Result<String, String> {
+        let own = RevocationLists::read(self.revoke_nothing()?.as_bytes())?;
         let mut others = String::new();
         // A file that cannot be read as a whole is not replaced.
         older.map(self::serials).transpose()?;

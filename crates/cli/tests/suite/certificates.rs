@@ -298,6 +298,15 @@ fn revoking_a_chain_revokes_neither_its_ca_nor_a_number_of_another_ca() {
     certs(&dir, &["client", "app", "--force"]).ok();
 }
 
+/// A node that still trusted the replaced CA loaded the new, empty list, and accepted revoked clients again.
+#[test]
+fn replacing_the_ca_keeps_its_revocations() {
+    let dir = authority("replaced-ca", &["app"]);
+    certs(&dir, &["revoke", "app"]).ok();
+    certs(&dir, &["init", "--force"]).ok();
+    assert_eq!(certs(&dir, &["ls"]).ok().matches("revoked").count(), 1);
+}
+
 #[test]
 fn a_former_ca_in_the_file_does_not_shorten_new_certificates() {
     let old = directory("former-ca-old");

@@ -1,6 +1,8 @@
 //! `dev`: real processes that come, are broken, and leave nothing behind.
 
-use crate::harness::{Cluster, Running, command, directory, lives, run, send, text, wait_until};
+use crate::harness::{
+    Cluster, PATIENCE, Running, command, consul, directory, lives, run, send, text, wait_until,
+};
 use rustix::process::Signal;
 use std::net::TcpListener;
 use std::process::Stdio;
@@ -162,6 +164,9 @@ fn data_is_kept_between_runs_and_deleted_only_when_asked() {
     cluster.dev(&["-d"]).ok();
     let output = run(&["get", "kept", "--endpoints", &endpoint]).ok();
     assert_eq!(output, "kept\nyes\n");
+    let port = cluster.ports("consul")[0];
+    let added = consul::call(port, "PUT /v1/agent/service/register", r#"{"Name":"web"}"#, PATIENCE);
+    assert_eq!(added.map(|it| it.status), Some(200));
     cluster.dev(&["stop"]).ok();
     std::fs::write(cluster.dir.join("mine"), "not dev's").expect("a file");
     cluster.dev(&["rm"]).ok();
@@ -169,6 +174,13 @@ fn data_is_kept_between_runs_and_deleted_only_when_asked() {
     assert_eq!(left.len(), 1, "only what is not dev's stays");
     assert!(cluster.dev(&["ps"]).err.contains("there is no dev cluster"));
     std::fs::remove_dir_all(&cluster.dir).expect("it goes");
+}
+
+#[test]
+fn events_are_listed_without_a_majority() {
+    let cluster = Cluster::up("dev-events-alone", 2);
+    cluster.dev(&["kill", "n2"]).ok();
+    assert!(run(&["--endpoints", &cluster.node("n1").endpoint, "events"]).ok().contains("n1"));
 }
 
 #[test]

@@ -60,7 +60,7 @@ pub enum Exposure {
     Anonymous(String),
     /// There are users, and a client port without TLS.
     PlainClients(String),
-    /// A peer port has no TLS.
+    /// A peer port verifies no certificates.
     PlainPeers(String),
 }
 
@@ -74,7 +74,10 @@ impl fmt::Display for Exposure {
                 write!(f, "clients of {names} send passwords and data without TLS")
             }
             Self::PlainPeers(names) => {
-                write!(f, "the peer port of {names} has no TLS and trusts every caller")
+                write!(
+                    f,
+                    "the peer port of {names} verifies no certificates and trusts every caller"
+                )
             }
         }
     }

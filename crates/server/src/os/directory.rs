@@ -40,7 +40,7 @@ pub fn holder(path: &Path) -> Option<String> {
     Some(process.unwrap_or_else(|| "another process".into()))
 }
 
-/// Removes the files of a stopped node, and the directory if nothing else is in it.
+/// Removes the files of a stopped node and of its agent, and the directory if nothing else is in it.
 pub fn delete(path: &Path) -> io::Result<()> {
     let files = files_in(path);
     if files.is_dir() {
@@ -48,6 +48,7 @@ pub fn delete(path: &Path) -> io::Result<()> {
         remove_files(&files, |name| name == UNFINISHED)?;
         remove_lock(&files)?;
     }
+    agent_runtime::Store::delete(&path.join(AGENT))?;
     layout::remove(path);
     // It may hold other files, or be a mount point.
     let _ = fs::remove_dir(path);

@@ -40,9 +40,9 @@ pub(crate) async fn run(
     }
 }
 
-/// The events of all reachable members, sorted by their timestamps.
+/// The events of all reachable members, sorted by their timestamps. It needs no quorum.
 async fn events(context: &ClientContext) -> Result<Vec<MemberEvent>, Failure> {
-    let members = context.client.send(MemberListRequest { linearizable: true }).await?.members;
+    let members = context.client.send(MemberListRequest { linearizable: false }).await?.members;
     let query = |it: Reached| async move {
         it.client.send(RecentEventsRequest {}).await.ok().map(|it| it.events)
     };

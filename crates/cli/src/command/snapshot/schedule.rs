@@ -286,7 +286,7 @@ fn keep_last_copy(next: &Path, contents: &Backup) -> Result<(), Failure> {
         && has_fallen(&before, &now)
     {
         let kept = format!("{}.kept", last.display());
-        fs::rename(last, &kept).and_then(|()| save::sync_parent(last)).map_err(fault)?;
+        fs::rename(last, &kept).and_then(|()| save::sync_parent(kept.as_ref())).map_err(fault)?;
         note!(
             "This backup lacks a keyspace of the last one, or its revision has fallen: data may have been lost. {kept} is never deleted."
         );

@@ -26,7 +26,7 @@ pub(crate) struct CertStore {
 }
 
 impl CertStore {
-    /// Creates a CA and an empty revocation list.
+    /// Creates a CA and its revocation list. Earlier revocations stay, because nodes may still trust the replaced CA.
     pub(crate) fn init(&self, name: &str, days: u16, force: bool) -> Result<(), Failure> {
         DirBuilder::new()
             .recursive(true)
@@ -34,10 +34,15 @@ impl CertStore {
             .create(&self.dir)
             .map_err(|why| Failure::io(&format!("create {}", self.dir.display()), &why))?;
         let issued = Authority::create(name, lasting(days)).map_err(Failure::error)?;
+        let _lock = self.lock()?;
+        let path = self.dir.join(REVOKED);
+        let earlier = path.exists().then(|| read(&path)).transpose()?;
+        let list =
+            Authority::load(&issued).and_then(|it| it.extend_list(Vec::new(), earlier.as_deref()));
+        let list = list.map_err(|why| Failure::error(format!("{}: {why}", path.display())))?;
         self.write(AUTHORITY, &issued, force)?;
-        let list = Authority::load(&issued).and_then(|it| it.revoke_nothing());
         let write = if force { key_file::replace } else { key_file::create };
-        write(&self.dir.join(REVOKED), &list.map_err(Failure::error)?)
+        write(&path, &list)
     }
 
     /// A certificate for a node that is reached at these hosts.

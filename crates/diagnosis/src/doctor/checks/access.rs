@@ -76,7 +76,7 @@ pub(super) fn gaps(cluster: &ClusterFacts) -> Found {
             Gap::AnonymousToken { writes, .. } => (
                 if writes { Severity::Warning } else { Severity::Notice },
                 "every caller of Consul's API has them, also if the cluster requires users",
-                "remove its policies: consul acl token update -id 00000000-0000-0000-0000-000000000002",
+                "set the default policy to deny, and remove the token's policies: consul acl token update -id 00000000-0000-0000-0000-000000000002",
             ),
             Gap::PeerPort { .. } => (
                 Severity::Notice,

@@ -159,7 +159,7 @@ def main(program, minutes="20", rate="20", *apis):
             try:
                 work(number)
                 rounds[api] += 1
-            except (OSError, struct.error, http.client.HTTPException):
+            except (OSError, KeyError, ValueError, struct.error, http.client.HTTPException):
                 rounds[f"{api}, failed"] += 1
             time.sleep(max(0, began + 1 / float(rate) - time.monotonic()))
 
@@ -173,10 +173,12 @@ def main(program, minutes="20", rate="20", *apis):
                 page = call(port, "GET", "/metrics").decode()
                 samples[name].append(int(re.search(r"^trimaran_\w*allocated_bytes (\d+)", page, re.M)[1]))
             print(f"\r{end - time.monotonic():.0f} s left; rounds: {dict(rounds)} ", end="", file=sys.stderr)
-    print(f"\n\nLive MB, the median of each of {PERIODS} periods:")
+    print(f"\n\nRounds: {dict(rounds)}\nLive MB, the median of each of {PERIODS} periods:")
     for name, values in sorted(samples.items()):
         periods = (values[len(values) * it // PERIODS : len(values) * (it + 1) // PERIODS] for it in range(PERIODS))
         print(f"{name:16}", *(f"{statistics.median(it) / 1e6:7.2f}" for it in periods))
+    if any(rounds[api] <= rounds[f"{api}, failed"] for api in apis or work):
+        return "Most rounds of an API have failed, so these figures show nothing."
 
 
 if __name__ == "__main__":

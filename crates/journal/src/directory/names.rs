@@ -9,7 +9,7 @@ use crate::format::keyring;
 const IDENTITY_FILES: [&str; 4] =
     [identity::FILE, identity::NEXT_FILE, identity::NON_VOTING_FILE, keyring::FILE];
 
-/// The marker of a new cluster of one that watches for an earlier cluster with its id.
+/// The marker of a new cluster that watches for an earlier cluster with its id.
 pub const BOOTSTRAPPED_FILE: &str = "node.bootstrapped";
 
 /// Says how far the files of a ZooKeeper went when they were imported into this directory.

@@ -25,12 +25,22 @@ const WATCH_TIME: Duration = Duration::from_secs(600);
 /// How often a node without a vote checks whether it has bootstrapped.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+/// The state of a data directory before the node opens it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum DirectoryAge {
+    /// This process creates it.
+    New,
+    /// Its node still watched for an earlier cluster when it stopped.
+    Recent,
+    Established,
+}
+
 /// Whether an initial member has bootstrapped its cluster for the second time.
 #[derive(Debug)]
 pub(crate) struct BootstrapGuard {
     data_dir: PathBuf,
     origin: Origin,
-    is_watching: bool,
+    age: DirectoryAge,
     /// Notified when the node's own cluster has gained a member.
     grown: Notify,
     /// The address of the last caller that belongs to an earlier cluster.
@@ -39,16 +49,16 @@ pub(crate) struct BootstrapGuard {
 
 impl BootstrapGuard {
     /// `None` if the node has joined an existing cluster.
-    pub(crate) fn new(data_dir: &Path, is_watching: bool) -> Option<Self> {
+    pub(crate) fn new(data_dir: &Path, age: DirectoryAge) -> Option<Self> {
         let origin = origin_in(data_dir).filter(|it| !it.has_joined)?;
         let guard = Self {
             data_dir: data_dir.into(),
             origin,
-            is_watching,
+            age,
             grown: Notify::new(),
             caller: watch::Sender::new(None),
         };
-        if is_watching {
+        if age == DirectoryAge::New {
             guard.mark("");
         }
         Some(guard)
@@ -63,7 +73,7 @@ impl BootstrapGuard {
     /// Records a caller of an earlier cluster, and returns whether to refuse it. A node without a vote does not refuse
     /// it: such a node has bootstrapped nothing, and that cluster will replace it.
     pub(super) fn refuses(&self, hello: &Hello, own: Incarnation, from: IpAddr) -> bool {
-        if !self.origin.is_disputed_by(hello, own) {
+        if !self.origin.is_disputed_by(hello, own, self.age == DirectoryAge::New) {
             return false;
         }
         self.caller.send_replace(Some(from));
@@ -72,7 +82,7 @@ impl BootstrapGuard {
 
     /// Waits for a member of an earlier cluster, and marks the directory. `None` if none has called in time.
     pub(crate) async fn detect_earlier_cluster(&self) -> Option<ServerError> {
-        if !self.is_watching {
+        if self.age == DirectoryAge::Established {
             return None;
         }
         while awaits_peers(&self.data_dir) {
@@ -105,15 +115,16 @@ fn marker_in(data_dir: &Path) -> PathBuf {
     files_in(data_dir).join(BOOTSTRAPPED_FILE)
 }
 
-/// Whether the node in this directory still watched for an earlier cluster when it stopped.
+/// Reads the age of a directory that is not open yet.
 ///
 /// # Errors
-/// [`BootstrapGuard::detect_earlier_cluster`] has found one.
-pub(crate) fn was_watching(data_dir: &Path) -> Result<bool, ServerError> {
+/// [`BootstrapGuard::detect_earlier_cluster`] has found an earlier cluster.
+pub(crate) fn age_of(data_dir: &Path) -> Result<DirectoryAge, ServerError> {
     let marker = marker_in(data_dir);
     match std::fs::read_to_string(&marker) {
-        Ok(caller) if caller.is_empty() => Ok(true),
+        Ok(caller) if caller.is_empty() => Ok(DirectoryAge::Recent),
         Ok(caller) => Err(ServerError::BootstrappedTwice { caller, marker }),
-        Err(_) => Ok(false),
+        Err(_) if origin_in(data_dir).is_none() => Ok(DirectoryAge::New),
+        Err(_) => Ok(DirectoryAge::Established),
     }
 }

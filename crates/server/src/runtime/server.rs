@@ -27,7 +27,7 @@ use crate::os::threads;
 use crate::os::threads::{Breakdown, Handle};
 use crate::os::watch_runtime::watch_runtime;
 use crate::peer::admission::keep_rehearsing;
-use crate::peer::bootstrap_guard::{BootstrapGuard, was_watching};
+use crate::peer::bootstrap_guard::{BootstrapGuard, age_of};
 use crate::peer::join::{JoinService, detect_removal, find_current_id};
 use crate::peer::{LocalIdentity, NewPeers, PeerAcceptor, PeerConnections, PeerOptions, dial};
 use crate::runtime::driver::{DIVERGED, Driver, Waiters};
@@ -157,7 +157,7 @@ impl Server {
     ) -> Result<Self, ServerError> {
         let transport = TlsContexts::load(config)?;
         let root_password = config.root_password()?;
-        let is_new = was_watching(&config.data_dir)? || origin_in(&config.data_dir).is_none();
+        let age = age_of(&config.data_dir)?;
         let (disk, booted, agent_files) = open(config)?;
         let Booted { lane, cluster, me, incarnation, peers, damaged, .. } = booted;
         let inbox = Arc::new(Inbox::new());
@@ -171,7 +171,7 @@ impl Server {
         let options = PeerOptions { silence, tls: transport.peer.clone() };
         let (mut peers, new_peers) =
             PeerConnections::new(identity, options, peers, &inbox, &metrics.counted);
-        peers.bootstrap_guard = BootstrapGuard::new(&config.data_dir, is_new).map(Arc::new);
+        peers.bootstrap_guard = BootstrapGuard::new(&config.data_dir, age).map(Arc::new);
         let peers = Arc::new(peers);
 
         let authenticator = Authenticator::new(cluster, &config.token_kind)?

@@ -280,10 +280,15 @@ fn keep_last_copy(next: &Path, contents: &Backup) -> Result<(), Failure> {
     let record = next.with_file_name(REVISIONS);
     let now = revisions(contents);
     let recorded = || serde_json::from_slice(&fs::read(&record).ok()?).ok();
+    let before =
+        last.and_then(|it| backup::look(it, None).map(|it| revisions(&it)).ok().or_else(recorded));
+    if last.is_some() && before.is_none() {
+        note!(
+            "The revisions of the last backup cannot be read, so a loss of data since then is not noticed."
+        );
+    }
     if let Some(last) = last
-        && let Some(before) =
-            backup::look(last, None).map(|it| revisions(&it)).ok().or_else(recorded)
-        && has_fallen(&before, &now)
+        && before.is_some_and(|it| has_fallen(&it, &now))
     {
         let kept = format!("{}.kept", last.display());
         fs::rename(last, &kept).and_then(|()| save::sync_parent(kept.as_ref())).map_err(fault)?;

@@ -31,10 +31,13 @@ impl Origin {
     }
 
     /// Whether the caller has joined a cluster with the same id, in which another disk than `own` had this node's address.
+    /// `is_first_run` says that this process has created the directory.
     #[must_use]
-    pub fn is_disputed_by(&self, hello: &Hello, own: Incarnation) -> bool {
-        // That cluster may have given this node a new id. A call for another initial member has only a stale address.
-        let is_for_this_node = hello.to == self.node || !self.lists(hello.to);
+    pub fn is_disputed_by(&self, hello: &Hello, own: Incarnation, is_first_run: bool) -> bool {
+        // That cluster may have given this node a new id. But if members could join while this node was down, an
+        // unknown id may be one of theirs, dialled at a stale address.
+        let knows_all_ids = is_first_run || self.members.len() == 1;
+        let is_for_this_node = hello.to == self.node || knows_all_ids && !self.lists(hello.to);
         hello.cluster == self.cluster
             && !self.lists(hello.node)
             && is_for_this_node
@@ -79,8 +82,10 @@ mod tests {
             class: Class::Urgent,
             registered: Some(Incarnation(4).into()),
         };
-        assert!(origin.is_disputed_by(&hello, own));
-        assert!(origin.is_disputed_by(&Hello { to: NodeId(8), ..hello }, own));
+        assert!(origin.is_disputed_by(&hello, own, false));
+        let for_unknown_id = Hello { to: NodeId(8), ..hello };
+        assert!(origin.is_disputed_by(&for_unknown_id, own, true));
+        assert!(!origin.is_disputed_by(&for_unknown_id, own, false));
         for harmless in [
             Hello { registered: None, ..hello },
             Hello { registered: Some(own.into()), ..hello },
@@ -88,7 +93,7 @@ mod tests {
             Hello { node: NodeId(2), ..hello },
             Hello { to: NodeId(2), ..hello },
         ] {
-            assert!(!origin.is_disputed_by(&harmless, own), "{harmless:?}");
+            assert!(!origin.is_disputed_by(&harmless, own, true), "{harmless:?}");
         }
     }
 }

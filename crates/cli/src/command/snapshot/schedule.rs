@@ -284,7 +284,7 @@ fn keep_last_copy(next: &Path, contents: &Backup) -> Result<(), Failure> {
         last.and_then(|it| backup::look(it, None).map(|it| revisions(&it)).ok().or_else(recorded));
     if last.is_some() && before.is_none() {
         note!(
-            "The revisions of the last backup cannot be read, so a loss of data since then is not noticed."
+            "The revisions of the last backup cannot be read, so a loss of data since then cannot be detected."
         );
     }
     if let Some(last) = last

@@ -27,7 +27,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
             format!(
                 "{dir}/ca.crt: the CA's certificate. Copy it to every node and client\n\
                  {dir}/ca.key: the CA's private key. Keep it secret\n\
-                 {dir}/crl.pem: the revocation list, empty so far. Copy it to every node\n"
+                 {dir}/crl.pem: the revocation list. Copy it to every node\n"
             )
         }
         CertsCommand::Node { name, hosts, making } => {

@@ -39,7 +39,12 @@ impl CertStore {
         let earlier = path.exists().then(|| read(&path)).transpose()?;
         let list =
             Authority::load(&issued).and_then(|it| it.extend_list(Vec::new(), earlier.as_deref()));
-        let list = list.map_err(|why| Failure::error(format!("{}: {why}", path.display())))?;
+        let list = list.map_err(|why| {
+            Failure::error(format!(
+                "{}: {why}\n  try: copy it back from a node, or delete it to undo all revocations",
+                path.display()
+            ))
+        })?;
         self.write(AUTHORITY, &issued, force)?;
         let write = if force { key_file::replace } else { key_file::create };
         write(&path, &list)

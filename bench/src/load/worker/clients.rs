@@ -4,6 +4,7 @@ use super::channel::Channel;
 use crate::load::plan::Plan;
 use crate::load::request::workload::{all_keys, distinct, put_all, value};
 use crate::load::stats::timing::{Stopwatch, Timing};
+use bytes::Bytes;
 use client::wire::RangeRequest;
 use futures_util::future::try_join_all;
 use std::cell::Cell;
@@ -94,13 +95,24 @@ impl Clients {
     /// Writes each of the plan's keys once. It uses transactions, which take a fraction of the time of single puts.
     pub(crate) async fn fill(&self) -> Result {
         let Plan { keys, val_size, .. } = self.plan;
-        let batch = (FILL_BYTES_MAX / val_size.max(1)).clamp(1, FILL_PUTS_MAX) as u64;
+        let batch = self.fill_batch();
         let value = value(val_size, false);
         let write = async |Turn { channel, number, .. }: Turn<'_>| {
             let numbers = number * batch..keys.min((number + 1) * batch);
             Ok(channel.call(&put_all(numbers, &distinct(&value, number))).await.map(drop)?)
         };
         self.run_with(FILL_CLIENTS, Until::Count(keys.div_ceil(batch)), write).await.map(drop)
+    }
+
+    /// The values that [`Self::fill`] writes, by the number of their key.
+    pub(crate) fn filled_values(&self) -> Vec<Bytes> {
+        let value = value(self.plan.val_size, false);
+        (0..self.plan.keys).map(|key| distinct(&value, key / self.fill_batch())).collect()
+    }
+
+    /// The number of keys that one transaction fills.
+    fn fill_batch(&self) -> u64 {
+        (FILL_BYTES_MAX / self.plan.val_size.max(1)).clamp(1, FILL_PUTS_MAX) as u64
     }
 }
 

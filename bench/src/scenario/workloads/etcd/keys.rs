@@ -3,7 +3,7 @@
 use super::measure::{check, measure_writes, with_clients};
 use crate::harness::compaction::with_compactions;
 use crate::load::plan::{Plan, Verb};
-use crate::load::request::workload::{put, put_all, range, scattered, value};
+use crate::load::request::workload::{distinct, put, put_all, range, scattered, value};
 use crate::load::run;
 use crate::load::stats::timing::Timing;
 use crate::load::worker::clients::{Clients, Turn};
@@ -86,6 +86,7 @@ async fn measure_puts(side: &Side, clients: &Clients) -> Result<(Timing, f64)> {
     let value = value(clients.plan.val_size, false);
     let newest = Cell::new(0);
     measure_writes(side, clients, 200, async |Turn { channel, number, .. }| {
+        let value = distinct(&value, number);
         let before = newest.get();
         let revision = channel.put(&put(scattered(number, clients.plan.keys), &value)).await?;
         newest.set(revision.max(newest.get()));
@@ -96,9 +97,11 @@ async fn measure_puts(side: &Side, clients: &Clients) -> Result<(Timing, f64)> {
 
 async fn measure_gets(clients: &Clients) -> Result<Timing> {
     clients.fill().await?;
-    let value = value(clients.plan.val_size, false);
+    let values = clients.filled_values();
     let get = async |Turn { channel, number, .. }: Turn<'_>| {
-        let request = range(scattered(number, clients.plan.keys), false);
+        let key = scattered(number, clients.plan.keys);
+        let value = values.get(key as usize).ok_or("a key was not filled")?;
+        let request = range(key, false);
         let found = channel.call(&request).await?.kvs;
         let is_right = matches!(&found[..], [it] if it.key == request.key && it.value == value);
         check(is_right, "a get has not returned its key and value")

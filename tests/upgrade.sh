@@ -10,6 +10,7 @@ old=$1 new=$2
 dir=$(mktemp -d)
 host=127.0.64 # Node N listens on $host.N, so it needs no free ports.
 pids=()
+checkpoint_bytes=4096
 trap 'kill "${pids[@]}" 2> /dev/null || true; wait; rm -rf "$dir"' EXIT
 export TRIMARAN_ENDPOINTS=$host.1:2379,$host.2:2379,$host.3:2379
 founders=(--initial-cluster "n1=http://$host.1:2380,n2=http://$host.2:2380,n3=http://$host.3:2380")
@@ -18,7 +19,7 @@ fail() { echo "upgrade: FAILED: $*" >&2; tail -n 5 "$dir"/*.log >&2; exit 1; }
 
 # flags N: the arguments of the server N.
 flags() {
-  echo server --name "n$1" --data-dir "$dir/n$1" --segment-bytes 1048576 --checkpoint-bytes 4096 \
+  echo server --name "n$1" --data-dir "$dir/n$1" --segment-bytes 1048576 --checkpoint-bytes "$checkpoint_bytes" \
     --listen-client-urls "http://$host.$1:2379" --listen-peer-urls "http://$host.$1:2380"
 }
 start() { "$2" $(flags "$1") "${founders[@]}" >> "$dir/n$1.log" 2>&1 & pids[$1]=$!; }
@@ -65,7 +66,9 @@ expect ok "no member supports a newer one" "$old" upgrade status
 expect ok "keeps its vote" "$old" node offline n3
 expect ok "is replaced again" "$old" node online n3
 
-for n in 1 2 3; do restart $n "$new"; done
+for n in 1 2; do restart $n "$new"; done
+# Until its next start n3 writes no checkpoint, so that only its log has the new version.
+checkpoint_bytes=67108864 restart 3 "$new"
 expect ok "cluster version 2" "$new" upgrade finish
 healthy
 expect ok "keeps its vote" "$new" node offline n3

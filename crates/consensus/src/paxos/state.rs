@@ -201,14 +201,15 @@ impl Core {
 
     /// Writes the records that have been pending since recovery.
     pub(super) fn write_pending(&mut self, out: &mut Outbox) {
+        // First, because the promise carries a commit index that must not cover the slots below the checkpoint.
+        if core::mem::take(&mut self.state.stale) {
+            self.state.written = out.write(Write::Restore { place: self.log.base(), keep: true });
+        }
         if core::mem::take(&mut self.promise_unwritten) {
             let ballot = self.state.promised;
             let chosen = self.log.commit();
             let body = promise_body(ballot, chosen).into();
             self.promise_lsn = out.write(Write::Vote { ballot, body });
-        }
-        if core::mem::take(&mut self.state.stale) {
-            self.state.written = out.write(Write::Restore { place: self.log.base(), keep: true });
         }
     }
 

@@ -184,20 +184,13 @@ fn manifests(disk: &mut MemoryDisk) -> Vec<(String, Vec<u8>)> {
         .collect()
 }
 
-/// A leader of the past has written much that nobody chose. It takes over a
-/// checkpoint, and dies after that is on its disk and before its log says so. The
-/// log then holds another entry at that place, and all of it is void.
-#[test]
-fn a_crash_right_after_a_checkpoint_install_revives_no_uncommitted_entries() {
-    if crate::isolation::ran_in_own_process() {
-        return;
-    }
-    let mut cluster = settled();
+/// Returns a former leader that has many entries which nobody chose, and was killed right after it installed a checkpoint.
+fn crash_after_an_install(cluster: &mut Cluster) -> usize {
     let old = cluster.leader();
     cluster.cut = Some(old);
     let lost: Vec<_> = (0..2500).map(|_| cluster.ask(old, put("lost", VALUE))).collect();
     let other = (old + 1) % 3;
-    fill(&mut cluster, other, 1500);
+    fill(cluster, other, 1500);
     assert!(lost.iter().all(|id| !cluster.responses.get(id).is_some_and(is_done)));
     let before = manifests(&mut cluster.disks[old]);
     cluster.cut = None;
@@ -210,6 +203,43 @@ fn a_crash_right_after_a_checkpoint_install_revives_no_uncommitted_entries() {
         }
     }
     cluster.kill(old);
+    old
+}
+
+/// Under Multi-Paxos the node applied those entries, because a later commit index covered their slots.
+#[test]
+#[ignore = "long"]
+fn losing_a_checkpoint_that_was_installed_before_a_crash_revives_no_uncommitted_entries() {
+    // The log of one segment keeps all its entries.
+    let mut cluster = Cluster::started(|name, seed| BootOptions {
+        segment_bytes: 4 << 20,
+        ..options(name, seed)
+    });
+    cluster.put(0, "a", "first");
+    cluster.run(in_step);
+    let old = crash_after_an_install(&mut cluster);
+    cluster.start(old);
+    cluster.run(in_step);
+    fill(&mut cluster, old, 3);
+    cluster.kill(old);
+    for (name, _) in manifests(&mut cluster.disks[old]) {
+        assert!(cluster.disks[old].rot(&name, 40, 1));
+    }
+    cluster.start(old);
+    assert_eq!(cluster.get(old, "lost"), None);
+    cluster.run(in_step);
+}
+
+/// A leader of the past has written much that nobody chose. It takes over a
+/// checkpoint, and dies after that is on its disk and before its log says so. The
+/// log then holds another entry at that place, and all of it is void.
+#[test]
+fn a_crash_right_after_a_checkpoint_install_revives_no_uncommitted_entries() {
+    if crate::isolation::ran_in_own_process() {
+        return;
+    }
+    let mut cluster = settled();
+    let old = crash_after_an_install(&mut cluster);
     let void = Mark::LogVoidAtBoot.count();
     cluster.start(old);
     let voids = Mark::LogVoidAtBoot.count() > void;

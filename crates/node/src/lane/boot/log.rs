@@ -91,9 +91,11 @@ impl LogOpener<'_> {
         let mut skipped = Vec::new();
         for (group, state) in states {
             let found = recovered.groups.remove(group);
-            state.stored.on_log_opened(found.as_ref().map_or(state.place.index, base_of));
             let durable = recovered.wal.durable();
             let protocol = state.protocol.unwrap_or(self.protocol);
+            let replayable =
+                found.as_ref().filter(|it| !may_differ(protocol, it, state.place.index));
+            state.stored.on_log_opened(replayable.map_or(state.place.index, base_of));
             match stable(protocol, *group, found, state, durable, healing.is_some()) {
                 Ok(stable) => _ = stables.insert(*group, stable),
                 Err(why) if self.skips_damaged_groups && is_damage(&why) => {
@@ -151,6 +153,16 @@ fn base_of(found: &GroupRecovered) -> Index {
     found.base.map_or(Index::ZERO, |(index, _)| index).max(found.released)
 }
 
+/// Whether the log may have other entries than those that the checkpoint at `index` was made of.
+///
+/// A node may crash after it has installed a peer's checkpoint and before it has logged that. Without a restore record,
+/// a later commit index would cover entries that were never committed, and the node would apply them if the checkpoint
+/// became corrupt. In a log with gaps, only the commit index rules that out. Any other log must reach the checkpoint.
+fn may_differ(kind: ProtocolKind, found: &GroupRecovered, index: Index) -> bool {
+    let ends_before = found.below.is_some() && found.entries.is_empty();
+    (kind.has_gaps() || ends_before) && base_of(found).max(found.committed) < index
+}
+
 /// Converts a group's log after its checkpoint into the protocol's stable state.
 fn stable(
     kind: ProtocolKind,
@@ -173,6 +185,7 @@ fn stable(
     if base_of(&found) > base.index {
         return Err(bad(base.index.next(), MISSING));
     }
+    let stale = may_differ(kind, &found, base.index).then_some(base.index);
     let vote = found.vote.map(|(_, body)| body);
     let last = found.entries.keys().next_back().copied();
     let at_base = found.entries.remove(&base.index);
@@ -201,5 +214,5 @@ fn stable(
         entries.push(Entry { index, ballot, kind, log_time, body });
     }
     let committed = found.committed;
-    Ok(Stable { vote, entries, accepted, committed, ..empty })
+    Ok(Stable { vote, stale, entries, accepted, committed, ..empty })
 }

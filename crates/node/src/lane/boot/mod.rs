@@ -201,7 +201,7 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     } else if rejoins {
         identity::adopt_next(disk).map_err(BootError::Identity)?;
     }
-    let report = report(&recovered, &states, healing.as_deref());
+    let report = report(&recovered, &states, &stables, healing.as_deref());
     let damaged = states.values().flat_map(|it| it.damaged.clone()).collect();
     let peers = addresses::first(&bootstrap, me);
     for (group, state) in &states {
@@ -246,6 +246,7 @@ fn restore_all(
 fn report(
     recovered: &Recovered,
     states: &BTreeMap<GroupId, Restored>,
+    stables: &BTreeMap<GroupId, Stable>,
     healing: Option<&str>,
 ) -> String {
     let mut line = format!(
@@ -264,6 +265,9 @@ fn report(
     for (group, state) in states {
         if state.place.index > Index::ZERO {
             line.push_str(&format!("; {group} from a checkpoint at {}", state.place.index));
+        }
+        if healing.is_none() && stables.get(group).is_some_and(|it| it.stale.is_some()) {
+            line.push_str(&format!("; the log of {group} now begins there"));
         }
         for damaged in &state.damaged {
             line.push_str(&format!("; a damaged checkpoint of {group} was passed over, {damaged}"));

@@ -153,6 +153,9 @@ impl Checkpoints {
             // The rebuilt log reaches back only to each group's newest checkpoint.
             self.groups.values_mut().for_each(|group| group.spare = false);
         }
+        for (id, group) in &mut self.groups {
+            group.spare &= !report.contains(&format!("the log of {id} now begins there"));
+        }
         if blind || unwritten {
             let what = if blind { "is not noticed" } else { "is reported where none was injected" };
             return Some(Violation::new("corruption", format!("damage {what}: {report}")));

@@ -157,7 +157,8 @@ fn base_of(found: &GroupRecovered) -> Index {
 ///
 /// A node may crash after it has installed a peer's checkpoint and before it has logged that. Without a restore record,
 /// a later commit index would cover entries that were never committed, and the node would apply them if the checkpoint
-/// became corrupt. In a log with gaps, only the commit index rules that out. Any other log must reach the checkpoint.
+/// became corrupt. In a log with gaps, only the commit index rules that out. Any other log must reach the checkpoint,
+/// if it has entries.
 fn may_differ(kind: ProtocolKind, found: &GroupRecovered, index: Index) -> bool {
     let ends_before = found.below.is_some() && found.entries.is_empty();
     (kind.has_gaps() || ends_before) && base_of(found).max(found.committed) < index

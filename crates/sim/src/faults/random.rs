@@ -111,7 +111,7 @@ impl RandomFaults {
 
     /// The next fault is due.
     fn on_fault(&mut self, world: &mut World) {
-        if self.params.after_commit > 0 && self.prng.chance(self.params.after_commit, 10_000) {
+        if self.happens(self.params.after_commit) {
             self.waits = Some(world.applied());
         } else if !self.stopped {
             self.inject_fault(world);
@@ -149,13 +149,13 @@ impl RandomFaults {
         if self.prng.chance(self.params.total_partitions, 10_000) {
             return self.isolate_all(world);
         }
-        if self.params.fills > 0 && self.prng.chance(self.params.fills, 10_000) {
+        if self.happens(self.params.fills) {
             return self.fill(world);
         }
         if self.prng.chance(self.params.disk_fault, 10_000) {
             return self.degrade_disk(world);
         }
-        if self.params.hang_ups > 0 && self.prng.chance(self.params.hang_ups, 10_000) {
+        if self.happens(self.params.hang_ups) {
             return self.hang_up(world);
         }
         if self.prng.chance(self.params.jumps, 10_000) {
@@ -195,12 +195,22 @@ impl RandomFaults {
         world.faults().act(&Intervention::Start { node, limit });
         if !world.up().contains(&node) {
             self.on_node_down(node, world);
+        } else if self.happens(self.params.early_crashes) {
+            let soon = self.prng.span(Duration::ZERO, self.params.moment);
+            world.set_timer(soon, FaultTimer::CrashInSync(node));
         }
+    }
+
+    /// Whether a fault with this rate happens. A rate of zero draws nothing, so that other themes keep their runs.
+    fn happens(&mut self, rate: u64) -> bool {
+        rate > 0 && self.prng.chance(rate, 10_000)
     }
 
     /// Schedules the restart of a crashed node, and may corrupt its disk first.
     fn on_node_down(&mut self, node: usize, world: &mut World) {
-        if self.prng.chance(self.params.double_corruption, 10_000) {
+        if self.happens(self.params.sole_corruption) {
+            world.faults().corrupt(node, Corruption::Sole);
+        } else if self.prng.chance(self.params.double_corruption, 10_000) {
             world.faults().corrupt(node, Corruption::Both);
         } else if self.log_corruption.chance(self.params.log_corruption, 10_000) {
             world.faults().corrupt(

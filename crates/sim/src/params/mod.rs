@@ -54,6 +54,8 @@ pub enum Theme {
     Large,
     /// Keyspaces get other shards and protocols, or are restored, with faults aimed at each step.
     Rebuilds,
+    /// Nodes crash while they install a checkpoint, and again soon after the restart. Then that checkpoint is corrupted.
+    Installs,
 }
 
 impl Theme {
@@ -74,6 +76,7 @@ impl Theme {
         Self::Apis,
         Self::Large,
         Self::Rebuilds,
+        Self::Installs,
     ];
 
     /// Its display name.
@@ -95,6 +98,7 @@ impl Theme {
             Self::Apis => "apis",
             Self::Large => "large",
             Self::Rebuilds => "rebuilds",
+            Self::Installs => "installs",
         }
     }
 }
@@ -286,6 +290,10 @@ pub struct FaultParams {
     pub write_bursts: u64,
     /// Nodes that take over a checkpoint and crash when they have it.
     pub switch_crashes: u64,
+    /// Restarts that the next crash follows at once.
+    pub early_crashes: u64,
+    /// Crashes after which a checkpoint without a fallback is corrupted.
+    pub sole_corruption: u64,
     /// The mean time between operator actions; zero disables them.
     pub operator: Duration,
     /// The time between two changes of members, on average; zero: there is none.
@@ -515,6 +523,8 @@ impl FaultParams {
             losses: 0,
             write_bursts: 0,
             switch_crashes: 0,
+            early_crashes: 0,
+            sole_corruption: 0,
             operator: zero,
             members: zero,
             moment: zero,
@@ -544,6 +554,8 @@ impl FaultParams {
             losses: one_of(prng, &[0, 0, 0, 500, 1_500]),
             write_bursts: 0,
             switch_crashes: one_of(prng, &[0, 3_000]),
+            early_crashes: 0,
+            sole_corruption: 0,
             operator: election * one_of(prng, &[0, 2, 5]),
             members: Duration::ZERO,
             moment: Duration::ZERO,

@@ -28,6 +28,7 @@ impl Params {
             }
             Theme::Large => return self.enlarge(prng),
             Theme::Rebuilds => return self.prepare_for_rebuilds(prng),
+            Theme::Installs => self.stress_installs(prng),
             Theme::Checkpoints => {
                 self.stress_checkpoints(prng);
                 self.fill_disks(prng);
@@ -256,6 +257,17 @@ impl Params {
             self.faults.isolated = 5_000;
             self.faults.cut = self.election * 8;
         }
+    }
+
+    /// Aims the faults at the time between an install and the second checkpoint that follows it.
+    fn stress_installs(&mut self, prng: &mut Prng) {
+        self.stress_checkpoints(prng);
+        self.fill_disks(prng);
+        self.faults.losses = 0;
+        self.faults.down = self.election * some(prng.between(1, 4));
+        self.faults.switch_crashes = 8_000;
+        self.faults.early_crashes = 4_000;
+        self.faults.sole_corruption = one_of(prng, &[2_000, 5_000]);
     }
 
     /// Three nodes, few other troubles.

@@ -4,6 +4,7 @@ use crate::size;
 use base::check::Mark;
 use base::prng::Prng;
 use sim::params::{ProtocolKind, Theme};
+use sim::run::report::Marks;
 use sim::swarm::self_test::SelfTest;
 use sim::swarm::swarm_with;
 use sim::{Options, run};
@@ -116,4 +117,17 @@ fn work_that_waits_for_its_turn_violates_no_guarantee() {
         let report = run(options);
         assert!(report.passed(), "{report}");
     }
+}
+
+#[test]
+#[ignore = "long"]
+fn crashes_and_corruption_around_installs_violate_no_guarantee() {
+    let before = Marks::now();
+    for protocol in ProtocolKind::ALL.iter().copied() {
+        let options = Options { theme: Some(Theme::Installs), protocol, ..Options::default() };
+        let report = swarm_with(size::selected_or(1_000..1_012), &options, 2, &|_| ());
+        assert!(report.passed(), "{report}");
+    }
+    let wanted = [Mark::LogVoidAtBoot, Mark::CheckpointFellBack, Mark::LogQuarantined];
+    size::assert_reached(&Marks::now().since(&before), &wanted);
 }

@@ -18,6 +18,8 @@ pub enum Corruption {
     Older,
     /// Both checkpoints. The node loses data unless its log reaches back before them.
     Both,
+    /// The newest checkpoint of the default group, if it may have no fallback, as after an install. The node may lose data.
+    Sole,
     /// Something durable in the log.
     Log,
     /// The end of the log, with every record that vouches for it.
@@ -51,6 +53,11 @@ struct GroupCheckpoints {
 }
 
 impl GroupCheckpoints {
+    /// Whether the node is known to lose nothing with the checkpoint that `switch` wrote.
+    fn has_fallback(&self, switch: Option<&CheckpointSwitch>) -> bool {
+        self.spare && self.newest.as_ref() == switch
+    }
+
     fn damaged(&self, slot: &str) -> Damaged {
         self.damaged.get(slot).copied().unwrap_or_default()
     }
@@ -89,7 +96,7 @@ impl Checkpoints {
         prng: &mut Prng,
     ) -> Option<Vec<String>> {
         let whole = |(group, it): &(&GroupId, &mut GroupCheckpoints)| {
-            it.spare && it.newest.as_ref() == disk.switched(**group)
+            it.has_fallback(disk.switched(**group))
         };
         let mut groups: Vec<_> = self.groups.iter_mut().filter(whole).collect();
         let place = prng.below(groups.len().max(1) as u64) as usize;
@@ -97,7 +104,9 @@ impl Checkpoints {
         let newest = group.newest.as_ref().and_then(slot_of)?.to_owned();
         let older = other_slot(&newest)?;
         let slots: &[&String] = match corruption {
-            Corruption::Newest | Corruption::Log | Corruption::Tail => &[&newest],
+            Corruption::Newest | Corruption::Sole | Corruption::Log | Corruption::Tail => {
+                &[&newest]
+            }
             Corruption::Older => &[&older],
             Corruption::Both => &[&newest, &older],
         };
@@ -115,6 +124,18 @@ impl Checkpoints {
         group.spare = false;
         self.lost_data |= corruption == Corruption::Both;
         Some(files)
+    }
+
+    /// Injects [`Corruption::Sole`] and returns the affected file.
+    pub(crate) fn corrupt_sole(&mut self, disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
+        let group = self.groups.entry(GroupId::DEFAULT).or_default();
+        let switch = disk.switched(GroupId::DEFAULT).filter(|it| !group.has_fallback(Some(it)))?;
+        let slot = slot_of(switch)?.to_owned();
+        let file = disk.corrupt(&slot, prng)?;
+        group.damaged.insert(slot, Damaged::Perhaps);
+        group.spare = false;
+        self.lost_data = true;
+        Some(file)
     }
 
     /// Something durable in the log changes; says what.

@@ -340,10 +340,9 @@ pub struct Stable {
     pub base: Place,
     /// The log time of the entry at that position.
     pub base_log_time: u64,
-    /// The highest index of entries that do not continue `base` and that no record has discarded yet, because of a
-    /// crash between a checkpoint and its [`Write::Restore`]. The first step writes that record. It is the index of
-    /// `base` if only the entries up to there are in doubt.
-    pub stale: Option<Index>,
+    /// The stored log may not lead to `base`, as after a crash between a checkpoint and its [`Write::Restore`]. The first
+    /// step writes that record before any other. In a log without gaps it discards all entries, so `entries` is empty.
+    pub restore_unwritten: bool,
     /// The entries after `base`, in ascending order. Contiguous unless the protocol allows gaps (see
     /// [`crate::message::kind::ProtocolKind::has_gaps`]).
     pub entries: Vec<Entry>,

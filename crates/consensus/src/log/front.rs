@@ -114,7 +114,9 @@ impl Log {
 
     /// Writes the restore record that a crash prevented, so that stale entries stay discarded.
     pub fn void_stale(&mut self, out: &mut Outbox) {
-        if self.stale.take().is_some() && mutant!(RestoreKeepsStaleEntries, true, false) {
+        if core::mem::take(&mut self.restore_unwritten)
+            && mutant!(RestoreKeepsStaleEntries, true, false)
+        {
             self.write_restore(false, out);
         }
     }

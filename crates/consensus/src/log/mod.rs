@@ -42,8 +42,8 @@ pub struct Log {
     uncommitted_bytes: usize,
     /// The memory used by all entries.
     held_bytes: usize,
-    /// Entries up to here are discarded, but the record for that is still to be written.
-    stale: Option<Index>,
+    /// The stored entries are discarded, but the record for that is still to be written.
+    restore_unwritten: bool,
     /// The commit index recovered from disk, until the first step reports it.
     unreported_commit: Option<Index>,
     /// The membership history in the log.
@@ -58,15 +58,23 @@ impl Log {
         base: Place,
         log_time: u64,
         members: Members,
-        stale: Option<Index>,
+        restore_unwritten: bool,
         entries: Vec<Entry>,
     ) -> Self {
         let commit = base.index;
         let roster = Roster::new(members);
         let last = base;
         let base_log_time = log_time;
-        let mut log =
-            Self { base, base_log_time, last, log_time, commit, stale, roster, ..Self::default() };
+        let mut log = Self {
+            base,
+            base_log_time,
+            last,
+            log_time,
+            commit,
+            restore_unwritten,
+            roster,
+            ..Self::default()
+        };
         log.entries.reserve_exact(entries.len());
         for entry in entries {
             log.push_next(entry);

@@ -32,7 +32,7 @@ impl Paxos {
         let state = PaxosState {
             promised: promised.unwrap_or_default(),
             kept: promised.is_some() && !promise_unwritten,
-            stale: stable.stale.take().is_some(),
+            restore_unwritten: core::mem::take(&mut stable.restore_unwritten),
             seen: promised.unwrap_or_default().round,
             led: false,
             written: Lsn::ZERO,

@@ -44,7 +44,7 @@ pub(crate) struct PaxosState {
     /// A commit index announced by a leader. Zero once the local one has reached it.
     pub(super) pending_commit: Index,
     /// The record that starts the log at the checkpoint is still to be written.
-    pub(super) stale: bool,
+    pub(super) restore_unwritten: bool,
 }
 
 /// A replica's role in addition to acceptor and learner.
@@ -202,7 +202,7 @@ impl Core {
     /// Writes the records that have been pending since recovery.
     pub(super) fn write_pending(&mut self, out: &mut Outbox) {
         // First, because the promise carries a commit index that must not cover the slots below the checkpoint.
-        if core::mem::take(&mut self.state.stale) {
+        if core::mem::take(&mut self.state.restore_unwritten) {
             self.state.written = out.write(Write::Restore { place: self.log.base(), keep: true });
         }
         if core::mem::take(&mut self.promise_unwritten) {

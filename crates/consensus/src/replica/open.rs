@@ -42,12 +42,12 @@ pub(crate) fn check_voters(kind: ProtocolKind, setup: &Setup) -> Result<(), Open
 }
 
 /// Checks that entries are contiguous from the base, ballots and clocks never decrease, no round exceeds the promised
-/// one, and a stale log is empty.
+/// one, and a log that lacks its restore record is empty.
 pub(crate) fn check_contiguous(stable: &Stable, round: u64) -> Result<(), OpenError> {
     let mut before = stable.base;
     let mut log_time = stable.base_log_time;
     for entry in &stable.entries {
-        let dense = entry.index == before.index.next() && stable.stale.is_none();
+        let dense = entry.index == before.index.next() && !stable.restore_unwritten;
         if !dense || entry.ballot < before.ballot || entry.log_time < log_time {
             return Err(OpenError::Entry(entry.index));
         }

@@ -86,8 +86,9 @@ impl<S: ProtocolState> Core<S> {
     /// Builds the log of `stable`. The commit index recorded there is used immediately.
     pub(crate) fn new(setup: Setup, stable: Stable, state: S, promise_unwritten: bool) -> Self {
         let Setup { me, members, timing, retention, seed, non_voting } = setup;
-        let Stable { base, base_log_time, stale, entries, committed, durable, .. } = stable;
-        let mut log = Log::recovered(base, base_log_time, members, stale, entries);
+        let Stable { base, base_log_time, restore_unwritten, entries, committed, durable, .. } =
+            stable;
+        let mut log = Log::recovered(base, base_log_time, members, restore_unwritten, entries);
         log.recover_commit(committed);
         Self {
             me,

@@ -381,7 +381,7 @@ fn restart_discards_stale_entries_left_by_an_interrupted_restore() {
     let mut world = follower();
     assert!(world.flip(2, Checkpoint { place: place(9, 2), ..Checkpoint::default() }));
     world.crash(2, 0);
-    assert_eq!(world.node(2).stable().stale, Some(Index(3)));
+    assert!(world.node(2).stable().restore_unwritten);
     world.restart(2);
     assert_eq!(restores(&world.turn(2, Input::Timeout)), [(place(9, 2), false)]);
     let content =
@@ -389,7 +389,7 @@ fn restart_discards_stale_entries_left_by_an_interrupted_restore() {
     let message = ProtocolMessage::Raft(Message { term: 2, non_voting: false, content });
     world.deliver(Flight { from: NodeId(1), to: NodeId(2), message });
     world.crash(2, 0);
-    assert_eq!(world.node(2).stable().stale, None);
+    assert!(!world.node(2).stable().restore_unwritten);
     world.restart(2);
     assert_eq!(world.node(2).log(), [entry(10, 2)], "what was acknowledged is there");
     assert_eq!(status(&mut world, 2).commit, Index(9));

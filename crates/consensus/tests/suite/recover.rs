@@ -124,10 +124,24 @@ fn open_rejects_a_log_that_does_not_continue_its_checkpoint() {
         (behind(7, vec![entry(9, 1, 5)]), 9),
         (behind(7, vec![entry(8, 0, 5)]), 8),
         (behind(7, vec![entry(8, 1, 4)]), 8),
-        (Stable { stale: Some(Index(3)), ..behind(7, vec![entry(8, 1, 5)]) }, 8),
+        (Stable { restore_unwritten: true, ..behind(7, vec![entry(8, 1, 5)]) }, 8),
     ];
     for (stable, at) in bad {
         assert_eq!(open(&[1, 2, 3], stable).err(), Some(OpenError::Entry(Index(at))));
+    }
+}
+
+/// A replica without a promise adopts that of its checkpoint. It must not be durable while the old log still counts.
+#[test]
+fn a_missing_restore_record_is_the_first_write() {
+    for kind in ProtocolKind::ALL.iter().copied() {
+        let found = Stable { vote: None, restore_unwritten: true, ..behind(7, vec![]) };
+        let restore = Write::Restore { place: found.base, keep: kind.has_gaps() };
+        let setup = Setup { non_voting: true, ..setup(&[1, 2, 3]) };
+        let mut out = Outbox::default();
+        Protocol::open(kind, setup, found).unwrap().step(Time::ZERO, Input::Timeout, &mut out);
+        let writes = &out.writes[..];
+        assert!(matches!(writes, [first, Write::Vote { .. }] if *first == restore), "{writes:?}");
     }
 }
 

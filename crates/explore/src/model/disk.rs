@@ -73,8 +73,7 @@ impl DurableState {
         let committed = self.committed;
         let stable = Stable { vote, base, committed, ..Stable::default() };
         if !kind.has_gaps() && !self.goes_on() {
-            let stale = self.log.last().map(|slot| slot.entry.index);
-            return Stable { stale, ..stable };
+            return Stable { restore_unwritten: !self.log.is_empty(), ..stable };
         }
         let behind = self.log.iter().filter(|slot| slot.entry.index > base.index);
         let (accepted, entries) = behind.map(|slot| (slot.accepted, slot.entry.clone())).unzip();

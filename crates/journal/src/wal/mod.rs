@@ -277,7 +277,7 @@ impl Wal {
 
     /// Like [`Self::release`], once everything appended so far is durable. Used for a checkpoint from another node,
     /// whose [`RecordKind::Restore`](crate::format::record::RecordKind::Restore) decides whether the remaining entries are
-    /// valid.
+    /// valid. Until then, no release discards the entry at `index`.
     pub fn release_behind(&mut self, group: GroupId, index: Index) {
         self.segment_index.release_behind(group, index, self.last);
     }

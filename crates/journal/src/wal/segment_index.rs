@@ -193,6 +193,7 @@ impl SegmentIndex {
         for (group, index) in due {
             self.releasing.remove(&group);
             self.release(group, index);
+            self.settled = false;
         }
     }
 
@@ -280,7 +281,9 @@ impl SegmentIndex {
         if self.deleted.contains_key(&group) {
             return Index(u64::MAX);
         }
-        self.released.get(&group).copied().unwrap_or_default()
+        let released = self.released.get(&group).copied().unwrap_or_default();
+        // I150 also holds against the release by a second checkpoint.
+        self.releasing.get(&group).map_or(released, |(_, index)| released.min(index.prev()))
     }
 }
 

@@ -85,6 +85,21 @@ fn log_start_advances_only_after_the_restore_record_is_durable() {
     assert!(disk.content(FLOOR).is_some());
 }
 
+/// A second checkpoint at the same index may be written before the log has the record.
+#[test]
+fn no_release_discards_the_entry_at_an_installed_checkpoint_before_the_restore_record_is_durable() {
+    for index in 1..11 {
+        let mut disk = MemoryDisk::new();
+        let mut wal = begin(&mut disk);
+        write(&mut wal, &mut disk, 1, 11);
+        wal.append(restore(1, index, false));
+        wal.release_behind(ONE, Index(index));
+        wal.release(ONE, Index(index));
+        maintenance(&mut wal, &mut disk);
+        assert!(start(&mut disk).groups[&ONE].entries.contains_key(&Index(index)), "{index}");
+    }
+}
+
 #[test]
 fn one_unreleased_group_blocks_segment_deletion() {
     let mut disk = MemoryDisk::new();

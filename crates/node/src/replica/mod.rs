@@ -642,7 +642,6 @@ impl Replica {
             self.checkpoints.stored.on_installed(kept);
             self.advance(turn);
             self.step(turn, Input::Restore { place, log_time, members });
-            turn.wal.release_behind(group, index);
         } else {
             self.checkpoints.on_written(turn, kept);
             self.advance(turn);

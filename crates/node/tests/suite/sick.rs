@@ -11,7 +11,7 @@ use harness::{Cluster, KEYSPACE, Sick, about, get, options, plain, put};
 use journal::disk::{Disk, DiskOp};
 use journal::memory::MemoryDisk;
 use node::event::{Body, Consistency, Halt, Request, RequestError, Response, ServiceResponse};
-use node::lane::boot::BootOptions;
+use node::lane::boot::{BootOptions, Booted};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -192,18 +192,100 @@ fn crash_after_an_install(cluster: &mut Cluster) -> usize {
     let other = (old + 1) % 3;
     fill(cluster, other, 1500);
     assert!(lost.iter().all(|id| !cluster.responses.get(id).is_some_and(is_done)));
-    let before = manifests(&mut cluster.disks[old]);
+    kill_after_an_install(cluster, old);
+    old
+}
+
+/// Reconnects a node, and kills it before it can log the checkpoint that it installs. Returns the name of the manifest.
+fn kill_after_an_install(cluster: &mut Cluster, node: usize) -> String {
+    let before = manifests(&mut cluster.disks[node]);
     cluster.cut = None;
     loop {
         cluster.run(|cluster| !cluster.outgoing.is_empty());
         let (at, event) = cluster.outgoing.pop_front().unwrap();
         cluster.step(at, event);
-        if manifests(&mut cluster.disks[old]) != before {
-            break;
+        let mut found = manifests(&mut cluster.disks[node]).into_iter();
+        if let Some((name, _)) = found.find(|it| !before.contains(it)) {
+            cluster.kill(node);
+            return name;
         }
     }
-    cluster.kill(old);
-    old
+}
+
+/// Starts a node that can reach no other, and lets it finish its disk work.
+fn start_isolated(cluster: &mut Cluster, node: usize) {
+    cluster.cut = Some(node);
+    cluster.start(node);
+    let until = cluster.now + Duration::from_secs(1);
+    cluster.run(|cluster| cluster.now >= until);
+}
+
+/// The log of a node when it installs a checkpoint.
+#[derive(Clone, Copy, Debug)]
+enum LogAtInstall {
+    Empty,
+    Short,
+    Diverged,
+}
+
+/// Returns an isolated node that has such a log, and needs a checkpoint to catch up.
+fn fall_behind(cluster: &mut Cluster, log: LogAtInstall) -> usize {
+    let node = cluster.leader();
+    let other = (node + 1) % 3;
+    cluster.cut = Some(node);
+    match log {
+        LogAtInstall::Empty => {
+            fill(cluster, other, 1500);
+            kill_after_an_install(cluster, node);
+            start_isolated(cluster, node);
+        }
+        LogAtInstall::Short => {}
+        LogAtInstall::Diverged => (0..2500).for_each(|_| _ = cluster.ask(node, put("lost", VALUE))),
+    }
+    fill(cluster, other, 1500);
+    node
+}
+
+/// The next start must complete the install: log it, and write a second checkpoint. If the first one is then corrupted,
+/// the node has the same state or asks for a repair. It never votes with an older state.
+fn interrupt_an_install(log: LogAtInstall) {
+    for has_second_checkpoint in [false, true] {
+        let mut cluster = settled();
+        let node = fall_behind(&mut cluster, log);
+        let installed = kill_after_an_install(&mut cluster, node);
+        if !has_second_checkpoint {
+            cluster.sick = Some(fails(1, move |at, op| at == node && writes_chunk(op)).0);
+        }
+        start_isolated(&mut cluster, node);
+        let before = cluster.nodes[node].as_ref().unwrap().lane.state_hash(GroupId::DEFAULT);
+        cluster.kill(node);
+        assert!(cluster.disks[node].rot(&installed, 40, 1));
+        cluster.start(node);
+        let Booted { lane, report, .. } = cluster.nodes[node].as_ref().unwrap();
+        assert_eq!(lane.is_healing(), !has_second_checkpoint, "{report}");
+        assert!(lane.is_healing() || lane.state_hash(GroupId::DEFAULT) == before, "{report}");
+        cluster.cut = None;
+        cluster.run(in_step);
+        assert_eq!(cluster.get(node, "lost"), None);
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_start_completes_an_install_over_an_empty_log() {
+    interrupt_an_install(LogAtInstall::Empty);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_start_completes_an_install_over_a_short_log() {
+    interrupt_an_install(LogAtInstall::Short);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_start_completes_an_install_over_a_diverged_log() {
+    interrupt_an_install(LogAtInstall::Diverged);
 }
 
 /// Under Multi-Paxos the node applied those entries, because a later commit index covered their slots.
@@ -259,7 +341,7 @@ fn leadership_is_not_moved_to_a_node_with_an_emptied_disk() {
     let leader = cluster.leader();
     let non_voting = (leader + 1) % 3;
     let to: NodeId = cluster.nodes[non_voting].as_ref().unwrap().me;
-    let known = |it: &node::lane::boot::Booted| it.lane.incarnation(to).is_some();
+    let known = |it: &Booted| it.lane.incarnation(to).is_some();
     cluster.run(|cluster| cluster.nodes.iter().flatten().all(known));
     cluster.kill(non_voting);
     cluster.disks[non_voting] = MemoryDisk::new();

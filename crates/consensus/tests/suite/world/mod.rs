@@ -504,7 +504,7 @@ impl Node {
         if at.is_some_and(|entry| entry.ballot == place.ballot) {
             stable.entries.retain(|entry| entry.index > place.index);
         } else if first.is_some_and(|first| first != place.index.next()) {
-            stable.stale = stable.entries.last().map(|entry| entry.index);
+            stable.restore_unwritten = true;
             stable.entries.clear();
         }
     }

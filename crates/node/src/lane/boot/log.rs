@@ -10,7 +10,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use base::{GroupId, Incarnation, Index, Lsn};
 use consensus::contract::Stable;
-use consensus::entry::{Entry, EntryKind};
+use consensus::entry::{Entry, EntryKind, Place};
 use consensus::kind::ProtocolKind;
 use journal::disk::Disk;
 use journal::history::GroupRecovered;
@@ -93,11 +93,13 @@ impl LogOpener<'_> {
             let found = recovered.groups.remove(group);
             let durable = recovered.wal.durable();
             let protocol = state.protocol.unwrap_or(self.protocol);
-            let replayable =
-                found.as_ref().filter(|it| !may_differ(protocol, it, state.place.index));
-            state.stored.on_log_opened(replayable.map_or(state.place.index, base_of));
-            match stable(protocol, *group, found, state, durable, healing.is_some()) {
-                Ok(stable) => _ = stables.insert(*group, stable),
+            let base = found.as_ref().map_or(Index::ZERO, base_of);
+            match stable(protocol, *group, found, state, durable) {
+                Ok(stable) => {
+                    let base = if stable.restore_unwritten { state.place.index } else { base };
+                    state.stored.on_log_opened(base);
+                    stables.insert(*group, stable);
+                }
                 Err(why) if self.skips_damaged_groups && is_damage(&why) => {
                     skipped.push(brief(&why.to_string()).into());
                 }
@@ -153,15 +155,21 @@ fn base_of(found: &GroupRecovered) -> Index {
     found.base.map_or(Index::ZERO, |(index, _)| index).max(found.released)
 }
 
-/// Whether the log may have other entries than those that the checkpoint at `index` was made of.
+/// Whether the log is known to begin at the checkpoint at `place`, or to have the entries that it was made of.
 ///
-/// A node may crash after it has installed a peer's checkpoint and before it has logged that. Without a restore record,
-/// a later commit index would cover entries that were never committed, and the node would apply them if the checkpoint
-/// became corrupt. In a log with gaps, only the commit index rules that out. Any other log must reach the checkpoint,
-/// if it has entries.
-fn may_differ(kind: ProtocolKind, found: &GroupRecovered, index: Index) -> bool {
-    let ends_before = found.below.is_some() && found.entries.is_empty();
-    (kind.has_gaps() || ends_before) && base_of(found).max(found.committed) < index
+/// Otherwise the node may have crashed between installing a peer's checkpoint and logging that, and the start writes the
+/// restore record. Without it, the log would seem complete if the checkpoint became corrupt: the node would vote with an
+/// older state, or apply entries that were never committed.
+fn leads_to(kind: ProtocolKind, found: &GroupRecovered, place: Place) -> bool {
+    if kind.has_gaps() {
+        // A matching slot proves nothing about the slots before it.
+        return base_of(found).max(found.committed) >= place.index;
+    }
+    match found.entries.get(&place.index) {
+        Some(entry) => entry.ballot == place.ballot,
+        // Later entries were appended to the checkpoint (I150).
+        None => base_of(found) >= place.index || !found.entries.is_empty(),
+    }
 }
 
 /// Converts a group's log after its checkpoint into the protocol's stable state.
@@ -171,30 +179,23 @@ fn stable(
     found: Option<GroupRecovered>,
     state: &Restored,
     durable: Lsn,
-    healing: bool,
 ) -> Result<Stable, BootError> {
     let base = state.place;
     let base_log_time = state.log_time;
     let empty = Stable { base, base_log_time, durable, ..Stable::default() };
-    let Some(mut found) = found else {
-        // A new log does not reach back to the older checkpoint. It must record that, or it would appear complete if
-        // the newest checkpoint became corrupt.
-        let stale = Some(base.index).filter(|index| healing && *index > Index::ZERO);
-        return Ok(Stable { stale, ..empty });
+    let Some(found) = found else {
+        return Ok(Stable { restore_unwritten: base.index > Index::ZERO, ..empty });
     };
     let bad = |index, why| BootError::Log { group, index, why, damaged: state.damaged.clone() };
     if base_of(&found) > base.index {
         return Err(bad(base.index.next(), MISSING));
     }
-    let stale = may_differ(kind, &found, base.index).then_some(base.index);
+    let restore_unwritten = !leads_to(kind, &found, base);
     let vote = found.vote.map(|(_, body)| body);
-    let last = found.entries.keys().next_back().copied();
-    let at_base = found.entries.remove(&base.index);
-    if !kind.has_gaps() && at_base.is_some_and(|entry| entry.ballot != base.ballot) {
-        // A checkpoint from another node was installed, and the node crashed before logging that. The entries after
-        // that position were never committed.
+    if restore_unwritten && !kind.has_gaps() {
+        // Any entries after the checkpoint's position were never committed.
         base::sometimes!(LogVoidAtBoot);
-        return Ok(Stable { vote, stale: last, ..empty });
+        return Ok(Stable { vote, restore_unwritten, ..empty });
     }
     let mut entries = Vec::with_capacity(found.entries.len());
     let mut accepted = Vec::new();
@@ -215,5 +216,5 @@ fn stable(
         entries.push(Entry { index, ballot, kind, log_time, body });
     }
     let committed = found.committed;
-    Ok(Stable { vote, stale, entries, accepted, committed, ..empty })
+    Ok(Stable { vote, restore_unwritten, entries, accepted, committed, ..empty })
 }

@@ -205,7 +205,12 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     let damaged = states.values().flat_map(|it| it.damaged.clone()).collect();
     let peers = addresses::first(&bootstrap, me);
     for (group, state) in &states {
-        recovered.wal.release(*group, state.stored.released());
+        let mut released = state.stored.released();
+        if stables.get(group).is_some_and(|it| it.restore_unwritten) {
+            // I150: both checkpoints may be at this index.
+            released = released.min(state.place.index.prev());
+        }
+        recovered.wal.release(*group, released);
     }
     // These shards were deleted, were moved away, or are being created.
     recovered.groups.keys().for_each(|group| recovered.wal.release_held(*group));
@@ -266,7 +271,7 @@ fn report(
         if state.place.index > Index::ZERO {
             line.push_str(&format!("; {group} from a checkpoint at {}", state.place.index));
         }
-        if healing.is_none() && stables.get(group).is_some_and(|it| it.stale.is_some()) {
+        if healing.is_none() && stables.get(group).is_some_and(|it| it.restore_unwritten) {
             line.push_str(&format!("; the log of {group} now begins there"));
         }
         for damaged in &state.damaged {

@@ -175,6 +175,9 @@ impl ReplicatedLog {
             }
             let (kind, body) = record_of(write);
             self.written = turn.wal.append(Record { group, incarnation, era, kind, body });
+            if let RecordKind::Restore { index, .. } = kind {
+                turn.wal.release_behind(group, index);
+            }
         }
         let in_step = turn.wal.last_lsn() == self.outbox.lsn;
         base::invariant!(I74, in_step, "the log and the protocol number writes differently");

@@ -50,6 +50,8 @@ mutants! {
     RestoreKeepsLog,
     /// After a crash, entries that an installed checkpoint replaced stay valid on disk.
     RestoreKeepsStaleEntries,
+    /// After a crash, the slots that an installed checkpoint replaced count as chosen.
+    SlotsBelowInstallTrusted,
     /// The log in memory is trimmed beyond the newest checkpoint.
     TrimBeyondCheckpoint,
     /// A leader counts the acknowledgements of a replica that is non-voting after data loss.

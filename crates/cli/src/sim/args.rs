@@ -172,6 +172,8 @@ pub(super) enum ThemeName {
     Large,
     /// Keyspaces that get new shards, with faults at each step
     Rebuilds,
+    /// Crashes and corruption while nodes install checkpoints
+    Installs,
 }
 
 impl From<ThemeName> for Theme {
@@ -192,6 +194,7 @@ impl From<ThemeName> for Theme {
             ThemeName::Apis => Self::Apis,
             ThemeName::Large => Self::Large,
             ThemeName::Rebuilds => Self::Rebuilds,
+            ThemeName::Installs => Self::Installs,
         }
     }
 }

@@ -113,7 +113,7 @@ impl Log {
     }
 
     /// Writes the restore record that a crash prevented, so that stale entries stay discarded.
-    pub fn void_stale(&mut self, out: &mut Outbox) {
+    pub fn write_pending_restore(&mut self, out: &mut Outbox) {
         if core::mem::take(&mut self.restore_unwritten)
             && mutant!(RestoreKeepsStaleEntries, true, false)
         {

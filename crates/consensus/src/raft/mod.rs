@@ -74,7 +74,7 @@ impl Roles for Raft {
 
 impl Replica for Raft {
     fn write_recovered(&mut self, out: &mut Outbox) {
-        self.core.log.void_stale(out);
+        self.core.log.write_pending_restore(out);
         // Only in the first step: a term seen later in a message stays unwritten until it is needed.
         if let Role::Follower(Follower { deadline: None, .. }) = self.role {
             self.core.write_pending(out);

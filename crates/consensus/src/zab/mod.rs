@@ -78,7 +78,7 @@ impl Roles for Zab {
 
 impl Replica for Zab {
     fn write_recovered(&mut self, out: &mut Outbox) {
-        self.core.log.void_stale(out);
+        self.core.log.write_pending_restore(out);
         self.core.write_pending(out);
     }
 

@@ -73,7 +73,7 @@ impl DurableState {
         let committed = self.committed;
         let stable = Stable { vote, base, committed, ..Stable::default() };
         if !kind.has_gaps() && !self.goes_on() {
-            return Stable { restore_unwritten: !self.log.is_empty(), ..stable };
+            return Stable { restore_unwritten: true, ..stable };
         }
         let behind = self.log.iter().filter(|slot| slot.entry.index > base.index);
         let (accepted, entries) = behind.map(|slot| (slot.accepted, slot.entry.clone())).unzip();

@@ -93,10 +93,11 @@ impl LogOpener<'_> {
             let found = recovered.groups.remove(group);
             let durable = recovered.wal.durable();
             let protocol = state.protocol.unwrap_or(self.protocol);
-            let base = found.as_ref().map_or(Index::ZERO, base_of);
+            let logged_base = found.as_ref().map_or(Index::ZERO, base_of);
             match stable(protocol, *group, found, state, durable) {
                 Ok(stable) => {
-                    let base = if stable.restore_unwritten { state.place.index } else { base };
+                    let base =
+                        if stable.restore_unwritten { state.place.index } else { logged_base };
                     state.stored.on_log_opened(base);
                     stables.insert(*group, stable);
                 }
@@ -163,7 +164,8 @@ fn base_of(found: &GroupRecovered) -> Index {
 fn leads_to(kind: ProtocolKind, found: &GroupRecovered, place: Place) -> bool {
     if kind.has_gaps() {
         // A matching slot proves nothing about the slots before it.
-        return base_of(found).max(found.committed) >= place.index;
+        let is_chosen = base_of(found).max(found.committed) >= place.index;
+        return base::mutant!(SlotsBelowInstallTrusted, is_chosen, true);
     }
     match found.entries.get(&place.index) {
         Some(entry) => entry.ballot == place.ballot,

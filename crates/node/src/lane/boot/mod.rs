@@ -205,12 +205,7 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     let damaged = states.values().flat_map(|it| it.damaged.clone()).collect();
     let peers = addresses::first(&bootstrap, me);
     for (group, state) in &states {
-        let mut released = state.stored.released();
-        if stables.get(group).is_some_and(|it| it.restore_unwritten) {
-            // I150: both checkpoints may be at this index.
-            released = released.min(state.place.index.prev());
-        }
-        recovered.wal.release(*group, released);
+        recovered.wal.release(*group, state.stored.released());
     }
     // These shards were deleted, were moved away, or are being created.
     recovered.groups.keys().for_each(|group| recovered.wal.release_held(*group));

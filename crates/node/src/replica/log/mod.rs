@@ -176,7 +176,12 @@ impl ReplicatedLog {
             let (kind, body) = record_of(write);
             self.written = turn.wal.append(Record { group, incarnation, era, kind, body });
             if let RecordKind::Restore { index, .. } = kind {
-                turn.wal.release_behind(group, index);
+                if self.protocol.kind().has_gaps() {
+                    // Later slots are valid with or without the record, which may need the space.
+                    turn.wal.release(group, index);
+                } else {
+                    turn.wal.release_behind(group, index);
+                }
             }
         }
         let in_step = turn.wal.last_lsn() == self.outbox.lsn;

@@ -33,6 +33,8 @@ pub(crate) struct Invariants {
     has_replacements: bool,
     /// The changes of roles after which a surplus vote was removed. A repeated proposal counts once.
     surplus_votes: BTreeSet<base::Index>,
+    /// The groups in which a node has reported a value that it cannot read.
+    pub(crate) unreadable_values: BTreeSet<GroupId>,
 }
 
 impl Invariants {
@@ -51,6 +53,7 @@ impl Invariants {
             changes_members: params.changes_members(),
             has_replacements: false,
             surplus_votes: BTreeSet::new(),
+            unreadable_values: BTreeSet::new(),
         }
     }
 
@@ -152,7 +155,7 @@ impl Invariants {
                     is_current.then(|| self.voters.on_members(*group, members, self.voters_wanted));
                 voters.flatten().or(self.replicas.on_members(*group, members))
             }
-            Note::RolledBack { why } if !host.checkpoints.rolled_back => {
+            Note::RolledBack { why } if !host.checkpoints.may_be_older() => {
                 wrong("corruption", format!("reports a rollback that did not happen: {why}"))
             }
             Note::Contradicted { group, index, .. } => {

@@ -145,6 +145,10 @@ impl World {
                 self.counts.repairs += 1;
                 known.lost_data = false;
                 known.rolled_back = false;
+                known.lost_sole = false;
+            }
+            Note::ValueUnreadable { group, .. } => {
+                self.invariants.unreadable_values.insert(*group);
             }
             Note::Encryption(_) => host.check_encryption(),
             Note::RolledBack { .. } => known.lost_data = true,

@@ -34,6 +34,8 @@ pub(crate) struct Checkpoints {
     pub(crate) lost_data: bool,
     /// The disk went back to an older copy, so a leader may send the node into repair at any time.
     pub(crate) rolled_back: bool,
+    /// A checkpoint without a fallback was corrupted, and no repair has been reported since.
+    pub(crate) lost_sole: bool,
     /// The next start must report log corruption.
     reported: bool,
 }
@@ -75,6 +77,12 @@ enum Damaged {
 }
 
 impl Checkpoints {
+    /// Whether the node may hold less than it has acknowledged. A restarted node acknowledges the committed entries of an
+    /// installed checkpoint before its restore record is durable, so it may lose them unawares.
+    pub(crate) const fn may_be_older(&self) -> bool {
+        self.rolled_back || self.lost_sole
+    }
+
     /// Records a new current checkpoint, written locally or installed from a peer. No log precedes an installed one.
     pub(crate) fn on_current(&mut self, group: GroupId, index: Index, own: bool, disk: &SimDisk) {
         let newest = disk.switched(group).cloned();
@@ -135,6 +143,7 @@ impl Checkpoints {
         group.damaged.insert(slot, Damaged::Perhaps);
         group.spare = false;
         self.lost_data = true;
+        self.lost_sole = true;
         Some(file)
     }
 

@@ -116,6 +116,12 @@ impl ValueWaits {
     /// Fails the responses that have waited too long. Runs once per heartbeat interval.
     pub(crate) fn tick(&mut self, host: &mut ReplicaHost, now: Time) {
         self.responses.retain(|id, it| {
+            let is_poll = matches!(it.response, Response::Changes(_));
+            if is_poll && it.served.as_ref().is_some_and(|it| !host.groups.has(it.group)) {
+                // The values are deleted with the replica. The new holder has them.
+                host.requests.reject(*id, Unavailable::Elsewhere);
+                return false;
+            }
             if let Response::Changes(poll) = &mut it.response
                 && let Ok((_, next)) = poll.changes
                 && host.values.is_failing(&it.load)
@@ -127,9 +133,8 @@ impl ValueWaits {
             }
             let is_late = it.deadline.since(now) < host.requests.timeout() / 2;
             // A poll outlasts its deadline while the disk reads its values: a retry would start the same reads from the beginning.
-            let is_advancing_poll = matches!(it.response, Response::Changes(_))
-                && host.values.has_begun(&it.load)
-                && !host.stall.is_stalled();
+            let is_advancing_poll =
+                is_poll && host.values.has_begun(&it.load) && !host.stall.is_stalled();
             let why: RequestError = if host.values.is_failing(&it.load) {
                 Unavailable::ValueUnreadable.into()
             } else if is_late && host.values.waits_for_memory(&it.load) {

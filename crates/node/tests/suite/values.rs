@@ -12,6 +12,7 @@ use etcd::{
 use journal::disk::{Disk, DiskOp};
 use journal::memory::MemoryDisk;
 use metadata::bootstrap::MemberSpec;
+use metadata::keyspace::KeyspaceChange;
 use model::contract::Response as _;
 use model::machine::snapshot::Restore;
 use model::{BadRequest, Unavailable, UnknownOutcome};
@@ -570,6 +571,35 @@ fn a_watch_that_needs_a_lost_value_ends_with_an_error() {
     watch(&mut cluster, 0, Some(Revision(1)));
     let error = WatchEvent::Error(Unavailable::ValueUnreadable.into());
     cluster.run(|it| it.watched.iter().any(|(_, it)| *it == error));
+}
+
+#[test]
+fn a_relayed_watch_continues_if_its_shard_moves_while_the_holder_reads_its_values() {
+    let mut cluster = Cluster::founded(3, small_cache);
+    cluster.run(Cluster::led);
+    let Response::Keyspaces(created) = create(&mut cluster, 0, 1, 1) else { panic!() };
+    let group = created[0].shards[0].group;
+    let keyspace = KeyspaceId::named("orders");
+    for number in 0..KEYS {
+        let put = Request { keyspace, ..put(&key(number), &value(number)) };
+        revision(&answer(&mut cluster, 0, put));
+    }
+    wait(&mut cluster, Duration::from_secs(1));
+    let holder = (0..3).find(|at| lane(&cluster, *at).leads(group)).unwrap();
+    let relay = (holder + 1) % 3;
+    let nodes = vec![cluster.nodes[(holder + 2) % 3].as_ref().unwrap().me];
+
+    cluster.pauses_job_at = Some(|op| matches!(op, DiskOp::Read { .. }));
+    let open = WatchOpen { keyspace, ..watch_of(Some(Revision(1)), false) };
+    cluster.step(relay, Event::Watch { key: WatchKey(1), open });
+    cluster.run(|it| it.pauses_job_at.is_none());
+    cluster.answer(relay, plain(Body::ChangeKeyspaces(KeyspaceChange::Place { group, nodes })));
+    cluster.run(|it| value_files(it, holder).is_empty());
+    cluster.resume_job();
+
+    let has_ended = |it: &(_, WatchEvent)| matches!(it.1, WatchEvent::NotRetained { .. });
+    cluster.run(|it| changes(it).len() == KEYS || it.watched.iter().any(has_ended));
+    assert_eq!(changes(&cluster).len(), KEYS, "{:?}", cluster.watched.last());
 }
 
 fn rescue_options() -> RescueOptions {

@@ -33,8 +33,6 @@ pub(crate) struct Invariants {
     has_replacements: bool,
     /// The changes of roles after which a surplus vote was removed. A repeated proposal counts once.
     surplus_votes: BTreeSet<base::Index>,
-    /// The groups in which a node has reported a value that it cannot read.
-    pub(crate) unreadable_values: BTreeSet<GroupId>,
 }
 
 impl Invariants {
@@ -53,7 +51,6 @@ impl Invariants {
             changes_members: params.changes_members(),
             has_replacements: false,
             surplus_votes: BTreeSet::new(),
-            unreadable_values: BTreeSet::new(),
         }
     }
 

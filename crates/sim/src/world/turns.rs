@@ -147,9 +147,6 @@ impl World {
                 known.rolled_back = false;
                 known.lost_sole = false;
             }
-            Note::ValueUnreadable { group, .. } => {
-                self.invariants.unreadable_values.insert(*group);
-            }
             Note::Encryption(_) => host.check_encryption(),
             Note::RolledBack { .. } => known.lost_data = true,
             Note::Ready => host.lost_as = None,

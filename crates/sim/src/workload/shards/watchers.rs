@@ -212,7 +212,6 @@ impl Watcher {
         world: &mut World,
     ) -> Option<(GroupId, WatchHistory)> {
         let (node, _) = self.open?;
-        let is_relayed = !self.is_held_by(node, world);
         let history = &mut self.history;
         match event {
             WatchEvent::Opened { revision } => {
@@ -222,18 +221,13 @@ impl Watcher {
                 history.batches.extend(batches.iter().map(|it| (it.revision, it.changes.to_vec())));
                 self.credit -= 1;
                 self.owed += 1;
-                world.counts.relayed += u64::from(is_relayed);
+                world.counts.relayed += u64::from(!self.is_held_by(node, world));
             }
             WatchEvent::Progress { revision, .. } => {
                 history.progress.push((*revision, history.batches.len()));
             }
             WatchEvent::NotRetained { oldest } => {
-                // A relayed watch also ends like this if its holder cannot read a value (docs/guides/damage.md).
-                let may_lack_value = is_relayed
-                    && world.invariants.unreadable_values.contains(&self.group)
-                    && history.resume() < Some(*oldest);
-                let applied = world.invariants.logs.of(self.group).len();
-                history.compacted = (!may_lack_value).then_some((*oldest, applied));
+                history.compacted = Some((*oldest, world.invariants.logs.of(self.group).len()));
                 let next = history.after(*oldest);
                 self.open = None;
                 return Some((self.group, core::mem::replace(history, next)));

@@ -282,7 +282,7 @@ impl SegmentIndex {
             return Index(u64::MAX);
         }
         let released = self.released.get(&group).copied().unwrap_or_default();
-        // I150 also holds against the release by a second checkpoint.
+        // I150: a second checkpoint must not release the entry at `index` before the restore record is durable.
         self.releasing.get(&group).map_or(released, |(_, index)| released.min(index.prev()))
     }
 }

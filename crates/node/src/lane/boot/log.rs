@@ -169,7 +169,7 @@ fn leads_to(kind: ProtocolKind, found: &GroupRecovered, place: Place) -> bool {
     }
     match found.entries.get(&place.index) {
         Some(entry) => entry.ballot == place.ballot,
-        // Later entries were appended to the checkpoint (I150).
+        // A conflicting entry would still be here (I150), so any later entries follow the checkpoint.
         None => base_of(found) >= place.index || !found.entries.is_empty(),
     }
 }

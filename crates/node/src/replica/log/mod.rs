@@ -177,7 +177,7 @@ impl ReplicatedLog {
             self.written = turn.wal.append(Record { group, incarnation, era, kind, body });
             if let RecordKind::Restore { index, .. } = kind {
                 if self.protocol.kind().has_gaps() {
-                    // Later slots are valid with or without the record, which may need the space.
+                    // Later slots are valid without the record, and a full disk needs the space to write it.
                     turn.wal.release(group, index);
                 } else {
                     turn.wal.release_behind(group, index);

@@ -78,7 +78,7 @@ enum Damaged {
 
 impl Checkpoints {
     /// Whether the node may hold less than it has acknowledged. A restarted node acknowledges the committed entries of an
-    /// installed checkpoint before its restore record is durable, so it may lose them unawares.
+    /// installed checkpoint before its restore record is durable, so it may lose them without noticing.
     pub(crate) const fn may_be_older(&self) -> bool {
         self.rolled_back || self.lost_sole
     }

@@ -22,7 +22,7 @@ pub(crate) struct SegmentIndex {
     /// Releases that take effect once the log is durable up to an LSN. I150: the entry at the index of an installed
     /// checkpoint is kept until the restore record is durable, because only that entry shows that the entries after
     /// it are invalid.
-    releasing: BTreeMap<GroupId, (Lsn, Index)>,
+    releasing: BTreeMap<GroupId, Vec<PendingRelease>>,
     /// The first and the last of the records that replace all unreleased entries of a group, until they are durable.
     replacing: BTreeMap<GroupId, RangeInclusive<Lsn>>,
     /// The latest incarnation of each replica, to which `released` refers.
@@ -32,6 +32,13 @@ pub(crate) struct SegmentIndex {
     deleted: BTreeMap<GroupId, Lsn>,
     /// Caches that no segment can be discarded, until something changes.
     settled: bool,
+}
+
+/// A release up to `index` that waits until the log is durable up to `last`.
+#[derive(Clone, Copy, Debug)]
+struct PendingRelease {
+    last: Lsn,
+    index: Index,
 }
 
 #[derive(Clone, Debug)]
@@ -135,7 +142,7 @@ impl SegmentIndex {
 
     /// Like [`Self::release`], once the log is durable up to `last`.
     pub(crate) fn release_behind(&mut self, group: GroupId, index: Index, last: Lsn) {
-        self.releasing.insert(group, (last, index));
+        self.releasing.entry(group).or_default().push(PendingRelease { last, index });
     }
 
     /// Whether a segment before the active one has unreleased entries of `group`.
@@ -188,12 +195,15 @@ impl SegmentIndex {
     }
 
     fn apply_due_releases(&mut self, durable: Lsn) {
-        let due = self.releasing.iter().filter(|(_, (last, _))| *last <= durable);
-        let due: Vec<(GroupId, Index)> = due.map(|(group, (_, index))| (*group, *index)).collect();
-        for (group, index) in due {
-            self.releasing.remove(&group);
-            self.release(group, index);
-            self.settled = false;
+        for (group, pending) in core::mem::take(&mut self.releasing) {
+            for PendingRelease { last, index } in pending {
+                if last <= durable {
+                    self.release(group, index);
+                    self.settled = false;
+                } else {
+                    self.release_behind(group, index, last);
+                }
+            }
         }
     }
 
@@ -282,8 +292,9 @@ impl SegmentIndex {
             return Index(u64::MAX);
         }
         let released = self.released.get(&group).copied().unwrap_or_default();
-        // I150: a second checkpoint must not release the entry at `index` before the restore record is durable.
-        self.releasing.get(&group).map_or(released, |(_, index)| released.min(index.prev()))
+        // I150: no later checkpoint may release the entry at an installed one before its restore record is durable.
+        let pending = self.releasing.get(&group).into_iter().flatten();
+        pending.map(|it| it.index.prev()).fold(released, Index::min)
     }
 }
 

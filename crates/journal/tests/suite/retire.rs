@@ -100,6 +100,28 @@ fn no_release_discards_the_entry_at_an_installed_checkpoint_before_the_restore_r
     }
 }
 
+/// The earlier checkpoint is the fallback of the later one.
+#[test]
+fn a_second_install_keeps_the_entry_at_the_first_until_its_restore_record_is_durable() {
+    for index in 1..11 {
+        let mut disk = MemoryDisk::new();
+        let mut wal = begin(&mut disk);
+        write(&mut wal, &mut disk, 1, 11);
+        wal.append(restore(1, index, false));
+        wal.release_behind(ONE, Index(index));
+        wal.release(ONE, Index(index));
+        wal.append(restore(1, 20, false));
+        wal.release_behind(ONE, Index(20));
+        maintenance(&mut wal, &mut disk);
+        assert!(
+            start(&mut disk.clone()).groups[&ONE].entries.contains_key(&Index(index)),
+            "{index}"
+        );
+        drain(&mut wal, &mut disk, Time(1));
+        assert!(disk.content(FLOOR).is_some());
+    }
+}
+
 #[test]
 fn one_unreleased_group_blocks_segment_deletion() {
     let mut disk = MemoryDisk::new();

@@ -288,6 +288,50 @@ fn a_start_completes_an_install_over_a_diverged_log() {
     interrupt_an_install(LogAtInstall::Diverged);
 }
 
+/// The log records neither of two installs, and hangs at the next start. Then the later checkpoint is corrupted.
+#[test]
+fn a_hung_log_keeps_the_entry_that_contradicts_an_installed_checkpoint() {
+    // Each entry fills a segment, so that the log can be released exactly up to a checkpoint.
+    let value = &*"v".repeat(options("a", 0).segment_bytes as usize / 2).leak();
+    let mut cluster = settled();
+    let node = cluster.leader();
+    let advance = |cluster: &mut Cluster| {
+        (0..20).for_each(|_| _ = cluster.put((node + 1) % 3, "kept", value));
+    };
+    // The metadata group gets two checkpoints, and holds back no segment.
+    advance(&mut cluster);
+    cluster.cut = Some(node);
+    (0..60).for_each(|_| _ = cluster.ask(node, put("lost", value)));
+    advance(&mut cluster);
+    kill_after_an_install(&mut cluster, node);
+    let mut hung = cluster.disks[node].clone();
+    start_isolated(&mut cluster, node);
+    advance(&mut cluster);
+    let later = kill_after_an_install(&mut cluster, node);
+    for (file, content) in cluster.disks[node].contents().filter(|it| it.0.starts_with("state-1-"))
+    {
+        let content = content.to_vec().into();
+        hung.perform(DiskOp::Replace { file: file.into(), content });
+    }
+    cluster.disks[node] = hung;
+    cluster.stalled.insert(node);
+    // A new checkpoint would replace the earlier one.
+    cluster.pauses_job_at = Some(writes_chunk);
+    start_isolated(&mut cluster, node);
+    cluster.kill(node);
+    assert!(cluster.disks[node].rot(&later, 40, 1));
+    cluster.stalled.remove(&node);
+    cluster.cut = None;
+    cluster.start(node);
+    let Booted { report, .. } = cluster.nodes[node].as_ref().unwrap();
+    assert!(
+        report.contains("the log of g1 now begins there") || harness::protocol().has_gaps(),
+        "{report}"
+    );
+    cluster.run(in_step);
+    assert_eq!(cluster.get(node, "lost"), None);
+}
+
 /// Under Multi-Paxos the node applied those entries, because a later commit index covered their slots.
 #[test]
 #[ignore = "long"]

@@ -208,8 +208,8 @@ impl RandomFaults {
 
     /// Schedules the restart of a crashed node, and may corrupt its disk first.
     fn on_node_down(&mut self, node: usize, world: &mut World) {
-        if self.happens(self.params.sole_corruption) {
-            world.faults().corrupt(node, Corruption::Sole);
+        if self.happens(self.params.corruption_without_fallback) {
+            world.faults().corrupt(node, Corruption::WithoutFallback);
         } else if self.prng.chance(self.params.double_corruption, 10_000) {
             world.faults().corrupt(node, Corruption::Both);
         } else if self.log_corruption.chance(self.params.log_corruption, 10_000) {

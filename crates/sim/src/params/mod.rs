@@ -293,7 +293,7 @@ pub struct FaultParams {
     /// Restarts that the next crash follows at once.
     pub early_crashes: u64,
     /// Crashes after which a checkpoint without a fallback is corrupted.
-    pub sole_corruption: u64,
+    pub corruption_without_fallback: u64,
     /// The mean time between operator actions; zero disables them.
     pub operator: Duration,
     /// The time between two changes of members, on average; zero: there is none.
@@ -524,7 +524,7 @@ impl FaultParams {
             write_bursts: 0,
             switch_crashes: 0,
             early_crashes: 0,
-            sole_corruption: 0,
+            corruption_without_fallback: 0,
             operator: zero,
             members: zero,
             moment: zero,
@@ -555,7 +555,7 @@ impl FaultParams {
             write_bursts: 0,
             switch_crashes: one_of(prng, &[0, 3_000]),
             early_crashes: 0,
-            sole_corruption: 0,
+            corruption_without_fallback: 0,
             operator: election * one_of(prng, &[0, 2, 5]),
             members: Duration::ZERO,
             moment: Duration::ZERO,

@@ -267,7 +267,7 @@ impl Params {
         self.faults.down = self.election * some(prng.between(1, 4));
         self.faults.switch_crashes = 8_000;
         self.faults.early_crashes = 4_000;
-        self.faults.sole_corruption = one_of(prng, &[2_000, 5_000]);
+        self.faults.corruption_without_fallback = one_of(prng, &[2_000, 5_000]);
     }
 
     /// Three nodes, few other troubles.

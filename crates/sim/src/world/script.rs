@@ -268,7 +268,7 @@ impl fmt::Display for Intervention {
                     Corruption::Newest => "the newest checkpoint",
                     Corruption::Older => "the older checkpoint",
                     Corruption::Both => "both checkpoints",
-                    Corruption::Sole => "a checkpoint without a fallback",
+                    Corruption::WithoutFallback => "a checkpoint without a fallback",
                     Corruption::Log => "some of the log",
                     Corruption::Tail => "the last records of the log",
                 };

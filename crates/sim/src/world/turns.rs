@@ -145,7 +145,7 @@ impl World {
                 self.counts.repairs += 1;
                 known.lost_data = false;
                 known.rolled_back = false;
-                known.lost_sole = false;
+                known.lost_checkpoint = None;
             }
             Note::Encryption(_) => host.check_encryption(),
             Note::RolledBack { .. } => known.lost_data = true,

@@ -19,7 +19,7 @@ pub enum Corruption {
     /// Both checkpoints. The node loses data unless its log reaches back before them.
     Both,
     /// The newest checkpoint of the default group, if it may have no fallback, as after an install. The node may lose data.
-    Sole,
+    WithoutFallback,
     /// Something durable in the log.
     Log,
     /// The end of the log, with every record that vouches for it.
@@ -34,8 +34,8 @@ pub(crate) struct Checkpoints {
     pub(crate) lost_data: bool,
     /// The disk went back to an older copy, so a leader may send the node into repair at any time.
     pub(crate) rolled_back: bool,
-    /// A checkpoint without a fallback was corrupted, and no repair has been reported since.
-    pub(crate) lost_sole: bool,
+    /// The index of a corrupted checkpoint of the default group that had no fallback, until the node has replaced it.
+    pub(crate) lost_checkpoint: Option<Index>,
     /// The next start must report log corruption.
     reported: bool,
 }
@@ -77,14 +77,16 @@ enum Damaged {
 }
 
 impl Checkpoints {
-    /// Whether the node may hold less than it has acknowledged. A restarted node acknowledges the committed entries of an
+    /// Whether the node may be right to report this rollback. A restarted node acknowledges the committed entries of an
     /// installed checkpoint before its restore record is durable, so it may lose them without noticing.
-    pub(crate) const fn may_be_older(&self) -> bool {
-        self.rolled_back || self.lost_sole
+    pub(crate) fn explains_rollback(&self, report: &str) -> bool {
+        let is_of_default = report.contains(&format!("acknowledgement of {} ", GroupId::DEFAULT));
+        self.rolled_back || is_of_default && self.lost_checkpoint.is_some()
     }
 
     /// Records a new current checkpoint, written locally or installed from a peer. No log precedes an installed one.
     pub(crate) fn on_current(&mut self, group: GroupId, index: Index, own: bool, disk: &SimDisk) {
+        self.lost_checkpoint.take_if(|lost| group == GroupId::DEFAULT && *lost <= index);
         let newest = disk.switched(group).cloned();
         let before = self.groups.remove(&group);
         let same_index = before.as_ref().is_some_and(|before| before.index == index);
@@ -112,11 +114,9 @@ impl Checkpoints {
         let newest = group.newest.as_ref().and_then(slot_of)?.to_owned();
         let older = other_slot(&newest)?;
         let slots: &[&String] = match corruption {
-            Corruption::Newest | Corruption::Sole | Corruption::Log | Corruption::Tail => {
-                &[&newest]
-            }
             Corruption::Older => &[&older],
             Corruption::Both => &[&newest, &older],
+            _ => &[&newest],
         };
         let mut files = Vec::new();
         for slot in slots {
@@ -134,8 +134,12 @@ impl Checkpoints {
         Some(files)
     }
 
-    /// Injects [`Corruption::Sole`] and returns the affected file.
-    pub(crate) fn corrupt_sole(&mut self, disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
+    /// Injects [`Corruption::WithoutFallback`] and returns the affected file.
+    pub(crate) fn corrupt_without_fallback(
+        &mut self,
+        disk: &mut SimDisk,
+        prng: &mut Prng,
+    ) -> Option<String> {
         let group = self.groups.entry(GroupId::DEFAULT).or_default();
         let switch = disk.switched(GroupId::DEFAULT).filter(|it| !group.has_fallback(Some(it)))?;
         let slot = slot_of(switch)?.to_owned();
@@ -143,7 +147,7 @@ impl Checkpoints {
         group.damaged.insert(slot, Damaged::Perhaps);
         group.spare = false;
         self.lost_data = true;
-        self.lost_sole = true;
+        self.lost_checkpoint = self.lost_checkpoint.max(Some(group.index));
         Some(file)
     }
 

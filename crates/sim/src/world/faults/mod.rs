@@ -163,7 +163,9 @@ impl Faults<'_> {
         let what = match corruption {
             Corruption::Log => host.checkpoints.corrupt_log(&mut host.disk, &mut prng),
             Corruption::Tail => host.checkpoints.lose_tail(&mut host.disk, &mut prng),
-            Corruption::Sole => host.checkpoints.corrupt_sole(&mut host.disk, &mut prng),
+            Corruption::WithoutFallback => {
+                host.checkpoints.corrupt_without_fallback(&mut host.disk, &mut prng)
+            }
             _ => host
                 .checkpoints
                 .corrupt(&mut host.disk, corruption, &mut prng)
@@ -173,9 +175,10 @@ impl Faults<'_> {
         *match corruption {
             Corruption::Log => &mut self.world.counts.corrupted_logs,
             Corruption::Tail => &mut self.world.counts.lost_ends,
-            Corruption::Newest | Corruption::Older | Corruption::Both | Corruption::Sole => {
-                &mut self.world.counts.corrupted_checkpoints
-            }
+            Corruption::Newest
+            | Corruption::Older
+            | Corruption::Both
+            | Corruption::WithoutFallback => &mut self.world.counts.corrupted_checkpoints,
         } += 1;
         let content = || format!("disk  {} {corruption:?} {what}", name(node));
         self.world.record_event(EventKind::Disk, node, content);

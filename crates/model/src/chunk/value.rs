@@ -31,13 +31,20 @@ pub struct ValueChunk {
     /// The size of its content.
     pub bytes: u32,
     must_move: AtomicBool,
+    is_deleted: AtomicBool,
 }
 
 impl ValueChunk {
     /// A chunk that is durable.
     #[must_use]
     pub const fn new(group: GroupId, id: ChunkId, bytes: u32) -> Self {
-        Self { group, id, bytes, must_move: AtomicBool::new(false) }
+        Self {
+            group,
+            id,
+            bytes,
+            must_move: AtomicBool::new(false),
+            is_deleted: AtomicBool::new(false),
+        }
     }
 
     /// Whether checkpoints must move its values first: no copy is whole, or one was removed to free a full disk.
@@ -48,6 +55,16 @@ impl ValueChunk {
     /// Sets [`ValueChunk::must_move`]. Returns whether it was not set before.
     pub fn request_move(&self) -> bool {
         !self.must_move.swap(true, Ordering::Relaxed)
+    }
+
+    /// Whether its replica was removed from this node. A read or a backup may still refer to it, but missing files are no damage.
+    pub fn is_deleted(&self) -> bool {
+        self.is_deleted.load(Ordering::Relaxed)
+    }
+
+    /// Sets [`ValueChunk::is_deleted`], before its files are deleted.
+    pub fn mark_deleted(&self) {
+        self.is_deleted.store(true, Ordering::Relaxed);
     }
 }
 

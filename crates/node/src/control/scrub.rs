@@ -59,7 +59,7 @@ impl Scrub {
             let Some(next) = urgent.or_else(|| self.pass.pop_if(|_| self.next_chunk <= now)) else {
                 return;
             };
-            if let Some(chunk) = next.upgrade()
+            if let Some(chunk) = next.upgrade().filter(|it| !it.is_deleted())
                 && let Some(replica) = host.groups.get_mut(chunk.group)
             {
                 if replica.checkpoints.stored.is_writing_without(host.wal.key().id()) {

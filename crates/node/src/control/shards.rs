@@ -279,6 +279,7 @@ impl ShardReconciler {
             watches.relay(group, &mut replica.watches);
             host.on_shown(group, replica.machine().applied());
         }
+        replica.checkpoints.stored.value_chunks.in_use().for_each(|it| it.mark_deleted());
         let (retained, machine) = replica.into_parts();
         self.retained_votes.insert(group, retained);
         self.clearing.insert(group);

@@ -70,8 +70,16 @@ struct LoadState {
     is_large: bool,
     /// A single value is cached. More are a list, which would only displace others.
     is_cached: bool,
-    /// Some value could not be read in many attempts.
-    has_failed: bool,
+    failure: Option<LoadFailure>,
+}
+
+/// Why the waiter of a load should give up.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum LoadFailure {
+    /// A value could not be read in many attempts.
+    Unreadable,
+    /// A value was deleted with its replica.
+    Deleted,
 }
 
 /// A value of a load.
@@ -189,7 +197,7 @@ impl ValueLoader {
                 bytes,
                 is_large,
                 is_cached,
-                has_failed: false,
+                failure: None,
             },
         );
         load
@@ -240,9 +248,14 @@ impl ValueLoader {
             <= self.cache.bytes() + bytes_max
     }
 
+    /// Why a load that has not ended is unlikely to, if it is.
+    pub(crate) fn failure(&self, load: &ValueLoad) -> Option<LoadFailure> {
+        self.loads.get(&*load.0).filter(|it| it.missing > 0)?.failure
+    }
+
     /// Whether one of the values of a load could not be read in many attempts.
     pub(crate) fn is_failing(&self, load: &ValueLoad) -> bool {
-        self.loads.get(&*load.0).is_some_and(|it| it.has_failed && it.missing > 0)
+        self.failure(load) == Some(LoadFailure::Unreadable)
     }
 
     /// Caches values that a checkpoint has stored.
@@ -330,8 +343,12 @@ impl ValueLoader {
             let waiter = self.loads.get(&wanted.load).map(|it| it.waiter);
             match (loaded, &suspect) {
                 (None, Some(chunk)) if waiter.is_some_and(|it| it != LoadWaiter::Peer) => {
+                    if chunk.is_deleted() {
+                        self.on_failure(wanted.load, LoadFailure::Deleted);
+                        continue;
+                    }
                     if wanted.failures >= FAILURES_MAX {
-                        self.on_failure(wanted.load);
+                        self.on_failure(wanted.load, LoadFailure::Unreadable);
                     }
                     let name = Bytes::copy_from_slice(wanted.value.name());
                     self.questions.push(PeerQuestion {
@@ -353,9 +370,9 @@ impl ValueLoader {
     }
 
     /// Lets the waiter of a load decide whether to go on waiting.
-    fn on_failure(&mut self, load: u64) {
+    fn on_failure(&mut self, load: u64, failure: LoadFailure) {
         let Some(state) = self.loads.get_mut(&load) else { return };
-        state.has_failed = true;
+        state.failure = Some(failure);
         if let LoadWaiter::Replica(group) = state.waiter {
             self.woken.insert(group);
         }

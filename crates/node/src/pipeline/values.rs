@@ -1,11 +1,12 @@
 //! Holds back responses until their large values are in memory, and exchanges values with peers that cannot read them.
 
-use crate::disk::values::{LoadWaiter, PeerQuestion, ValueLoad};
+use crate::disk::values::{LoadFailure, LoadWaiter, PeerQuestion, ValueLoad};
 use crate::event::{Action, Class, Note, Response, Served};
 use crate::host::ReplicaHost;
 use crate::peer::wire::PeerMessage;
 use crate::request::admission::QueuedResponse;
 use crate::request::deferred::DeferredRead;
+use crate::request::poll::Gap;
 use crate::state::budget::WorkKind;
 use crate::state::read::try_read;
 use alloc::collections::BTreeMap;
@@ -13,7 +14,7 @@ use alloc::vec::Vec;
 use base::limits::REQUESTS_MAX;
 use base::{GroupId, NodeId, RequestId, Time};
 use bytes::Bytes;
-use model::contract::{Change as _, NotRetained};
+use model::contract::Change as _;
 use model::value::{ValueHandle, ValueNeeds};
 use model::{BadRequest, Metered, RequestError, Unavailable, UnknownOutcome};
 
@@ -117,17 +118,12 @@ impl ValueWaits {
     pub(crate) fn tick(&mut self, host: &mut ReplicaHost, now: Time) {
         self.responses.retain(|id, it| {
             let is_poll = matches!(it.response, Response::Changes(_));
-            if is_poll && it.served.as_ref().is_some_and(|it| !host.groups.has(it.group)) {
-                // The values are deleted with the replica. The new holder has them.
-                host.requests.reject(*id, Unavailable::Elsewhere);
-                return false;
-            }
+            let failure = host.values.failure(&it.load);
             if let Response::Changes(poll) = &mut it.response
                 && let Ok((_, next)) = poll.changes
-                && host.values.is_failing(&it.load)
+                && failure == Some(LoadFailure::Unreadable)
             {
-                // As for too many values: only the watches that need this one end.
-                poll.changes = Err(NotRetained { oldest: next });
+                poll.changes = Err(Gap::Unreadable { next });
                 host.requests.respond(*id, it.served.take(), it.response.clone());
                 return false;
             }
@@ -135,14 +131,15 @@ impl ValueWaits {
             // A poll outlasts its deadline while the disk reads its values: a retry would start the same reads from the beginning.
             let is_advancing_poll =
                 is_poll && host.values.has_begun(&it.load) && !host.stall.is_stalled();
-            let why: RequestError = if host.values.is_failing(&it.load) {
-                Unavailable::ValueUnreadable.into()
-            } else if is_late && host.values.waits_for_memory(&it.load) {
-                Unavailable::TooManyRequests.into()
-            } else if it.deadline <= now && !is_advancing_poll {
-                UnknownOutcome::TimedOut.into()
-            } else {
-                return true;
+            let why: RequestError = match failure {
+                Some(LoadFailure::Unreadable) => Unavailable::ValueUnreadable.into(),
+                // Like the other requests of a removed replica.
+                Some(LoadFailure::Deleted) => UnknownOutcome::LeaderChanged.into(),
+                None if is_late && host.values.waits_for_memory(&it.load) => {
+                    Unavailable::TooManyRequests.into()
+                }
+                None if it.deadline <= now && !is_advancing_poll => UnknownOutcome::TimedOut.into(),
+                None => return true,
             };
             host.requests.reject(*id, why);
             false
@@ -211,7 +208,7 @@ fn fill(
             changes.iter().for_each(|it| it.need_values(&mut needs));
             if host.values.is_too_much_for_events(&needs) {
                 // Each watch then asks for that history with its own filter, so only those end that want all of it.
-                poll.changes = Err(NotRetained { oldest: *next });
+                poll.changes = Err(Gap::NotRetained { next: *next });
             } else if needs.is_met() {
                 changes.iter_mut().for_each(|it| it.fill_values());
             } else {

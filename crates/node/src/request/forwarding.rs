@@ -233,12 +233,12 @@ fn take_served(reader: &mut Reader) -> Read<Served> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::request::poll::Gap;
     use crate::request::poll::PollMode;
     use base::{KeyspaceId, NodeId, Revision};
     use etcd::{
         Alarm, AlarmKind, KeyRange, LeaseQuery, LeaseStatus, OpResult, Put, RangeQuery, Txn, TxnOp,
     };
-    use model::contract::NotRetained;
 
     #[test]
     fn golden_requests_are_unchanged_and_read_back() {
@@ -328,9 +328,13 @@ mod tests {
         let value = "v".into();
         let kv = etcd::KeyValue { key, create, modified, version: 2, lease: 4, value, extension };
         let change = etcd::Change { kv: (&kv).into(), deleted: false, previous: Some(kv.into()) };
-        let polled = [Ok((vec![change.into()], Revision(9))), Err(NotRetained { oldest: create })]
-            .map(|changes| PollResponse { revision: Revision(9), fence: 3, changes })
-            .map(|it| Response::Changes(Box::new(it)));
+        let polled = [
+            Ok((vec![change.into()], Revision(9))),
+            Err(Gap::NotRetained { next: create }),
+            Err(Gap::Unreadable { next: create }),
+        ]
+        .map(|changes| PollResponse { revision: Revision(9), fence: 3, changes })
+        .map(|it| Response::Changes(Box::new(it)));
         let responses = responses.into_iter().chain(polled).chain([Response::Done]);
         let responses = responses.map(|it| (Some(served.clone()), it));
         let mut bodies = Vec::new();

@@ -3,8 +3,7 @@
 use alloc::vec::Vec;
 use base::codec::{Reader, Writer};
 use base::{Index, NodeId, Revision};
-use model::codec::{Codec, Read, invalid, read_flags, read_number};
-use model::contract::NotRetained;
+use model::codec::{Codec, Read, invalid, read_number};
 use service::{Change, Filter};
 
 /// A request for the next changes of a shard.
@@ -39,7 +38,37 @@ pub struct PollResponse {
     /// The replica's fence: the least revision of the users that it accepts.
     pub fence: u64,
     /// All matching changes before a revision, in order, and that revision.
-    pub changes: Result<(Vec<Change>, Revision), NotRetained>,
+    pub changes: Result<(Vec<Change>, Revision), Gap>,
+}
+
+/// Why a response lacks the changes from the poll's first revision on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Gap {
+    /// They are compacted, or have too many large values for one response.
+    NotRetained {
+        /// The first revision after the gap.
+        next: Revision,
+    },
+    /// Neither the replica's disk nor a peer gives one of their large values.
+    Unreadable {
+        /// The first revision after the gap.
+        next: Revision,
+    },
+}
+
+impl Gap {
+    pub(crate) const fn next(self) -> Revision {
+        match self {
+            Self::NotRetained { next } | Self::Unreadable { next } => next,
+        }
+    }
+}
+
+impl PollResponse {
+    /// The revision at which the next poll begins.
+    pub(crate) fn next(&self) -> Revision {
+        self.changes.as_ref().map_or_else(|gap| gap.next(), |(_, next)| *next)
+    }
 }
 
 impl Codec for Poll {
@@ -76,23 +105,26 @@ impl Codec for PollResponse {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_u64(self.revision.0);
         out.put_varint(self.fence);
-        out.put_u8(u8::from(self.changes.is_ok()));
         match &self.changes {
-            Ok((changes, next)) => {
+            Err(Gap::NotRetained { .. }) => out.put_u8(0),
+            Ok((changes, _)) => {
+                out.put_u8(1);
                 changes.put(out);
-                out.put_u64(next.0);
             }
-            Err(NotRetained { oldest }) => out.put_u64(oldest.0),
+            Err(Gap::Unreadable { .. }) => out.put_u8(2),
         }
+        out.put_u64(self.next().0);
     }
 
     fn take(reader: &mut Reader) -> Read<Self> {
         let take_revision = |reader: &mut Reader| read_number(reader, "revision").map(Revision);
         let revision = take_revision(reader)?;
         let fence = reader.varint()?;
-        let changes = match read_flags(reader, 1, "result of a poll")? {
-            0 => Err(NotRetained { oldest: take_revision(reader)? }),
-            _ => Ok((Vec::take(reader)?, take_revision(reader)?)),
+        let changes = match reader.u8()? {
+            0 => Err(Gap::NotRetained { next: take_revision(reader)? }),
+            1 => Ok((Vec::take(reader)?, take_revision(reader)?)),
+            2 => Err(Gap::Unreadable { next: take_revision(reader)? }),
+            other => return invalid("result of a poll", other),
         };
         Ok(Self { revision, fence, changes })
     }

@@ -573,33 +573,134 @@ fn a_watch_that_needs_a_lost_value_ends_with_an_error() {
     cluster.run(|it| it.watched.iter().any(|(_, it)| *it == error));
 }
 
+/// Three nodes with a keyspace of one shard, whose only replica has its values on disk.
+struct SingleReplica {
+    cluster: Cluster,
+    keyspace: KeyspaceId,
+    group: GroupId,
+    holder: usize,
+    relay: usize,
+}
+
+impl SingleReplica {
+    fn new() -> Self {
+        let mut cluster = Cluster::founded(3, small_cache);
+        cluster.run(Cluster::led);
+        let Response::Keyspaces(created) = create(&mut cluster, 0, 1, 1) else { panic!() };
+        let group = created[0].shards[0].group;
+        let keyspace = KeyspaceId::named("orders");
+        for number in 0..KEYS {
+            let put = Request { keyspace, ..put(&key(number), &value(number)) };
+            revision(&answer(&mut cluster, 0, put));
+        }
+        wait(&mut cluster, Duration::from_secs(1));
+        let holder = (0..3).find(|at| lane(&cluster, *at).leads(group)).unwrap();
+        Self { cluster, keyspace, group, holder, relay: (holder + 1) % 3 }
+    }
+
+    fn watch_at_relay(&mut self, key: WatchKey, open: WatchOpen) {
+        let open = WatchOpen { keyspace: self.keyspace, ..open };
+        self.cluster.step(self.relay, Event::Watch { key, open });
+    }
+
+    /// Moves the shard, and waits until the former holder has deleted its values.
+    fn move_to(&mut self, node: usize) {
+        let nodes = vec![crate::scaling::id(&self.cluster, node)];
+        let place = KeyspaceChange::Place { group: self.group, nodes };
+        self.cluster.answer(self.relay, plain(Body::ChangeKeyspaces(place)));
+        self.cluster.run(|it| value_files(it, self.holder).is_empty());
+        self.holder = node;
+    }
+
+    fn pause_next_read(&mut self) {
+        self.cluster.pauses_job_at = Some(|op| matches!(op, DiskOp::Read { .. }));
+    }
+
+    fn move_during_paused_read(&mut self) {
+        self.cluster.run(|it| it.pauses_job_at.is_none());
+        self.move_to((self.relay + 1) % 3);
+        self.cluster.resume_job();
+    }
+}
+
+/// The first watch that has ended, with its last event.
+fn ended_watch(cluster: &Cluster) -> Option<&(WatchKey, WatchEvent)> {
+    let mut events = cluster.watched.iter();
+    events.find(|(_, it)| matches!(it, WatchEvent::NotRetained { .. } | WatchEvent::Error(_)))
+}
+
 #[test]
 fn a_relayed_watch_continues_if_its_shard_moves_while_the_holder_reads_its_values() {
-    let mut cluster = Cluster::founded(3, small_cache);
-    cluster.run(Cluster::led);
-    let Response::Keyspaces(created) = create(&mut cluster, 0, 1, 1) else { panic!() };
-    let group = created[0].shards[0].group;
-    let keyspace = KeyspaceId::named("orders");
-    for number in 0..KEYS {
-        let put = Request { keyspace, ..put(&key(number), &value(number)) };
-        revision(&answer(&mut cluster, 0, put));
+    let mut shard = SingleReplica::new();
+    shard.pause_next_read();
+    shard.watch_at_relay(WatchKey(1), watch_of(Some(Revision(1)), false));
+    shard.move_during_paused_read();
+    shard.cluster.run(|it| changes(it).len() == KEYS || ended_watch(it).is_some());
+    assert_eq!(ended_watch(&shard.cluster), None);
+}
+
+#[test]
+fn only_the_relayed_watch_that_needs_a_lost_value_ends_and_not_as_compacted() {
+    for needs_it in [watch_of(Some(Revision(1)), false), watch_of(None, true)] {
+        let mut shard = SingleReplica::new();
+        damage(&mut shard.cluster, shard.holder, 5, &["a", "b"]);
+        shard.watch_at_relay(WatchKey(1), needs_it);
+        shard.watch_at_relay(WatchKey(2), watch_of(None, false));
+        let SingleReplica { mut cluster, keyspace, .. } = shard;
+        wait(&mut cluster, Duration::from_secs(1));
+        revision(&answer(&mut cluster, 0, Request { keyspace, ..put(&key(5), "news") }));
+        cluster.run(|it| ended_watch(it).is_some());
+        let error = WatchEvent::Error(Unavailable::ValueUnreadable.into());
+        assert_eq!(ended_watch(&cluster), Some(&(WatchKey(1), error)));
+        cluster.run(|it| changes(it).iter().any(|it| it.kv.fields().value == b"news"));
+        assert_eq!(cluster.status(shard.relay).queues.watches, 1);
     }
-    wait(&mut cluster, Duration::from_secs(1));
-    let holder = (0..3).find(|at| lane(&cluster, *at).leads(group)).unwrap();
-    let relay = (holder + 1) % 3;
-    let nodes = vec![cluster.nodes[(holder + 2) % 3].as_ref().unwrap().me];
+}
 
-    cluster.pauses_job_at = Some(|op| matches!(op, DiskOp::Read { .. }));
-    let open = WatchOpen { keyspace, ..watch_of(Some(Revision(1)), false) };
-    cluster.step(relay, Event::Watch { key: WatchKey(1), open });
-    cluster.run(|it| it.pauses_job_at.is_none());
-    cluster.answer(relay, plain(Body::ChangeKeyspaces(KeyspaceChange::Place { group, nodes })));
-    cluster.run(|it| value_files(it, holder).is_empty());
-    cluster.resume_job();
+#[test]
+fn a_read_whose_shard_moves_while_it_waits_for_the_disk_reports_no_damage() {
+    for is_forwarded in [false, true] {
+        let mut shard = SingleReplica::new();
+        let at = if is_forwarded { shard.relay } else { shard.holder };
+        let request = Request { keyspace: shard.keyspace, ..read(one(0)) };
+        shard.pause_next_read();
+        let id = shard.cluster.ask(at, request.clone());
+        shard.move_during_paused_read();
+        shard.cluster.run(|it| it.responses.contains_key(&id));
+        let retry = Response::Error(UnknownOutcome::LeaderChanged.into());
+        assert_eq!(shard.cluster.responses[&id], retry);
+        result(answer(&mut shard.cluster, at, request));
+    }
+}
 
-    let has_ended = |it: &(_, WatchEvent)| matches!(it.1, WatchEvent::NotRetained { .. });
-    cluster.run(|it| changes(it).len() == KEYS || it.watched.iter().any(has_ended));
-    assert_eq!(changes(&cluster).len(), KEYS, "{:?}", cluster.watched.last());
+#[test]
+fn a_backup_that_outlives_its_replica_reports_no_damage_to_the_next_replica() {
+    let mut shard = SingleReplica::new();
+    let SingleReplica { keyspace, holder, relay, .. } = shard;
+    let backup = Request { keyspace, ..plain(Body::Read(StateQuery::Snapshot { partial: false })) };
+    let Response::Snapshot(mut snapshot) = answer(&mut shard.cluster, holder, backup) else {
+        panic!()
+    };
+    while snapshot.needs().is_met() {
+        snapshot.next_chunk().unwrap();
+    }
+    shard.move_to(relay);
+    // Otherwise the next replica would get the same files.
+    let delete = Command::DeleteRange(DeleteRange { range: all(), want_previous: false });
+    let revision = revision(&answer(&mut shard.cluster, 0, Request { keyspace, ..write(delete) }));
+    let compact = Command::Compact(Compact { revision, physical: true });
+    result(answer(&mut shard.cluster, 0, Request { keyspace, ..write(compact) }));
+    shard.cluster.run(|it| value_files(it, relay).is_empty());
+    shard.move_to(holder);
+    let SingleReplica { mut cluster, group, .. } = shard;
+    cluster.run(|it| lane(it, holder).leads(group));
+
+    let response = cluster.load(holder, snapshot.needs());
+    wait(&mut cluster, Duration::from_secs(2));
+    let is_damage =
+        |it: &&Note| matches!(it, Note::ValuesDamaged { .. } | Note::ValueUnreadable { .. });
+    assert_eq!(cluster.notes.iter().map(|(_, it)| it).find(is_damage), None);
+    assert_eq!(response, Response::Error(UnknownOutcome::LeaderChanged.into()));
 }
 
 fn rescue_options() -> RescueOptions {

@@ -203,7 +203,10 @@ impl Feed {
         let known = self.known;
         let revision = polled.revision;
         self.index = self.index.max(served.index);
-        let (changes, next) = polled.changes.inspect_err(|_| self.known = known.max(revision))?;
+        let (changes, next) = polled
+            .changes
+            .inspect_err(|_| self.known = known.max(revision))
+            .map_err(|gap| NotRetained { oldest: gap.next() })?;
         changes.into_iter().filter(|it| it.revision() > known).for_each(|it| self.add_change(it));
         self.known = known.max(Revision(next.0.saturating_sub(1)));
         Ok(())

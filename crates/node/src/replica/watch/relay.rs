@@ -11,15 +11,15 @@
 
 use super::cohorts::CohortId;
 use super::limiter::WORK_PER_TURN;
-use super::{HistoryPage, WatchStart, Watches};
+use super::{WatchStart, Watches};
 use crate::event::{Action, NO_TERM, Queues, RequestError, WatchEvent};
-use crate::request::poll::{Poll, PollMode, PollResponse};
+use crate::request::poll::{Gap, Poll, PollMode, PollResponse};
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use base::{Index, NodeId, Revision, Time, WatchKey};
 use model::Unavailable;
 use model::contract::{Change as _, Filter as _, NotRetained, Page};
-use service::Filter;
+use service::{Events, Filter};
 
 /// Reads of history that the relay of one shard has in flight.
 const HISTORY_READS_MAX: usize = 16;
@@ -45,7 +45,7 @@ pub(crate) struct Relay {
     /// The cohorts that need history: not requested yet, requested by the poll of that number, and ready.
     behind: VecDeque<CohortId>,
     reading: BTreeMap<u64, (CohortId, Revision)>,
-    pages: Vec<(CohortId, HistoryPage)>,
+    pages: Vec<(CohortId, Result<Page<Events>, Gap>)>,
     /// A poll has failed. No other is sent before the next tick.
     pub(crate) is_paused: bool,
 }
@@ -246,7 +246,7 @@ impl Relay {
         self.term = self.term.max(response.as_ref().map_or(NO_TERM, |it| it.1));
         let response = response.map(|it| it.0);
         if let Some((cohort, from)) = self.reading.remove(&number) {
-            let moves_on = |it: &PollResponse| continues(it, from) && next_of(it) > from;
+            let moves_on = |it: &PollResponse| continues(it, from) && it.next() > from;
             return self.on_history(cohort, response.filter(moves_on));
         }
         self.poll = None;
@@ -257,9 +257,8 @@ impl Relay {
         }
         match response.filter(|it| continues(it, self.watches.feeds.seen.next())) {
             None => self.is_paused = true,
-            Some(PollResponse { changes: Err(NotRetained { oldest }), .. }) => {
-                self.watches.skip_to(oldest.prev());
-            }
+            // Each cohort then reads that history with its own filter, so only those end that need what is missing.
+            Some(PollResponse { changes: Err(gap), .. }) => self.watches.skip_to(gap.next().prev()),
             Some(PollResponse { changes: Ok((changes, next)), revision, .. }) => {
                 self.on_current(number, revision, out);
                 if !changes.is_empty() {
@@ -321,6 +320,14 @@ impl Relay {
         let Self { watches, behind, pages, .. } = self;
         let revision = watches.feeds.seen;
         for (cohort, page) in pages.drain(..) {
+            let page = match page {
+                Ok(page) => Ok(page),
+                Err(Gap::NotRetained { next }) => Err(NotRetained { oldest: next }),
+                Err(Gap::Unreadable { .. }) => {
+                    watches.fail(cohort, Unavailable::ValueUnreadable.into(), self.term, out);
+                    continue;
+                }
+            };
             watches.on_page(cohort, page, revision, self.term, &mut { WORK_PER_TURN }, out);
         }
         let history = &mut |cohort, _: &Filter, _| {
@@ -337,15 +344,10 @@ impl Relay {
     }
 }
 
-/// The revision at which the next poll begins after this response.
-fn next_of(response: &PollResponse) -> Revision {
-    response.changes.as_ref().map_or_else(|it| it.oldest, |(_, next)| *next)
-}
-
 /// Whether a response can be that to a poll from this revision. It comes from another node, and is input.
 fn continues(response: &PollResponse, from: Revision) -> bool {
     match &response.changes {
-        Err(NotRetained { oldest }) => *oldest > from,
+        Err(gap) => gap.next() > from,
         Ok((changes, next)) => {
             let revisions = changes.iter().map(|change| change.revision());
             *next >= from

@@ -527,6 +527,8 @@ pub enum Note {
     /// A leader has shown that this node lacks entries which it had acknowledged. It does not vote until it is
     /// repaired.
     RolledBack {
+        /// The group of those entries.
+        group: GroupId,
         /// The evidence.
         why: String,
     },

@@ -84,7 +84,7 @@ impl Repair {
             None => {
                 self.markers.push_back(lost::write_marker(lost::MARK_FILE, &why));
                 self.damage = Some((why.clone(), RepairStage::CatchingUp));
-                out.push(Action::Note(Note::RolledBack { why }));
+                out.push(Action::Note(Note::RolledBack { group, why }));
                 self.write_marker(out);
             }
         }

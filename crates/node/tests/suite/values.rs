@@ -612,6 +612,11 @@ impl SingleReplica {
         self.holder = node;
     }
 
+    fn backup(&self) -> Request {
+        let read = Body::Read(StateQuery::Snapshot { partial: false });
+        Request { keyspace: self.keyspace, ..plain(read) }
+    }
+
     fn pause_next_read(&mut self) {
         self.cluster.pauses_job_at = Some(|op| matches!(op, DiskOp::Read { .. }));
     }
@@ -674,10 +679,29 @@ fn a_read_whose_shard_moves_while_it_waits_for_the_disk_reports_no_damage() {
 }
 
 #[test]
+fn a_forwarded_backup_follows_its_shard() {
+    let mut shard = SingleReplica::new();
+    shard.pause_next_read();
+    let id = shard.cluster.ask(shard.relay, shard.backup());
+    shard.move_during_paused_read();
+    shard.cluster.run(|it| it.responses.contains_key(&id));
+    assert!(matches!(shard.cluster.responses[&id], Response::Snapshot(_)));
+}
+
+#[test]
+fn a_forwarded_backup_reports_a_lost_value() {
+    let mut shard = SingleReplica::new();
+    damage(&mut shard.cluster, shard.holder, 5, &["a", "b"]);
+    let response = shard.cluster.answer(shard.relay, shard.backup());
+    assert_eq!(response, Response::Error(Unavailable::ValueUnreadable.into()));
+    assert_eq!(shard.cluster.status(shard.holder).queues.part_bytes, 0);
+}
+
+#[test]
 fn a_backup_that_outlives_its_replica_reports_no_damage_to_the_next_replica() {
     let mut shard = SingleReplica::new();
     let SingleReplica { keyspace, holder, relay, .. } = shard;
-    let backup = Request { keyspace, ..plain(Body::Read(StateQuery::Snapshot { partial: false })) };
+    let backup = shard.backup();
     let Response::Snapshot(mut snapshot) = answer(&mut shard.cluster, holder, backup) else {
         panic!()
     };

@@ -176,7 +176,7 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
             ("non-voting", "lost its previous disk, and waits to be replaced".into())
         }
         Note::NotReplaced(obstacle) => ("not-replaced", describe_obstacle(*obstacle)),
-        Note::RolledBack { why } => ("rolled-back", why.clone()),
+        Note::RolledBack { why, .. } => ("rolled-back", why.clone()),
         Note::Contradicted { group, peer, index } => (
             "contradicted",
             format!("{peer} has committed other entries of {group} from {index} on"),

@@ -343,7 +343,7 @@ impl Driver {
                 warn!(why = describe_obstacle(*obstacle), "this node cannot be replaced yet");
             }
             Note::Joining => debug!("not ready until this node votes"),
-            Note::RolledBack { why } => warn!(
+            Note::RolledBack { why, .. } => warn!(
                 why,
                 "this node lost part of its log: it does not vote or count towards a quorum until \
                  the log is repaired from peers"

@@ -152,7 +152,7 @@ impl Invariants {
                     is_current.then(|| self.voters.on_members(*group, members, self.voters_wanted));
                 voters.flatten().or(self.replicas.on_members(*group, members))
             }
-            Note::RolledBack { why } if !host.checkpoints.explains_rollback(why) => {
+            Note::RolledBack { group, why } if !host.checkpoints.may_be_older(*group) => {
                 wrong("corruption", format!("reports a rollback that did not happen: {why}"))
             }
             Note::Contradicted { group, index, .. } => {

@@ -3,7 +3,7 @@
 //! The receiver requests each part when it has the one before, so a large response does not fill the connection that
 //! it shares with the entries of the logs.
 
-use crate::disk::values::{LoadWaiter, ValueLoad, ValueLoader};
+use crate::disk::values::{LoadFailure, LoadWaiter, ValueLoad, ValueLoader};
 use crate::peer::wire::{CallId, PartId, PeerCall, PeerMessage};
 use crate::request::snapshot::Snapshot;
 use alloc::collections::BTreeMap;
@@ -159,6 +159,16 @@ impl Parts {
             .iter()
             .filter(|(_, it)| it.load.as_ref().is_some_and(|it| values.has_ended(it)));
         loaded.map(|(call, it)| (*call, it.next_part())).collect()
+    }
+
+    /// Drops the responses whose values cannot be loaded, and returns their calls.
+    pub(super) fn take_failed(&mut self, values: &ValueLoader) -> BTreeMap<PeerCall, LoadFailure> {
+        let sending = self.sending.iter();
+        let failed: BTreeMap<_, _> = sending
+            .filter_map(|(call, it)| Some((*call, values.failure(it.load.as_ref()?)?)))
+            .collect();
+        self.sending.retain(|call, _| !failed.contains_key(call));
+        failed
     }
 
     /// The part that is wanted if it is the next one, and otherwise the newest again. `None` if the response is gone.

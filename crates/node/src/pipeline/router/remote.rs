@@ -1,6 +1,7 @@
 //! Forwards requests to nodes that hold their shard, and accepts the requests that other nodes forward.
 
 use super::parts::{PART_BYTES_MAX, PARTED_BYTES_MAX, Parts, Received};
+use crate::disk::values::LoadFailure;
 use crate::event::{Body, RequestError, Response, Served};
 use crate::host::ReplicaHost;
 use crate::host::leaders::RemoteLead;
@@ -246,6 +247,14 @@ impl RemoteCalls {
         subrequests: &mut Subrequests,
         now: Time,
     ) {
+        for (call, failure) in self.parts.take_failed(&host.values) {
+            let why = match failure {
+                LoadFailure::Unreadable => Unavailable::ValueUnreadable,
+                LoadFailure::Deleted => Unavailable::Elsewhere,
+            };
+            let message = error_message(call.id, why.into());
+            host.outgoing.send(host.factory.sender(GroupId::METADATA), call.peer, message);
+        }
         self.parts.expire(now, |call_id| self.sent.contains_key(&call_id));
         self.sent.retain(|call_id, call| {
             if host.metadata().is_some_and(|it| it.keyspaces().is_gone(call.group))

@@ -14,7 +14,7 @@ use metadata::keyspace::{Keyspace, ServiceKind};
 use metadata::state::Metadata;
 use metadata::users::Users;
 use metadata::users::UsersQuery;
-use model::{Need, Unavailable};
+use model::{Need, Unavailable, UnknownOutcome};
 use node::event::{RequestError, Response, StateQuery};
 use node::request::snapshot::Snapshot;
 use proto::etcdserverpb::SnapshotResponse;
@@ -239,10 +239,14 @@ async fn send_blobs(
 
 /// etcd's client would retry some errors for ever.
 fn unreadable(why: RequestError) -> Status {
-    let text = format!(
-        "etcdserver: this member could not read values from its disk in time ({}); save the snapshot from another one",
-        Status::from(why).text
-    );
+    let text = if why == UnknownOutcome::LeaderChanged.into() {
+        "etcdserver: a shard has left this member meanwhile; save the snapshot again".to_owned()
+    } else {
+        format!(
+            "etcdserver: this member could not read values from its disk in time ({}); save the snapshot from another one",
+            Status::from(why).text
+        )
+    };
     Status { code: Code::FailedPrecondition, text: text.into() }
 }
 

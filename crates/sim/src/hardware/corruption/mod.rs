@@ -34,7 +34,7 @@ pub(crate) struct Checkpoints {
     pub(crate) lost_data: bool,
     /// The disk went back to an older copy, so a leader may send the node into repair at any time.
     pub(crate) rolled_back: bool,
-    /// The index of a corrupted checkpoint of the default group that had no fallback, until the node has replaced it.
+    /// The last reported index of the default group when it lost a checkpoint without a fallback, until a new one reaches it.
     pub(crate) lost_checkpoint: Option<Index>,
     /// The next start must report log corruption.
     reported: bool,
@@ -77,11 +77,10 @@ enum Damaged {
 }
 
 impl Checkpoints {
-    /// Whether the node may be right to report this rollback. A restarted node acknowledges the committed entries of an
+    /// Whether a replica may hold less than it has acknowledged. A restarted node acknowledges the committed entries of an
     /// installed checkpoint before its restore record is durable, so it may lose them without noticing.
-    pub(crate) fn explains_rollback(&self, report: &str) -> bool {
-        let is_of_default = report.contains(&format!("acknowledgement of {} ", GroupId::DEFAULT));
-        self.rolled_back || is_of_default && self.lost_checkpoint.is_some()
+    pub(crate) fn may_be_older(&self, group: GroupId) -> bool {
+        self.rolled_back || group == GroupId::DEFAULT && self.lost_checkpoint.is_some()
     }
 
     /// Records a new current checkpoint, written locally or installed from a peer. No log precedes an installed one.
@@ -350,6 +349,16 @@ mod tests {
         assert_eq!(known.corrupt(&mut disk, Corruption::Newest, &mut prng), None);
         write(&mut disk, "a");
         assert_eq!(known.corrupt(&mut disk, Corruption::Newest, &mut prng), None);
+    }
+
+    #[test]
+    fn a_lost_checkpoint_excuses_only_its_group_until_it_is_replaced() {
+        let mut known = Checkpoints { lost_checkpoint: Some(Index(5)), ..Checkpoints::default() };
+        known.on_current(G0, Index(9), true, &disk());
+        known.on_current(GroupId::DEFAULT, Index(4), true, &disk());
+        assert!(known.may_be_older(GroupId::DEFAULT) && !known.may_be_older(G0));
+        known.on_current(GroupId::DEFAULT, Index(5), false, &disk());
+        assert!(!known.may_be_older(GroupId::DEFAULT));
     }
 
     #[test]

@@ -266,7 +266,7 @@ impl Status {
     /// A large value is damaged in every copy that this member can reach (docs/guides/damage.md).
     pub const VALUE_UNREADABLE: Self = Self::new(
         Code::Unavailable,
-        "trimaran: a value cannot be read from this member's disk or from its peers; see `trimaran doctor`",
+        "trimaran: a value cannot be read from a replica's disk or from its peers; see `trimaran doctor`",
     );
 }
 

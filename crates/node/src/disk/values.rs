@@ -248,7 +248,7 @@ impl ValueLoader {
             <= self.cache.bytes() + bytes_max
     }
 
-    /// Why a load has failed; `None` if it has ended or may still succeed.
+    /// Why an unfinished load is unlikely to end, if it is.
     pub(crate) fn failure(&self, load: &ValueLoad) -> Option<LoadFailure> {
         self.loads.get(&*load.0).filter(|it| it.missing > 0)?.failure
     }

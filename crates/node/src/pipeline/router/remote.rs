@@ -313,7 +313,7 @@ impl RemoteCalls {
             decode_response(body).map_err(|_| "remote response cannot be decoded")?;
         let Some(mut call) = self.sent.remove(&call_id) else { return Ok(()) };
         if response == Response::Error(RequestError::Unavailable(Unavailable::Elsewhere)) {
-            // That node does not hold the shard. It has executed nothing, and never will under this id.
+            // That node does not hold the shard. It has executed no write, and never will under this id.
             call.to = None;
             call.earlier = Vec::new();
             call.declined.push(from);

@@ -134,18 +134,20 @@ async fn export(
 async fn take(dispatcher: &Dispatcher, call: &Call, partial: bool) -> Result<Snapshot, Status> {
     let state = call.read(StateQuery::Snapshot { partial });
     let asked = dispatcher.try_request(state, 0).await;
-    let (response, _) = asked.map_err(|why| match why {
-        // etcd's client would retry `Unavailable` for ever.
-        RequestError::Unavailable(Unavailable::NoLeader) if partial => {
-            Status { code: Code::FailedPrecondition, text: NO_STATE.into() }
-        }
-        RequestError::Unavailable(Unavailable::NoLeader) => {
-            Status { code: Code::FailedPrecondition, text: NO_LEADER.into() }
-        }
-        why => why.into(),
-    })?;
+    let (response, _) = asked.map_err(|why| not_taken(why, partial))?;
     let Response::Snapshot(snapshot) = response else { return Err(Status::WRONG_RESPONSE) };
     Ok(snapshot)
+}
+
+/// etcd's client would retry `Unavailable` for ever, so errors that may last get another code.
+fn not_taken(why: RequestError, partial: bool) -> Status {
+    let text = match why {
+        RequestError::Unavailable(Unavailable::NoLeader) if partial => NO_STATE.into(),
+        RequestError::Unavailable(Unavailable::NoLeader) => NO_LEADER.into(),
+        RequestError::Unavailable(Unavailable::ValueUnreadable) => Status::from(why).text,
+        _ => return why.into(),
+    };
+    Status { code: Code::FailedPrecondition, text }
 }
 
 /// Concurrent backups are limited, because each pins a state in memory. Call it once the caller's right is checked.
@@ -274,6 +276,20 @@ impl Drop for BackupWriter {
     fn drop(&mut self) {
         if let (Some(writing), Ok(runtime)) = (self.0.take(), Handle::try_current()) {
             runtime.spawn_blocking(move || drop(writing));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lost_value_ends_a_backup_with_a_code_that_is_not_retried() {
+        let why = Unavailable::ValueUnreadable.into();
+        for status in [not_taken(why, false), unreadable(why)] {
+            assert_eq!(status.code, Code::FailedPrecondition);
+            assert!(status.text.contains("a value cannot be read"), "{}", status.text);
         }
     }
 }

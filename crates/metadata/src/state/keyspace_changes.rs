@@ -92,10 +92,21 @@ impl Metadata {
 
     fn create_keyspace(&mut self, index: Index, keyspace: Keyspace) -> Result<(), KeyspaceError> {
         self.check_not_rebuilt(keyspace.id)?;
+        self.check_drains(&keyspace)?;
         let Self { keyspaces, members, .. } = self;
         keyspaces.create(index, keyspace, |node| {
             members.get(&node).is_some_and(|it| it.role != Role::Learner)
         })
+    }
+
+    /// Fails if a new keyspace was placed on a member that has been drained since, and no other could take over.
+    pub(super) fn check_drains(&self, new: &Keyspace) -> Result<(), KeyspaceError> {
+        let mut nodes = new.shards.iter().flat_map(|shard| &shard.nodes);
+        let is_stale = nodes.any(|node| self.keyspaces.is_drained(*node));
+        if is_stale && self.holders().count() < holders_needed(new) {
+            return Err(KeyspaceError::Changed);
+        }
+        Ok(())
     }
 
     fn delete_keyspace(&mut self, index: Index, id: KeyspaceId) -> Result<(), KeyspaceError> {
@@ -124,11 +135,10 @@ impl Metadata {
         Ok(())
     }
 
-    /// Whether the others are enough to hold everything. Automatic numbers of replicas fall with the number of members.
+    /// Whether the others are enough to hold everything.
     pub fn can_leave(&self, node: NodeId) -> bool {
         let staying = self.holders().filter(|member| member.id != node).count();
-        let needed = |it: &Keyspace| if it.has_automatic_replicas { 1 } else { it.replicas };
-        self.keyspaces.all().all(|it| staying >= needed(it))
+        self.keyspaces.all().all(|it| staying >= holders_needed(it))
     }
 
     /// The number of replicas that a keyspace has unless an operator sets one, if there are enough members. A service
@@ -155,5 +165,67 @@ impl Metadata {
 
     fn keyspaces_or(&self, done: Result<(), KeyspaceError>) -> ChangeOutcome {
         ChangeOutcome::Keyspaces(done.map(|()| self.keyspaces.all().cloned().collect()))
+    }
+}
+
+/// The fewest members that can hold a keyspace. An automatic number of replicas falls with the number of members.
+const fn holders_needed(keyspace: &Keyspace) -> usize {
+    if keyspace.has_automatic_replicas { 1 } else { keyspace.replicas }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keyspace::{Partition, Shard};
+    use crate::rebuild::{RebuildKind, RebuildPlan};
+    use consensus::kind::ProtocolKind;
+
+    /// A keyspace that was placed on members 1 to 3.
+    fn planned() -> Keyspace {
+        Keyspace {
+            id: KeyspaceId::named("orders"),
+            name: "orders".into(),
+            partition: Partition::default(),
+            service: ServiceKind::Etcd,
+            protocol: ProtocolKind::Raft,
+            replicas: 3,
+            has_automatic_replicas: false,
+            quota: None,
+            shards: vec![Shard::new((1..=3).map(NodeId).collect(), NodeId(1))],
+        }
+    }
+
+    /// Whether `change` adds a keyspace after member 3 has begun to leave.
+    fn is_accepted(members: u64, change: Change) -> bool {
+        let member = |id| Member::new(NodeId(id), format!("n{id}"), vec![format!("http://{id}:1")]);
+        let joins = (1..=members).map(member).map(Change::Join);
+        let mut metadata = Metadata::default();
+        for change in joins.chain([Change::Leave(NodeId(3)), change]) {
+            metadata.apply(metadata.applied().next(), Some(change));
+        }
+        metadata.keyspaces.all().count() == 1
+    }
+
+    #[test]
+    fn a_placement_from_before_a_drain_is_refused_if_the_drain_could_never_end() {
+        let restore = RebuildPlan {
+            kind: RebuildKind::Restore,
+            replaces: None,
+            upload: Some(1),
+            backup_revision: 0,
+            quota: None,
+            lost: vec![],
+            removed: vec![],
+            margin: 0,
+            lock_delay_ms: None,
+        };
+        for change in
+            [Change::CreateKeyspace(planned()), Change::BeginRebuild(planned(), restore.into())]
+        {
+            assert!(is_accepted(4, change.clone()));
+            assert!(!is_accepted(3, change));
+        }
+        let automatic = Keyspace { has_automatic_replicas: true, ..planned() };
+        assert!(is_accepted(3, Change::CreateKeyspace(automatic)));
     }
 }

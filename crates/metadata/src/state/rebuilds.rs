@@ -72,6 +72,7 @@ impl Metadata {
         plan: RebuildPlan,
     ) -> Result<(), KeyspaceError> {
         self.check_plan(&new, &plan)?;
+        self.check_drains(&new)?;
         let name = core::mem::take(&mut new.name);
         new.quota = self.keyspaces.get(new.id).map_or(plan.quota, |old| old.quota);
         new.name = Rebuild::staging_name(&name);

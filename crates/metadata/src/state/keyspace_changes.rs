@@ -92,7 +92,7 @@ impl Metadata {
 
     fn create_keyspace(&mut self, index: Index, keyspace: Keyspace) -> Result<(), KeyspaceError> {
         self.check_not_rebuilt(keyspace.id)?;
-        self.check_drains(&keyspace)?;
+        self.check_drains(&keyspace, &[])?;
         let Self { keyspaces, members, .. } = self;
         keyspaces.create(index, keyspace, |node| {
             members.get(&node).is_some_and(|it| it.role != Role::Learner)
@@ -100,10 +100,16 @@ impl Metadata {
     }
 
     /// Fails if a new keyspace was placed on a member that has been drained since, and no other could take over.
-    pub(super) fn check_drains(&self, new: &Keyspace) -> Result<(), KeyspaceError> {
+    /// `removed` are the members that leave with the same change.
+    pub(super) fn check_drains(
+        &self,
+        new: &Keyspace,
+        removed: &[NodeId],
+    ) -> Result<(), KeyspaceError> {
         let mut nodes = new.shards.iter().flat_map(|shard| &shard.nodes);
         let is_stale = nodes.any(|node| self.keyspaces.is_drained(*node));
-        if is_stale && self.holders().count() < holders_needed(new) {
+        let staying = self.holders().filter(|it| !removed.contains(&it.id));
+        if is_stale && staying.count() < holders_needed(new) {
             return Err(KeyspaceError::Changed);
         }
         Ok(())
@@ -195,14 +201,20 @@ mod tests {
         }
     }
 
-    /// Whether `change` adds a keyspace after member 3 has begun to leave.
-    fn is_accepted(members: u64, change: Change) -> bool {
+    /// A cluster whose member 3 has begun to leave.
+    fn draining(members: u64) -> Metadata {
         let member = |id| Member::new(NodeId(id), format!("n{id}"), vec![format!("http://{id}:1")]);
         let joins = (1..=members).map(member).map(Change::Join);
         let mut metadata = Metadata::default();
-        for change in joins.chain([Change::Leave(NodeId(3)), change]) {
+        for change in joins.chain([Change::Leave(NodeId(3))]) {
             metadata.apply(metadata.applied().next(), Some(change));
         }
+        metadata
+    }
+
+    fn is_accepted(members: u64, change: Change) -> bool {
+        let mut metadata = draining(members);
+        metadata.apply(metadata.applied().next(), Some(change));
         metadata.keyspaces.all().count() == 1
     }
 
@@ -225,6 +237,7 @@ mod tests {
             assert!(is_accepted(4, change.clone()));
             assert!(!is_accepted(3, change));
         }
+        assert_eq!(draining(4).check_drains(&planned(), &[NodeId(4)]), Err(KeyspaceError::Changed));
         let automatic = Keyspace { has_automatic_replicas: true, ..planned() };
         assert!(is_accepted(3, Change::CreateKeyspace(automatic)));
     }

@@ -145,18 +145,22 @@ impl Metadata {
         }
     }
 
-    /// Removes a member, which must hold no shards unless it is dead. A concurrent plan may assign it a shard while
-    /// it drains, and only this check can detect that.
-    pub(super) fn remove(
-        &mut self,
-        index: Index,
-        node: NodeId,
-        dead: bool,
-    ) -> Result<(), MemberError> {
+    /// A member must hold no shards unless it is dead, and then they must keep their majorities. The planner checks that too,
+    /// but cannot see a concurrent assignment or removal.
+    pub(super) fn check_removal(&self, node: NodeId, dead: bool) -> Result<(), MemberError> {
         self.may_leave(node)?;
         if !dead && self.keyspaces.has_holder(node) {
             return Err(MemberError::HoldsShards);
         }
+        if self.shard_that_needs(node, |_| true).is_some() {
+            return Err(MemberError::NoMajority);
+        }
+        Ok(())
+    }
+
+    /// Removes a member, unless it is the last voter or has the last replica of a shard.
+    pub(super) fn remove(&mut self, index: Index, node: NodeId) -> Result<(), MemberError> {
+        self.may_leave(node)?;
         let Self { keyspaces, members, .. } = self;
         keyspaces.on_removed(index, node, |id| members.contains_key(&id));
         if !self.has_role(node, Role::Standby) {

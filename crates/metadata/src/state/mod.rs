@@ -270,7 +270,9 @@ impl Metadata {
                 joined
             }
             Change::Promote(node) => self.promote(index, node),
-            Change::Remove { node, dead } => self.remove(index, node, dead),
+            Change::Remove { node, dead } => {
+                self.check_removal(node, dead).and_then(|()| self.remove(index, node))
+            }
             Change::Move { node, peer_urls } => self.relocate(node, peer_urls),
             Change::RaiseVersion(version) => self.raise_version(version),
             other => return self.apply_to_keyspaces(index, other),
@@ -547,8 +549,10 @@ mod tests {
             metadata.apply(Index(5 + id), Some(Change::Remove { node: NodeId(id), dead: true }))
         };
         assert!(matches!(remove(1), Some(ChangeOutcome::Members(Ok(_)))));
-        assert!(matches!(remove(2), Some(ChangeOutcome::Members(Ok(_)))));
-        assert_eq!(remove(3), Some(ChangeOutcome::Members(Err(MemberError::LastCopy))));
+        assert_eq!(remove(2), Some(ChangeOutcome::Members(Err(MemberError::NoMajority))));
+        // A recovery removes members without regard to majorities.
+        assert_eq!(metadata.remove(Index(8), NodeId(2)), Ok(()));
+        assert_eq!(metadata.remove(Index(9), NodeId(3)), Err(MemberError::LastCopy));
     }
 
     #[test]

@@ -152,7 +152,7 @@ impl Metadata {
         if !dead && self.keyspaces.has_holder(node) {
             return Err(MemberError::HoldsShards);
         }
-        if self.shard_that_needs(node, |_| true).is_some() {
+        if !self.keyspaces.have_majorities_without(node, |other| self.has(other)) {
             return Err(MemberError::NoMajority);
         }
         Ok(())

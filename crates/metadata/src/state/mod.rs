@@ -545,14 +545,27 @@ mod tests {
         let (mut metadata, _) =
             changed((1..=3).map(|id| Change::Join(joiner(id, false))).collect());
         metadata.keyspaces = keyspaces::tests::keyspaces();
-        let mut remove = |id| {
-            metadata.apply(Index(5 + id), Some(Change::Remove { node: NodeId(id), dead: true }))
-        };
-        assert!(matches!(remove(1), Some(ChangeOutcome::Members(Ok(_)))));
-        assert_eq!(remove(2), Some(ChangeOutcome::Members(Err(MemberError::NoMajority))));
         // A recovery removes members without regard to majorities.
-        assert_eq!(metadata.remove(Index(8), NodeId(2)), Ok(()));
-        assert_eq!(metadata.remove(Index(9), NodeId(3)), Err(MemberError::LastCopy));
+        (1..=2).for_each(|id| metadata.remove(Index(5 + id), NodeId(id)).unwrap());
+        let last = metadata.apply(Index(8), Some(Change::Remove { node: NodeId(3), dead: true }));
+        assert_eq!(last, Some(ChangeOutcome::Members(Err(MemberError::LastCopy))));
+    }
+
+    /// Two planners that hear different members each find their own removal safe.
+    #[test]
+    fn concurrent_removals_leave_a_shard_its_majority() {
+        for (nodes, second) in [([1, 2, 3], 2), ([1, 2, 4], 4)] {
+            let (mut metadata, _) =
+                changed((1..=4).map(|id| Change::Join(joiner(id, false))).collect());
+            metadata.keyspaces = keyspaces::tests::keyspaces();
+            let group = keyspaces::tests::GROUP;
+            metadata.keyspaces.assign(Index(6), group, &nodes.map(NodeId), NodeId(1), |_| true);
+            let mut remove = |id| {
+                metadata.apply(Index(6 + id), Some(Change::Remove { node: NodeId(id), dead: true }))
+            };
+            assert!(matches!(remove(1), Some(ChangeOutcome::Members(Ok(_)))));
+            assert_eq!(remove(second), Some(ChangeOutcome::Members(Err(MemberError::NoMajority))));
+        }
     }
 
     #[test]

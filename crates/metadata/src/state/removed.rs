@@ -22,6 +22,12 @@ impl Keyspaces {
         self.shards().any(|shard| shard.since(node).is_some())
     }
 
+    /// Whether every shard that `node` holds has a majority of other holders that are up.
+    pub fn have_majorities_without(&self, node: NodeId, is_up: impl Fn(NodeId) -> bool) -> bool {
+        let mut held = self.shards().filter(|shard| shard.since(node).is_some());
+        held.all(|shard| shard.has_majority(|holder| holder != node && is_up(holder)))
+    }
+
     /// Unassigns all shards from a node.
     pub(super) fn on_left(&mut self, index: Index, node: NodeId) {
         self.drained.remove(&node);

@@ -14,7 +14,6 @@ use crate::event::{MemberError, Note, Response};
 use crate::replica::log::pending_changes::pending_changes;
 use alloc::vec::Vec;
 use base::{NodeId, RequestId, Time};
-use metadata::keyspace::Shard;
 use metadata::member::{ListingState, Member, Role};
 use metadata::state::change::Change;
 
@@ -140,12 +139,9 @@ fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
     // The last heartbeat of a process that has just died is still valid, but its connections are closed.
     let heard = view.host.reaches(view.now, node);
     if base::mutant!(MemberRemovedBeforeDrain, is_dead(view, node), true) {
-        let spared = |is_up: &dyn Fn(NodeId) -> bool| {
-            keyspaces.shards().all(|shard| has_majority_without(shard, node, is_up))
-        };
-        return if spared(&|holder| view.is_reachable(holder)) {
+        return if keyspaces.have_majorities_without(node, |holder| view.is_reachable(holder)) {
             RemovalStep::Propose(Change::Remove { node, dead: true })
-        } else if !spared(&|holder| !is_dead(view, holder)) {
+        } else if !keyspaces.have_majorities_without(node, |holder| !is_dead(view, holder)) {
             RemovalStep::End(MemberError::NoMajority)
         } else if view.now < until {
             // Another holder is late, which is too little evidence for either answer.
@@ -166,9 +162,4 @@ fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
 fn is_dead(view: &PlannerView<'_>, node: NodeId) -> bool {
     let silence = view.host.connectivity.silence(view.now, node);
     !view.is_reachable(node) && silence >= view.host.election_timeout() * DEAD_AFTER
-}
-
-/// Whether a shard keeps its majority without this node.
-fn has_majority_without(shard: &Shard, node: NodeId, is_up: impl Fn(NodeId) -> bool) -> bool {
-    shard.since(node).is_none() || shard.has_majority(|holder| holder != node && is_up(holder))
 }

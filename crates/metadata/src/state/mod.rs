@@ -549,6 +549,7 @@ mod tests {
         (1..=2).for_each(|id| metadata.remove(Index(5 + id), NodeId(id)).unwrap());
         let last = metadata.apply(Index(8), Some(Change::Remove { node: NodeId(3), dead: true }));
         assert_eq!(last, Some(ChangeOutcome::Members(Err(MemberError::LastCopy))));
+        assert_eq!(metadata.remove(Index(9), NodeId(3)), Err(MemberError::LastCopy));
     }
 
     /// Two planners that hear different members each find their own removal safe.

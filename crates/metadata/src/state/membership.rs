@@ -145,7 +145,7 @@ impl Metadata {
         }
     }
 
-    /// A member must hold no shards unless it is dead, and then they must keep their majorities. The planner checks that too,
+    /// A live member must hold no shards, and the shards of a dead one must keep a majority. The planner checks that too,
     /// but cannot see a concurrent assignment or removal.
     pub(super) fn check_removal(&self, node: NodeId, dead: bool) -> Result<(), MemberError> {
         self.may_leave(node)?;

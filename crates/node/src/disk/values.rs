@@ -248,7 +248,7 @@ impl ValueLoader {
             <= self.cache.bytes() + bytes_max
     }
 
-    /// Why an unfinished load is unlikely to end, if it is.
+    /// The failure of an unfinished load. Unreadable values are still retried.
     pub(crate) fn failure(&self, load: &ValueLoad) -> Option<LoadFailure> {
         self.loads.get(&*load.0).filter(|it| it.missing > 0)?.failure
     }

@@ -6,7 +6,7 @@ use crate::host::ReplicaHost;
 use crate::peer::wire::PeerMessage;
 use crate::request::admission::QueuedResponse;
 use crate::request::deferred::DeferredRead;
-use crate::request::poll::Gap;
+use crate::request::poll::HistoryGap;
 use crate::state::budget::WorkKind;
 use crate::state::read::try_read;
 use alloc::collections::BTreeMap;
@@ -123,7 +123,7 @@ impl ValueWaits {
                 && let Ok((_, next)) = poll.changes
                 && failure == Some(LoadFailure::Unreadable)
             {
-                poll.changes = Err(Gap::Unreadable { next });
+                poll.changes = Err(HistoryGap::Unreadable { next });
                 host.requests.respond(*id, it.served.take(), it.response.clone());
                 return false;
             }
@@ -133,7 +133,7 @@ impl ValueWaits {
                 is_poll && host.values.has_begun(&it.load) && !host.stall.is_stalled();
             let why: RequestError = match failure {
                 Some(LoadFailure::Unreadable) => Unavailable::ValueUnreadable.into(),
-                // Like the other requests of a removed replica.
+                // All pending requests of a removed replica get this error, which clients retry.
                 Some(LoadFailure::Deleted) => UnknownOutcome::LeaderChanged.into(),
                 None if is_late && host.values.waits_for_memory(&it.load) => {
                     Unavailable::TooManyRequests.into()
@@ -208,7 +208,7 @@ fn fill(
             changes.iter().for_each(|it| it.need_values(&mut needs));
             if host.values.is_too_much_for_events(&needs) {
                 // Each watch then asks for that history with its own filter, so only those end that want all of it.
-                poll.changes = Err(Gap::NotRetained { next: *next });
+                poll.changes = Err(HistoryGap::NotRetained { next: *next });
             } else if needs.is_met() {
                 changes.iter_mut().for_each(|it| it.fill_values());
             } else {

@@ -233,8 +233,7 @@ fn take_served(reader: &mut Reader) -> Read<Served> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::request::poll::Gap;
-    use crate::request::poll::PollMode;
+    use crate::request::poll::{HistoryGap, PollMode};
     use base::{KeyspaceId, NodeId, Revision};
     use etcd::{
         Alarm, AlarmKind, KeyRange, LeaseQuery, LeaseStatus, OpResult, Put, RangeQuery, Txn, TxnOp,
@@ -330,8 +329,8 @@ mod tests {
         let change = etcd::Change { kv: (&kv).into(), deleted: false, previous: Some(kv.into()) };
         let polled = [
             Ok((vec![change.into()], Revision(9))),
-            Err(Gap::NotRetained { next: create }),
-            Err(Gap::Unreadable { next: create }),
+            Err(HistoryGap::NotRetained { next: create }),
+            Err(HistoryGap::Unreadable { next: create }),
         ]
         .map(|changes| PollResponse { revision: Revision(9), fence: 3, changes })
         .map(|it| Response::Changes(Box::new(it)));

@@ -38,12 +38,12 @@ pub struct PollResponse {
     /// The replica's fence: the least revision of the users that it accepts.
     pub fence: u64,
     /// All matching changes before a revision, in order, and that revision.
-    pub changes: Result<(Vec<Change>, Revision), Gap>,
+    pub changes: Result<(Vec<Change>, Revision), HistoryGap>,
 }
 
 /// Why a response lacks the changes from the poll's first revision on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Gap {
+pub enum HistoryGap {
     /// They are compacted, or have too many large values for one response.
     NotRetained {
         /// The first revision after the gap.
@@ -56,7 +56,7 @@ pub enum Gap {
     },
 }
 
-impl Gap {
+impl HistoryGap {
     pub(crate) const fn next(self) -> Revision {
         match self {
             Self::NotRetained { next } | Self::Unreadable { next } => next,
@@ -106,12 +106,12 @@ impl Codec for PollResponse {
         out.put_u64(self.revision.0);
         out.put_varint(self.fence);
         match &self.changes {
-            Err(Gap::NotRetained { .. }) => out.put_u8(0),
+            Err(HistoryGap::NotRetained { .. }) => out.put_u8(0),
             Ok((changes, _)) => {
                 out.put_u8(1);
                 changes.put(out);
             }
-            Err(Gap::Unreadable { .. }) => out.put_u8(2),
+            Err(HistoryGap::Unreadable { .. }) => out.put_u8(2),
         }
         out.put_u64(self.next().0);
     }
@@ -121,9 +121,9 @@ impl Codec for PollResponse {
         let revision = take_revision(reader)?;
         let fence = reader.varint()?;
         let changes = match reader.u8()? {
-            0 => Err(Gap::NotRetained { next: take_revision(reader)? }),
+            0 => Err(HistoryGap::NotRetained { next: take_revision(reader)? }),
             1 => Ok((Vec::take(reader)?, take_revision(reader)?)),
-            2 => Err(Gap::Unreadable { next: take_revision(reader)? }),
+            2 => Err(HistoryGap::Unreadable { next: take_revision(reader)? }),
             other => return invalid("result of a poll", other),
         };
         Ok(Self { revision, fence, changes })

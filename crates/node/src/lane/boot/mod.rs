@@ -205,7 +205,7 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     let damaged = states.values().flat_map(|it| it.damaged.clone()).collect();
     let peers = addresses::first(&bootstrap, me);
     for (group, state) in &states {
-        // I150: if the log lacks the record of the newest checkpoint, it may lack that of the older one too.
+        // I150: if the log lacks the restore record of the newest checkpoint, it may lack that of the older one too.
         let is_unlogged = stables.get(group).is_some_and(|it| it.restore_unwritten);
         let older = state.stored.released();
         recovered.wal.release(*group, if is_unlogged { older.prev() } else { older });

@@ -4,7 +4,7 @@
 //! so a compaction takes nothing from a node that keeps up. A poll does not wake a quiescent group.
 
 use super::feeds::{CHANGE_COST, page};
-use crate::request::poll::{Gap, Poll, PollMode, PollResponse};
+use crate::request::poll::{HistoryGap, Poll, PollMode, PollResponse};
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use base::limits::{WATCH_BACKLOG_BYTES_MAX, WATCH_BATCH_REVISIONS_MAX};
@@ -188,6 +188,6 @@ pub(crate) fn read_history(poll: &Poll, state: &State) -> Option<PollResponse> {
 fn response(state: &State, page: Result<Page<Events>, NotRetained>) -> PollResponse {
     let changes = page
         .map(|page| (Filter::changes(&page.events), page.next))
-        .map_err(|it| Gap::NotRetained { next: it.oldest });
+        .map_err(|it| HistoryGap::NotRetained { next: it.oldest });
     PollResponse { revision: state.revision(), fence: state.fence(), changes }
 }

@@ -13,7 +13,7 @@ use super::cohorts::CohortId;
 use super::limiter::WORK_PER_TURN;
 use super::{WatchStart, Watches};
 use crate::event::{Action, NO_TERM, Queues, RequestError, WatchEvent};
-use crate::request::poll::{Gap, Poll, PollMode, PollResponse};
+use crate::request::poll::{HistoryGap, Poll, PollMode, PollResponse};
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use base::{Index, NodeId, Revision, Time, WatchKey};
@@ -45,7 +45,7 @@ pub(crate) struct Relay {
     /// The cohorts that need history: not requested yet, requested by the poll of that number, and ready.
     behind: VecDeque<CohortId>,
     reading: BTreeMap<u64, (CohortId, Revision)>,
-    pages: Vec<(CohortId, Result<Page<Events>, Gap>)>,
+    pages: Vec<(CohortId, Result<Page<Events>, HistoryGap>)>,
     /// A poll has failed. No other is sent before the next tick.
     pub(crate) is_paused: bool,
 }
@@ -257,7 +257,7 @@ impl Relay {
         }
         match response.filter(|it| continues(it, self.watches.feeds.seen.next())) {
             None => self.is_paused = true,
-            // Each cohort then reads that history with its own filter, so only those end that need what is missing.
+            // Each cohort then reads that history with its own filter, so only the watches that need the missing changes end.
             Some(PollResponse { changes: Err(gap), .. }) => self.watches.skip_to(gap.next().prev()),
             Some(PollResponse { changes: Ok((changes, next)), revision, .. }) => {
                 self.on_current(number, revision, out);
@@ -322,8 +322,8 @@ impl Relay {
         for (cohort, page) in pages.drain(..) {
             let page = match page {
                 Ok(page) => Ok(page),
-                Err(Gap::NotRetained { next }) => Err(NotRetained { oldest: next }),
-                Err(Gap::Unreadable { .. }) => {
+                Err(HistoryGap::NotRetained { next }) => Err(NotRetained { oldest: next }),
+                Err(HistoryGap::Unreadable { .. }) => {
                     watches.fail(cohort, Unavailable::ValueUnreadable.into(), self.term, out);
                     continue;
                 }

@@ -134,13 +134,13 @@ async fn export(
 async fn take(dispatcher: &Dispatcher, call: &Call, partial: bool) -> Result<Snapshot, Status> {
     let state = call.read(StateQuery::Snapshot { partial });
     let asked = dispatcher.try_request(state, 0).await;
-    let (response, _) = asked.map_err(|why| not_taken(why, partial))?;
+    let (response, _) = asked.map_err(|why| snapshot_error(why, partial))?;
     let Response::Snapshot(snapshot) = response else { return Err(Status::WRONG_RESPONSE) };
     Ok(snapshot)
 }
 
 /// etcd's client would retry `Unavailable` for ever, so errors that may last get another code.
-fn not_taken(why: RequestError, partial: bool) -> Status {
+fn snapshot_error(why: RequestError, partial: bool) -> Status {
     let text = match why {
         RequestError::Unavailable(Unavailable::NoLeader) if partial => NO_STATE.into(),
         RequestError::Unavailable(Unavailable::NoLeader) => NO_LEADER.into(),
@@ -205,7 +205,7 @@ async fn send_blobs(
     let mut cutting = Some(Blobs::new(size));
     while let Some(mut cut) = cutting.take() {
         let needs = backup.0.as_mut().map(|it| it.needs()).unwrap_or_default();
-        let held = dispatcher.load_values(needs).await.map_err(unreadable)?;
+        let held = dispatcher.load_values(needs).await.map_err(load_error)?;
         let (next, encoded) = backup
             .run_blocking(move |writing| match writing.next_part() {
                 Some(part) => {
@@ -240,7 +240,7 @@ async fn send_blobs(
 }
 
 /// etcd's client would retry some errors for ever.
-fn unreadable(why: RequestError) -> Status {
+fn load_error(why: RequestError) -> Status {
     let text = if why == UnknownOutcome::LeaderChanged.into() {
         "etcdserver: a shard has left this member meanwhile; save the snapshot again".to_owned()
     } else {
@@ -287,7 +287,7 @@ mod tests {
     #[test]
     fn a_lost_value_ends_a_backup_with_a_code_that_is_not_retried() {
         let why = Unavailable::ValueUnreadable.into();
-        for status in [not_taken(why, false), unreadable(why)] {
+        for status in [snapshot_error(why, false), load_error(why)] {
             assert_eq!(status.code, Code::FailedPrecondition);
             assert!(status.text.contains("a value cannot be read"), "{}", status.text);
         }

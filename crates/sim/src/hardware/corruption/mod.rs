@@ -34,7 +34,8 @@ pub(crate) struct Checkpoints {
     pub(crate) lost_data: bool,
     /// The disk went back to an older copy, so a leader may send the node into repair at any time.
     pub(crate) rolled_back: bool,
-    /// The last reported index of the default group when it lost a checkpoint without a fallback, until a new one reaches it.
+    /// Set to the last reported checkpoint index when the default group loses its only checkpoint. A checkpoint at or
+    /// after that index clears it.
     pub(crate) lost_checkpoint: Option<Index>,
     /// The next start must report log corruption.
     reported: bool,

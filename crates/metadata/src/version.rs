@@ -7,10 +7,6 @@ use base::codec::{CodecError, Reader, Writer};
 use core::fmt;
 pub use model::Version;
 
-/// Whether this build plays the next release for `cargo xtask upgrade`. It then supports [`Version::NEXT`], which has
-/// a kind of entry and a format of checkpoints that an ordinary build cannot decode.
-pub(crate) const IS_NEXT_RELEASE: bool = cfg!(feature = "next-release");
-
 /// The cluster versions at which a build can run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Supported {
@@ -22,10 +18,7 @@ pub struct Supported {
 
 impl Supported {
     /// Those of this build.
-    pub const BUILD: Self = Self {
-        oldest: Version::OLDEST,
-        newest: if IS_NEXT_RELEASE { Version::NEXT } else { Version::NEWEST },
-    };
+    pub const BUILD: Self = Self { oldest: Version::OLDEST, newest: Version::NEWEST };
 
     /// Fails unless a cluster of this version is among them.
     pub fn check(self, cluster: Version) -> Result<(), Unsupported> {

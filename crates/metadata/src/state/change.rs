@@ -10,7 +10,7 @@ use crate::member::{Member, Site, new_member};
 use crate::rebuild::{RebuildPlan, RebuildUpdate};
 use crate::state::keyspaces::{put_keyspace, take_keyspace, take_quota};
 use crate::users::{Caller, UsersChange};
-use crate::version::{IS_NEXT_RELEASE, Supported, Version};
+use crate::version::{Supported, Version};
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -56,8 +56,6 @@ const KIND_CONFIRM: u8 = 45;
 const KIND_DEMOTE: u8 = 46;
 const KIND_BEGIN_REBUILD: u8 = 47;
 const KIND_UPDATE_REBUILD: u8 = 48;
-/// In place of [`KIND_OFFLINE`] if [`IS_NEXT_RELEASE`].
-const KIND_OFFLINE_NEXT: u8 = 255;
 
 /// A command of the metadata group.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -264,7 +262,6 @@ impl Change {
     /// The version that introduced it. No node proposes it at a lower cluster version.
     pub const fn since(&self) -> Version {
         match self {
-            Self::Offline { .. } if IS_NEXT_RELEASE => Version::NEXT,
             Self::Bootstrap(_)
             | Self::Publish { .. }
             | Self::RaiseVersion(_)
@@ -346,10 +343,7 @@ impl Change {
                 bytes.put_u64(after.0);
             }
             Self::LimitVoters(count) => bytes.extend([KIND_LIMIT_VOTERS, *count]),
-            Self::Offline { node, on } => {
-                let kind = if IS_NEXT_RELEASE { KIND_OFFLINE_NEXT } else { KIND_OFFLINE };
-                put_switch(&mut bytes, kind, *node, *on);
-            }
+            Self::Offline { node, on } => put_switch(&mut bytes, KIND_OFFLINE, *node, *on),
             Self::Dead { node, on } => put_switch(&mut bytes, KIND_DEAD, *node, *on),
             Self::Silent { node, on } => put_switch(&mut bytes, KIND_SILENT, *node, *on),
             Self::Describe { node, name, site } => {
@@ -533,9 +527,6 @@ impl Change {
             }
             KIND_LIMIT_VOTERS => Self::LimitVoters(reader.u8()?),
             KIND_OFFLINE => Self::Offline { node: NodeId(reader.u64()?), on: reader.u8()? != 0 },
-            KIND_OFFLINE_NEXT if IS_NEXT_RELEASE => {
-                Self::Offline { node: NodeId(reader.u64()?), on: reader.u8()? != 0 }
-            }
             KIND_DEAD => Self::Dead { node: NodeId(reader.u64()?), on: reader.u8()? != 0 },
             KIND_SILENT => Self::Silent { node: NodeId(reader.u64()?), on: reader.u8()? != 0 },
             KIND_LEAVE => Self::Leave(NodeId(reader.u64()?)),

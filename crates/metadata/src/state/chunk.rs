@@ -11,7 +11,7 @@ use crate::codec::{
 use crate::member::{Member, ZONE_BYTES_MAX};
 use crate::rebuild::CURSOR_BYTES_MAX;
 use crate::users::Users;
-use crate::version::{IS_NEXT_RELEASE, Supported, Version};
+use crate::version::{Supported, Version};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -25,10 +25,10 @@ use bytes::Bytes;
 use model::codec::Codec;
 use model::servers::DETAILS_BYTES_MAX;
 
-/// The format that is written. A reader refuses every other one.
-const FORMAT: u8 = 10;
-/// The format from [`Version::NEXT`] on if [`IS_NEXT_RELEASE`].
-const FORMAT_NEXT: u8 = 255;
+/// The format at cluster version 1.
+const FORMAT_V1: u8 = 10;
+/// The format from version 2 on. A reader refuses all but these two.
+const FORMAT: u8 = 11;
 
 /// An upper bound on the numbers and lengths in one record, beside its texts and lists.
 const FIELDS_BYTES: usize = 128;
@@ -61,8 +61,7 @@ impl Metadata {
     /// The one chunk of its checkpoint: equal on every node that applied as much.
     pub fn encode(&self) -> Bytes {
         let mut bytes = Vec::new();
-        let is_next = IS_NEXT_RELEASE && self.version() >= Version::NEXT;
-        bytes.put_u8(if is_next { FORMAT_NEXT } else { FORMAT });
+        bytes.put_u8(if self.version() >= Version::V2 { FORMAT } else { FORMAT_V1 });
         bytes.put_u64(self.applied.0);
         bytes.put_varint(self.members.len() as u64);
         self.put_state(&mut bytes);
@@ -73,7 +72,7 @@ impl Metadata {
     pub fn decode(chunk: &Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(chunk.clone());
         let format = reader.u8()?;
-        if format != FORMAT && !(IS_NEXT_RELEASE && format == FORMAT_NEXT) {
+        if format != FORMAT && format != FORMAT_V1 {
             return Err(CodecError::Invalid { what: "format", got: u64::from(format) });
         }
         let applied = Index(reader.u64()?);

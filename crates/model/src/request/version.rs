@@ -9,10 +9,12 @@ pub struct Version(pub u16);
 impl Version {
     /// The formats of release 0.1.
     pub const V1: Self = Self(1);
+    /// The formats of release 0.2.
+    pub const V2: Self = Self(2);
     /// The oldest version at which this build runs: the newest one of the previous release.
     pub const OLDEST: Self = Self::V1;
     /// The newest version that this build knows.
-    pub const NEWEST: Self = Self::V1;
+    pub const NEWEST: Self = Self::V2;
     /// The version after that, which only the tests of upgrades reach.
     pub const NEXT: Self = Self(Self::NEWEST.0 + 1);
 }

@@ -254,9 +254,6 @@ pub const KEYSPACE_NAME_BYTES_MAX: usize = 64;
 /// Removed members that the cluster remembers, so that it can notify them.
 pub const GONE_MAX: usize = 256;
 
-/// How many entries a learner may lag and still be promoted.
-pub const VOTE_LAG_MAX: u64 = 4_096;
-
 const _: () = assert!(REQUEST_BYTES_MAX < ENTRY_BYTES_MAX, "a request fits in an entry");
 const _: () = assert!(ENTRY_BYTES_MAX < FRAME_BYTES_MAX / 2, "an entry fits in a frame");
 const _: () =

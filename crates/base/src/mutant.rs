@@ -335,6 +335,12 @@ mutants! {
     MemberRemovedBeforeDrain,
     /// A shard loses a replica before the node that replaces it has started.
     ReplicaDroppedBeforeSuccessor,
+    /// A change of the members is acknowledged when the metadata has it, before the groups have followed.
+    ReplyBeforeGroupsFollow,
+    /// A learner is promoted as soon as it answers, whatever data it lacks.
+    VoteWithoutData,
+    /// A member is ready before it votes where it should.
+    ReadyWithoutVote,
 
     // Consul's data model.
     /// A session ends after its TTL, and not after twice that.

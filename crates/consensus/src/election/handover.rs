@@ -23,20 +23,21 @@ pub(crate) struct Transfer {
 pub(crate) struct Lag {
     /// The sampled index, and when the leader had it.
     since: Option<(Index, Time)>,
-    took: Duration,
+    /// How long the last complete sample took.
+    took: Option<Duration>,
     /// The entry before took longer than `LAG_MAX`, and the follower has not caught up since.
     trails: bool,
 }
 
 impl Lag {
     /// Nothing was written yet.
-    pub(crate) const NONE: Self = Self { since: None, took: Duration::ZERO, trails: false };
+    pub(crate) const NONE: Self = Self { since: None, took: None, trails: false };
 
     /// The leader has entries up to `last`, and the follower has confirmed those up to `matched`.
     pub(crate) fn sample(&mut self, now: Time, last: Index, matched: Index) {
         if let Some((_, at)) = self.since.take_if(|(index, _)| *index <= matched) {
-            self.took = now.since(at);
-            self.trails = self.took > LAG_MAX && matched < last;
+            self.took = Some(now.since(at));
+            self.trails = now.since(at) > LAG_MAX && matched < last;
         }
         if self.since.is_none() && matched < last {
             self.since = Some((last, now));
@@ -51,7 +52,13 @@ impl Lag {
     /// The longer of the last sample and the one in progress.
     fn known(self, now: Time) -> Duration {
         let already = self.since.map(|(_, at)| now.since(at));
-        already.unwrap_or_default().max(self.took)
+        already.max(self.took).unwrap_or_default()
+    }
+
+    /// Whether the follower has completed a sample, and neither that nor the next one has taken longer than `limit`.
+    /// The samples are the rounds in which a new server catches up (Ongaro's dissertation, 4.2.1).
+    pub(crate) fn is_within(self, now: Time, limit: Duration) -> bool {
+        self.took.is_some() && self.known(now) <= limit
     }
 
     /// Whether it is worth waiting for this follower.

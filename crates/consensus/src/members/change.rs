@@ -3,7 +3,7 @@
 use super::set::Members;
 use crate::members::quorum::{Quorum, Voters};
 use alloc::vec::Vec;
-use base::limits::{MEMBERS_MAX, VOTE_LAG_MAX, VOTERS_MAX};
+use base::limits::{MEMBERS_MAX, VOTERS_MAX};
 use base::{Index, NodeId};
 
 /// A membership change.
@@ -140,6 +140,8 @@ pub(crate) struct Fitness {
     pub(crate) live: bool,
     /// Its match index.
     pub(crate) matched: Index,
+    /// Whether it needs no checkpoint, and stores new entries within an election timeout.
+    pub(crate) keeps_up: bool,
 }
 
 /// The leader's next step after a change is committed.
@@ -166,7 +168,6 @@ impl LatestMembers<'_> {
         self,
         change: Change,
         commit: Index,
-        last: Index,
         serves: bool,
         fitness: impl Fn(NodeId) -> Fitness,
     ) -> Result<Members, ChangeError> {
@@ -176,7 +177,9 @@ impl LatestMembers<'_> {
         let next = self.members.changed(change)?;
         if let Change::Promote(id) | Change::Replace { new: id, .. } = change {
             let fit = fitness(id);
-            if !fit.live || fit.matched.0 + VOTE_LAG_MAX < last.0 {
+            // A count of missing entries says nothing: the one entry of a restored log stands for the whole store.
+            let has_data = fit.matched >= commit || fit.keeps_up;
+            if !fit.live || !base::mutant!(VoteWithoutData, has_data, true) {
                 return Err(ChangeError::Behind(id));
             }
         }

@@ -112,9 +112,9 @@ impl<P: PeerState> Leader<P> {
     ) -> Result<Members, ChangeError> {
         let last = core.newest_place().index;
         let log = &core.log;
-        let own = |id| Fitness { live: id == core.me, matched: last };
+        let own = |id| Fitness { live: id == core.me, matched: last, keeps_up: true };
         let fitness = |id| self.peers.fitness(id, now, core.timing).unwrap_or_else(|| own(id));
-        core.named().changed(change, log.commit(), last, self.serves(log), fitness)
+        core.named().changed(change, log.commit(), self.serves(log), fitness)
     }
 
     /// Updates `peers` after a membership change.

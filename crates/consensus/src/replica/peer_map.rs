@@ -121,6 +121,7 @@ impl<T: AsRef<Progress>> PeerMap<T> {
     /// The state that decides whether a peer may become a voter.
     pub(crate) fn fitness(&self, id: NodeId, now: Time, timing: Timing) -> Option<Fitness> {
         let progress = self.get(&id)?.as_ref();
-        Some(Fitness { live: progress.is_live(now, timing), matched: progress.matched() })
+        let keeps_up = progress.agrees() && progress.lag().is_within(now, timing.election);
+        Some(Fitness { live: progress.is_live(now, timing), matched: progress.matched(), keeps_up })
     }
 }

@@ -119,6 +119,13 @@ impl Error {
         matches!(self, Self::Rejected { text, .. } if text.contains("member still holds shards"))
     }
 
+    /// Whether a removal, promotion or drain has begun and is not complete. Repeating the call waits for its end.
+    #[must_use]
+    pub fn is_under_way(&self) -> bool {
+        self.holds_shards()
+            || matches!(self, Self::Rejected { text, .. } if text.contains("change of members is under way"))
+    }
+
     /// Maps a cross-shard error on a queue to [`Error::Scattered`].
     pub(crate) fn of_queue(self) -> Self {
         match self {

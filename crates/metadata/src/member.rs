@@ -50,9 +50,9 @@ pub enum ListingState {
     Unconfirmed,
     /// The list shows it with its role.
     Listed,
-    /// The list shows it as an observer. It becomes a learner once it has no vote and no shards.
+    /// It becomes a learner once it has no vote and no shards.
     Demoted,
-    /// The list does not show it. It is removed once it has no vote and no shards.
+    /// It is removed once it has no vote and no shards.
     Leaving,
 }
 
@@ -137,6 +137,12 @@ impl Member {
         !self.name.is_empty()
     }
 
+    /// Whether it has started, and is neither silent nor dead.
+    #[must_use]
+    pub fn is_up(&self) -> bool {
+        self.has_started() && !self.is_silent && self.presence != Presence::Dead
+    }
+
     /// Whether it may hold shards. A member that never started would count as a replica that does not exist.
     #[must_use]
     pub fn may_hold(&self) -> bool {
@@ -144,7 +150,7 @@ impl Member {
     }
 }
 
-/// Why a membership change was rejected.
+/// Why a membership change was rejected, or is not complete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MemberError {
     /// There is no such member.
@@ -181,6 +187,8 @@ pub enum MemberError {
     ListChanging,
     /// Most participants of the new list of servers are not up.
     ListWithoutQuorum,
+    /// The change is recorded and goes on, but some group has not committed it yet. The request can be repeated.
+    UnderWay,
 }
 
 /// The member that a server becomes if the cluster does not know its number.

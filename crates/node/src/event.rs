@@ -515,8 +515,6 @@ pub enum Note {
         /// Why.
         why: &'static str,
     },
-    /// The node has started without a vote that it should have. It adds no fault tolerance before [`Note::Ready`].
-    Joining,
     /// For the first time, every local group knows a leader, the metadata lists this node, and it votes where it
     /// should. The node can serve clients and be advertised to them.
     Ready,

@@ -164,10 +164,13 @@ statuses! {
         "too few members would remain for all replicas of the shards: add a member first, or \
          lower the number of replicas";
     /// Draining of the member was cancelled.
-    REMOVAL_CALLED_OFF = FailedPrecondition, "the removal was cancelled: member may hold shards again";
+    REMOVAL_CALLED_OFF = FailedPrecondition, "the drain or removal was cancelled: member may hold shards again";
     /// A shard has no quorum without the unreachable member.
     NO_MAJORITY = FailedPrecondition,
         "member is unreachable, and a shard has no majority without it: restart it";
+    /// A change of the members is recorded, and some group has not committed it yet. Not in etcd.
+    CHANGE_UNDER_WAY = FailedPrecondition,
+        "the change of members is under way: stop no member yet, and repeat the call to wait for its end";
     /// The cluster version cannot rise yet.
     NOT_UPGRADED = FailedPrecondition, "not every member supports this cluster version";
     /// The list of servers has another version than its change expects.

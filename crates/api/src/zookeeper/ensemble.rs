@@ -11,9 +11,7 @@ use core::time::Duration;
 use model::servers::{Leaving, Reconfiguration, Server, ServerList};
 use zookeeper::Code;
 
-/// For how long the reply to a `reconfig` waits for new participants to vote. They may not have been started yet.
-const GROWTH_WAIT_MAX: Duration = Duration::from_secs(10);
-/// For how long it waits in all. The client then loses its connection, and so learns that the outcome is unknown.
+/// For how long the reply to a `reconfig` waits for the groups. The client then loses its connection, and so learns that the outcome is unknown.
 pub const RECONFIG_WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// Parses the value of `server.N`: `HOST:PORT:PORT[:ROLE][;[ADDRESS:]PORT]`. The peer URL gets this scheme.
@@ -72,12 +70,6 @@ pub fn server_line(server: &Server) -> String {
         server.address(),
         election_port.unwrap_or("0")
     )
-}
-
-/// Whether a `reconfig` that has waited so long may be answered. Servers that it has removed can then be stopped.
-#[must_use]
-pub fn is_reconfigured(list: &ServerList, waited: Duration) -> bool {
-    !list.is_shrinking && (!list.is_growing || waited >= GROWTH_WAIT_MAX)
 }
 
 /// Decodes the body of a `reconfig`.

@@ -144,6 +144,12 @@ impl ElectionCoordinator {
         stepped_down && heartbeat.ballot.round >= own.ballot.round
     }
 
+    /// Where the log of a voter or learner ended at its last heartbeat.
+    #[must_use]
+    pub fn log_end_of(&self, peer: NodeId) -> Option<Place> {
+        self.reports.iter().find(|report| report.from == peer).map(|report| report.heartbeat.last)
+    }
+
     /// Builds the heartbeat to send now.
     #[must_use]
     pub fn heartbeat(&self, now: Time, own: &LocalStatus) -> Heartbeat {

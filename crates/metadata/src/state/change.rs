@@ -6,7 +6,7 @@ use crate::codec::{
     take_site, take_string, take_strings,
 };
 use crate::keyspace::Keyspace;
-use crate::member::{Member, Site, new_member};
+use crate::member::{Member, Role, Site, new_member};
 use crate::rebuild::{RebuildPlan, RebuildUpdate};
 use crate::state::keyspaces::{put_keyspace, take_keyspace, take_quota};
 use crate::users::{Caller, UsersChange};
@@ -56,6 +56,8 @@ const KIND_CONFIRM: u8 = 45;
 const KIND_DEMOTE: u8 = 46;
 const KIND_BEGIN_REBUILD: u8 = 47;
 const KIND_UPDATE_REBUILD: u8 = 48;
+const KIND_ARRIVE: u8 = 49;
+const KIND_FOLLOWED: u8 = 50;
 
 /// A command of the metadata group.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -82,6 +84,15 @@ pub enum Change {
     },
     /// Adds a standby or a learner under an unused id.
     Join(Member),
+    /// Adds a standby that has asked for that itself. It takes the place of a missing voter if there is one.
+    Arrive(Member),
+    /// Confirms that every group has committed the change of a member, and so ends its transition.
+    Followed {
+        /// Which member.
+        node: NodeId,
+        /// The entry that changed it.
+        since: Index,
+    },
     /// Makes a learner a voter, or a standby if no vote is free.
     Promote(NodeId),
     /// Moves one vote.
@@ -234,7 +245,7 @@ impl Change {
     /// The members that it may add.
     pub fn new_members(self) -> Vec<Member> {
         match self {
-            Self::Join(member) => Vec::from([member]),
+            Self::Join(member) | Self::Arrive(member) => Vec::from([member]),
             Self::Reconfigure { change, seed } => {
                 change.joining.iter().map(|server| new_member(server, seed)).collect()
             }
@@ -248,6 +259,9 @@ impl Change {
             self,
             Self::Bootstrap(_)
                 | Self::Join(_)
+                | Self::Arrive(_)
+                | Self::Followed { .. }
+                | Self::Demote(_)
                 | Self::Promote(_)
                 | Self::Remove { .. }
                 | Self::Replace { .. }
@@ -293,6 +307,7 @@ impl Change {
             | Self::Confirm(_)
             | Self::Demote(_)
             | Self::Users(_) => Version::V1,
+            Self::Arrive(_) | Self::Followed { .. } => Version::V2,
         }
     }
 
@@ -361,13 +376,22 @@ impl Change {
         bytes.into()
     }
 
-    /// Encodes the commands of the list of servers.
+    /// Encodes the commands of transitions and of the list of servers.
     fn put_of_servers(&self, bytes: &mut Vec<u8>) {
         match self {
             Self::Reconfigure { change, seed } => {
                 bytes.put_u8(KIND_RECONFIGURE);
                 change.put(bytes);
                 bytes.put_u64(*seed);
+            }
+            Self::Arrive(member) => {
+                bytes.put_u8(KIND_ARRIVE);
+                put_member(bytes, member);
+            }
+            Self::Followed { node, since } => {
+                bytes.put_u8(KIND_FOLLOWED);
+                bytes.put_u64(node.0);
+                bytes.put_u64(since.0);
             }
             Self::Confirm(servers) => {
                 bytes.put_u8(KIND_CONFIRM);
@@ -500,6 +524,12 @@ impl Change {
                 let member = take_member(&mut reader)?;
                 let role = take_role(&mut reader)?;
                 Self::Join(Member { role, listing: Codec::take(&mut reader)?, ..member })
+            }
+            KIND_ARRIVE => {
+                Self::Arrive(Member { role: Role::Standby, ..take_member(&mut reader)? })
+            }
+            KIND_FOLLOWED => {
+                Self::Followed { node: NodeId(reader.u64()?), since: Index(reader.u64()?) }
             }
             KIND_RECONFIGURE => {
                 Self::Reconfigure { change: Codec::take(&mut reader)?, seed: reader.u64()? }

@@ -3,7 +3,7 @@
 use super::membership::URLS_BYTES_MAX;
 use super::rebuilds::Rebuilds;
 use super::tombstones::HOLDERS_MAX;
-use super::{Keyspaces, Metadata};
+use super::{Keyspaces, Metadata, Transition};
 use crate::codec::{
     put_member, put_site, put_strings, take_list, take_member, take_presence, take_role, take_site,
     take_strings,
@@ -76,18 +76,7 @@ impl Metadata {
             return Err(CodecError::Invalid { what: "format", got: u64::from(format) });
         }
         let applied = Index(reader.u64()?);
-        let members = take_list(&mut reader, MEMBERS_MAX, |reader| {
-            let member = take_member(reader)?;
-            let client_urls = take_strings(reader)?;
-            let incarnation = Incarnation(reader.u64()?);
-            let role = take_role(reader)?;
-            let presence = take_presence(reader)?;
-            let is_silent = reader.u8()? != 0;
-            let site = take_site(reader)?;
-            let listing = Codec::take(reader)?;
-            let member = Member { client_urls, role, presence, is_silent, site, listing, ..member };
-            Ok((member, incarnation))
-        })?;
+        let members = take_list(&mut reader, MEMBERS_MAX, take_record)?;
         let roles_changed = Index(reader.u64()?);
         let list_changed = Index(reader.u64()?);
         let voters_max = Some(reader.u8()?).filter(|count| *count > 0);
@@ -99,6 +88,10 @@ impl Metadata {
         let report = |reader: &mut Reader| Ok((NodeId(reader.u64()?), Supported::take(reader)?));
         let supported = take_list(&mut reader, MEMBERS_MAX, report)?.into_iter().collect();
         let rebuilds = Box::new(Rebuilds::take(&mut reader)?);
+        let mut transitions = BTreeMap::new();
+        if version >= Some(Version::V2) {
+            transitions.extend(take_list(&mut reader, MEMBERS_MAX, take_transition)?);
+        }
         reader.finish()?;
         let known = members.iter().filter(|(_, incarnation)| *incarnation > Incarnation::ZERO);
         let incarnations = known.map(|(member, incarnation)| (member.id, *incarnation)).collect();
@@ -108,6 +101,7 @@ impl Metadata {
             members,
             incarnations,
             gone,
+            transitions,
             keyspaces,
             rebuilds,
             users,
@@ -122,12 +116,7 @@ impl Metadata {
 
     pub(super) fn put_state(&self, bytes: &mut Vec<u8>) {
         for member in self.members.values() {
-            put_member(bytes, member);
-            put_strings(bytes, &member.client_urls);
-            bytes.put_u64(self.incarnation(member.id).unwrap_or_default().0);
-            bytes.extend([member.role as u8, member.presence as u8, u8::from(member.is_silent)]);
-            put_site(bytes, &member.site);
-            member.listing.put(bytes);
+            put_record(bytes, member, self.incarnation(member.id).unwrap_or_default());
         }
         bytes.put_u64(self.roles_changed.0);
         bytes.put_u64(self.list_changed.0);
@@ -146,7 +135,53 @@ impl Metadata {
             supported.put(bytes);
         }
         self.rebuilds.put(bytes);
+        if self.version() >= Version::V2 {
+            bytes.put_varint(self.transitions.len() as u64);
+            for (node, transition) in self.transitions() {
+                put_transition(bytes, node, transition);
+            }
+        }
     }
+}
+
+fn put_record(bytes: &mut Vec<u8>, member: &Member, incarnation: Incarnation) {
+    put_member(bytes, member);
+    put_strings(bytes, &member.client_urls);
+    bytes.put_u64(incarnation.0);
+    bytes.extend([member.role as u8, member.presence as u8, u8::from(member.is_silent)]);
+    put_site(bytes, &member.site);
+    member.listing.put(bytes);
+}
+
+fn take_record(reader: &mut Reader) -> Result<(Member, Incarnation), CodecError> {
+    let member = take_member(reader)?;
+    let client_urls = take_strings(reader)?;
+    let incarnation = Incarnation(reader.u64()?);
+    let role = take_role(reader)?;
+    let presence = take_presence(reader)?;
+    let is_silent = reader.u8()? != 0;
+    let site = take_site(reader)?;
+    let listing = Codec::take(reader)?;
+    Ok((Member { client_urls, role, presence, is_silent, site, listing, ..member }, incarnation))
+}
+
+fn put_transition(bytes: &mut Vec<u8>, node: NodeId, transition: &Transition) {
+    let Transition { since, shown, is_newcomer, removed } = transition;
+    bytes.put_u64(node.0);
+    bytes.put_u64(since.0);
+    bytes.extend([*shown as u8, u8::from(*is_newcomer), u8::from(removed.is_some())]);
+    if let Some(member) = removed {
+        put_record(bytes, member, Incarnation::ZERO);
+    }
+}
+
+fn take_transition(reader: &mut Reader) -> Result<(NodeId, Transition), CodecError> {
+    let node = NodeId(reader.u64()?);
+    let since = Index(reader.u64()?);
+    let shown = take_role(reader)?;
+    let is_newcomer = reader.u8()? != 0;
+    let removed = if reader.u8()? != 0 { Some(take_record(reader)?.0) } else { None };
+    Ok((node, Transition { since, shown, is_newcomer, removed }))
 }
 
 #[cfg(test)]

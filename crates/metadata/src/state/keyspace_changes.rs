@@ -5,6 +5,7 @@ use crate::keyspace::KeyspaceError;
 use crate::keyspace::{Keyspace, ServiceKind};
 use crate::member::{Member, Presence, Role};
 use crate::state::change::Change;
+use crate::version::Version;
 use alloc::vec::Vec;
 use base::limits::REPLICAS_USUAL;
 use base::limits::VOTERS_MAX;
@@ -150,7 +151,16 @@ impl Metadata {
     /// The number of replicas that a keyspace has unless an operator sets one, if there are enough members. A service
     /// without shards stands for a whole cluster of its own kind, and tolerates as many failures as `default`.
     pub fn usual_replicas(&self, service: ServiceKind) -> usize {
-        if service.is_sharded() { REPLICAS_USUAL } else { self.voters_max() }
+        if service.is_sharded() {
+            return REPLICAS_USUAL;
+        }
+        if self.version() < Version::V2 {
+            return self.voters_max();
+        }
+        // A newcomer and the dead voter whose place it takes count as one.
+        let has_lost_vote = |it: &Member| it.role == Role::Standby && it.presence == Presence::Dead;
+        let counted = self.holders().filter(|it| !has_lost_vote(it) && !self.awaits_role(it.id));
+        counted.count().min(self.voters_max()).max(1)
     }
 
     /// Makes the automatic numbers of replicas follow the members. The planner then adds or removes replicas.
@@ -166,7 +176,8 @@ impl Metadata {
     /// The members that may hold shards.
     fn holders(&self) -> impl Iterator<Item = &Member> {
         let holds = |it: &&Member| it.may_hold() && !self.keyspaces.is_drained(it.id);
-        self.members.values().filter(holds)
+        let is_replaced = |it: &Member| self.version() >= Version::V2 && self.is_replaced(it);
+        self.members.values().filter(holds).filter(move |it| !is_replaced(it))
     }
 
     fn keyspaces_or(&self, done: Result<(), KeyspaceError>) -> ChangeOutcome {

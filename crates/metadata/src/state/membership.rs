@@ -81,7 +81,8 @@ impl Metadata {
         if is_learner && self.with_role(Role::Learner).count() >= LEARNERS_MAX {
             return Err(MemberError::TooManyLearners);
         }
-        if self.members.len() >= MEMBERS_MAX || self.urls_bytes() > URLS_BYTES_AT_JOIN_MAX {
+        let count = self.members.len() + self.departing().count();
+        if count >= MEMBERS_MAX || self.urls_bytes() > URLS_BYTES_AT_JOIN_MAX {
             return Err(MemberError::TooManyMembers);
         }
         if self.has(member.id) || self.gone.contains_key(&member.id) {
@@ -91,13 +92,16 @@ impl Metadata {
         self.members.insert(node, Member { role: Role::Standby, ..member });
         if is_learner {
             self.set_role(index, node, Role::Learner);
+        } else {
+            self.begin_transition(index, node, Role::Standby);
         }
         Ok(())
     }
 
     pub(super) fn promote(&mut self, index: Index, node: NodeId) -> Result<(), MemberError> {
         if self.member(node).ok_or(MemberError::Unknown)?.role != Role::Learner {
-            return Err(MemberError::NotLearner);
+            let is_repeated = self.transition(node).is_some_and(|it| it.shown == Role::Learner);
+            return if is_repeated { Ok(()) } else { Err(MemberError::NotLearner) };
         }
         self.set_role(index, node, if self.has_free_vote() { Role::Voter } else { Role::Standby });
         self.mark_listed(node);
@@ -132,9 +136,14 @@ impl Metadata {
     }
 
     pub(super) fn set_role(&mut self, index: Index, node: NodeId, role: Role) {
-        if let Some(member) = self.members.get_mut(&node) {
-            member.role = role;
-            self.roles_changed = index;
+        let Some(member) = self.members.get_mut(&node) else { return };
+        let before = core::mem::replace(&mut member.role, role);
+        self.roles_changed = index;
+        if role == Role::Learner {
+            // Only a standby without a vote and without shards becomes a learner, so no quorum changes.
+            self.transitions.remove(&node);
+        } else if let Some(transition) = self.begin_transition(index, node, before) {
+            transition.is_newcomer = false;
         }
     }
 
@@ -154,6 +163,26 @@ impl Metadata {
         }
         if !self.keyspaces.have_majorities_without(node, |other| self.has(other)) {
             return Err(MemberError::NoMajority);
+        }
+        Ok(())
+    }
+
+    /// Removes a member, which clients go on seeing until no group counts on it. A repetition changes nothing.
+    pub(super) fn depart(
+        &mut self,
+        index: Index,
+        node: NodeId,
+        dead: bool,
+    ) -> Result<(), MemberError> {
+        if self.is_departing(node) {
+            return Ok(());
+        }
+        let member = self.member(node).ok_or(MemberError::Unknown)?.clone();
+        let shown = self.transition(node).map_or(member.role, |it| it.shown);
+        self.check_removal(node, dead)?;
+        self.remove(index, node)?;
+        if let Some(transition) = self.begin_transition(index, node, shown) {
+            transition.removed = Some(member);
         }
         Ok(())
     }
@@ -185,13 +214,15 @@ impl Metadata {
     pub(super) fn forget(&mut self, node: NodeId) {
         self.incarnations.remove(&node);
         self.supported.remove(&node);
+        self.transitions.remove(&node);
         if let Some(member) = self.members.remove(&node) {
             self.gone.insert(node, member.peer_urls);
         }
         if self.gone.len() > GONE_MAX {
             // Avoid evicting this node or one that still holds shards: groups have yet to act on their removal.
             let others = self.gone.keys().filter(|other| **other != node);
-            let old = others.min_by_key(|other| self.keyspaces.has_holder(**other)).copied();
+            let is_needed = |node| self.is_departing(node) || self.keyspaces.has_holder(node);
+            let old = others.copied().min_by_key(|other| is_needed(*other));
             old.map(|old| self.gone.remove(&old));
         }
     }
@@ -216,7 +247,8 @@ impl Metadata {
     }
 
     fn urls_bytes(&self) -> usize {
-        self.all().map(|it| bytes_of(&it.peer_urls) + bytes_of(&it.client_urls)).sum()
+        let members = self.all().chain(self.departing());
+        members.map(|it| bytes_of(&it.peer_urls) + bytes_of(&it.client_urls)).sum()
     }
 
     fn voters(&self) -> usize {
@@ -225,7 +257,7 @@ impl Metadata {
 
     /// Checks that no other member uses these URLs.
     fn check_urls_unused(&self, node: NodeId, peer_urls: &[String]) -> Result<(), MemberError> {
-        let others = self.members.values().filter(|member| member.id != node);
+        let others = self.all().chain(self.departing()).filter(|member| member.id != node);
         let taken = { others }.any(|it| it.peer_urls.iter().any(|url| peer_urls.contains(url)));
         if taken { Err(MemberError::UrlsTaken) } else { Ok(()) }
     }

@@ -10,6 +10,7 @@ mod removed;
 mod replacement;
 mod servers;
 mod tombstones;
+mod transitions;
 mod upgrade;
 
 use crate::bootstrap::Bootstrap;
@@ -26,6 +27,7 @@ use base::{GroupId, Incarnation, Index, NodeId};
 use journal::record::Owner;
 pub use keyspaces::Keyspaces;
 use model::servers::Server;
+pub use transitions::Transition;
 
 /// The cluster metadata, as far as this node has applied it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -35,6 +37,8 @@ pub struct Metadata {
     incarnations: BTreeMap<NodeId, Incarnation>,
     /// Removed members and their URLs, for removal notices. At most [`GONE_MAX`].
     gone: BTreeMap<NodeId, Vec<String>>,
+    /// The members, and the removed ones, whose last change some group may not have committed.
+    transitions: BTreeMap<NodeId, Transition>,
     keyspaces: Keyspaces,
     rebuilds: Box<rebuilds::Rebuilds>,
     users: Box<Users>,
@@ -88,7 +92,7 @@ pub enum MemberRole {
         /// Whether it gets the log.
         follows: bool,
     },
-    /// It was removed, but shards still need it. It keeps receiving the metadata log, so that the shards that it
+    /// It was removed, but groups still need it. It keeps receiving the metadata log, so that the groups that it
     /// leads can remove it.
     Leaving,
     /// It is no longer a member.
@@ -115,7 +119,7 @@ impl Metadata {
         self.roles_changed
     }
 
-    /// The members, ascending by id.
+    /// The members with their intended roles, ascending by id. Clients get [`Self::shown_members`].
     pub fn members(&self) -> Vec<Member> {
         self.members.values().cloned().collect()
     }
@@ -186,7 +190,8 @@ impl Metadata {
             Role::Standby => MemberRole::Standby { follows: is_metadata },
             Role::Learner => MemberRole::Learner,
         };
-        let needed = |node| is_metadata && self.keyspaces.has_holder(node);
+        let needed =
+            |node| is_metadata && (self.is_departing(node) || self.keyspaces.has_holder(node));
         let role_of_gone = |node| if needed(node) { MemberRole::Leaving } else { MemberRole::Gone };
         let gone = self.gone.keys().map(|node| (*node, role_of_gone(*node)));
         let roles = self.all().map(|member| (member.id, role(member))).chain(gone).collect();
@@ -261,23 +266,30 @@ impl Metadata {
                 return Some(ChangeOutcome::NoSuchKeyspace);
             }
             Change::Users(change) => return Some(ChangeOutcome::Users(self.users.apply(change))),
-            Change::Join(member) => {
-                let node = member.id;
-                let joined = self.join(index, member);
-                if joined.is_ok() {
-                    return Some(ChangeOutcome::Joined { node, members: self.members() });
-                }
-                joined
+            Change::Join(member) => return Some(self.add(index, member, false)),
+            Change::Arrive(member) => return Some(self.add(index, member, true)),
+            Change::Followed { node, since } => {
+                self.end_transition(node, since);
+                return None;
             }
             Change::Promote(node) => self.promote(index, node),
-            Change::Remove { node, dead } => {
-                self.check_removal(node, dead).and_then(|()| self.remove(index, node))
-            }
+            Change::Remove { node, dead } => self.depart(index, node, dead),
             Change::Move { node, peer_urls } => self.relocate(node, peer_urls),
             Change::RaiseVersion(version) => self.raise_version(version),
             other => return self.apply_to_keyspaces(index, other),
         };
-        Some(ChangeOutcome::Members(changed.map(|()| self.members())))
+        Some(ChangeOutcome::Members(changed.map(|()| self.shown_members())))
+    }
+
+    fn add(&mut self, index: Index, member: Member, is_newcomer: bool) -> ChangeOutcome {
+        let node = member.id;
+        if let Err(why) = self.join(index, member) {
+            return ChangeOutcome::Members(Err(why));
+        }
+        if is_newcomer {
+            self.mark_newcomer(node);
+        }
+        ChangeOutcome::Joined { node, members: self.shown_members() }
     }
 
     fn describe(&mut self, node: NodeId, name: String, site: Site) -> Option<ChangeOutcome> {
@@ -328,6 +340,7 @@ impl Metadata {
         self.keyspaces.rescue(self.applied, me.id);
         self.members = BTreeMap::from([(me.id, me)]);
         (self.incarnations, self.supported, self.gone) = Default::default();
+        self.transitions.clear();
         self.roles_changed = Index::ZERO;
         self
     }
@@ -442,6 +455,8 @@ mod tests {
                 site: Site { zone: "east".into(), weight: 3 },
             },
             Change::Vote { from: None, to: Some(NodeId(9)), after: Index(3) },
+            Change::Arrive(joiner(9, false)),
+            Change::Followed { node: NodeId(9), since: Index(3) },
             Change::LimitVoters(5),
             Change::Replace { old: NodeId(9), new: NodeId(10) },
             Change::RaiseVersion(Version(2)),

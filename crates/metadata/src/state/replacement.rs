@@ -47,6 +47,9 @@ impl Metadata {
         self.keyspaces.on_replaced(index, old, new);
         self.keyspaces.on_removed(index, old, |node| self.members.contains_key(&node));
         self.forget(old);
+        if member.role != Role::Learner {
+            self.begin_transition(index, new, Role::Standby);
+        }
         self.members.insert(new, Member { id: new, presence, ..member });
     }
 }

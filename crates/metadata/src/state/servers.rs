@@ -9,7 +9,8 @@
 
 use super::Metadata;
 use crate::member::ListingState::{Demoted, Leaving, Listed, Unconfirmed};
-use crate::member::{Listing, ListingState, Member, MemberError, Presence, Role, new_member};
+use crate::member::{Listing, ListingState, Member, MemberError, Role, new_member};
+use crate::version::Version;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -20,47 +21,40 @@ use model::servers::{self, Reconfiguration, Server, ServerList, address_of};
 impl Metadata {
     /// The list of servers.
     pub fn server_list(&self) -> ServerList {
-        let is_standby = |it: &Member| it.role == Role::Standby && is_up(it);
-        let mut of_ensembles = self.keyspaces.all().filter(|it| !it.service.is_sharded());
-        let lacks_replica = of_ensembles.any(|it| {
-            it.shards.iter().any(|shard| shard.moving || shard.nodes.len() < it.replicas)
-        });
+        let is_arriving = |it: &Member| {
+            let is_owed = || self.awaits_vote(it.id) || self.awaits_replicas(it.id);
+            it.has_started() && self.is_arriving(it.id) || it.is_up() && is_owed()
+        };
+        let members = self.shown_members();
+        let arriving = numbered(&members).into_iter().filter(|(_, it)| is_arriving(it));
         ServerList {
             version: self.list_changed.0,
             servers: self.servers(),
-            is_shrinking: self.all().any(Member::is_vacating),
-            is_growing: lacks_replica || self.has_free_vote() && self.all().any(is_standby),
+            is_shrinking: self.is_shrinking(),
+            arriving: arriving.map(|(number, _)| number).collect(),
         }
+    }
+
+    fn is_shrinking(&self) -> bool {
+        self.all().any(Member::is_vacating) || self.departing().next().is_some()
     }
 
     pub(super) fn servers(&self) -> Vec<Server> {
-        let shown = self.numbered().into_iter().filter(|(_, it)| is_shown(it));
-        let server = |(number, member): (u64, &Member)| Server {
-            number,
-            peer_url: member.peer_urls.first().cloned().unwrap_or_default(),
-            is_observer: !is_participant(member),
-            details: member.listing.as_ref().map(|it| it.details.clone()).unwrap_or_default(),
-        };
-        shown.map(server).collect()
-    }
-
-    /// All members by their numbers. One without a listing has that at the end of its name, or else the lowest free one.
-    fn numbered(&self) -> BTreeMap<u64, &Member> {
-        let mut numbered: BTreeMap<u64, &Member> =
-            self.all().filter_map(|it| Some((it.listing.as_ref()?.number, it))).collect();
-        let mut others = Vec::new();
-        for member in self.all().filter(|it| it.listing.is_none()) {
-            let digits = member.name.rsplit(|it: char| !it.is_ascii_digit()).next();
-            let own = digits.and_then(|it| it.parse::<u32>().ok()).map(u64::from);
-            match own.filter(|number| !numbered.contains_key(number)) {
-                Some(number) => _ = numbered.insert(number, member),
-                None => others.push(member),
+        // Version 1 shows the result of a reconfiguration at once, and the version of the list follows what is shown.
+        let shows_intent = self.version() < Version::V2;
+        let mut servers = Vec::new();
+        for (number, member) in numbered(&self.shown_members()) {
+            if member.is_in(Unconfirmed) || shows_intent && member.is_in(Leaving) {
+                continue;
             }
+            servers.push(Server {
+                number,
+                peer_url: member.peer_urls.first().cloned().unwrap_or_default(),
+                is_observer: member.role == Role::Learner || shows_intent && member.is_in(Demoted),
+                details: member.listing.as_ref().map(|it| it.details.clone()).unwrap_or_default(),
+            });
         }
-        let free = (1..).filter(|number| !numbered.contains_key(number));
-        let others: Vec<_> = free.zip(others).collect();
-        numbered.extend(others);
-        numbered
+        servers
     }
 
     fn member_at(&self, server: &Server) -> Option<&Member> {
@@ -85,7 +79,7 @@ impl Metadata {
         let member = self.member_at(server).filter(|_| server.fits())?;
         let is_due = match &member.listing {
             None => !self.has_number(server.number),
-            Some(it) => it.state == Unconfirmed && it.number == server.number && is_up(member),
+            Some(it) => it.state == Unconfirmed && it.number == server.number && member.is_up(),
         };
         is_due.then_some(member.id)
     }
@@ -96,6 +90,7 @@ impl Metadata {
             let Some(node) = self.confirmed_by(server) else { continue };
             if !server.is_observer && self.member(node).is_some_and(|it| it.is_in(Unconfirmed)) {
                 self.set_role(index, node, Role::Standby);
+                self.mark_newcomer(node);
             }
             self.set_listing(node, server, Listed);
         }
@@ -108,7 +103,7 @@ impl Metadata {
         change: &Reconfiguration,
         seed: u64,
     ) -> Result<(), MemberError> {
-        if self.all().any(Member::is_vacating) {
+        if self.is_shrinking() {
             return Err(MemberError::ListChanging);
         }
         if change.version.is_some_and(|it| it != self.list_changed.0) {
@@ -119,10 +114,10 @@ impl Metadata {
         }
         let mut new = self.clone();
         // From now on no number depends on who else is a member.
-        for (number, member) in self.numbered() {
+        for (number, member) in numbered(&self.members()) {
             let is_leaving = match &change.leaving {
                 servers::Leaving::These(numbers) => numbers.contains(&number),
-                servers::Leaving::All => is_shown(member),
+                servers::Leaving::All => !member.is_in(Unconfirmed),
             };
             let first = Listing { number, state: Listed, details: String::new() };
             let mut listing = member.listing.clone().unwrap_or(first);
@@ -147,7 +142,8 @@ impl Metadata {
     }
 
     fn put_server(&mut self, index: Index, server: &Server, seed: u64) -> Result<(), MemberError> {
-        let Some(member) = self.numbered().get(&server.number).map(|it| (*it).clone()) else {
+        let Some(member) = numbered(&self.members()).get(&server.number).map(|it| (*it).clone())
+        else {
             let member = new_member(server, seed);
             let node = member.id;
             self.join(index, member)?;
@@ -181,7 +177,7 @@ impl Metadata {
         }
         let participants = || self.all().filter(|it| is_participant(it));
         // A new address takes effect at once, and the groups must be able to act before any vote has moved.
-        let answers = |it: &Member| is_up(it) && !has_moved(it);
+        let answers = |it: &Member| it.is_up() && !has_moved(it);
         let has_majority =
             |all: Vec<&Member>| 2 * all.iter().filter(|it| answers(it)).count() > all.len();
         let is_needed = |it: &Member| {
@@ -224,14 +220,25 @@ fn has_address(urls: &[String], address: &str) -> bool {
     urls.iter().any(|url| address_of(url) == address)
 }
 
-fn is_shown(member: &Member) -> bool {
-    !member.is_in(Unconfirmed) && !member.is_in(Leaving)
+/// All members by their numbers. One without a listing has that at the end of its name, or else the lowest free one.
+fn numbered(members: &[Member]) -> BTreeMap<u64, &Member> {
+    let mut numbered: BTreeMap<u64, &Member> =
+        members.iter().filter_map(|it| Some((it.listing.as_ref()?.number, it))).collect();
+    let mut others = Vec::new();
+    for member in members.iter().filter(|it| it.listing.is_none()) {
+        let digits = member.name.rsplit(|it: char| !it.is_ascii_digit()).next();
+        let own = digits.and_then(|it| it.parse::<u32>().ok()).map(u64::from);
+        match own.filter(|number| !numbered.contains_key(number)) {
+            Some(number) => _ = numbered.insert(number, member),
+            None => others.push(member),
+        }
+    }
+    let free = (1..).filter(|number| !numbered.contains_key(number));
+    let others: Vec<_> = free.zip(others).collect();
+    numbered.extend(others);
+    numbered
 }
 
 fn is_participant(member: &Member) -> bool {
     member.role != Role::Learner && !member.is_vacating()
-}
-
-fn is_up(member: &Member) -> bool {
-    member.has_started() && !member.is_silent && member.presence != Presence::Dead
 }

@@ -28,10 +28,19 @@ pub struct ServerList {
     pub version: u64,
     /// Ascending by number.
     pub servers: Vec<Server>,
-    /// Some member that has left the list, or become an observer, may still be needed for a quorum.
+    /// Some server that is to leave, or to become an observer, may still be needed for a quorum.
     pub is_shrinking: bool,
-    /// Some participant that is up has yet to get its vote or its replica.
-    pub is_growing: bool,
+    /// The numbers of the participants that have started, and have yet to get a vote or a replica.
+    pub arriving: Vec<u64>,
+}
+
+impl ServerList {
+    /// Whether every group has followed a change that the list has accepted. The servers that it has removed can then
+    /// be stopped, and so can any minority of the others. A server that has never started counts as stopped.
+    #[must_use]
+    pub fn has_completed(&self, change: &Reconfiguration) -> bool {
+        !self.is_shrinking && !change.joining.iter().any(|it| self.arriving.contains(&it.number))
+    }
 }
 
 /// A change of the list. It takes effect completely or not at all.

@@ -11,7 +11,7 @@
 
 pub(crate) mod eligibility;
 pub(crate) mod failure_detector;
-mod membership;
+pub(crate) mod membership;
 mod planner;
 mod rebuild;
 mod repair;
@@ -25,6 +25,7 @@ use crate::event::{Action, Member, MemberChange, Note, Request};
 use crate::host::ReplicaHost;
 use crate::host::groups::Selection;
 use crate::job::{Job, StoredCheckpoint, Unplanned};
+use crate::peer::wire::NotProposed;
 use crate::pipeline::execute::{ExecuteResult, write_metadata};
 use crate::pipeline::watch_table::WatchTable;
 use crate::replica::log::retained_vote::RetainedVote;
@@ -37,10 +38,12 @@ use base::{GroupId, NodeId, RequestId, Time};
 use bytes::Bytes;
 use cluster::place::Placed;
 use cluster::plan::PlanError;
-use membership::MembershipReconciler;
+use membership::replies::Replies;
+use membership::{MembershipReconciler, promotion};
 use metadata::keyspace::KeyspaceChange;
 use metadata::member::{Listing, ListingState, Role};
 use metadata::state::change::Change;
+use model::Version;
 pub use planner::RepairPolicy;
 use planner::{DUTIES, Planner, PlannerStep, PlannerView};
 pub(crate) use repair::Repair;
@@ -52,6 +55,7 @@ use shards::ShardReconciler;
 pub(crate) struct ControlPlane {
     planner: Planner,
     pub(crate) membership: MembershipReconciler,
+    pub(crate) replies: Replies,
     pub(crate) shards: ShardReconciler,
     pub(crate) rebuilds: rebuild::RebuildControl,
     pub(crate) repair: Repair,
@@ -69,6 +73,7 @@ impl ControlPlane {
         Self {
             planner: Planner::new(policy),
             membership: MembershipReconciler::default(),
+            replies: Replies::default(),
             shards: ShardReconciler::new(retained_votes),
             rebuilds: Default::default(),
             repair,
@@ -93,12 +98,13 @@ impl ControlPlane {
         for duty in DUTIES {
             self.plan(host, now, out, duty);
         }
+        self.replies.send_due(host, now);
         self.membership.send_removal_notices(host);
         self.membership.verify_own_removal(host);
         repair::request_progress(host);
     }
 
-    /// Starts a membership change. It goes to the metadata first, and the groups follow.
+    /// Has the metadata record a membership change. The groups follow, and [`Replies`] waits for them.
     pub(crate) fn change_members(
         &mut self,
         host: &mut ReplicaHost,
@@ -108,29 +114,41 @@ impl ControlPlane {
         change: MemberChange,
         out: &mut Vec<Action>,
     ) -> ExecuteResult {
-        let join = |host: &mut ReplicaHost, role, peer_urls| {
+        let new_member = |host: &mut ReplicaHost, role, peer_urls| {
             let id = NodeId(host.prng.next().max(1));
-            Change::Join(Member { role, ..Member::new(id, String::new(), peer_urls) })
+            Member { role, ..Member::new(id, String::new(), peer_urls) }
         };
         let change = match change {
             MemberChange::Add { peer_urls, learner } => {
-                join(host, if learner { Role::Learner } else { Role::Standby }, peer_urls)
+                let role = if learner { Role::Learner } else { Role::Standby };
+                Change::Join(new_member(host, role, peer_urls))
+            }
+            MemberChange::Join { peer_urls } => {
+                let member = new_member(host, Role::Standby, peer_urls);
+                if host.version >= Version::V2 {
+                    Change::Arrive(member)
+                } else {
+                    Change::Join(member)
+                }
             }
             MemberChange::AddIfHealthy { peer_urls } => {
                 match planner::strict_check::refusal(host, now) {
                     Some(response) => return Ok(Some(response)),
-                    None => join(host, Role::Standby, peer_urls),
+                    None => Change::Join(new_member(host, Role::Standby, peer_urls)),
                 }
             }
             MemberChange::Admit { number, peer_url } => {
                 let state = ListingState::Unconfirmed;
                 let listing = Some(Listing { number, state, details: String::new() });
-                let id = NodeId(host.prng.next().max(1));
-                let member = Member::new(id, String::new(), Vec::from([peer_url]));
-                Change::Join(Member { role: Role::Learner, listing, ..member })
+                let member = new_member(host, Role::Learner, Vec::from([peer_url]));
+                Change::Join(Member { listing, ..member })
             }
             MemberChange::Reconfigure(change) => {
                 Change::Reconfigure { change, seed: host.prng.next() }
+            }
+            MemberChange::Drain(node) => Change::Drain { node, on: true },
+            MemberChange::Promote(node) if promotion::lacks_data(host, node) => {
+                return Err(NotProposed::LearnerBehind.into());
             }
             MemberChange::Promote(node) => Change::Promote(node),
             MemberChange::Update { node, peer_urls } => Change::Move { node, peer_urls },
@@ -138,7 +156,13 @@ impl ControlPlane {
             MemberChange::Remove(node) => {
                 host.requests.admit(now, id, request, GroupId::METADATA, 0)?;
                 self.plan(host, now, out, |planner, view, steps| {
-                    planner.remove_member(view, id, node, steps);
+                    planner.remove_member(
+                        view,
+                        id,
+                        node,
+                        view.host.requests.reply_by(now, request),
+                        steps,
+                    );
                 });
                 return Ok(None);
             }

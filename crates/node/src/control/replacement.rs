@@ -8,7 +8,6 @@
 //!
 //! The argument is in docs/decisions/0067-replacing-an-emptied-member.md.
 
-use super::membership::is_settled;
 use crate::event::{Action, Note, RepairStep, ReplacementObstacle};
 use crate::host::ReplicaHost;
 use crate::host::leaders::RemoteLead;
@@ -17,8 +16,6 @@ use crate::replica::write::pending::WriteOrigin;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::{GroupId, Incarnation, NodeId, Time};
-use metadata::keyspace::Shard;
-use metadata::member::Role;
 use metadata::state::Metadata;
 use metadata::state::change::Change;
 
@@ -127,33 +124,4 @@ fn propose(host: &mut ReplicaHost, now: Time, old: NodeId, out: &mut Vec<Action>
     host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
         replica.write(turn, WriteOrigin::Housekeeping, Change::Replace { old, new }.encode());
     });
-}
-
-/// Whether this node votes in every group in which it should, and no group counts on a predecessor of it.
-/// Until then the loss of another member may cost a quorum.
-pub(crate) fn votes_in_all_its_groups(host: &ReplicaHost, metadata: &Metadata) -> bool {
-    let me = host.own.me;
-    if !metadata.has(me) {
-        return host.own.bootstrap.joined.is_none();
-    }
-    let is_predecessor = |node| metadata.successor(node).is_some_and(|it| it.id == me);
-    let votes_in = |group| {
-        host.groups.get(group).is_some_and(|replica| {
-            let members = replica.log.members();
-            is_settled(&replica.log)
-                && members.votes(me)
-                && !members.voters().into_iter().any(is_predecessor)
-        })
-    };
-    // A group promotes a learner that lacks few entries, and those may be all that it has.
-    let is_done = |shard: &Shard| match shard.moving {
-        true => !shard.holders.iter().any(|holder| is_predecessor(holder.node)),
-        false => {
-            !shard.nodes.contains(&me)
-                || host.groups.get(shard.group).is_some_and(|it| it.log.members().votes(me))
-        }
-    };
-    (!metadata.has_role(me, Role::Voter)
-        || votes_in(GroupId::METADATA) && votes_in(GroupId::DEFAULT))
-        && metadata.keyspaces().shards().all(is_done)
 }

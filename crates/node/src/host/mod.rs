@@ -41,6 +41,7 @@ use core::time::Duration;
 use journal::disk::DiskDone;
 use journal::wal::Wal;
 use metadata::keyspace::Keyspace;
+use metadata::member::Role;
 use metadata::state::{LocalNode, Metadata};
 use metadata::users::Users;
 use model::Version;
@@ -79,6 +80,8 @@ pub(crate) struct ReplicaHost {
     pub(crate) meter: LoadMeter,
     pub(crate) delays: Delays,
     pub(crate) votes: VoteProgress,
+    /// The role for which this member has all its votes; `None` while it lacks one, or cannot tell.
+    pub(crate) ready_as: Option<Role>,
     pub(crate) leaders: leaders::Leaders,
     status: status::StatusTracker,
     /// For each group, the highest index that this process has shown to clients other than from a present replica.
@@ -126,6 +129,7 @@ impl ReplicaHost {
             meter: LoadMeter::default(),
             delays: Delays::default(),
             votes: VoteProgress::default(),
+            ready_as: None,
             leaders: leaders::Leaders::default(),
             status: status::StatusTracker::default(),
             shown: BTreeMap::new(),

@@ -10,6 +10,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
 use core::time::Duration;
+use metadata::member::Role;
 use model::{AlarmKind, BadRequest, RequestError, Unavailable};
 
 /// The requests for a status that wait, and what the driver has been told.
@@ -42,7 +43,52 @@ impl ReplicaHost {
                 None => shard,
             });
         }
+        if let Some(status) = &mut all {
+            status.lacks_vote = self.lacks_vote();
+            status.unready = self.unready_members();
+            self.hide_transitions(keyspace, status);
+        }
         Ok(all)
+    }
+
+    /// See [`KeyspaceStatus::lacks_vote`].
+    pub(crate) fn lacks_vote(&self) -> bool {
+        base::mutant!(ReadyWithoutVote, self.ready_as.is_none(), false)
+    }
+
+    /// See [`KeyspaceStatus::unready`].
+    fn unready_members(&self) -> Vec<NodeId> {
+        let mut unready = self.connectivity.emptied.clone();
+        if let Some(metadata) = self.metadata() {
+            let changing = metadata.transitions().map(|(node, _)| node);
+            unready.extend(changing.filter(|node| metadata.is_arriving(*node)));
+        }
+        if self.lacks_vote() {
+            unready.insert(self.own.me);
+        }
+        unready.into_iter().collect()
+    }
+
+    /// Clients take the voters of a keyspace that stands for a whole cluster for that cluster's list of members. So a
+    /// member enters and leaves them only when it has done so in all groups.
+    fn hide_transitions(&self, keyspace: KeyspaceId, status: &mut KeyspaceStatus) {
+        let Some((metadata, keyspace)) = self.metadata().zip(self.keyspace(keyspace)) else {
+            return;
+        };
+        if keyspace.service.is_sharded()
+            || !keyspace.has_automatic_replicas
+            || status.voters.is_empty()
+        {
+            return;
+        }
+        status.voters.retain(|node| !metadata.is_arriving(*node));
+        let drained = metadata.keyspaces().drained().filter_map(|node| metadata.member(node));
+        for member in drained.chain(metadata.departing()) {
+            if member.role == Role::Voter && !status.voters.contains(&member.id) {
+                status.voters.push(member.id);
+                status.unready.push(member.id);
+            }
+        }
     }
 
     /// Answers an admitted request once [`Self::keyspace_status`] is known.
@@ -154,7 +200,6 @@ impl ReplicaHost {
         unreached.retain(|node| *node != log.me && !self.reaches(now, *node));
         Some(KeyspaceStatus {
             unreached,
-            lacks_vote: log.protocol().status().non_voting,
             followers: log.leads().then(|| self.follower_counts(now, replica)),
             ..reported(&self.leader_report(now, group), Duration::ZERO)
         })
@@ -167,7 +212,10 @@ impl ReplicaHost {
         let mut unable = replica.lagging_voters(now);
         unable.extend(self.stall.of(log.me, log.members()));
         unable.extend(log.protocol().non_voting_peers());
-        let synced = reached.iter().filter(|node| !unable.contains(node)).count();
+        unable.extend(self.unready_members());
+        let is_member = |node| self.metadata().is_some_and(|it| it.has(node));
+        let synced =
+            reached.iter().filter(|node| is_member(**node) && !unable.contains(node)).count();
         FollowerCounts { reached: reached.len(), synced }
     }
 }
@@ -181,6 +229,7 @@ fn reported(report: &LeaderReport, age: Duration) -> KeyspaceStatus {
         unreached: Vec::new(),
         followers: None,
         lacks_vote: false,
+        unready: Vec::new(),
         alarm: report.alarm,
         has_acls: report.has_acls,
     }

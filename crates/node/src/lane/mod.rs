@@ -18,7 +18,7 @@ pub(crate) mod requests;
 
 use crate::control::ControlPlane;
 use crate::control::failure_detector::{FailureDetector, on_capacity, on_link};
-use crate::control::replacement::votes_in_all_its_groups;
+use crate::control::membership::readiness::ready_role;
 use crate::control::scheduler::JobScheduler;
 use crate::event::{
     Action, Class, ClientInput, ClientOutput, CloseReason, Event, Halt, NO_TERM, Note,
@@ -42,7 +42,6 @@ use core::time::Duration;
 use journal::disk::DiskOp;
 use journal::keyring::Keyring;
 use metadata::member::Role;
-use metadata::state::Metadata;
 use model::UnknownOutcome;
 
 /// Several consensus groups with one write-ahead log and one event loop. The server and the simulator drive it.
@@ -105,9 +104,6 @@ impl Lane {
                 // Entries that the log knows to be committed are applied before any request is answered.
                 self.host.for_replicas(Selection::Awake, now, out, |it, turn| it.replay(turn));
                 self.lifecycle = Lifecycle::Starting;
-                if !self.has_its_votes() {
-                    out.push(Action::Note(Note::Joining));
-                }
                 self.host.follow_version();
                 if let Some(why) = self.host.halt.take() {
                     self.halt(why, out);
@@ -120,6 +116,11 @@ impl Lane {
         if matches!(self.host.halt, Some(Halt::UnknownCommand { .. })) {
             // The version is the better explanation, if it has risen since the last turn.
             self.host.follow_version();
+        }
+        if matches!(self.host.halt, Some(Halt::Removed)) {
+            // The reply to this node's own removal must leave before the driver stops.
+            self.control.replies.send_due(&mut self.host, now);
+            self.deliver_responses(now, out);
         }
         if let Some(why) = self.host.halt.take() {
             self.halt(why, out);
@@ -322,6 +323,7 @@ impl Lane {
         if core::mem::replace(&mut self.default_leader, leader) != leader {
             out.push(Action::Note(Note::DefaultLeader(leader)));
         }
+        self.host.ready_as = ready_role(&self.host, self.may_vote() && !self.is_healing());
         if self.lifecycle == Lifecycle::Starting && self.is_ready() {
             self.lifecycle = Lifecycle::Ready;
             out.push(Action::Note(Note::Ready));
@@ -331,17 +333,12 @@ impl Lane {
     /// Whether all groups have a leader, and the node has taken its place in the cluster.
     fn is_ready(&self) -> bool {
         let host = &self.host;
-        let is_led = |it: &Replica| it.log.leader().is_some() && it.machine().knows(&host.own);
-        let awaits_vote =
-            |it: &Metadata| !it.has_role(host.own.me, Role::Standby) || it.has_free_vote();
-        let is_placed = self.default_leader.is_some() && !host.metadata().is_some_and(awaits_vote);
-        host.groups.iter().all(|(group, it)| if host.holds(group) { is_led(it) } else { is_placed })
-            && self.has_its_votes()
-    }
-
-    fn has_its_votes(&self) -> bool {
-        self.may_vote()
-            && self.host.metadata().is_none_or(|it| votes_in_all_its_groups(&self.host, it))
+        let is_standby = host.metadata().is_some_and(|it| it.has_role(host.own.me, Role::Standby));
+        let is_led = |group, replica: &Replica| match host.holds(group) {
+            true => replica.log.leader().is_some(),
+            false => is_standby && self.default_leader.is_some(),
+        };
+        !host.lacks_vote() && host.groups.iter().all(|(group, it)| is_led(group, it))
     }
 
     fn flush_frames(&mut self, out: &mut Vec<Action>) {
@@ -359,7 +356,8 @@ impl Lane {
             .requests
             .drain()
             .into_iter()
-            .chain(self.values.drain().filter(|id| !Subrequests::is_subrequest(*id)))
+            .chain(self.values.drain())
+            .filter(|id| !Subrequests::is_subrequest(*id))
         {
             out.push(Action::Respond {
                 id,

@@ -127,7 +127,17 @@ impl Lane {
                 control.change_keyspaces(host, now, id, request, change, out)
             }
             Body::ChangeMembers(change) => {
-                control.change_members(host, now, id, request, change, out)
+                host.requests.admit(now, id, request, group, size_of::<Response>())?;
+                control.replies.insert(id, change.clone(), host.requests.reply_by(now, request));
+                let write = subrequests.register(Continuation::MembersChanged(id));
+                match control.change_members(host, now, write, request, change, out) {
+                    Ok(None) => {}
+                    Ok(Some(refusal)) => {
+                        host.requests.respond(write, host.served_locally(group), refusal)
+                    }
+                    Err(why) => host.requests.reject(write, why),
+                }
+                Ok(None)
             }
             Body::ChangeUsers(change) => {
                 host.requests.admit(now, id, request, group, size_of::<Response>())?;
@@ -235,6 +245,9 @@ impl Lane {
             }
             Continuation::UsersChanged(change) => {
                 revocations.on_users_changed(host, subrequests, now, change, served, response);
+            }
+            Continuation::MembersChanged(id) => {
+                self.control.replies.on_recorded(host, now, id, served, response)
             }
             Continuation::Fence(number, group) => {
                 revocations.on_fence(host, number, group, &response)

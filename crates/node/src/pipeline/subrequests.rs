@@ -43,6 +43,8 @@ pub(crate) enum Continuation {
     Verification(GroupId),
     /// The users have changed as this request wanted; the fences come next.
     UsersChanged(ChangeOfUsers),
+    /// The metadata has answered the change of members that this request asks for; the groups come next.
+    MembersChanged(RequestId),
     /// A shard has applied the fence of a revocation, or has failed to.
     Fence(u64, GroupId),
     /// Authorizations continue with the keys of this session.

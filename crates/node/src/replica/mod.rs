@@ -753,6 +753,7 @@ impl Replica {
             healing: None,
             diverged: None,
             non_voting: self.non_voting,
+            lacks_vote: false,
             removed_members: Vec::new(),
             version: VersionStatus::default(),
             delays: Default::default(),

@@ -70,6 +70,11 @@ impl Requests {
         self.timeout
     }
 
+    /// When a new request that cannot finish must be told why, so that its caller gets that and not a timeout.
+    pub(crate) fn reply_by(&self, now: Time, request: &Request) -> Time {
+        now + request.deadline.since(now).min(self.timeout) * 4 / 5
+    }
+
     /// The caller of a pending request to the metadata group.
     pub(crate) fn caller(&self, id: RequestId) -> &Caller {
         self.held.get(&id).and_then(|held| held.caller.as_ref()).unwrap_or(&Caller::Anonymous)

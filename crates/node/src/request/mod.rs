@@ -141,6 +141,9 @@ impl<Q: Into<Query>> From<Q> for StateQuery {
 }
 
 /// A requested membership change.
+///
+/// A promotion, removal, drain or reconfiguration succeeds when every affected group has committed it. If the deadline
+/// comes first, the response is [`metadata::member::MemberError::UnderWay`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MemberChange {
     /// Add a node under a new id. Once it has started and caught up, it gets a vote if one is free.
@@ -156,6 +159,13 @@ pub enum MemberChange {
         /// Where other nodes reach it.
         peer_urls: Vec<String>,
     },
+    /// Add a running node that asks for that itself. If a voter is missing, it takes that one's place.
+    Join {
+        /// Where other nodes reach it.
+        peer_urls: Vec<String>,
+    },
+    /// Move a member's shards to others, and its vote to a standby if there is one.
+    Drain(NodeId),
     /// Let a learner hold shards, and vote if a vote is free.
     Promote(NodeId),
     /// Remove a member permanently.
@@ -169,7 +179,7 @@ pub enum MemberChange {
     },
     /// Raise the cluster version. From then on every member must support it.
     RaiseVersion(Version),
-    /// Change the list of servers. The response comes when that is recorded; votes and shards move afterwards.
+    /// Change the list of servers.
     Reconfigure(Reconfiguration),
     /// Add a learner that has found itself in its own configuration file. Only a node asks, for an authenticated peer.
     Admit {

@@ -178,6 +178,8 @@ pub struct Status {
     pub diverged: Option<Box<str>>,
     /// The node counts for no quorum: its data directory is new, and it may have voted with an earlier one.
     pub non_voting: bool,
+    /// See [`KeyspaceStatus::lacks_vote`].
+    pub lacks_vote: bool,
     /// The former members that the metadata still names, and that no group needs.
     pub removed_members: Vec<NodeId>,
     /// The cluster version, and how far an upgrade is.
@@ -322,8 +324,11 @@ pub struct KeyspaceStatus {
     pub unreached: Vec<NodeId>,
     /// Set if this node leads its first shard.
     pub followers: Option<FollowerCounts>,
-    /// A local replica counts for no quorum, because it may have forgotten its votes.
+    /// This member is not known to vote in every group in which it should, of whichever keyspace. No signal of
+    /// readiness is green meanwhile: whoever waits for one stops another member next.
     pub lacks_vote: bool,
+    /// The members of which this node knows the same, including itself.
+    pub unready: Vec<NodeId>,
     /// The most severe alarm of some shard.
     pub alarm: Option<model::AlarmKind>,
     /// Whether the ACLs of its data model are in use; `None` if no replica that is heard can tell.
@@ -348,7 +353,6 @@ impl KeyspaceStatus {
         Self {
             leader: other.leader.and(self.leader),
             last_contact: self.last_contact.max(other.last_contact),
-            lacks_vote: self.lacks_vote || other.lacks_vote,
             alarm: self.alarm.max(other.alarm),
             ..self
         }

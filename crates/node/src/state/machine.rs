@@ -226,7 +226,7 @@ impl GroupMachine {
                 Response::Rebuild(metadata.rebuild().cloned().map(Box::new))
             }
             (Self::Metadata(metadata), StateQuery::Members) => {
-                Response::Members(metadata.members())
+                Response::Members(metadata.shown_members())
             }
             (Self::Metadata(metadata), StateQuery::Keyspaces) => {
                 Response::Keyspaces(metadata.keyspaces().all().cloned().collect())

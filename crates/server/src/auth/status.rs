@@ -10,7 +10,7 @@ use node::event::{MemberError, RequestError, Response, ServiceResponse};
 const NAMED_SHARDS_MAX: usize = 32;
 
 /// The error in a response, wherever it stands.
-pub(super) fn failure(response: &Response) -> Option<Status> {
+pub(crate) fn failure(response: &Response) -> Option<Status> {
     match response {
         Response::Error(why) => Some((*why).into()),
         Response::Service(ServiceResponse::Etcd(response)) => {
@@ -79,6 +79,7 @@ pub(crate) const fn member_status(why: MemberError) -> Status {
         MemberError::CalledOff => Status::REMOVAL_CALLED_OFF,
         MemberError::NoMajority => Status::NO_MAJORITY,
         MemberError::NotUpgraded => Status::NOT_UPGRADED,
+        MemberError::UnderWay => Status::CHANGE_UNDER_WAY,
         MemberError::ListChanged => Status::LIST_CHANGED,
         MemberError::ListChanging => Status::LIST_CHANGING,
         MemberError::ListWithoutQuorum => Status::LIST_WITHOUT_QUORUM,

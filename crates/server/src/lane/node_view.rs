@@ -6,7 +6,7 @@ use base::KeyspaceId;
 use base::{ClusterId, NodeId, Revision};
 use node::event::EncryptionStatus;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -22,8 +22,6 @@ pub(crate) struct NodeView {
     term: AtomicU64,
     revision: AtomicU64,
     leaderless: watch::Sender<Leaderless>,
-    /// Whether it has started without a vote that it should have, and is not ready yet.
-    pub(crate) is_joining: AtomicBool,
     pub(crate) encryption: watch::Sender<EncryptionStatus>,
     /// Recent events on this node.
     pub(crate) events: Events,
@@ -41,7 +39,6 @@ impl NodeView {
             term,
             revision,
             leaderless: watch::Sender::new([(KeyspaceId::DEFAULT, Instant::now())].into()),
-            is_joining: AtomicBool::new(false),
             encryption: watch::Sender::default(),
             events: Events::default(),
             failovers: Failovers::default(),

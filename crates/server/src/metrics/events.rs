@@ -201,7 +201,6 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         }
         Note::Repair(step) => describe_repair(*step),
         Note::Dropped { .. }
-        | Note::Joining
         | Note::Encryption(_)
         | Note::Checkpoint { .. }
         | Note::DefaultLeader(_)

@@ -218,11 +218,7 @@ impl Driver {
             }
             Note::Encryption(status) => self.on_encryption(status),
             Note::Left => self.left.send_modify(|left| *left = true),
-            Note::Joining => {
-                self.node_view.is_joining.store(true, std::sync::atomic::Ordering::Relaxed);
-            }
             Note::Ready => {
-                self.node_view.is_joining.store(false, std::sync::atomic::Ordering::Relaxed);
                 self.ready.send_modify(|ready| *ready = true);
                 let links = self.metrics.counted.links.connected();
                 links.into_iter().for_each(|peer| self.log_connection(peer));
@@ -342,7 +338,6 @@ impl Driver {
             Note::NotReplaced(obstacle) => {
                 warn!(why = describe_obstacle(*obstacle), "this node cannot be replaced yet");
             }
-            Note::Joining => debug!("not ready until this node votes"),
             Note::RolledBack { why, .. } => warn!(
                 why,
                 "this node lost part of its log: it does not vote or count towards a quorum until \

@@ -162,7 +162,6 @@ impl Server {
         let Booted { lane, cluster, me, incarnation, peers, damaged, .. } = booted;
         let inbox = Arc::new(Inbox::new());
         let node_view = Arc::new(NodeView::new(cluster, me));
-        node_view.is_joining.store(!lane.may_vote(), Ordering::Relaxed);
         let identity = LocalIdentity { cluster, me, incarnation };
         let metrics = Arc::new(Metrics::new(me, config, transport.shown()));
         let agent = frontend::open_agent(config, &agent_files, &metrics.counted.agent)?;

@@ -118,6 +118,10 @@ impl<'a> FileFollower<'a> {
         if listed.is_observer == own.is_observer {
             return true;
         }
+        if list.is_shrinking || list.arriving.contains(&own.number) {
+            // The list shows a new role only when the groups have followed.
+            return false;
+        }
         let change = Reconfiguration {
             version: Some(list.version),
             joining: vec![Server { is_observer: own.is_observer, ..listed.clone() }],

@@ -126,6 +126,10 @@ pub struct ClusterMember {
     pub is_voter: bool,
     /// Whether the other members hear it.
     pub is_present: bool,
+    /// Whether it votes in every group in which it should.
+    pub is_ready: bool,
+    /// Whether it is dead, and another server has its vote. Consul would have removed it from its peers.
+    pub is_replaced: bool,
 }
 
 impl Cluster {

@@ -17,20 +17,21 @@ pub(in crate::consul) fn health(request: &Request) -> Checked<Call> {
 fn render(cluster: &Cluster) -> Reply {
     let is_leader = |it: &ClusterMember| Some(it.id) == cluster.leader;
     let has_leader = cluster.members.iter().any(|it| is_leader(it) && it.is_present);
-    let is_healthy = has_leader && cluster.members.iter().all(|it| it.is_present);
+    let counts = |it: &ClusterMember| it.is_present && it.is_ready;
+    let is_healthy = has_leader && cluster.peers().all(counts);
     let voters = || cluster.members.iter().filter(|it| it.is_voter);
     let quorum = voters().count() / 2 + 1;
-    let spare = voters().filter(|it| it.is_present).count().saturating_sub(quorum);
+    let spare = voters().filter(|it| counts(it)).count().saturating_sub(quorum);
     let server = |it: &ClusterMember| {
         json!({
             "ID": Uuid(it.id.into()).to_string(), "Name": it.name, "Address": it.address(),
             "SerfStatus": if it.is_present { "alive" } else { "failed" },
-            "Leader": is_leader(it), "Voter": it.is_voter, "Healthy": it.is_present,
+            "Leader": is_leader(it), "Voter": it.is_voter, "Healthy": counts(it),
         })
     };
     let body = json!({
         "Healthy": is_healthy, "FailureTolerance": if has_leader { spare } else { 0 },
-        "Servers": cluster.members.iter().map(server).collect::<Json>(),
+        "Servers": cluster.peers().map(server).collect::<Json>(),
     });
     Reply::json(&body).with_status(if is_healthy { 200 } else { 429 })
 }

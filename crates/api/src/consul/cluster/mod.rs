@@ -92,6 +92,11 @@ impl Cluster {
         }
     }
 
+    /// The servers that Consul would list in its Raft configuration.
+    fn peers(&self) -> impl Iterator<Item = &ClusterMember> {
+        self.members.iter().filter(|it| !it.is_replaced)
+    }
+
     fn leader_address(&self) -> String {
         self.members
             .iter()
@@ -144,7 +149,7 @@ pub(super) fn configuration(request: &Request) -> Checked<Call> {
                 "Leader": Some(it.id) == cluster.leader, "Voter": it.is_voter, "ProtocolVersion": "3",
             })
         };
-        json!({ "Servers": cluster.members.iter().map(server).collect::<Json>(), "Index": 0 })
+        json!({ "Servers": cluster.peers().map(server).collect::<Json>(), "Index": 0 })
     })
 }
 

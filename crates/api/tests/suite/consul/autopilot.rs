@@ -7,6 +7,8 @@ use serde_json::{Value as Json, json};
 /// Each letter is a member: `v` votes and `l` does not; in upper case it is silent.
 fn cluster(members: &str, leader: Option<u64>) -> Cluster {
     let member = |(letter, id): (char, u64)| ClusterMember {
+        is_ready: true,
+        is_replaced: false,
         id,
         name: format!("n{id}"),
         host: "::1".into(),

@@ -1,6 +1,6 @@
 //! `member`: lists and changes the cluster's membership.
 
-use super::removal::{Removed, remove};
+use super::removal::{ChangedMembers, remove, repeat_until_done};
 use crate::args::{MemberAddArgs, MemberCommand, MemberUpdateArgs, consistency};
 use crate::command::context::ClientContext;
 use crate::command::number;
@@ -28,14 +28,19 @@ pub(crate) async fn run(
         MemberCommand::Remove(args) => {
             let id = member(&args.words, context).await?;
             let name = args.words.join(" ");
-            let Removed { header, members } = remove(id, &name, context, out).await?;
+            let ChangedMembers { header, members } = remove(id, &name, context, out).await?;
             let change = MemberChange { verb: "removed from", id };
             write(out, print::changed(context.printer()?, change, header, members))
         }
         MemberCommand::Update(args) => update(args, context, out).await,
         MemberCommand::Promote(args) => {
             let id = member(&args.words, context).await?;
-            let response = context.client.send(MemberPromoteRequest { id }).await?;
+            let promote = async || {
+                let response = context.client.send(MemberPromoteRequest { id }).await?;
+                Ok(ChangedMembers { header: response.header, members: response.members })
+            };
+            let is_done = |all: &[Member]| all.iter().any(|it| it.id == id && !it.is_learner);
+            let response = repeat_until_done(context, promote, is_done).await?;
             let change = MemberChange { verb: "promoted in", id };
             write(
                 out,

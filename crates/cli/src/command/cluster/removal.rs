@@ -11,8 +11,8 @@ use client::wire::{Member, MemberListRequest, MemberRemoveRequest, ResponseHeade
 use std::collections::BTreeMap;
 use tokio::time::sleep;
 
-/// The cluster without the member.
-pub(crate) struct Removed {
+/// The members after a change.
+pub(crate) struct ChangedMembers {
     pub(crate) header: Option<ResponseHeader>,
     pub(crate) members: Vec<Member>,
 }
@@ -24,7 +24,7 @@ pub(crate) async fn remove(
     name: &str,
     context: &ClientContext,
     out: Out<'_>,
-) -> Result<Removed, Failure> {
+) -> Result<ChangedMembers, Failure> {
     let before = match context.client.send(ListKeyspacesRequest { serializable: false }).await {
         // etcd has no keyspaces.
         Err(error) if error.unimplemented() => BTreeMap::new(),
@@ -93,21 +93,37 @@ fn holders(keyspaces: Vec<Keyspace>) -> BTreeMap<u64, Vec<u64>> {
     shards.map(|Shard { group, nodes, .. }| (group, nodes)).collect()
 }
 
-async fn ask_until_gone(id: u64, context: &ClientContext) -> Result<Removed, Failure> {
+async fn ask_until_gone(id: u64, context: &ClientContext) -> Result<ChangedMembers, Failure> {
+    let remove = async || {
+        let response = context.client.send(MemberRemoveRequest { id }).await?;
+        Ok(ChangedMembers { header: response.header, members: response.members })
+    };
+    repeat_until_done(context, remove, |members| members.iter().all(|it| it.id != id)).await
+}
+
+/// Repeats a change of the members while it is under way, without a time limit. `is_done` recognises its result in a
+/// list of members: if it ends between two calls, the second one is refused.
+pub(crate) async fn repeat_until_done(
+    context: &ClientContext,
+    change: impl AsyncFn() -> Result<ChangedMembers, Error>,
+    is_done: impl Fn(&[Member]) -> bool,
+) -> Result<ChangedMembers, Failure> {
+    let mut has_begun = false;
     loop {
-        match context.client.send(MemberRemoveRequest { id }).await {
-            Ok(response) => {
-                return Ok(Removed { header: response.header, members: response.members });
+        let why = match change().await {
+            Ok(changed) => return Ok(changed),
+            Err(why) => why,
+        };
+        let goes_on = why.is_under_way() || matches!(why, Error::UnknownOutcome { .. });
+        has_begun |= goes_on;
+        if has_begun && !why.is_under_way() {
+            let now = context.client.send(MemberListRequest { linearizable: true }).await?;
+            if is_done(&now.members) {
+                return Ok(ChangedMembers { header: now.header, members: now.members });
             }
-            Err(why) if why.holds_shards() => {}
-            // The removal may have succeeded: check the member list.
-            Err(Error::UnknownOutcome { .. }) => {
-                let now = context.client.send(MemberListRequest { linearizable: true }).await?;
-                if now.members.iter().all(|member| member.id != id) {
-                    return Ok(Removed { header: now.header, members: now.members });
-                }
-            }
-            Err(why) => return Err(why.into()),
+        }
+        if !goes_on {
+            return Err(why.into());
         }
     }
 }

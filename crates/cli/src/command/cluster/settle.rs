@@ -14,7 +14,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The progress of an operation.
 pub(crate) struct Progress {
-    /// The progress message, printed whenever it changes.
+    /// The progress message, printed whenever it changes. An empty one is skipped.
     pub(crate) line: String,
     /// Whether there is nothing more to wait for.
     pub(crate) done: bool,
@@ -49,7 +49,7 @@ pub(crate) async fn settle(
     loop {
         let cluster_status = cluster_status(context).await?;
         let Progress { line, done } = progress(&cluster_status)?;
-        if line != printed {
+        if line != printed && !line.is_empty() {
             write(out, format!("{line}\n"))?;
             printed = line;
             since = Some(Instant::now());

@@ -304,21 +304,35 @@ pub(super) async fn node(
         }
         NodeCommand::Drain { node } => {
             let id = member(std::slice::from_ref(node), context).await?;
-            context.client.send(DrainRequest { member: id, on: true }).await?;
-            settle(context, out, |cluster_status| drained(node, id, cluster_status)).await
+            let progress = |status: &ClusterStatus| {
+                let is_moving = status.drained.contains(&id) && status.shards_at(id) > 0;
+                let line = if is_moving { shards_left(node, id, status) } else { String::new() };
+                Ok(Progress { line, done: false })
+            };
+            tokio::select! {
+                biased;
+                drained = drain(id, context) => drained?,
+                Err(why) = settle(context, out, progress) => return Err(why),
+            }
+            write(out, format!("{node} is drained\n"))
         }
     }
 }
 
-/// The progress of draining a member.
-fn drained(name: &str, id: u64, cluster_status: &ClusterStatus) -> Result<Progress, Failure> {
-    let line = shards_left(name, id, cluster_status);
-    let done = cluster_status.shards_at(id) == 0;
-    let stays = cluster_status.members.iter().any(|member| member.id == id);
-    if stays && !cluster_status.drained.contains(&id) {
-        return Err(Failure::error(format!("cancelled: {name} was undrained")));
+/// Drains a member, without a time limit.
+async fn drain(id: u64, context: &ClientContext) -> Result<(), Failure> {
+    loop {
+        match context.client.send(DrainRequest { member: id, on: true }).await {
+            // A member of release 0.1 answers when the drain begins.
+            Ok(_) if cluster_status(context).await?.shards_at(id) > 0 => {
+                sleep(POLL_INTERVAL * 10).await
+            }
+            Ok(_) => return Ok(()),
+            Err(client::Error::UnknownOutcome { .. }) => {}
+            Err(why) if why.is_under_way() => {}
+            Err(why) => return Err(why.into()),
+        }
     }
-    Ok(Progress { line, done })
 }
 
 /// `/` or `/:2`.

@@ -1,4 +1,10 @@
 //! Makes the members of each group and the peers of this node match the metadata, and stops a removed node.
+//!
+//! Its modules decide what the outside learns meanwhile, and in which order a member gets its votes.
+
+pub(super) mod promotion;
+pub(crate) mod readiness;
+pub(super) mod replies;
 
 use crate::event::{Action, Halt, Member, Note, Peer};
 use crate::host::ReplicaHost;
@@ -77,8 +83,9 @@ impl MembershipReconciler {
             } else {
                 all_match = false;
                 let retired = retired_voter(host, now, group);
+                let waiting = promotion::waiting_learners(host, now, group, &wanted);
                 host.with_replica(now, out, group, |it, turn| {
-                    propose_next_change(it, turn, &wanted, retired)
+                    propose_next_change(it, turn, &wanted, retired, &waiting)
                 });
             }
         }
@@ -189,7 +196,10 @@ impl MembershipReconciler {
                 };
                 let knows =
                     log.protocol().status().serves || host.metadata().is_some_and(is_current);
-                if knows && !log.participants().contains(&node) {
+                // The last notice stops the node, and a script takes that for the end of its removal.
+                let is_departing = host.metadata().is_some_and(|it| it.is_departing(node));
+                let is_early = group == GroupId::METADATA && is_departing;
+                if knows && !is_early && !log.participants().contains(&node) {
                     host.outgoing.send(log.sender, node, PeerMessage::RemovalNotice { nonce });
                 } else if let Some(Peer { id, urls, .. }) = leader.filter(|it| it.id != node) {
                     let address = PeerMessage::MemberAddress { node: *id, urls: urls.clone() };
@@ -345,12 +355,13 @@ fn retired_voter(host: &ReplicaHost, now: Time, group: GroupId) -> Option<NodeId
         .find(|id| !metadata.has(*id) && !host.reaches(now, *id))
 }
 
-/// If the replica leads, proposes one change towards the wanted configuration.
+/// If the replica leads, proposes one change towards the wanted configuration. It promotes none of `waiting`.
 fn propose_next_change(
     replica: &mut Replica,
     turn: &mut TurnContext<'_>,
     wanted: &DesiredMembers,
     retired: Option<NodeId>,
+    waiting: &[NodeId],
 ) {
     let is_shard = replica.log.sender.group > GroupId::DEFAULT;
     if !replica.log.protocol().status().serves {
@@ -388,6 +399,11 @@ fn propose_next_change(
         changes.extend(retired.map(members::Change::Remove));
     }
     for change in &changes {
+        if let members::Change::Promote(new) | members::Change::Replace { new, .. } = change
+            && waiting.contains(new)
+        {
+            continue;
+        }
         if replica.change_members(turn, *change) {
             if matches!(change, members::Change::Replace { .. }) {
                 base::sometimes!(VoterReplaced);

@@ -6,6 +6,9 @@
 //!    +-------------- answers ------------+
 //! ```
 //!
+//! A node that joins by itself while a voter is missing has most likely come in its place. That voter is then dead after
+//! [`NEWCOMER_ELECTIONS`] already, and the newcomer gets its vote instead of a further one.
+//!
 //! A member is silent only if the voters that the metadata leader asks do not hear it either
 //! ([`crate::control::failure_detector`]).
 //!
@@ -23,6 +26,9 @@ use metadata::state::change::Change;
 
 /// After so many election timeouts of silence, clients are told that a member has failed.
 const SILENT_ELECTIONS: u32 = 3;
+
+/// After so many election timeouts of silence, a voter loses its place to a newcomer.
+const NEWCOMER_ELECTIONS: u32 = 10;
 
 /// Whether the metadata leader may judge other members.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -64,11 +70,20 @@ impl Planner {
         }
     }
 
+    /// Whether a newcomer must wait for a voter to return or to be declared dead.
+    pub(super) fn has_missing_voter(&self, view: &PlannerView<'_>) -> bool {
+        let is_missing =
+            |it: &Member| it.presence != Presence::Offline && !view.is_heard_anywhere(it.id);
+        self.policy.replace_after.is_some() && view.metadata.with_role(Role::Voter).any(is_missing)
+    }
+
     pub(super) fn track_liveness(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
         let Some(log) = view.led_log() else { return self.liveness = Liveness::Following };
         let started = || view.metadata.all().filter(|member| member.has_started());
-        let members = started().count();
-        let silent = started().filter(|it| !view.is_reachable(it.id)).count();
+        // After a few replacements, the former members alone would look like an outage.
+        let expected = || started().filter(|it| !view.metadata.is_replaced(it));
+        let members = expected().count();
+        let silent = expected().filter(|it| !view.is_reachable(it.id)).count();
         let mut report = |step| steps.push(PlannerStep::Note(Note::Repair(step)));
         self.liveness = match (core::mem::take(&mut self.liveness), 2 * silent >= members) {
             // A new leader needs a moment to hear the members that it did not monitor before.
@@ -95,9 +110,16 @@ impl Planner {
         {
             return;
         }
+        let mut is_displacing = has_spare_newcomer(view);
         for member in started() {
             let (_, since) = *seen.entry(member.id).or_insert((member.presence, view.now));
-            let Some((change, step)) = judge(view, self.policy, since, member) else { continue };
+            let mut policy = self.policy;
+            if is_displacing && member.role == Role::Voter {
+                let patience = view.host.election_timeout() * NEWCOMER_ELECTIONS;
+                policy.replace_after = policy.replace_after.map(|it| it.min(patience));
+            }
+            let Some((change, step)) = judge(view, policy, since, member) else { continue };
+            is_displacing = false;
             let is_removal = matches!(change, Change::Remove { .. });
             steps.extend([
                 PlannerStep::Note(Note::Repair(step)),
@@ -110,6 +132,15 @@ impl Planner {
             }
         }
     }
+}
+
+/// Whether more newcomers run than dead voters wait for a successor.
+fn has_spare_newcomer(view: &PlannerView<'_>) -> bool {
+    let metadata = view.metadata;
+    let runs = |it: &Member| it.has_started() && view.is_reachable(it.id);
+    let newcomers = metadata.all().filter(|it| metadata.is_newcomer(it.id) && runs(it));
+    let dead = metadata.with_role(Role::Voter).filter(|it| it.presence == Presence::Dead);
+    newcomers.count() > dead.count()
 }
 
 /// The next step for a member, if one is due.

@@ -10,6 +10,7 @@ mod placement;
 mod removal;
 pub(super) mod strict_check;
 mod substitute;
+mod transitions;
 mod voters;
 
 use super::shards::ShardReconciler;
@@ -29,6 +30,7 @@ pub struct RepairPolicy {
     /// How many members vote at most, 1 to [`base::limits::VOTERS_MAX`]. `None` keeps the cluster's number.
     pub voters: Option<u8>,
     /// How long a member may be silent before others take its vote and its shards; `None`: for ever.
+    /// A newcomer shortens any such time for one voter.
     pub replace_after: Option<Duration>,
     /// After how much more silence it is removed; `None`: never.
     pub remove_after: Option<Duration>,
@@ -81,7 +83,7 @@ pub(crate) struct Planner {
 }
 
 /// The duties of the planner, in their order.
-pub(crate) const DUTIES: [fn(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerStep>); 11] = [
+pub(crate) const DUTIES: [fn(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerStep>); 12] = [
     Planner::mark_silent,
     Planner::track_liveness,
     Planner::assign_votes,
@@ -93,6 +95,7 @@ pub(crate) const DUTIES: [fn(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerSte
     Planner::move_shards,
     Planner::remove_members,
     Planner::vacate_members,
+    Planner::end_transitions,
 ];
 
 impl Planner {
@@ -126,14 +129,17 @@ impl PlannerView<'_> {
             || self.host.connectivity.is_heard_by_others(self.now, node)
     }
 
-    /// Whether a member answers, and has a working disk and the room for another replica.
+    /// Whether a member answers, and has its role, a working disk and the room for another replica.
     fn can_take_replica(&self, node: NodeId) -> bool {
         let host = self.host;
         let is_full = match node == host.own.me {
             true => host.space.is_short() || host.quotas.memory().is_full,
             false => host.space.is_full(node) || host.quotas.is_full(node),
         };
-        self.is_reachable(node) && !is_full && !host.stall.has(host.own.me, node)
+        self.is_reachable(node)
+            && !is_full
+            && !host.stall.has(host.own.me, node)
+            && !self.metadata.awaits_role(node)
     }
 
     fn has_presence(&self, node: NodeId, presence: metadata::member::Presence) -> bool {

@@ -50,10 +50,16 @@ impl Planner {
         view: &PlannerView<'_>,
         id: RequestId,
         node: NodeId,
+        until: Time,
         steps: &mut Vec<PlannerStep>,
     ) {
-        let removal =
-            Removal { id, node, until: view.wait_until(), drained: false, retry_after: view.now };
+        let removal = Removal {
+            id,
+            node,
+            until: until.min(view.wait_until()),
+            drained: false,
+            retry_after: view.now,
+        };
         self.advance_removal(view, removal, steps);
     }
 

@@ -23,7 +23,9 @@ pub(crate) fn refusal(host: &ReplicaHost, now: Time) -> Option<Response> {
             _ => None,
         })
         .collect();
-    let stays = |it: &&Member| it.role != Role::Learner && !leaving.contains(&it.id);
+    let stays = |it: &&Member| {
+        it.role != Role::Learner && !leaving.contains(&it.id) && !metadata.is_replaced(it)
+    };
     let mut members: Vec<&Member> = metadata.all().filter(stays).collect();
     // A cluster of one could never grow, and a standby changes no quorum.
     if members.len() <= 1 || members.len() >= metadata.voters_max() {

@@ -32,7 +32,8 @@ impl Planner {
         }
         let Some(moving) = view.host.votes.moving(log, view.metadata) else { return };
         let voters: Vec<&Member> = view.metadata.with_role(Role::Voter).collect();
-        let selection = VoterSelection { view, log, voters };
+        let selection =
+            VoterSelection { view, log, voters, has_missing_voter: self.has_missing_voter(view) };
         if let Some((from, to, why)) = selection.next(moving, self.liveness.may_act()) {
             steps.push(PlannerStep::Note(Note::Repair(RepairStep::Vote { from, to, why })));
             let after = view.metadata.roles_changed();
@@ -46,6 +47,8 @@ struct VoterSelection<'a> {
     view: &'a PlannerView<'a>,
     log: &'a ReplicatedLog,
     voters: Vec<&'a Member>,
+    /// Newcomers are kept for the place of a voter that does not answer.
+    has_missing_voter: bool,
 }
 
 impl VoterSelection<'_> {
@@ -126,7 +129,9 @@ impl VoterSelection<'_> {
             let new = it.id;
             let change = old
                 .map_or(members::Change::Promote(new), |old| members::Change::Replace { old, new });
+            let is_kept = from.is_none() && self.has_missing_voter && metadata.is_newcomer(new);
             it.presence == Presence::Up
+                && !is_kept
                 && it.has_started()
                 && !it.is_vacating()
                 && self.view.is_reachable(new)

@@ -39,9 +39,12 @@ pub(crate) fn reason_to_reject(
     body: &Bytes,
 ) -> Option<NotProposed> {
     let (node, change) = match Change::decode(body).ok()? {
-        Change::Join(_) | Change::Reconfigure { .. } => {
+        Change::Join(_) | Change::Arrive(_) | Change::Reconfigure { .. } => {
             return (!log.members().is_majority()).then_some(NotProposed::Fixed);
         }
+        // A repeated request changes nothing, and waits for the first one.
+        Change::Promote(node) if metadata.is_arriving(node) => return None,
+        Change::Remove { node, .. } if metadata.is_departing(node) => return None,
         Change::Promote(node) => (node, members::Change::Promote(node)),
         // The node that reports it dead may be the only one that is cut off from it.
         Change::Remove { node, dead: true }

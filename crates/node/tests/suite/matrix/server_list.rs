@@ -33,7 +33,7 @@ fn complete_and_kill(site: &mut Site, nodes: impl IntoIterator<Item = usize>) {
     let list = |it: &crate::harness::Cluster| {
         it.nodes[0].as_ref().unwrap().lane.metadata().unwrap().server_list()
     };
-    site.cluster.run(|it| !list(it).is_shrinking && !list(it).is_growing);
+    site.cluster.run(|it| !list(it).is_shrinking && list(it).arriving.is_empty());
     for at in nodes {
         if site.cluster.nodes[at].is_some() {
             site.cluster.kill(at);

@@ -464,6 +464,7 @@ fn describe_member_change(change: &MemberChange) -> String {
     let urls = |urls: &[String]| truncate(urls.join(",").as_bytes());
     match change {
         MemberChange::Add { peer_urls, learner: false }
+        | MemberChange::Join { peer_urls }
         | MemberChange::AddIfHealthy { peer_urls } => format!("AddMember {}", urls(peer_urls)),
         MemberChange::Add { peer_urls, learner: true } => format!("AddLearner {}", urls(peer_urls)),
         MemberChange::Admit { peer_url, .. } => {
@@ -474,6 +475,7 @@ fn describe_member_change(change: &MemberChange) -> String {
             let leaving = truncate(format!("{leaving:?}").as_bytes());
             format!("Reconfigure joining {} leaving {leaving}", urls(&Vec::from_iter(joining)))
         }
+        MemberChange::Drain(node) => format!("Drain {:x}", node.0),
         MemberChange::Promote(node) => format!("PromoteMember {:x}", node.0),
         MemberChange::RaiseVersion(version) => format!("RaiseVersion {version}"),
         MemberChange::Remove(node) => format!("RemoveMember {:x}", node.0),

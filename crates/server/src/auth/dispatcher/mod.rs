@@ -118,11 +118,6 @@ impl Dispatcher {
         Self { peer_tls: tls.into(), ..self }
     }
 
-    /// Whether this node has started without a vote that it should have, and is not ready yet.
-    pub(crate) fn is_joining(&self) -> bool {
-        self.node_view.is_joining.load(Ordering::Relaxed)
-    }
-
     /// The health of a keyspace, as this node knows it. It shows no key and no user, so every front end may ask.
     pub(crate) async fn keyspace_status(
         &self,

@@ -20,7 +20,7 @@ use consul::{
     Verb,
 };
 use http::{HeaderMap, HeaderValue, Uri};
-use metadata::member::Presence;
+use metadata::member::{Presence, Role};
 use model::contract::Command as _;
 use model::{BadRequest, Forbidden};
 use node::event::{
@@ -373,13 +373,7 @@ impl ConsulKeyspace {
         let members = members(&self.dispatcher, Consistency::EVENTUAL).await?;
         let status = self.dispatcher.keyspace_status(CONSUL.id()).await.ok();
         let leader = status.as_ref().and_then(|it| it.leader).map(|it| it.0);
-        let (voters, unreached) = status.map(|it| (it.voters, it.unreached)).unwrap_or_default();
-        // A member that is heard may still be unreachable, as after a change of its address.
-        let describe = |it: &Member| {
-            let member = member(it, &voters)?;
-            let is_present = member.is_present && !unreached.contains(&it.id);
-            Some(ClusterMember { is_present, ..member })
-        };
+        let describe = |it: &Member| member(it, status.as_ref());
         Ok(Cluster { members: members.iter().filter_map(describe).collect(), leader })
     }
 }
@@ -394,7 +388,7 @@ pub(crate) fn setup(dispatcher: &Dispatcher) -> KeyspaceSetup {
             else {
                 return None;
             };
-            let members = members.iter().filter_map(|it| member(it, &[])).collect();
+            let members = members.iter().filter_map(|it| member(it, None)).collect();
             let cluster = Cluster { members, leader: None };
             let update = || Body::Write(Command::from(cluster.registration()).into());
             (!cluster.is_registered(stored)).then(update)
@@ -404,15 +398,20 @@ pub(crate) fn setup(dispatcher: &Dispatcher) -> KeyspaceSetup {
     KeyspaceSetup::new(dispatcher, CONSUL, list)
 }
 
-fn member(member: &Member, voters: &[base::NodeId]) -> Option<ClusterMember> {
+fn member(member: &Member, status: Option<&node::event::KeyspaceStatus>) -> Option<ClusterMember> {
     let url: Uri = member.peer_urls.first().filter(|_| !member.name.is_empty())?.parse().ok()?;
+    let is_voter = status.is_some_and(|it| it.voters.contains(&member.id));
+    // A member that is heard may still be unreachable, as after a change of its address.
+    let is_unreached = status.is_some_and(|it| it.unreached.contains(&member.id));
     Some(ClusterMember {
         id: member.id.0,
         name: member.name.replace('\0', ""),
         host: url.host()?.trim_matches(['[', ']']).into(),
         port: url.port_u16().unwrap_or(0),
         client_urls: member.client_urls.clone(),
-        is_voter: voters.contains(&member.id),
-        is_present: !member.is_silent && member.presence != Presence::Dead,
+        is_voter,
+        is_present: member.is_up() && !is_unreached,
+        is_ready: status.is_some_and(|it| !it.unready.contains(&member.id)),
+        is_replaced: member.presence == Presence::Dead && member.role != Role::Voter && !is_voter,
     })
 }

@@ -13,7 +13,6 @@ use crate::transport::identity::Origin;
 use api::etcd::error::Status;
 use api::zookeeper::{
     Followers, KeyspaceReport, Login, Proof, RECONFIG_WAIT_MAX, Report, config_text,
-    is_reconfigured,
 };
 use base::KeyspaceId;
 use metadata::member::Role;
@@ -27,7 +26,7 @@ use node::event::{
 };
 use std::net::IpAddr;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use zookeeper::{
     Code, Command, Identity, Outcome, Query, Read, Scheme, SessionSummary, WatchReport,
 };
@@ -84,14 +83,19 @@ pub(crate) async fn reconfigure(
     change: Reconfiguration,
 ) -> Option<Result<(), Code>> {
     let call = call.about(KeyspaceId::DEFAULT).permitted_by_acl();
-    let request = call.request(Body::ChangeMembers(MemberChange::Reconfigure(change)));
+    let request = call.request(Body::ChangeMembers(MemberChange::Reconfigure(change.clone())));
     let (code, why) = match dispatcher.try_request(request, 0).await {
-        Ok((Response::Unchanged(why), _)) => (code_of(why), member_status(why)),
+        Ok((Response::Unchanged(why), _)) if why != MemberError::UnderWay => {
+            (code_of(why), member_status(why))
+        }
         Err(why @ RequestError::Forbidden(_)) => (Code::NoAuth, why.into()),
         Err(why @ RequestError::Bad(_)) => (Code::BadArguments, why.into()),
         Err(_) => return None,
         Ok(_) => {
-            return timeout(RECONFIG_WAIT_MAX, reconfigured(dispatcher, setup)).await.ok().map(Ok);
+            return timeout(RECONFIG_WAIT_MAX, reconfigured(dispatcher, setup, &change))
+                .await
+                .ok()
+                .map(Ok);
         }
     };
     // The client gets only the code.
@@ -108,12 +112,11 @@ const fn code_of(why: MemberError) -> Code {
     }
 }
 
-async fn reconfigured(dispatcher: &Dispatcher, setup: &KeyspaceSetup) {
-    let began = Instant::now();
+async fn reconfigured(dispatcher: &Dispatcher, setup: &KeyspaceSetup, change: &Reconfiguration) {
     loop {
         let list = servers(dispatcher, Consistency::EVENTUAL).await;
         let is_listed = setup.list_members(Consistency::LINEARIZABLE).await == Some(true);
-        if is_listed && list.is_ok_and(|it| is_reconfigured(&it, began.elapsed())) {
+        if is_listed && list.is_ok_and(|it| it.has_completed(change)) {
             return;
         }
         sleep(RECONFIG_POLL).await;

@@ -4,12 +4,12 @@ use super::rebuild_messages;
 use crate::auth::call::{Authenticated, Call};
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::service_named;
-use crate::auth::status::keyspace_status;
+use crate::auth::status::{failure, keyspace_status};
 use crate::offline::messages::{from_wire, log_end, to_wire};
 use api::etcd::error::{Code, Status};
 use base::{GroupId, KeyspaceId, NodeId};
 use metadata::keyspace::{KeyspaceChange, NewKeyspace};
-use node::event::{self, Body, Consistency, ShardStatus, StateQuery};
+use node::event::{self, Body, Consistency, MemberChange, ShardStatus, StateQuery};
 use node::lane::boot::ProtocolKind;
 use proto::trimaranpb as wire;
 
@@ -49,7 +49,14 @@ pub(crate) async fn drain(
 ) -> KeyspacesResult {
     let wire::DrainRequest { member, on } = request;
     let node = NodeId(member);
-    apply(dispatcher, call, KeyspaceChange::Drain { node, on }).await
+    if !on {
+        return apply(dispatcher, call, KeyspaceChange::Drain { node, on }).await;
+    }
+    let drain = call.request(Body::ChangeMembers(MemberChange::Drain(node)));
+    if let Some(why) = failure(&dispatcher.request(drain).await?.0) {
+        return Err(why);
+    }
+    list(dispatcher, call, wire::ListKeyspacesRequest { serializable: true }).await
 }
 
 pub(crate) async fn offline(
@@ -144,7 +151,13 @@ async fn respond(
     let names = || keyspaces.iter().map(|it| it.name.as_str()).chain(["default"]);
     let current = names().find(|it| KeyspaceId::named(it) == call.keyspace);
     let current = current.unwrap_or_default().to_owned();
-    let joining = dispatcher.is_joining();
+    let event::Response::Status(status) =
+        dispatcher.request(call.about(KeyspaceId::DEFAULT).request(Body::Status)).await?.0
+    else {
+        return Err(Status::WRONG_RESPONSE);
+    };
+    // Without a leader a restarted member cannot tell whether it votes, and the missing leader is what matters.
+    let joining = status.non_voting || status.lacks_vote && status.leader.is_some();
     let encryption = Some(dispatcher.encryption());
     Ok(wire::KeyspacesResponse {
         keyspaces,

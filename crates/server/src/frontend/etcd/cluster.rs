@@ -21,9 +21,12 @@ pub(crate) async fn member_add(
 ) -> Result<wire::MemberAddResponse, Status> {
     let wire::MemberAddRequest { peer_urls, is_learner: learner, is_running } = request;
     let peer_urls = etcd_api::peer_urls(peer_urls)?;
-    let change = match dispatcher.settings.strict_reconfig_check && !learner && !is_running {
-        true => MemberChange::AddIfHealthy { peer_urls },
-        false => MemberChange::Add { peer_urls, learner },
+    let change = if is_running && !learner {
+        MemberChange::Join { peer_urls }
+    } else if dispatcher.settings.strict_reconfig_check && !learner {
+        MemberChange::AddIfHealthy { peer_urls }
+    } else {
+        MemberChange::Add { peer_urls, learner }
     };
     let (node, members, header) = apply(dispatcher, call, change).await?;
     let node = node.ok_or(Status::WRONG_RESPONSE)?;

@@ -29,7 +29,7 @@ pub(super) enum HealthCheck {
     LinearizableRead,
     /// The node is not a learner.
     NonLearner,
-    /// The node's replicas count for their quorums.
+    /// The node votes in every group in which it should.
     Voting,
     /// Enough disks have space to commit writes.
     DiskSpace,
@@ -100,7 +100,7 @@ impl HealthCheck {
             // Do not read a key: after a restart, a read waits until the state has caught up with earlier responses,
             // which may need a leader. A kubelet would kill the process meanwhile.
             Self::SerializableRead => probe.node_status().await.map(drop),
-            Self::LinearizableRead => check_read(probe).await,
+            Self::LinearizableRead => probe.read().await,
             Self::RevocationList => match &probe.dispatcher.peer_tls.clients {
                 Some(tls) if tls.refuses_all() => {
                     Err("the list cannot be loaded: every certificate is refused".into())
@@ -175,7 +175,7 @@ pub(super) async fn check_all(probe: &Probe, query: &str) -> Result<(), String> 
         return Err("RAFT NO LEADER".into());
     }
     check_vote(&status)?;
-    in_time(probe, until, check_read(probe)).await.map_err(|why| format!("RANGE ERROR:{why}"))?;
+    in_time(probe, until, probe.read()).await.map_err(|why| format!("RANGE ERROR:{why}"))?;
     for check in [HealthCheck::RevocationList, HealthCheck::ZooKeeper, HealthCheck::Consul] {
         if check.applies(probe) && !excluded(check.name()) {
             let outcome = in_time(probe, until, check.run(probe)).await;
@@ -201,20 +201,12 @@ async fn in_time<T>(
     })
 }
 
-/// A member that joins can read before it votes. Whoever waits for its health will stop another member next.
-async fn check_read(probe: &Probe) -> Result<(), String> {
-    if probe.dispatcher.is_joining() {
-        Err("this member is still joining".into())
-    } else {
-        probe.read().await
-    }
-}
-
 /// Whoever waits for this member's health will stop another member next, and count on this one's vote.
 fn check_vote(status: &KeyspaceStatus) -> Result<(), String> {
     match status.lacks_vote {
         true => {
-            Err("this member does not vote: its data directory is new, or is being repaired".into())
+            Err("this member does not vote yet: it is still joining, catching up or being repaired"
+                .into())
         }
         false => Ok(()),
     }

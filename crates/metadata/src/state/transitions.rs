@@ -1,0 +1,144 @@
+//! Records the changes of members that the groups have not carried out yet (docs/decisions/0088-transitions.md).
+//!
+//! ```text
+//!   Join, Promote, Vote, Replace, Remove --> in transition --the groups have committed it--> Followed
+//! ```
+//!
+//! The roles in the metadata are intentions. A script takes a reply, a list of members or a probe as permission to
+//! destroy a machine, so all three show the state from before a transition until it has ended. Cluster version 1
+//! records no transitions.
+
+use super::Metadata;
+use crate::keyspace::Shard;
+use crate::member::{Member, Presence, Role};
+use crate::version::Version;
+use alloc::vec::Vec;
+use base::{Index, NodeId};
+
+/// A change of one member that some group may not have committed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Transition {
+    /// The entry that changed the member last. A report about an earlier change does not end the transition.
+    pub since: Index,
+    /// The role that clients see meanwhile.
+    pub shown: Role,
+    /// The member has joined by itself, and takes the place of a missing voter if there is one.
+    pub is_newcomer: bool,
+    /// The member, if it has been removed.
+    pub removed: Option<Member>,
+}
+
+impl Metadata {
+    /// The members as clients see them, ascending by id: each as it was before its transition.
+    pub fn shown_members(&self) -> Vec<Member> {
+        let mut members: Vec<Member> = self.all().chain(self.departing()).cloned().collect();
+        members.sort_by_key(|member| member.id);
+        for member in &mut members {
+            if let Some(transition) = self.transition(member.id) {
+                member.role = transition.shown;
+            }
+        }
+        members
+    }
+
+    /// The members that are in transition, ascending by id.
+    pub fn transitions(&self) -> impl Iterator<Item = (NodeId, &Transition)> {
+        self.transitions.iter().map(|(node, transition)| (*node, transition))
+    }
+
+    /// The transition of a member or of a removed one.
+    pub fn transition(&self, node: NodeId) -> Option<&Transition> {
+        self.transitions.get(&node)
+    }
+
+    /// The removed members on which some group may still count.
+    pub fn departing(&self) -> impl Iterator<Item = &Member> {
+        self.transitions.values().filter_map(|transition| transition.removed.as_ref())
+    }
+
+    /// Whether this node is one of those.
+    pub fn is_departing(&self, node: NodeId) -> bool {
+        self.transition(node).is_some_and(|it| it.removed.is_some())
+    }
+
+    /// Whether a member is new or promoted, and is not known to vote in every group in which it should.
+    pub fn is_arriving(&self, node: NodeId) -> bool {
+        let is_rising =
+            |it: &Transition| it.shown != Role::Voter || self.has_role(node, Role::Voter);
+        self.has(node) && self.transition(node).is_some_and(is_rising)
+    }
+
+    /// Whether a standby has joined by itself, and may still take the place of a missing voter.
+    pub fn is_newcomer(&self, node: NodeId) -> bool {
+        self.has_role(node, Role::Standby) && self.transition(node).is_some_and(|it| it.is_newcomer)
+    }
+
+    /// Whether a member is a standby for which a vote is free.
+    pub fn awaits_vote(&self, node: NodeId) -> bool {
+        let may_vote = |it: &Member| it.role == Role::Standby && !it.is_vacating();
+        self.member(node).is_some_and(may_vote) && self.has_free_vote()
+    }
+
+    /// Whether it is undecided if a new member becomes a further voter or replaces one. Until that is decided it gets
+    /// no replicas, which could make it a further voter of their groups.
+    pub fn awaits_role(&self, node: NodeId) -> bool {
+        self.is_arriving(node) && self.awaits_vote(node) && !self.keyspaces.has_holder(node)
+    }
+
+    /// Whether some shard has too few replicas, and this member is getting one of them or is likely to. A shard without
+    /// a majority does not count, because it cannot add any.
+    pub fn awaits_replicas(&self, node: NodeId) -> bool {
+        let may_hold = self.member(node).is_some_and(Member::may_hold);
+        if !may_hold || self.keyspaces.is_drained(node) {
+            return false;
+        }
+        let lives = |id: &NodeId| self.member(*id).is_some_and(|it| it.presence != Presence::Dead);
+        let is_up = |id: NodeId| self.member(id).is_some_and(Member::is_up);
+        let awaits = |shard: &Shard, replicas: usize| {
+            let has_room = shard.nodes.iter().copied().filter(lives).count() < replicas;
+            (has_room || shard.nodes.contains(&node))
+                && shard.complete_holders().all(|holder| holder != node)
+                && shard.complete_holders().filter(lives).count() < replicas
+                && shard.has_majority(|holder| holder == node || is_up(holder))
+        };
+        self.keyspaces.all().any(|it| it.shards.iter().any(|shard| awaits(shard, it.replicas)))
+    }
+
+    /// Whether a member is dead, and others have its vote and its shards. It only waits for its removal.
+    pub fn is_replaced(&self, member: &Member) -> bool {
+        member.presence == Presence::Dead
+            && member.role == Role::Standby
+            && !self.keyspaces.has_holder(member.id)
+    }
+
+    /// Begins the transition of a member that has had this role, or renews the one that it is in. Returns `None` at
+    /// cluster version 1.
+    pub(super) fn begin_transition(
+        &mut self,
+        index: Index,
+        node: NodeId,
+        shown: Role,
+    ) -> Option<&mut Transition> {
+        if self.version() < Version::V2 {
+            return None;
+        }
+        let first = Transition { since: index, shown, is_newcomer: false, removed: None };
+        let transition = self.transitions.entry(node).or_insert(first);
+        transition.since = index;
+        Some(transition)
+    }
+
+    /// Lets a member that has just become a standby take the place of a missing voter.
+    pub(super) fn mark_newcomer(&mut self, node: NodeId) {
+        if let Some(transition) = self.transitions.get_mut(&node) {
+            transition.is_newcomer = true;
+        }
+    }
+
+    /// Ends a transition, unless the member has changed again since the entry that the report is about.
+    pub(super) fn end_transition(&mut self, node: NodeId, since: Index) {
+        if self.transition(node).is_some_and(|it| it.since == since) {
+            self.transitions.remove(&node);
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Decides whether this member votes where it should. Every signal of readiness includes that fact, because whoever
+//! waits for one stops another member next.
+
+use super::is_settled;
+use crate::host::ReplicaHost;
+use base::GroupId;
+use metadata::keyspace::Shard;
+use metadata::member::{Member, Role};
+use metadata::state::Metadata;
+use model::servers::address_of;
+
+/// The role for which this member has all its votes, if it has them. `is_intact` says that it has lost no promise.
+///
+/// Once it has them, only a change of this member itself takes that back. Otherwise each join or move would take all
+/// members out of their load balancers at once.
+pub(crate) fn ready_role(host: &ReplicaHost, is_intact: bool) -> Option<Role> {
+    let metadata = host.metadata()?;
+    let role = metadata.member(host.own.me)?.role;
+    if !is_intact || metadata.is_arriving(host.own.me) {
+        return None;
+    }
+    if host.ready_as == Some(role) {
+        return Some(role);
+    }
+    // The vote may have moved while this node was down.
+    let replica = host.groups.get(GroupId::METADATA)?;
+    let is_ready = replica.reads.has_recovered()
+        && replica.machine().knows(&host.own)
+        && !metadata.awaits_vote(host.own.me)
+        && votes_in_all_its_groups(host, metadata)
+        && !awaits_listed_server(host, metadata);
+    is_ready.then_some(role)
+}
+
+/// Whether the local replicas know of their votes, and no group counts on a predecessor of this member.
+fn votes_in_all_its_groups(host: &ReplicaHost, metadata: &Metadata) -> bool {
+    let me = host.own.me;
+    let is_predecessor = |node| metadata.successor(node).is_some_and(|it| it.id == me);
+    let votes_in = |group| {
+        host.groups.get(group).is_some_and(|replica| {
+            let members = replica.log.members();
+            is_settled(&replica.log)
+                && members.votes(me)
+                && !members.voters().into_iter().any(is_predecessor)
+        })
+    };
+    let is_done = |shard: &Shard| match shard.moving {
+        true => !shard.holders.iter().any(|holder| is_predecessor(holder.node)),
+        false => {
+            !shard.nodes.contains(&me)
+                || host.groups.get(shard.group).is_some_and(|it| it.log.members().votes(me))
+        }
+    };
+    (!metadata.has_role(me, Role::Voter)
+        || votes_in(GroupId::METADATA) && votes_in(GroupId::DEFAULT))
+        && metadata.keyspaces().shards().all(is_done)
+}
+
+/// Whether a running server of this node's configuration file is still getting its votes. It was ready as an observer
+/// before this node's start confirmed it, so a rolling restart does not look at it again.
+fn awaits_listed_server(host: &ReplicaHost, metadata: &Metadata) -> bool {
+    let is_in_file = |member: &Member| {
+        let mut addresses = member.peer_urls.iter().map(|url| address_of(url));
+        addresses.any(|address| host.own.servers.iter().any(|it| it.address() == address))
+    };
+    metadata.all().any(|it| metadata.is_arriving(it.id) && it.is_up() && is_in_file(it))
+}

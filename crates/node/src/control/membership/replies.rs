@@ -1,0 +1,120 @@
+//! Holds back the reply to a change of the members until every affected group has committed it.
+//!
+//! ```text
+//!   request --> the metadata records it --> the groups follow --> its transition ends --> reply
+//!                                       +--> the deadline is near --> "under way"
+//! ```
+//!
+//! All progress is in the metadata, so the request can be repeated at any member.
+
+use crate::event::{Halt, Member, MemberChange, MemberError, Response, Served};
+use crate::host::ReplicaHost;
+use alloc::collections::BTreeMap;
+use base::{GroupId, NodeId, RequestId, Time};
+use metadata::member::{Presence, Role};
+use metadata::state::Metadata;
+
+/// The changes of members that have no reply yet. Each is an admitted request.
+#[derive(Debug, Default)]
+pub(crate) struct Replies {
+    pending: BTreeMap<RequestId, PendingChange>,
+}
+
+#[derive(Debug)]
+struct PendingChange {
+    change: MemberChange,
+    /// When the caller is told that the change is under way.
+    until: Time,
+    /// The metadata has accepted the change, and this node has applied that entry.
+    is_recorded: bool,
+}
+
+impl Replies {
+    /// Registers the change that an admitted request asks for.
+    pub(crate) fn insert(&mut self, id: RequestId, change: MemberChange, until: Time) {
+        self.pending.insert(id, PendingChange { change, until, is_recorded: false });
+    }
+
+    /// The metadata group has answered a change. A refusal, or the id of a new member, is passed on at once.
+    pub(crate) fn on_recorded(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        id: RequestId,
+        served: Option<Served>,
+        response: Response,
+    ) {
+        match self.pending.get_mut(&id) {
+            Some(pending) if matches!(response, Response::Members(_) | Response::Keyspaces(_)) => {
+                pending.is_recorded = true;
+            }
+            _ => host.requests.complete(id, served, response),
+        }
+        self.send_due(host, now);
+    }
+
+    /// Replies to the changes that are complete, and to those whose callers cannot wait any longer.
+    pub(crate) fn send_due(&mut self, host: &mut ReplicaHost, now: Time) {
+        self.pending.retain(|id, pending| {
+            if let Some(response) = pending.response(host, now) {
+                host.requests.complete(*id, host.served_locally(GroupId::METADATA), response);
+            }
+            host.requests.has(*id)
+        });
+    }
+}
+
+impl PendingChange {
+    fn response(&self, host: &ReplicaHost, now: Time) -> Option<Response> {
+        let metadata = host.metadata()?;
+        let me = host.own.me;
+        // A removed node may miss the last entries. It is told to stop only when no group needs it.
+        if matches!(host.halt, Some(Halt::Removed)) && self.change == MemberChange::Remove(me) {
+            let others = metadata.shown_members().into_iter().filter(|it| it.id != me);
+            return Some(Response::Members(others.collect()));
+        }
+        if !self.is_recorded {
+            return None;
+        }
+        match base::mutant!(ReplyBeforeGroupsFollow, outcome(metadata, &self.change), Ok(())) {
+            Ok(()) => Some(Response::Members(metadata.shown_members())),
+            Err(MemberError::UnderWay) if now < self.until => None,
+            Err(why) => Some(Response::Unchanged(why)),
+        }
+    }
+}
+
+/// What has become of a change that the metadata has accepted.
+fn outcome(metadata: &Metadata, change: &MemberChange) -> Result<(), MemberError> {
+    let is_complete = match *change {
+        MemberChange::Promote(node) if !metadata.has(node) => return Err(MemberError::Unknown),
+        MemberChange::Promote(node) => !metadata.is_arriving(node) && !metadata.awaits_vote(node),
+        MemberChange::Remove(node) => !metadata.is_departing(node),
+        MemberChange::Drain(node)
+            if metadata.has(node) && !metadata.keyspaces().is_drained(node) =>
+        {
+            return Err(MemberError::CalledOff);
+        }
+        MemberChange::Drain(node) => is_empty(metadata, node),
+        MemberChange::Reconfigure(ref change) => metadata.server_list().has_completed(change),
+        // These change no quorum.
+        MemberChange::Add { .. }
+        | MemberChange::AddIfHealthy { .. }
+        | MemberChange::Join { .. }
+        | MemberChange::Admit { .. }
+        | MemberChange::Update { .. }
+        | MemberChange::RaiseVersion(_) => true,
+    };
+    if is_complete { Ok(()) } else { Err(MemberError::UnderWay) }
+}
+
+/// Whether a drained member has given up its shards, and its vote if the planner can move that.
+fn is_empty(metadata: &Metadata, node: NodeId) -> bool {
+    let is_present = |it: &Member| it.is_up() && it.presence == Presence::Up;
+    let can_take = |it: &Member| is_present(it) && !metadata.keyspaces().is_drained(it.id);
+    let will_hand_over = metadata.has_role(node, Role::Voter)
+        && metadata.with_role(Role::Standby).any(can_take)
+        && metadata.with_role(Role::Voter).all(is_present);
+    let is_handing_over = metadata.transition(node).is_some() && !metadata.is_arriving(node);
+    !metadata.keyspaces().has_holder(node) && !will_hand_over && !is_handing_over
+}

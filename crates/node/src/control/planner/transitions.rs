@@ -1,0 +1,67 @@
+//! Ends the transition of a member when every affected group has committed its change.
+//!
+//! The metadata leader votes in `default` too, so it sees both groups for itself. Shards report their moves to the
+//! metadata ([`super::placement`]).
+
+use super::{Planner, PlannerStep, PlannerView};
+use crate::control::membership::is_settled;
+use crate::replica::log::pending_changes::pending_changes;
+use alloc::vec::Vec;
+use base::{GroupId, NodeId};
+use metadata::member::Role;
+use metadata::state::change::Change;
+
+impl Planner {
+    pub(super) fn end_transitions(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
+        let Some(log) = view.led_log() else { return };
+        let mut ended = Vec::new();
+        for (node, transition) in view.metadata.transitions() {
+            if has_intended_vote(view, node) && !self.has_more_steps(view, node) {
+                ended.push(Change::Followed { node, since: transition.since });
+            }
+        }
+        let mut pending = pending_changes(log, view.metadata.applied());
+        if !ended.is_empty() && !pending.any(|it| matches!(it, Change::Followed { .. })) {
+            steps.push(PlannerStep::Announce(ended));
+        }
+    }
+
+    /// Whether the planner has yet to give the node a vote or a replica, or to take a replica from a removed one.
+    fn has_more_steps(&self, view: &PlannerView<'_>, node: NodeId) -> bool {
+        let metadata = view.metadata;
+        let Some(member) = metadata.member(node) else {
+            return metadata.keyspaces().has_holder(node);
+        };
+        if !metadata.is_arriving(node) {
+            return false;
+        }
+        if !member.has_started() || metadata.incarnation(node).is_none() {
+            return true;
+        }
+        // The mark may be from before the member's start.
+        if member.is_silent && !view.is_heard_anywhere(node) {
+            // A member that is down gets nothing more for now. If it votes already, clients must learn that.
+            return metadata.is_newcomer(node);
+        }
+        metadata.awaits_vote(node)
+            || metadata.is_newcomer(node) && self.has_missing_voter(view)
+            || metadata.awaits_replicas(node)
+    }
+}
+
+/// Whether the metadata group and `default` have committed that the node votes, or that it does not, as the metadata
+/// intends. No removed member may be left among their voters: the node may be its successor.
+fn has_intended_vote(view: &PlannerView<'_>, node: NodeId) -> bool {
+    let PlannerView { host, metadata, .. } = view;
+    let has_followed = |group| {
+        let Some(replica) = host.groups.get(group) else { return false };
+        let members = replica.log.members();
+        // Until `default` has logged the newest intention, its leader may still act on an older one.
+        let is_current = group == GroupId::METADATA || members.by() >= metadata.roles_changed().0;
+        is_current
+            && is_settled(&replica.log)
+            && members.votes(node) == metadata.has_role(node, Role::Voter)
+            && members.voters().into_iter().all(|voter| metadata.has(voter))
+    };
+    has_followed(GroupId::METADATA) && has_followed(GroupId::DEFAULT)
+}

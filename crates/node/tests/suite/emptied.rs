@@ -3,7 +3,6 @@
 use crate::harness::links::Links;
 use crate::harness::{Cluster, about, options, pair, plain, put, revision};
 use crate::scaling::{grow, id, is_settled, lane, metadata, voters, wait};
-use base::limits::VOTE_LAG_MAX;
 use base::{GroupId, KeyspaceId};
 use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
 use journal::memory::MemoryDisk;
@@ -184,7 +183,7 @@ fn the_old_disk_of_a_replaced_member_stops_and_keeps_its_data() {
 fn a_member_is_not_replaced_while_default_needs_its_disk() {
     let mut cluster = Cluster::founded(3, options);
     cluster.run(|it| (0..3).all(|at| is_ready(it, at)));
-    for number in 0..2 * VOTE_LAG_MAX {
+    for number in 0..2 * 4_096 {
         revision(&cluster.answer(0, put(&format!("{number}"), &"v".repeat(1_000))));
     }
     cluster.links = Some(Links::new(Duration::from_millis(1), 1_000_000));

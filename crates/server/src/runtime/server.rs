@@ -51,7 +51,6 @@ use std::io;
 use std::mem::take;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};

@@ -87,11 +87,11 @@ impl Metadata {
         let version = Some(Version(reader.u16()?)).filter(|version| version.0 > 0);
         let report = |reader: &mut Reader| Ok((NodeId(reader.u64()?), Supported::take(reader)?));
         let supported = take_list(&mut reader, MEMBERS_MAX, report)?.into_iter().collect();
-        let rebuilds = Box::new(Rebuilds::take(&mut reader)?);
         let mut transitions = BTreeMap::new();
         if version >= Some(Version::V2) {
             transitions.extend(take_list(&mut reader, MEMBERS_MAX, take_transition)?);
         }
+        let rebuilds = Box::new(Rebuilds::take(&mut reader)?);
         reader.finish()?;
         let known = members.iter().filter(|(_, incarnation)| *incarnation > Incarnation::ZERO);
         let incarnations = known.map(|(member, incarnation)| (member.id, *incarnation)).collect();
@@ -134,13 +134,14 @@ impl Metadata {
             bytes.put_u64(node.0);
             supported.put(bytes);
         }
-        self.rebuilds.put(bytes);
         if self.version() >= Version::V2 {
             bytes.put_varint(self.transitions.len() as u64);
             for (node, transition) in self.transitions() {
                 put_transition(bytes, node, transition);
             }
         }
+        // It comes last, because it takes no bytes before the first rebuild.
+        self.rebuilds.put(bytes);
     }
 }
 

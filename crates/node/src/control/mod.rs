@@ -98,7 +98,6 @@ impl ControlPlane {
         for duty in DUTIES {
             self.plan(host, now, out, duty);
         }
-        self.replies.send_due(host, now);
         self.membership.send_removal_notices(host);
         self.membership.verify_own_removal(host);
         repair::request_progress(host);
@@ -321,8 +320,8 @@ impl ControlPlane {
         }
     }
 
-    pub(crate) const fn deadline(&self) -> Option<Time> {
-        self.leaving
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        base::time::earliest(self.leaving, self.replies.deadline())
     }
 }
 

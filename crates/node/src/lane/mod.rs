@@ -236,6 +236,7 @@ impl Lane {
             confirm_rights(&mut self.host, now);
             self.with_clients(now, out, Clients::tick);
         }
+        self.control.replies.send_due(&mut self.host, now);
         self.with_clients(now, out, Clients::on_timeout);
         // At a tick every replica checks its timers: some wait for a peer to fall silent, not for a deadline.
         let selection = if is_tick { Selection::Awake } else { Selection::Due(now) };

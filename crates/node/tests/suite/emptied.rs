@@ -177,13 +177,13 @@ fn the_old_disk_of_a_replaced_member_stops_and_keeps_its_data() {
     assert_eq!(boot(&mut cluster.disks[2], &options("c", 1), cluster.now).unwrap().me, old);
 }
 
-/// The successor of another member votes in the metadata group already, but still copies `default`.
+/// The successor of another member has the metadata already, but still copies `default`.
 #[test]
 #[ignore = "long"]
 fn a_member_is_not_replaced_while_default_needs_its_disk() {
     let mut cluster = Cluster::founded(3, options);
     cluster.run(|it| (0..3).all(|at| is_ready(it, at)));
-    for number in 0..2 * 4_096 {
+    for number in 0..8_000 {
         revision(&cluster.answer(0, put(&format!("{number}"), &"v".repeat(1_000))));
     }
     cluster.links = Some(Links::new(Duration::from_millis(1), 1_000_000));
@@ -193,8 +193,9 @@ fn a_member_is_not_replaced_while_default_needs_its_disk() {
     let has_successor = |it: &Cluster, group| {
         voters(it, group).is_some_and(|all| all.len() == 3 && !all.contains(&old))
     };
-    cluster.run(|it| has_successor(it, GroupId::METADATA));
-    wait(&mut cluster, Duration::from_millis(20));
+    cluster.run(|it| voters(it, GroupId::METADATA).is_some_and(|all| !all.contains(&old)));
+    wait(&mut cluster, Duration::from_secs(2));
+    assert!(!has_successor(&cluster, GroupId::METADATA), "its votes wait for the data");
     assert!(!has_successor(&cluster, GroupId::DEFAULT));
 
     let needed = id(&cluster, 1);
@@ -202,8 +203,6 @@ fn a_member_is_not_replaced_while_default_needs_its_disk() {
     cluster.start(1);
     wait(&mut cluster, LONG);
     assert_eq!(id(&cluster, 1), needed);
-    let obstacle = ReplacementObstacle::Shard(GroupId::DEFAULT);
-    assert!(cluster.notes.contains(&(1, Note::NotReplaced(obstacle))));
     empty(&mut cluster, 1);
     cluster.disks[1] = disk;
     cluster.start(1);

@@ -54,6 +54,7 @@ fn a_joining_node_receives_the_data_and_becomes_a_voter() {
     revision(&cluster.put(0, "k", "1"));
     let d = join(&mut cluster, 0);
     until_voters(&mut cluster, &[0, 1, 2, d]);
+    cluster.run(|it| it.notes.contains(&(d, node::event::Note::Ready)));
     assert_eq!(cluster.get(d, "k").as_deref(), Some(&b"1"[..]));
     // Four: without it, and one more, they are no majority.
     let first = cluster.leader();

@@ -53,6 +53,11 @@ impl Replies {
         self.send_due(host, now);
     }
 
+    /// When the next caller must be told that its change is under way.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.pending.values().filter(|it| it.is_recorded).map(|it| it.until).min()
+    }
+
     /// Replies to the changes that are complete, and to those whose callers cannot wait any longer.
     pub(crate) fn send_due(&mut self, host: &mut ReplicaHost, now: Time) {
         self.pending.retain(|id, pending| {
@@ -66,7 +71,9 @@ impl Replies {
 
 impl PendingChange {
     fn response(&self, host: &ReplicaHost, now: Time) -> Option<Response> {
-        let metadata = host.metadata()?;
+        let Some(metadata) = host.metadata() else {
+            return self.is_recorded.then_some(Response::Unchanged(MemberError::UnderWay));
+        };
         let me = host.own.me;
         // A removed node may miss the last entries. It is told to stop only when no group needs it.
         if matches!(host.halt, Some(Halt::Removed)) && self.change == MemberChange::Remove(me) {

@@ -17,6 +17,7 @@ mod repair;
 mod server_list;
 mod serving;
 mod site;
+mod transitions;
 
 use driver::{Client, Keyspace};
 use site::{History, Site, WayIn};

@@ -46,10 +46,7 @@ fn shrinks_to_one(history: History) {
     let others = site.running().split_off(1);
     let own = line(&site, 0);
     reconfigure(&mut site, vec![own.clone()], Leaving::All).unwrap();
-    assert_eq!(
-        reconfigure(&mut site, Vec::new(), Leaving::These(Vec::new())),
-        Err(MemberError::ListChanging)
-    );
+    assert!(!metadata(&site.cluster).server_list().is_shrinking, "the reply has waited");
     complete_and_kill(&mut site, others);
     assert_eq!(metadata(&site.cluster).server_list().servers, [own]);
     site.assert_serves();

@@ -1,0 +1,136 @@
+//! A reply or a ready member means that every group has followed, and a newcomer takes the place of a missing voter.
+
+use super::site::REPLACE_AFTER;
+use super::{Keyspace, Site, rows};
+use crate::emptied::is_ready;
+use crate::harness::{NAMES, plain};
+use crate::scaling::{id, metadata, voters};
+use base::{GroupId, NodeId};
+use metadata::keyspace::KeyspaceChange;
+use metadata::member::Role;
+use node::event::{Body, Member, MemberChange, MemberError, Response, StateQuery};
+
+rows!(
+    no_group_counts_on_a_member_whose_removal_has_succeeded,
+    newcomer_takes_the_votes_of_a_stopped_member,
+);
+
+const UNDER_WAY: Response = Response::Unchanged(MemberError::UnderWay);
+
+fn ask(site: &mut Site, at: usize, change: MemberChange) -> Response {
+    site.cluster.answer(at, plain(Body::ChangeMembers(change)))
+}
+
+fn complete(site: &mut Site, at: usize, change: &MemberChange) {
+    for _ in 0..10 {
+        match ask(site, at, change.clone()) {
+            Response::Members(_) => return,
+            Response::Unchanged(MemberError::UnderWay | MemberError::HoldsShards) => {}
+            other => panic!("{other:?}"),
+        }
+    }
+    panic!("{change:?} does not end:{}", site.cluster.summary());
+}
+
+/// Starts a node that `change` adds at a peer URL, and waits until it is ready.
+fn start(site: &mut Site, via: usize, change: fn(Vec<String>) -> MemberChange) -> usize {
+    let peer_urls = vec![format!("http://{}:2380", NAMES[site.cluster.nodes.len()])];
+    let Response::Joined { node, members } = ask(site, via, change(peer_urls)) else {
+        panic!("it was not added")
+    };
+    let at = site.cluster.join(node, members);
+    site.cluster.run(|it| is_ready(it, at));
+    at
+}
+
+const fn join(peer_urls: Vec<String>) -> MemberChange {
+    MemberChange::Join { peer_urls }
+}
+
+/// The groups in which a node votes, as their leaders see it.
+fn votes_of(site: &Site, node: NodeId) -> Vec<GroupId> {
+    let shards = metadata(&site.cluster).keyspaces().shards().map(|it| it.group);
+    let groups = [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(shards);
+    groups.filter(|it| voters(&site.cluster, *it).is_some_and(|all| all.contains(&node))).collect()
+}
+
+fn listed(site: &mut Site, at: usize, node: NodeId) -> Option<Member> {
+    let response = site.cluster.answer(at, plain(Body::Read(StateQuery::Members)));
+    let Response::Members(members) = response else { panic!("{response:?}") };
+    members.into_iter().find(|it| it.id == node)
+}
+
+/// The member is asked to remove itself.
+fn no_group_counts_on_a_member_whose_removal_has_succeeded(site: &mut Site) {
+    let node = id(&site.cluster, 0);
+    complete(site, 0, &MemberChange::Remove(node));
+    assert_eq!(votes_of(site, node), []);
+    site.cluster.run(|it| it.removed.contains(&0));
+    site.assert_serves();
+}
+
+fn newcomer_takes_the_votes_of_a_stopped_member(site: &mut Site) {
+    let before = Keyspace::ALL.map(|keyspace| site.voters(keyspace));
+    let stopped = id(&site.cluster, 0);
+    site.cluster.kill(0);
+    site.wait(REPLACE_AFTER / 10);
+    let began = site.cluster.now;
+    start(site, 1, join);
+    assert!(site.cluster.now.since(began) < REPLACE_AFTER * 8 / 10);
+    assert!(!votes_of(site, stopped).contains(&GroupId::METADATA));
+    site.settle();
+    assert_eq!(votes_of(site, stopped), []);
+    assert_eq!(Keyspace::ALL.map(|keyspace| site.voters(keyspace)), before);
+    assert_eq!(listed(site, 1, stopped).unwrap().role, Role::Standby, "only its vote has moved");
+    site.assert_serves();
+}
+
+/// The replaced members soon outnumber the others, which must not look like an outage.
+#[test]
+#[ignore = "long"]
+fn every_member_is_replaced_in_turn_as_soon_as_the_last_newcomer_is_ready() {
+    let mut site = Site::founded(3);
+    for at in 0..5 {
+        site.cluster.kill(at);
+        site.wait(REPLACE_AFTER / 10);
+        start(&mut site, at + 1, join);
+    }
+    site.assert_serves();
+}
+
+#[test]
+fn an_offline_voter_keeps_its_vote_and_an_added_member_takes_nobodys() {
+    for is_offline in [true, false] {
+        let mut site = Site::founded(3);
+        let node = id(&site.cluster, 0);
+        let offline = KeyspaceChange::Offline { node, on: is_offline };
+        site.cluster.answer(1, plain(Body::ChangeKeyspaces(offline)));
+        site.cluster.kill(0);
+        site.wait(REPLACE_AFTER / 10);
+        let add = |peer_urls| MemberChange::Add { peer_urls, learner: false };
+        start(&mut site, 1, if is_offline { join } else { add });
+        assert_eq!(site.voters(Keyspace::Default), 4);
+    }
+}
+
+#[test]
+fn a_change_that_misses_its_deadline_is_not_listed_and_can_be_repeated() {
+    let mut site = Site::founded(1);
+    let at = start(&mut site, 0, |peer_urls| MemberChange::Add { peer_urls, learner: true });
+    site.wait(REPLACE_AFTER / 10);
+    let node = id(&site.cluster, at);
+    let mut hasty = plain(Body::ChangeMembers(MemberChange::Promote(node)));
+    hasty.deadline = site.cluster.now + std::time::Duration::from_millis(100);
+    assert_eq!(site.cluster.answer(0, hasty), UNDER_WAY);
+    assert_eq!(listed(&mut site, 0, node).unwrap().role, Role::Learner);
+    assert!(site.cluster.status(at).lacks_vote);
+
+    complete(&mut site, 0, &MemberChange::Promote(node));
+    assert_eq!(Keyspace::ALL.map(|keyspace| site.voters(keyspace)), [2; 5]);
+    assert_eq!(listed(&mut site, 0, node).unwrap().role, Role::Voter);
+
+    let first = id(&site.cluster, 0);
+    complete(&mut site, at, &MemberChange::Remove(first));
+    site.cluster.kill(0);
+    site.assert_serves();
+}

@@ -9,7 +9,7 @@
 
 use super::Metadata;
 use crate::member::ListingState::{Demoted, Leaving, Listed, Unconfirmed};
-use crate::member::{Listing, ListingState, Member, MemberError, Role, new_member};
+use crate::member::{Listing, ListingState, Member, MemberError, Presence, Role, new_member};
 use crate::version::Version;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -22,8 +22,13 @@ impl Metadata {
     /// The list of servers.
     pub fn server_list(&self) -> ServerList {
         let is_arriving = |it: &Member| {
-            let is_owed = || self.awaits_vote(it.id) || self.awaits_replicas(it.id);
-            it.has_started() && self.is_arriving(it.id) || it.is_up() && is_owed()
+            let is_owed = || {
+                self.awaits_vote(it.id)
+                    || self.is_getting_replicas(it.id)
+                    || self.may_get_replicas(it.id)
+            };
+            it.has_started() && it.presence != Presence::Dead && self.is_arriving(it.id)
+                || it.is_up() && is_owed()
         };
         let members = self.shown_members();
         let arriving = numbered(&members).into_iter().filter(|(_, it)| is_arriving(it));

@@ -75,7 +75,9 @@ impl Metadata {
 
     /// Whether a member is a standby for which a vote is free.
     pub fn awaits_vote(&self, node: NodeId) -> bool {
-        let may_vote = |it: &Member| it.role == Role::Standby && !it.is_vacating();
+        let may_vote = |it: &Member| {
+            it.role == Role::Standby && it.presence != Presence::Offline && !it.is_vacating()
+        };
         self.member(node).is_some_and(may_vote) && self.has_free_vote()
     }
 
@@ -85,23 +87,36 @@ impl Metadata {
         self.is_arriving(node) && self.awaits_vote(node) && !self.keyspaces.has_holder(node)
     }
 
-    /// Whether some shard has too few replicas, and this member is getting one of them or is likely to. A shard without
-    /// a majority does not count, because it cannot add any.
-    pub fn awaits_replicas(&self, node: NodeId) -> bool {
-        let may_hold = self.member(node).is_some_and(Member::may_hold);
-        if !may_hold || self.keyspaces.is_drained(node) {
-            return false;
-        }
-        let lives = |id: &NodeId| self.member(*id).is_some_and(|it| it.presence != Presence::Dead);
-        let is_up = |id: NodeId| self.member(id).is_some_and(Member::is_up);
-        let awaits = |shard: &Shard, replicas: usize| {
-            let has_room = shard.nodes.iter().copied().filter(lives).count() < replicas;
-            (has_room || shard.nodes.contains(&node))
-                && shard.complete_holders().all(|holder| holder != node)
-                && shard.complete_holders().filter(lives).count() < replicas
-                && shard.has_majority(|holder| holder == node || is_up(holder))
+    /// Whether some shard has too few replicas, and this member is getting one of them.
+    pub fn is_getting_replicas(&self, node: NodeId) -> bool {
+        self.short_shards_without(node).any(|(shard, _)| shard.nodes.contains(&node))
+    }
+
+    /// Whether some shard has too few replicas, and the planner has yet to assign one that this member could take. A
+    /// shard without a majority does not count, because it cannot add any.
+    pub fn may_get_replicas(&self, node: NodeId) -> bool {
+        let can_take = |it: &Member| it.may_hold() && it.presence == Presence::Up;
+        let has_room = |shard: &Shard, replicas: usize| {
+            shard.nodes.iter().filter(|it| self.lives(**it)).count() < replicas
+                && shard.has_majority(|holder| self.lives(holder))
         };
-        self.keyspaces.all().any(|it| it.shards.iter().any(|shard| awaits(shard, it.replicas)))
+        self.member(node).is_some_and(can_take)
+            && !self.keyspaces.is_drained(node)
+            && self.short_shards_without(node).any(|(shard, replicas)| has_room(shard, replicas))
+    }
+
+    /// The shards that have too few complete replicas and none on this node, each with the number that it should have.
+    fn short_shards_without(&self, node: NodeId) -> impl Iterator<Item = (&Shard, usize)> {
+        let all =
+            self.keyspaces.all().flat_map(|it| it.shards.iter().map(|shard| (shard, it.replicas)));
+        all.filter(move |(shard, replicas)| {
+            shard.complete_holders().all(|holder| holder != node)
+                && shard.complete_holders().filter(|it| self.lives(*it)).count() < *replicas
+        })
+    }
+
+    fn lives(&self, node: NodeId) -> bool {
+        self.member(node).is_some_and(|it| it.presence != Presence::Dead)
     }
 
     /// Whether a member is dead, and others have its vote and its shards. It only waits for its removal.

@@ -280,11 +280,13 @@ impl ControlPlane {
         duty: impl FnOnce(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerStep>),
     ) {
         let Some(metadata) = host.metadata() else { return };
+        let changing = metadata.transitions().map(|(node, _)| node);
         let view = PlannerView {
             now,
             host,
             metadata,
             shards: &self.shards,
+            undecided: changing.filter(|node| metadata.awaits_role(*node)).collect(),
             leaving: self.leaving.is_some(),
         };
         let mut steps = Vec::new();

@@ -424,6 +424,15 @@ impl ReplicaHost {
         (replica.log.leader().is_none() && has_all_items()).then(|| replica.log_end())
     }
 
+    /// Whether a member has a working disk and the room for another replica, as far as this node knows.
+    pub(crate) fn has_room(&self, node: NodeId) -> bool {
+        let is_full = match node == self.own.me {
+            true => self.space.is_short() || self.quotas.memory().is_full,
+            false => self.space.is_full(node) || self.quotas.is_full(node),
+        };
+        !is_full && !self.stall.has(self.own.me, node)
+    }
+
     /// Whether `node` is this one, or messages get through in both directions.
     pub(crate) fn reaches(&self, now: Time, node: NodeId) -> bool {
         node == self.own.me || self.connectivity.reaches(now, node)

@@ -31,7 +31,7 @@ fn must_wait(host: &ReplicaHost, now: Time, group: GroupId, node: NodeId) -> boo
         let is_excluded = host.connectivity.default_lead(now).is_some_and(|(_, it)| !it.includes);
         return !is_excluded && members(GroupId::DEFAULT).is_some_and(|it| !it.votes(node));
     }
-    // Every quorum needs a second voter, so that gets its first vote as late as possible.
+    // A group of two voters needs both. So a lone voter gives the first vote away as late as possible.
     if !members(GroupId::METADATA).is_some_and(|it| it.is_alone(host.own.me)) {
         return false;
     }
@@ -40,8 +40,13 @@ fn must_wait(host: &ReplicaHost, now: Time, group: GroupId, node: NodeId) -> boo
         let refusal = replica.log.protocol().would(group_time, Change::Promote(node)).err();
         refusal == Some(ChangeError::Behind(node))
     };
-    host.groups.awake().any(is_copying)
-        || group == GroupId::DEFAULT && host.metadata().is_some_and(|it| it.awaits_replicas(node))
+    host.groups.awake().any(is_copying) || group == GroupId::DEFAULT && awaits_replicas(host, node)
+}
+
+/// Whether a shard that has too few replicas is getting one on this member, or is likely to.
+pub(crate) fn awaits_replicas(host: &ReplicaHost, node: NodeId) -> bool {
+    let Some(metadata) = host.metadata() else { return false };
+    metadata.is_getting_replicas(node) || host.has_room(node) && metadata.may_get_replicas(node)
 }
 
 /// Whether this node sees that a learner lacks the data of `default`. etcd refuses to promote such a learner. If the

@@ -27,6 +27,7 @@ pub(crate) fn ready_role(host: &ReplicaHost, is_intact: bool) -> Option<Role> {
     let is_ready = replica.reads.has_recovered()
         && replica.machine().knows(&host.own)
         && !metadata.awaits_vote(host.own.me)
+        && !metadata.is_getting_replicas(host.own.me)
         && votes_in_all_its_groups(host, metadata)
         && !awaits_listed_server(host, metadata);
     is_ready.then_some(role)
@@ -63,5 +64,7 @@ fn awaits_listed_server(host: &ReplicaHost, metadata: &Metadata) -> bool {
         let mut addresses = member.peer_urls.iter().map(|url| address_of(url));
         addresses.any(|address| host.own.servers.iter().any(|it| it.address() == address))
     };
-    metadata.all().any(|it| metadata.is_arriving(it.id) && it.is_up() && is_in_file(it))
+    metadata.all().any(|it| {
+        metadata.is_arriving(it.id) && it.is_up() && host.has_room(it.id) && is_in_file(it)
+    })
 }

@@ -83,7 +83,8 @@ impl PendingChange {
         if !self.is_recorded {
             return None;
         }
-        match base::mutant!(ReplyBeforeGroupsFollow, outcome(metadata, &self.change), Ok(())) {
+        match base::mutant!(ReplyBeforeGroupsFollow, outcome(host, metadata, &self.change), Ok(()))
+        {
             Ok(()) => Some(Response::Members(metadata.shown_members())),
             Err(MemberError::UnderWay) if now < self.until => None,
             Err(why) => Some(Response::Unchanged(why)),
@@ -92,7 +93,11 @@ impl PendingChange {
 }
 
 /// What has become of a change that the metadata has accepted.
-fn outcome(metadata: &Metadata, change: &MemberChange) -> Result<(), MemberError> {
+fn outcome(
+    host: &ReplicaHost,
+    metadata: &Metadata,
+    change: &MemberChange,
+) -> Result<(), MemberError> {
     let is_complete = match *change {
         MemberChange::Promote(node) if !metadata.has(node) => return Err(MemberError::Unknown),
         MemberChange::Promote(node) => !metadata.is_arriving(node) && !metadata.awaits_vote(node),
@@ -102,7 +107,7 @@ fn outcome(metadata: &Metadata, change: &MemberChange) -> Result<(), MemberError
         {
             return Err(MemberError::CalledOff);
         }
-        MemberChange::Drain(node) => is_empty(metadata, node),
+        MemberChange::Drain(node) => has_finished_drain(host, metadata, node),
         MemberChange::Reconfigure(ref change) => metadata.server_list().has_completed(change),
         // These change no quorum.
         MemberChange::Add { .. }
@@ -116,9 +121,11 @@ fn outcome(metadata: &Metadata, change: &MemberChange) -> Result<(), MemberError
 }
 
 /// Whether a drained member has given up its shards, and its vote if the planner can move that.
-fn is_empty(metadata: &Metadata, node: NodeId) -> bool {
+fn has_finished_drain(host: &ReplicaHost, metadata: &Metadata, node: NodeId) -> bool {
     let is_present = |it: &Member| it.is_up() && it.presence == Presence::Up;
-    let can_take = |it: &Member| is_present(it) && !metadata.keyspaces().is_drained(it.id);
+    let can_take = |it: &Member| {
+        is_present(it) && host.has_room(it.id) && !metadata.keyspaces().is_drained(it.id)
+    };
     let will_hand_over = metadata.has_role(node, Role::Voter)
         && metadata.with_role(Role::Standby).any(can_take)
         && metadata.with_role(Role::Voter).all(is_present);

@@ -169,6 +169,7 @@ impl Planner {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Availability {
     Up,
+    Undecided,
     Silent,
     Offline,
     Emptied,
@@ -183,6 +184,7 @@ fn candidates(view: &PlannerView<'_>, rebuild: Option<&RebuildPlan>, replicas: u
         Some(Member { presence: Presence::Offline, .. }) => Availability::Offline,
         // A rebuild pauses writes until all its shards have a quorum. Other keyspaces rather keep their zones.
         Some(it) if it.is_silent && rebuild.is_some() => Availability::Silent,
+        Some(_) if view.undecided.contains(&node.id) => Availability::Undecided,
         Some(_) => Availability::Up,
     };
     let mut nodes = holders(view.metadata, |_| true);

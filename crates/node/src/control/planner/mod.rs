@@ -43,6 +43,8 @@ pub(crate) struct PlannerView<'a> {
     /// The metadata of the cluster, as far as this node has applied it.
     pub(crate) metadata: &'a Metadata,
     pub(crate) shards: &'a ShardReconciler,
+    /// The new members that get no replicas yet: see [`Metadata::awaits_role`].
+    pub(crate) undecided: Vec<NodeId>,
     /// The node is about to stop.
     pub(crate) leaving: bool,
 }
@@ -131,15 +133,7 @@ impl PlannerView<'_> {
 
     /// Whether a member answers, and has its role, a working disk and the room for another replica.
     fn can_take_replica(&self, node: NodeId) -> bool {
-        let host = self.host;
-        let is_full = match node == host.own.me {
-            true => host.space.is_short() || host.quotas.memory().is_full,
-            false => host.space.is_full(node) || host.quotas.is_full(node),
-        };
-        self.is_reachable(node)
-            && !is_full
-            && !host.stall.has(host.own.me, node)
-            && !self.metadata.awaits_role(node)
+        self.is_reachable(node) && self.host.has_room(node) && !self.undecided.contains(&node)
     }
 
     fn has_presence(&self, node: NodeId, presence: metadata::member::Presence) -> bool {

@@ -5,6 +5,7 @@
 
 use super::{Planner, PlannerStep, PlannerView};
 use crate::control::membership::is_settled;
+use crate::control::membership::promotion::awaits_replicas;
 use crate::replica::log::pending_changes::pending_changes;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId};
@@ -38,14 +39,14 @@ impl Planner {
         if !member.has_started() || metadata.incarnation(node).is_none() {
             return true;
         }
-        // The mark may be from before the member's start.
+        // `is_silent` may have been set before the member started.
         if member.is_silent && !view.is_heard_anywhere(node) {
             // A member that is down gets nothing more for now. If it votes already, clients must learn that.
             return metadata.is_newcomer(node);
         }
         metadata.awaits_vote(node)
             || metadata.is_newcomer(node) && self.has_missing_voter(view)
-            || metadata.awaits_replicas(node)
+            || awaits_replicas(view.host, node)
     }
 }
 

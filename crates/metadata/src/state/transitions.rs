@@ -34,11 +34,14 @@ impl Metadata {
         let mut members: Vec<Member> = self.all().chain(self.departing()).cloned().collect();
         members.sort_by_key(|member| member.id);
         for member in &mut members {
-            if let Some(transition) = self.transition(member.id) {
-                member.role = transition.shown;
-            }
+            member.role = self.shown_role(member);
         }
         members
+    }
+
+    /// The role of a member as clients see it.
+    pub fn shown_role(&self, member: &Member) -> Role {
+        self.transition(member.id).map_or(member.role, |it| it.shown)
     }
 
     /// The members that are in transition, ascending by id.

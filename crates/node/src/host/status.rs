@@ -84,9 +84,8 @@ impl ReplicaHost {
         status.voters.retain(|node| !metadata.is_arriving(*node));
         let drained = metadata.keyspaces().drained().filter_map(|node| metadata.member(node));
         for member in drained.chain(metadata.departing()) {
-            if member.role == Role::Voter && !status.voters.contains(&member.id) {
-                status.voters.push(member.id);
-                status.unready.push(member.id);
+            if metadata.shown_role(member) == Role::Voter && !status.voters.contains(&member.id) {
+                status.drained_voters.push(member.id);
             }
         }
     }
@@ -230,6 +229,7 @@ fn reported(report: &LeaderReport, age: Duration) -> KeyspaceStatus {
         followers: None,
         lacks_vote: false,
         unready: Vec::new(),
+        drained_voters: Vec::new(),
         alarm: report.alarm,
         has_acls: report.has_acls,
     }

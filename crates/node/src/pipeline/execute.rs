@@ -424,8 +424,8 @@ pub(crate) fn status(
     }
     status.learner = host
         .metadata()
-        .and_then(|it| it.member(host.own.me))
-        .map_or(status.learner, |it| it.role == Role::Learner);
+        .and_then(|it| Some(it.shown_role(it.member(host.own.me)?)))
+        .map_or(status.learner, |role| role == Role::Learner);
     let supported = host.own.supported;
     let members_behind = host.metadata().map_or(0, |it| it.count_unsupporting(supported.newest));
     Ok(Some(Response::Status(Box::new(Status {

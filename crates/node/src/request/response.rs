@@ -327,8 +327,10 @@ pub struct KeyspaceStatus {
     /// This member is not known to vote in every group in which it should, of whichever keyspace. No signal of
     /// readiness is green meanwhile: whoever waits for one stops another member next.
     pub lacks_vote: bool,
-    /// The members of which this node knows the same, including itself.
+    /// The members that lack a vote as far as this node knows, including itself.
     pub unready: Vec<NodeId>,
+    /// If the keyspace stands for a whole cluster: the members that have left its shard, and still vote in other groups.
+    pub drained_voters: Vec<NodeId>,
     /// The most severe alarm of some shard.
     pub alarm: Option<model::AlarmKind>,
     /// Whether the ACLs of its data model are in use; `None` if no replica that is heard can tell.

@@ -128,6 +128,8 @@ pub struct ClusterMember {
     pub is_present: bool,
     /// Whether it votes in every group in which it should.
     pub is_ready: bool,
+    /// Whether it has left the group of the keyspace, and other groups still need its vote. It is listed as a voter.
+    pub is_drained_voter: bool,
     /// Whether it is dead, and another server has its vote. Consul would have removed it from its peers.
     pub is_replaced: bool,
 }

@@ -26,7 +26,7 @@ fn render(cluster: &Cluster) -> Reply {
         json!({
             "ID": Uuid(it.id.into()).to_string(), "Name": it.name, "Address": it.address(),
             "SerfStatus": if it.is_present { "alive" } else { "failed" },
-            "Leader": is_leader(it), "Voter": it.is_voter, "Healthy": counts(it),
+            "Leader": is_leader(it), "Voter": it.has_any_vote(), "Healthy": counts(it),
         })
     };
     let body = json!({

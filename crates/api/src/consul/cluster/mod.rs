@@ -107,6 +107,10 @@ impl Cluster {
 }
 
 impl ClusterMember {
+    const fn has_any_vote(&self) -> bool {
+        self.is_voter || self.is_drained_voter
+    }
+
     fn address(&self) -> String {
         let Self { host, port, .. } = self;
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
@@ -137,7 +141,7 @@ pub(super) fn leader(request: &Request) -> Checked<Call> {
 
 pub(super) fn peers(request: &Request) -> Checked<Call> {
     describe(request, None, |cluster| {
-        cluster.members.iter().filter(|it| it.is_voter).map(ClusterMember::address).collect()
+        cluster.members.iter().filter(|it| it.has_any_vote()).map(ClusterMember::address).collect()
     })
 }
 
@@ -146,7 +150,7 @@ pub(super) fn configuration(request: &Request) -> Checked<Call> {
         let server = |it: &ClusterMember| {
             json!({
                 "ID": Uuid(it.id.into()).to_string(), "Node": it.name, "Address": it.address(),
-                "Leader": Some(it.id) == cluster.leader, "Voter": it.is_voter, "ProtocolVersion": "3",
+                "Leader": Some(it.id) == cluster.leader, "Voter": it.has_any_vote(), "ProtocolVersion": "3",
             })
         };
         json!({ "Servers": cluster.peers().map(server).collect::<Json>(), "Index": 0 })

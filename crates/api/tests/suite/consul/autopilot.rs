@@ -8,6 +8,7 @@ use serde_json::{Value as Json, json};
 fn cluster(members: &str, leader: Option<u64>) -> Cluster {
     let member = |(letter, id): (char, u64)| ClusterMember {
         is_ready: true,
+        is_drained_voter: false,
         is_replaced: false,
         id,
         name: format!("n{id}"),

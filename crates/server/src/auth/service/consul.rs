@@ -412,6 +412,7 @@ fn member(member: &Member, status: Option<&node::event::KeyspaceStatus>) -> Opti
         is_voter,
         is_present: member.is_up() && !is_unreached,
         is_ready: status.is_some_and(|it| !it.unready.contains(&member.id)),
+        is_drained_voter: status.is_some_and(|it| it.drained_voters.contains(&member.id)),
         is_replaced: member.presence == Presence::Dead && member.role != Role::Voter && !is_voter,
     })
 }

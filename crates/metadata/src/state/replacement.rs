@@ -46,9 +46,13 @@ impl Metadata {
         };
         self.keyspaces.on_replaced(index, old, new);
         self.keyspaces.on_removed(index, old, |node| self.members.contains_key(&node));
+        let is_newcomer = self.is_newcomer(old);
         self.forget(old);
         if member.role != Role::Learner {
             self.begin_transition(index, new, Role::Standby);
+        }
+        if is_newcomer {
+            self.mark_newcomer(new);
         }
         self.members.insert(new, Member { id: new, presence, ..member });
     }

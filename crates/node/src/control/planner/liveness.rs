@@ -72,8 +72,14 @@ impl Planner {
 
     /// Whether a newcomer must wait for a voter to return or to be declared dead.
     pub(super) fn has_missing_voter(&self, view: &PlannerView<'_>) -> bool {
-        let is_missing =
-            |it: &Member| it.presence != Presence::Offline && !view.is_heard_anywhere(it.id);
+        // A machine that loses its power closes no connection, and its last heartbeat outlasts a quick join.
+        let links = &view.host.connectivity;
+        let is_late = |node| {
+            links.has_missed_heartbeats(view.now, node) && !links.is_heard_by_others(view.now, node)
+        };
+        let is_missing = |it: &Member| {
+            it.presence != Presence::Offline && (!view.is_heard_anywhere(it.id) || is_late(it.id))
+        };
         self.policy.replace_after.is_some() && view.metadata.with_role(Role::Voter).any(is_missing)
     }
 

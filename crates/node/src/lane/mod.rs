@@ -18,7 +18,7 @@ pub(crate) mod requests;
 
 use crate::control::ControlPlane;
 use crate::control::failure_detector::{FailureDetector, on_capacity, on_link};
-use crate::control::membership::readiness::ready_role;
+use crate::control::membership::readiness::Readiness;
 use crate::control::scheduler::JobScheduler;
 use crate::event::{
     Action, Class, ClientInput, ClientOutput, CloseReason, Event, Halt, NO_TERM, Note,
@@ -59,6 +59,7 @@ pub struct Lane {
     scheduler: JobScheduler,
     control: ControlPlane,
     lifecycle: Lifecycle,
+    readiness: Readiness,
     /// The leader of `default` that the driver was last told of.
     default_leader: Option<NodeId>,
     /// The term of the last such leader.
@@ -69,7 +70,7 @@ pub struct Lane {
 enum Lifecycle {
     /// No event has been handled yet.
     New,
-    /// Some group has had no leader yet, or the metadata does not list this node yet.
+    /// Some group has had no leader yet, or this node lacks a vote that it should have.
     Starting,
     Ready,
     /// The lane has stopped for good, and rejects all requests.
@@ -89,6 +90,7 @@ impl Lane {
             detector: FailureDetector::new(host.factory.timing),
             scheduler: JobScheduler::new(keys),
             lifecycle: Lifecycle::New,
+            readiness: Readiness::default(),
             default_leader: None,
             default_term: crate::event::NO_TERM,
             host,
@@ -324,7 +326,8 @@ impl Lane {
         if core::mem::replace(&mut self.default_leader, leader) != leader {
             out.push(Action::Note(Note::DefaultLeader(leader)));
         }
-        self.host.ready_as = ready_role(&self.host, self.may_vote() && !self.is_healing());
+        let is_intact = self.may_vote() && !self.is_healing();
+        self.readiness.update(&mut self.host, now, is_intact);
         if self.lifecycle == Lifecycle::Starting && self.is_ready() {
             self.lifecycle = Lifecycle::Ready;
             out.push(Action::Note(Note::Ready));

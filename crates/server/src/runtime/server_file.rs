@@ -115,12 +115,12 @@ impl<'a> FileFollower<'a> {
         let Some(listed) = list.servers.iter().find(|it| it.number == own.number) else {
             return false;
         };
-        if listed.is_observer == own.is_observer {
-            return true;
-        }
         if list.is_shrinking || list.arriving.contains(&own.number) {
             // The list shows a new role only when the groups have followed.
             return false;
+        }
+        if listed.is_observer == own.is_observer {
+            return true;
         }
         let change = Reconfiguration {
             version: Some(list.version),

@@ -3,17 +3,41 @@
 
 use super::is_settled;
 use crate::host::ReplicaHost;
-use base::GroupId;
+use base::{GroupId, Time};
 use metadata::keyspace::Shard;
-use metadata::member::{Member, Role};
+use metadata::member::{ListingState, Member, Role};
 use metadata::state::Metadata;
 use model::servers::address_of;
+
+/// What this member remembers between two judgements.
+#[derive(Debug, Default)]
+pub(crate) struct Readiness {
+    /// Since when it would be ready, if it has joined by its own file and no voter's file has confirmed that.
+    unconfirmed_since: Option<Time>,
+}
+
+impl Readiness {
+    /// Sets [`ReplicaHost::ready_as`]. Runs at the end of each turn.
+    pub(crate) fn update(&mut self, host: &mut ReplicaHost, now: Time, is_intact: bool) {
+        host.ready_as = ready_role(host, is_intact);
+        let is_unconfirmed = |it: &Metadata| {
+            it.member(host.own.me).is_some_and(|it| it.is_in(ListingState::Unconfirmed))
+        };
+        if host.ready_as == Some(Role::Learner) && host.metadata().is_some_and(is_unconfirmed) {
+            // A voter whose file lists this server confirms it at once, and it must then be ready as a voter.
+            let since = *self.unconfirmed_since.get_or_insert(now);
+            if now.since(since) < host.election_timeout() {
+                host.ready_as = None;
+            }
+        }
+    }
+}
 
 /// The role for which this member has all its votes, if it has them. `is_intact` says that it has lost no promise.
 ///
 /// Once it has them, only a change of this member itself takes that back. Otherwise each join or move would take all
 /// members out of their load balancers at once.
-pub(crate) fn ready_role(host: &ReplicaHost, is_intact: bool) -> Option<Role> {
+fn ready_role(host: &ReplicaHost, is_intact: bool) -> Option<Role> {
     let metadata = host.metadata()?;
     let role = metadata.member(host.own.me)?.role;
     if !is_intact || metadata.is_arriving(host.own.me) {

@@ -187,7 +187,7 @@ pub enum MemberError {
     ListChanging,
     /// Most participants of the new list of servers are not up.
     ListWithoutQuorum,
-    /// The change is recorded and goes on, but some group has not committed it yet. The request can be repeated.
+    /// Some group has not committed the change yet, or the one before it. The request can be repeated.
     UnderWay,
 }
 

@@ -168,7 +168,7 @@ statuses! {
     /// A shard has no quorum without the unreachable member.
     NO_MAJORITY = FailedPrecondition,
         "member is unreachable, and a shard has no majority without it: restart it";
-    /// A change of the members is recorded, and some group has not committed it yet. Not in etcd.
+    /// Some group has not committed a change of the members yet, or the one before it. Not in etcd.
     CHANGE_UNDER_WAY = FailedPrecondition,
         "the change of members is under way: stop no member yet, and repeat the call to wait for its end";
     /// The cluster version cannot rise yet.

@@ -323,15 +323,22 @@ pub(super) async fn node(
 async fn drain(id: u64, context: &ClientContext) -> Result<(), Failure> {
     loop {
         match context.client.send(DrainRequest { member: id, on: true }).await {
-            // A member of release 0.1 answers when the drain begins.
-            Ok(_) if cluster_status(context).await?.shards_at(id) > 0 => {
-                sleep(POLL_INTERVAL * 10).await
-            }
-            Ok(_) => return Ok(()),
+            Ok(_) => break,
             Err(client::Error::UnknownOutcome { .. }) => {}
             Err(why) if why.is_under_way() => {}
             Err(why) => return Err(why.into()),
         }
+    }
+    // A member of release 0.1 answers when the drain begins.
+    loop {
+        let status = cluster_status(context).await?;
+        if status.shards_at(id) == 0 {
+            return Ok(());
+        }
+        if status.members.iter().any(|it| it.id == id) && !status.drained.contains(&id) {
+            return Err(Failure::error("cancelled: the member was undrained"));
+        }
+        sleep(POLL_INTERVAL).await;
     }
 }
 

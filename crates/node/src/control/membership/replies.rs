@@ -81,7 +81,11 @@ impl PendingChange {
             return Some(Response::Members(others.collect()));
         }
         if !self.is_recorded {
-            return None;
+            // Votes move one at a time, so the leader holds this change back during another member's copy.
+            let moves_vote =
+                matches!(self.change, MemberChange::Remove(_) | MemberChange::Promote(_));
+            let is_queued = moves_vote && !host.votes.moving.is_empty() && now >= self.until;
+            return is_queued.then_some(Response::Unchanged(MemberError::UnderWay));
         }
         match base::mutant!(ReplyBeforeGroupsFollow, outcome(host, metadata, &self.change), Ok(()))
         {

@@ -2,6 +2,7 @@
 
 use super::Metadata;
 use crate::member::{Member, MemberError, Presence, Role};
+use crate::version::Version;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -109,7 +110,7 @@ impl Metadata {
     }
 
     /// Moves a vote, if the roles are still those that the proposer saw. The number of voters changes only towards
-    /// the limit, or because a member vacates.
+    /// the limit, or because a member vacates or is dead.
     pub(super) fn move_vote(
         &mut self,
         index: Index,
@@ -118,10 +119,11 @@ impl Metadata {
         after: Index,
     ) {
         let is_vacating = |node| self.member(node).is_some_and(Member::is_vacating);
+        let is_given_up = |node| self.version() >= Version::V2 && !self.lives(node);
         let fits = match (from, to) {
             (_, Some(to)) if is_vacating(to) => false,
             (None, _) => self.has_free_vote(),
-            (Some(from), None) if is_vacating(from) => self.voters() > 1,
+            (Some(from), None) if is_vacating(from) || is_given_up(from) => self.voters() > 1,
             (_, None) => self.voters() > self.voters_max(),
             _ => true,
         };

@@ -118,7 +118,8 @@ impl Metadata {
         })
     }
 
-    fn lives(&self, node: NodeId) -> bool {
+    /// Whether a node is a member, and is not dead.
+    pub(super) fn lives(&self, node: NodeId) -> bool {
         self.member(node).is_some_and(|it| it.presence != Presence::Dead)
     }
 

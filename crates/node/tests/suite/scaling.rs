@@ -19,6 +19,7 @@ const REMOVE_AFTER: Duration = Duration::from_secs(4);
 fn in_zones(name: &str, seed: u64) -> BootOptions {
     let zone = format!("z{}", NAMES.iter().position(|it| *it == name).unwrap() % 3);
     let repair = RepairPolicy {
+        expected_voters: None,
         voters: Some(3),
         replace_after: Some(REPLACE_AFTER),
         remove_after: Some(REMOVE_AFTER),

@@ -260,6 +260,16 @@ pub(crate) fn urls_of(keyspace: KeyspaceId, published: &[String]) -> Vec<String>
 }
 
 impl ServerConfig {
+    /// How many voters the files of Consul or ZooKeeper name. With `reconfig` a file may be outdated, and names none.
+    pub(crate) fn expected_voters(&self) -> Option<usize> {
+        match &self.server_file {
+            Some(file) if !self.zookeeper.settings.has_reconfig => {
+                Some(file.all().iter().filter(|it| !it.is_observer).count())
+            }
+            _ => self.consul.servers_kept,
+        }
+    }
+
     /// What this node tells the cluster of its client listeners: the client URLs, then `NAME=URL` for each listener of
     /// a keyspace. The cluster takes at most [`URLS_MAX`], of [`URL_BYTES_MAX`] each.
     #[must_use]
@@ -385,6 +395,7 @@ impl ServerConfig {
             progress_notices: Duration::from_secs(600),
             site: Site::default(),
             repair: RepairPolicy {
+                expected_voters: None,
                 voters: None,
                 replace_after: Some(REPLACE_AFTER),
                 remove_after: Some(REMOVE_AFTER),

@@ -438,7 +438,10 @@ fn boot_options(config: &ServerConfig, master_keys: Option<MasterKeys>) -> BootO
         keep_revisions: config.keep_revisions,
         listed_as: config.listed_as.clone(),
         site: config.site.clone(),
-        repair: config.repair,
+        repair: node::lane::boot::RepairPolicy {
+            expected_voters: config.expected_voters(),
+            ..config.repair
+        },
         segment_bytes: config.segment_bytes,
         checkpoint_bytes: config.checkpoint_bytes,
         held_bytes: base::limits::HELD_BYTES,

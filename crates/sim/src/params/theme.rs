@@ -112,6 +112,7 @@ impl Params {
         self.nodes = one_of(prng, &[5, 6, 7]);
         self.zones = one_of(prng, &[0, 2, 3, 3]);
         self.repair = RepairPolicy {
+            expected_voters: None,
             voters: Some(one_of(prng, &[1, 3, 3, 3, 4])),
             replace_after: Some(self.election * some(prng.between(1, 3))),
             remove_after: prng.chance(2, 3).then(|| self.election * some(prng.between(1, 3))),

@@ -32,6 +32,7 @@ pub(super) fn repair(
     };
     let most = u8::try_from(VOTERS_MAX).unwrap_or(u8::MAX);
     Ok(RepairPolicy {
+        expected_voters: None,
         voters: settings
             .of(&args.voters, "voters")
             .map(|text| number("voters", &text, most))

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! A node that joins by itself while a voter is missing has most likely come in its place. That voter is then dead after
-//! [`NEWCOMER_ELECTIONS`] already, and the newcomer gets its vote instead of a further one.
+//! [`NEWCOMER_ELECTIONS`] already, and the newcomer gets its vote instead of a further one. The same holds if the
+//! newcomer came first: see [`RepairPolicy::expected_voters`].
 //!
 //! A member is silent only if the voters that the metadata leader asks do not hear it either
 //! ([`crate::control::failure_detector`]).
@@ -116,7 +117,10 @@ impl Planner {
         {
             return;
         }
-        let mut is_displacing = has_spare_newcomer(view);
+        let voters =
+            view.metadata.with_role(Role::Voter).filter(|it| it.presence != Presence::Dead);
+        let mut is_displacing =
+            has_spare_newcomer(view) || self.policy.has_surplus(voters.count(), view.metadata);
         for member in started() {
             let (_, since) = *seen.entry(member.id).or_insert((member.presence, view.now));
             let mut policy = self.policy;

@@ -19,10 +19,12 @@ use crate::host::ReplicaHost;
 use crate::job::Planning;
 use crate::replica::log::ReplicatedLog;
 use alloc::vec::Vec;
+use base::limits::REPLICAS_USUAL;
 use base::{GroupId, NodeId, RequestId, Time};
 use core::time::Duration;
 use metadata::state::Metadata;
 use metadata::state::change::Change;
+use model::Version;
 
 /// How the cluster repairs itself. The settings of the node that leads the metadata group apply.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -32,8 +34,19 @@ pub struct RepairPolicy {
     /// How long a member may be silent before others take its vote and its shards; `None`: for ever.
     /// A newcomer shortens any such time for one voter.
     pub replace_after: Option<Duration>,
+    /// How many voters the node's files name. If there are more, a newcomer has joined before the voter whose place it
+    /// takes was stopped. A silent voter then loses its vote as soon as it would to a newcomer, down to three voters.
+    pub expected_voters: Option<usize>,
     /// After how much more silence it is removed; `None`: never.
     pub remove_after: Option<Duration>,
+}
+
+impl RepairPolicy {
+    /// Whether so many voters are more than [`Self::expected_voters`].
+    fn has_surplus(self, voters: usize, metadata: &Metadata) -> bool {
+        let is_exceeded = |expected: usize| voters > expected.max(REPLICAS_USUAL);
+        metadata.version() >= Version::V2 && self.expected_voters.is_some_and(is_exceeded)
+    }
 }
 
 /// What the planner sees of the node.

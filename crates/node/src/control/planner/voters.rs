@@ -32,8 +32,10 @@ impl Planner {
         }
         let Some(moving) = view.host.votes.moving(log, view.metadata) else { return };
         let voters: Vec<&Member> = view.metadata.with_role(Role::Voter).collect();
-        let selection =
-            VoterSelection { view, log, voters, has_missing_voter: self.has_missing_voter(view) };
+        let has_missing_voter = self.has_missing_voter(view);
+        let has_surplus = voters.len() > view.metadata.voters_max()
+            || self.policy.has_surplus(voters.len(), view.metadata);
+        let selection = VoterSelection { view, log, voters, has_missing_voter, has_surplus };
         if let Some((from, to, why)) = selection.next(moving, self.liveness.may_act()) {
             steps.push(PlannerStep::Note(Note::Repair(RepairStep::Vote { from, to, why })));
             let after = view.metadata.roles_changed();
@@ -49,6 +51,8 @@ struct VoterSelection<'a> {
     voters: Vec<&'a Member>,
     /// Newcomers are kept for the place of a voter that does not answer.
     has_missing_voter: bool,
+    /// A dead voter needs no successor.
+    has_surplus: bool,
 }
 
 impl VoterSelection<'_> {
@@ -59,7 +63,7 @@ impl VoterSelection<'_> {
         let is_dead = |it: &Member| it.presence == Presence::Dead && !view.is_reachable(it.id);
         if let Some(dead) = voters.iter().find(|it| may_act && is_dead(it) && may_move(it)) {
             if moving.is_empty()
-                && voters.len() > view.metadata.voters_max()
+                && self.has_surplus
                 && self.is_possible(members::Change::Remove(dead.id))
             {
                 return Some((Some(dead.id), None, Reason::Dead { node: dead.id }));

@@ -55,7 +55,7 @@ pub(super) struct Site {
     pub(super) cluster: Cluster,
 }
 
-fn site_options(name: &str, seed: u64) -> BootOptions {
+pub(super) fn site_options(name: &str, seed: u64) -> BootOptions {
     let repair = RepairPolicy { replace_after: Some(REPLACE_AFTER), ..RepairPolicy::default() };
     BootOptions { repair, quota: Some(QUOTA), work_per_turn: WORK_PER_TURN, ..options(name, seed) }
 }

@@ -134,3 +134,26 @@ fn a_change_that_misses_its_deadline_is_not_listed_and_can_be_repeated() {
     site.cluster.kill(0);
     site.assert_serves();
 }
+
+#[test]
+#[ignore = "long"]
+fn a_voter_that_is_stopped_after_its_successor_has_joined_loses_its_votes_too() {
+    let mut site = Site::founded(3);
+    site.cluster.options = |name, seed| {
+        let mut options = super::site::site_options(name, seed);
+        options.repair.expected_voters = Some(3);
+        options
+    };
+    for at in 0..3 {
+        site.cluster.kill(at);
+        site.cluster.start(at);
+    }
+    site.settle();
+    start(&mut site, 0, join);
+    for at in 0..2 {
+        site.cluster.kill(at);
+        site.wait(REPLACE_AFTER);
+        assert_eq!(Keyspace::ALL.map(|keyspace| site.voters(keyspace)), [3; 5], "never fewer");
+        site.assert_serves();
+    }
+}

@@ -1,8 +1,8 @@
 //! Encodes the metadata checkpoint, which is a single chunk.
 
+use super::keyspaces::tombstones::HOLDERS_MAX;
 use super::membership::URLS_BYTES_MAX;
 use super::rebuilds::Rebuilds;
-use super::tombstones::HOLDERS_MAX;
 use super::{Keyspaces, Metadata, Transition};
 use crate::codec::{
     put_member, put_site, put_strings, take_list, take_member, take_presence, take_role, take_site,

@@ -6,10 +6,8 @@ mod keyspace_changes;
 pub mod keyspaces;
 mod membership;
 mod rebuilds;
-mod removed;
 mod replacement;
 mod servers;
-mod tombstones;
 mod transitions;
 mod upgrade;
 

@@ -1,6 +1,6 @@
 //! Replaces a member that has lost its disk by one with a new id. See docs/decisions/0067-replacing-an-emptied-member.md.
 
-use super::tombstones::HOLDERS_MAX;
+use super::keyspaces::tombstones::HOLDERS_MAX;
 use super::{Keyspaces, Metadata};
 use crate::keyspace::Shard;
 use crate::member::{Member, Presence, Role};

@@ -7,7 +7,7 @@ use base::{Index, NodeId};
 
 impl Keyspaces {
     /// Whether `node` has the last replica of a shard. Non-members do not count, because they may be dead.
-    pub(super) fn has_last_replica_on(
+    pub(in crate::state) fn has_last_replica_on(
         &self,
         node: NodeId,
         is_member: impl Fn(NodeId) -> bool,
@@ -46,7 +46,7 @@ impl Keyspaces {
 
     /// Unassigns a removed node. Where it was about to replace another holder, the oldest such holder stays. Even one
     /// that an unfinished move has added may have the data and vote already.
-    pub(super) fn on_removed(
+    pub(in crate::state) fn on_removed(
         &mut self,
         index: Index,
         node: NodeId,
@@ -70,7 +70,7 @@ impl Keyspaces {
 
 #[cfg(test)]
 mod tests {
-    use super::super::keyspaces::tests::{GROUP, assign, keyspaces, nodes};
+    use super::super::tests::{GROUP, assign, keyspaces, nodes};
     use super::*;
 
     #[test]

@@ -1,6 +1,9 @@
 //! Stores the keyspaces other than `default` and the placement of their shards.
 
-use super::tombstones::{HOLDERS_MAX, Tombstones};
+mod removed;
+pub(super) mod tombstones;
+
+use self::tombstones::{HOLDERS_MAX, Tombstones};
 use crate::codec::{put_nodes, take_list, take_nodes, take_nodes_of, take_string};
 use crate::keyspace::{Holder, Keyspace, KeyspaceError, Partition, ServiceKind, Shard, is_name};
 use alloc::collections::{BTreeMap, BTreeSet};

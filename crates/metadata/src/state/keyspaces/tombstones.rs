@@ -13,11 +13,11 @@ use base::limits::{GROUPS_MAX, KEYSPACES_MAX};
 use base::{Index, KeyspaceId, NodeId};
 
 /// The limit on holders of one shard. They accumulate if a move is reassigned before it completes.
-pub(super) const HOLDERS_MAX: usize = 32;
+pub(in crate::state) const HOLDERS_MAX: usize = 32;
 
 /// The deleted keyspaces whose names are still reserved.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Tombstones(BTreeMap<KeyspaceId, Tombstone>);
+pub(in crate::state) struct Tombstones(BTreeMap<KeyspaceId, Tombstone>);
 
 /// A deleted keyspace.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -86,7 +86,7 @@ impl Tombstones {
     }
 
     /// Records that `node` has removed all keyspaces deleted up to `until`.
-    pub(super) fn on_cleared(&mut self, node: NodeId, until: Index) {
+    pub(in crate::state) fn on_cleared(&mut self, node: NodeId, until: Index) {
         self.0.retain(|_, it| {
             if it.deleted <= until {
                 it.left.iter_mut().for_each(|left| left.nodes.retain(|other| *other != node));
@@ -127,7 +127,7 @@ impl Tombstones {
 
 #[cfg(test)]
 mod tests {
-    use super::super::keyspaces::tests::{assign, keyspaces};
+    use super::super::tests::{assign, keyspaces};
     use super::*;
 
     const ORDERS: &str = "orders";

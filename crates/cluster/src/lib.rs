@@ -17,3 +17,4 @@ pub mod partition;
 pub mod place;
 pub mod plan;
 pub mod ring;
+pub mod risk;

@@ -47,7 +47,7 @@ impl Metadata {
                 Some(self.keyspaces_or(drained))
             }
             Change::Leave(node) => {
-                if self.has(node) && self.can_leave(node) {
+                if self.has(node) && self.v1_can_leave(node) {
                     self.keyspaces.drain(node, true);
                 }
                 None
@@ -58,14 +58,12 @@ impl Metadata {
                 Some(self.keyspaces_or(marked.ok_or(KeyspaceError::NoMember)))
             }
             Change::Replicate { keyspace, replicas } => {
-                let nodes = self.holders().count();
-                let few = PlanError::TooFewNodes { replicas, nodes };
                 let done = match replicas {
                     0 => Err(KeyspaceError::Plan(PlanError::NoReplicas)),
                     many if many > VOTERS_MAX => Err(KeyspaceError::Replicas),
-                    many if many > nodes => Err(KeyspaceError::Plan(few)),
-                    _ => self.keyspaces.replicate(keyspace, replicas),
+                    _ => self.v1_check_replicas(replicas),
                 };
+                let done = done.and_then(|()| self.keyspaces.replicate(keyspace, replicas));
                 Some(self.keyspaces_or(done))
             }
             Change::Place { group, nodes } => {
@@ -93,27 +91,11 @@ impl Metadata {
 
     fn create_keyspace(&mut self, index: Index, keyspace: Keyspace) -> Result<(), KeyspaceError> {
         self.check_not_rebuilt(keyspace.id)?;
-        self.check_drains(&keyspace, &[])?;
+        self.v1_check_drains(&keyspace, &[])?;
         let Self { keyspaces, members, .. } = self;
         keyspaces.create(index, keyspace, |node| {
             members.get(&node).is_some_and(|it| it.role != Role::Learner)
         })
-    }
-
-    /// Fails if a new keyspace was placed on a member that has been drained since, and no other could take over.
-    /// `removed` are the members that leave with the same change.
-    pub(super) fn check_drains(
-        &self,
-        new: &Keyspace,
-        removed: &[NodeId],
-    ) -> Result<(), KeyspaceError> {
-        let mut nodes = new.shards.iter().flat_map(|shard| &shard.nodes);
-        let is_stale = nodes.any(|node| self.keyspaces.is_drained(*node));
-        let staying = self.holders().filter(|it| !removed.contains(&it.id));
-        if is_stale && staying.count() < holders_needed(new) {
-            return Err(KeyspaceError::Changed);
-        }
-        Ok(())
     }
 
     fn delete_keyspace(&mut self, index: Index, id: KeyspaceId) -> Result<(), KeyspaceError> {
@@ -124,28 +106,13 @@ impl Metadata {
         Ok(())
     }
 
-    /// Fails if the remaining nodes would be too few to hold all replicas.
     fn drain(&mut self, node: NodeId, on: bool) -> Result<(), KeyspaceError> {
         if self.members.get(&node).ok_or(KeyspaceError::NoMember)?.role == Role::Learner {
             return Err(KeyspaceError::Learner);
         }
-        // An automatic number falls with the members, but a drain must not make it unsafe.
-        let needed = |it: &Keyspace| match it.has_automatic_replicas {
-            true => it.replicas.min(REPLICAS_USUAL),
-            false => it.replicas,
-        };
-        let replicas = self.keyspaces.all().map(needed).max().unwrap_or_default();
-        if on && self.holders().filter(|member| member.id != node).count() < replicas {
-            return Err(KeyspaceError::TooFewHolders { replicas });
-        }
+        self.v1_check_drain(node, on)?;
         self.keyspaces.drain(node, on);
         Ok(())
-    }
-
-    /// Whether the others are enough to hold everything.
-    pub fn can_leave(&self, node: NodeId) -> bool {
-        let staying = self.holders().filter(|member| member.id != node).count();
-        self.keyspaces.all().all(|it| staying >= holders_needed(it))
     }
 
     /// The number of replicas that a keyspace has unless an operator sets one, if there are enough members. A service
@@ -174,7 +141,7 @@ impl Metadata {
     }
 
     /// The members that may hold shards.
-    fn holders(&self) -> impl Iterator<Item = &Member> {
+    pub(super) fn holders(&self) -> impl Iterator<Item = &Member> {
         let holds = |it: &&Member| it.may_hold() && !self.keyspaces.is_drained(it.id);
         let is_replaced = |it: &Member| self.version() >= Version::V2 && self.is_replaced(it);
         self.members.values().filter(holds).filter(move |it| !is_replaced(it))
@@ -183,11 +150,6 @@ impl Metadata {
     fn keyspaces_or(&self, done: Result<(), KeyspaceError>) -> ChangeOutcome {
         ChangeOutcome::Keyspaces(done.map(|()| self.keyspaces.all().cloned().collect()))
     }
-}
-
-/// The fewest members that can hold a keyspace. An automatic number of replicas falls with the number of members.
-const fn holders_needed(keyspace: &Keyspace) -> usize {
-    if keyspace.has_automatic_replicas { 1 } else { keyspace.replicas }
 }
 
 #[cfg(test)]
@@ -248,7 +210,10 @@ mod tests {
             assert!(is_accepted(4, change.clone()));
             assert!(!is_accepted(3, change));
         }
-        assert_eq!(draining(4).check_drains(&planned(), &[NodeId(4)]), Err(KeyspaceError::Changed));
+        assert_eq!(
+            draining(4).v1_check_drains(&planned(), &[NodeId(4)]),
+            Err(KeyspaceError::Changed)
+        );
         let automatic = Keyspace { has_automatic_replicas: true, ..planned() };
         assert!(is_accepted(3, Change::CreateKeyspace(automatic)));
     }

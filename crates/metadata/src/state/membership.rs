@@ -156,19 +156,6 @@ impl Metadata {
         }
     }
 
-    /// A live member must hold no shards, and the shards of a dead one must keep a majority. The planner checks that too,
-    /// but cannot see a concurrent assignment or removal.
-    pub(super) fn check_removal(&self, node: NodeId, dead: bool) -> Result<(), MemberError> {
-        self.may_leave(node)?;
-        if !dead && self.keyspaces.has_holder(node) {
-            return Err(MemberError::HoldsShards);
-        }
-        if !self.keyspaces.have_majorities_without(node, |other| self.has(other)) {
-            return Err(MemberError::NoMajority);
-        }
-        Ok(())
-    }
-
     /// Removes a member, which clients go on seeing until no group counts on it. A repetition changes nothing.
     pub(super) fn depart(
         &mut self,
@@ -181,36 +168,25 @@ impl Metadata {
         }
         let member = self.member(node).ok_or(MemberError::Unknown)?.clone();
         let shown = self.transition(node).map_or(member.role, |it| it.shown);
-        self.check_removal(node, dead)?;
-        self.remove(index, node)?;
+        self.v1_may_leave(node)?;
+        if !dead && self.keyspaces.has_holder(node) {
+            return Err(MemberError::HoldsShards);
+        }
+        self.v1_check_majorities_without(node)?;
+        self.remove(index, node);
         if let Some(transition) = self.begin_transition(index, node, shown) {
             transition.removed = Some(member);
         }
         Ok(())
     }
 
-    /// Removes a member, unless it is the last voter or has the last replica of a shard.
-    pub(super) fn remove(&mut self, index: Index, node: NodeId) -> Result<(), MemberError> {
-        self.may_leave(node)?;
+    pub(super) fn remove(&mut self, index: Index, node: NodeId) {
         let Self { keyspaces, members, .. } = self;
         keyspaces.on_removed(index, node, |id| members.contains_key(&id));
         if !self.has_role(node, Role::Standby) {
             self.roles_changed = index;
         }
         self.forget(node);
-        Ok(())
-    }
-
-    fn may_leave(&self, node: NodeId) -> Result<(), MemberError> {
-        let member = self.members.get(&node).ok_or(MemberError::Unknown)?;
-        if member.role == Role::Voter && self.voters() == 1 {
-            return Err(MemberError::LastVoter);
-        }
-        let last = self.keyspaces.has_last_replica_on(node, |node| self.has(node));
-        if base::mutant!(LastReplicaHolderRemoved, last, false) {
-            return Err(MemberError::LastCopy);
-        }
-        Ok(())
     }
 
     pub(super) fn forget(&mut self, node: NodeId) {
@@ -253,7 +229,7 @@ impl Metadata {
         members.map(|it| bytes_of(&it.peer_urls) + bytes_of(&it.client_urls)).sum()
     }
 
-    fn voters(&self) -> usize {
+    pub(super) fn voters(&self) -> usize {
         self.with_role(Role::Voter).count()
     }
 

@@ -7,6 +7,7 @@ pub mod keyspaces;
 mod membership;
 mod rebuilds;
 mod replacement;
+mod risks;
 mod servers;
 mod transitions;
 mod upgrade;
@@ -202,7 +203,7 @@ impl Metadata {
         self.applied = index;
         let change = change?;
         let servers = change.may_change_servers().then(|| self.servers());
-        let outcome = self.apply_change(index, change);
+        let outcome = self.apply_if_safe(index, change);
         if servers.is_some_and(|it| it != self.servers()) {
             self.list_changed = index;
         }
@@ -555,14 +556,20 @@ mod tests {
         if std::env::var("TRIMARAN_MUTANT").is_ok_and(|name| name == "LastReplicaHolderRemoved") {
             base::mutant::Mutant::LastReplicaHolderRemoved.choose();
         }
-        let (mut metadata, _) =
-            changed((1..=3).map(|id| Change::Join(joiner(id, false))).collect());
-        metadata.keyspaces = keyspaces::tests::keyspaces();
-        // A recovery removes members without regard to majorities.
-        (1..=2).for_each(|id| metadata.remove(Index(5 + id), NodeId(id)).unwrap());
-        let last = metadata.apply(Index(8), Some(Change::Remove { node: NodeId(3), dead: true }));
-        assert_eq!(last, Some(ChangeOutcome::Members(Err(MemberError::LastCopy))));
-        assert_eq!(metadata.remove(Index(9), NodeId(3)), Err(MemberError::LastCopy));
+        for version in [Version::V2, Version::V1] {
+            let (mut metadata, _) =
+                changed((1..=3).map(|id| Change::Join(joiner(id, false))).collect());
+            metadata.version = Some(version);
+            metadata.keyspaces = keyspaces::tests::keyspaces();
+            // A recovery removes members without regard to majorities.
+            for id in 1..=3 {
+                metadata.remove_lost(Index(5 + id), NodeId(id));
+                assert_eq!(metadata.has(NodeId(id)), id == 3, "at version {version}");
+            }
+            let last =
+                metadata.apply(Index(9), Some(Change::Remove { node: NodeId(3), dead: true }));
+            assert_eq!(last, Some(ChangeOutcome::Members(Err(MemberError::LastCopy))));
+        }
     }
 
     /// Two planners that hear different members each find their own removal safe.

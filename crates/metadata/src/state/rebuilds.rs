@@ -72,7 +72,7 @@ impl Metadata {
         plan: RebuildPlan,
     ) -> Result<(), KeyspaceError> {
         self.check_plan(&new, &plan)?;
-        self.check_drains(&new, &plan.removed)?;
+        self.v1_check_drains(&new, &plan.removed)?;
         let name = core::mem::take(&mut new.name);
         new.quota = self.keyspaces.get(new.id).map_or(plan.quota, |old| old.quota);
         new.name = Rebuild::staging_name(&name);
@@ -146,7 +146,7 @@ impl Metadata {
     /// A member with the last replica of a shard stays until that shard is replaced.
     fn remove_lost_holders(&mut self, index: Index) {
         for node in self.rebuild().map(|it| it.plan.removed.clone()).unwrap_or_default() {
-            let _ = self.remove(index, node);
+            self.remove_lost(index, node);
         }
     }
 

@@ -2,10 +2,8 @@
 
 use super::keyspaces::tombstones::HOLDERS_MAX;
 use super::{Keyspaces, Metadata};
-use crate::keyspace::Shard;
 use crate::member::{Member, Presence, Role};
-use alloc::vec::Vec;
-use base::{GroupId, Index, NodeId};
+use base::{Index, NodeId};
 
 impl Metadata {
     /// The member that has the peer URL of a removed one.
@@ -14,27 +12,12 @@ impl Metadata {
         self.all().find(|member| member.peer_urls.iter().any(|url| urls.contains(url)))
     }
 
-    /// A shard that cannot do without the replica of `node`: the other complete replicas that are up are no majority.
-    pub fn shard_that_needs(
-        &self,
-        node: NodeId,
-        is_up: impl Fn(NodeId) -> bool,
-    ) -> Option<GroupId> {
-        let counts = |other: NodeId| other != node && self.has(other) && is_up(other);
-        let needs = |shard: &&Shard| {
-            let complete: Vec<NodeId> = shard.complete_holders().collect();
-            let others = complete.iter().filter(|other| counts(**other)).count();
-            complete.contains(&node) && 2 * others <= complete.len()
-        };
-        self.keyspaces.shards().find(needs).map(|shard| shard.group)
-    }
-
     /// Retires `old`, and gives its name, addresses, role and shards to `new`, which has no disk yet. It does nothing
     /// a second time, or while the lost disk is the only way to bring a shard back.
     pub(super) fn replace(&mut self, index: Index, old: NodeId, new: NodeId) {
         let Some(member) = self.member(old).cloned() else { return };
         let is_taken = self.has(new) || self.gone(new).is_some();
-        if is_taken || self.shard_that_needs(old, |_| true).is_some() {
+        if is_taken || self.v1_shard_that_needs(old, |_| true).is_some() {
             return;
         }
         if member.role != Role::Standby {
@@ -85,6 +68,7 @@ mod tests {
     use super::super::keyspaces::tests::{GROUP, assign, keyspaces, nodes};
     use super::*;
     use crate::state::change::Change;
+    use cluster::risk::Risk;
 
     const OLD: NodeId = NodeId(1);
     const NEW: NodeId = NodeId(9);
@@ -145,13 +129,15 @@ mod tests {
     #[test]
     fn only_a_complete_replica_without_which_there_is_no_majority_is_needed() {
         let mut metadata = metadata();
-        assert_eq!(metadata.shard_that_needs(OLD, |_| true), None);
-        assert_eq!(metadata.shard_that_needs(OLD, |node| node != NodeId(2)), Some(GROUP));
+        assert_eq!(metadata.risks_of_losing(OLD, |_| true), []);
+        let risks = metadata.risks_of_losing(OLD, |node| node != NodeId(2));
+        assert_eq!(risks.first(), Some(&Risk::NoMajority(GROUP)));
         metadata.keyspaces.replicate(base::KeyspaceId::named("orders"), 1).unwrap();
         assign(&mut metadata.keyspaces, 6, &[1]);
         metadata.keyspaces.on_settled(Index(7), GROUP, Index(6));
         assign(&mut metadata.keyspaces, 8, &[1, 4]);
-        assert_eq!(metadata.shard_that_needs(NodeId(4), |_| true), None, "it has nothing yet");
+        let risks = metadata.risks_of_losing(NodeId(4), |_| true);
+        assert_eq!(risks, [Risk::MajorityInDoubt(GROUP)], "it may have nothing yet");
         metadata.apply(Index(9), Some(Change::Replace { old: OLD, new: NEW }));
         assert!(metadata.has(OLD) && !metadata.has(NEW));
     }

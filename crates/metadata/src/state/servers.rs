@@ -132,7 +132,7 @@ impl Metadata {
         for server in &change.joining {
             new.put_server(index, server, seed)?;
         }
-        new.check_participants(self)?;
+        new.v1_check_participants(self)?;
         let observers = new.all().filter(|it| it.role == Role::Learner || it.is_in(Demoted));
         if observers.count() > LEARNERS_MAX {
             return Err(MemberError::TooManyLearners);
@@ -169,39 +169,6 @@ impl Metadata {
     fn set_listing(&mut self, node: NodeId, server: &Server, state: ListingState) {
         let listing = Listing { number: server.number, state, details: server.details.clone() };
         self.members.entry(node).and_modify(|it| it.listing = Some(listing));
-    }
-
-    /// Checks that the participants can do without the members that vacate or move. A new participant is a risk to no
-    /// quorum, because it gets its vote only when it has caught up.
-    fn check_participants(&self, before: &Self) -> Result<(), MemberError> {
-        let has_moved =
-            |it: &Member| before.member(it.id).is_some_and(|old| old.peer_urls != it.peer_urls);
-        let is_lost = |it: &Member| it.role != Role::Learner && (it.is_vacating() || has_moved(it));
-        if !self.all().any(is_lost) {
-            return Ok(());
-        }
-        let participants = || self.all().filter(|it| is_participant(it));
-        // A new address takes effect at once, and the groups must be able to act before any vote has moved.
-        let answers = |it: &Member| it.is_up() && !has_moved(it);
-        let has_majority =
-            |all: Vec<&Member>| 2 * all.iter().filter(|it| answers(it)).count() > all.len();
-        let is_needed = |it: &Member| {
-            let is_up = |node| self.member(node).is_some_and(answers);
-            is_lost(it) && !answers(it) && self.shard_that_needs(it.id, is_up).is_some()
-        };
-        let has_quorums = has_majority(participants().collect())
-            && has_majority(self.with_role(Role::Voter).collect())
-            && !self.all().any(is_needed);
-        let set_by_operator = self.keyspaces.all().filter(|it| !it.has_automatic_replicas);
-        let needed = set_by_operator.map(|it| it.replicas).max().unwrap_or_default();
-        let holders =
-            participants().filter(|it| it.may_hold() && !self.keyspaces.is_drained(it.id));
-        match participants().count() {
-            0 => Err(MemberError::LastVoter),
-            _ if !has_quorums => Err(MemberError::ListWithoutQuorum),
-            _ if holders.count() < needed.max(1) => Err(MemberError::TooFewHolders),
-            _ => Ok(()),
-        }
     }
 
     /// Makes a demoted member a learner, if it has given up its vote and its shards.
@@ -244,6 +211,6 @@ fn numbered(members: &[Member]) -> BTreeMap<u64, &Member> {
     numbered
 }
 
-fn is_participant(member: &Member) -> bool {
+pub(super) fn is_participant(member: &Member) -> bool {
     member.role != Role::Learner && !member.is_vacating()
 }

@@ -16,6 +16,7 @@ use crate::replica::write::pending::WriteOrigin;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::{GroupId, Incarnation, NodeId, Time};
+use cluster::risk::Risk;
 use metadata::state::Metadata;
 use metadata::state::change::Change;
 
@@ -106,8 +107,12 @@ impl Replacements {
             host.has_leader(now, *group) != Some(true)
                 && !matches!(host.remote_lead(now, *group), RemoteLead::Led { .. })
         };
-        let needing = host.metadata()?.shard_that_needs(node, is_up);
-        needing.or_else(|| unsettled.iter().copied().find(is_in_doubt))
+        for risk in host.metadata()?.risks_of_losing(node, is_up) {
+            if let Risk::NoMajority(group) = risk {
+                return Some(group);
+            }
+        }
+        unsettled.iter().copied().find(is_in_doubt)
     }
 }
 

@@ -50,7 +50,7 @@ impl Lane {
         Some((machine.applied(), machine.state_hash()))
     }
 
-    /// Checks the invariants of every replica's data and of the ordered connections, and stops the process on a
+    /// Checks the invariants of the metadata, of every replica's data and of the ordered connections, and stops the process on a
     /// violation. For tests and the simulator.
     pub fn validate(&self) {
         // The items of a new shard may refer to later ones.
@@ -60,6 +60,9 @@ impl Lane {
             .filter_map(|(_, it)| it.machine().service())
             .filter(is_complete)
             .for_each(|state| state.validate());
+        if let Some(metadata) = self.host.metadata() {
+            metadata.validate();
+        }
         self.clients.validate();
     }
 

@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 use base::codec::{CodecError, Reader, Writer};
 use base::limits::{GROUPS_MAX, KEYSPACES_MAX, MEMBERS_MAX};
 use base::{GroupId, Index, KeyspaceId, NodeId};
+use cluster::risk::ShardLayout;
 use consensus::kind::ProtocolKind;
 use model::codec::invalid;
 
@@ -436,11 +437,12 @@ impl Shard {
     /// Whether the reachable nodes are a majority both of all holders and of those from before the current move. New
     /// holders may have no data yet.
     pub fn has_majority(&self, is_reachable: impl Fn(NodeId) -> bool) -> bool {
-        let of = |nodes: Vec<NodeId>| {
-            2 * nodes.iter().filter(|node| is_reachable(**node)).count() > nodes.len()
-        };
-        of(self.holders.iter().map(|holder| holder.node).collect())
-            && of(self.complete_holders().collect())
+        self.layout().has_majority(is_reachable)
+    }
+
+    pub(super) fn layout(&self) -> ShardLayout {
+        let holders = self.holders.iter().map(|holder| holder.node).collect();
+        ShardLayout { group: self.group, complete: self.complete_holders().collect(), holders }
     }
 
     /// The holders from before the current move. The others may have no data yet.

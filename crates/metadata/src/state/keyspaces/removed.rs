@@ -6,26 +6,9 @@ use alloc::vec::Vec;
 use base::{Index, NodeId};
 
 impl Keyspaces {
-    /// Whether `node` has the last replica of a shard. Non-members do not count, because they may be dead.
-    pub(in crate::state) fn has_last_replica_on(
-        &self,
-        node: NodeId,
-        is_member: impl Fn(NodeId) -> bool,
-    ) -> bool {
-        self.shards().any(|shard| {
-            shard.nodes == [node] || shard.complete_holders().filter(|it| is_member(*it)).eq([node])
-        })
-    }
-
     /// Whether a node may still take part in the group of a shard.
     pub fn has_holder(&self, node: NodeId) -> bool {
         self.shards().any(|shard| shard.since(node).is_some())
-    }
-
-    /// Whether every shard that `node` holds has a majority of other holders that are up.
-    pub fn have_majorities_without(&self, node: NodeId, is_up: impl Fn(NodeId) -> bool) -> bool {
-        let mut held = self.shards().filter(|shard| shard.since(node).is_some());
-        held.all(|shard| shard.has_majority(|holder| holder != node && is_up(holder)))
     }
 
     /// Unassigns all shards from a node.

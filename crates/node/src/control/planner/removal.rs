@@ -85,7 +85,7 @@ impl Planner {
         let step = |member: &Member| {
             let node = member.id;
             if member.role != Role::Learner && !metadata.keyspaces().is_drained(node) {
-                return metadata.can_leave(node).then_some(Change::Leave(node));
+                return would_drain(view, node).then_some(Change::Leave(node));
             }
             let is_needed = member.role == Role::Voter || metadata.keyspaces().has_holder(node);
             let is_leaving = member.is_in(ListingState::Leaving);
@@ -145,9 +145,9 @@ fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
     // The last heartbeat of a process that has just died is still valid, but its connections are closed.
     let heard = view.host.reaches(view.now, node);
     if base::mutant!(MemberRemovedBeforeDrain, is_dead(view, node), true) {
-        return if keyspaces.have_majorities_without(node, |holder| view.is_reachable(holder)) {
+        return if metadata.risks_of_losing(node, |it| view.is_reachable(it)).is_empty() {
             RemovalStep::Propose(Change::Remove { node, dead: true })
-        } else if !keyspaces.have_majorities_without(node, |holder| !is_dead(view, holder)) {
+        } else if !metadata.risks_of_losing(node, |it| !is_dead(view, it)).is_empty() {
             RemovalStep::End(MemberError::NoMajority)
         } else if view.now < until {
             // Another holder is late, which is too little evidence for either answer.
@@ -160,9 +160,14 @@ fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
         false if drained => RemovalStep::End(MemberError::CalledOff),
         _ if until <= view.now => RemovalStep::End(MemberError::HoldsShards),
         drained if drained || !heard => RemovalStep::Wait { drained },
-        _ if metadata.can_leave(node) => RemovalStep::Drain,
+        _ if would_drain(view, node) => RemovalStep::Drain,
         _ => RemovalStep::End(MemberError::TooFewHolders),
     }
+}
+
+/// Whether the metadata would accept the drain that precedes a removal.
+fn would_drain(view: &PlannerView<'_>, node: NodeId) -> bool {
+    view.metadata.after(Change::Leave(node)).keyspaces().is_drained(node)
 }
 
 fn is_dead(view: &PlannerView<'_>, node: NodeId) -> bool {

@@ -8,6 +8,7 @@ pub mod cluster_status;
 pub mod doctor;
 pub mod encryption;
 pub mod health;
+mod layout;
 pub mod memory;
 pub mod size;
 pub mod summary;

@@ -43,7 +43,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
         &["base", "model", "consul", "agent", "api", "agent-config", "ingress", "proto", "tls"],
     ),
     ("ingress", &["proto"]),
-    ("diagnosis", &["proto"]),
+    ("diagnosis", &["cluster", "proto"]),
     ("dashboard", &["diagnosis", "ingress", "proto"]),
     (
         "server",
@@ -158,6 +158,7 @@ const TEST_DEPENDENCIES: &[(&str, &str, &str)] = &[
 /// Dependencies restricted to some modules of a crate: from, to, modules, reason.
 const NARROW: &[(&str, &str, &[&str], &str)] = &[
     ("client", "cluster", &["partition"], "a caller finds the shard of a key, it plans nothing"),
+    ("diagnosis", "cluster", &["risk"], "it judges a placement, it plans none"),
     ("server", "journal", &["disk"], "the server performs disk operations, it does not read logs"),
     (
         "sim",

@@ -170,8 +170,13 @@ pub(super) mod tests {
             moving: false,
         };
         let all: Vec<Shard> = shards.iter().enumerate().map(shard).collect();
-        let keyspace =
-            Keyspace { name: "orders".into(), shards: all.clone(), ..Keyspace::default() };
+        let replicas = all.first().map_or(0, |it| it.nodes.len() as u32);
+        let keyspace = Keyspace {
+            name: "orders".into(),
+            replicas,
+            shards: all.clone(),
+            ..Keyspace::default()
+        };
         let members = nodes.iter().map(|node| node.member.clone()).collect();
         let mut cluster_status = ClusterStatus::new(vec![keyspace], members, Vec::new());
         for node in nodes.iter().filter(|node| node.status.is_some()) {

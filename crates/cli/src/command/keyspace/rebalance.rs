@@ -64,6 +64,8 @@ pub(super) fn describe_plan(
     drained: &[u64],
 ) -> Result<String, Failure> {
     let nodes = nodes(cluster_status, drained);
+    let is_up =
+        |node: NodeId| cluster_status.members.iter().any(|it| it.id == node.0 && !it.is_dead);
     let mut text = String::new();
     let mut copies = 0;
     let mut handovers = 0;
@@ -78,7 +80,9 @@ pub(super) fn describe_plan(
             let old = names(cluster_status, &shard.nodes);
             let new = names(cluster_status, &to);
             if old != new {
-                let _ = writeln!(text, "{name}: {old} -> {new}");
+                let can_move = cluster_status.shard_layout(shard).has_majority(is_up);
+                let remark = if can_move { "" } else { " (once it has a majority again)" };
+                let _ = writeln!(text, "{name}: {old} -> {new}{remark}");
             }
         }
     }
@@ -133,6 +137,14 @@ mod tests {
         assert!(without.contains("orders 2: n3 n4 -> n"), "{without}");
         assert!(without.ends_with("transfers: 0\n") && without.contains("copy: 2"), "{without}");
         assert!(describe_plan(&even, &[2, 3, 4]).is_err(), "one node for two replicas");
+    }
+
+    #[test]
+    fn a_plan_says_that_a_shard_without_a_majority_cannot_move() {
+        let mut status = cluster_status(&[&[1, 2]]);
+        status.members[1].is_dead = true;
+        let plan = describe_plan(&status, &[]).ok().unwrap_or_default();
+        assert!(plan.contains("once it has a majority again"), "{plan}");
     }
 
     #[test]

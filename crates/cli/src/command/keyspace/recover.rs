@@ -184,25 +184,11 @@ async fn report_removal(missing: &BTreeSet<u64>, before: &ClusterStatus, context
     }
 }
 
-fn votes(status: &ClusterStatus, member: u64, group: u64) -> bool {
-    status.holds(member, group) && !status.is_non_voting(member, group)
-}
-
-/// The voters of a shard, unless a majority of them answers.
-fn minority<'a>(status: &'a ClusterStatus, shard: &'a Shard) -> Option<&'a [u64]> {
-    let voters = status
-        .of(shard.group)
-        .map(|it| &it.voters)
-        .filter(|it| !it.is_empty())
-        .unwrap_or(&shard.nodes);
-    (2 * voters.iter().filter(|it| votes(status, **it, shard.group)).count() <= voters.len())
-        .then_some(voters)
-}
-
 /// A leader needs some time to notice that it has lost its quorum. Until then its shard would be taken for a sound one.
 fn check_settled(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(), Failure> {
     let is_in_doubt = |it: &Shard| {
-        status.of(it.group).is_some_and(|held| held.leader != 0) && minority(status, it).is_some()
+        status.of(it.group).is_some_and(|held| held.leader != 0)
+            && status.lost_holders(it).is_some()
     };
     let Some(number) = keyspace.shards.iter().position(is_in_doubt) else { return Ok(()) };
     Err(Failure::error(format!(
@@ -219,13 +205,7 @@ fn source_if_lost(
     is_foreign: bool,
 ) -> Option<LostShardSource> {
     let shard @ Shard { group, .. } = keyspace.shards.get(number)?;
-    let voters = minority(status, shard)?;
-    let votes = |id: &u64| votes(status, *id, *group);
-    let missing = voters
-        .iter()
-        .copied()
-        .filter(|id| !votes(id) && status.members.iter().any(|it| it.id == *id))
-        .collect();
+    let missing = status.lost_holders(shard)?;
     let survivor = status.best_survivor(*group);
     // A position in a log says nothing about another group.
     let saved_end = saved.filter(|_| !is_foreign).and_then(|it| it.log_ends.get(group).copied());

@@ -3,6 +3,7 @@
 use crate::doctor::facts::{ClusterFacts, host};
 use crate::doctor::finding::{Finding, Found, Severity};
 use crate::health::{KeyspaceHealth, NodeHealth};
+use cluster::risk::{KeyspaceId, Layout, Risk};
 use proto::trimaranpb::{Keyspace, Rebuild, Shard, rebuild::Stage};
 use std::collections::BTreeSet;
 
@@ -100,14 +101,23 @@ pub(super) fn copies(cluster: &ClusterFacts) -> Found {
     let cluster_status = cluster.health.cluster_status.as_ref()?;
     let eligible = eligible(cluster).len();
     let gone = cluster.unreachable().count();
+    let risks = Layout { holders: eligible, ..cluster_status.layout() }.risks(|_| true);
     let finding = |keyspace: &Keyspace| {
         let name = &keyspace.name;
         let wanted = copies_of(keyspace)?;
         let served = cluster.health.keyspaces.iter().find(|it| it.name == *name)?;
-        if served.under_replicated > 0 && wanted > eligible {
-            let problem =
-                format!("{name} needs {wanted} replicas, but only {eligible} members can hold one");
-            let impact = "lost replicas cannot be replaced";
+        // A member that only this command cannot reach is not eligible either, so the shards must show the lack too.
+        let is_waiting = |shard: &Shard| {
+            shard.nodes.len() < keyspace.replicas as usize
+                || shard.nodes.iter().any(|id| cluster_status.drained.contains(id))
+        };
+        let needs_holder = served.under_replicated > 0 || keyspace.shards.iter().any(is_waiting);
+        if needs_holder && risks.has(Risk::TooFewHolders(KeyspaceId::named(name))) {
+            let replicas = keyspace.replicas;
+            let problem = format!(
+                "{name} needs {replicas} replicas, but only {eligible} members can hold one"
+            );
+            let impact = "lost replicas cannot be replaced, and no drain can finish";
             let remedy = cluster.join();
             return Some(Finding::new(Severity::Warning, problem, impact, remedy));
         }
@@ -268,6 +278,14 @@ mod tests {
         assert_eq!(problem(copies(&made(some.clone(), &[(1, &[1, 2, 3])]))), NONE, "n4 takes it");
         some.truncate(3);
         let found = copies(&made(some, &[(1, &[1, 2, 3])]));
+        assert_eq!(problem(found), ["orders needs 3 replicas, but only 2 members can hold one"]);
+    }
+
+    #[test]
+    fn a_drain_that_cannot_finish_is_reported() {
+        let mut status = cluster_status(&nodes(3), &[(1, &[1, 2, 3])]);
+        status.drained.push(3);
+        let found = copies(&holding(nodes(3), status));
         assert_eq!(problem(found), ["orders needs 3 replicas, but only 2 members can hold one"]);
     }
 

@@ -2,6 +2,7 @@
 
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
+use cluster::risk::{GroupId, NodeId, Risk};
 use proto::etcdserverpb::Member;
 use std::collections::BTreeSet;
 
@@ -21,23 +22,28 @@ pub(super) fn majorities(cluster: &ClusterFacts) -> Found {
     }
     let live: BTreeSet<&str> =
         members.iter().filter(|it| !it.is_dead).map(|it| it.zone.as_str()).collect();
-    let voters: Vec<u64> = cluster.voters().map(|node| node.member.id).collect();
+    let mut layout =
+        cluster.health.cluster_status.as_ref().map(|it| it.layout()).unwrap_or_default();
+    layout.voters = cluster.voters().map(|node| NodeId(node.member.id)).collect();
+    let voters = &layout.voters;
     let keyspaces = cluster.health.cluster_status.iter().flat_map(|it| &it.keyspaces);
     let mut findings = Vec::new();
     for zone in zones {
-        let here = |ids: &[u64]| {
-            members.iter().filter(|it| it.zone == zone && ids.contains(&it.id)).count()
-        };
-        let is_needed = |ids: &[u64]| 2 * here(ids) >= ids.len();
-        let mut held = Vec::from_iter(
-            is_needed(&voters).then(|| format!("{} of {} votes", here(&voters), voters.len())),
-        );
+        let here: BTreeSet<u64> =
+            members.iter().filter(|it| it.zone == zone).map(|it| it.id).collect();
+        let is_here = |node: NodeId| here.contains(&node.0);
+        let risks = layout.risks(|node| !is_here(node));
+        let mut held = Vec::new();
+        if risks.has(Risk::NoQuorum) {
+            let votes = voters.iter().filter(|it| is_here(**it)).count();
+            held.push(format!("{votes} of {} votes", voters.len()));
+        }
         // A shard with fewer than three replicas needs each of them, which another check reports.
         held.extend(keyspaces.clone().filter_map(|keyspace| {
             let count = keyspace
                 .shards
                 .iter()
-                .filter(|it| it.nodes.len() > 2 && is_needed(&it.nodes))
+                .filter(|it| it.nodes.len() > 2 && risks.has(Risk::NoMajority(GroupId(it.group))))
                 .count();
             (count > 0).then(|| {
                 format!(

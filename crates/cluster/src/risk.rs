@@ -10,7 +10,7 @@ pub use base::{GroupId, KeyspaceId, NodeId};
 /// One danger to a cluster. The gravest comes first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Risk {
-    /// No member votes, or all that could vote are leaving.
+    /// No member votes, or all that could vote are leaving or down.
     NoVoter,
     /// No complete replica of a shard is up.
     NoReplica(GroupId),
@@ -100,7 +100,7 @@ impl Layout {
     pub fn risks(&self, is_up: impl Fn(NodeId) -> bool) -> Risks {
         let mut risks = Risks::default();
         risks.require(Risk::NoVoter, 1, self.voters.len());
-        risks.require(Risk::NoVoter, 1, self.participants.len());
+        risks.require(Risk::NoVoter, 1, self.participants.iter().filter(|it| is_up(**it)).count());
         risks.require_majority(Risk::NoQuorum, &self.voters, &is_up);
         risks.require_majority(Risk::NoFutureQuorum, &self.participants, &is_up);
         for keyspace in &self.keyspaces {

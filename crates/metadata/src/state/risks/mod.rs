@@ -111,9 +111,9 @@ impl Metadata {
             return after.risks(|_| true).added_since(&self.risks(|_| true));
         }
         // A silent member could have returned, and a new address takes effect before the member has moved there.
-        let counted = |node| after.member(node).is_some_and(|it| it.is_up() || is_given_up(it));
-        let counts = |node| after.member(node).is_some_and(|it| it.is_up() && !has_moved(it));
-        after.risks(counts).added_since(&self.risks(counted))
+        let was_up = |node| after.member(node).is_some_and(|it| it.is_up() || is_given_up(it));
+        let is_up = |node| after.member(node).is_some_and(|it| it.is_up() && !has_moved(it));
+        after.risks(is_up).added_since(&self.risks(was_up))
     }
 
     /// Whether the risk is part of what the change asks for. These are all the exceptions from the invariant.

@@ -2,8 +2,8 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::NodeId;
 use base::checksum::hash64;
+use base::{Index, NodeId};
 use model::servers::Server;
 
 /// The longest name of a zone, in bytes.
@@ -148,6 +148,19 @@ impl Member {
     pub fn may_hold(&self) -> bool {
         self.role != Role::Learner && self.has_started()
     }
+}
+
+/// A change of one member that some group may not have committed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Transition {
+    /// The entry that changed the member last. A report about an earlier change does not end the transition.
+    pub since: Index,
+    /// The role that clients see meanwhile.
+    pub shown: Role,
+    /// The member has joined by itself, and takes the place of a missing voter if there is one.
+    pub is_newcomer: bool,
+    /// The member, if it has been removed.
+    pub removed: Option<Member>,
 }
 
 /// Why a membership change was rejected, or is not complete.

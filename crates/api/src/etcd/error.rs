@@ -170,7 +170,7 @@ statuses! {
         "member is unreachable, and a shard has no majority without it: restart it";
     /// Some group has not committed a change of the members yet, or the one before it. Not in etcd.
     CHANGE_UNDER_WAY = FailedPrecondition,
-        "the change of members is under way: stop no member yet, and repeat the call to wait for its end";
+        "the change of members is under way: stop no member yet, and repeat the call until it succeeds";
     /// The cluster version cannot rise yet.
     NOT_UPGRADED = FailedPrecondition, "not every member supports this cluster version";
     /// The list of servers has another version than its change expects.

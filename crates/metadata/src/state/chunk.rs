@@ -3,12 +3,12 @@
 use super::keyspaces::tombstones::HOLDERS_MAX;
 use super::membership::URLS_BYTES_MAX;
 use super::rebuilds::Rebuilds;
-use super::{Keyspaces, Metadata, Transition};
+use super::{Keyspaces, Metadata};
 use crate::codec::{
     put_member, put_site, put_strings, take_list, take_member, take_presence, take_role, take_site,
     take_strings,
 };
-use crate::member::{Member, ZONE_BYTES_MAX};
+use crate::member::{Member, Transition, ZONE_BYTES_MAX};
 use crate::rebuild::CURSOR_BYTES_MAX;
 use crate::users::Users;
 use crate::version::{Supported, Version};

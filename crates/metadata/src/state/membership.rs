@@ -119,11 +119,11 @@ impl Metadata {
         after: Index,
     ) {
         let is_vacating = |node| self.member(node).is_some_and(Member::is_vacating);
-        let is_given_up = |node| self.version() >= Version::V2 && !self.lives(node);
+        let is_dead = |node| self.version() >= Version::V2 && !self.lives(node);
         let fits = match (from, to) {
             (_, Some(to)) if is_vacating(to) => false,
             (None, _) => self.has_free_vote(),
-            (Some(from), None) if is_vacating(from) || is_given_up(from) => self.voters() > 1,
+            (Some(from), None) if is_vacating(from) || is_dead(from) => self.voters() > 1,
             (_, None) => self.voters() > self.voters_max(),
             _ => true,
         };

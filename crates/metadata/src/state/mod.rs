@@ -14,7 +14,7 @@ mod upgrade;
 
 use crate::bootstrap::Bootstrap;
 use crate::keyspace::{Holder, Keyspace, KeyspaceError};
-use crate::member::{Member, MemberError, Role, Site};
+use crate::member::{Member, MemberError, Role, Site, Transition};
 use crate::state::change::Change;
 use crate::users::{Users, UsersChange, UsersError};
 use crate::version::{Supported, Version};
@@ -26,7 +26,6 @@ use base::{GroupId, Incarnation, Index, NodeId};
 use journal::record::Owner;
 pub use keyspaces::Keyspaces;
 use model::servers::Server;
-pub use transitions::Transition;
 
 /// The cluster metadata, as far as this node has applied it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

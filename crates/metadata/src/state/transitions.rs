@@ -10,23 +10,10 @@
 
 use super::Metadata;
 use crate::keyspace::Shard;
-use crate::member::{Member, Presence, Role};
+use crate::member::{Member, Presence, Role, Transition};
 use crate::version::Version;
 use alloc::vec::Vec;
 use base::{Index, NodeId};
-
-/// A change of one member that some group may not have committed.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Transition {
-    /// The entry that changed the member last. A report about an earlier change does not end the transition.
-    pub since: Index,
-    /// The role that clients see meanwhile.
-    pub shown: Role,
-    /// The member has joined by itself, and takes the place of a missing voter if there is one.
-    pub is_newcomer: bool,
-    /// The member, if it has been removed.
-    pub removed: Option<Member>,
-}
 
 impl Metadata {
     /// The members as clients see them, ascending by id: each as it was before its transition.
@@ -95,26 +82,26 @@ impl Metadata {
         self.short_shards_without(node).any(|(shard, _)| shard.nodes.contains(&node))
     }
 
-    /// Whether some shard has too few replicas, and the planner has yet to assign one that this member could take. A
-    /// shard without a majority does not count, because it cannot add any.
+    /// Whether some shard has too few replicas, and the planner has yet to assign one that this member could take.
     pub fn may_get_replicas(&self, node: NodeId) -> bool {
         let can_take = |it: &Member| it.may_hold() && it.presence == Presence::Up;
-        let has_room = |shard: &Shard, replicas: usize| {
+        let has_vacancy = |shard: &Shard, replicas: usize| {
             shard.nodes.iter().filter(|it| self.lives(**it)).count() < replicas
-                && shard.has_majority(|holder| self.lives(holder))
         };
         self.member(node).is_some_and(can_take)
             && !self.keyspaces.is_drained(node)
-            && self.short_shards_without(node).any(|(shard, replicas)| has_room(shard, replicas))
+            && self.short_shards_without(node).any(|(shard, replicas)| has_vacancy(shard, replicas))
     }
 
     /// The shards that have too few complete replicas and none on this node, each with the number that it should have.
+    /// A shard without a majority does not count, because it cannot add any.
     fn short_shards_without(&self, node: NodeId) -> impl Iterator<Item = (&Shard, usize)> {
         let all =
             self.keyspaces.all().flat_map(|it| it.shards.iter().map(|shard| (shard, it.replicas)));
         all.filter(move |(shard, replicas)| {
             shard.complete_holders().all(|holder| holder != node)
                 && shard.complete_holders().filter(|it| self.lives(*it)).count() < *replicas
+                && shard.has_majority(|holder| self.lives(holder))
         })
     }
 

@@ -133,7 +133,11 @@ impl Planner {
         // The voters are known before the metadata lists any member.
         let voters =
             view.host.groups.get(GroupId::METADATA).map(|it: &Replica| it.log.members().voters());
-        let started = view.metadata.all().filter(|it| it.may_hold()).map(|it| it.id);
+        let started = view
+            .metadata
+            .all()
+            .filter(|it| it.may_hold() && !view.metadata.is_replaced(it))
+            .map(|it| it.id);
         let able: BTreeSet<NodeId> = voters.into_iter().flatten().chain(started).collect();
         let able = able
             .into_iter()

@@ -7,7 +7,7 @@ mod scenario;
 use clap::{Parser, Subcommand};
 use harness::setup::Setup;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use scenario::faults::{failover, links, replace};
+use scenario::faults::{failover, grow, links, replace};
 use scenario::{agents, balance, cost, isolation, protocols, restart, scale, watch, workloads};
 use std::process::ExitCode;
 
@@ -28,6 +28,8 @@ enum Command {
     Agents(agents::Args),
     /// Measure the write outage after the leader is killed or frozen
     Failover(failover::Args),
+    /// Measure the pause of writes while one member with 300 MB grows to three
+    Grow(grow::Args),
     /// Measure the latency of an etcd client beside the costliest requests of ZooKeeper and Consul
     Isolation(isolation::Args),
     /// Measure the effect of slow links and disks (needs root)
@@ -65,6 +67,7 @@ fn main() -> ExitCode {
         Command::Workloads(args) => workloads::run(&setup, args),
         Command::Agents(args) => agents::run(&setup, args),
         Command::Failover(args) => failover::run(&setup, args),
+        Command::Grow(args) => grow::run(&setup, args),
         Command::Isolation(args) => isolation::run(&setup, args),
         Command::Links(args) => links::run(&setup, args),
         Command::Watch(args) => watch::run(&setup, args),

@@ -147,6 +147,34 @@ impl Cluster {
         Ok(())
     }
 
+    /// Adds a learner in etcd's way and starts it. Returns its id.
+    pub(crate) fn add_learner(&mut self) -> Result<u64> {
+        let ports @ [_, peer, ..] = free_ports(1)?.pop().ok_or("no port is free")?;
+        let name = format!("n{}", self.nodes.len() + 1);
+        let add = format!("member add {name} --learner --peer-urls http://{}", address(peer));
+        let added = self.repeat_at_first(&add)?;
+        let id = added.split_whitespace().nth(1).ok_or("`member add` prints no id")?;
+        let members = added.lines().find_map(|line| line.strip_prefix("ETCD_INITIAL_CLUSTER="));
+        let members = members.ok_or("`member add` prints no members")?.trim_matches('"');
+        let membership = format!("--initial-cluster {members} --initial-cluster-state existing");
+        self.spawn(ports, &[], &membership)?;
+        Ok(u64::from_str_radix(id, 16)?)
+    }
+
+    /// Promotes the learner that was added last as soon as the cluster allows it, and waits until it serves.
+    pub(crate) fn promote(&self, id: u64) -> Result {
+        self.repeat_at_first(&format!("member promote {id:x}"))?;
+        self.nodes.last().map_or(Ok(()), |node| self.wait_until_serving(node))
+    }
+
+    /// Repeats a client command at the first member until it succeeds.
+    fn repeat_at_first(&self, args: &str) -> Result<String> {
+        let first = self.nodes.first().ok_or("the cluster has no member")?;
+        self.wait(&format!("accept `{args}`"), || {
+            client(&self.trimaran, &first.endpoint, args).ok()
+        })
+    }
+
     fn spawn(&mut self, ports: Ports, listeners: &[&str], membership: &str) -> Result {
         let [client, peer, further @ ..] = ports.map(address);
         let name = format!("n{}", self.nodes.len() + 1);

@@ -1,4 +1,4 @@
-//! Measures how long writes are unavailable after a server is killed or frozen.
+//! Measures how long writes are unavailable after a server is killed or frozen, or during other work.
 //!
 //! A put starts at every member at a fixed interval, whatever became of earlier ones: a node may hold a write until it
 //! knows a leader. The outage lasts from the signal until a put that started after it is acknowledged.
@@ -16,6 +16,8 @@ const PUT_INTERVAL: Duration = Duration::from_millis(10);
 const PUT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long puts run before the signal.
 const WARMUP: Duration = Duration::from_secs(1);
+/// How long puts go on after the work, whose effects may come late.
+const AFTERMATH: Duration = Duration::from_secs(1);
 const OUTAGE_MAX: Duration = Duration::from_secs(30);
 
 #[derive(clap::Args)]
@@ -39,10 +41,39 @@ pub(crate) fn command(args: &Args) -> Result {
 }
 
 pub(crate) fn measure(endpoints: &[String], pid: u32, signal: Signal) -> Result<Duration> {
-    let builder = |endpoint| Client::builder([endpoint]).timeout(PUT_TIMEOUT);
-    let connect = |endpoint| Ok(builder(endpoint).connect_timeout(PUT_TIMEOUT).build()?.plain());
-    let clients = endpoints.iter().map(connect).collect::<Result<Vec<_>>>()?;
+    let clients = endpoints.iter().map(|it| connect(it)).collect::<Result<Vec<_>>>()?;
     measure_with(clients, put, || Ok(pid), signal)
+}
+
+/// Writes at one member during `work`, and returns the longest time without an acknowledgement. A pause that outlasts
+/// the work counts in full.
+pub(crate) fn longest_pause(endpoint: &str, work: impl FnOnce() -> Result) -> Result<Duration> {
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+    let _context = runtime.enter();
+    let mut writer = Writer::new(vec![connect(endpoint)?], put);
+    let silent = || format!("no write was accepted within {OUTAGE_MAX:?}");
+    let start = Instant::now();
+    let first = runtime.block_on(writer.next_success(start, start + OUTAGE_MAX));
+    let mut last = first.ok_or_else(silent)?;
+    let (ended, end) = tokio::sync::watch::channel(None);
+    let pauses = runtime.spawn(async move {
+        let mut longest = Duration::ZERO;
+        while end.borrow().is_none_or(|end| last < end) {
+            let next = writer.next_success(start, last + OUTAGE_MAX).await?.max(last);
+            longest = longest.max(next - last);
+            last = next;
+        }
+        Some(longest)
+    });
+    work()?;
+    ended.send_replace(Some(Instant::now() + AFTERMATH));
+    Ok(runtime.block_on(pauses)?.ok_or_else(silent)?)
+}
+
+fn connect(endpoint: &str) -> Result<Client> {
+    let builder = Client::builder([endpoint]).timeout(PUT_TIMEOUT);
+    Ok(builder.connect_timeout(PUT_TIMEOUT).build()?.plain())
 }
 
 async fn put(client: Client, number: u64) -> Result {
@@ -61,9 +92,7 @@ pub(super) fn measure_with<C: Clone, F: Future<Output = Result> + Send + 'static
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let outage = runtime.block_on(async {
-        let mut ticks = interval(PUT_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut writer = Writer { clients, put, ticks, puts: JoinSet::new(), next_key: 0 };
+        let mut writer = Writer::new(clients, put);
         let start = Instant::now();
         let mut accepted = false;
         while writer.next_success(start, start + WARMUP).await.is_some() {
@@ -98,6 +127,12 @@ struct Writer<C, F> {
 }
 
 impl<C: Clone, F: Future<Output = Result> + Send + 'static> Writer<C, F> {
+    fn new(clients: Vec<C>, put: fn(C, u64) -> F) -> Self {
+        let mut ticks = interval(PUT_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Self { clients, put, ticks, puts: JoinSet::new(), next_key: 0 }
+    }
+
     /// Writes until a put that started at or after `since` succeeds, and returns when it did.
     async fn next_success(&mut self, since: Instant, deadline: Instant) -> Option<Instant> {
         while Instant::now() < deadline {

@@ -1,31 +1,26 @@
 #!/usr/bin/env bash
-# Upgrades three real processes under writes, goes back, upgrades again, finishes, and tries the old program once more.
+# Runs real processes of two releases together, under a writer whose acknowledged writes must all survive.
 #
-#   tests/upgrade.sh OLD NEW
+#   tests/upgrade.sh OLD NEW [SCENE]...
 #
-# NEW is built with the feature `next-release`: it writes `node offline` as a kind of entry, and from cluster version 2
-# on its metadata in a format of checkpoints, that OLD cannot decode. `cargo xtask upgrade` builds both and runs this.
+# OLD is release 0.1.0, which has cluster version 1, and NEW supports version 2. `cargo xtask upgrade` builds both and
+# runs this. The scenes are the functions at the end; each has a cluster of its own. A failure keeps the logs and data.
 set -euo pipefail
 old=$1 new=$2
-dir=$(mktemp -d)
+shift 2
+home=$(mktemp -d)
 host=127.0.64 # Node N listens on $host.N, so it needs no free ports.
-pids=()
+pids=() writer=
 checkpoint_bytes=4096
-trap 'kill "${pids[@]}" 2> /dev/null || true; wait; rm -rf "$dir"' EXIT
+trap 'kill -9 "${pids[@]}" $writer 2> /dev/null || true; wait' EXIT
 export TRIMARAN_ENDPOINTS=$host.1:2379,$host.2:2379,$host.3:2379
-founders=(--initial-cluster "n1=http://$host.1:2380,n2=http://$host.2:2380,n3=http://$host.3:2380")
+founders="n1=http://$host.1:2380,n2=http://$host.2:2380,n3=http://$host.3:2380"
 
-fail() { echo "upgrade: FAILED: $*" >&2; tail -n 5 "$dir"/*.log >&2; exit 1; }
-
-# flags N: the arguments of the server N.
-flags() {
-  echo server --name "n$1" --data-dir "$dir/n$1" --segment-bytes 1048576 --checkpoint-bytes "$checkpoint_bytes" \
-    --listen-client-urls "http://$host.$1:2379" --listen-peer-urls "http://$host.$1:2380"
+fail() {
+  tail -n 5 "$dir"/*.log >&2
+  echo "upgrade: FAILED in $dir, at the lines ${BASH_LINENO[*]}: $*" >&2
+  exit 1
 }
-start() { "$2" $(flags "$1") "${founders[@]}" >> "$dir/n$1.log" 2>&1 & pids[$1]=$!; }
-stop() { kill "${pids[$1]}"; wait "${pids[$1]}" || fail "n$1 did not stop cleanly"; }
-healthy() { timeout 60 "$old" status --wait > /dev/null 2>&1 || fail "the cluster is not healthy"; }
-restart() { stop "$1"; start "$1" "$2"; healthy; }
 
 # expect ok|fails TEXT COMMAND...: runs a command, which must print the text.
 expect() {
@@ -33,64 +28,235 @@ expect() {
   shift 2
   output=$(timeout 60 "$@" 2>&1) || outcome=fails
   [[ $outcome = "$wanted" && $output = *"$text"* ]] || fail "$*: expected $wanted with '$text', got $outcome: $output"
-  echo "upgrade: $outcome: $(grep -F -- "$text" <<< "$output" | tail -n 1)"
 }
+
+# eventually TEXT COMMAND...: repeats a command until it prints the text.
+eventually() {
+  local text=$1 deadline=$((SECONDS + 60)) output
+  shift
+  until output=$("$@" 2>&1) && [[ $output = *"$text"* ]]; do
+    ((SECONDS < deadline)) || fail "$*: expected '$text', got: $output"
+    sleep 0.2
+  done
+}
+
+# flags N: the arguments of the server N.
+flags() {
+  echo server --name "n$1" --data-dir "$dir/n$1" --segment-bytes 1048576 --checkpoint-bytes "$checkpoint_bytes" \
+    --listen-client-urls "http://$host.$1:2379" --listen-peer-urls "http://$host.$1:2380"
+}
+start() { "$2" $(flags "$1") --initial-cluster "$founders" >> "$dir/n$1.log" 2>&1 & pids[$1]=$!; }
+join() { "$2" $(flags "$1") --join "$TRIMARAN_ENDPOINTS" >> "$dir/n$1.log" 2>&1 & pids[$1]=$!; }
+stop() { kill "${pids[$1]}"; wait "${pids[$1]}" || fail "n$1 did not stop cleanly"; unset "pids[$1]"; }
+destroy() { { kill -9 "${pids[$1]}"; wait "${pids[$1]}"; } 2> /dev/null || true; unset "pids[$1]"; rm -r "$dir/n$1"; }
+restart() { stop "$1"; start "$1" "$2"; healthy; }
+member_id() { "$old" member list | grep -F "$host.$1:2380" | cut -d , -f 1; }
+
+# Waits until all running nodes are ready, and the commands of both releases call the cluster healthy.
+healthy() {
+  local n
+  for n in "${!pids[@]}"; do eventually "is healthy" "$old" --endpoints "$host.$n:2379" endpoint health; done
+  expect ok healthy "$old" status --wait
+  expect ok healthy "$new" status --wait
+}
+
+# lead N: makes the node the leader of `default` and of the metadata. The latter moves only from a node that leads both,
+# so the leadership visits every founder.
+lead() {
+  local n
+  for n in 1 2 3 "$1"; do eventually "" "$old" move-leader "$(member_id "$n")"; done
+  eventually "$(member_id "$1")" metadata_leader "$1"
+}
+metadata_leader() { grep "leader changed.*\"g0\"" "$dir/n$1.log" | tail -n 1; }
 
 # Writes one key after the other, each in one attempt of the command, until the file `stop` exists.
 write() {
   local count=0
   until [ -e "$dir/stop" ]; do
     "$old" put "key/$((++count))" value > /dev/null 2>> "$dir/writes.log" && echo "key/$count" >> "$dir/acknowledged"
-    sleep 0.02
+    sleep 0.1
   done
+}
+
+# Starts a cluster of the old release, under the writer.
+found() {
+  local n
+  for n in 1 2 3; do start $n "$old"; done
+  begin_writes
+}
+
+# Creates a keyspace with shards, which move when the members change, and starts the writer.
+begin_writes() {
+  healthy
+  expect ok "" "$old" keyspace create orders --shards 2
+  expect ok OK "$old" --keyspace orders put order kept
+  write & writer=$!
+  eventually key/ cat "$dir/acknowledged"
+}
+
+# Stops the writer, and looks for its writes at every running node.
+check_writes() {
+  local n
+  touch "$dir/stop"
+  [ -z "$writer" ] || wait "$writer" || true
+  writer=
+  for n in "${!pids[@]}"; do
+    "$new" --endpoints "$host.$n:2379" get key/ --prefix --keys-only | sort > "$dir/found"
+    [ -z "$(sort "$dir/acknowledged" | comm -23 - "$dir/found")" ] || fail "n$n lacks acknowledged writes"
+    expect ok kept "$new" --endpoints "$host.$n:2379" --keyspace orders get order
+  done
+  [ ! -s "$dir/writes.log" ] || fail "some writes have failed"
+}
+
+# Writes so much metadata that every node makes a checkpoint of it.
+checkpoint_metadata() {
+  for _ in $(seq 60); do expect ok created "$new" role add "$RANDOM-$RANDOM-$(printf '%0100d' 0)"; done
 }
 
 # The names and contents of the files of a node.
 checksum() { (cd "$dir/n$1" && find . -type f -print0 | sort -z | xargs -0 cksum); }
 
-for n in 1 2 3; do start $n "$old"; done
-healthy
-expect ok "cluster version 1; no member supports a newer one" "$old" upgrade status
-write & pids[0]=$!
-
-restart 1 "$new"
-expect ok "upgrade: cluster version 1; 2 is not yet supported by n2, n3" "$old" status
-expect fails "try: upgrade or remove n2, n3" "$new" upgrade finish
-expect fails "needs a higher cluster version" "$new" --endpoints "$host.1:2379" node offline n3
-for n in 2 3; do restart $n "$new"; done
-expect ok "trimaran upgrade finish" "$new" doctor
-expect fails "needs a higher cluster version" "$new" node offline n3
-
-for n in 1 2 3; do restart $n "$old"; done
-expect ok "no member supports a newer one" "$old" upgrade status
-expect ok "keeps its vote" "$old" node offline n3
-expect ok "is replaced again" "$old" node online n3
-
-for n in 1 2; do restart $n "$new"; done
-# Until its next start n3 writes no checkpoint, so that only its log has the new version.
-checkpoint_bytes=67108864 restart 3 "$new"
-expect ok "cluster version 2" "$new" upgrade finish
-healthy
-expect ok "keeps its vote" "$new" node offline n3
-expect ok "is replaced again" "$new" node online n3
-expect fails "the cluster version is 2" "$old" $(flags 4) --join "$host.1:2379"
-
-# The old program meets the new version in the log, and then in a checkpoint.
-for text in "the cluster version is 2" "a checkpoint is intact"; do
-  stop 3
-  before=$(checksum 3)
-  expect fails "$text" "$old" $(flags 3)
-  [ "$(checksum 3)" = "$before" ] || fail "the old program has changed the directory"
-  start 3 "$new"
+# change_members PROGRAM AT: makes every kind of change, with new nodes of the program and requests to the node AT.
+change_members() {
+  local program=$1 ask=("$1" --endpoints "$host.$2:2379") n
+  join 4 "$program"
   healthy
-  for role in $(seq 60); do "$new" role add "$role-$RANDOM-$(printf '%0100d' 0)" > /dev/null; done
-done
+  expect ok added "${ask[@]}" member add n5 --learner --peer-urls "http://$host.5:2380"
+  join 5 "$program"
+  eventually promoted "${ask[@]}" member promote "$(member_id 5)"
+  healthy
+  for n in 4 5; do
+    expect ok removed "${ask[@]}" member remove "n$n"
+    destroy $n
+    healthy
+  done
+  expect ok added "${ask[@]}" member add n6 --peer-urls "http://$host.6:2380"
+  join 6 "$program"
+  healthy
+  expect ok drained "${ask[@]}" node drain n6
+  expect ok removed "${ask[@]}" member remove n6
+  destroy 6
+  healthy
+  stop 3
+  rm -r "$dir/n3"
+  start 3 "$program"
+  healthy
+}
 
-touch "$dir/stop"
-wait "${pids[0]}" || true
-for n in 1 2 3; do
-  "$new" --endpoints "$host.$n:2379" get key/ --prefix --keys-only | sort > "$dir/found"
-  [ -z "$(sort "$dir/acknowledged" | comm -23 - "$dir/found")" ] || fail "n$n lacks acknowledged writes"
+# go_back N...: the old release must read all that the new one has written on these nodes.
+go_back() {
+  local n
+  for n in "$@"; do restart "$n" "$old"; done
+  expect ok "cluster version 1; no member supports a newer one" "$old" upgrade status
+}
+
+# mixed LEADER FOLLOWER: n1 is old and n2 is new. The follower forwards each change to a leader of the other release.
+mixed() {
+  local program
+  found
+  restart 2 "$new"
+  for program in "$old" "$new"; do
+    lead "$1"
+    change_members "$program" "$2"
+  done
+  checkpoint_metadata
+  go_back 2 3
+}
+
+# restore PROGRAM: replaces the cluster by directories that the program makes from the backup.
+restore() {
+  local n
+  for n in "${!pids[@]}"; do destroy "$n"; done
+  for n in 1 2 3; do
+    expect ok "" "$1" snapshot restore "$dir/backup" --name "n$n" --data-dir "$dir/n$n" --initial-cluster "$founders" \
+      --initial-advertise-peer-urls "http://$host.$n:2380"
+  done
+}
+
+# Forward, back, forward again and beyond the point of return.
+scene_rolling() {
+  found
+  restart 1 "$new"
+  expect ok "upgrade: cluster version 1; 2 is not yet supported by n2, n3" "$old" status
+  expect fails "try: upgrade or remove n2, n3" "$new" upgrade finish
+  for n in 2 3; do restart $n "$new"; done
+  expect ok "trimaran upgrade finish" "$new" doctor
+  change_members "$new" 1
+  checkpoint_metadata
+  go_back 1 2 3
+
+  for n in 1 2; do restart $n "$new"; done
+  # Until its next start n3 writes no checkpoint, so that only its log has the new version.
+  checkpoint_bytes=67108864 restart 3 "$new"
+  expect ok "cluster version 2" "$new" upgrade finish
+  healthy
+  expect fails "the cluster version is 2" "$old" $(flags 7) --join "$host.1:2379"
+
+  # The old program meets the new version in the log, and then in a checkpoint.
+  for text in "the cluster version is 2" "this release of Trimaran"; do
+    stop 3
+    before=$(checksum 3)
+    expect fails "$text" "$old" $(flags 3)
+    [ "$(checksum 3)" = "$before" ] || fail "the old program has changed the directory"
+    start 3 "$new"
+    healthy
+    checkpoint_metadata
+  done
+  change_members "$new" 1
+}
+
+scene_old_leads() { mixed 1 2; }
+scene_new_leads() { mixed 2 1; }
+
+# The first founder that reports decides the version. Either all run at version 1, or the old ones stop and say why.
+scene_mixed_founders() {
+  start 1 "$new"
+  for n in 2 3; do start $n "$old"; done
+  eventually "cluster version" founding_outcome
+  if [[ $(founding_outcome) = *"cluster version 1"* ]]; then
+    echo "upgrade: an old founder has reported first"
+    begin_writes
+    go_back 1
+  else
+    echo "upgrade: the new founder has reported first"
+    for n in 2 3; do
+      kill "${pids[n]}" 2> /dev/null || true
+      wait "${pids[n]}" || true
+      start $n "$new"
+    done
+    begin_writes
+    expect ok "cluster version 2" "$new" upgrade status
+  fi
+}
+founding_outcome() {
+  grep -h "the cluster version is 2, and" "$dir"/n[23].log || "$new" upgrade status | grep "2 is not yet supported"
+}
+
+# Each release restores what the other has saved at version 1. That is the only way back from version 2.
+scene_restore() {
+  found
+  for n in 1 2 3; do restart $n "$new"; done
+  check_writes
+  expect ok "" "$new" snapshot save "$dir/backup"
+  restore "$old"
+  for n in 1 2 3; do start $n "$old"; done
+  healthy
+  check_writes
+  rm "$dir/backup"
+  expect ok "" "$old" snapshot save "$dir/backup"
+  restore "$new"
+  for n in 1 2 3; do start $n "$new"; done
+  healthy
+  expect ok "cluster version 2" "$new" upgrade finish
+}
+
+(($#)) || set -- rolling old_leads new_leads mixed_founders restore
+for scene in "$@"; do
+  dir=$home/$scene
+  mkdir "$dir"
+  "scene_$scene"
+  check_writes
+  for n in "${!pids[@]}"; do destroy "$n"; done
+  echo "upgrade: $scene passed; $(wc -l < "$dir/acknowledged") writes, none failed and none lost"
 done
-[ ! -s "$dir/writes.log" ] || fail "some writes have failed"
-echo "upgrade: passed; $(wc -l < "$dir/acknowledged") writes, none failed and none lost"
+rm -r "$home"

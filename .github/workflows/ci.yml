@@ -49,7 +49,8 @@ jobs:
           - soak --minutes 60
     steps:
       - uses: actions/checkout@v4
-        with: {persist-credentials: false}
+        # `prove` builds the previous release from the history.
+        with: {persist-credentials: false, fetch-depth: 0}
       - uses: mamba-org/setup-micromamba@v2
       - run: sudo --preserve-env env "PATH=$PATH" bash -c 'source .ci/install && cargo xtask ${{ matrix.task }}'
 

@@ -25,7 +25,8 @@ Further checks:
   test [FILTER]...       Run every test, also the long ones and those that need tools; see `test --help`
   docs [FILE]...         Run the `console` blocks of the documentation and compare their output
   book                   Build the documentation in target/book with mdbook, and check its links
-  upgrade                Upgrade real processes to a build that knows one more kind of entry
+  upgrade [--old PROGRAM]
+                         Run real processes of this tree together with the previous release
   interop [NAME [FLAG]...]
                          Install third-party programs and run them against Trimaran: clients
                          (the default), dashboard, etcd, zookeeper, or, as root, consul, kubernetes,
@@ -74,7 +75,8 @@ fn run(args: &[&str]) -> Result {
             check::tiers::run_full_size()?;
             ["upgrade", "explore", "mutants"].into_iter().try_for_each(|task| run(&[task]))
         }
-        ["upgrade"] => check::upgrade::run(),
+        ["upgrade"] => check::upgrade::run(None),
+        ["upgrade", "--old", program] => check::upgrade::run(Some(program)),
         ["interop"] | ["interop", "clients"] => check::interop::clients(),
         ["interop", name, flags @ ..] => check::interop::program(name, flags),
         ["dist", args @ ..] => dist::run(args),

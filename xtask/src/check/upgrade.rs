@@ -1,22 +1,41 @@
-//! Builds this release and one that plays the next, and runs `tests/upgrade.sh` with them.
+//! Builds this tree and the previous release, and runs `tests/upgrade.sh` with them.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{self, PathBuf};
 use xtask::{Result, shell};
 
-pub(crate) fn run() -> Result {
-    // The ordinary build comes last, and so stays in the target folder.
-    let new = build("new", "--features metadata/next-release")?;
-    let old = build("old", "")?;
+/// The commit of the previous release, 0.1.0.
+const PREVIOUS: &str = "28068c916a7b2f29d4a965432b2de5d1e3f79650";
+
+/// `old` names a program of the previous release, which then is not built.
+pub(crate) fn run(old: Option<&str>) -> Result {
+    let old = match old {
+        Some(program) => path::absolute(program)?,
+        None => build_previous()?,
+    };
+    shell::run(&[], "cargo build --quiet -p cli")?;
+    let new = shell::target()?.join("debug/trimaran");
     shell::execute(shell::command("tests/upgrade.sh").args([old, new]))
 }
 
-/// Builds the program, and returns the path of a copy.
-fn build(name: &str, flags: &str) -> Result<PathBuf> {
-    shell::run(&[], &format!("cargo build --quiet -p cli -p metadata {flags}"))?;
-    let target = shell::target()?;
-    let folder = target.join("xtask-upgrade").join(name);
-    fs::create_dir_all(&folder)?;
-    fs::copy(target.join("debug/trimaran"), folder.join("trimaran"))?;
-    Ok(folder.join("trimaran"))
+/// Builds the previous release from the repository's history, unless an earlier run has. Only the program is kept.
+fn build_previous() -> Result<PathBuf> {
+    let folder = shell::target()?.join("xtask-upgrade").join(PREVIOUS);
+    let program = folder.join("trimaran");
+    if program.exists() {
+        return Ok(program);
+    }
+    println!("building commit {PREVIOUS} in {}", folder.display());
+    let source = folder.join("source");
+    fs::create_dir_all(&source)?;
+    let mut archive = shell::command(&format!("git archive {PREVIOUS} --output"));
+    shell::execute(archive.arg(source.join("source.tar")))
+        .map_err(|why| format!("{why}\n  try: git fetch --unshallow, or --old PROGRAM"))?;
+    shell::execute(shell::command("tar -xf source.tar").current_dir(&source))?;
+    // In a shared target folder, cargo could take the crates of one tree for those of the other.
+    let build = "cargo build --quiet --locked -p cli --target-dir target";
+    shell::execute(shell::command(build).current_dir(&source))?;
+    fs::rename(source.join("target/debug/trimaran"), &program)?;
+    fs::remove_dir_all(&source)?;
+    Ok(program)
 }

@@ -1,13 +1,34 @@
 //! Merges the shard status that the members report.
 
 use proto::etcdserverpb::Member;
-use proto::trimaranpb::{EncryptionState, Held, Keyspace, Load, LogEnd, OpenPorts, Rebuild};
+use proto::trimaranpb::{
+    EncryptionState, Held, Keyspace, KeyspacesResponse, Load, LogEnd, OpenPorts, Rebuild,
+};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The group of the cluster's metadata.
+pub(crate) const METADATA: u64 = 0;
+
+/// The group of the keyspace `default`, which every voter holds.
+pub(crate) const DEFAULT: u64 = 1;
+
+/// What the members that answer know of another one. That the caller cannot reach a member says nothing about it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Liveness {
+    /// Some member exchanges heartbeats with it.
+    Heard,
+    /// Some member expects its heartbeats, and none gets them.
+    Silent,
+    /// No member that answers expects its heartbeats.
+    Unknown,
+}
 
 /// All keyspaces other than `default`, and the status of their shards.
 pub struct ClusterStatus {
     /// The keyspaces, with the planned placement of their shards.
     pub keyspaces: Vec<Keyspace>,
+    /// Whether that list may be outdated, because no leader of the metadata has confirmed it.
+    pub is_stale: bool,
     /// The members that were asked.
     pub members: Vec<Member>,
     /// The members that are drained or draining.
@@ -16,14 +37,18 @@ pub struct ClusterStatus {
     pub open_ports: BTreeMap<u64, OpenPorts>,
     /// The encryption of each member that has reported.
     pub encryption: BTreeMap<u64, EncryptionState>,
-    /// The new members that have not taken their place yet.
-    pub joining: BTreeSet<u64>,
+    /// The members that have not taken their place yet, or lack a vote that they should have.
+    joining: BTreeSet<u64>,
     /// The rebuild of a keyspace that runs, or else the last one.
     pub rebuild: Option<Rebuild>,
     /// The replicas that know no leader, by group and member.
     leaderless_replicas: BTreeMap<u64, BTreeMap<u64, Held>>,
     /// The status of each group as reported by its leader, or by any replica if it has none.
     held: BTreeMap<u64, Held>,
+    /// The members that have reported.
+    reporters: BTreeSet<u64>,
+    /// What they know of the members whose heartbeats they get or expect.
+    liveness: BTreeMap<u64, Liveness>,
     /// The reported replicas, as (member, group).
     holders: BTreeSet<(u64, u64)>,
     /// The replicas that count towards no quorum.
@@ -71,6 +96,9 @@ impl ClusterStatus {
         Self {
             stalled_moves: BTreeMap::new(),
             rebuild: None,
+            is_stale: false,
+            reporters: BTreeSet::new(),
+            liveness: BTreeMap::new(),
             leaderless_replicas: BTreeMap::new(),
             keyspaces,
             members,
@@ -83,6 +111,49 @@ impl ClusterStatus {
             non_voting: BTreeSet::new(),
             reached: BTreeMap::new(),
             loads: BTreeMap::new(),
+        }
+    }
+
+    /// Adds what a member reports of itself and of its peers.
+    pub fn add_report(&mut self, member: u64, report: KeyspacesResponse) {
+        let mut replicas = report.held;
+        replicas.extend(report.metadata);
+        for held in &replicas {
+            self.liveness.extend(held.reached.iter().map(|id| (*id, Liveness::Heard)));
+            // A member without a vote may listen only to the leader.
+            if held.leader == 0 || held.voters.contains(&member) {
+                for voter in &held.voters {
+                    self.liveness.entry(*voter).or_insert(Liveness::Silent);
+                }
+            }
+        }
+        self.add(replicas, Some(member));
+        self.reporters.insert(member);
+        self.encryption.extend(report.encryption.map(|state| (member, state)));
+        self.joining.extend(report.joining.then_some(member));
+        self.open_ports.extend(report.open_ports.map(|open| (member, open)));
+    }
+
+    /// Whether a member has reported.
+    pub fn has_reported(&self, id: u64) -> bool {
+        self.reporters.contains(&id)
+    }
+
+    /// Whether a member reports that it votes wherever it should. Without a leader of `default`, it cannot tell.
+    pub fn has_its_votes(&self, id: u64) -> bool {
+        let is_leaderless =
+            self.leaderless_replicas.get(&DEFAULT).is_some_and(|it| it.contains_key(&id));
+        self.has_reported(id) && !self.joining.contains(&id) && !is_leaderless
+    }
+
+    /// What the members that have reported know of this one.
+    pub fn liveness(&self, member: &Member) -> Liveness {
+        // The leader of the metadata expects the heartbeats of all members.
+        let is_expected = self.of(METADATA).is_some_and(|it| self.has_reported(it.leader));
+        match self.liveness.get(&member.id) {
+            Some(known) => *known,
+            None if is_expected || member.is_dead => Liveness::Silent,
+            None => Liveness::Unknown,
         }
     }
 
@@ -127,6 +198,10 @@ impl ClusterStatus {
     pub fn broken_links(&self) -> BTreeSet<(u64, u64)> {
         let mut links = BTreeSet::new();
         for (from, group) in self.reached.keys().copied() {
+            if group == METADATA {
+                // A standby has this replica too, and needs no link to most voters.
+                continue;
+            }
             let voters = self.of(group).map_or(&[][..], |held| &held.voters);
             let cut = voters
                 .iter()
@@ -225,7 +300,7 @@ impl ClusterStatus {
         keyspace.shards.iter().filter(|shard| self.is_led(shard.group)).count()
     }
 
-    /// The shards without a leader, such as `orders 11`.
+    /// The shards without a known leader, such as `orders 11`.
     pub fn leaderless(&self) -> Vec<String> {
         let of = |keyspace: &Keyspace| {
             let shards = keyspace.shards.iter().enumerate();

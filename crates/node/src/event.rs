@@ -433,6 +433,15 @@ pub enum Note {
         /// The leader, if known.
         leader: Option<NodeId>,
     },
+    /// A group has had no leader for some election timeouts, and lacks voters of its newest configuration.
+    AwaitsVoters {
+        /// The group.
+        group: GroupId,
+        /// The voters that this node does not reach, or that have lost their disks.
+        voters: Vec<NodeId>,
+        /// Their names, as far as the metadata has them.
+        names: Vec<String>,
+    },
     /// A group has committed the first entry of a new leader.
     Failover(Failover),
     /// The leader of `default` that this node names to its clients changed.

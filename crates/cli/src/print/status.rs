@@ -160,7 +160,7 @@ mod tests {
     use super::*;
     use client::own::{Keyspace, Shard};
     use client::wire::{Member, StatusResponse};
-    use diagnosis::cluster_status::ClusterStatus;
+    use diagnosis::cluster_status::{ClusterStatus, Liveness};
 
     fn cluster(up: u64) -> ClusterHealth {
         let node = |id: u64| NodeHealth {
@@ -177,7 +177,7 @@ mod tests {
                 ..StatusResponse::default()
             }),
             misrouted_url: None,
-            replica: None,
+            liveness: Liveness::Silent,
         };
         ClusterHealth::new((1..=3).map(node).collect(), "zab", None)
     }

@@ -2,9 +2,11 @@
 
 use crate::harness::http::page;
 use crate::harness::{
-    Cluster, Output, Running, command, directory, ports, run, send, text, wait_until,
+    Cluster, Output, Running, command, directory, port, ports, run, send, text, wait_until,
 };
 use rustix::process::Signal;
+use std::fs::File;
+use std::path::PathBuf;
 use std::process::Stdio;
 
 /// Nobody is called silent because the machine is slow.
@@ -63,6 +65,109 @@ fn before_the_first_election_only_the_absent_member_is_reported() {
         output.contains("n3 has no known client URL")
             && output.contains("n1, n2: etcdserver: no leader")
     });
+}
+
+/// Three members, of which the command reaches only n1.
+struct Firewalled {
+    home: PathBuf,
+    endpoint: String,
+    servers: Vec<Running>,
+}
+
+impl Firewalled {
+    /// Nothing listens at the client URLs that the `hidden` members advertise.
+    fn start(name: &str, hidden: &[&str]) -> Self {
+        let home = directory(name);
+        std::fs::create_dir_all(&home).expect("it is created");
+        let url = |port| format!("http://127.0.0.1:{port}");
+        let [c1, c2, c3, p1, p2, p3] = ports().map(url);
+        let all = format!("n1={p1},n2={p2},n3={p3}");
+        let mut servers = Vec::new();
+        for [name, client, peer] in [["n1", &c1, &p1], ["n2", &c2, &p2], ["n3", &c3, &p3]] {
+            let advertised = if hidden.contains(&name) { url(port()) } else { client.to_owned() };
+            let log = File::create(home.join(format!("{name}.log"))).expect("it is created");
+            let mut server = command();
+            server.args(["server", "--name", name, "--data-dir", text(&home.join(name))]);
+            server.args(["--listen-client-urls", client, "--listen-peer-urls", peer]);
+            server.args(["--advertise-client-urls", &advertised, "--initial-cluster", &all]);
+            server.stderr(log);
+            servers.push(Running::start(server));
+        }
+        let cluster = Self { home, endpoint: c1, servers };
+        wait_until("all have published their client URLs", || {
+            cluster.call(&["member", "list"]).out.matches("http://").count() == 6
+        });
+        cluster
+    }
+
+    fn call(&self, words: &[&str]) -> Output {
+        run(&[&["--endpoints", &self.endpoint, "--dial-timeout", "60s"], words].concat())
+    }
+
+    /// Repeats a command until it prints `expected`. It must never call anything lost.
+    fn never_alarms(&self, words: &[&str], expected: &str) {
+        wait_until(&format!("{words:?} says {expected:?}"), || {
+            let Output { out, err, .. } = self.call(words);
+            let output = out + &err;
+            for alarm in ["no quorum", "unsafe-recover", "member remove", "LOST"] {
+                assert!(!output.contains(alarm), "{output}");
+            }
+            output.contains(expected)
+        });
+    }
+}
+
+/// A healthy cluster was said to have no quorum, and `doctor` pointed to `unsafe-recover`.
+#[test]
+#[ignore = "long"]
+fn members_that_only_the_command_cannot_reach_are_not_reported_as_down() {
+    // In the second case the endpoint is like a tunnel: no member advertises it.
+    for hidden in [&["n2", "n3"][..], &["n1", "n2", "n3"]] {
+        let cluster = Firewalled::start("status-firewall", hidden);
+        cluster.never_alarms(&["status"], "degraded: any one node can be lost\n");
+        for verb in ["status", "doctor"] {
+            cluster.never_alarms(&[verb], "n3 cannot be queried, but other members hear it");
+        }
+    }
+}
+
+/// `shard recover` offered to start such shards empty, and to remove their holders.
+#[test]
+#[ignore = "long"]
+fn shards_whose_holders_the_command_cannot_reach_are_unknown_and_not_lost() {
+    let cluster = Firewalled::start("status-firewall-shards", &["n2", "n3"]);
+    // The command goes on to wait for the reports of the holders.
+    let mut create = command();
+    create.args(["--endpoints", &cluster.endpoint, "keyspace", "create", "orders"]);
+    create.args(["--shards", "3", "--replicas", "1"]);
+    let creating = Running::start(create);
+    wait_until("it exists", || cluster.call(&["keyspace", "ls"]).out.contains("orders"));
+    drop(creating);
+    cluster.never_alarms(&["shard", "recover", "orders", "--dry-run"], "other members hear it");
+    cluster.never_alarms(&["status"], "orders: it is unknown whether a quorum is reachable");
+    cluster.never_alarms(&["doctor"], "shards of orders is unknown");
+}
+
+/// Nothing said which voters were missing, and nothing reported on the metadata.
+#[test]
+#[ignore = "long"]
+fn a_group_without_a_leader_names_the_voters_that_it_waits_for() {
+    let mut cluster = Firewalled::start("status-awaited", &["n2", "n3"]);
+    cluster.servers.truncate(1);
+    wait_until("n1 has no leader", || cluster.call(&["status"]).out.contains("n1: etcdserver"));
+    assert!(cluster.call(&["status"]).out.contains("it waits for n2, n3"));
+    wait_until("the log names them for both groups", || {
+        let log = std::fs::read_to_string(cluster.home.join("n1.log")).expect("it has a log");
+        let lines = log.lines().filter(|line| line.contains("waits for these voters"));
+        lines.filter(|line| line.contains("n2") && line.contains("n3")).count() >= 2
+    });
+    let status = cluster.call(&["status"]).out;
+    let doctor = cluster.call(&["doctor", "--command-timeout", "1s"]).out;
+    for group in ["default", "the metadata"] {
+        let waits = "it waits for n2, n3";
+        assert!(status.contains(&format!("{group}: no quorum is reachable; {waits}")), "{status}");
+        assert!(doctor.contains(&format!("reachable for {group}; {waits}")), "{doctor}");
+    }
 }
 
 /// It judged shards by the members that were to hold them, and advised to throw data away.

@@ -125,23 +125,15 @@ impl Survey {
         let mut shards =
             ClusterStatus::new(self.keyspaces.clone(), self.members.clone(), self.drained.clone());
         for (id, (_, report)) in &self.reports {
-            let mut held = report.keyspaces.held.clone();
-            held.iter_mut().for_each(|held| held.reached.retain(&counts));
-            shards.add(held, Some(*id));
-            shards.encryption.extend(report.keyspaces.encryption.map(|state| (*id, state)));
-            shards.open_ports.extend(report.keyspaces.open_ports.map(|open| (*id, open)));
+            let mut report = report.keyspaces.clone();
+            report.held.iter_mut().for_each(|held| held.reached.retain(&counts));
+            shards.add_report(*id, report);
         }
-        let node = |member: &Member| {
-            let report = self.report(member.id);
-            let replica = report
-                .and_then(|it| it.keyspaces.held.iter().find(|held| held.group == DEFAULT))
-                .cloned();
-            NodeHealth {
-                member: member.clone(),
-                status: report.map(|it| it.status.clone()),
-                misrouted_url: None,
-                replica,
-            }
+        let node = |member: &Member| NodeHealth {
+            member: member.clone(),
+            status: self.report(member.id).map(|it| it.status.clone()),
+            misrouted_url: None,
+            liveness: shards.liveness(member),
         };
         let protocol = self.report(self.me).map_or("unknown", |it| &it.protocol);
         let health =

@@ -3,6 +3,7 @@
 use super::{DEFAULT, Survey};
 use crate::report::MemberReport;
 use crate::series::recent_sync_p99_ms;
+use diagnosis::cluster_status::Liveness;
 use diagnosis::doctor::facts::ClusterFacts;
 use diagnosis::encryption::Stage;
 use diagnosis::health::{ClusterHealth, KeyspaceHealth, NodeHealth};
@@ -46,7 +47,7 @@ pub(super) fn nodes(survey: &Survey, facts: &ClusterFacts) -> Value {
             "zone": Some(&member.zone).filter(|it| !it.is_empty()),
             "weight": member.weight.max(1),
             "state": state,
-            "is_up": report.is_some(),
+            "is_up": report.is_some() || node.liveness == Liveness::Heard,
             "is_voter": !member.is_learner && !member.is_standby,
             "shards": shards,
             "leads": leads,
@@ -90,7 +91,7 @@ pub(super) fn keyspaces(survey: &Survey, health: &ClusterHealth) -> Value {
         let held = cluster.and_then(|it| it.of(shard.group));
         let Load { reads, writes, .. } = cluster.map(|it| it.load(shard.group)).unwrap_or_default();
         // A replica may still name a leader that has died.
-        let leader = held.map(|it| it.leader).filter(|id| survey.report(*id).is_some());
+        let leader = held.filter(|it| it.reached.contains(&it.leader)).map(|it| it.leader);
         ShardView {
             nodes: placed(&shard.nodes),
             voters: placed(held.map_or(&[], |it| &it.voters)),

@@ -128,7 +128,7 @@ pub(super) fn host(node: &NodeHealth) -> Option<&str> {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::cluster_status::ClusterStatus;
+    use crate::cluster_status::{ClusterStatus, Liveness};
     use crate::upgrade::Upgrade;
     use proto::etcdserverpb::{Member, ResponseHeader};
     use proto::trimaranpb::{Held, Keyspace, Shard};
@@ -153,7 +153,7 @@ pub(super) mod tests {
                 ..StatusResponse::default()
             }),
             misrouted_url: None,
-            replica: None,
+            liveness: Liveness::Silent,
         };
         (1..=count).map(node).collect()
     }
@@ -220,7 +220,7 @@ pub(super) mod tests {
             member: Member { peer_urls: vec![url.into()], ..Member::default() },
             status: None,
             misrouted_url: None,
-            replica: None,
+            liveness: Liveness::Silent,
         };
         for (url, expected) in [
             ("http://10.0.0.1:2380", "10.0.0.1"),

@@ -2,11 +2,9 @@
 
 use super::node::{NodeHealth, leader};
 use super::quorum::{FLEXIBLE_PROTOCOL, majorities, tolerated_losses, weight};
-use crate::cluster_status::ClusterStatus;
+use crate::cluster_status::{ClusterStatus, DEFAULT, METADATA};
 use proto::trimaranpb::{Keyspace, Shard};
-
-/// The group of the keyspace `default`, which every voter holds.
-pub(super) const DEFAULT: u64 = 1;
+use std::collections::BTreeSet;
 
 /// The overall health, ordered from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -60,6 +58,8 @@ pub struct KeyspaceHealth {
     pub spare: usize,
     /// The data size, as reported by the shard leaders.
     pub bytes: u64,
+    /// The names of the voters that its shards without a leader or a quorum wait for.
+    pub awaited: BTreeSet<String>,
 }
 
 /// What is known of the replicas of a shard.
@@ -84,6 +84,8 @@ struct Replicas {
     full: bool,
     /// Whether broken links between replicas lower `spare`.
     divided: bool,
+    /// The names of the voters in the reported configuration that are not reached or cannot vote.
+    missing: Vec<String>,
     led: bool,
     read_only: bool,
 }
@@ -100,8 +102,7 @@ impl Replicas {
         let held = status.and_then(|status| status.of(group));
         let reported = held.filter(|held| !held.voters.is_empty());
         let voters = reported.map_or(planned, |held| &held.voters);
-        let local = nodes.iter().find_map(|it| it.replica.as_ref().filter(|it| it.group == group));
-        let quorums = held.or(local).and_then(|held| held.quorums.clone());
+        let quorums = held.and_then(|held| held.quorums.clone());
         let quorums = quorums.unwrap_or_else(|| majorities(voters));
         let is = |id: u64, has: fn(&NodeHealth) -> bool| {
             nodes.iter().any(|node| node.member.id == id && has(node))
@@ -125,17 +126,29 @@ impl Replicas {
         in_sync.retain(|id| !is(*id, NodeHealth::has_no_leader));
         let reaches = |from, to| status.is_none_or(|status| status.reaches(group, from, to));
         let spare = tolerated_losses(&in_sync, &quorums, reaches);
-        let is_unknown = |id: &u64| reported.is_none() && is(*id, NodeHealth::has_no_usable_url);
-        let unknown: Vec<u64> = voters.iter().copied().filter(is_unknown).collect();
         let leader = match held {
             None if group == DEFAULT => leader(nodes).unwrap_or_default(),
             _ => held.map_or(0, |held| held.leader),
         };
-        let led = leader != 0 && is_there(leader);
+        let led = leader != 0 && (held.is_none() || is_there(leader));
+        // The leader may reach voters that one of its followers does not.
+        let is_from_follower = led && status.is_some_and(|it| !it.holds(leader, group));
+        let is_unknown = |id: &u64| match reported {
+            Some(_) => is_from_follower && !is_there(*id),
+            None => is(*id, NodeHealth::has_no_usable_url) || is(*id, NodeHealth::may_run),
+        };
+        let unknown: Vec<u64> = voters.iter().copied().filter(is_unknown).collect();
+        let mut needed = if led { quorums.commit } else { quorums.elect.max(quorums.commit) };
+        if let Some(held) = held.filter(|it| it.reaches_quorum) {
+            needed = needed.min(weight(&quorums, &held.reached));
+        }
+        let configured = reported.iter().flat_map(|held| &held.voters);
+        let missing = configured.filter(|id| !is_there(**id) || is_non_voting(**id));
         Self {
             wanted: planned.len(),
             present: there.len() + unknown.len() + stalled.len(),
-            needed: if led { quorums.commit } else { quorums.elect.max(quorums.commit) },
+            needed,
+            missing: missing.map(|id| voter_name(*id, nodes)).collect(),
             there: weight(&quorums, &there),
             unknown: weight(&quorums, &unknown),
             stalled: weight(&quorums, &stalled),
@@ -147,6 +160,12 @@ impl Replicas {
             read_only: held.is_some_and(|held| held.read_only),
         }
     }
+}
+
+/// A group may still need a voter that has been removed.
+fn voter_name(id: u64, nodes: &[NodeHealth]) -> String {
+    let node = nodes.iter().find(|node| node.member.id == id);
+    node.map_or_else(|| format!("{id:x} (not in the member list)"), NodeHealth::name)
 }
 
 impl KeyspaceHealth {
@@ -173,6 +192,18 @@ impl KeyspaceHealth {
         self.full += usize::from(it.full);
         self.divided += usize::from(it.divided);
         self.spare = self.spare.min(it.spare);
+        if lost || !it.led {
+            self.awaited.extend(it.missing.iter().cloned());
+        }
+    }
+
+    /// Adds the voters that it waits for, if any, to the text of a problem.
+    pub(crate) fn with_awaited(&self, problem: String) -> String {
+        if self.awaited.is_empty() {
+            return problem;
+        }
+        let names: Vec<&str> = self.awaited.iter().map(String::as_str).collect();
+        format!("{problem}; it waits for {}", names.join(", "))
     }
 
     /// The number of shards with a quorum but no leader.
@@ -190,9 +221,9 @@ impl KeyspaceHealth {
             (some > 0).then_some(text)
         };
         [
-            of(self.lost - self.stalled, "no quorum is reachable"),
+            of(self.lost - self.stalled, "no quorum is reachable").map(|it| self.with_awaited(it)),
             of(self.stalled, "too many disks are stalled or unreadable to complete a write"),
-            of(self.leaderless(), "no leader"),
+            of(self.leaderless(), "no leader").map(|it| self.with_awaited(it)),
             of(self.read_only, "writes that need space are refused"),
             of(self.unknown, "it is unknown whether a quorum is reachable"),
             of(
@@ -228,8 +259,7 @@ pub(super) fn default(
     let voters = nodes.iter().filter(|node| node.votes()).map(|node| node.member.id);
     let voters: Vec<u64> = voters.collect();
     let mut replicas = Replicas::of(DEFAULT, &voters, cluster_status, nodes);
-    let has_quorums = cluster_status.is_some() || nodes.iter().any(|node| node.replica.is_some());
-    if protocol == FLEXIBLE_PROTOCOL && !has_quorums {
+    if protocol == FLEXIBLE_PROTOCOL && cluster_status.and_then(|it| it.of(DEFAULT)).is_none() {
         // Any quorums are possible: no loss is known to be safe, and a leader may commit without a majority.
         replicas.spare = 0;
         if replicas.led {
@@ -240,6 +270,18 @@ pub(super) fn default(
     let sizes = nodes.iter().filter_map(|node| Some(node.status.as_ref()?.db_size_in_use));
     health.bytes = sizes.max().unwrap_or_default().try_into().unwrap_or_default();
     health
+}
+
+/// The health of the metadata group, if it is known to have no leader. Its lesser problems are those of `default`,
+/// which has the same voters except during a change.
+pub(super) fn leaderless_metadata(
+    cluster_status: &ClusterStatus,
+    nodes: &[NodeHealth],
+) -> Option<KeyspaceHealth> {
+    cluster_status.of(METADATA).filter(|held| held.leader == 0 && !held.voters.is_empty())?;
+    let mut health = KeyspaceHealth::new("the metadata", "");
+    health.add(&Replicas::of(METADATA, &[], Some(cluster_status), nodes));
+    Some(health)
 }
 
 /// The health of a keyspace other than `default`.

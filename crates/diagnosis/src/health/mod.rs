@@ -6,10 +6,10 @@ mod node;
 mod quorum;
 
 use crate::address::is_loopback;
-use crate::cluster_status::ClusterStatus;
+use crate::cluster_status::{ClusterStatus, DEFAULT};
 use crate::upgrade::Upgrade;
 pub use keyspace::{HealthState, KeyspaceHealth};
-use keyspace::{default, sharded};
+use keyspace::{default, leaderless_metadata, sharded};
 use node::leader;
 pub use node::{NO_VOTE, NodeHealth};
 use proto::etcdserverpb::Member;
@@ -50,6 +50,8 @@ pub struct ClusterHealth {
     pub nodes: Vec<NodeHealth>,
     /// Every keyspace, `default` first.
     pub keyspaces: Vec<KeyspaceHealth>,
+    /// The metadata group, if it has no leader.
+    pub leaderless_metadata: Option<KeyspaceHealth>,
     /// The status of the shards; `None` if no member could report it.
     pub cluster_status: Option<ClusterStatus>,
 }
@@ -98,8 +100,9 @@ impl ClusterHealth {
                 .map(|keyspace| sharded(keyspace, cluster_status, &nodes))
         });
         keyspaces.extend(others);
+        let metadata = cluster_status.as_ref().and_then(|it| leaderless_metadata(it, &nodes));
         let mut problems: Vec<String> =
-            keyspaces.iter().flat_map(KeyspaceHealth::problems).collect();
+            keyspaces.iter().chain(&metadata).flat_map(KeyspaceHealth::problems).collect();
         problems.extend(lost_zones(&nodes).map(|zone| format!("no member in zone {zone} answers")));
         problems.extend(nodes.iter().filter_map(NodeHealth::trouble));
         let lags =
@@ -108,13 +111,18 @@ impl ClusterHealth {
             nodes.iter().filter(|it| it.status.is_some() && !it.has_diverged()).filter(lags);
         problems.extend(lagging.map(|node| format!("{} is more than 5 s behind", node.name())));
         problems.extend(errors(&nodes));
+        let is_stale = cluster_status.as_ref().is_none_or(|it| it.is_stale);
         if cluster_status.is_none() {
             problems.push("the status of the other keyspaces is unknown".into());
+        } else if is_stale && metadata.is_none() {
+            problems.push("no member can confirm that its list of keyspaces is current".into());
         }
-        let least = match (&cluster_status, problems.as_slice()) {
-            (None, _) => HealthState::Unknown,
-            (_, []) => HealthState::Healthy,
-            _ => HealthState::Degraded,
+        let least = if is_stale || metadata.is_some() {
+            HealthState::Unknown
+        } else if problems.is_empty() {
+            HealthState::Healthy
+        } else {
+            HealthState::Degraded
         };
         let state = keyspaces.iter().map(KeyspaceHealth::state).fold(least, HealthState::max);
         let spare = keyspaces.iter().map(|it| it.spare).min().unwrap_or_default();
@@ -130,6 +138,7 @@ impl ClusterHealth {
             stale_source: Default::default(),
             nodes,
             keyspaces,
+            leaderless_metadata: metadata,
             cluster_status,
         }
     }
@@ -204,19 +213,19 @@ impl ClusterHealth {
         reported.copied().unwrap_or(advertised)
     }
 
-    /// The names of the members that are about to get their vote in `default`.
+    /// The names of the members that are not known to vote wherever they should.
     pub fn awaiting_vote(&self) -> Vec<String> {
         let Some(status) = &self.cluster_status else { return Vec::new() };
-        let voters = status.of(keyspace::DEFAULT).map(|held| &held.voters);
+        let voters = status.of(DEFAULT).map(|held| &held.voters);
         let awaits = |node: &&NodeHealth| {
             let id = node.member.id;
-            status.joining.contains(&id)
+            !status.has_its_votes(id)
                 || node.votes() && voters.is_some_and(|it| !it.is_empty() && !it.contains(&id))
         };
         self.nodes.iter().filter(awaits).map(NodeHealth::name).collect()
     }
 
-    /// The leader of `default`, if it answers.
+    /// The leader of `default`, if it answers or other members hear it.
     pub fn leader(&self) -> Option<u64> {
         leader(&self.nodes)
     }
@@ -225,14 +234,15 @@ impl ClusterHealth {
 /// The first remedy to try. It never risks data: unsafe recovery is only for an operator who knows that the loss is
 /// permanent.
 fn hint(state: HealthState, nodes: &[NodeHealth]) -> Option<String> {
-    let silent = |node: &&NodeHealth| node.status.is_none() && !node.has_no_usable_url();
+    let silent =
+        |node: &&NodeHealth| node.status.is_none() && !node.has_no_usable_url() && !node.may_run();
     let silent: Vec<&NodeHealth> = nodes.iter().filter(silent).collect();
     let names: Vec<String> = silent.iter().map(|node| node.name()).collect();
-    let misrouting_hint = nodes.iter().find_map(NodeHealth::misrouting_hint);
+    let access_hint = nodes.iter().find_map(NodeHealth::access_hint);
     Some(match (state, silent.as_slice()) {
         (HealthState::Healthy, _) => return None,
-        (HealthState::Unknown | HealthState::Degraded, []) if misrouting_hint.is_some() => {
-            return misrouting_hint;
+        (HealthState::Unknown | HealthState::Degraded, []) if access_hint.is_some() => {
+            return access_hint;
         }
         (HealthState::NoQuorum, [_, ..]) => format!("start {}", names.join(", ")),
         (HealthState::NoLeader | HealthState::Unknown, _) => "trimaran status --wait".into(),
@@ -254,18 +264,13 @@ fn hint(state: HealthState, nodes: &[NodeHealth]) -> Option<String> {
     })
 }
 
-/// The zones in which no member answers.
+/// The zones in which every member is silent.
 fn lost_zones(nodes: &[NodeHealth]) -> impl Iterator<Item = &str> {
     let mut answers: BTreeMap<&str, bool> = BTreeMap::new();
     for node in nodes.iter().filter(|node| !node.member.zone.is_empty()) {
-        *answers.entry(&node.member.zone).or_default() |= node.status.is_some();
+        *answers.entry(&node.member.zone).or_default() |= node.status.is_some() || node.may_run();
     }
     answers.into_iter().filter(|(_, answers)| !answers).map(|(zone, _)| zone)
-}
-
-/// Whether enough voters may be up for a write.
-pub fn may_have_quorum(nodes: &[NodeHealth]) -> bool {
-    default(nodes, "", None).lost == 0
 }
 
 /// The errors that members report, grouped by text: `n1, n2: …`.
@@ -285,9 +290,9 @@ fn errors(nodes: &[NodeHealth]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use keyspace::DEFAULT;
+    use crate::cluster_status::{Liveness, METADATA};
     use proto::etcdserverpb::StatusResponse;
-    use proto::trimaranpb::{Held, Keyspace, Quorums, Shard};
+    use proto::trimaranpb::{Held, Keyspace, KeyspacesResponse, Quorums, Shard};
 
     /// `count` members, of which the first `up` respond; n1 leads.
     fn nodes(count: u64, up: u64) -> Vec<NodeHealth> {
@@ -300,7 +305,7 @@ mod tests {
             },
             status: (id <= up).then(|| StatusResponse { leader: 1, ..StatusResponse::default() }),
             misrouted_url: None,
-            replica: None,
+            liveness: Liveness::Silent,
         };
         (1..=count).map(node).collect()
     }
@@ -311,7 +316,11 @@ mod tests {
             let mut status = ClusterStatus::new(Vec::new(), Vec::new(), Vec::new());
             let held = Held { group: DEFAULT, leader: 1, voters: voters.into(), ..Held::default() };
             status.add(vec![held], Some(1));
-            status.joining.extend(joining);
+            for id in 1..=3 {
+                assert!(!status.has_its_votes(id), "it has not reported");
+                let joining = joining.contains(&id);
+                status.add_report(id, KeyspacesResponse { joining, ..Default::default() });
+            }
             ClusterHealth::new(nodes(3, 3), "raft", Some(status)).awaiting_vote()
         };
         assert_eq!(awaiting(&[3], &[1]), ["n2", "n3"]);
@@ -350,6 +359,57 @@ mod tests {
     ) -> (HealthState, usize, Vec<String>) {
         let health = ClusterHealth::new(nodes, "raft", cluster_status);
         (health.state, health.spare, health.problems)
+    }
+
+    /// Five members, of which only n1 answers, with these replicas. n4 and n5 hold `orders`.
+    fn seen_by_n1(metadata: Held, default: Held) -> ClusterHealth {
+        let mut status = planned(&[4, 5]);
+        let report = KeyspacesResponse {
+            metadata: Some(metadata),
+            held: vec![default],
+            ..Default::default()
+        };
+        status.add_report(1, report);
+        let mut nodes = nodes(5, 1);
+        for node in &mut nodes {
+            node.liveness = status.liveness(&node.member);
+        }
+        ClusterHealth::new(nodes, "raft", Some(status))
+    }
+
+    #[test]
+    fn a_shard_without_a_report_is_lost_only_if_the_cluster_misses_its_holders() {
+        let with = |reached: &[u64]| {
+            seen_by_n1(led(METADATA, &[1, 2, 3], reached), led(DEFAULT, &[1, 2, 3], &[1, 2, 3]))
+        };
+        assert_eq!(with(&[1, 2, 3]).state, HealthState::NoQuorum);
+        assert_eq!(with(&[1, 2, 3, 4, 5]).state, HealthState::Unknown);
+        // Only the leader of the metadata expects heartbeats from n4 and n5.
+        let health = with(&[2, 1, 3]);
+        assert_eq!(health.state, HealthState::Unknown);
+        let unknown = "n4 cannot be queried, and it is unknown whether it runs";
+        assert!(health.problems.contains(&unknown.into()), "{:?}", health.problems);
+    }
+
+    #[test]
+    fn a_follower_that_reaches_only_its_leader_proves_no_loss_of_the_quorum() {
+        let held = |group| led(group, &[1, 2, 3, 4, 5], &[2, 1]);
+        let health = seen_by_n1(held(METADATA), held(DEFAULT));
+        assert_eq!(health.keyspaces[0].state(), HealthState::Unknown);
+    }
+
+    #[test]
+    fn two_of_four_voters_can_be_the_quorum_of_a_joint_configuration() {
+        let held = |group| Held { reaches_quorum: true, ..led(group, &[1, 2, 3, 4], &[1, 2]) };
+        assert_eq!(seen_by_n1(held(METADATA), held(DEFAULT)).keyspaces[0].lost, 0);
+    }
+
+    #[test]
+    fn a_group_without_a_leader_names_a_removed_voter() {
+        let metadata = Held { leader: 0, ..led(METADATA, &[1, 0xb], &[1]) };
+        let problems = seen_by_n1(metadata, led(DEFAULT, &[1], &[1])).problems;
+        let waits = "the metadata: no quorum is reachable; it waits for b (not in the member list)";
+        assert!(problems.contains(&waits.into()), "{problems:?}");
     }
 
     #[test]
@@ -434,7 +494,6 @@ mod tests {
     fn a_member_without_a_url_is_unknown_until_others_report_it() {
         let mut young = nodes(3, 1);
         young[1..].iter_mut().for_each(|node| node.member.client_urls.clear());
-        assert!(may_have_quorum(&young) && !may_have_quorum(&nodes(3, 1)));
         assert_eq!(judged(young.clone(), None).0, HealthState::Unknown);
         let mut cluster_status = ClusterStatus::new(Vec::new(), Vec::new(), Vec::new());
         cluster_status.add(vec![led(DEFAULT, &[1, 2, 3], &[2, 1, 3])], Some(1));

@@ -1,7 +1,7 @@
 //! Describes the health of one member: whether it responds, and which leader it follows.
 
+use crate::cluster_status::Liveness;
 use proto::etcdserverpb::{Member, StatusResponse};
-use proto::trimaranpb::Held;
 
 /// The prefix of the error of a member that does not vote because its data directory is new.
 pub const NO_VOTE: &str = "this member has no vote";
@@ -15,8 +15,8 @@ pub struct NodeHealth {
     pub status: Option<StatusResponse>,
     /// If it is unreachable: one of its URLs at which another member responded.
     pub misrouted_url: Option<String>,
-    /// Its report of its replica of `default`, if requested. It tells the quorums even if the cluster has no leader.
-    pub replica: Option<Held>,
+    /// What the other members know of it.
+    pub liveness: Liveness,
 }
 
 impl NodeHealth {
@@ -41,6 +41,9 @@ impl NodeHealth {
         match &self.status {
             Some(_) => None,
             None if self.member.name.is_empty() => Some("has not started"),
+            None if self.may_run() && !self.member.client_urls.is_empty() => {
+                Some("cannot be queried")
+            }
             None if self.member.is_offline => Some("is offline"),
             None if self.member.is_dead => Some("is dead"),
             None if self.misrouted_url.is_some() => Some("cannot be queried"),
@@ -54,15 +57,28 @@ impl NodeHealth {
         let silent = format!("{} {}", self.name(), self.silence()?);
         Some(match &self.misrouted_url {
             Some(url) => format!("{silent}: from here, {url} leads to another member"),
-            None => silent,
+            None if !self.may_run() => silent,
+            None if self.liveness == Liveness::Heard => {
+                format!("{silent}, but other members hear it")
+            }
+            None => format!("{silent}, and it is unknown whether it runs"),
         })
     }
 
-    /// The remedy if its address leads to another member. The member itself may be running.
-    pub fn misrouting_hint(&self) -> Option<String> {
+    /// Whether it has started, does not answer the caller, and is not known to be silent for the other members too.
+    pub fn may_run(&self) -> bool {
+        self.status.is_none() && self.liveness != Liveness::Silent && !self.member.name.is_empty()
+    }
+
+    /// The remedy if the fault may be on the way from the caller to this member.
+    pub fn access_hint(&self) -> Option<String> {
         let name = self.name();
-        let remedy = "with --advertise-client-urls that are valid on every machine";
-        self.misrouted_url.as_ref().map(|_| format!("start {name} {remedy}"))
+        if self.misrouted_url.is_some() {
+            let remedy = "with --advertise-client-urls that are valid on every machine";
+            return Some(format!("start {name} {remedy}"));
+        }
+        let remedy = "or add an address that leads there to --endpoints";
+        self.may_run().then(|| format!("check the network from here to {name}, {remedy}"))
     }
 
     /// Whether it has stopped serving because a majority contradicts its committed writes.
@@ -95,11 +111,11 @@ impl NodeHealth {
     }
 }
 
-/// The leader of the highest reported term, if that member responds.
+/// The leader of the highest reported term, if that member responds or others hear it.
 pub(super) fn leader(nodes: &[NodeHealth]) -> Option<u64> {
     let status = nodes.iter().filter_map(|node| node.status.as_ref());
     let newest =
         status.filter(|status| status.leader != 0).max_by_key(|status| status.raft_term)?;
-    let answers = |node: &NodeHealth| node.member.id == newest.leader && node.status.is_some();
-    nodes.iter().any(answers).then_some(newest.leader)
+    let node = nodes.iter().find(|node| node.member.id == newest.leader)?;
+    (node.status.is_some() || node.liveness == Liveness::Heard).then_some(newest.leader)
 }

@@ -6,12 +6,15 @@ use crate::event::{Action, Note};
 use crate::peer::wire::LeaderReport;
 use crate::replica::Replica;
 use crate::request::response::{FollowerCounts, KeyspaceStatus};
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
 use core::time::Duration;
 use metadata::member::Role;
 use model::{AlarmKind, BadRequest, RequestError, Unavailable};
+
+/// After this many election timeouts without a leader, a group is not in an ordinary election.
+const LEADERLESS_ELECTIONS: u32 = 2;
 
 /// The requests for a status that wait, and what the driver has been told.
 #[derive(Debug, Default)]
@@ -20,6 +23,8 @@ pub(crate) struct StatusTracker {
     waiting: Vec<(RequestId, KeyspaceId)>,
     /// The named keyspaces that the driver knows to have no leader.
     leaderless: BTreeSet<KeyspaceId>,
+    /// The voters that the driver knows each local group without a leader to wait for.
+    awaited: BTreeMap<GroupId, Vec<NodeId>>,
 }
 
 impl ReplicaHost {
@@ -128,6 +133,28 @@ impl ReplicaHost {
             out.push(Action::Note(Note::KeyspaceLeader { keyspace: *keyspace, has_leader }));
         }
         self.status.leaderless = leaderless;
+    }
+
+    /// Tells the driver which voters each group without a leader waits for, whenever that changes. The member list
+    /// cannot tell an operator that: a group may still need a member that the metadata has removed.
+    pub(crate) fn report_awaited_voters(&mut self, now: Time, out: &mut Vec<Action>) {
+        let mut awaited = BTreeMap::new();
+        for Replica { log, .. } in self.groups.awake() {
+            let group = log.sender.group;
+            let is_recent = now.since(log.lead_since) < log.election_timeout * LEADERLESS_ELECTIONS;
+            if log.leader().is_some() || is_recent || !self.holds(group) {
+                continue;
+            }
+            let mut voters = log.members().voters();
+            voters.retain(|it| !self.reaches(now, *it) || self.connectivity.emptied.contains(it));
+            if !voters.is_empty() && self.status.awaited.get(&group) != Some(&voters) {
+                let members = voters.iter().filter_map(|it| self.metadata()?.member(*it));
+                let names = members.map(|it| it.name.clone()).collect();
+                out.push(Action::Note(Note::AwaitsVoters { group, voters: voters.clone(), names }));
+            }
+            awaited.insert(group, voters);
+        }
+        self.status.awaited = awaited;
     }
 
     /// The most severe alarm of a shard. Full disks count as a lack of space.

@@ -197,6 +197,7 @@ impl Lane {
         host.query_leaders(now);
         host.complete_statuses(now);
         host.report_leaderless(now, out);
+        host.report_awaited_voters(now, out);
         router.remote.tick(host, subrequests, now);
         router.retry_quiescent_reads(host, subrequests, now);
         router.references.verify(host, subrequests, now);

@@ -474,13 +474,20 @@ pub(crate) fn keyspace_status(
     Ok(None)
 }
 
-/// The status of every shard on this node, `default` first.
+/// The status of every replica on this node, in the order of the groups: the metadata comes first.
 pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
     let status = |(group, replica): (GroupId, &Replica)| {
         let Status { leader, term, state, .. } = replica.status();
         let Summary { revision, keys, bytes, .. } = state;
         let members = replica.log.members();
         let voters = members.quorums();
+        let mut reached = members.voters();
+        if group == GroupId::METADATA {
+            reached.extend(host.peers.ids().filter(|id| !members.votes(*id)));
+        }
+        reached.retain(|id| host.reaches(now, *id));
+        let reaches = |quorum| members.are_enough(quorum, |id| reached.contains(&id));
+        let reaches_quorum = reaches(Quorum::Claim) && reaches(Quorum::Commit);
         ShardStatus {
             group,
             leader,
@@ -491,7 +498,8 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
             keys,
             bytes,
             voters: members.voters(),
-            reached: members.voters().into_iter().filter(|id| host.reaches(now, *id)).collect(),
+            reached,
+            reaches_quorum,
             non_voting: replica.log.protocol().status().non_voting,
             read_only: host.alarm(replica).is_some(),
             quota: host.quotas.quota_of(&host.groups, group),
@@ -518,7 +526,5 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
                 .map(|it| StalledMove { waited: now.since(it.since), obstacle: it.obstacle }),
         }
     };
-    Response::Shards(
-        host.groups.range(GroupId::DEFAULT..).filter(|it| host.holds(it.0)).map(status).collect(),
-    )
+    Response::Shards(host.groups.iter().filter(|it| host.holds(it.0)).map(status).collect())
 }

@@ -95,7 +95,7 @@ pub enum Body {
     /// Report the health of the keyspace, as this node knows it. That may take an election timeout if the node has no
     /// replica of some shard.
     KeyspaceStatus,
-    /// List the shards that this node holds, from local state.
+    /// List this node's replicas of the metadata and of shards, from local state.
     Shards,
     /// Report what this node has served of each keyspace, from local state.
     Load,

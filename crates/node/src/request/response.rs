@@ -84,7 +84,7 @@ pub enum Response {
     Exported(Box<Exported>),
     /// The users have changed, but these shards have no leader, and may still accept what the change forbids.
     RevocationPending(Vec<ShardName>),
-    /// The shards that this node holds.
+    /// This node's replicas: that of the metadata, then those of shards.
     Shards(Vec<ShardStatus>),
     /// What this node has served of each keyspace, `default` first.
     Load(Vec<KeyspaceLoad>),
@@ -239,8 +239,10 @@ pub struct ShardStatus {
     pub bytes: u64,
     /// The voters.
     pub voters: Vec<NodeId>,
-    /// The voters that this node reaches, including itself.
+    /// The voters that this node reaches, including itself. For the metadata, also the other peers that it reaches.
     pub reached: Vec<NodeId>,
+    /// Whether those can elect and commit, in both halves of a joint configuration.
+    pub reaches_quorum: bool,
     /// This replica has forgotten what it promised: no quorum counts it.
     pub non_voting: bool,
     /// Writes that need space are refused.

@@ -328,7 +328,7 @@ pub struct KeyspacesResponse {
     /// The keyspace that this call is about, by its metadata or its listener; empty if it does not exist.
     #[prost(string, tag = "10")]
     pub current: ::prost::alloc::string::String,
-    /// The node that answers is new, and has not taken its place yet: it has no leader, or a vote is free for it.
+    /// The node that answers has not taken its place yet: it is new and has no leader, or it lacks a vote that it should have.
     #[prost(bool, tag = "11")]
     pub joining: bool,
     /// Of the node that answers.
@@ -337,6 +337,10 @@ pub struct KeyspacesResponse {
     /// The one that runs, or else the last one.
     #[prost(message, optional, tag = "13")]
     pub rebuild: ::core::option::Option<Rebuild>,
+    /// Its replica of the metadata, which is group 0. Here `reached` also lists members without a vote: the leader of the
+    /// metadata exchanges heartbeats with all members. Release 0.1 does not tell this.
+    #[prost(message, optional, tag = "14")]
+    pub metadata: ::core::option::Option<Held>,
 }
 /// How the responding member listens beyond loopback.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -453,6 +457,9 @@ pub struct Held {
     /// It grants no locks until it has been open for this long; 0 once it does.
     #[prost(uint64, tag = "27")]
     pub lock_delay_ms: u64,
+    /// The voters in `reached` can elect and commit. During a joint change, their number does not show that.
+    #[prost(bool, tag = "28")]
+    pub reaches_quorum: bool,
 }
 /// The last entry of a replica's log. The best survivor of a lost quorum has the highest one, compared in this order.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

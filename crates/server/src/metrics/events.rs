@@ -37,6 +37,7 @@ impl Events {
             &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let kept = match note {
             Note::Lead { group, .. }
+            | Note::AwaitsVoters { group, .. }
             | Note::Members { group, .. }
             | Note::Behind { group, .. }
             | Note::Installed { group, .. }
@@ -121,6 +122,9 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         }
         Note::Lead { group, term, leader: None } => {
             ("leaderless", format!("no leader of {group} is known since term {term}"))
+        }
+        Note::AwaitsVoters { group, voters, .. } => {
+            ("leaderless", format!("{group} has no leader, and waits for {}", list(voters)))
         }
         Note::Link { peer, up: true } => ("connected", format!("connected to {peer}")),
         Note::Link { peer, up: false } => {

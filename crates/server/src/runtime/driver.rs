@@ -269,6 +269,11 @@ impl Driver {
                 info!(%group, term, %leader, "leader changed");
             }
             Note::Lead { group, term, leader: None } => info!(%group, term, "no leader is known"),
+            Note::AwaitsVoters { group, voters, names } => {
+                let voters = list(voters);
+                let names = names.join(",");
+                warn!(%group, voters, names, "a group has no leader, and waits for these voters");
+            }
             Note::Failover(Failover { group, term, from, cause, outage, .. }) => {
                 info!(%group, term, %from, cause = name_cause(*cause), ?outage, "the new leader commits");
             }

@@ -1,6 +1,6 @@
 //! `endpoint status`, `health` and `hashkv`: query individual members.
 
-use super::fan_out::reach;
+use super::fan_out::reach_advertised;
 use crate::args::env::{ProcessEnv, resolve_option};
 use crate::args::{EndpointArgs, EndpointCommand, value};
 use crate::command::context::ClientContext;
@@ -42,7 +42,7 @@ pub(crate) async fn endpoints(
         return Ok(context.endpoints.clone());
     }
     let members = context.client.send(MemberListRequest { linearizable: true }).await?.members;
-    let responses = join_all(members.iter().map(|member| reach(context, member))).await;
+    let responses = join_all(members.iter().map(|member| reach_advertised(context, member))).await;
     for (member, response) in members.iter().zip(responses) {
         if let Err(Some(url)) = response {
             let name = &member.name;

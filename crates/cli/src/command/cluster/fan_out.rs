@@ -3,10 +3,13 @@
 use crate::command::context::ClientContext;
 use client::wire::{Member, StatusRequest, StatusResponse};
 use client::{Client, MemberStatus};
+use diagnosis::address::address_of;
+use futures_util::StreamExt;
 use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 use tokio::time::timeout;
 
-/// A member that has responded with the expected id.
+/// A member that has responded.
 pub(in crate::command) struct Reached {
     /// A client of this member only.
     pub(in crate::command) client: Client,
@@ -15,6 +18,12 @@ pub(in crate::command) struct Reached {
     pub(in crate::command) status: StatusResponse,
     /// Its consensus protocol.
     pub(in crate::command) protocol: Option<String>,
+}
+
+impl Reached {
+    fn is(&self, member: &Member) -> bool {
+        self.status.header.is_some_and(|header| header.member_id == member.id)
+    }
 }
 
 /// The responses in member order; `None` for a member that is unreachable or does not respond.
@@ -34,26 +43,51 @@ where
     join_all(queries).await
 }
 
-/// Tries a member's URLs in turn, each with the dial timeout, and verifies the member id: `localhost`, for example,
-/// leads to a different member on each machine. The error holds a URL at which another member responded, if any.
-pub(in crate::command) fn reach(
+/// Tries a member's URLs, and then the endpoints, since a tunnel may be the only way to it. Fails like
+/// [`reach_advertised`].
+pub(super) async fn reach(
     context: &ClientContext,
     member: &Member,
-) -> impl Future<Output = Result<Reached, Option<String>>> + Send + 'static {
-    let id = member.id;
-    let time_limit = context.timeouts.dial;
-    let client = |url: &String| Some((url.clone(), context.of(url).ok()?));
-    let clients: Vec<(String, Client)> = member.client_urls.iter().filter_map(client).collect();
-    async move {
-        let mut misrouted_url = None;
-        for (url, client) in clients {
-            let response = timeout(time_limit, client.send(StatusRequest {})).await;
-            let Ok(Ok(MemberStatus { response: status, protocol })) = response else { continue };
-            if status.header.as_ref().is_some_and(|header| header.member_id == id) {
-                return Ok(Reached { client, url, status, protocol });
-            }
-            misrouted_url = Some(url);
-        }
-        Err(misrouted_url)
+) -> Result<Reached, Option<String>> {
+    let advertised = reach_advertised(context, member).await;
+    if advertised.is_ok() {
+        return advertised;
     }
+    let mut others = FuturesUnordered::new();
+    for endpoint in &context.endpoints {
+        if member.client_urls.iter().all(|url| address_of(url) != address_of(endpoint)) {
+            others.push(ask(context, endpoint));
+        }
+    }
+    while let Some(response) = others.next().await {
+        if let Some(reached) = response.filter(|it| it.is(member)) {
+            return Ok(reached);
+        }
+    }
+    advertised
+}
+
+/// Tries a member's URLs in turn, each with the dial timeout, and verifies the member id: `localhost`, for example,
+/// leads to a different member on each machine. The error holds a URL at which another member responded, if any.
+pub(super) async fn reach_advertised(
+    context: &ClientContext,
+    member: &Member,
+) -> Result<Reached, Option<String>> {
+    let mut misrouted_url = None;
+    for url in &member.client_urls {
+        match ask(context, url).await {
+            Some(reached) if reached.is(member) => return Ok(reached),
+            Some(other) => misrouted_url = Some(other.url),
+            None => {}
+        }
+    }
+    Err(misrouted_url)
+}
+
+/// Requests the status of whichever member answers at `url`.
+pub(super) async fn ask(context: &ClientContext, url: &str) -> Option<Reached> {
+    let client = context.of(url).ok()?;
+    let response = timeout(context.timeouts.dial, client.send(StatusRequest {})).await;
+    let MemberStatus { response: status, protocol } = response.ok()?.ok()?;
+    Some(Reached { client, url: url.to_owned(), status, protocol })
 }

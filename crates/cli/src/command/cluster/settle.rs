@@ -72,8 +72,8 @@ fn stuck(leaderless: &[String]) -> String {
     let seconds = STALL_TIMEOUT.as_secs();
     let (why, hint) = match leaderless {
         [] => (String::new(), "trimaran events"),
-        [one] => (format!(": {one} has no leader"), "trimaran shard ls"),
-        all => (format!(": {} have no leader", all.join(", ")), "trimaran shard ls"),
+        [one] => (format!(": {one} has no known leader"), "trimaran shard ls"),
+        all => (format!(": {} have no known leader", all.join(", ")), "trimaran shard ls"),
     };
     format!("no progress for {seconds} s{why}; still waiting\n  try: {hint}\n")
 }
@@ -87,10 +87,10 @@ mod tests {
         let output = stuck(&["orders 11".into()]);
         assert_eq!(
             output,
-            "no progress for 30 s: orders 11 has no leader; still waiting\n  try: trimaran shard ls\n"
+            "no progress for 30 s: orders 11 has no known leader; still waiting\n  try: trimaran shard ls\n"
         );
         assert!(stuck(&[]).starts_with("no progress for 30 s; still waiting"));
-        assert!(stuck(&["a 0".into(), "a 1".into()]).contains("a 0, a 1 have no leader"));
+        assert!(stuck(&["a 0".into(), "a 1".into()]).contains("a 0, a 1 have no known leader"));
     }
 
     #[test]

@@ -6,50 +6,72 @@ use crate::failure::Failure;
 use client::own::{KeyspacesResponse, ListKeyspacesRequest};
 use client::wire::{Member, MemberListRequest};
 use diagnosis::cluster_status::ClusterStatus;
+use std::time::Duration;
 use tokio::time::timeout;
 
-/// Collects the shard status from all reachable members.
-pub(crate) async fn cluster_status(context: &ClientContext) -> Result<ClusterStatus, Failure> {
-    of(context, context.client.send(MemberListRequest { linearizable: true }).await?.members).await
+/// One member's list of keyspaces, and its replicas.
+pub(super) struct ShardReport {
+    /// Whether a leader has confirmed the list.
+    is_current: bool,
+    response: KeyspacesResponse,
 }
 
-/// Collects it from these members. One that gets no current list of keyspaces in time still reports its own replicas.
-pub(crate) async fn of(
-    context: &ClientContext,
-    members: Vec<Member>,
-) -> Result<ClusterStatus, Failure> {
-    // A member without a leader would wait for one and delay the whole command.
+/// Collects the shard status from all reachable members, with a current list of keyspaces.
+pub(crate) async fn cluster_status(context: &ClientContext) -> Result<ClusterStatus, Failure> {
+    let members = context.client.send(MemberListRequest { linearizable: true }).await?.members;
     let time_limit = context.timeouts.dial;
-    let query = move |it: Reached| async move {
-        match timeout(time_limit, it.client.send(ListKeyspacesRequest { serializable: false }))
-            .await
-        {
-            Ok(Ok(report)) => Some((true, report)),
-            _ => Some((
-                false,
-                timeout(time_limit, it.client.send(ListKeyspacesRequest { serializable: true }))
-                    .await
-                    .ok()?
-                    .ok()?,
-            )),
-        }
-    };
-    let responses = query_members(context, &members, query).await;
-    let listed = match responses.iter().flatten().find(|(is_current, _)| *is_current) {
-        Some((_, report)) => report.clone(),
+    let query = move |it: Reached| async move { report(&it, time_limit).await };
+    let reports = query_members(context, &members, query).await;
+    let listed = match reports.iter().flatten().find(|it| it.is_current) {
+        Some(report) => report.response.clone(),
         None => context.client.send(ListKeyspacesRequest { serializable: false }).await?,
     };
+    Ok(merge(listed, members, reports))
+}
+
+/// Asks one member. If it gets no current list of keyspaces in time, it still reports its own replicas.
+pub(super) async fn report(member: &Reached, time_limit: Duration) -> Option<ShardReport> {
+    for is_current in [true, false] {
+        // A member without a leader would wait for one and delay the whole command.
+        if is_current && member.status.leader == 0 {
+            continue;
+        }
+        let request = member.client.send(ListKeyspacesRequest { serializable: !is_current });
+        if let Ok(Ok(response)) = timeout(time_limit, request).await {
+            return Some(ShardReport { is_current, response });
+        }
+    }
+    None
+}
+
+/// The status by these reports, which are in the order of `members`. It needs no quorum; `None` if there is no report.
+pub(super) fn as_reported(
+    members: Vec<Member>,
+    reports: Vec<Option<ShardReport>>,
+) -> Option<ClusterStatus> {
+    // A member on an empty disk lists no keyspaces.
+    let best =
+        reports.iter().flatten().max_by_key(|it| (it.is_current, it.response.keyspaces.len()))?;
+    let is_stale = !best.is_current;
+    let mut status = merge(best.response.clone(), members, reports);
+    status.is_stale = is_stale;
+    Some(status)
+}
+
+fn merge(
+    listed: KeyspacesResponse,
+    members: Vec<Member>,
+    reports: Vec<Option<ShardReport>>,
+) -> ClusterStatus {
     let KeyspacesResponse { keyspaces, held, drained, rebuild, .. } = listed;
     let ids: Vec<u64> = members.iter().map(|member| member.id).collect();
     let mut cluster_status = ClusterStatus::new(keyspaces, members, drained);
     cluster_status.rebuild = rebuild;
     cluster_status.add(held, None);
-    for (member, response) in ids.into_iter().zip(responses) {
-        let Some((_, report)) = response else { continue };
-        cluster_status.add(report.held, Some(member));
-        cluster_status.encryption.extend(report.encryption.map(|state| (member, state)));
-        cluster_status.joining.extend(report.joining.then_some(member));
-        cluster_status.open_ports.extend(report.open_ports.map(|open| (member, open)));
+    for (member, report) in ids.into_iter().zip(reports) {
+        if let Some(report) = report {
+            cluster_status.add_report(member, report.response);
+        }
     }
-    Ok(cluster_status)
+    cluster_status
 }

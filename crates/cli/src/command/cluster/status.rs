@@ -1,6 +1,6 @@
 //! `status`: summarizes the health of the cluster on one screen.
 
-use super::fan_out::{Reached, reach};
+use super::fan_out::{ask, reach};
 use super::settle::POLL_INTERVAL;
 use super::shards;
 use crate::args::ClusterStatusArgs;
@@ -9,12 +9,11 @@ use crate::failure::Failure;
 use crate::output::{Out, note, write};
 use crate::print;
 use client::Client;
-use client::own::{Held, ListKeyspacesRequest, UpgradeStatusRequest};
-use client::wire::{AuthStatusRequest, Member, MemberListRequest, StatusRequest};
+use client::own::UpgradeStatusRequest;
+use client::wire::{AuthStatusRequest, Member, MemberListRequest};
 use diagnosis::address::{address_of, is_loopback};
-use diagnosis::health::{
-    ClusterHealth, FLEXIBLE_PROTOCOL, HealthState, NodeHealth, may_have_quorum,
-};
+use diagnosis::cluster_status::Liveness;
+use diagnosis::health::{ClusterHealth, HealthState, NodeHealth};
 use diagnosis::summary::sort_members;
 use diagnosis::upgrade::Upgrade;
 use futures_util::future::join_all;
@@ -32,7 +31,7 @@ pub(crate) async fn run(
     if health.state > HealthState::Degraded { Err(Failure::unhealthy()) } else { Ok(()) }
 }
 
-/// Polls until the cluster is healthy and new members vote, without a time limit, and prints the remaining problems.
+/// Polls until the cluster is healthy and every member votes where it should, without a time limit, and prints the remaining problems.
 async fn healthy(context: &ClientContext) -> ClusterHealth {
     let mut printed = String::new();
     loop {
@@ -60,39 +59,36 @@ pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHeal
     let (mut members, source) = members(context).await?;
     sort_members(&mut members);
     let time_limit = context.timeouts.dial;
-    let responses = join_all(members.iter().map(|member| {
-        let reaching = reach(context, member);
-        async move {
-            let reached = reaching.await?;
-            let replica = default_replica(&reached, time_limit).await;
-            Ok::<_, Option<String>>((reached, replica))
-        }
-    }));
-    let (responses, clusters) = tokio::join!(responses, clusters(context, &members));
+    let reaching = join_all(members.iter().map(|member| reach(context, member)));
+    let (responses, clusters) = tokio::join!(reaching, clusters(context, &members));
+    // The members report only now, so that they have had as long as this command to notice a silent one.
+    let reports = responses
+        .iter()
+        .map(|it| async move { shards::report(it.as_ref().ok()?, time_limit).await });
+    let cluster_status = shards::as_reported(members.clone(), join_all(reports).await);
+    let knows_leader = responses.iter().flatten().any(|it| it.status.leader != 0);
+    let has_answer = responses.iter().any(Result::is_ok);
     let mut nodes = Vec::with_capacity(members.len());
     let mut protocol = None;
     for (member, response) in members.into_iter().zip(responses) {
-        let mut node = NodeHealth { member, status: None, misrouted_url: None, replica: None };
+        let liveness = match &cluster_status {
+            Some(status) => status.liveness(&member),
+            // The members would elect a leader if they heard enough of the others.
+            None if has_answer && !knows_leader => Liveness::Silent,
+            None => Liveness::Unknown,
+        };
+        let mut node = NodeHealth { member, status: None, misrouted_url: None, liveness };
         match response {
-            Ok((reached, replica)) => {
+            Ok(reached) => {
                 protocol = protocol.or(reached.protocol);
                 node.status = Some(reached.status);
-                node.replica = replica;
             }
             Err(url) => node.misrouted_url = url,
         }
         nodes.push(node);
     }
-    // Listing keyspaces needs a quorum; without one the request would only time out.
-    let cluster_status = if may_have_quorum(&nodes) {
-        let there = nodes.iter().filter(|node| node.status.is_some());
-        let there = there.map(|node| node.member.clone()).collect();
-        // Each member has its time to be reached, to list the keyspaces, and to fall back to its own copy.
-        timeout(time_limit * 4, shards::of(context, there)).await.ok().and_then(Result::ok)
-    } else {
-        None
-    };
-    let (has_users, upgrade) = if cluster_status.is_some() {
+    // Without a quorum these requests would only time out.
+    let (has_users, upgrade) = if cluster_status.as_ref().is_some_and(|it| !it.is_stale) {
         tokio::join!(has_users(&context.client), upgrade(&context.client, time_limit))
     } else {
         (None, None)
@@ -104,17 +100,6 @@ pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHeal
     Ok(ClusterHealth { has_users, upgrade, ..health })
 }
 
-/// A member's report of its replica of `default`, if its protocol allows quorums other than majorities.
-async fn default_replica(member: &Reached, time_limit: Duration) -> Option<Held> {
-    member.protocol.as_deref().filter(|protocol| *protocol == FLEXIBLE_PROTOCOL)?;
-    let report =
-        timeout(time_limit, member.client.send(ListKeyspacesRequest { serializable: true }))
-            .await
-            .ok()?
-            .ok()?;
-    report.held.into_iter().min_by_key(|held| held.group)
-}
-
 /// The addresses that answer for each cluster id, of the endpoints and the members' client URLs. A member's loopback
 /// URL counts only if the endpoints are local too: it leads to whatever runs on this machine.
 async fn clusters(context: &ClientContext, members: &[Member]) -> BTreeMap<u64, Vec<String>> {
@@ -123,13 +108,7 @@ async fn clusters(context: &ClientContext, members: &[Member]) -> BTreeMap<u64, 
     let urls =
         context.endpoints.iter().chain(advertised.filter(|url| is_local || !is_loopback(url)));
     let urls: BTreeMap<&str, &String> = urls.map(|url| (address_of(url), url)).collect();
-    let ids = urls.values().map(|url| {
-        let client = context.of(url).ok();
-        let time_limit = context.timeouts.dial;
-        async move {
-            timeout(time_limit, client?.send(StatusRequest {})).await.ok()?.ok()?.response.header
-        }
-    });
+    let ids = urls.values().map(|url| async move { ask(context, url).await?.status.header });
     let mut clusters: BTreeMap<u64, Vec<String>> = BTreeMap::new();
     for (address, header) in urls.keys().zip(join_all(ids).await) {
         if let Some(header) = header {

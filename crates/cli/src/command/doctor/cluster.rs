@@ -11,7 +11,6 @@ use client::Client;
 use client::wire::{
     AuthUserGetRequest, AuthUserListRequest, HashKvRequest, HashKvResponse, Member,
 };
-use diagnosis::cluster_status::ClusterStatus;
 use diagnosis::doctor::facts::{ClusterFacts, Discovery, Obstacle};
 use diagnosis::doctor::metrics::MemberMetrics;
 use diagnosis::health::ClusterHealth;
@@ -60,7 +59,7 @@ async fn discovery(
     members: &[Member],
     health: &ClusterHealth,
 ) -> Discovery {
-    if !health.cluster_status.as_ref().is_some_and(ClusterStatus::has_consul) {
+    if !health.cluster_status.as_ref().is_some_and(|it| it.has_consul() && !it.is_stale) {
         return Discovery::default();
     }
     let urls = query_members(context, members, |it: Reached| async { Some(it.url) }).await;

@@ -13,7 +13,7 @@ use crate::output::{Out, note};
 use client::own::rebuild_plan::Kind;
 use client::own::{Keyspace, LostShard, Shard};
 use client::wire::{Member, MemberListRequest};
-use diagnosis::cluster_status::{ClusterStatus, recency};
+use diagnosis::cluster_status::{ClusterStatus, Liveness, recency};
 use diagnosis::size::size;
 use server::upload::{SavedKeyspace, ShardSubset, UploadScope};
 use std::collections::BTreeSet;
@@ -46,6 +46,7 @@ pub(super) async fn run(
     }
     let old = status.keyspace(name).ok_or_else(|| unknown(name))?;
     check_settled(status, old)?;
+    check_silent(status, old)?;
     let saved =
         args.from.as_ref().map(|path| find(path, &args.decryption, name, name)).transpose()?;
     let cluster = context
@@ -194,6 +195,31 @@ fn check_settled(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(), Fail
     Err(Failure::error(format!(
         "nothing was changed: shard {number} has a leader, but most of its holders do not answer this command\n  try: again in some seconds, where all running members can be reached"
     )))
+}
+
+/// A holder that only this command cannot reach is not lost, and may have the newest data.
+fn check_silent(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(), Failure> {
+    let holders: BTreeSet<u64> =
+        keyspace.shards.iter().filter_map(|it| status.lost_holders(it)).flatten().collect();
+    for member @ Member { id, name, .. } in &status.members {
+        if !holders.contains(id) || status.has_reported(*id) {
+            continue;
+        }
+        match status.liveness(member) {
+            Liveness::Silent => {}
+            Liveness::Unknown => {
+                note!(
+                    "Warning: {name} does not answer this command, and it is unknown whether it runs."
+                );
+            }
+            Liveness::Heard => {
+                return Err(Failure::error(format!(
+                    "nothing was changed: {name} does not answer this command, but other members hear it\n  try: again where all running members can be reached"
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// `None` if enough holders answer to elect a leader.

@@ -1,5 +1,6 @@
 //! Checks for members that do not respond, report errors or lag.
 
+use crate::cluster_status::Liveness;
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
 use crate::health::{
@@ -17,6 +18,7 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
         (state, _) if state > HealthState::Unknown => {
             "some or all keys cannot be written".to_owned()
         }
+        (HealthState::Unknown, _) => "it is unknown whether all keys can be written".to_owned(),
         (_, 0) => "no other node can be lost".to_owned(),
         (_, spare) => format!("only {spare} more can be lost"),
     };
@@ -30,6 +32,15 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
             let remedy =
                 format!("start it with --join {endpoint}, or: trimaran member remove {id:x}");
             return Finding::new(Severity::Critical, problem, impact.clone(), remedy);
+        }
+        if node.may_run() {
+            let is_heard = node.liveness == Liveness::Heard;
+            return Finding::new(
+                if is_heard { Severity::Warning } else { Severity::Critical },
+                node.trouble().unwrap_or_default(),
+                "it is not checked, and clients here may not reach it",
+                node.access_hint().unwrap_or_default(),
+            );
         }
         if node.member.is_offline && cluster.health.state <= HealthState::Degraded {
             let remedy = format!("start it, then: trimaran node online {argument}");
@@ -51,7 +62,7 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
         }
         // Removing a member needs a majority.
         let remedy = match cluster.health.state {
-            _ if node.misrouted_url.is_some() => node.misrouting_hint().unwrap_or_default(),
+            _ if node.misrouted_url.is_some() => node.access_hint().unwrap_or_default(),
             _ if node.member.client_urls.is_empty() => {
                 "start it; if it is running, add it to --endpoints".to_owned()
             }

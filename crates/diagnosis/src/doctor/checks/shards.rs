@@ -10,30 +10,36 @@ use std::collections::BTreeSet;
 /// The replica count that tolerates one failure.
 const COPIES: usize = 3;
 
-/// Shards that cannot be written: without a majority, or without a leader.
+/// The remedy if members that may be running do not answer the caller.
+const ASK_ELSEWHERE: &str = "repeat the command where all members can be reached";
+
+/// Groups that cannot be written, for lack of a majority or of a leader, and those of which that is unknown.
 pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
+    let metadata = &cluster.health.leaderless_metadata;
     let of = |served: &KeyspaceHealth| {
-        let KeyspaceHealth { name, shards, lost, stalled, .. } = served;
+        let KeyspaceHealth { name, shards, lost, stalled, unknown, .. } = served;
         let leaderless = served.leaderless();
         let part = |some: usize| match shards {
             1 => name.clone(),
             _ => format!("{some} of {shards} shards of {name}"),
         };
         let is_alone = name != "default"
+            && metadata.as_ref().is_none_or(|it| it.lost == 0)
             && cluster.health.keyspaces.iter().all(|it| it.name != "default" || it.lost == 0);
         let rescue =
             if is_alone { format!("shard recover {name}") } else { "unsafe-recover --help".into() };
-        let back = match cluster.unreachable().next() {
+        let back = match cluster.unreachable().find(|node| !node.may_run()) {
             Some(_) => format!(
-                "start the unreachable members; only if their data is permanently lost, see: trimaran {rescue}"
+                "start the unreachable members, or repair the network to them; only if their data is permanently lost, see: trimaran {rescue}"
             ),
+            None if cluster.unreachable().next().is_some() => ASK_ELSEWHERE.to_owned(),
             None => format!(
                 "check the links between the members; if holders were removed, do not start them, and see: trimaran {rescue}"
             ),
         };
         let lost = lost - stalled;
         let lost = (lost > 0).then(|| {
-            let problem = format!("no quorum is reachable for {}", part(lost));
+            let problem = served.with_awaited(format!("no quorum is reachable for {}", part(lost)));
             Finding::new(Severity::Critical, problem, "writes to it fail", back)
         });
         let stalled = (*stalled > 0).then(|| {
@@ -43,7 +49,7 @@ pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
             Finding::new(Severity::Critical, problem, "writes to it block", remedy)
         });
         let leaderless = (leaderless > 0).then(|| {
-            let problem = format!("no leader for {}", part(leaderless));
+            let problem = served.with_awaited(format!("no leader for {}", part(leaderless)));
             let impact = "writes to it block";
             Finding::new(
                 Severity::Critical,
@@ -52,9 +58,14 @@ pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
                 "if this persists: trimaran events --code leaderless",
             )
         });
-        lost.into_iter().chain(stalled).chain(leaderless)
+        let unknown = (*unknown > 0).then(|| {
+            let problem = format!("the quorum of {} is unknown", part(*unknown));
+            let impact = "too few of its holders answer here";
+            Finding::new(Severity::Warning, problem, impact, ASK_ELSEWHERE)
+        });
+        lost.into_iter().chain(stalled).chain(leaderless).chain(unknown)
     };
-    Some(cluster.health.keyspaces.iter().flat_map(of).collect())
+    Some(cluster.health.keyspaces.iter().chain(metadata).flat_map(of).collect())
 }
 
 /// Moves that make no progress.

@@ -145,9 +145,7 @@ async fn respond(
         return Err(Status::WRONG_RESPONSE);
     };
     let rebuild = rebuild.map(|it| rebuild_messages::to_wire(*it));
-    let held = held.into_iter().map(held_to_wire).collect();
     let drained = drained.into_iter().map(|node| node.0).collect();
-    let open_ports = Some(dispatcher.settings.open_ports);
     let names = || keyspaces.iter().map(|it| it.name.as_str()).chain(["default"]);
     let current = names().find(|it| KeyspaceId::named(it) == call.keyspace);
     let current = current.unwrap_or_default().to_owned();
@@ -158,17 +156,23 @@ async fn respond(
     };
     // Without a leader a restarted member cannot tell whether it votes, and the missing leader is what matters.
     let joining = status.non_voting || status.lacks_vote && status.leader.is_some();
-    let encryption = Some(dispatcher.encryption());
-    Ok(wire::KeyspacesResponse {
-        keyspaces,
-        held,
-        drained,
-        open_ports,
-        current,
-        joining,
-        encryption,
-        rebuild,
-    })
+    let own = own_report(dispatcher, held);
+    Ok(wire::KeyspacesResponse { keyspaces, drained, current, joining, rebuild, ..own })
+}
+
+/// What this node reports of its replicas, its ports and its keys.
+pub(in crate::frontend) fn own_report(
+    dispatcher: &Dispatcher,
+    replicas: Vec<ShardStatus>,
+) -> wire::KeyspacesResponse {
+    let mut replicas = replicas.into_iter().map(held_to_wire).peekable();
+    wire::KeyspacesResponse {
+        metadata: replicas.next_if(|it| it.group == GroupId::METADATA.0),
+        held: replicas.collect(),
+        open_ports: Some(dispatcher.settings.open_ports),
+        encryption: Some(dispatcher.encryption()),
+        ..Default::default()
+    }
 }
 
 /// Parses a protocol name. An empty name selects the cluster's default.
@@ -183,7 +187,7 @@ fn parse_protocol(name: &str) -> Result<Option<ProtocolKind>, Status> {
     }
 }
 
-pub(in crate::frontend) fn held_to_wire(held: ShardStatus) -> wire::Held {
+fn held_to_wire(held: ShardStatus) -> wire::Held {
     let ShardStatus { group, leader, term, revision, keys, bytes, non_voting, read_only, .. } =
         held;
     let ids = |nodes: Vec<NodeId>| nodes.into_iter().map(|node| node.0).collect();
@@ -201,6 +205,7 @@ pub(in crate::frontend) fn held_to_wire(held: ShardStatus) -> wire::Held {
         bytes,
         voters: ids(held.voters),
         reached: ids(held.reached),
+        reaches_quorum: held.reaches_quorum,
         non_voting,
         read_only,
         quota: held.quota,

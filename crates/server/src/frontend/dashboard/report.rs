@@ -8,7 +8,6 @@ use crate::peer::report::Reporter;
 use base::Revision;
 use dashboard::report::{EVENTS_MAX, MemberReport};
 use futures_util::future::{BoxFuture, FutureExt};
-use proto::trimaranpb::KeyspacesResponse;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -31,7 +30,7 @@ pub(super) async fn report(probe: &Probe, hash_revision: u64) -> Option<MemberRe
     let dispatcher = &probe.dispatcher;
     let status = probe.node_status().await.ok()?;
     let header = dispatcher.header_in(status.term).at(status.state.revision);
-    let held = probe.replicas().await.into_iter().map(keyspaces::held_to_wire).collect();
+    let keyspaces = keyspaces::own_report(dispatcher, probe.replicas().await);
     let has_revision = (1..=status.state.revision.0).contains(&hash_revision);
     let hash = if has_revision { probe.hash(Revision(hash_revision)).await } else { None };
     let hash = hash.and_then(|response| hash_in(response, header).ok());
@@ -43,12 +42,7 @@ pub(super) async fn report(probe: &Probe, hash_revision: u64) -> Option<MemberRe
         now_ms: clock::wall_ms(),
         status: status_to_wire(dispatcher, &status, header),
         protocol: status.protocol.name().into(),
-        keyspaces: KeyspacesResponse {
-            held,
-            open_ports: Some(dispatcher.settings.open_ports),
-            encryption: Some(dispatcher.encryption()),
-            ..Default::default()
-        },
+        keyspaces,
         metrics: metrics.split_inclusive('\n').filter(is_used).collect(),
         hash: hash.map(|(hash, header)| api::etcd::maintenance::hashed_kv(hash, header)),
         events: events.into_iter().map(events::to_wire).collect(),

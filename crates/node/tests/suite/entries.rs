@@ -7,7 +7,7 @@ use bytes::Bytes;
 use consensus::kind::ProtocolKind;
 use metadata::bootstrap::{Bootstrap, MemberSpec};
 use metadata::keyspace::{Keyspace, Partition, ServiceKind, Shard};
-use metadata::member::{Member, Site};
+use metadata::member::{Member, Role, Site};
 use metadata::state::change::Change;
 use metadata::users::{Caller, UsersChange};
 use metadata::version::{Supported, Version};
@@ -223,6 +223,8 @@ fn golden_entries_of_the_metadata_are_unchanged() {
         Change::Leave(node),
         Change::Incarnation { node, incarnation: Incarnation(3) },
         Change::Join(Member::new(node, "a".into(), urls())),
+        Change::Arrive(Member { role: Role::Standby, ..Member::new(node, "a".into(), urls()) }),
+        Change::Followed { node, since: Index(4) },
         Change::Promote(node),
         Change::Demote(node),
         Change::Confirm(vec![server.clone()]),

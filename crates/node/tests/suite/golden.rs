@@ -12,7 +12,7 @@ use journal::disk::{Disk, DiskDone, DiskOp};
 use journal::memory::MemoryDisk;
 use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use model::contract::Response as _;
-use node::event::{Body, Request, Response, ServiceResponse};
+use node::event::{Body, Request, Response, ServiceResponse, Version};
 use node::lane::boot::{BootOptions, ProtocolKind, boot};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -186,6 +186,8 @@ fn golden_directories_open_and_hold_what_was_acknowledged() {
             KEYS.into_iter().for_each(|key| assert_in_all_apis(&mut cluster, at, key));
         }
         assert_eq!(revision(&cluster.put(1, "after", "4")).0, KEYS.len() as u64 + 2);
+        let version = cluster.status(0).version.cluster;
+        assert_eq!(version == Version::V1, release == "0.1", "a directory keeps its version");
     }
 }
 

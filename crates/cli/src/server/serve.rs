@@ -15,6 +15,11 @@ use tokio::time::timeout;
 
 const EXPLAIN_AFTER: Duration = Duration::from_secs(10);
 
+/// How often the progress of a copy is looked at.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
+/// How long systemd is asked to wait for the next progress. One chunk may take a minute on a slow link.
+const PROGRESS_TIMEOUT_USEC: u32 = 90_000_000;
+
 /// Why a node has ended without an error.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Ending {
@@ -50,7 +55,7 @@ pub(super) fn serve(
                 tokio::select! {
                     () = stop.asked() => tracing::info!("stopping"),
                     () = server.leave_asked() => tracing::info!("stopping at a client's request; the node stays a member"),
-                    (never, ..) = async { tokio::join!(report(server, &mut hangups, &reload), feed_watchdog(server), explain_wait(server, &data_dir)) } => match never {},
+                    (never, ..) = async { tokio::join!(report(server, &mut hangups, &reload), feed_watchdog(server), extend_start(server), explain_wait(server, &data_dir)) } => match never {},
                 }
                 notify(&[NotifyState::Stopping, NotifyState::Status("handing over leadership")]);
             };
@@ -96,6 +101,19 @@ async fn report(server: &Server, hangups: &mut Signal, reload: impl Fn()) -> Inf
         if is_ready {
             notify(&[NotifyState::Ready, NotifyState::Status("serving")]);
         }
+    }
+}
+
+/// A member is ready only once it has the data, which may take longer than a unit allows for its start.
+async fn extend_start(server: &Server) {
+    let mut reported = 0;
+    while timeout(PROGRESS_INTERVAL, server.ready()).await.is_err() {
+        let progress = server.copy_progress();
+        if progress != reported {
+            let status = NotifyState::Status("copying the data of the cluster");
+            notify(&[NotifyState::ExtendTimeoutUsec(PROGRESS_TIMEOUT_USEC), status]);
+        }
+        reported = progress;
     }
 }
 

@@ -71,6 +71,7 @@ mod sim;
 mod soak;
 mod stall;
 mod status;
+mod systemd;
 mod tls;
 mod tokens;
 mod torture;

@@ -182,6 +182,12 @@ impl Job {
         Self::new(JobKind::Drop(Some(Box::new(machine))))
     }
 
+    /// Whether it saves or installs a checkpoint of another node.
+    #[must_use]
+    pub const fn is_of_copy(&self) -> bool {
+        matches!(self.kind, JobKind::Save(_) | JobKind::Install(_))
+    }
+
     /// Returns the next operation, or `None` once the job has finished or failed. The caller must report the result
     /// to [`Job::on_done`] before calling this again.
     pub fn next_op(&mut self) -> Option<DiskOp> {

@@ -19,6 +19,19 @@ impl Lane {
         Some(self.host.groups.get(group)?.machine().applied())
     }
 
+    /// How many entries this node has of the logs that it copies: those that do not reach the entry which adds it yet.
+    #[must_use]
+    pub fn copied_entries(&self) -> u64 {
+        let mut count = 0;
+        for (_, replica) in self.host.groups.iter() {
+            let log = &replica.log;
+            if !log.members().votes(log.me) && !log.members().learns(log.me) {
+                count += log.protocol().status().last.0;
+            }
+        }
+        count
+    }
+
     /// The state of the encryption of its files. [`crate::event::Note::Encryption`] reports each change.
     #[must_use]
     pub fn encryption(&self) -> EncryptionStatus {

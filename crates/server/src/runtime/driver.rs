@@ -113,6 +113,9 @@ impl EventLoop for Driver {
             self.metrics.counted.failure_timeout(peer, self.lane.failure_timeout(now, peer));
         }
         self.last_turn = now;
+        if !*self.ready.borrow() {
+            self.metrics.copied_entries.set(self.lane.copied_entries());
+        }
         let ordered = self.waiting.clients.len().min(self.lane.pending_requests());
         if self.waiting.requests.len() + ordered > IDLE_REQUESTS_MAX
             || self.writing > IDLE_WRITE_BYTES_MAX

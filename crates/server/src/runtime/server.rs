@@ -290,6 +290,13 @@ impl Server {
         self.ready.clone().wait_for(|ready| *ready).await.is_ok()
     }
 
+    /// A number that changes when a node that is not ready has copied more data from the others. It begins at zero.
+    pub fn copy_progress(&self) -> u64 {
+        let Some(probe) = &self.probe else { return 0 };
+        let metrics = probe.dispatcher.metrics();
+        metrics.copy_operations.get() + metrics.copied_entries.get()
+    }
+
     /// Once the node is ready, follows its `zoo.cfg`, if it has one.
     async fn follow_file(&self, config: &ServerConfig) -> Option<ServerError> {
         let follower =

@@ -70,6 +70,9 @@ fn serve(mut disk: RealDisk, waiting: &Receiver<Job>, inbox: &Inbox, metrics: &M
                     if writes {
                         metrics.wrote_checkpoint_file(begun.elapsed());
                     }
+                    if job.is_of_copy() {
+                        metrics.copy_operations.inc();
+                    }
                     job.on_done(done);
                     jobs.push_back(job);
                 }

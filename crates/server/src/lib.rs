@@ -22,6 +22,6 @@ pub use error::{LayoutError, ServerError};
 pub use offline::{backup, rescue, upload, zookeeper_export};
 pub use os::{disk, memory};
 pub use peer::admission::rehearse_peers;
-pub use peer::join::join_by_peer_urls;
+pub use peer::join::{await_readmission, join_by_peer_urls};
 pub use runtime::server::{Server, check_start, run};
 pub use transport::listen::Listeners;

@@ -4,7 +4,7 @@ use crate::failure::Failure;
 use crate::os::signals::Stop;
 use sd_notify::NotifyState;
 use server::Server;
-use server::config::ServerConfig;
+use server::config::{ServerConfig, has_node};
 use server::error::ServerError;
 use std::convert::Infallible;
 use std::io::Write;
@@ -20,14 +20,6 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 /// How long systemd is asked to wait for the next progress. One chunk may take a minute on a slow link.
 const PROGRESS_TIMEOUT_USEC: u32 = 90_000_000;
 
-/// Why a node has ended without an error.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Ending {
-    Stopped,
-    /// It is no longer a member.
-    Removed,
-}
-
 /// Reads and checks the master keys, before a start changes a file or the members.
 pub(super) fn load_keys(config: &mut ServerConfig) -> Result<(), Failure> {
     config.loaded_keys = config.master_keys().map_err(failure)?;
@@ -40,7 +32,7 @@ pub(super) fn serve(
     mut config: ServerConfig,
     mut banner: &str,
     reload: impl Fn(),
-) -> Result<Ending, Failure> {
+) -> Result<(), Failure> {
     crate::os::block_on(async {
         // Before anything runs, so that no signal is missed.
         let mut stop = Stop::listen()?;
@@ -48,31 +40,52 @@ pub(super) fn serve(
             .map_err(|why| Failure::io("install signal handlers", &why))?;
         let data_dir = config.data_dir.clone();
         loop {
+            if config.joining.is_none() && config.former_member().is_some() {
+                notify(&[NotifyState::Status("removed; waiting to be added again")]);
+                tokio::select! {
+                    () = stop.asked() => return Ok(()),
+                    outcome = server::await_readmission(&mut config) => outcome.map_err(failure)?,
+                    ((), never) = async { tokio::join!(feed_watchdog(async || true), std::future::pending::<Infallible>()) } => match never {},
+                }
+            }
+            // ZooKeeper's servers wait for the next `reconfig`. Consul's add themselves, so only a start may bring one back:
+            // a start that finds an earlier removal.
+            let is_of_file = config.server_file.is_some();
+            let mut outlasts_removal =
+                is_of_file || config.removed_dir.is_some() && has_node(&data_dir);
             let supervise = async |server: &Server| {
+                let confirm = async {
+                    if outlasts_removal && !is_of_file {
+                        server.confirmed().await;
+                        outlasts_removal = false;
+                    }
+                };
                 // A closed stdout must not stop the node.
                 let _ = std::io::stdout().write_all(std::mem::take(&mut banner).as_bytes());
                 notify(&[NotifyState::Status("waiting for a quorum")]);
                 tokio::select! {
                     () = stop.asked() => tracing::info!("stopping"),
                     () = server.leave_asked() => tracing::info!("stopping at a client's request; the node stays a member"),
-                    (never, ..) = async { tokio::join!(report(server, &mut hangups, &reload), feed_watchdog(server), extend_start(server), explain_wait(server, &data_dir)) } => match never {},
+                    (never, ..) = async { tokio::join!(report(server, &mut hangups, &reload), feed_watchdog(async || server.responds().await), confirm, extend_start(server), explain_wait(server, &data_dir)) } => match never {},
                 }
                 notify(&[NotifyState::Stopping, NotifyState::Status("handing over leadership")]);
             };
             let Err(error) = server::run(config.clone(), supervise).await else {
-                return Ok(Ending::Stopped);
+                return Ok(());
             };
             // They may have been rotated since.
             config.loaded_keys = None;
-            if matches!(
-                error,
-                ServerError::Removed | ServerError::Rejoin { .. } | ServerError::PeerUrlFound(_)
-            ) {
+            // The text of a removal says what to do with a directory that has stayed.
+            let has_stayed = matches!(error, ServerError::Removed) && config.removed_dir.is_none();
+            if has_stayed
+                || matches!(error, ServerError::Rejoin { .. } | ServerError::PeerUrlFound(_))
+            {
                 tracing::warn!("{error}");
             }
             match error {
+                ServerError::Removed if outlasts_removal => config.joining = None,
                 // Exit successfully, so that a service manager does not restart a removed member.
-                ServerError::Removed => return Ok(Ending::Removed),
+                ServerError::Removed => return Ok(()),
                 ServerError::Rejoin { joining, token } => {
                     config.joining = Some(*joining);
                     config.token = token.unwrap_or(config.token);
@@ -132,9 +145,9 @@ async fn explain_wait(server: &Server, data_dir: &Path) {
 }
 
 /// The watchdog restarts a node whose event loop hangs. A restart cannot bring back a quorum, so none is needed.
-async fn feed_watchdog(server: &Server) {
+async fn feed_watchdog(responds: impl AsyncFn() -> bool) {
     let Some(limit) = sd_notify::watchdog_enabled() else { return };
-    while server.responds().await {
+    while responds().await {
         notify(&[NotifyState::Watchdog]);
         tokio::time::sleep(limit / 4).await;
     }

@@ -160,7 +160,7 @@ fn servers_that_all_name_one_of_them_form_a_cluster_and_are_replaced_by_leaving(
     assert_eq!(first.process.wait(), Some(0));
     assert!(dir.join("127.56.9.1/trimaran.removed").exists());
     second.wait_for_count("/v1/status/peers", 3);
-    let again = consul(&dir, "agent -server -bootstrap -data-dir 127.56.9.1 -bind 127.56.9.1");
+    let again = consul(&dir, "agent -server -bootstrap -data-dir 127.56.9.1 -bind 127.56.9.5");
     assert!(again.err.contains("a new server needs a cluster"), "{again:?}");
 
     leave(&second).ok();

@@ -98,6 +98,20 @@ impl Ensemble {
         });
     }
 
+    /// Runs `reconfig` with ZooKeeper's own client.
+    fn zk_cli_reconfig(&self, at: usize, arguments: &str) {
+        let script = self.home.join("script");
+        let lines = format!("addauth digest super:test\nreconfig {}\nquit\n", arguments.trim());
+        std::fs::write(&script, lines).expect("a file");
+        let mut tool = std::process::Command::new("zkCli.sh");
+        tool.stdin(std::fs::File::open(script).expect("it was written"));
+        let said = crate::harness::output(
+            tool,
+            &["-server", &format!("127.0.0.1:{}", self.ports[&at].client)],
+        );
+        assert!(said.out.contains("Committed new configuration"), "{said:?}");
+    }
+
     fn wait_for_synced_followers(&self, count: usize) {
         let line = format!("zk_synced_followers\t{count}\n");
         let mut ports = self.running.keys().map(|number| self.ports[number].client).cycle();
@@ -299,4 +313,59 @@ fn reconfig_rewrites_the_dynamic_files() {
     });
     reconfig(&mut ensemble.administrator(1), [None, Some("2"), None], -1).unwrap();
     wait_until("the removed server has no line", || read(&files[0]) == ensemble.line(1) + &late);
+}
+
+/// Pravega's operator does this for each pod. The server exited at every start, but was listed.
+#[test]
+#[ignore = "needs zkCli.sh"]
+fn a_removed_observer_that_is_added_as_a_participant_comes_back_by_itself() {
+    let mut ensemble = Ensemble::new("ensemble-readded", &[1, 2, 3]);
+    let lines = ensemble.lines(&[1, 2]) + &ensemble.line(3).replace("participant", "observer");
+    [1, 2].into_iter().for_each(|number| ensemble.start(number, &format!("{RECONFIG}{lines}")));
+    ensemble.start(3, &lines.replace("server.3=127.0.0.1", "server.3=0.0.0.0"));
+    ensemble.wait_for(3, "/zookeeper/config", &lines);
+    ensemble.zk_cli_reconfig(1, "-remove 3");
+    ensemble.zk_cli_reconfig(1, &format!("-add {}", ensemble.line(3)));
+    ensemble.wait_for_synced_followers(2);
+    ensemble.wait_until_a_loss_is_tolerated(1);
+    ensemble.running.remove(&1);
+    wait_until("the other two write", || ensemble.client(3).set("/kept", "new").is_ok());
+}
+
+#[test]
+#[ignore = "long"]
+fn only_reconfig_brings_a_removed_server_back_whether_it_was_restarted_or_has_missed_its_removal() {
+    let mut ensemble = Ensemble::new("ensemble-returns", &[1, 2, 3]);
+    let all = format!("{RECONFIG}{}", ensemble.lines(&[1, 2, 3]));
+    [1, 2, 3].into_iter().for_each(|number| ensemble.start(number, &all));
+    ensemble.client(1).set("/kept", "old").expect("a write");
+    ensemble.wait_until_a_loss_is_tolerated(1);
+    let change = |ensemble: &Ensemble, add: Option<&str>, remove: Option<&str>| {
+        reconfig(&mut ensemble.administrator(1), [add, remove, None], -1).expect("it is done");
+    };
+    let third = ensemble.line(3);
+    let log = ensemble.dir(3).join("log");
+    change(&ensemble, None, Some("3"));
+    logged(&log, "waits until it is added again");
+    // All files are outdated now. With the last one a new server would found a cluster.
+    ensemble.start(2, &all);
+    for lines in [&all, &third] {
+        ensemble.start(3, lines);
+        logged(&log, "no member has the peer URL");
+    }
+    ensemble.wait_for(2, "/zookeeper/config", &ensemble.lines(&[1, 2]));
+    change(&ensemble, Some(&third), None);
+    ensemble.wait_for(3, "/kept", "old");
+    ensemble.wait_until_a_loss_is_tolerated(1);
+
+    ensemble.running.remove(&3);
+    wait_until("the other two write", || ensemble.client(1).set("/kept", "new").is_ok());
+    change(&ensemble, None, Some("3"));
+    change(&ensemble, Some(&third.replace("participant", "observer")), None);
+    ensemble.start(3, &all);
+    ensemble.wait_for_mode(3, "observer");
+    ensemble.wait_for(3, "/kept", "new");
+    let names =
+        ensemble.dir(3).join("trimaran").read_dir().unwrap().flatten().map(|it| it.file_name());
+    assert_eq!(names.filter(|it| it.to_string_lossy().contains("removed")).count(), 1);
 }

@@ -150,6 +150,19 @@ impl ControlPlane {
                 return Err(NotProposed::LearnerBehind.into());
             }
             MemberChange::Promote(node) => Change::Promote(node),
+            MemberChange::Readmit { former, peer_urls } => {
+                if host
+                    .metadata()
+                    .and_then(|it| it.gone(former))
+                    .is_none_or(|urls| *urls != peer_urls)
+                {
+                    return Ok(Some(crate::event::Response::Unchanged(
+                        crate::event::MemberError::Unknown,
+                    )));
+                }
+                let change = MemberChange::Add { peer_urls, learner: false };
+                return self.change_members(host, now, id, request, change, out);
+            }
             MemberChange::Update { node, peer_urls } => Change::Move { node, peer_urls },
             MemberChange::RaiseVersion(version) => Change::RaiseVersion(version),
             MemberChange::Remove(node) => {

@@ -170,6 +170,13 @@ pub enum MemberChange {
     Promote(NodeId),
     /// Remove a member permanently.
     Remove(NodeId),
+    /// Add a removed member again, under a new id. Only a node asks, for a peer that has proved these URLs to be its own.
+    Readmit {
+        /// The id under which it was removed.
+        former: NodeId,
+        /// They must be those that it had then.
+        peer_urls: Vec<String>,
+    },
     /// Change a member's peer URLs.
     Update {
         /// Which member.

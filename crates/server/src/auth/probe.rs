@@ -62,6 +62,13 @@ impl Probe {
         }
     }
 
+    /// Whether a quorum says that this node is a member, and is not leaving.
+    pub(crate) async fn is_staying_member(&self) -> bool {
+        let me = self.dispatcher.header().member_id;
+        let members = super::service::members(&self.dispatcher, Consistency::LINEARIZABLE).await;
+        members.is_ok_and(|all| all.iter().any(|it| it.id == me && !it.is_vacating()))
+    }
+
     /// The list of servers, as this node knows it.
     pub(crate) async fn servers(&self) -> Result<ServerList, String> {
         let list = servers(&self.dispatcher, Consistency::EVENTUAL).await;

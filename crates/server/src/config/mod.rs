@@ -83,6 +83,8 @@ pub struct ServerConfig {
     pub initial_cluster: Vec<(String, Vec<String>)>,
     /// The servers that its `zoo.cfg` lists. With them, nodes join and are admitted without `member add`.
     pub server_file: Option<ServerFile>,
+    /// Where the node moves its data when it is removed, so that it can come back. With `None` the data stays, and is obsolete.
+    pub removed_dir: Option<PathBuf>,
     /// Its name in `initial_cluster`, if that is another one.
     pub listed_as: Option<String>,
     /// The existing cluster that this node joins, if it has no data yet.
@@ -287,6 +289,12 @@ impl ServerConfig {
         self.initial_advertise_peer_urls = vec![url];
     }
 
+    /// [`Self::removed_dir`], if the node was removed and has not come back yet.
+    #[must_use]
+    pub fn former_member(&self) -> Option<&Path> {
+        self.removed_dir.as_deref().filter(|it| it.exists() && !has_node(&self.data_dir))
+    }
+
     /// How this node listens beyond loopback.
     pub(crate) fn open_ports(&self) -> OpenPorts {
         let is_remote = |listen: &&Listen| !listen.address.is_local();
@@ -376,6 +384,7 @@ impl ServerConfig {
             initial_advertise_peer_urls: Vec::new(),
             initial_cluster: Vec::new(),
             server_file: None,
+            removed_dir: None,
             listed_as: None,
             joining: None,
             token: "etcd-cluster".into(),

@@ -123,6 +123,7 @@ fn check(
         }),
         // Such a node serves only what it has got from the founders, which have checked their own files.
         None if !has_node(&config.data_dir) && config.server_file.as_ref().is_some_and(|it| !it.is_founder()) => None,
+        None if config.former_member().is_some() => None,
         None => (files.has_data()? && !files.is_fenced()).then(|| {
             "it holds ZooKeeper's data, which this node has not imported and which may be newer than its own".into()
         }),

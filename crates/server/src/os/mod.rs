@@ -3,6 +3,7 @@
 pub(crate) mod clock;
 pub(crate) mod directory;
 pub mod disk;
+pub(crate) mod former_member;
 pub(crate) mod layout;
 pub mod memory;
 pub(crate) mod peer_socket;

@@ -251,6 +251,12 @@ impl PeerConnections {
         self.remotes.read().unwrap_or_else(PoisonError::into_inner).len()
     }
 
+    /// The URLs of all peers.
+    pub(crate) fn urls(&self) -> Vec<String> {
+        let remotes = self.remotes.read().unwrap_or_else(PoisonError::into_inner);
+        remotes.values().flat_map(|it| &it.urls).map(|it| it.url().to_owned()).collect()
+    }
+
     /// The peer with this id.
     pub(super) fn get(&self, id: NodeId) -> Option<Arc<RemoteNode>> {
         self.remotes.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()

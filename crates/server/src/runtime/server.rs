@@ -20,6 +20,7 @@ use crate::lane::node_view::NodeView;
 use crate::metrics::Metrics;
 use crate::os::clock;
 use crate::os::disk::RealDisk;
+use crate::os::former_member::set_aside;
 use crate::os::layout;
 use crate::os::process::raise_file_limit;
 use crate::os::socket;
@@ -61,6 +62,9 @@ use tracing::{error, info, warn};
 /// How long requests that are under way may take to end when the server stops.
 const GRACE: Duration = Duration::from_secs(2);
 
+/// How often a node asks whether it is a member, until it knows that.
+const CONFIRM_INTERVAL: Duration = Duration::from_millis(100);
+
 /// How long the sockets may take to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -76,7 +80,7 @@ pub struct Server {
     /// Set once the sockets are served.
     probe: Option<Probe>,
     agent: Option<Arc<agent_runtime::Runtime>>,
-    bootstrap_guard: Option<Arc<BootstrapGuard>>,
+    peers: Arc<PeerConnections>,
     /// The lane's thread comes first: the others exit when it drops their queues.
     threads: Vec<Handle>,
     services: Option<JoinHandle<()>>,
@@ -110,10 +114,17 @@ pub async fn run(
         Some(rejoin) = find_current_id(&config) => Err(rejoin),
         Some(error) = async { detect_removal(server.probe.as_ref()?, &config.data_dir).await } => Err(error),
         Some(error) = server.follow_file(&config) => Err(error),
-        Some(error) = async { server.bootstrap_guard.as_ref()?.detect_earlier_cluster().await } => Err(error),
+        Some(error) = async { server.peers.bootstrap_guard.as_ref()?.detect_earlier_cluster().await } => Err(error),
     };
+    let is_removed = matches!(outcome, Err(ServerError::Removed));
+    let peer_urls = server.peers.urls();
     let stopping = tokio::task::spawn_blocking(move || server.stop());
     stopping.await.map_err(|_| ServerError::BrokeDown("stopping"))?;
+    if is_removed && let Some(path) = config.removed_dir {
+        info!(directory = %path.display(), "this node was removed from its cluster, and moves its data aside");
+        set_aside(&config.data_dir, &path, &peer_urls)
+            .map_err(|why| ServerError::Directory { path, why })?;
+    }
     outcome
 }
 
@@ -230,7 +241,6 @@ impl Server {
         shared: Shared,
     ) -> Result<Self, ServerError> {
         let Shared { inbox, peers, node_view, authenticator, metrics } = shared;
-        let bootstrap_guard = peers.bootstrap_guard.clone();
         let (ready, is_ready) = watch::channel(false);
         let (left, has_left) = watch::channel(false);
         let (breakdown, ended) = mpsc::unbounded_channel();
@@ -251,7 +261,7 @@ impl Server {
             log,
             work,
             reads,
-            peers,
+            peers: Arc::clone(&peers),
             node_view,
             authenticator,
             metrics,
@@ -276,7 +286,7 @@ impl Server {
             ended: Mutex::new(ended),
             probe: None,
             agent: None,
-            bootstrap_guard,
+            peers,
             threads,
             services: None,
             runtime: None,
@@ -330,6 +340,15 @@ impl Server {
         match &self.agent {
             Some(agent) => agent.stop_asked().await,
             None => std::future::pending().await,
+        }
+    }
+
+    /// Waits until a quorum has confirmed that this node is a member, and is not leaving.
+    pub async fn confirmed(&self) {
+        while let Some(probe) = &self.probe
+            && !probe.is_staying_member().await
+        {
+            tokio::time::sleep(CONFIRM_INTERVAL).await;
         }
     }
 
@@ -490,6 +509,7 @@ fn serve_peers(
         token,
         file: config.server_file.clone(),
         data_dir: config.data_dir.clone(),
+        readmits: config.consul.servers_kept.is_some(),
     };
     let calls = Arc::new(PeerAcceptor::new(Arc::clone(&peers), Some((joins, reporter))));
     for bound in listeners {

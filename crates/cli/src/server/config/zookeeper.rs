@@ -25,8 +25,11 @@ pub(super) fn resolve(
     args: &ZooKeeperArgs,
     settings: &Settings<'_>,
 ) -> Result<(), String> {
+    config.removed_dir =
+        config.server_file.as_ref().map(|_| config.data_dir.join("member.removed"));
     // A node that founds nothing copies the tree of the others.
     let may_found = !has_node(&config.data_dir)
+        && config.former_member().is_none()
         && config.server_file.as_ref().is_none_or(ServerFile::is_founder);
     if let Some(old) = settings.zoo_cfg.old_data.as_ref().filter(|_| may_found) {
         return Err(format!(

@@ -62,7 +62,10 @@ pub(super) async fn ask(
     Ok(dispatcher.try_request(request, 0).await?.0)
 }
 
-async fn members(dispatcher: &Dispatcher, level: Consistency) -> Result<Vec<Member>, RequestError> {
+pub(super) async fn members(
+    dispatcher: &Dispatcher,
+    level: Consistency,
+) -> Result<Vec<Member>, RequestError> {
     match ask(dispatcher, KeyspaceId::DEFAULT, Body::Read(StateQuery::Members), level).await? {
         Response::Members(members) => Ok(members),
         _ => Err(BadRequest::NoSuchKeyspace.into()),

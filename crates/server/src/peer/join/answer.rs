@@ -30,6 +30,8 @@ pub(crate) struct JoinService {
     /// Only a member that runs from a `zoo.cfg` adds the nodes that ask.
     pub(crate) file: Option<ServerFile>,
     pub(crate) data_dir: PathBuf,
+    /// Whether a removed node may add itself again, as Consul's servers do.
+    pub(crate) readmits: bool,
 }
 
 /// The node that asks.
@@ -110,7 +112,7 @@ impl JoinService {
         if request.asks_for_cluster {
             return Ok(JoinResponse { has_begun, ..JoinResponse::default() });
         }
-        if request.number.is_some() && !has_begun {
+        if (request.number.is_some() || request.former_id.is_some()) && !has_begun {
             return Err(Failure::Refused(String::new()));
         }
         let is_own = |url: &String| urls.contains(url) && caller.owns(url);
@@ -118,7 +120,16 @@ impl JoinService {
             members.iter().find(|it| it.peer_urls.iter().any(is_own)).map(|it| it.id)
         };
         let (protocol, mut members) = self.probe.members().await.map_err(Failure::Unknown)?;
-        if find(&members).is_none()
+        if let Some(former) = request.former_id.map(NodeId) {
+            if self.readmits && find(&members).is_none() && urls.iter().all(is_own) {
+                let change = MemberChange::Readmit { former, peer_urls: urls.clone() };
+                self.probe
+                    .change_members(change)
+                    .await
+                    .map_err(|why| Failure::Refused(why.text.into()))?;
+                (_, members) = self.probe.members().await.map_err(Failure::Unknown)?;
+            }
+        } else if find(&members).is_none()
             && let (Some(file), Some(number), [url]) = (&self.file, request.number, &urls[..])
         {
             check_url(file, number, url)?;

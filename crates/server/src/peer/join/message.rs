@@ -35,6 +35,9 @@ pub(super) struct JoinRequest {
     /// The node has this id, and wants only [`JoinResponse::is_removed`].
     #[prost(uint64, optional, tag = "6")]
     pub(super) asks_if_removed: Option<u64>,
+    /// The node was removed under this id, and wants to come back. Its `number` then adds nobody.
+    #[prost(uint64, optional, tag = "7")]
+    pub(super) former_id: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]

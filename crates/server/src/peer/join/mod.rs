@@ -26,6 +26,7 @@ use crate::config::{
     Supported, Version, awaits_peers, is_wildcard, origin_in,
 };
 use crate::error::ServerError;
+use crate::os::former_member::FormerMember;
 use crate::transport::certificates::{PeerTls, TlsContexts};
 use base::{ClusterId, NodeId};
 use node::lane::boot::Origin;
@@ -186,6 +187,63 @@ async fn ask_listed_servers(
     }
 }
 
+/// If this node was removed and has set its data aside, waits until its cluster has a new member at its peer URL, and
+/// records that in `config`. The members decide whether the question is enough for that. The node never founds a cluster.
+///
+/// # Errors
+/// The certificates, or the identity of the former member, cannot be read.
+pub async fn await_readmission(config: &mut ServerConfig) -> Result<(), ServerError> {
+    let Some(directory) = config.former_member() else { return Ok(()) };
+    let FormerMember { origin, mut peer_urls } = FormerMember::read(directory)?;
+    warn!(
+        directory = %directory.display(),
+        "this server was removed, and waits until it is added again; to use it in another cluster, delete this directory"
+    );
+    let mut request = JoinRequest {
+        peer_urls: config.initial_advertise_peer_urls.clone(),
+        is_check: true,
+        former_id: Some(origin.node.0),
+        ..JoinRequest::default()
+    };
+    if let Some(file) = &config.server_file {
+        request.peer_urls = vec![file.own.peer_url.clone()];
+        request.number = Some(file.own.number);
+        peer_urls.extend(file.others.iter().map(|it| it.peer_url.clone()));
+    }
+    let tls = TlsContexts::load(config)?.peer;
+    // Each member is asked at its own pace, so one that is gone delays nothing.
+    let keep_asking = async |url: &String| {
+        let mut logged = String::new();
+        loop {
+            let outcome = timeout(ATTEMPT_TIMEOUT, ask(&tls, &Target::new(url), &request)).await;
+            let why = match outcome.unwrap_or(Err(HandshakeError::Slow)) {
+                Ok(found) if found.joining.cluster != origin.cluster => {
+                    "it is of another cluster".into()
+                }
+                Ok(found) if found.joining.me == origin.node => {
+                    "it still lists the removed member".into()
+                }
+                Ok(found) => match check_name(config, &found.joining) {
+                    Ok(()) => return found,
+                    Err(why) => why.to_string(),
+                },
+                Err(why) => why.to_string(),
+            };
+            if why != logged {
+                info!(server = url, why, "cannot come back yet");
+                logged = why;
+            }
+            sleep(PAUSE).await;
+        }
+    };
+    let found = peer_urls.iter().map(keep_asking).collect::<FuturesUnordered<_>>().next().await;
+    let Some(Admission { joining, token }) = found else { return std::future::pending().await };
+    info!(member = %joining.me, former = %origin.node, "joined the cluster again");
+    config.joining = Some(joining);
+    config.token = token;
+    Ok(())
+}
+
 /// Whether a listed server says that it belongs to another cluster than this one.
 pub(crate) async fn has_other_cluster(
     config: &ServerConfig,
@@ -246,7 +304,12 @@ async fn ask(
     target: &Target,
     request: &JoinRequest,
 ) -> Result<Admission, HandshakeError> {
-    let (hello, response) = exchange(tls, target, request).await?;
+    let (mut hello, mut response) = exchange(tls, target, request).await?;
+    // The request had a wildcard.
+    if !response.peer_url.is_empty() {
+        let request = JoinRequest { peer_urls: vec![response.peer_url], ..request.clone() };
+        (hello, response) = exchange(tls, target, &request).await?;
+    }
     Admission::new(hello.cluster, response).map_err(HandshakeError::Join)
 }
 

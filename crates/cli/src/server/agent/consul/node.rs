@@ -12,7 +12,6 @@ use crate::server::agent::process::PidFile;
 use crate::server::agent::review::Role;
 use crate::server::config::settings::Settings;
 use crate::server::flags::ServerArgs;
-use crate::server::serve::Ending;
 use crate::server::{banner, config, log, serve};
 use agent_config::{Config, Sources};
 use agent_runtime::Files;
@@ -20,13 +19,18 @@ use server::config::{ServerConfig, check_data_dir, has_node};
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::timeout;
 use tracing::{info, warn};
 
 /// The node's folder in `data_dir`, which may hold other files.
 const DIRECTORY: &str = "trimaran";
 /// Where the data of a removed member is kept.
 const REMOVED: &str = "trimaran.removed";
+
+/// How long a removed server asks its former peers.
+const READMISSION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A server that leaves is removed only if so many others run, or `bootstrap_expect` if that is more.
 const SERVERS_KEPT_MIN: usize = 3;
@@ -75,35 +79,30 @@ pub(super) fn run(sources: Sources, files: Config) -> Result<(), Failure> {
     if config.key_source.is_some() && removed.exists() {
         warn!(directory = %removed.display(), "the data of the removed member is not converted; delete it once this server has joined");
     }
+    config.removed_dir = Some(removed);
+    config.initial_advertise_peer_urls = vec![network.peer_url(network.own.ip())];
     if has_node(&config.data_dir) {
         bootstrap::check_address(&network, &config)?;
+    } else if config.former_member().is_some() {
+        come_back(&network, &mut config)?;
     } else {
-        let wanted = match removed.exists() {
-            // Its cluster runs, so it must not start another.
-            true => {
-                warn!(directory = %removed.display(), "this server was removed, so it only joins; to start a cluster, delete this directory");
-                Wanted { is_alone: false, expected: None }
-            }
-            false => Wanted { is_alone: files.bootstrap == Some(true) || files.is_dev, expected },
-        };
+        let wanted = Wanted { is_alone: files.bootstrap == Some(true) || files.is_dev, expected };
         bootstrap::prepare(&network, wanted, &mut config)?;
     }
     let _pid_file = PidFile::write(files)?;
     let banner = banner::of(&config, config.joining.is_some());
-    match serve::serve(config, &banner, || {})? {
-        Ending::Stopped => Ok(()),
-        Ending::Removed => set_aside(&home),
-    }
+    serve::serve(config, &banner, || {})
 }
 
-/// Moves the data of a removed member aside, so that the server joins as a new one at its next start. Its agent's files stay.
-fn set_aside(home: &Path) -> Result<(), Failure> {
-    let aside = home.join(REMOVED);
-    _ = std::fs::remove_dir_all(&aside);
-    let renamed = std::fs::rename(home.join(DIRECTORY).join("member"), &aside);
-    renamed.map_err(|why| Failure::io(&format!("move the data to {}", aside.display()), &why))?;
-    info!(directory = %aside.display(), "moved the data of the removed member aside");
-    Ok(())
+/// Asks the former peers of a removed server to take it back. If they do not, as at a new address, it joins like a new
+/// server. Its cluster exists, so it must not start another.
+fn come_back(network: &Network, config: &mut ServerConfig) -> Result<(), Failure> {
+    server::check_start(config).map_err(serve::failure)?;
+    let asked = async { Ok(timeout(READMISSION_TIMEOUT, server::await_readmission(config)).await) };
+    if let Ok(Ok(())) = os::block_on(asked)? {
+        return Ok(());
+    }
+    bootstrap::prepare(network, Wanted { is_alone: false, expected: None }, config)
 }
 
 fn resolve(

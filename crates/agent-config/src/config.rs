@@ -54,6 +54,10 @@ pub struct Config {
     pub leave_on_terminate: Option<bool>,
     /// Whether SIGINT stops the agent without leaving.
     pub skip_leave_on_interrupt: Option<bool>,
+    /// `autopilot.cleanup_dead_servers`: whether a new server may take the vote of a dead one.
+    pub cleanup_dead_servers: Option<bool>,
+    /// `autopilot.min_quorum`: how many servers must stay when one leaves.
+    pub min_quorum: Option<u32>,
     /// The shortest TTL of a session.
     pub session_ttl_min: Option<Duration>,
     /// `limits.kv_max_value_size`, in bytes.
@@ -280,6 +284,8 @@ impl Config {
             enable_local_script_checks: "enable_local_script_checks",
             leave_on_terminate: "leave_on_terminate",
             skip_leave_on_interrupt: "skip_leave_on_interrupt",
+            cleanup_dead_servers: "autopilot.cleanup_dead_servers",
+            min_quorum: "autopilot.min_quorum",
             session_ttl_min: "session_ttl_min",
             kv_max_value_size: "limits.kv_max_value_size",
             dns_max_stale: "dns_config.max_stale",

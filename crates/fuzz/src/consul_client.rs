@@ -136,6 +136,7 @@ fn exchange(state: &mut State, call: Call) -> Reply {
                 exchange.on_result(served(shard::write(state, &(*command).into())))
             }
             Step::Wait(_) => exchange.on_wait_ended(WaitEnd::Deadline),
+            Step::RemoveServer(_) => exchange.on_removed(Ok(false)),
             Step::DescribeCluster => exchange.on_cluster(Ok(Cluster::default())),
             Step::FindContact => exchange.on_contact(None),
             Step::Reply(reply) => return reply,

@@ -180,7 +180,7 @@ pub enum MemberError {
     TooManyMembers,
     /// No voter would remain.
     LastVoter,
-    /// Too few members have started for a quorum that counts one more.
+    /// Too few members have started for a quorum that counts one more, or run for one to retire.
     TooFewStarted,
     /// A shard is on this node alone.
     LastCopy,

@@ -101,6 +101,8 @@ pub(super) static TABLE: &[(&[&str], Rule)] = &[
     (&["enable_script_checks"], set!(enable_script_checks, boolean())),
     (&["leave_on_terminate"], set!(leave_on_terminate, boolean())),
     (&["skip_leave_on_interrupt"], set!(skip_leave_on_interrupt, boolean())),
+    (&["autopilot.cleanup_dead_servers"], set!(cleanup_dead_servers, boolean())),
+    (&["autopilot.min_quorum"], set!(min_quorum, count())),
     (&["log_json"], set!(log_json, boolean())),
     (&["session_ttl_min"], set!(session_ttl_min, duration())),
     (&["limits.kv_max_value_size"], set!(kv_max_value_size, count())),
@@ -137,8 +139,10 @@ pub(super) static TABLE: &[(&[&str], Rule)] = &[
     (&["ui", "ui_config", "ui_dir", "ui_content_path"], Ignore("Trimaran has its own dashboard")),
     (&["telemetry", "enable_debug"], Ignore("Trimaran has its own metrics")),
     (
-        &["performance", "autopilot", "raft_protocol", "raft_snapshot_threshold", "raft_snapshot_interval",
-          "raft_trailing_logs", "raft_logstore", "raft_boltdb"],
+        &["performance", "raft_protocol", "raft_snapshot_threshold", "raft_snapshot_interval",
+          "raft_trailing_logs", "raft_logstore", "raft_boltdb", "autopilot.last_contact_threshold",
+          "autopilot.max_trailing_logs", "autopilot.server_stabilization_time", "autopilot.redundancy_zone_tag",
+          "autopilot.disable_upgrade_migration", "autopilot.upgrade_version_tag"],
         Ignore("it tunes Consul's replication"),
     ),
     (

@@ -24,10 +24,11 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
-pub use call::exchange::{Contact, Exchange, Served, Step, Wait, WaitEnd};
+pub use call::exchange::{Contact, Exchange, Served, ServerRemoval, Step, Wait, WaitEnd};
 pub use call::tokens::{Holder, TokenCheck, TokenStep, Tokens};
 pub use call::{
-    Blocking, Call, Cluster, ClusterMember, ClusterRender, Context, Render, Settings, node_at,
+    Blocking, Call, Cluster, ClusterMember, ClusterRender, Context, NamedServer, Render, Settings,
+    node_at,
 };
 pub use cluster::{AgentState, Departure};
 use core::cell::{Cell, OnceCell};
@@ -80,6 +81,7 @@ const ENDPOINTS: &[(&str, &str, Endpoint)] = &[
     ("GET", "status/leader", cluster::leader),
     ("GET", "status/peers", cluster::peers),
     ("GET", "operator/raft/configuration", cluster::configuration),
+    ("DELETE", "operator/raft/peer", cluster::remove_peer),
     ("GET", "operator/autopilot/health", cluster::autopilot::health),
     ("PUT", "acl/bootstrap", acl::bootstrap),
     ("GET", "acl/token/self", acl::own_token),

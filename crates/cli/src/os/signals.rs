@@ -8,7 +8,13 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 /// Receives termination signals, which then no longer end the process.
 #[derive(Debug)]
 pub(crate) struct Stop {
-    signals: Vec<Signal>,
+    signals: Vec<Listener>,
+}
+
+#[derive(Debug)]
+struct Listener {
+    kind: SignalKind,
+    signal: Signal,
 }
 
 impl Stop {
@@ -29,7 +35,9 @@ impl Stop {
 
     fn listen_to(more: impl IntoIterator<Item = SignalKind>) -> Result<Self, Failure> {
         let kinds = [SignalKind::terminate(), SignalKind::interrupt()].into_iter().chain(more);
-        let signals = kinds.map(signal).collect::<Result<_, _>>();
+        let signals = kinds
+            .map(|kind| signal(kind).map(|signal| Listener { kind, signal }))
+            .collect::<Result<_, _>>();
         Ok(Self {
             signals: signals.map_err(|error| Failure::io("install signal handlers", &error))?,
         })
@@ -37,10 +45,19 @@ impl Stop {
 
     /// Waits for the next signal.
     pub(crate) async fn asked(&mut self) {
+        self.next().await;
+    }
+
+    /// Waits for the next signal, and returns which it is.
+    pub(crate) async fn next(&mut self) -> SignalKind {
         poll_fn(|context| {
-            let any = self.signals.iter_mut().any(|signal| signal.poll_recv(context).is_ready());
-            if any { Poll::Ready(()) } else { Poll::Pending }
+            for Listener { kind, signal } in &mut self.signals {
+                if signal.poll_recv(context).is_ready() {
+                    return Poll::Ready(*kind);
+                }
+            }
+            Poll::Pending
         })
-        .await;
+        .await
     }
 }

@@ -91,7 +91,7 @@ pub(crate) fn run<R>(
                 &mut config,
             )?;
         }
-        serve::serve(config, &banner, || reload(&args, &log))
+        serve::serve(config, &banner, &[], || reload(&args, &log))
     };
     start().inspect_err(log_fatal)
 }

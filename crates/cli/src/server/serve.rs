@@ -27,10 +27,11 @@ pub(super) fn load_keys(config: &mut ServerConfig) -> Result<(), Failure> {
 }
 
 /// Runs the node, and prints `banner` once it has its ports and its data. SIGTERM and SIGINT stop it cleanly, and
-/// SIGHUP calls `reload`.
+/// SIGHUP calls `reload`. At the signals in `leaves_at` it first leaves the cluster, if it may.
 pub(super) fn serve(
     mut config: ServerConfig,
     mut banner: &str,
+    leaves_at: &[SignalKind],
     reload: impl Fn(),
 ) -> Result<(), Failure> {
     crate::os::block_on(async {
@@ -64,7 +65,13 @@ pub(super) fn serve(
                 let _ = std::io::stdout().write_all(std::mem::take(&mut banner).as_bytes());
                 notify(&[NotifyState::Status("waiting for a quorum")]);
                 tokio::select! {
-                    () = stop.asked() => tracing::info!("stopping"),
+                    kind = stop.next() => {
+                        tracing::info!("stopping");
+                        outlasts_removal = false;
+                        if let Some(kept) = config.consul.servers_kept.filter(|_| leaves_at.contains(&kind)) {
+                            leave(server, kept, &mut stop).await;
+                        }
+                    }
                     () = server.leave_asked() => tracing::info!("stopping at a client's request; the node stays a member"),
                     (never, ..) = async { tokio::join!(report(server, &mut hangups, &reload), feed_watchdog(async || server.responds().await), confirm, extend_start(server), explain_wait(server, &data_dir)) } => match never {},
                 }
@@ -95,6 +102,15 @@ pub(super) fn serve(
             }
         }
     })
+}
+
+/// A second signal ends the wait.
+async fn leave(server: &Server, kept: usize, stop: &mut Stop) {
+    notify(&[NotifyState::Stopping, NotifyState::Status("leaving the cluster")]);
+    tokio::select! {
+        () = server.leave(kept) => {}
+        () = stop.asked() => {}
+    }
 }
 
 /// Says that the node is ready once it is, and again after each reload.

@@ -10,17 +10,17 @@ use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const SECRET: &str = "5f0b1c8e-3a47-4d52-9c61-7e2a90b4d3f1";
+pub(crate) const SECRET: &str = "5f0b1c8e-3a47-4d52-9c61-7e2a90b4d3f1";
 
 /// A process at an address of its own, whose name is that address.
-struct Host {
-    process: Running,
-    ip: String,
-    log: PathBuf,
+pub(crate) struct Host {
+    pub(crate) process: Running,
+    pub(crate) ip: String,
+    pub(crate) log: PathBuf,
 }
 
 impl Host {
-    fn start(dir: &Path, ip: &str, flags: &str) -> Self {
+    pub(crate) fn start(dir: &Path, ip: &str, flags: &str) -> Self {
         let mut command = called("consul", dir);
         let log = dir.join(format!("{ip}.log"));
         let line = format!("agent -node {ip} -data-dir {ip} -bind {ip} -client {ip} {flags}");
@@ -28,18 +28,18 @@ impl Host {
         Self { process: Running::start(command), ip: ip.into(), log }
     }
 
-    fn call(&self, request: &str, body: &str) -> Option<Response> {
+    pub(crate) fn call(&self, request: &str, body: &str) -> Option<Response> {
         let socket = Request { body, ..Request::new(request) }.send(&format!("{}:8500", self.ip));
         socket.and_then(Response::read).ok()
     }
 
-    fn wait_for_status(&self, request: &str, status: u16) {
+    pub(crate) fn wait_for_status(&self, request: &str, status: u16) {
         let what = format!("{request} gets {status} at {}", self.ip);
         wait_until(&what, || self.call(request, "").is_some_and(|it| it.status == status));
     }
 
     /// Waits until the list at `path` has so many items.
-    fn wait_for_count(&self, path: &str, count: usize) {
+    pub(crate) fn wait_for_count(&self, path: &str, count: usize) {
         let list = || {
             let response = self.call(&format!("GET {path}"), "")?;
             serde_json::from_str::<Vec<Value>>(&response.body).ok()
@@ -48,7 +48,7 @@ impl Host {
         wait_until(&what, || list().is_some_and(|it| it.len() == count));
     }
 
-    fn stop(mut self, signal: Signal) {
+    pub(crate) fn stop(mut self, signal: Signal) {
         send(self.process.pid(), signal);
         assert_eq!(self.process.wait(), Some(0));
     }
@@ -58,7 +58,7 @@ fn consul(dir: &Path, line: &str) -> Output {
     output(called("consul", dir), &words(line))
 }
 
-fn write(dir: &Path, name: &str, text: &str) {
+pub(crate) fn write(dir: &Path, name: &str, text: &str) {
     fs::create_dir_all(dir).unwrap();
     fs::write(dir.join(name), text).unwrap();
 }

@@ -19,6 +19,7 @@ mod compare;
 mod connections;
 mod consul;
 mod consul_link;
+mod consul_servers;
 mod crowd;
 mod damage;
 mod dashboard;

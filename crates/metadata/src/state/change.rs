@@ -48,6 +48,7 @@ const KIND_LIMIT_VOTERS: u8 = 25;
 const KIND_OFFLINE: u8 = 26;
 const KIND_DEAD: u8 = 27;
 const KIND_RAISE_VERSION: u8 = 28;
+const KIND_RETIRE: u8 = 60;
 const KIND_SILENT: u8 = 40;
 const KIND_LEAVE: u8 = 41;
 const KIND_REPLACE: u8 = 42;
@@ -129,6 +130,13 @@ pub enum Change {
     },
     /// Drains a member that is about to be removed, if the others can hold what operators have asked for.
     Leave(NodeId),
+    /// Marks a member as leaving, if enough others stay. The planner then takes its vote and its shards, and removes it.
+    Retire {
+        /// Which member.
+        node: NodeId,
+        /// How many running voters must stay.
+        kept: u64,
+    },
     /// Removes a member permanently.
     Remove {
         /// Which member.
@@ -276,6 +284,7 @@ impl Change {
     /// The version that introduced it. No node proposes it at a lower cluster version.
     pub const fn since(&self) -> Version {
         match self {
+            Self::Retire { .. } => Version::V2,
             Self::Bootstrap(_)
             | Self::Publish { .. }
             | Self::RaiseVersion(_)
@@ -392,6 +401,11 @@ impl Change {
                 bytes.put_u8(KIND_FOLLOWED);
                 bytes.put_u64(node.0);
                 bytes.put_u64(since.0);
+            }
+            Self::Retire { node, kept } => {
+                bytes.put_u8(KIND_RETIRE);
+                bytes.put_u64(node.0);
+                bytes.put_varint(*kept);
             }
             Self::Confirm(servers) => {
                 bytes.put_u8(KIND_CONFIRM);
@@ -534,6 +548,7 @@ impl Change {
             KIND_RECONFIGURE => {
                 Self::Reconfigure { change: Codec::take(&mut reader)?, seed: reader.u64()? }
             }
+            KIND_RETIRE => Self::Retire { node: NodeId(reader.u64()?), kept: reader.varint()? },
             KIND_CONFIRM => Self::Confirm(Codec::take(&mut reader)?),
             KIND_DEMOTE => Self::Demote(NodeId(reader.u64()?)),
             KIND_PROMOTE => Self::Promote(NodeId(reader.u64()?)),

@@ -272,6 +272,7 @@ impl Metadata {
             }
             Change::Promote(node) => self.promote(index, node),
             Change::Remove { node, dead } => self.depart(index, node, dead),
+            Change::Retire { node, kept } => self.retire(index, node, kept),
             Change::Move { node, peer_urls } => self.relocate(node, peer_urls),
             Change::RaiseVersion(version) => self.raise_version(version),
             other => return self.apply_to_keyspaces(index, other),
@@ -455,6 +456,7 @@ mod tests {
             Change::Vote { from: None, to: Some(NodeId(9)), after: Index(3) },
             Change::Arrive(joiner(9, false)),
             Change::Followed { node: NodeId(9), since: Index(3) },
+            Change::Retire { node: NodeId(9), kept: 3 },
             Change::LimitVoters(5),
             Change::Replace { old: NodeId(9), new: NodeId(10) },
             Change::RaiseVersion(Version(2)),

@@ -146,6 +146,41 @@ impl Metadata {
         Ok(())
     }
 
+    /// Lets a member leave the list, if `kept` running voters stay. Members leave one at a time, so those that ask in the same
+    /// instant do not count on each other, and one that is refused is needed for no earlier departure.
+    pub(super) fn retire(
+        &mut self,
+        index: Index,
+        node: NodeId,
+        kept: u64,
+    ) -> Result<(), MemberError> {
+        let members = self.members();
+        let found = numbered(&members).into_iter().find(|(_, it)| it.id == node);
+        let (number, member) = found.ok_or(MemberError::Unknown)?;
+        if member.is_in(Leaving) {
+            return Ok(());
+        }
+        if self.is_shrinking() {
+            return Err(MemberError::ListChanging);
+        }
+        // While a vote is free, a standby is one that cannot use it yet.
+        let can_vote = |it: &Member| {
+            it.role == Role::Voter || it.role == Role::Standby && !self.has_free_vote()
+        };
+        let stays = |it: &&Member| {
+            it.id != node
+                && it.is_up()
+                && can_vote(it)
+                && !self.is_arriving(it.id)
+                && !self.keyspaces.is_drained(it.id)
+        };
+        if (self.all().filter(stays).count() as u64) < kept {
+            return Err(MemberError::TooFewStarted);
+        }
+        let leaving = servers::Leaving::These(Vec::from([number]));
+        self.reconfigure(index, &Reconfiguration { version: None, joining: Vec::new(), leaving }, 0)
+    }
+
     fn put_server(&mut self, index: Index, server: &Server, seed: u64) -> Result<(), MemberError> {
         let Some(member) = numbered(&self.members()).get(&server.number).map(|it| (*it).clone())
         else {

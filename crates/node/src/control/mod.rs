@@ -21,7 +21,7 @@ pub(crate) mod scheduler;
 mod scrub;
 pub(crate) mod shards;
 
-use crate::event::{Action, Member, MemberChange, Note, Request};
+use crate::event::{Action, Member, MemberChange, MemberError, Note, Request, Response};
 use crate::host::ReplicaHost;
 use crate::host::groups::Selection;
 use crate::job::{Job, StoredCheckpoint, Unplanned};
@@ -150,17 +150,16 @@ impl ControlPlane {
                 return Err(NotProposed::LearnerBehind.into());
             }
             MemberChange::Promote(node) => Change::Promote(node),
+            MemberChange::Retire { node, kept } => Change::Retire { node, kept },
             MemberChange::Readmit { former, peer_urls } => {
                 if host
                     .metadata()
                     .and_then(|it| it.gone(former))
                     .is_none_or(|urls| *urls != peer_urls)
                 {
-                    return Ok(Some(crate::event::Response::Unchanged(
-                        crate::event::MemberError::Unknown,
-                    )));
+                    return Ok(Some(Response::Unchanged(MemberError::Unknown)));
                 }
-                let change = MemberChange::Add { peer_urls, learner: false };
+                let change = MemberChange::Join { peer_urls };
                 return self.change_members(host, now, id, request, change, out);
             }
             MemberChange::Update { node, peer_urls } => Change::Move { node, peer_urls },

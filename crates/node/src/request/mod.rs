@@ -170,6 +170,14 @@ pub enum MemberChange {
     Promote(NodeId),
     /// Remove a member permanently.
     Remove(NodeId),
+    /// Begin the removal of a member, if enough others stay. The response comes when that is recorded. It is for a node that
+    /// removes itself: that node learns of the end by [`crate::event::Halt::Removed`].
+    Retire {
+        /// Which member.
+        node: NodeId,
+        /// How many running voters must stay.
+        kept: u64,
+    },
     /// Add a removed member again, under a new id. Only a node asks, for a peer that has proved these URLs to be its own.
     Readmit {
         /// The id under which it was removed.
@@ -273,6 +281,7 @@ impl Request {
     /// The version that introduced its command or query.
     pub(crate) fn since(&self) -> Version {
         match &self.body {
+            Body::ChangeMembers(MemberChange::Retire { .. }) => Version::V2,
             Body::Write(command) => command.since(),
             Body::Read(StateQuery::Service(query)) => query.since(),
             _ => Version::V1,

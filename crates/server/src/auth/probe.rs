@@ -62,6 +62,11 @@ impl Probe {
         }
     }
 
+    /// Tells the calls that wait for it that this node was removed.
+    pub(crate) fn on_removed(&self) {
+        self.dispatcher.node_view().is_removed.send_replace(true);
+    }
+
     /// Whether a quorum says that this node is a member, and is not leaving.
     pub(crate) async fn is_staying_member(&self) -> bool {
         let me = self.dispatcher.header().member_id;

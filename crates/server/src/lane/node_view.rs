@@ -22,6 +22,8 @@ pub(crate) struct NodeView {
     term: AtomicU64,
     revision: AtomicU64,
     leaderless: watch::Sender<Leaderless>,
+    /// Whether all its groups have removed it.
+    pub(crate) is_removed: watch::Sender<bool>,
     pub(crate) encryption: watch::Sender<EncryptionStatus>,
     /// Recent events on this node.
     pub(crate) events: Events,
@@ -39,6 +41,7 @@ impl NodeView {
             term,
             revision,
             leaderless: watch::Sender::new([(KeyspaceId::DEFAULT, Instant::now())].into()),
+            is_removed: watch::Sender::new(false),
             encryption: watch::Sender::default(),
             events: Events::default(),
             failovers: Failovers::default(),

@@ -6,6 +6,7 @@ use crate::auth::authenticator::logins::Logins;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::gate::Gate;
 use crate::auth::probe::Probe;
+use crate::auth::service::consul::ConsulKeyspace;
 use crate::config::AuditConfig;
 use crate::config::ServerFile;
 use crate::config::{Listen, ServerConfig, origin_in};
@@ -117,6 +118,9 @@ pub async fn run(
         Some(error) = async { server.peers.bootstrap_guard.as_ref()?.detect_earlier_cluster().await } => Err(error),
     };
     let is_removed = matches!(outcome, Err(ServerError::Removed));
+    if is_removed && let Some(probe) = &server.probe {
+        probe.on_removed();
+    }
     let peer_urls = server.peers.urls();
     let stopping = tokio::task::spawn_blocking(move || server.stop());
     stopping.await.map_err(|_| ServerError::BrokeDown("stopping"))?;
@@ -340,6 +344,17 @@ impl Server {
         match &self.agent {
             Some(agent) => agent.stop_asked().await,
             None => std::future::pending().await,
+        }
+    }
+
+    /// Has this node removed if `kept` running servers stay. If it is, [`run`] ends before this returns.
+    pub async fn leave(&self, kept: usize) {
+        let Some(probe) = &self.probe else { return };
+        match ConsulKeyspace::new(probe.dispatcher.clone()).leave(kept).await {
+            Ok(_) => info!(kept, "this server stays a member, because the cluster cannot spare it"),
+            Err(reply) => {
+                warn!(why = %String::from_utf8_lossy(&reply.body), "this server has not left")
+            }
         }
     }
 

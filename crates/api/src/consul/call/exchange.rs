@@ -3,13 +3,16 @@
 //! A driver performs each [`Step`] and passes the result to the method that the step names. The server and the simulator
 //! both do that.
 
-use super::{Blocking, Call, Cluster, ClusterRender, Render};
+use super::{Blocking, Call, Cluster, ClusterRender, NamedServer, Render};
 use crate::consul::reply::Reply;
 use alloc::boxed::Box;
 use alloc::string::ToString;
 use base::Revision;
 use base::consistency::Freshness;
-use consul::{Action, Command, Health, Liveness, Query, Read, Response, Secret, WatchFilter};
+use consul::{
+    Action, Command, Health, Liveness, Permit, Query, Read, Refusal, Resource, Response, Secret,
+    WatchFilter,
+};
 use core::time::Duration;
 use model::{Consistency, RequestError, Unavailable, UnknownOutcome};
 
@@ -38,10 +41,21 @@ pub enum Step {
     Wait(Wait),
     /// Describe the cluster; then [`Exchange::on_cluster`].
     DescribeCluster,
+    /// Remove a server; then [`Exchange::on_removed`].
+    RemoveServer(ServerRemoval),
     /// Ask the node what it knows of the keyspace's leader; then [`Exchange::on_contact`].
     FindContact,
     /// Send this. The exchange is over.
     Reply(Reply),
+}
+
+/// The removal of a server, which Consul's ACLs do not forbid.
+#[derive(Clone, Debug)]
+pub struct ServerRemoval {
+    /// Which server.
+    pub server: NamedServer,
+    /// Whether the ACLs have judged the caller. If not, it has only the rights that it has in the cluster.
+    pub is_permitted_by_acl: bool,
 }
 
 /// A wait for the first change that may concern a blocking query.
@@ -115,6 +129,8 @@ enum Stage {
     Held(Box<Held>),
     /// It describes the cluster.
     Cluster { query: Option<Query>, render: ClusterRender },
+    /// It shows the rights of the caller, and then whether the server was removed.
+    Removal { server: NamedServer, command: Option<Box<Command>> },
     /// It completes the headers of this reply.
     Contact(Reply),
     #[default]
@@ -191,6 +207,10 @@ impl Exchange {
                     }
                 }
             }
+            Call::Remove { rights, server, command } => {
+                let stage = Stage::Removal { server, command: command.map(Box::new) };
+                exchange.read(stage, rights, Consistency::LINEARIZABLE)
+            }
             Call::Cluster { query, render } => {
                 exchange.stage = Stage::Cluster { query, render };
                 Step::DescribeCluster
@@ -254,6 +274,24 @@ impl Exchange {
             Stage::Final(render) | Stage::Lookup { render, .. } | Stage::Renewal { render, .. } => {
                 Step::Reply(render(&response))
             }
+            Stage::Removal { server, command } => {
+                if let Some(why) = response.refusal() {
+                    return Step::Reply(why.clone().into());
+                }
+                let permit = Permit::of(response.rows);
+                if !permit.writes(Resource::Operator, "") {
+                    // The state denies the command too, and that is audited.
+                    return match command {
+                        Some(command) => self.write(command, Box::new(|_| Refusal::Denied.into())),
+                        None => Step::Reply(Refusal::Denied.into()),
+                    };
+                }
+                self.stage = Stage::Removal { server: server.clone(), command };
+                Step::RemoveServer(ServerRemoval {
+                    server,
+                    is_permitted_by_acl: permit.token().is_some(),
+                })
+            }
             Stage::Cluster { .. } | Stage::Held(_) | Stage::Contact(_) | Stage::Over => {
                 out_of_turn()
             }
@@ -295,6 +333,23 @@ impl Exchange {
                 self.read(Stage::Final(Box::new(render)), query, Consistency::EVENTUAL)
             }
         }
+    }
+
+    /// Takes the result of a [`Step::RemoveServer`]: whether there was such a server.
+    pub fn on_removed(&mut self, was_server: Result<bool, Reply>) -> Step {
+        let Stage::Removal { server, command } = self.take_stage() else { return out_of_turn() };
+        let reply = match was_server {
+            Ok(true) => Reply::done(),
+            Ok(false) => server.missing(),
+            Err(reply) => return Step::Reply(reply),
+        };
+        let Some(command) = command else { return Step::Reply(reply) };
+        let render = move |response: &Response| match response.refusal() {
+            None => Reply::done(),
+            Some(Refusal::Missing) => reply.clone(),
+            Some(why) => why.clone().into(),
+        };
+        self.write(command, Box::new(render))
     }
 
     /// Takes the result of a [`Step::FindContact`]; `None` if the node cannot tell.

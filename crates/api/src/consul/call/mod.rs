@@ -6,7 +6,7 @@ pub(super) mod tokens;
 
 use super::reply::Reply;
 use alloc::boxed::Box;
-
+use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -85,6 +85,34 @@ pub enum Call {
         query: Option<Query>,
         render: ClusterRender,
     },
+    /// Read the caller's `rights`, and remove the server if they have `operator:write`. Then write `command` if there is one.
+    Remove {
+        rights: Query,
+        server: NamedServer,
+        command: Option<Command>,
+    },
+}
+
+/// How a request names the server that it removes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum NamedServer {
+    /// By its name. It must not be alive.
+    Failed(String),
+    /// By its `ID` in the Raft configuration.
+    Id(String),
+    /// By its `Address` there.
+    Address(String),
+}
+
+impl NamedServer {
+    fn missing(&self) -> Reply {
+        let text = match self {
+            Self::Failed(name) => format!("agent: No node found with name '{name}'"),
+            Self::Id(id) => format!("id {id:?} was not found in the Raft configuration"),
+            Self::Address(at) => format!("address {at:?} was not found in the Raft configuration"),
+        };
+        Reply::error(500, text)
+    }
 }
 
 /// A blocking query. It ends when its result differs from the one that its client has.
@@ -228,6 +256,7 @@ impl Call {
             Self::Read { query, .. } => query.footprint(),
             Self::Write { command, .. } => command.footprint(),
             Self::Renew { lookup, otherwise, .. } => lookup.footprint() + otherwise.footprint(),
+            Self::Remove { rights, command, .. } => rights.footprint() + command.footprint(),
             Self::Cluster { query, .. } => query.footprint(),
         }
     }
@@ -237,6 +266,7 @@ impl Call {
             Self::Read { render, .. } | Self::Write { render, .. } | Self::Renew { render, .. } => {
                 indent(render);
             }
+            Self::Remove { .. } => {}
             Self::Cluster { render, .. } => {
                 let plain = core::mem::replace(render, Box::new(|_, _| Reply::done()));
                 *render = Box::new(move |cluster, response| plain(cluster, response).pretty());

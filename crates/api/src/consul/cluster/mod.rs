@@ -3,13 +3,13 @@
 pub(super) mod autopilot;
 
 use super::agent::{Description, Local};
-use super::call::{Call, Cluster, ClusterMember};
+use super::call::{Call, Cluster, ClusterMember, NamedServer};
 use super::input::Request;
 use super::reply::{Checked, Reply};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::{String, ToString};
-use consul::{Action, Liveness, Presence, Read, Refusal, Resource, Response, Uuid};
+use consul::{Action, Liveness, Presence, Read, Resource, Response, Uuid};
 use serde_json::{Value as Json, json};
 
 /// The version of Consul whose API this is.
@@ -74,14 +74,19 @@ impl Cluster {
     /// # Errors
     /// The cluster would lose its quorum.
     pub fn departure(&self, me: u64, kept: usize) -> Result<Departure, Reply> {
-        let others = || self.members.iter().filter(|it| it.id != me && it.is_present);
-        if others().count() >= kept {
-            return Ok(Departure::Remove);
-        }
+        let others = self.members.iter().filter(|it| it.id != me && it.is_present);
+        if others.count() >= kept { Ok(Departure::Remove) } else { self.stop(me) }
+    }
+
+    /// How the member `me` leaves a cluster that cannot spare it.
+    ///
+    /// # Errors
+    /// The cluster would lose its quorum.
+    pub fn stop(&self, me: u64) -> Result<Departure, Reply> {
         let voters = || self.members.iter().filter(|it| it.is_voter);
         let quorum = voters().count() / 2 + 1;
         let has_quorum = voters().filter(|it| it.is_present).count() >= quorum;
-        let staying = others().filter(|it| it.is_voter).count();
+        let staying = voters().filter(|it| it.id != me && it.is_present).count();
         match has_quorum && (1..quorum).contains(&staying) {
             false => Ok(Departure::Stop),
             true => Err(Reply::error(
@@ -103,6 +108,27 @@ impl Cluster {
             .find(|it| Some(it.id) == self.leader)
             .map(ClusterMember::address)
             .unwrap_or_default()
+    }
+}
+
+impl NamedServer {
+    /// The id of this server, if it is a member.
+    ///
+    /// # Errors
+    /// It must have failed, and is alive.
+    pub fn find(&self, cluster: &Cluster) -> Result<Option<u64>, Reply> {
+        let found = cluster.members.iter().find(|it| match self {
+            Self::Failed(name) => it.name.eq_ignore_ascii_case(name),
+            Self::Id(id) => Uuid(it.id.into()).to_string() == *id,
+            Self::Address(address) => it.address() == *address,
+        });
+        if matches!(self, Self::Failed(_)) && found.is_some_and(|it| it.is_present) {
+            return Err(Reply::error(
+                500,
+                "The server is alive, and stays a member; stop it, or use `consul leave` there",
+            ));
+        }
+        Ok(found.map(|it| it.id))
     }
 }
 
@@ -232,14 +258,24 @@ pub(super) fn members(request: &Request) -> Checked<Call> {
 
 pub(super) fn force_leave(request: &Request) -> Checked<Call> {
     let node = request.required_name("node name")?;
-    let missing = Reply::error(500, format!("agent: No node found with name '{node}'"));
+    let rights = request.query(Read::OwnRights { node: node.clone(), writes: true });
+    let server = NamedServer::Failed(node.clone());
     let action = Action::ForceLeave { node, prunes: request.params.has("prune") };
-    let render = move |response: &Response| match response.refusal() {
-        None => Reply::done(),
-        Some(Refusal::Missing) => missing.clone(),
-        Some(why) => why.clone().into(),
+    Ok(Call::Remove { rights, server, command: Some(request.command(action)) })
+}
+
+pub(super) fn remove_peer(request: &Request) -> Checked<Call> {
+    let server = match (request.params.get("id"), request.params.get("address")) {
+        (Some(id), None) => NamedServer::Id(id.into()),
+        (None, Some(address)) => NamedServer::Address(address.into()),
+        _ => {
+            let text = "Must specify either ?id with the server's ID or ?address with IP:port of peer to remove";
+            return Err(Reply::error(400, text));
+        }
     };
-    Ok(Call::Write { command: request.command(action), render: Box::new(render) })
+    let rights =
+        request.query(Read::OwnRights { node: request.context.node.clone(), writes: true });
+    Ok(Call::Remove { rights, server, command: None })
 }
 
 /// The caller's own agent. It shows nothing that needs a right.

@@ -310,6 +310,7 @@ impl Site {
                 }
                 Step::Read { query, .. } => exchange.on_result(served(self.machine.query(&query))),
                 Step::Write(command) => exchange.on_result(served(self.propose(&command))),
+                Step::RemoveServer(_) => exchange.on_removed(Ok(false)),
                 Step::DescribeCluster => exchange.on_cluster(Ok(Default::default())),
                 Step::FindContact => exchange.on_contact(None),
                 Step::Wait(_) | Step::Reply(_) => return step,

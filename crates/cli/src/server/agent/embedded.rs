@@ -35,6 +35,10 @@ impl Embedded {
             if config.acl.default_policy == Some(DefaultPolicy::Deny) { "deny" } else { "allow" };
         let values = [
             ("consul-datacenter", config.datacenter.clone()),
+            (
+                "replace-after",
+                (config.cleanup_dead_servers == Some(false)).then(|| "off".to_owned()),
+            ),
             ("consul-domain", config.domain.clone()),
             (
                 "consul-session-ttl-min",

@@ -38,28 +38,31 @@ impl Review {
             node_name: _, data_dir: _, is_server: _, is_dev: _, bootstrap: _, bootstrap_expect: _, join: _, bind_addr: _,
             advertise_addr: _, client_addr: _, addresses: _, ports: _, log_level: _, log_json: _, pid_file: _,
             node_id, tls, acl, leave_on_terminate, skip_leave_on_interrupt, session_ttl_min, kv_max_value_size,
-            dns_max_stale,
+            dns_max_stale, cleanup_dead_servers, min_quorum,
         } = config;
         let mut review = Self::default();
         if role == Role::Host {
             let limits = [
                 ("session_ttl_min", session_ttl_min.is_some()),
                 ("limits.kv_max_value_size", kv_max_value_size.is_some()),
+                ("autopilot.cleanup_dead_servers", cleanup_dead_servers.is_some()),
+                ("autopilot.min_quorum", min_quorum.is_some()),
             ];
             review.add(&limits, "the setting of the servers holds");
             review.add(&[("ports.server", config.ports.server.is_some())], "only servers use it");
         } else {
             review.add(&[("node_id", node_id.is_some())], "a server's id follows from its name");
-            let leaves = [
-                ("leave_on_terminate", *leave_on_terminate == Some(true)),
-                ("skip_leave_on_interrupt", *skip_leave_on_interrupt == Some(false)),
-            ];
-            review.add(&leaves, "a server leaves only at `consul leave`");
             let stale = [("dns_config.max_stale", dns_max_stale.is_some())];
             review.add(&stale, "a server answers DNS from its own copy");
         }
         if role == Role::Embedded {
             review.add_process(config);
+            let leaves = [
+                ("leave_on_terminate", *leave_on_terminate == Some(true)),
+                ("skip_leave_on_interrupt", *skip_leave_on_interrupt == Some(false)),
+                ("autopilot.min_quorum", min_quorum.is_some()),
+            ];
+            review.add(&leaves, "`trimaran server` does not leave by itself");
         } else {
             review.add_tls(tls, role)?;
         }

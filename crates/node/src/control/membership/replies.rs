@@ -113,10 +113,13 @@ fn outcome(
         }
         MemberChange::Drain(node) => has_finished_drain(host, metadata, node),
         MemberChange::Reconfigure(ref change) => metadata.server_list().has_completed(change),
+        // The node that has asked waits until it halts.
+        MemberChange::Retire { .. } => true,
         // These change no quorum.
         MemberChange::Add { .. }
         | MemberChange::AddIfHealthy { .. }
         | MemberChange::Join { .. }
+        | MemberChange::Readmit { .. }
         | MemberChange::Admit { .. }
         | MemberChange::Update { .. }
         | MemberChange::RaiseVersion(_) => true,

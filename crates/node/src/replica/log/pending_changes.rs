@@ -39,7 +39,10 @@ pub(crate) fn reason_to_reject(
     body: &Bytes,
 ) -> Option<NotProposed> {
     let (node, change) = match Change::decode(body).ok()? {
-        Change::Join(_) | Change::Arrive(_) | Change::Reconfigure { .. } => {
+        Change::Join(_)
+        | Change::Arrive(_)
+        | Change::Reconfigure { .. }
+        | Change::Retire { .. } => {
             return (!log.members().is_majority()).then_some(NotProposed::Fixed);
         }
         // A repeated request changes nothing, and waits for the first one.

@@ -6,7 +6,6 @@ use super::{CONSUL, members};
 use crate::auth::audit::PendingAudit;
 use crate::auth::call::{Authenticated, Call};
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::status::member_status;
 use crate::os::clock;
 use crate::transport::identity::Origin;
 use agent::{Change, Owner};
@@ -293,9 +292,10 @@ impl ConsulKeyspace {
                 Step::Write(command) => exchange.on_result(self.write_by(&by, *command, 0).await),
                 Step::Reply(reply) => return reply,
                 // An agent needs no headers, and makes neither blocking queries nor calls about the cluster.
-                Step::FindContact | Step::Wait(_) | Step::DescribeCluster => {
-                    exchange.on_contact(None)
-                }
+                Step::FindContact
+                | Step::Wait(_)
+                | Step::DescribeCluster
+                | Step::RemoveServer(_) => exchange.on_contact(None),
             };
         }
     }
@@ -354,17 +354,6 @@ impl ConsulKeyspace {
                 Ok(Served { response, freshness })
             }
             _ => Err(BadRequest::NoSuchKeyspace.into()),
-        }
-    }
-
-    /// Removes this node from the cluster.
-    pub(crate) async fn remove_own_member(&self) -> Result<(), Status> {
-        let change = node::event::MemberChange::Remove(self.dispatcher.header().member_id);
-        let request = Call::of_node(base::KeyspaceId::DEFAULT).request(Body::ChangeMembers(change));
-        match self.dispatcher.request(request).await?.0 {
-            Response::Members(_) => Ok(()),
-            Response::Unchanged(why) => Err(member_status(why)),
-            _ => Err(Status::WRONG_RESPONSE),
         }
     }
 

@@ -3,6 +3,7 @@
 //! front end and runs it with those rights: a read, which the state checks against the caller's token.
 
 pub(crate) mod consul;
+mod departure;
 pub(crate) mod setup;
 pub(crate) mod zookeeper;
 

@@ -128,6 +128,11 @@ impl Driver<'_> {
                 Step::DescribeCluster => {
                     Some(exchange.on_cluster(self.service.keyspace.cluster().await))
                 }
+                Step::RemoveServer(removal) => {
+                    let removed =
+                        Box::pin(self.service.keyspace.remove_server(self.caller, &removal));
+                    Some(exchange.on_removed(removed.await))
+                }
                 Step::FindContact => Some(exchange.on_contact(self.contact().await)),
                 Step::Reply(reply) => return progress.end(reply),
             };

@@ -190,12 +190,8 @@ impl ConsulService {
     async fn leave(&self) -> Result<(), Reply> {
         let refusal = "A server does not leave by this call; use `trimaran member remove`";
         let kept = self.servers_kept.ok_or_else(|| Reply::error(501, refusal))?;
-        let me = self.dispatcher().header().member_id.0;
-        match self.keyspace.cluster().await?.departure(me, kept)? {
-            Departure::Stop => self.agent.ask_to_stop(),
-            Departure::Remove => self.keyspace.remove_own_member().await.map_err(|why| {
-                Reply::error(500, format!("The server may still be a member: {}", why.text))
-            })?,
+        if self.keyspace.leave(kept).await? == Departure::Stop {
+            self.agent.ask_to_stop();
         }
         Ok(())
     }

@@ -208,7 +208,9 @@ impl Frontend {
                     false => world.set_timer(wait.pause, Timer::Watch(number, key, wait)),
                 };
             }
-            Step::DescribeCluster => return fail(world, "no caller asks about the cluster".into()),
+            Step::DescribeCluster | Step::RemoveServer(_) => {
+                return fail(world, "no caller asks about the cluster".into());
+            }
             Step::Reply(reply) => {
                 return self.replies.extend(self.open.remove(&number).map(|it| (it, reply)));
             }

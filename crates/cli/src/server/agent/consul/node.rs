@@ -32,7 +32,7 @@ const REMOVED: &str = "trimaran.removed";
 /// How long a removed server asks its former peers.
 const READMISSION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A server that leaves is removed only if so many others run, or `bootstrap_expect` if that is more.
+/// A server that leaves is removed only if so many others run, or `bootstrap_expect` or `min_quorum` if that is more.
 const SERVERS_KEPT_MIN: usize = 3;
 
 /// The data directory of `-dev`. It is removed on drop.
@@ -65,7 +65,8 @@ pub(super) fn run(sources: Sources, files: Config) -> Result<(), Failure> {
     config.consul.files = Some(Files::new(sources, false));
     let files = &embedded.config;
     let expected = files.bootstrap_expect.and_then(|it| usize::try_from(it).ok());
-    config.consul.servers_kept = Some(expected.unwrap_or_default().max(SERVERS_KEPT_MIN));
+    let kept = files.bootstrap_expect.max(files.min_quorum).unwrap_or_default() as usize;
+    config.consul.servers_kept = Some(kept.max(SERVERS_KEPT_MIN));
     let _log = log::start(log_level(files), &[], log_format(files, true))?;
     embedded.review.log();
     if files.is_dev && files.data_dir.is_some() {
@@ -91,7 +92,14 @@ pub(super) fn run(sources: Sources, files: Config) -> Result<(), Failure> {
     }
     let _pid_file = PidFile::write(files)?;
     let banner = banner::of(&config, config.joining.is_some());
-    serve::serve(config, &banner, || {})
+    let mut leaves_at = Vec::new();
+    if files.leave_on_terminate == Some(true) {
+        leaves_at.push(SignalKind::terminate());
+    }
+    if files.skip_leave_on_interrupt == Some(false) {
+        leaves_at.push(SignalKind::interrupt());
+    }
+    serve::serve(config, &banner, &leaves_at, || {})
 }
 
 /// Asks the former peers of a removed server to take it back. If they do not, as at a new address, it joins like a new

@@ -1,0 +1,112 @@
+//! Removes servers for Consul's `leave`, `force-leave` and `remove-peer`, and waits until that is done.
+
+use super::consul::{ConsulCaller, ConsulKeyspace};
+use crate::auth::call::Call;
+use crate::auth::status::member_status;
+use api::consul::{Departure, Reply, ServerRemoval};
+use base::{KeyspaceId, NodeId};
+use model::BadRequest;
+use node::event::{Body, MemberChange, MemberError, RequestError, Response};
+use std::future::pending;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How long a removal is waited for. Kubernetes kills a process 30 s after its SIGTERM.
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// For so long a server that was just killed may still count as alive.
+const DETECTION_TIME: Duration = Duration::from_secs(6);
+const PAUSE: Duration = Duration::from_millis(100);
+
+impl ConsulKeyspace {
+    /// Has this node removed if `kept` running servers stay.
+    pub(crate) async fn leave(&self, kept: usize) -> Result<Departure, Reply> {
+        let node = self.dispatcher.header().member_id;
+        let call = Call::of_node(KeyspaceId::DEFAULT);
+        // This node's view may be old, so it only spares a request that has no chance. The metadata decides.
+        if self.cluster().await?.departure(node.0, kept)? == Departure::Stop {
+            return Ok(Departure::Stop);
+        }
+        let retire = async {
+            match self.change(&call, MemberChange::Retire { node, kept: kept as u64 }).await {
+                Ok(Response::Unchanged(MemberError::TooFewStarted))
+                | Err(RequestError::Bad(BadRequest::NeedsUpgrade)) => {
+                    self.cluster().await?.stop(node.0)
+                }
+                outcome => {
+                    check(outcome)?;
+                    pending().await
+                }
+            }
+        };
+        tokio::select! {
+            () = self.removed() => Ok(Departure::Remove),
+            outcome = retire => outcome,
+            () = sleep(TIMEOUT) => Err(unfinished()),
+        }
+    }
+
+    /// Removes a server for a caller whom the ACLs, if there are any, permit that. Returns whether there was such a server.
+    pub(crate) async fn remove_server(
+        &self,
+        caller: &ConsulCaller,
+        removal: &ServerRemoval,
+    ) -> Result<bool, Reply> {
+        let began = Instant::now();
+        let node = loop {
+            match removal.server.find(&self.cluster().await?) {
+                Ok(Some(id)) => break NodeId(id),
+                Ok(None) => return Ok(false),
+                Err(alive) if began.elapsed() >= DETECTION_TIME => return Err(alive),
+                Err(_) => sleep(PAUSE).await,
+            }
+        };
+        let mut call = caller.call().about(KeyspaceId::DEFAULT);
+        if removal.is_permitted_by_acl {
+            call = call.permitted_by_acl();
+        }
+        tokio::select! {
+            () = self.removed(), if node == self.dispatcher.header().member_id => Ok(true),
+            outcome = self.change(&call, MemberChange::Remove(node)) => check(outcome).map(|()| true),
+            () = sleep(TIMEOUT) => Err(unfinished()),
+        }
+    }
+
+    /// Repeats a change until its outcome is final.
+    async fn change(&self, call: &Call, change: MemberChange) -> Result<Response, RequestError> {
+        loop {
+            let request = call.request(Body::ChangeMembers(change.clone()));
+            match self.dispatcher.try_request(request, 0).await.map(|(response, _)| response) {
+                Ok(Response::Unchanged(
+                    MemberError::UnderWay | MemberError::HoldsShards | MemberError::ListChanging,
+                ))
+                | Err(RequestError::Unavailable(_) | RequestError::Unknown(_)) => {
+                    sleep(PAUSE).await
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// Waits until this node has halted, which it does only when its removal is done.
+    async fn removed(&self) {
+        _ = self.dispatcher.node_view().is_removed.subscribe().wait_for(|it| *it).await;
+    }
+}
+
+/// A member that is unknown was removed by an earlier attempt.
+fn check(outcome: Result<Response, RequestError>) -> Result<(), Reply> {
+    match outcome? {
+        Response::Unchanged(why) if why != MemberError::Unknown => Err(Reply::error(
+            500,
+            format!("The server stays a member: {}", member_status(why).text),
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn unfinished() -> Reply {
+    Reply::error(
+        500,
+        "The removal is not done, and may be under way; repeat the call, or see `trimaran status`",
+    )
+}

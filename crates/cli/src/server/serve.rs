@@ -17,7 +17,7 @@ const EXPLAIN_AFTER: Duration = Duration::from_secs(10);
 
 /// How often the progress of a copy is looked at.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
-/// How long systemd is asked to wait for the next progress. One chunk may take a minute on a slow link.
+/// How long systemd is asked to wait for the next progress. It is systemd's default for a whole start.
 const PROGRESS_TIMEOUT_USEC: u32 = 90_000_000;
 
 /// Reads and checks the master keys, before a start changes a file or the members.

@@ -61,8 +61,6 @@ pub(crate) struct Metrics {
     pub(crate) zookeeper: ZooKeeperMeters,
     /// Whether the node has a listener for Consul's HTTP API.
     pub(crate) serves_consul: bool,
-    /// The disk operations that have saved or installed checkpoints of other nodes.
-    pub(crate) copy_operations: Counter,
     /// `Lane::copied_entries`, until the node is ready.
     pub(crate) copied_entries: Gauge<u64, AtomicU64>,
 }
@@ -98,7 +96,6 @@ impl Metrics {
             counted: LiveMetrics::default(),
             zookeeper: ZooKeeperMeters::new(config),
             serves_consul: !config.consul.listen.is_empty(),
-            copy_operations: Counter::default(),
             copied_entries: Gauge::default(),
         };
         metrics.register_counted();

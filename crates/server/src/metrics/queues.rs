@@ -41,6 +41,8 @@ pub(crate) struct InboxDepth {
 pub(crate) struct LiveMetrics {
     /// Responses that wait for their connections.
     pub(crate) responses: Gauge,
+    /// The socket reads and disk operations that have fetched or installed checkpoints of other nodes.
+    pub(crate) copy_steps: Counter,
     /// Watch streams that are open.
     pub(crate) streams: Gauge,
     /// Client connections: open, allowed and rejected.

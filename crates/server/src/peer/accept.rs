@@ -176,8 +176,14 @@ impl PeerAcceptor {
         stream: &InboundStream,
         number: u64,
     ) -> std::io::Error {
+        // One frame may have many chunks, and take minutes on a slow link.
+        let on_piece = || {
+            if hello.class == Class::Checkpoints {
+                self.peers.counted.copy_steps.inc();
+            }
+        };
         loop {
-            match frame::read(connection).await {
+            match frame::read(connection, on_piece).await {
                 Ok(frame) => {
                     // Held until the frame is queued, so that no frame from an older connection can follow it.
                     let mut used = stream.used.lock().await;

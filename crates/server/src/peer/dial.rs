@@ -421,14 +421,14 @@ mod tests {
             let mut new = pair.handshake().await;
             pair.hears(|event| matches!(event, Event::Greeted { peer: PEER })).await;
             pair.send("over the old one");
-            assert_eq!(frame::read(&mut old).await.unwrap(), "over the old one");
+            assert_eq!(frame::read(&mut old, || {}).await.unwrap(), "over the old one");
             pair.peers.connect(PEER, wanted);
             if wanted == Connections::Keep {
                 assert_eq!(end_of(&mut new).await.kind(), io::ErrorKind::UnexpectedEof);
             } else {
                 pair.is_open().await;
                 pair.send("over the new one");
-                assert_eq!(frame::read(&mut new).await.unwrap(), "over the new one");
+                assert_eq!(frame::read(&mut new, || {}).await.unwrap(), "over the new one");
                 end_of(&mut old).await;
             }
         }

@@ -99,17 +99,25 @@ pub(super) fn clock_in(frame: &[u8]) -> Option<u64> {
     frame.strip_prefix(&CLOCK)?.try_into().ok().map(u64::from_le_bytes)
 }
 
-/// The next frame; an error is the end of the connection.
-pub(super) async fn read(connection: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
+/// The next frame; an error is the end of the connection. It calls `on_piece` as a large frame arrives.
+pub(super) async fn read(
+    connection: &mut (impl AsyncRead + Unpin),
+    on_piece: impl Fn(),
+) -> io::Result<Bytes> {
     let length = connection.read_u32_le().await? as usize;
     let crc = connection.read_u32_le().await?;
     if length > FRAME_BYTES_MAX {
         return Err(damaged("a frame longer than allowed"));
     }
     let mut frame = Vec::with_capacity(length.min(RESERVED_BYTES_MAX));
-    let count = connection.take(length as u64).read_to_end(&mut frame).await?;
-    if count < length {
-        return Err(io::ErrorKind::UnexpectedEof.into());
+    while frame.len() < length {
+        let piece = (length - frame.len()).min(RESERVED_BYTES_MAX);
+        if connection.take(piece as u64).read_to_end(&mut frame).await? < piece {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        if frame.len() < length {
+            on_piece();
+        }
     }
     if crc32c(&frame) != crc {
         return Err(damaged("a frame with a wrong checksum"));
@@ -163,9 +171,9 @@ mod tests {
             let bytes = written(&frames, capacity);
             let mut connection = bytes.as_slice();
             for frame in &frames {
-                assert_eq!(read(&mut connection).await.unwrap(), frame);
+                assert_eq!(read(&mut connection, || {}).await.unwrap(), frame);
             }
-            let end = read(&mut connection).await.unwrap_err();
+            let end = read(&mut connection, || {}).await.unwrap_err();
             assert_eq!(end.kind(), ErrorKind::UnexpectedEof);
         }
     }
@@ -184,10 +192,10 @@ mod tests {
         for bit in 0..whole.len() * 8 {
             let mut bytes = whole.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            assert!(read(&mut bytes.as_slice()).await.is_err(), "bit {bit}");
+            assert!(read(&mut bytes.as_slice(), || {}).await.is_err(), "bit {bit}");
         }
         for cut in 0..whole.len() {
-            assert!(read(&mut &whole[..cut]).await.is_err(), "cut at {cut}");
+            assert!(read(&mut &whole[..cut], || {}).await.is_err(), "cut at {cut}");
         }
     }
 
@@ -196,7 +204,7 @@ mod tests {
         let length = u32::try_from(FRAME_BYTES_MAX + 1).unwrap();
         let mut bytes = length.to_le_bytes().to_vec();
         bytes.extend([0; 4]);
-        let refused = read(&mut bytes.as_slice()).await.unwrap_err();
+        let refused = read(&mut bytes.as_slice(), || {}).await.unwrap_err();
         assert_eq!(refused.kind(), ErrorKind::InvalidData);
     }
 }

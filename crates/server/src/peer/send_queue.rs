@@ -214,9 +214,9 @@ mod tests {
         }
         assert_eq!(notifications(&inbox), [Notification::Capacity(false)]);
         let reading = async {
-            assert_eq!(frame::read(&mut far).await.unwrap(), "first");
+            assert_eq!(frame::read(&mut far, || {}).await.unwrap(), "first");
             for _ in 1..pushed {
-                assert_eq!(frame::read(&mut far).await.unwrap(), large);
+                assert_eq!(frame::read(&mut far, || {}).await.unwrap(), large);
             }
         };
         tokio::select! {

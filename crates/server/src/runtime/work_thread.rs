@@ -71,7 +71,7 @@ fn serve(mut disk: RealDisk, waiting: &Receiver<Job>, inbox: &Inbox, metrics: &M
                         metrics.wrote_checkpoint_file(begun.elapsed());
                     }
                     if job.is_of_copy() {
-                        metrics.copy_operations.inc();
+                        metrics.counted.copy_steps.inc();
                     }
                     job.on_done(done);
                     jobs.push_back(job);

@@ -322,7 +322,8 @@ fn a_removed_observer_that_is_added_as_a_participant_comes_back_by_itself() {
     let mut ensemble = Ensemble::new("ensemble-readded", &[1, 2, 3]);
     let lines = ensemble.lines(&[1, 2]) + &ensemble.line(3).replace("participant", "observer");
     [1, 2].into_iter().for_each(|number| ensemble.start(number, &format!("{RECONFIG}{lines}")));
-    ensemble.start(3, &lines.replace("server.3=127.0.0.1", "server.3=0.0.0.0"));
+    let own = lines.replace("server.3=127.0.0.1", "server.3=0.0.0.0");
+    ensemble.start(3, &format!("{RECONFIG}{own}"));
     ensemble.wait_for(3, "/zookeeper/config", &lines);
     ensemble.zk_cli_reconfig(1, "-remove 3");
     ensemble.zk_cli_reconfig(1, &format!("-add {}", ensemble.line(3)));

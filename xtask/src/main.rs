@@ -45,6 +45,7 @@ Long runs:
   swarm <FLAGS>          Run many simulator seeds; see `swarm --help`
   partitions [FLAGS]     Simulate partial network partitions; see `partitions --help`
   soak <TEST>            Run a test of real processes for a long time; see `soak --help`
+  lifecycle [FLAGS]      Add and remove real members by a script that never waits; see `lifecycle --help`
 
 Examples:
   cargo xtask verify tidy clippy
@@ -87,6 +88,7 @@ fn run(args: &[&str]) -> Result {
         ["fuzz", args @ ..] => check::fuzz::run(args),
         ["swarm", args @ ..] => soak::swarm(args),
         ["partitions", args @ ..] => soak::partitions(args),
+        ["lifecycle", args @ ..] => soak::lifecycle(args),
         ["soak", args @ ..] => soak::run(args),
         _ => Err(format!("unknown command `{}`\n\n{HELP}", args.join(" ")).into()),
     }

@@ -2,7 +2,7 @@
 
 use crate::test_binaries::PROTOCOL;
 use std::collections::BTreeMap;
-use xtask::{Result, shell};
+use xtask::{Result, etcd, shell};
 
 const SOAK_HELP: &str = "\
 Usage: cargo xtask soak --minutes N [--protocol raft|paxos|zab]
@@ -54,6 +54,24 @@ Usage: cargo xtask partitions [--seeds A..B] [--protocol raft|paxos|zab]
   table. The default is seeds 0..1000 under Raft.
 ";
 
+const LIFECYCLE_HELP: &str = "\
+Usage: cargo xtask lifecycle [--dialect NAME,…] [--steps N] [--seed S] [--program FILE]
+                             [--jobs N] [--protocol raft|paxos|zab]
+
+  Adds, promotes, removes, empties, replaces and kills real processes in a random order, while
+  a client checks its writes. The script acts at once on each reply and each green probe.
+
+  --dialect  trimaran, etcd, zookeeper and consul (the default), or real-etcd, which runs the
+             script of the dialect etcd on etcd itself
+  --steps    the steps of each dialect, up to about 500 (100)
+  --seed     selects the steps (1)
+  --program  tests this build of trimaran, and compiles only the unoptimised tests
+  --jobs     how many dialects run at once (all)
+";
+
+const DIALECTS: &str = "trimaran,etcd,zookeeper,consul";
+const REAL_ETCD: &str = "real-etcd";
+
 /// Name, the variable that sets its length, the default length, and the filter that selects the test.
 const TESTS: &[(&str, &str, &str, &str)] = &[
     ("--minutes", "TRIMARAN_SOAK_MINUTES", "1", "soak::steady"),
@@ -75,6 +93,41 @@ pub(crate) fn run(args: &[&str]) -> Result {
     length.parse::<u64>().map_err(|_| SOAK_HELP)?;
     let env = [(*variable, *length), (PROTOCOL, flags.get("--protocol").unwrap_or(&"raft"))];
     run_test(&env, "-p cli --features jemalloc", test)
+}
+
+pub(crate) fn lifecycle(args: &[&str]) -> Result {
+    let flags = parse(args, "--dialect --steps --seed --program --jobs").ok_or(LIFECYCLE_HELP)?;
+    let number = |flag: &str, default: u64| match flags.get(flag) {
+        Some(text) => text.parse().map_err(|_| LIFECYCLE_HELP),
+        None => Ok(default),
+    };
+    let dialects: Vec<_> = flags.get("--dialect").unwrap_or(&DIALECTS).split(',').collect();
+    let mut test = shell::command("cargo test -p cli --test suite");
+    test.env("TRIMARAN_SOAK_STEPS", number("--steps", 100)?.to_string());
+    test.env("TRIMARAN_SOAK_SEED", number("--seed", 1)?.to_string());
+    test.env(PROTOCOL, flags.get("--protocol").unwrap_or(&"raft"));
+    if let Some(program) = flags.get("--program") {
+        let path = std::fs::canonicalize(program).map_err(|error| format!("{program}: {error}"))?;
+        test.env("TRIMARAN_PROGRAM", path);
+    } else {
+        test.args(["--release", "--features", "jemalloc"]);
+    }
+    test.args(["--", "--ignored", "--exact", "--nocapture"]);
+    test.arg(format!("--test-threads={}", number("--jobs", dialects.len() as u64)?));
+    for dialect in &dialects {
+        if *dialect != REAL_ETCD && !DIALECTS.split(',').any(|it| it == *dialect) {
+            return Err(LIFECYCLE_HELP.into());
+        }
+        test.arg(format!("lifecycle::{}", lifecycle_test(dialect)));
+    }
+    if dialects.contains(&REAL_ETCD) && std::env::var_os("TRIMARAN_ETCD").is_none() {
+        test.env("TRIMARAN_ETCD", etcd::install()?);
+    }
+    shell::execute(&mut test)
+}
+
+fn lifecycle_test(dialect: &str) -> String {
+    format!("random_steps_lose_nothing_with_{}", dialect.replace('-', "_"))
 }
 
 pub(crate) fn swarm(args: &[&str]) -> Result {
@@ -119,6 +172,15 @@ fn parse<'a>(args: &[&'a str], known: &str) -> Option<BTreeMap<&'a str, &'a str>
 mod tests {
     use super::*;
 
+    /// A filter that selects no test would pass.
+    #[test]
+    fn each_dialect_has_a_test() {
+        let tests = shell::read("crates/cli/tests/suite/lifecycle/mod.rs").unwrap();
+        for dialect in DIALECTS.split(',').chain([REAL_ETCD]) {
+            assert!(tests.contains(&format!("fn {}()", lifecycle_test(dialect))), "{dialect}");
+        }
+    }
+
     #[test]
     fn invalid_arguments_print_the_usage() {
         for result in [
@@ -127,6 +189,8 @@ mod tests {
             run(&["--minutes"]),
             run(&["torture", "--protocol", "pigeons"]),
             run(&["chaos", "--times", "many"]),
+            lifecycle(&["--dialect", "etcd,chubby"]),
+            lifecycle(&["--steps", "many"]),
             swarm(&[]),
             swarm(&["--dance", "1"]),
             partitions(&["--seeds", "many"]),

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 const BAD_ARGUMENTS: i32 = -8;
 const BAD_VERSION: i32 = -103;
 /// Enables `reconfig` for the user `super:test`.
-const RECONFIG: &str = "reconfigEnabled=true\nDigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n";
+pub(crate) const RECONFIG: &str = "reconfigEnabled=true\nDigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n";
 
 /// The ports of one server.
 #[derive(Clone, Copy)]
@@ -122,7 +122,11 @@ impl Ensemble {
 }
 
 /// Returns the new configuration.
-fn reconfig(client: &mut Client, lists: [Option<&str>; 3], version: i64) -> Result<String, i32> {
+pub(crate) fn reconfig(
+    client: &mut Client,
+    lists: [Option<&str>; 3],
+    version: i64,
+) -> Result<String, i32> {
     let lists = lists.map(|it| it.map_or(vec![0xff; 4], string)).concat();
     let reply = client.call(16, &[&lists, &version.to_be_bytes()])?;
     Ok(String::from_utf8(reply[4..reply.len() - 68].to_vec()).expect("a text"))

@@ -43,6 +43,7 @@ mod import;
 mod keyspace_ports;
 mod levels;
 mod library;
+mod lifecycle;
 mod links;
 mod locks;
 mod logs;

@@ -19,6 +19,7 @@ const CLIENTS: usize = 4;
 const KEYS: usize = 64;
 /// What a client does at once between two pauses.
 const BURST: usize = 48;
+const LIGHT_BURST: usize = 8;
 /// Long runs are paced: it is the faults that are to be hard.
 const PAUSE: Duration = Duration::from_millis(150);
 
@@ -42,6 +43,13 @@ impl Shared {
             let what = format!("{name} is served");
             wait_until(&what, || done.load(Ordering::Relaxed) >= enough);
         }
+    }
+
+    /// Waits until each of these stores has answered some operations, and returns their total.
+    pub(crate) fn wait_for_operations(&self, kinds: &[usize]) -> u64 {
+        let done = |kind: &usize| self.done[*kind].load(Ordering::Relaxed);
+        wait_until("the clients are served", || kinds.iter().all(|it| done(it) >= KEYS as u64));
+        kinds.iter().map(done).sum()
     }
 
     fn targets(&self) -> Targets {
@@ -69,16 +77,29 @@ pub(crate) struct Load {
 
 impl Load {
     pub(crate) fn start(shared: &Arc<Shared>) -> Self {
+        Self::start_clients(shared, 0..CLIENTS * STORES.len(), BURST)
+    }
+
+    /// One slow client for each of these positions in [`STORES`].
+    pub(crate) fn start_light(shared: &Arc<Shared>, kinds: &[usize]) -> Self {
+        Self::start_clients(shared, kinds.iter().copied(), LIGHT_BURST)
+    }
+
+    fn start_clients(
+        shared: &Arc<Shared>,
+        numbers: impl Iterator<Item = usize>,
+        burst: usize,
+    ) -> Self {
         let runtime = Runtime::new().expect("a runtime");
         let start = |number: usize| {
             let shared = Arc::clone(shared);
             let runtime = runtime.handle().clone();
             thread::spawn(move || {
                 let kind = number % STORES.len();
-                count(number, kind, &mut *stores::open(&runtime)[kind], &shared);
+                count(number, kind, burst, &mut *stores::open(&runtime)[kind], &shared);
             })
         };
-        let clients = (0..CLIENTS * STORES.len()).map(start).collect();
+        let clients = numbers.map(start).collect();
         Self { shared: Arc::clone(shared), clients, _runtime: runtime }
     }
 
@@ -113,7 +134,7 @@ struct Known {
 }
 
 /// Counts in its keys, and reads them. After a burst or a failure it pauses and moves to another node.
-fn count(number: usize, kind: usize, store: &mut dyn Store, shared: &Shared) {
+fn count(number: usize, kind: usize, burst: usize, store: &mut dyn Store, shared: &Shared) {
     let mut known = [Known::default(); KEYS];
     // The last acknowledged number of every key that was ever used.
     let mut acknowledged = BTreeMap::<String, u64>::new();
@@ -124,7 +145,7 @@ fn count(number: usize, kind: usize, store: &mut dyn Store, shared: &Shared) {
     };
     while !shared.stop.load(Ordering::Relaxed) {
         connect(store);
-        for step in steps.by_ref().take(BURST) {
+        for step in steps.by_ref().take(burst) {
             let key = step * 7 % KEYS;
             let it = &mut known[key];
             let name = format!("{number}-{key}-{}", it.generation);

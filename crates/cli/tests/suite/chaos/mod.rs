@@ -9,8 +9,8 @@
 //! `TRIMARAN_SOAK_SEED` decides what happens.
 
 mod growth;
-mod load;
-mod stores;
+pub(crate) mod load;
+pub(crate) mod stores;
 
 use crate::encryption::KeyFile;
 use crate::harness::{Cluster, Node, command, send, wait_until};

@@ -33,6 +33,11 @@ pub(crate) trait Store {
 
 /// What the stores of [`open`] are called.
 pub(crate) const STORES: [&str; 4] = ["default", NAME, "ZooKeeper's tree", "Consul's keys"];
+/// The positions in [`STORES`].
+pub(crate) const DEFAULT: usize = 0;
+pub(crate) const SHARDED: usize = 1;
+pub(crate) const ZOOKEEPER: usize = 2;
+pub(crate) const CONSUL: usize = 3;
 
 /// The stores, in the order of [`STORES`].
 pub(crate) fn open(runtime: &Handle) -> [Box<dyn Store>; 4] {

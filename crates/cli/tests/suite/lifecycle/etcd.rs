@@ -1,0 +1,145 @@
+//! etcd's dialect: `etcdctl member`, `--initial-cluster-state existing` and `/health`.
+
+use super::fleet::{Attempt, Dialect, Fleet, Step, VOTERS_MAX, fetch, or_already, run_tool};
+use crate::as_etcd::called;
+use crate::chaos::stores;
+use crate::harness::network::Network;
+use crate::harness::{self, program, without_our_words};
+use std::process::Command;
+
+pub(super) const DIALECT: Dialect = Dialect {
+    name: "etcd",
+    stores: &[stores::DEFAULT],
+    losses_max: usize::MAX,
+    command,
+    probe: |fleet, server| fetch(&fleet.client_url(server), "/health").map(drop),
+    prepare: |_| (),
+    steps: &[
+        Step { name: "add", voters: 1..=VOTERS_MAX - 1, weight: 3, run: add },
+        Step { name: "add and promote", voters: 1..=VOTERS_MAX - 1, weight: 3, run: add_learner },
+        Step { name: "remove", voters: 2..=VOTERS_MAX, weight: 4, run: remove },
+        Step { name: "stop and remove", voters: 3..=VOTERS_MAX, weight: 2, run: remove_stopped },
+        Step { name: "empty", voters: 3..=VOTERS_MAX, weight: 2, run: replace_disk },
+    ],
+};
+
+/// The same script for etcd itself.
+pub(super) const REAL: Dialect = Dialect { name: "real-etcd", command: real_command, ..DIALECT };
+
+/// The errors of a repeated `member add`, `promote` and `remove`.
+pub(super) const ADDED: &str = "Peer URLs already exists";
+pub(super) const PROMOTED: &str = "can only promote a learner member\n";
+const REMOVED: &str = "member not found";
+
+fn command(fleet: &Fleet, server: usize) -> Command {
+    let program =
+        if fleet.is_in_network { own_server(fleet, server) } else { called("etcd", &fleet.dir) };
+    with_initial_cluster(program, fleet, server)
+}
+
+fn real_command(fleet: &Fleet, server: usize) -> Command {
+    let program = std::env::var("TRIMARAN_ETCD").unwrap_or_else(|_| "etcd".to_owned());
+    with_initial_cluster(without_our_words(Command::new(program)), fleet, server)
+}
+
+/// `trimaran server`, at the place of this server.
+pub(super) fn own_server(fleet: &Fleet, server: usize) -> Command {
+    let mut command = Command::new(program());
+    if fleet.is_in_network {
+        command = Network::at(server);
+        command.arg(program());
+    }
+    command.args(["server", "--insecure"]);
+    without_our_words(command)
+}
+
+/// Adds the name, the directory and the addresses of a server.
+pub(super) fn with_identity(mut command: Command, fleet: &Fleet, server: usize) -> Command {
+    let client = fleet.client_url(server);
+    let peer = peer_url(fleet, server);
+    command.arg(format!("--name=n{server}")).arg("--data-dir").arg(fleet.data_dir(server));
+    command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
+    command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
+    command
+}
+
+fn with_initial_cluster(mut command: Command, fleet: &Fleet, server: usize) -> Command {
+    let members: Vec<_> =
+        fleet.voters.iter().map(|it| format!("n{it}={}", peer_url(fleet, *it))).collect();
+    let state = if fleet.is_founded { "existing" } else { "new" };
+    command.args(["--initial-cluster", &members.join(","), "--initial-cluster-state", state]);
+    with_identity(command, fleet, server)
+}
+
+pub(super) fn peer_url(fleet: &Fleet, server: usize) -> String {
+    format!("http://{}", fleet.peer_address(server))
+}
+
+pub(super) fn etcdctl(url: &str, line: &str) -> Attempt<String> {
+    run_tool(harness::etcdctl(), &format!("--endpoints {url} {line}"))
+}
+
+/// Repeats `etcdctl member LINE` at a server until it succeeds, or fails with `done`.
+fn change_members(fleet: &Fleet, at: usize, line: &str, done: &str) {
+    fleet.retry(&format!("etcdctl member {line}, at n{at}"), || {
+        or_already(done, etcdctl(&fleet.client_url(at), &format!("member {line}")))
+    });
+}
+
+pub(super) fn member_id(fleet: &Fleet, at: usize, server: usize) -> String {
+    fleet.retry(&format!("find the id of n{server}"), || {
+        let list = etcdctl(&fleet.client_url(at), "member list")?;
+        let line = list.lines().find(|it| it.contains(&peer_url(fleet, server)));
+        line.and_then(|it| it.split(',').next()).map(str::to_owned).ok_or(list)
+    })
+}
+
+pub(super) fn add_member(fleet: &mut Fleet, server: usize, flags: &str) {
+    let at = fleet.pick_other(server);
+    let line = format!("add n{server} --peer-urls {} {flags}", peer_url(fleet, server));
+    change_members(fleet, at, line.trim_end(), ADDED);
+}
+
+pub(super) fn promote_member(fleet: &mut Fleet, server: usize) {
+    let at = fleet.pick_other(server);
+    change_members(fleet, at, &format!("promote {}", member_id(fleet, at, server)), PROMOTED);
+}
+
+pub(super) fn remove_member(fleet: &mut Fleet, server: usize) {
+    let at = fleet.pick_other(server);
+    change_members(fleet, at, &format!("remove {}", member_id(fleet, at, server)), REMOVED);
+}
+
+pub(super) fn add(fleet: &mut Fleet) {
+    let server = fleet.new_voter();
+    add_member(fleet, server, "");
+    fleet.start_until_ready(&[server]);
+}
+
+fn add_learner(fleet: &mut Fleet) {
+    let server = fleet.new_voter();
+    add_member(fleet, server, "--learner");
+    fleet.start(server);
+    promote_member(fleet, server);
+}
+
+fn remove(fleet: &mut Fleet) {
+    let server = fleet.pick_voter();
+    remove_member(fleet, server);
+    fleet.destroy(server);
+}
+
+fn remove_stopped(fleet: &mut Fleet) {
+    let server = fleet.pick_voter();
+    fleet.destroy(server);
+    remove_member(fleet, server);
+}
+
+/// etcd takes an emptied server back only as a new member.
+fn replace_disk(fleet: &mut Fleet) {
+    let server = fleet.pick_voter();
+    fleet.empty(server);
+    remove_member(fleet, server);
+    add_member(fleet, server, "");
+    fleet.start_until_ready(&[server]);
+}

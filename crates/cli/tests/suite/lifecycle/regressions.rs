@@ -1,0 +1,213 @@
+//! Ordinary changes of members that lost a cluster of 0.1.0, while etcd, ZooKeeper and Consul keep theirs.
+
+use super::etcd::{self, etcdctl};
+use super::fleet::{Fleet, run_tool};
+use super::{consul, trimaran, zookeeper};
+use crate::harness::network::{Network, Shape, in_namespaces};
+use crate::harness::{self, wait_until};
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The restored store has so many values of [`VALUE_BYTES`]. Its copy takes six election timeouts.
+const VALUES: u64 = 8;
+const VALUE_BYTES: u64 = 1_000_000;
+/// 10 Mbit/s.
+const LINK_BYTES_PER_SECOND: u64 = 1_250_000;
+
+/// The reply came before the groups had dropped the member, so the other one had no leader for good.
+#[test]
+#[ignore = "needs etcdctl"]
+fn one_of_two_members_can_be_stopped_as_soon_as_its_removal_succeeds() {
+    let mut fleet = Fleet::new("removal", &etcd::DIALECT);
+    fleet.found(1);
+    // The first is a follower, and the second the leader.
+    for server in [2, 1] {
+        etcd::add(&mut fleet);
+        etcd::remove_member(&mut fleet, server);
+        fleet.destroy(server);
+        fleet.write();
+    }
+}
+
+/// A restored store stands at index 1, so an empty member counted as caught up, and got its vote.
+#[test]
+#[ignore = "needs etcdctl and network namespaces"]
+fn a_member_that_joins_a_restored_node_has_no_vote_during_the_copy() {
+    in_namespaces("", |_| {
+        let network = narrow_network();
+        let mut fleet = restored_node("restored-join");
+        let server = fleet.new_voter();
+        fleet.start_with(server, trimaran::command(&fleet, server));
+        kill_during_copy(&mut fleet, &network);
+        fleet.write();
+
+        fleet.start_with(server, trimaran::command(&fleet, server));
+        fleet.wait_until_ready(server);
+        assert_second_has_the_data(&mut fleet);
+    });
+}
+
+/// `member promote` asked only whether the learner had the metadata.
+#[test]
+#[ignore = "needs etcdctl and network namespaces"]
+fn a_learner_of_a_restored_node_is_not_promoted_during_the_copy() {
+    in_namespaces("", |_| {
+        let network = narrow_network();
+        let mut fleet = restored_node("restored-promote");
+        let server = fleet.new_voter();
+        etcd::add_member(&mut fleet, server, "--learner");
+        let promote = format!("member promote {}", etcd::member_id(&fleet, 1, server));
+        let url = fleet.client_url(1);
+        let is_killed = AtomicBool::new(false);
+        fleet.start(server);
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                wait_until("the learner is killed", || {
+                    etcdctl(&url, &promote).expect_err("the learner lacks the data");
+                    is_killed.load(Ordering::Relaxed)
+                });
+            });
+            kill_during_copy(&mut fleet, &network);
+            is_killed.store(true, Ordering::Relaxed);
+        });
+        fleet.write();
+
+        fleet.start(server);
+        etcd::promote_member(&mut fleet, server);
+        assert_second_has_the_data(&mut fleet);
+    });
+}
+
+fn narrow_network() -> Network {
+    let network = Network::new(2);
+    network.shape(network.members(), Shape { rate: LINK_BYTES_PER_SECOND, ..Shape::default() });
+    network
+}
+
+/// Writes the backup to the working directory, which [`in_namespaces`] has made.
+fn restored_node(name: &str) -> Fleet {
+    let mut fleet = Fleet::new(name, &etcd::DIALECT);
+    fleet.is_in_network = true;
+    fleet.found(1);
+    let url = fleet.client_url(1);
+    let value: Vec<_> = (0..VALUE_BYTES).map(|_| fleet.prng.next() as u8).collect();
+    std::fs::write("value", value).expect("a file");
+    for key in 0..VALUES {
+        fleet.retry("put a large value", || {
+            let mut put = harness::etcdctl();
+            put.stdin(std::fs::File::open("value").expect("it was written"));
+            run_tool(put, &format!("--endpoints {url} put large-{key}"))
+        });
+    }
+    etcdctl(&url, "snapshot save backup").expect("a backup");
+    fleet.empty(1);
+    let peer = etcd::peer_url(&fleet, 1);
+    let mut restore = harness::command();
+    restore.args(["snapshot", "restore", "backup", "--data-dir"]).arg(fleet.data_dir(1));
+    let member =
+        format!("--name n1 --initial-advertise-peer-urls {peer} --initial-cluster n1={peer}");
+    run_tool(restore, &member).expect("it is restored");
+    fleet.start_until_ready(&[1]);
+    fleet
+}
+
+/// Kills the second server. Its link is fast afterwards, to keep the test short.
+fn kill_during_copy(fleet: &mut Fleet, network: &Network) {
+    wait_until("half of the store is sent", || network.bytes((1, 2)) > VALUES * VALUE_BYTES / 2);
+    fleet.kill(2);
+    network.shape(network.members(), Shape::default());
+}
+
+fn assert_second_has_the_data(fleet: &mut Fleet) {
+    fleet.kill(1);
+    fleet.retry("read the copy", || {
+        let keys =
+            etcdctl(&fleet.client_url(2), "get large- --prefix --keys-only --consistency=s")?;
+        if keys.matches("large-").count() as u64 == VALUES { Ok(()) } else { Err(keys) }
+    });
+}
+
+/// An emptied server had a `Mode` before it had a vote, so the ensemble lost its quorum for good.
+#[test]
+#[ignore = "needs zkCli.sh"]
+fn the_next_follower_can_be_emptied_as_soon_as_srvr_has_a_mode() {
+    empty_both_followers("mode", |_| ());
+}
+
+/// `mntr` spoke of the tree alone, and the other groups got their voters later.
+#[test]
+#[ignore = "needs zkCli.sh"]
+fn the_next_follower_can_be_emptied_as_soon_as_mntr_counts_two_synced_followers() {
+    empty_both_followers("synced", |fleet| {
+        find_server(fleet, "mntr", "zk_synced_followers\t2\n");
+    });
+}
+
+fn empty_both_followers(name: &str, further_probe: fn(&Fleet)) {
+    let mut fleet = Fleet::new(name, &zookeeper::DIALECT);
+    fleet.found(3);
+    let leader = find_server(&fleet, "srvr", "Mode: leader");
+    // A probe that is green too early loses a race only at times.
+    for follower in fleet.others(leader).repeat(2) {
+        fleet.empty(follower);
+        fleet.start_until_ready(&[follower]);
+        further_probe(&fleet);
+    }
+    fleet.destroy(leader);
+    assert_tree_is_kept(&fleet);
+}
+
+/// Waits for a server whose answer to a four-letter word contains `part`.
+fn find_server(fleet: &Fleet, word: &str, part: &str) -> usize {
+    fleet.retry(&format!("look for {part:?}"), || {
+        for server in &fleet.voters {
+            if zookeeper::expect(fleet, *server, word, part).is_ok() {
+                return Ok(*server);
+            }
+        }
+        Err("no server says so".to_owned())
+    })
+}
+
+/// Changes a znode that [`Fleet::found`] has created.
+fn assert_tree_is_kept(fleet: &Fleet) {
+    find_server(fleet, "srvr", "Mode: leader");
+    let server = format!("127.0.0.1:{}", fleet.api_port(fleet.voters[0]));
+    fleet.retry("zkCli.sh set", || {
+        run_tool(Command::new("zkCli.sh"), &format!("-server {server} set /script-0 new"))
+    });
+}
+
+/// The stopped servers kept their votes, so there were no writes after the second stop.
+#[test]
+#[ignore = "needs consul"]
+fn a_new_consul_server_takes_the_vote_of_a_stopped_one() {
+    let mut fleet = Fleet::new("autopilot", &consul::DIALECT);
+    fleet.found(3);
+    fleet.destroy(1);
+    for next in [2, 3] {
+        let server = fleet.new_voter();
+        fleet.start(server);
+        let name = format!("n{server} ");
+        fleet.retry("the new server is listed as a voter", || {
+            let peers = consul::consul(&fleet, next, "operator raft list-peers")?;
+            let votes = peers.lines().any(|it| it.starts_with(&name) && it.contains(" true "));
+            if votes { Ok(()) } else { Err(peers) }
+        });
+        fleet.destroy(next);
+        consul::call(&fleet, server, "kv put key value");
+    }
+    consul::call(&fleet, fleet.started_last, "kv get script-0");
+}
+
+/// The new server became a fourth voter, so two of the three in the files were no quorum.
+#[test]
+#[ignore = "needs zkCli.sh"]
+fn a_server_that_replaces_another_in_all_files_takes_its_vote() {
+    let mut fleet = Fleet::new("files", &zookeeper::DIALECT);
+    fleet.found(3);
+    fleet.destroy(3);
+    zookeeper::add_by_files(&mut fleet);
+    fleet.destroy(1);
+    assert_tree_is_kept(&fleet);
+}

@@ -1,0 +1,173 @@
+//! ZooKeeper's dialect: `zoo.cfg`, rolling restarts, `reconfig` and the four-letter words.
+
+use super::etcd::own_server;
+use super::fleet::{self, Attempt, Dialect, Fleet, Step, VOTERS_MAX};
+use crate::chaos::stores;
+use crate::ensemble::{self, RECONFIG};
+use crate::harness::zookeeper::{Client, string, word};
+use crate::harness::{PATIENCE, text};
+use rustix::process::Signal;
+use std::fs;
+use std::process::Command;
+
+pub(super) const DIALECT: Dialect = Dialect {
+    name: "zookeeper",
+    stores: &[stores::ZOOKEEPER],
+    losses_max: usize::MAX,
+    command: |fleet, server| command(fleet, server, PARTICIPANT),
+    probe: |fleet, server| expect(fleet, server, "srvr", "Mode: "),
+    prepare: |_| (),
+    steps: &[
+        Step { name: "add by reconfig", voters: 1..=VOTERS_MAX - 1, weight: 2, run: add },
+        Step { name: "promote an observer", voters: 1..=VOTERS_MAX - 1, weight: 2, run: promote },
+        Step { name: "remove by reconfig", voters: 2..=VOTERS_MAX, weight: 3, run: remove },
+        Step { name: "stop and remove", voters: 3..=VOTERS_MAX, weight: 2, run: remove_stopped },
+        Step { name: "remove and add again", voters: 2..=VOTERS_MAX, weight: 1, run: add_again },
+        Step { name: "swap by reconfig", voters: 1..=VOTERS_MAX, weight: 1, run: swap },
+        Step { name: "empty", voters: 3..=VOTERS_MAX, weight: 3, run: fleet::replace_disk },
+        Step { name: "add by files", voters: 1..=VOTERS_MAX - 1, weight: 1, run: add_by_files },
+        Step { name: "replace by files", voters: 3..=VOTERS_MAX, weight: 1, run: replace_by_files },
+    ],
+};
+
+const PARTICIPANT: &str = "participant";
+const OBSERVER: &str = "observer";
+/// The file with the settings that every `zoo.cfg` begins with.
+const TEMPLATE: &str = "template.cfg";
+
+fn command(fleet: &Fleet, server: usize, role: &str) -> Command {
+    let dir = fleet.data_dir(server);
+    let mut lines = vec![template(fleet), format!("dataDir={}", text(&dir))];
+    lines.push("4lw.commands.whitelist=*\nstandaloneEnabled=false".to_owned());
+    for voter in &fleet.voters {
+        lines.push(server_line(fleet, *voter, if *voter == server { role } else { PARTICIPANT }));
+    }
+    fs::create_dir_all(&dir).expect("a directory");
+    fs::write(dir.join("myid"), server.to_string()).expect("a file");
+    fs::write(dir.join("zoo.cfg"), lines.join("\n")).expect("a file");
+    let mut command = own_server(fleet, server);
+    command.args(["--listen-client-urls", &fleet.client_url(server)]);
+    command.arg("--zookeeper-config").arg(dir.join("zoo.cfg"));
+    command
+}
+
+fn template(fleet: &Fleet) -> String {
+    fs::read_to_string(fleet.dir.join(TEMPLATE)).unwrap_or_default()
+}
+
+fn server_line(fleet: &Fleet, server: usize, role: &str) -> String {
+    let port = fleet.api_port(server);
+    format!("server.{server}={}:3888:{role};127.0.0.1:{port}", fleet.peer_address(server))
+}
+
+/// Succeeds if the answer to a four-letter word contains `part`.
+pub(super) fn expect(fleet: &Fleet, server: usize, command: &str, part: &str) -> Attempt {
+    let answer = word(fleet.api_port(server), command).map_err(|error| error.to_string())?;
+    if answer.contains(part) { Ok(()) } else { Err(answer) }
+}
+
+fn restart_in_turn(fleet: &mut Fleet, servers: Vec<usize>) {
+    for server in servers {
+        fleet.stop(server, Signal::TERM);
+        fleet.start_until_ready(&[server]);
+    }
+}
+
+/// An ensemble changes either by `reconfig` or by its files, and a rolling restart switches between the two.
+fn set_template(fleet: &mut Fleet, settings: &str) {
+    if template(fleet) != settings {
+        fs::write(fleet.dir.join(TEMPLATE), settings).expect("a file");
+        restart_in_turn(fleet, fleet.voters.clone());
+    }
+}
+
+/// Sends the request itself, because the time that `zkCli.sh` takes to exit would help the cluster.
+fn reconfig(fleet: &Fleet, at: usize, joining: Option<&str>, leaving: Option<usize>) {
+    let leaving = leaving.map(|it| it.to_string());
+    fleet.retry(&format!("reconfig adds {joining:?} and removes {leaving:?}, at n{at}"), || {
+        let client = Client::try_connect(fleet.api_port(at), 0, None, PATIENCE);
+        let mut client = client.map_err(|error| error.to_string())?;
+        let describe = |code| format!("error {code}");
+        client.call(100, &[&[0; 4], &string("digest"), &string("super:test")]).map_err(describe)?;
+        ensemble::reconfig(&mut client, [joining, leaving.as_deref(), None], -1).map_err(describe)
+    });
+}
+
+fn give_role(fleet: &mut Fleet, server: usize, role: &str) {
+    let at = fleet.pick_other(server);
+    reconfig(fleet, at, Some(&server_line(fleet, server, role)), None);
+}
+
+fn remove_server(fleet: &mut Fleet, server: usize) {
+    let at = fleet.pick_other(server);
+    reconfig(fleet, at, None, Some(server));
+}
+
+/// ZooKeeper's guide connects a new server to the leader before the `reconfig` that adds it.
+fn start_joiner(fleet: &mut Fleet, role: &str) -> usize {
+    set_template(fleet, RECONFIG);
+    let server = fleet.new_voter();
+    fleet.start_with(server, command(fleet, server, role));
+    fleet.wait_until_ready(server);
+    server
+}
+
+fn add(fleet: &mut Fleet) {
+    let server = start_joiner(fleet, PARTICIPANT);
+    give_role(fleet, server, PARTICIPANT);
+}
+
+fn promote(fleet: &mut Fleet) {
+    let server = start_joiner(fleet, OBSERVER);
+    give_role(fleet, server, OBSERVER);
+    give_role(fleet, server, PARTICIPANT);
+}
+
+fn remove(fleet: &mut Fleet) {
+    set_template(fleet, RECONFIG);
+    let server = fleet.pick_voter();
+    remove_server(fleet, server);
+    fleet.destroy(server);
+}
+
+fn remove_stopped(fleet: &mut Fleet) {
+    set_template(fleet, RECONFIG);
+    let server = fleet.pick_voter();
+    fleet.destroy(server);
+    remove_server(fleet, server);
+}
+
+/// The server returns with the directory that it had.
+fn add_again(fleet: &mut Fleet) {
+    set_template(fleet, RECONFIG);
+    let server = fleet.pick_voter();
+    remove_server(fleet, server);
+    fleet.kill(server);
+    fleet.start(server);
+    give_role(fleet, server, PARTICIPANT);
+    fleet.wait_until_ready(server);
+}
+
+fn swap(fleet: &mut Fleet) {
+    let new = start_joiner(fleet, PARTICIPANT);
+    let old = fleet.pick_other(new);
+    let at = fleet.pick_other(old);
+    reconfig(fleet, at, Some(&server_line(fleet, new, PARTICIPANT)), Some(old));
+    fleet.destroy(old);
+}
+
+/// Starts a new server, and restarts the others with files that list the present voters.
+pub(super) fn add_by_files(fleet: &mut Fleet) {
+    set_template(fleet, "");
+    let server = fleet.new_voter();
+    fleet.start(server);
+    restart_in_turn(fleet, fleet.others(server));
+    fleet.wait_until_ready(server);
+}
+
+fn replace_by_files(fleet: &mut Fleet) {
+    set_template(fleet, "");
+    let server = fleet.pick_voter();
+    fleet.destroy(server);
+    add_by_files(fleet);
+}

@@ -48,7 +48,6 @@ const KIND_LIMIT_VOTERS: u8 = 25;
 const KIND_OFFLINE: u8 = 26;
 const KIND_DEAD: u8 = 27;
 const KIND_RAISE_VERSION: u8 = 28;
-const KIND_RETIRE: u8 = 60;
 const KIND_SILENT: u8 = 40;
 const KIND_LEAVE: u8 = 41;
 const KIND_REPLACE: u8 = 42;
@@ -59,6 +58,7 @@ const KIND_BEGIN_REBUILD: u8 = 47;
 const KIND_UPDATE_REBUILD: u8 = 48;
 const KIND_ARRIVE: u8 = 49;
 const KIND_FOLLOWED: u8 = 50;
+const KIND_RETIRE: u8 = 51;
 
 /// A command of the metadata group.
 #[derive(Clone, PartialEq, Eq, Debug)]

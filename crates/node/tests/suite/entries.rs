@@ -225,6 +225,7 @@ fn golden_entries_of_the_metadata_are_unchanged() {
         Change::Join(Member::new(node, "a".into(), urls())),
         Change::Arrive(Member { role: Role::Standby, ..Member::new(node, "a".into(), urls()) }),
         Change::Followed { node, since: Index(4) },
+        Change::Retire { node, kept: 3 },
         Change::Promote(node),
         Change::Demote(node),
         Change::Confirm(vec![server.clone()]),

@@ -29,7 +29,11 @@ impl Metadata {
         };
         let layout = Layout {
             voters: self.with_role(Role::Voter).map(|it| it.id).collect(),
-            participants: self.all().filter(|it| is_participant(it)).map(|it| it.id).collect(),
+            participants: self
+                .all()
+                .filter(|it| is_participant(it) && !self.is_replaced(it))
+                .map(|it| it.id)
+                .collect(),
             holders: self.lasting_holders(),
             keyspaces: self.keyspaces.all().map(keyspace).collect(),
             shards: self.keyspaces.shards().map(Shard::layout).collect(),
@@ -127,7 +131,10 @@ impl Metadata {
             }
             // The proposer of a replacement has seen a leader of each moving shard, and a server that leaves the list stays
             // a member until its shards have settled.
-            (Risk::MajorityInDoubt(_), Change::Replace { .. } | Change::Reconfigure { .. }) => true,
+            (
+                Risk::MajorityInDoubt(_),
+                Change::Replace { .. } | Change::Reconfigure { .. } | Change::Retire { .. },
+            ) => true,
             // A recovery names the members that are lost, and with them all that their loss does to the existing keyspaces.
             (Risk::TooFewHolders(id), Change::BeginRebuild(..)) if self.keyspaces.lacks(id) => {
                 false
@@ -157,7 +164,9 @@ impl Metadata {
             }
             (Risk::NoVoter, _) => of_members(MemberError::LastVoter),
             (Risk::TooFewHolders(_), _) => of_members(MemberError::TooFewHolders),
-            (_, Change::Reconfigure { .. }) => of_members(MemberError::ListWithoutQuorum),
+            (_, Change::Reconfigure { .. } | Change::Retire { .. }) => {
+                of_members(MemberError::ListWithoutQuorum)
+            }
             (Risk::NoReplica(_), _) => of_members(MemberError::LastCopy),
             _ => of_members(MemberError::NoMajority),
         }
@@ -186,6 +195,7 @@ const fn may_add_risk(change: &Change) -> bool {
         Change::Remove { .. }
         | Change::Replace { .. }
         | Change::Reconfigure { .. }
+        | Change::Retire { .. }
         | Change::Leave(_)
         | Change::Drain { .. }
         | Change::Replicate { .. }

@@ -5,15 +5,15 @@ use super::membership::URLS_BYTES_MAX;
 use super::rebuilds::Rebuilds;
 use super::{Keyspaces, Metadata};
 use crate::codec::{
-    put_member, put_site, put_strings, take_list, take_member, take_presence, take_role, take_site,
-    take_strings,
+    put_member, put_nodes, put_site, put_strings, take_list, take_member, take_nodes_of,
+    take_presence, take_role, take_site, take_strings,
 };
 use crate::member::{Member, Transition, ZONE_BYTES_MAX};
 use crate::rebuild::CURSOR_BYTES_MAX;
 use crate::users::Users;
 use crate::version::{Supported, Version};
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::codec::{CodecError, Reader, Writer};
 use base::limits::{
@@ -88,8 +88,10 @@ impl Metadata {
         let report = |reader: &mut Reader| Ok((NodeId(reader.u64()?), Supported::take(reader)?));
         let supported = take_list(&mut reader, MEMBERS_MAX, report)?.into_iter().collect();
         let mut transitions = BTreeMap::new();
+        let mut retired = BTreeSet::new();
         if version >= Some(Version::V2) {
             transitions.extend(take_list(&mut reader, MEMBERS_MAX, take_transition)?);
+            retired.extend(take_nodes_of(&mut reader, MEMBERS_MAX + GONE_MAX)?);
         }
         let rebuilds = Box::new(Rebuilds::take(&mut reader)?);
         reader.finish()?;
@@ -102,6 +104,7 @@ impl Metadata {
             incarnations,
             gone,
             transitions,
+            retired,
             keyspaces,
             rebuilds,
             users,
@@ -139,6 +142,7 @@ impl Metadata {
             for (node, transition) in self.transitions() {
                 put_transition(bytes, node, transition);
             }
+            put_nodes(bytes, &Vec::from_iter(self.retired.iter().copied()));
         }
         // It comes last, because it takes no bytes before the first rebuild.
         self.rebuilds.put(bytes);

@@ -90,6 +90,7 @@ impl Metadata {
             return Err(MemberError::IdTaken);
         }
         let node = member.id;
+        self.retired.retain(|former| self.gone.get(former) != Some(&member.peer_urls));
         self.members.insert(node, Member { role: Role::Standby, ..member });
         if is_learner {
             self.set_role(index, node, Role::Learner);
@@ -201,7 +202,10 @@ impl Metadata {
             let others = self.gone.keys().filter(|other| **other != node);
             let is_needed = |node| self.is_departing(node) || self.keyspaces.has_holder(node);
             let old = others.copied().min_by_key(|other| is_needed(*other));
-            old.map(|old| self.gone.remove(&old));
+            if let Some(old) = old {
+                self.gone.remove(&old);
+                self.retired.remove(&old);
+            }
         }
     }
 

@@ -37,6 +37,8 @@ pub struct Metadata {
     gone: BTreeMap<NodeId, Vec<String>>,
     /// The members, and the removed ones, whose last change some group may not have committed.
     transitions: BTreeMap<NodeId, Transition>,
+    /// The present and former members that have asked to leave, and whose address no member has had since.
+    retired: BTreeSet<NodeId>,
     keyspaces: Keyspaces,
     rebuilds: Box<rebuilds::Rebuilds>,
     users: Box<Users>,
@@ -145,6 +147,11 @@ impl Metadata {
     /// The peer URLs of a removed member.
     pub fn gone(&self, node: NodeId) -> Option<&Vec<String>> {
         self.gone.get(&node)
+    }
+
+    /// Whether a node has left at its own request, and so may come back once without an administrator.
+    pub fn has_retired(&self, node: NodeId) -> bool {
+        self.retired.contains(&node)
     }
 
     /// The removed members that [`Self::gone`] knows.
@@ -340,6 +347,7 @@ impl Metadata {
         self.members = BTreeMap::from([(me.id, me)]);
         (self.incarnations, self.supported, self.gone) = Default::default();
         self.transitions.clear();
+        self.retired.clear();
         self.roles_changed = Index::ZERO;
         self
     }

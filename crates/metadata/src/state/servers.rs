@@ -178,7 +178,10 @@ impl Metadata {
             return Err(MemberError::TooFewStarted);
         }
         let leaving = servers::Leaving::These(Vec::from([number]));
-        self.reconfigure(index, &Reconfiguration { version: None, joining: Vec::new(), leaving }, 0)
+        let change = Reconfiguration { version: None, joining: Vec::new(), leaving };
+        self.reconfigure(index, &change, 0)?;
+        self.retired.insert(node);
+        Ok(())
     }
 
     fn put_server(&mut self, index: Index, server: &Server, seed: u64) -> Result<(), MemberError> {

@@ -42,7 +42,9 @@ use membership::replies::Replies;
 use membership::{MembershipReconciler, promotion};
 use metadata::keyspace::KeyspaceChange;
 use metadata::member::{Listing, ListingState, Role};
+use metadata::state::Metadata;
 use metadata::state::change::Change;
+use metadata::users::Caller;
 use model::Version;
 pub use planner::RepairPolicy;
 use planner::{DUTIES, Planner, PlannerStep, PlannerView};
@@ -152,11 +154,12 @@ impl ControlPlane {
             MemberChange::Promote(node) => Change::Promote(node),
             MemberChange::Retire { node, kept } => Change::Retire { node, kept },
             MemberChange::Readmit { former, peer_urls } => {
-                if host
-                    .metadata()
-                    .and_then(|it| it.gone(former))
-                    .is_none_or(|urls| *urls != peer_urls)
-                {
+                // A node vouches only for a peer that has left by itself. An administrator's removal must hold.
+                let may_return = |it: &Metadata| {
+                    it.gone(former) == Some(&peer_urls)
+                        && (request.caller != Caller::Node || it.has_retired(former))
+                };
+                if !host.metadata().is_some_and(may_return) {
                     return Ok(Some(Response::Unchanged(MemberError::Unknown)));
                 }
                 let change = MemberChange::Join { peer_urls };

@@ -178,7 +178,8 @@ pub enum MemberChange {
         /// How many running voters must stay.
         kept: u64,
     },
-    /// Add a removed member again, under a new id. Only a node asks, for a peer that has proved these URLs to be its own.
+    /// Add a removed member again, under a new id. It is asked for a peer that has proved these URLs to be its own.
+    /// A node's rights suffice only if that member has retired.
     Readmit {
         /// The id under which it was removed.
         former: NodeId,

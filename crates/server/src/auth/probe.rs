@@ -15,8 +15,8 @@ use metadata::keyspace::Keyspace;
 use model::servers::ServerList;
 use node::event::KeyspaceStatus;
 use node::event::{
-    Body, Consistency, KeyspaceLoad, Member, MemberChange, Response, ShardStatus, StateQuery,
-    Status,
+    Body, Caller, Consistency, KeyspaceLoad, Member, MemberChange, Response, ShardStatus,
+    StateQuery, Status,
 };
 use node::lane::boot::ProtocolKind;
 use proto::etcdserverpb::RangeRequest;
@@ -82,7 +82,27 @@ impl Probe {
 
     /// Changes the members for an authenticated peer that asks to join.
     pub(crate) async fn change_members(&self, change: MemberChange) -> Result<(), Failure> {
-        let request = Call::of_node(KeyspaceId::DEFAULT).request(Body::ChangeMembers(change));
+        self.change_members_as(Caller::Node, change).await
+    }
+
+    /// Takes a removed peer back if it has left by itself, or if the cluster lets anybody add members.
+    pub(crate) async fn readmit(
+        &self,
+        former: NodeId,
+        peer_urls: Vec<String>,
+    ) -> Result<(), Failure> {
+        let change = MemberChange::Readmit { former, peer_urls };
+        match self.change_members(change.clone()).await {
+            Err(why) if why == Failure::MEMBER_NOT_FOUND => {
+                self.change_members_as(Caller::Anonymous, change).await
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn change_members_as(&self, caller: Caller, change: MemberChange) -> Result<(), Failure> {
+        let call = Call::of_node(KeyspaceId::DEFAULT).by(caller);
+        let request = call.request(Body::ChangeMembers(change));
         let (response, _) = self.dispatcher.request(request).await?;
         super::status::failure(&response).map_or(Ok(()), Err)
     }

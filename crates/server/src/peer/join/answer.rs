@@ -122,9 +122,8 @@ impl JoinService {
         let (protocol, mut members) = self.probe.members().await.map_err(Failure::Unknown)?;
         if let Some(former) = request.former_id.map(NodeId) {
             if self.readmits && find(&members).is_none() && urls.iter().all(is_own) {
-                let change = MemberChange::Readmit { former, peer_urls: urls.clone() };
                 self.probe
-                    .change_members(change)
+                    .readmit(former, urls.clone())
                     .await
                     .map_err(|why| Failure::Refused(why.text.into()))?;
                 (_, members) = self.probe.members().await.map_err(Failure::Unknown)?;

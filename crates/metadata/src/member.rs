@@ -180,7 +180,7 @@ pub enum MemberError {
     TooManyMembers,
     /// No voter would remain.
     LastVoter,
-    /// Too few members have started for a quorum that counts one more, or run for one to retire.
+    /// Too few members run: for a quorum that counts a new one, or to do without one that asks to leave.
     TooFewStarted,
     /// A shard is on this node alone.
     LastCopy,

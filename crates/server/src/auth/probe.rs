@@ -67,8 +67,12 @@ impl Probe {
         self.dispatcher.node_view().is_removed.send_replace(true);
     }
 
-    /// Whether a quorum says that this node is a member, and is not leaving.
-    pub(crate) async fn is_staying_member(&self) -> bool {
+    /// Whether a removal from now on is meant for this process: it was asked to leave, or a quorum says that it is a
+    /// member which is not leaving.
+    pub(crate) async fn is_past_earlier_removals(&self) -> bool {
+        if self.dispatcher.node_view().is_leaving.load(std::sync::atomic::Ordering::Relaxed) {
+            return true;
+        }
         let me = self.dispatcher.header().member_id;
         let members = super::service::members(&self.dispatcher, Consistency::LINEARIZABLE).await;
         members.is_ok_and(|all| all.iter().any(|it| it.id == me && !it.is_vacating()))

@@ -268,7 +268,7 @@ impl ServerConfig {
             Some(file) if !self.zookeeper.settings.has_reconfig => {
                 Some(file.all().iter().filter(|it| !it.is_observer).count())
             }
-            _ => self.consul.servers_kept,
+            _ => self.repair.expected_voters,
         }
     }
 

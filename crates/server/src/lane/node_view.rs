@@ -6,7 +6,7 @@ use base::KeyspaceId;
 use base::{ClusterId, NodeId, Revision};
 use node::event::EncryptionStatus;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -22,6 +22,8 @@ pub(crate) struct NodeView {
     term: AtomicU64,
     revision: AtomicU64,
     leaderless: watch::Sender<Leaderless>,
+    /// Whether this process was asked to leave the cluster.
+    pub(crate) is_leaving: AtomicBool,
     /// Whether all its groups have removed it.
     pub(crate) is_removed: watch::Sender<bool>,
     pub(crate) encryption: watch::Sender<EncryptionStatus>,
@@ -41,6 +43,7 @@ impl NodeView {
             term,
             revision,
             leaderless: watch::Sender::new([(KeyspaceId::DEFAULT, Instant::now())].into()),
+            is_leaving: AtomicBool::new(false),
             is_removed: watch::Sender::new(false),
             encryption: watch::Sender::default(),
             events: Events::default(),

@@ -358,10 +358,10 @@ impl Server {
         }
     }
 
-    /// Waits until a quorum has confirmed that this node is a member, and is not leaving.
+    /// Waits until a quorum has confirmed that this node is a member which is not leaving, or it is asked to leave.
     pub async fn confirmed(&self) {
         while let Some(probe) = &self.probe
-            && !probe.is_staying_member().await
+            && !probe.is_past_earlier_removals().await
         {
             tokio::time::sleep(CONFIRM_INTERVAL).await;
         }

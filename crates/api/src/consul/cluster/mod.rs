@@ -75,14 +75,14 @@ impl Cluster {
     /// The cluster would lose its quorum.
     pub fn departure(&self, me: u64, kept: usize) -> Result<Departure, Reply> {
         let others = self.members.iter().filter(|it| it.id != me && it.is_present);
-        if others.count() >= kept { Ok(Departure::Remove) } else { self.stop(me) }
+        if others.count() >= kept { Ok(Departure::Remove) } else { self.stop_if_safe(me) }
     }
 
     /// How the member `me` leaves a cluster that cannot spare it.
     ///
     /// # Errors
     /// The cluster would lose its quorum.
-    pub fn stop(&self, me: u64) -> Result<Departure, Reply> {
+    fn stop_if_safe(&self, me: u64) -> Result<Departure, Reply> {
         let voters = || self.members.iter().filter(|it| it.is_voter);
         let quorum = voters().count() / 2 + 1;
         let has_quorum = voters().filter(|it| it.is_present).count() >= quorum;

@@ -359,8 +359,15 @@ impl ConsulKeyspace {
 
     /// The members, and the leader and the voters of the keyspace, as this node knows them.
     pub(crate) async fn cluster(&self) -> Result<Cluster, RequestError> {
+        self.members_by(self.dispatcher.keyspace_status(CONSUL.id()).await.ok()).await
+    }
+
+    /// The members as the metadata and this status of the keyspace describe them.
+    pub(super) async fn members_by(
+        &self,
+        status: Option<node::event::KeyspaceStatus>,
+    ) -> Result<Cluster, RequestError> {
         let members = members(&self.dispatcher, Consistency::EVENTUAL).await?;
-        let status = self.dispatcher.keyspace_status(CONSUL.id()).await.ok();
         let leader = status.as_ref().and_then(|it| it.leader).map(|it| it.0);
         let describe = |it: &Member| member(it, status.as_ref());
         Ok(Cluster { members: members.iter().filter_map(describe).collect(), leader })

@@ -8,6 +8,7 @@ use base::{KeyspaceId, NodeId};
 use model::BadRequest;
 use node::event::{Body, MemberChange, MemberError, RequestError, Response};
 use std::future::pending;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -26,11 +27,18 @@ impl ConsulKeyspace {
         if self.cluster().await?.departure(node.0, kept)? == Departure::Stop {
             return Ok(Departure::Stop);
         }
+        self.dispatcher.node_view().is_leaving.store(true, Ordering::Relaxed);
         let retire = async {
             match self.change(&call, MemberChange::Retire { node, kept: kept as u64 }).await {
-                Ok(Response::Unchanged(MemberError::TooFewStarted))
-                | Err(RequestError::Bad(BadRequest::NeedsUpgrade)) => {
-                    self.cluster().await?.stop(node.0)
+                // Others have left meanwhile, and more may be about to stop. A stop could take the quorum.
+                Ok(Response::Unchanged(MemberError::TooFewStarted)) => Err(Reply::error(
+                    500,
+                    "The server stays a member, because too few others vote; SIGTERM stops it",
+                )),
+                // Cluster version 1 has only the check above.
+                Err(RequestError::Bad(BadRequest::NeedsUpgrade)) => {
+                    check(self.change(&call, MemberChange::Remove(node)).await)?;
+                    pending().await
                 }
                 outcome => {
                     check(outcome)?;
@@ -52,8 +60,9 @@ impl ConsulKeyspace {
         removal: &ServerRemoval,
     ) -> Result<bool, Reply> {
         let began = Instant::now();
+        // Only the metadata may say that a server has failed: this node alone may be cut off from it.
         let node = loop {
-            match removal.server.find(&self.cluster().await?) {
+            match removal.server.find(&self.members_by(None).await?) {
                 Ok(Some(id)) => break NodeId(id),
                 Ok(None) => return Ok(false),
                 Err(alive) if began.elapsed() >= DETECTION_TIME => return Err(alive),

@@ -67,6 +67,7 @@ pub(super) fn run(sources: Sources, files: Config) -> Result<(), Failure> {
     let expected = files.bootstrap_expect.and_then(|it| usize::try_from(it).ok());
     let kept = files.bootstrap_expect.max(files.min_quorum).unwrap_or_default() as usize;
     config.consul.servers_kept = Some(kept.max(SERVERS_KEPT_MIN));
+    config.repair.expected_voters = (kept > 0).then_some(kept);
     let _log = log::start(log_level(files), &[], log_format(files, true))?;
     embedded.review.log();
     if files.is_dev && files.data_dir.is_some() {

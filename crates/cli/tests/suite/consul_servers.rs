@@ -91,7 +91,7 @@ fn servers_that_get_a_signal_together_leave_down_to_the_floor_and_come_back() {
 /// `force-leave` left a server's vote, `remove-peer` was not served, and with ACLs no removed server came back.
 #[test]
 #[ignore = "needs consul"]
-fn an_operator_removes_servers_which_come_back_at_their_next_start_despite_acls() {
+fn an_operator_removes_servers_which_under_acls_stay_out_until_they_are_added() {
     let acl = format!(
         r#"acl {{ enabled = true default_policy = "deny" tokens {{ master = "{SECRET}" }} }}"#
     );
@@ -126,14 +126,25 @@ fn an_operator_removes_servers_which_come_back_at_their_next_start_despite_acls(
     drop(third);
     consul(&agent, &operator, &force_leave).ok();
     wait_for_voters(&first, 2);
+    let add = |host: &Host| {
+        logged(&host.log, "cannot come back yet");
+        assert!(!peers(&first).contains(&host.ip));
+        let line = format!(
+            "--endpoints {}:8301 member add {1} --peer-urls http://{1}:8300",
+            first.ip, host.ip
+        );
+        run(&words(&line)).ok();
+    };
     let mut third = site.start(3);
+    add(&third);
     wait_for_voters(&first, 3);
 
     consul(&agent, &operator, &remove_peer).ok();
     assert_eq!(second.process.wait(), Some(0));
     wait_for_voters(&first, 2);
     assert!(consul(&first, &operator, &remove_peer).err.contains("was not found"));
-    let _second = site.start(2);
+    let second = site.start(2);
+    add(&second);
     wait_for_voters(&first, 3);
 
     let listed = peers(&first);

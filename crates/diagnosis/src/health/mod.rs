@@ -6,7 +6,7 @@ mod node;
 mod quorum;
 
 use crate::address::is_loopback;
-use crate::cluster_status::{ClusterStatus, DEFAULT};
+use crate::cluster_status::{ClusterStatus, DEFAULT, METADATA};
 use crate::upgrade::Upgrade;
 pub use keyspace::{HealthState, KeyspaceHealth};
 use keyspace::{default, leaderless_metadata, sharded};
@@ -213,16 +213,21 @@ impl ClusterHealth {
         reported.copied().unwrap_or(advertised)
     }
 
-    /// The names of the members that are not known to vote wherever they should.
+    /// The names of the members that are not known to vote wherever they should, and the ids of removed ones that still
+    /// vote. At cluster version 1 the list of members is ahead of the groups.
     pub fn awaiting_vote(&self) -> Vec<String> {
         let Some(status) = &self.cluster_status else { return Vec::new() };
-        let voters = status.of(DEFAULT).map(|held| &held.voters);
+        let groups = || [METADATA, DEFAULT].into_iter().filter_map(|group| status.of(group));
         let awaits = |node: &&NodeHealth| {
             let id = node.member.id;
             !status.has_its_votes(id)
-                || node.votes() && voters.is_some_and(|it| !it.is_empty() && !it.contains(&id))
+                || node.votes()
+                    && groups().any(|it| !it.voters.is_empty() && !it.voters.contains(&id))
         };
-        self.nodes.iter().filter(awaits).map(NodeHealth::name).collect()
+        let mut removed = std::collections::BTreeSet::from_iter(groups().flat_map(|it| &it.voters));
+        removed.retain(|id| self.nodes.iter().all(|node| node.member.id != **id));
+        let names = self.nodes.iter().filter(awaits).map(NodeHealth::name);
+        names.chain(removed.iter().map(|id| format!("{id:x}"))).collect()
     }
 
     /// The leader of `default`, if it answers or other members hear it.
@@ -290,7 +295,7 @@ fn errors(nodes: &[NodeHealth]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster_status::{Liveness, METADATA};
+    use crate::cluster_status::Liveness;
     use proto::etcdserverpb::StatusResponse;
     use proto::trimaranpb::{Held, Keyspace, KeyspacesResponse, Quorums, Shard};
 

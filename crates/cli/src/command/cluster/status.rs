@@ -41,7 +41,7 @@ async fn healthy(context: &ClientContext) -> ClusterHealth {
                 if awaiting.is_empty() {
                     return health;
                 }
-                format!("still joining: {}", awaiting.join(", "))
+                format!("still joining or leaving: {}", awaiting.join(", "))
             }
             Ok(health) => print::headline(&health),
             Err(failure) => format!("waiting: {}", failure.words().trim_start_matches("Error: ")),

@@ -120,8 +120,8 @@ impl ClusterStatus {
         replicas.extend(report.metadata);
         for held in &replicas {
             self.liveness.extend(held.reached.iter().map(|id| (*id, Liveness::Heard)));
-            // A member without a vote may listen only to the leader.
-            if held.leader == 0 || held.voters.contains(&member) {
+            // The leader may hear a voter that one of its followers does not.
+            if held.leader == 0 || held.leader == member {
                 for voter in &held.voters {
                     self.liveness.entry(*voter).or_insert(Liveness::Silent);
                 }

@@ -5,7 +5,7 @@ use super::rows;
 use client::own::{Held, Keyspace, Partition, Shard};
 use client::wire::Member;
 use client::{Error, ShardDeletions};
-use diagnosis::cluster_status::ClusterStatus;
+use diagnosis::cluster_status::{ClusterStatus, Liveness};
 use diagnosis::size::size;
 use server::rescue::Chosen;
 use std::cmp::Reverse;
@@ -64,7 +64,10 @@ pub(crate) fn nodes(format: Format, cluster_status: &ClusterStatus) -> Vec<u8> {
             _ if member.is_dead => "dead",
             _ if member.is_offline => "offline",
             _ if member.name.is_empty() => "not started",
-            _ if !cluster_status.open_ports.contains_key(&member.id) => "unreachable",
+            _ if !cluster_status.has_reported(member.id) => match cluster_status.liveness(member) {
+                Liveness::Silent => "unreachable",
+                Liveness::Heard | Liveness::Unknown => "cannot be queried",
+            },
             (false, _) => "active",
             (true, 0) => "drained",
             (true, _) => "draining",

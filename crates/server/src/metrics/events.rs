@@ -237,6 +237,9 @@ pub(crate) fn describe_repair(step: RepairStep) -> (&'static str, String) {
         RepairStep::Vote { from: Some(from), to: Some(to), why } => {
             ("vote", format!("the vote of {from} goes to {to}: {}", describe_reason(why)))
         }
+        RepairStep::Vote { from: Some(from), why, .. } if !matches!(why, Reason::Balance) => {
+            ("vote", format!("{from} gives up its vote: {}", describe_reason(why)))
+        }
         RepairStep::Vote { from: Some(from), .. } => (
             "vote",
             format!(

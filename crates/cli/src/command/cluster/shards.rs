@@ -32,10 +32,6 @@ pub(crate) async fn cluster_status(context: &ClientContext) -> Result<ClusterSta
 /// Asks one member. If it gets no current list of keyspaces in time, it still reports its own replicas.
 pub(super) async fn report(member: &Reached, time_limit: Duration) -> Option<ShardReport> {
     for is_current in [true, false] {
-        // A member without a leader would wait for one and delay the whole command.
-        if is_current && member.status.leader == 0 {
-            continue;
-        }
         let request = member.client.send(ListKeyspacesRequest { serializable: !is_current });
         if let Ok(Ok(response)) = timeout(time_limit, request).await {
             return Some(ShardReport { is_current, response });

@@ -62,7 +62,9 @@ pub(crate) async fn keep_sampling(probe: Probe) {
         sleep(Duration::from_millis(1_001 - clock::wall_ms() % 1_000)).await;
         let second = clock::wall_ms() / 1_000;
         if bytes.is_none() || second.is_multiple_of(SIZE_EVERY) {
-            bytes = Some(probe.replicas().await.iter().map(|it| it.bytes).sum());
+            let replicas = probe.replicas().await;
+            let shards = replicas.iter().filter(|it| it.group != base::GroupId::METADATA);
+            bytes = Some(shards.map(|it| it.bytes).sum());
         }
         probe.dispatcher.metrics().recent.end_second(second, bytes.unwrap_or_default());
     }

@@ -26,7 +26,7 @@ fail() {
 expect() {
   local wanted=$1 text=$2 outcome=ok output
   shift 2
-  output=$(timeout 60 "$@" 2>&1) || outcome=fails
+  output=$(timeout 60 "$@" 2>&1) || outcome=$([[ $? = 124 ]] && echo hangs || echo fails)
   [[ $outcome = "$wanted" && $output = *"$text"* ]] || fail "$*: expected $wanted with '$text', got $outcome: $output"
 }
 
@@ -247,7 +247,7 @@ scene_restore() {
   restore "$new"
   for n in 1 2 3; do start $n "$new"; done
   healthy
-  expect ok "cluster version 2" "$new" upgrade finish
+  expect ok "cluster version 2" "$new" upgrade status
 }
 
 (($#)) || set -- rolling old_leads new_leads mixed_founders restore

@@ -1,4 +1,4 @@
-//! Measures how long writes pause while a cluster with data grows from one member to three, as it does after a restore.
+//! Measures how long writes pause while a cluster with data grows from one member to three.
 
 use crate::harness::cluster::{Cluster, LARGEST_QUOTA, NODES, System};
 use crate::harness::results::{median, rotated};
@@ -14,6 +14,7 @@ use xtask::Result;
 
 /// How long the writer runs before the growth, to show the pauses that the machine causes by itself.
 const BASELINE: Duration = Duration::from_secs(3);
+const ETCD_ADD_DELAY: Duration = Duration::from_secs(6);
 const FILL_CLIENTS: usize = 256;
 
 #[derive(clap::Args)]
@@ -88,12 +89,17 @@ fn measure(setup: &Setup, args: &Args, method: &Method) -> Result<Growth> {
         Ok(())
     })?;
     let mut took = Duration::ZERO;
-    let pause = longest_pause(&first, || {
-        while cluster.nodes.len() < NODES {
-            took += add_voter(&mut cluster, method)?;
+    let mut pause = Duration::ZERO;
+    while cluster.nodes.len() < NODES {
+        // The five seconds for which etcd refuses a `member add` after a member has connected do not count.
+        if method.system == System::Etcd {
+            thread::sleep(ETCD_ADD_DELAY);
         }
-        Ok(())
-    })?;
+        pause = pause.max(longest_pause(&first, || {
+            took += add_voter(&mut cluster, method)?;
+            Ok(())
+        })?);
+    }
     Ok(Growth { method: method.name, baseline_pause, pause, took })
 }
 
@@ -112,8 +118,7 @@ async fn fill(endpoint: &str, args: &Args) -> Result {
     Ok(())
 }
 
-/// Returns the time from the start of the new member until it votes and serves. The five seconds for which etcd refuses
-/// a `member add` after a member has connected do not count.
+/// Returns the time from the start of the new member until it votes and serves.
 fn add_voter(cluster: &mut Cluster, method: &Method) -> Result<Duration> {
     let learner = if method.is_learner { Some(cluster.add_learner()?) } else { None };
     let started = Instant::now();

@@ -11,7 +11,7 @@ use crate::pipeline::router::references;
 use crate::pipeline::subrequests::ChangeOfUsers;
 use crate::pipeline::subrequests::{Continuation, QueuedRequest, Subrequests};
 use crate::request::admission::QueuedResponse;
-use crate::request::{Body, Request, StateQuery};
+use crate::request::{Body, MemberChange, Request, StateQuery};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use base::{GroupId, RequestId, Time, WatchKey};
@@ -126,19 +126,7 @@ impl Lane {
             Body::ChangeKeyspaces(change) => {
                 control.change_keyspaces(host, now, id, request, change, out)
             }
-            Body::ChangeMembers(change) => {
-                host.requests.admit(now, id, request, group, size_of::<Response>())?;
-                control.replies.insert(id, change.clone(), host.requests.reply_by(now, request));
-                let write = subrequests.register(Continuation::MembersChanged(id));
-                match control.change_members(host, now, write, request, change, out) {
-                    Ok(None) => {}
-                    Ok(Some(refusal)) => {
-                        host.requests.respond(write, host.served_locally(group), refusal)
-                    }
-                    Err(why) => host.requests.reject(write, why),
-                }
-                Ok(None)
-            }
+            Body::ChangeMembers(change) => self.change_members(now, id, request, change, out),
             Body::ChangeUsers(change) => {
                 host.requests.admit(now, id, request, group, size_of::<Response>())?;
                 let fence_before = host.users().map_or(0, |it| it.fence());
@@ -156,6 +144,28 @@ impl Lane {
                 Ok(None)
             }
         }
+    }
+
+    /// Has the metadata record a change in a subrequest. The request itself waits for the groups.
+    fn change_members(
+        &mut self,
+        now: Time,
+        id: RequestId,
+        request: &Request,
+        change: MemberChange,
+        out: &mut Vec<Action>,
+    ) -> ExecuteResult {
+        let Self { host, control, subrequests, .. } = self;
+        let group = GroupId::METADATA;
+        host.requests.admit(now, id, request, group, size_of::<Response>())?;
+        control.replies.insert(id, change.clone(), host.requests.reply_by(now, request));
+        let write = subrequests.register(Continuation::MembersChanged(id));
+        match control.change_members(host, now, write, request, change, out) {
+            Ok(None) => {}
+            Ok(Some(refusal)) => host.requests.respond(write, host.served_locally(group), refusal),
+            Err(why) => host.requests.reject(write, why),
+        }
+        Ok(None)
     }
 
     pub(super) fn on_watch(

@@ -13,6 +13,7 @@ use service::{Restore, ServiceKind};
 
 /// A state that is being rebuilt from chunks.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a node restores few states at a time")]
 pub enum StateRestore {
     /// The metadata group.
     Metadata(Option<Metadata>),

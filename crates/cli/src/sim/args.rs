@@ -174,6 +174,8 @@ pub(super) enum ThemeName {
     Rebuilds,
     /// Crashes and corruption while nodes install checkpoints
     Installs,
+    /// A script that changes the members, and never waits
+    Impatient,
 }
 
 impl From<ThemeName> for Theme {
@@ -195,6 +197,7 @@ impl From<ThemeName> for Theme {
             ThemeName::Large => Self::Large,
             ThemeName::Rebuilds => Self::Rebuilds,
             ThemeName::Installs => Self::Installs,
+            ThemeName::Impatient => Self::Impatient,
         }
     }
 }

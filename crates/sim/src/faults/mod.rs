@@ -1,7 +1,8 @@
-//! Workloads that decide which faults happen and when: at random, or as a scenario or a recorded script says. Uses
-//! `workload` and the folders below it.
+//! Workloads that decide which faults happen and when: at random, or as a scenario or a recorded script says. The
+//! `impatient` operator causes its own. Uses `workload` and the folders below it.
 
 mod figure8;
+pub(crate) mod impatient;
 pub(crate) mod playback;
 pub(crate) mod random;
 pub mod scenario;

@@ -4,7 +4,6 @@ use crate::hardware::corruption::Checkpoints;
 use crate::hardware::disk::{Crash, Moment, SimDisk};
 use crate::hardware::keys;
 use crate::params::{DiskParams, Encryption, Params};
-use base::limits::VOTERS_MAX;
 use base::prng::Prng;
 use base::{ClusterId, GroupId, Index, NodeId, Time};
 use consensus::entry::Entry;
@@ -12,10 +11,12 @@ use consensus::quorum::Quorum;
 use core::time::Duration;
 use metadata::bootstrap::{MemberSpec, QuorumSpec};
 use metadata::member::Role;
+use metadata::users::Users;
 use node::event::{Action, EncryptionStatus, Event, Member, Rotation};
 use node::job::Job;
 use node::lane::boot::{BootOptions, Joining, Site, Supported, Timing};
 use node::lane::{Lane, boot};
+use recovery::import::{ImportError, ImportOptions, Importer};
 use std::collections::{BTreeMap, VecDeque};
 
 /// One machine.
@@ -124,7 +125,7 @@ impl Host {
             misread: false,
             halted: false,
             // The others join the cluster later.
-            wiped: node >= VOTERS_MAX,
+            wiped: node >= params.founders(),
             lost_as: None,
             since: Time::ZERO,
             cluster: ClusterId(0),
@@ -241,6 +242,32 @@ impl Host {
         self.copy = None;
     }
 
+    /// Writes a data directory with this state of `default`, as the restore of etcd's snapshot does.
+    pub(crate) fn restore(
+        &mut self,
+        state: etcd::Machine,
+        incarnation: u64,
+    ) -> Result<(), ImportError> {
+        let BootOptions { name, token, members, protocol, quorums, segment_bytes, .. } =
+            self.options.clone();
+        let options = ImportOptions {
+            name,
+            token,
+            members,
+            protocol: protocol.unwrap_or_default(),
+            quorums: quorums.unwrap_or_default(),
+            segment_bytes,
+            incarnation,
+            keyspace: None,
+            users: false,
+            bump: 0,
+            master_keys: None,
+        };
+        let mut importer = Importer::begin(&mut self.disk, &options)?;
+        importer.add_etcd(&mut self.disk, state, Users::default())?;
+        importer.finish(&mut self.disk).map(drop)
+    }
+
     /// Configures the host to start as the new member `me`.
     pub(crate) fn join(&mut self, now: Time, cluster: ClusterId, me: NodeId, members: &[Member]) {
         let protocol = self.options.protocol.unwrap_or_default();
@@ -341,7 +368,7 @@ fn options(params: &Params, node: usize) -> BootOptions {
     BootOptions {
         name: format!("n{node}"),
         token: "sim".into(),
-        members: (0..params.nodes.min(VOTERS_MAX)).map(member).collect(),
+        members: (0..params.founders()).map(member).collect(),
         protocol: Some(params.protocol),
         quorums: Some(quorums(params)),
         joining: None,

@@ -18,6 +18,23 @@ impl fmt::Display for Encryption {
 }
 
 impl Params {
+    fn describe_cluster(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { theme, nodes, fault_time, .. } = self;
+        let protocol = self.protocol.name();
+        if self.impatient.is_some() {
+            return writeln!(f, "  {theme:?}: {nodes} machines running {protocol}");
+        }
+        let weights: Vec<u32> = self.voters.votes().iter().map(|(_, weight)| *weight).collect();
+        writeln!(
+            f,
+            "  {theme:?}: {nodes} nodes running {protocol}, faults for {fault_time:.1?}, then recovery"
+        )?;
+        if !self.voters.is_majority() {
+            writeln!(f, "  {}; the votes of {nodes} nodes weigh {:?}", self.voters, weights)?;
+        }
+        Ok(())
+    }
+
     fn describe_values(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.large_value_bytes < base::limits::LARGE_VALUE_BYTES {
             let Self { large_value_bytes, cache_bytes, .. } = self;
@@ -33,17 +50,9 @@ impl Params {
 
 impl fmt::Display for Params {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { theme, nodes, fault_time, heartbeat, election, segment_bytes, turn, .. } = self;
+        let Self { heartbeat, election, segment_bytes, turn, .. } = self;
         let Self { clocks, quota, keep_history, checkpoint_bytes, sweep_per_turn, .. } = self;
-        let protocol = self.protocol.name();
-        let weights: Vec<u32> = self.voters.votes().iter().map(|(_, weight)| *weight).collect();
-        writeln!(
-            f,
-            "  {theme:?}: {nodes} nodes running {protocol}, faults for {fault_time:.1?}, then recovery"
-        )?;
-        if !self.voters.is_majority() {
-            writeln!(f, "  {}; the votes of {nodes} nodes weigh {:?}", self.voters, weights)?;
-        }
+        self.describe_cluster(f)?;
         writeln!(
             f,
             "  heartbeat {heartbeat:.1?}, election {election:.1?}, turn {turn:.1?}, segments of {segment_bytes} bytes"
@@ -76,6 +85,9 @@ impl fmt::Display for Params {
         )?;
         if let Some((node, sync)) = self.slower {
             writeln!(f, "         that of {} takes {sync:.1?}", crate::record::name(node))?;
+        }
+        if let Some(impatient) = &self.impatient {
+            return impatient.fmt(f);
         }
         self.load.fmt(f)?;
         let FaultParams { corruption, double_corruption, log_corruption, losses, operator, .. } =

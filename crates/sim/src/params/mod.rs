@@ -2,6 +2,7 @@
 
 mod display;
 mod far;
+mod impatient;
 pub(crate) mod network;
 pub(crate) mod quorums;
 mod theme;
@@ -10,6 +11,7 @@ use base::prng::Prng;
 pub use consensus::kind::ProtocolKind;
 use consensus::quorum::Voters;
 use core::time::Duration;
+pub use impatient::ImpatientParams;
 pub use network::{Network, ProgressDeadlines, TcpParams};
 use node::lane::boot::RepairPolicy;
 
@@ -56,6 +58,8 @@ pub enum Theme {
     Rebuilds,
     /// Nodes crash while they install a checkpoint, and again soon after the restart. Then that checkpoint is corrupted.
     Installs,
+    /// A script changes the members, and at once does the worst that each reply or probe permits.
+    Impatient,
 }
 
 impl Theme {
@@ -77,6 +81,7 @@ impl Theme {
         Self::Large,
         Self::Rebuilds,
         Self::Installs,
+        Self::Impatient,
     ];
 
     /// Its display name.
@@ -99,6 +104,7 @@ impl Theme {
             Self::Large => "large",
             Self::Rebuilds => "rebuilds",
             Self::Installs => "installs",
+            Self::Impatient => "impatient",
         }
     }
 }
@@ -175,6 +181,8 @@ pub struct Params {
     pub load: LoadParams,
     /// The fault rates and durations.
     pub faults: FaultParams,
+    /// Set if the impatient operator takes the place of all workloads and faults.
+    pub impatient: Option<ImpatientParams>,
 }
 
 /// What a network does to frames.
@@ -355,6 +363,7 @@ impl Params {
             turn: one_of(prng, &[us(1), us(50), us(500), us(3_000)]),
             load: LoadParams::new(prng, election),
             faults: FaultParams::new(prng, election),
+            impatient: None,
         };
         params.faults.moment = (params.net.delay_max + params.disk.max) * 6;
         params.shape(prng);
@@ -403,10 +412,15 @@ impl Params {
         }
     }
 
+    /// How many nodes found the cluster. The other machines are empty until a member joins there.
+    pub(crate) fn founders(&self) -> usize {
+        self.nodes.min(self.impatient.map_or(base::limits::VOTERS_MAX, |it| it.founders))
+    }
+
     /// Whether members are replaced.
     #[must_use]
     pub const fn changes_members(&self) -> bool {
-        !self.faults.members.is_zero()
+        !self.faults.members.is_zero() || self.impatient.is_some()
     }
 
     /// Whether authentication is enabled, and the rights of a user change.
@@ -431,6 +445,7 @@ impl Params {
         self.keep_history = None;
         self.history_fills_quota = false;
         self.churn = 0;
+        self.impatient = None;
         self.load.large = 0;
         self.load.compactions = 0;
         self.faults = FaultParams { election: self.election, ..FaultParams::none() };

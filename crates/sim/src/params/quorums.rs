@@ -13,7 +13,7 @@ const SEVEN: &[(u32, u32, u32)] = &[(4, 4, 1), (5, 3, 1), (3, 5, 1), (6, 3, 2)];
 impl Params {
     /// Gives each node one vote, with majority quorums.
     pub(crate) fn count_equally(&mut self) {
-        self.voters = Voters::majority((0..self.nodes.min(base::limits::VOTERS_MAX)).map(voter));
+        self.voters = Voters::majority((0..self.founders()).map(voter));
     }
 
     /// Draws quorums from a separate random stream, which leaves the other parameters unchanged.

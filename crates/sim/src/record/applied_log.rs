@@ -5,8 +5,9 @@
 
 use crate::record::history::Timestamp;
 use crate::record::{Violation, name};
-use base::{GroupId, Index};
-use consensus::entry::Entry;
+use base::{Ballot, GroupId, Index};
+use bytes::Bytes;
+use consensus::entry::{Entry, EntryKind};
 use std::collections::BTreeMap;
 
 /// An entry and when a node applied it for the first time.
@@ -47,6 +48,18 @@ impl AppliedLogs {
         Some(Violation::new("applied", format!("{group}: {} {what}", name(node))))
     }
 
+    /// The group begins with a restored state. An empty entry stands for its index 1, which no node applies.
+    pub(crate) fn on_restored(&mut self, group: GroupId) {
+        let entry = Entry {
+            index: Index(1),
+            ballot: Ballot::default(),
+            kind: EntryKind::Command,
+            log_time: 0,
+            body: Bytes::new(),
+        };
+        self.groups.insert(group, vec![AppliedEntry { entry, at: Timestamp::default() }]);
+    }
+
     /// The entries of a group, from index 1 on.
     #[must_use]
     pub fn of(&self, group: GroupId) -> &[AppliedEntry] {
@@ -70,8 +83,7 @@ impl AppliedLogs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base::{Ballot, NodeId};
-    use consensus::entry::EntryKind;
+    use base::NodeId;
 
     fn entry(index: u64, body: &'static str) -> Entry {
         let ballot = Ballot::new(1, NodeId(1));

@@ -24,6 +24,8 @@ pub(crate) enum Observed {
     Installed { node: usize },
     /// A node begins to fetch a checkpoint.
     Behind { node: usize },
+    /// A node reports that it is ready, as it does to systemd.
+    Ready { node: usize },
     /// A node that was asked to leave may be stopped.
     Left { node: usize },
     /// A node's process has ended, with all its connections.

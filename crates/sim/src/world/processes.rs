@@ -6,7 +6,7 @@ use crate::hardware::host::StartError;
 use crate::record::timeline::EventKind;
 use crate::record::trace::Traced;
 use crate::record::{Violation, name};
-use base::NodeId;
+use base::{GroupId, NodeId};
 use journal::memory::CrashLosses;
 use node::event::Member;
 
@@ -101,6 +101,22 @@ impl World {
         self.start(node, None);
     }
 
+    /// Gives a founder that has not started yet a restored state of `default`, which stands at index 1.
+    pub(crate) fn restore(&mut self, node: usize, state: etcd::Machine) {
+        let incarnation = self.scheduler.prng.next();
+        self.hosts.at_mut(node).restore(state, incarnation).expect("an empty disk takes a restore");
+        self.invariants.logs.on_restored(GroupId::DEFAULT);
+    }
+
+    /// Stops a node and empties its disk, whether or not the cluster can do without it.
+    pub(crate) fn empty(&mut self, node: usize) {
+        self.invariants.on_disk_lost(self.hosts.at(node).id);
+        self.counts.losses += 1;
+        self.crash_now(node, Crash::Kill);
+        self.hosts.at_mut(node).lose_disk();
+        self.trace(Traced::LoseDisk, &[node as u64], || format!("empty {}", name(node)));
+    }
+
     /// A process is killed, and another one starts at once.
     pub(crate) fn restart(&mut self, node: usize) {
         self.crash_now(node, Crash::Kill);
@@ -117,7 +133,7 @@ impl World {
     }
 
     /// Wipes the machine of a removed member. It stays off until a new member joins there.
-    pub(super) fn wipe(&mut self, node: usize) {
+    pub(crate) fn wipe(&mut self, node: usize) {
         self.crash_now(node, Crash::Kill);
         let id = self.hosts.at(node).id;
         self.hosts.nodes.remove(&id);

@@ -149,7 +149,10 @@ impl World {
             }
             Note::Encryption(_) => host.check_encryption(),
             Note::RolledBack { .. } => known.lost_data = true,
-            Note::Ready => host.lost_as = None,
+            Note::Ready => {
+                host.lost_as = None;
+                self.observed.push(Observed::Ready { node });
+            }
             Note::Behind { .. } => self.observed.push(Observed::Behind { node }),
             Note::Left => self.observed.push(Observed::Left { node }),
             _ => {}

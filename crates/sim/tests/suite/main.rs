@@ -3,6 +3,7 @@
 mod apis;
 mod bad_histories;
 mod damage;
+mod impatient;
 mod mutants;
 mod partitions;
 mod paxos;

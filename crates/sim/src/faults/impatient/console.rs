@@ -1,0 +1,287 @@
+//! The operator's means: it sends requests, stops and starts machines, and lets time pass while the writers run.
+
+use super::inventory::{Inventory, Standing};
+use super::signals::Probe;
+use super::writers::Writer;
+use crate::hardware::disk::{Crash, Moment};
+use crate::params::ImpatientParams;
+use crate::record::{Violation, name};
+use crate::world::{Observed, World};
+use base::prng::Prng;
+use base::{RequestId, Time};
+use core::time::Duration;
+use node::event::Response;
+use std::collections::BTreeSet;
+
+/// For so many election timeouts a store may take no write. The longest copies take more.
+const PAUSE_ELECTIONS_MAX: u32 = 12;
+
+/// Within so many election timeouts every change must end, with all its copies.
+const CHANGE_ELECTIONS_MAX: u32 = 200;
+
+/// The first violation ends the script.
+pub(super) type Outcome<T = ()> = Result<T, Violation>;
+
+/// The timer of the writers and the probes.
+struct Tick;
+
+/// A probe that is being repeated.
+struct Polling {
+    probe: Probe,
+    /// The request in flight, and its node.
+    asked: Option<RequestId>,
+    node: usize,
+    last: Option<Response>,
+}
+
+/// The state of the script.
+pub(super) struct Console<'a> {
+    pub(super) world: &'a mut World,
+    pub(super) params: ImpatientParams,
+    pub(super) prng: Prng,
+    pub(super) inventory: Inventory,
+    pub(super) writers: Vec<Writer>,
+    /// What the operator has done and seen, a line each.
+    pub(super) transcript: String,
+    /// The node that has logged last that it leads `default`.
+    pub(super) leader: usize,
+    /// When some voter restarts, whatever the operator waits for then.
+    pub(super) restart_at: Option<Time>,
+    /// The nodes whose processes have reported that they are ready.
+    ready: BTreeSet<usize>,
+    polls: Vec<Polling>,
+    /// The position of the poll whose last response is the awaited one.
+    accepted: Option<usize>,
+}
+
+impl<'a> Console<'a> {
+    pub(super) fn new(world: &'a mut World, params: ImpatientParams, prng: Prng) -> Self {
+        world.set_timer(Duration::ZERO, Tick);
+        Self {
+            world,
+            params,
+            prng,
+            inventory: Inventory::default(),
+            writers: Vec::new(),
+            transcript: String::new(),
+            leader: 0,
+            restart_at: None,
+            ready: BTreeSet::new(),
+            polls: Vec::new(),
+            accepted: None,
+        }
+    }
+
+    /// Adds a line about a machine to the transcript.
+    pub(super) fn log(&mut self, node: usize, what: &str) {
+        self.transcript += &format!("\n  {} {}: {what}", self.world.now(), name(node));
+    }
+
+    /// The voters that run and stay.
+    pub(super) fn voters(&self) -> Vec<usize> {
+        let mut voters = self.inventory.with(&[Standing::Voter]);
+        voters.retain(|node| self.world.hosts.at(*node).lane.is_some());
+        voters
+    }
+
+    /// One of them, and often the leader.
+    pub(super) fn any_voter(&mut self) -> usize {
+        let voters = self.voters();
+        if voters.contains(&self.leader) && self.prng.chance(1, 4) {
+            return self.leader;
+        }
+        self.prng.pick(&voters).copied().unwrap_or_default()
+    }
+
+    pub(super) fn stop(&mut self, node: usize) {
+        self.log(node, "stop it");
+        let crash = if self.prng.chance(1, 2) { Crash::Kill } else { Crash::Power };
+        self.world.faults().crash(node, crash, Moment::Now);
+    }
+
+    pub(super) fn start(&mut self, node: usize) {
+        self.log(node, "start it");
+        self.world.counts.restarts += 1;
+        self.world.start(node, None);
+    }
+
+    /// Repeats the probes until one gets its response, or for this long.
+    pub(super) fn poll_for(
+        &mut self,
+        span: Duration,
+        probes: Vec<Probe>,
+    ) -> Outcome<Option<Answer>> {
+        self.observe()?;
+        self.polls = probes
+            .into_iter()
+            .map(|probe| Polling { probe, asked: None, node: 0, last: None })
+            .collect();
+        self.send_probes();
+        self.run_until(span, |it| it.accepted.is_some())?;
+        let mut polls = core::mem::take(&mut self.polls);
+        let Some(position) = self.accepted.take() else {
+            for Polling { probe, node, last, .. } in polls {
+                self.log(
+                    node,
+                    &format!("has last answered {:?} with {last:?}", probe.request.body),
+                );
+            }
+            return Ok(None);
+        };
+        let Polling { probe, last, .. } = polls.swap_remove(position);
+        Ok(last.map(|response| Answer { meaning: probe.meaning, response }))
+    }
+
+    /// Repeats the probes until one gets its response, which must happen.
+    pub(super) fn poll(&mut self, probes: Vec<Probe>) -> Outcome<Answer> {
+        self.poll_for(self.change_time_max(), probes)?.ok_or_else(unfinished)
+    }
+
+    /// Like [`Self::poll`], and records what the response says about this machine.
+    pub(super) fn await_signal(&mut self, node: usize, probes: Vec<Probe>) -> Outcome {
+        let answer = self.poll(probes)?;
+        self.log(node, answer.meaning);
+        Ok(())
+    }
+
+    /// Waits until the node reports that it is ready, as `systemctl start` does.
+    pub(super) fn await_ready(&mut self, node: usize) -> Outcome {
+        if !self.run_until(self.change_time_max(), |it| it.ready.contains(&node))? {
+            return Err(unfinished());
+        }
+        self.log(node, "it reports that it is ready");
+        Ok(())
+    }
+
+    /// Waits until every store that must serve has acknowledged a new write.
+    pub(super) fn await_writes(&mut self) -> Outcome {
+        let now = self.world.now();
+        self.writers.iter_mut().for_each(|it| it.begin_proof(now));
+        let up = self.world.up();
+        let is_done = |console: &Self| {
+            !console
+                .writers
+                .iter()
+                .any(|it| it.is_awaited() && console.inventory.must_serve(it.store, &up))
+        };
+        if self.run_until(self.change_time_max(), is_done)? { Ok(()) } else { Err(unfinished()) }
+    }
+
+    fn change_time_max(&self) -> Duration {
+        self.world.params.election * CHANGE_ELECTIONS_MAX
+    }
+
+    /// Steps the world for at most this long, and returns whether `is_done`.
+    fn run_until(&mut self, span: Duration, is_done: impl Fn(&Self) -> bool) -> Outcome<bool> {
+        let end = self.world.now() + span;
+        loop {
+            self.observe()?;
+            if is_done(self) {
+                return Ok(true);
+            }
+            if !self.world.step(end) {
+                return Ok(false);
+            }
+            if self.world.signals.pop_front().is_some() {
+                self.on_tick()?;
+            }
+        }
+    }
+
+    fn observe(&mut self) -> Outcome {
+        for observed in core::mem::take(&mut self.world.observed) {
+            match observed {
+                Observed::Response { id, response, .. } => self.on_response(id, response),
+                Observed::Leads { node } => self.leader = node,
+                Observed::Ready { node } => _ = self.ready.insert(node),
+                Observed::Down { node } => self.on_down(node),
+                Observed::Removed { node }
+                    if self.inventory.members.get(&node) == Some(&Standing::Voter) =>
+                {
+                    let what = format!("{} has stopped like a removed member", name(node));
+                    return Err(Violation::new("impatient/removed", what));
+                }
+                _ => {}
+            }
+        }
+        if self.world.violations.is_empty() { Ok(()) } else { Err(self.world.violations.remove(0)) }
+    }
+
+    fn on_down(&mut self, node: usize) {
+        self.ready.remove(&node);
+        for poll in self.polls.iter_mut().filter(|it| it.node == node) {
+            poll.asked = None;
+        }
+        // Each stop may cost an election.
+        for writer in &mut self.writers {
+            writer.waiting_since = self.world.now();
+        }
+    }
+
+    fn on_response(&mut self, id: RequestId, response: Response) {
+        for writer in &mut self.writers {
+            writer.on_response(id, &response, self.world);
+        }
+        if let Some((position, poll)) =
+            self.polls.iter_mut().enumerate().find(|it| it.1.asked == Some(id))
+        {
+            if (poll.probe.accepts)(&response) {
+                self.accepted = Some(position);
+            }
+            poll.asked = None;
+            poll.last = Some(response);
+        }
+    }
+
+    fn on_tick(&mut self) -> Outcome {
+        let now = self.world.now();
+        let pause = self.prng.span(Duration::ZERO, self.world.params.heartbeat);
+        self.world.set_timer(pause, Tick);
+        let node = self.any_voter();
+        if self.restart_at.take_if(|at| *at <= now).is_some() {
+            self.stop(node);
+            self.start(node);
+            return Ok(());
+        }
+        self.send_probes();
+        let up = self.world.up();
+        for writer in &mut self.writers {
+            let is_active = writer.is_awaited() || !self.params.is_idle;
+            if is_active {
+                writer.on_tick(node, self.world);
+            }
+            if !is_active || !self.inventory.must_serve(writer.store, &up) {
+                writer.waiting_since = now;
+            }
+            if now.since(writer.waiting_since) > self.world.params.election * PAUSE_ELECTIONS_MAX {
+                let what = format!(
+                    "{} has taken no write for {PAUSE_ELECTIONS_MAX} election timeouts at {now}, though most of the known voters run",
+                    writer.store.name()
+                );
+                return Err(Violation::new("impatient/writes", what));
+            }
+        }
+        Ok(())
+    }
+
+    fn send_probes(&mut self) {
+        let voter = self.any_voter();
+        for poll in self.polls.iter_mut().filter(|it| it.asked.is_none()) {
+            poll.node =
+                poll.probe.node.filter(|it| !self.world.hosts.at(*it).wiped).unwrap_or(voter);
+            poll.asked = self.world.request(poll.node, poll.probe.request.clone());
+        }
+    }
+}
+
+/// The response that a probe has waited for.
+pub(super) struct Answer {
+    pub(super) meaning: &'static str,
+    pub(super) response: Response,
+}
+
+fn unfinished() -> Violation {
+    let what =
+        format!("the last step has not ended within {CHANGE_ELECTIONS_MAX} election timeouts");
+    Violation::new("impatient/change", what)
+}

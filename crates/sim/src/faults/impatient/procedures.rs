@@ -1,0 +1,299 @@
+//! The operator's procedures. Each begins and ends with voters that all run, and waits for nothing but its permission.
+
+use super::console::{Console, Outcome};
+use super::inventory::Standing;
+use super::signals::{self, Probe};
+use super::stores::Store;
+use crate::hardware::host::peer_url;
+use crate::workload::generate;
+use base::NodeId;
+use base::limits::VOTERS_MAX;
+use core::time::Duration;
+use model::servers::{Leaving, Reconfiguration, Server};
+use node::event::{Body, MemberChange, Response, StateQuery};
+
+type Procedure = fn(&mut Console<'_>) -> Outcome;
+
+/// Carries out one of the procedures that the cluster's size allows.
+pub(super) fn any(console: &mut Console<'_>) -> Outcome {
+    let voters = console.voters().len();
+    let mut possible: Vec<Procedure> = vec![restart_all];
+    if voters < VOTERS_MAX.min(console.world.size() - 1) {
+        possible.extend([grow as Procedure; 7]);
+    }
+    if voters >= 2 {
+        possible.extend([shrink, shrink, drain, demote] as [Procedure; 4]);
+    }
+    if voters >= 3 {
+        possible.extend([remove_dead, empty, empty] as [Procedure; 3]);
+    }
+    if voters >= 3 && voters < console.world.size() {
+        possible.extend([replace as Procedure; 2]);
+    }
+    let delay = console.prng.span(Duration::ZERO, console.world.params.election * 2);
+    console.restart_at = console.prng.chance(1, 5).then_some(console.world.now() + delay);
+    console.prng.pick(&possible).expect("a restart is always possible")(console)?;
+    // Otherwise the next procedure relies on the permission.
+    if console.prng.chance(3, 4) {
+        stop_minority(console)?;
+    }
+    Ok(())
+}
+
+/// Stops as many voters as the cluster can spare, requires writes, and starts them again.
+fn stop_minority(console: &mut Console<'_>) -> Outcome {
+    let mut stopped = Vec::new();
+    loop {
+        let node = console.any_voter();
+        let mut up = console.world.up();
+        up.retain(|it| *it != node);
+        if !console.inventory.must_serve(Store::Default, &up) {
+            break;
+        }
+        console.stop(node);
+        stopped.push(node);
+    }
+    console.await_writes()?;
+    stopped.into_iter().for_each(|node| console.start(node));
+    Ok(())
+}
+
+fn restart_all(console: &mut Console<'_>) -> Outcome {
+    let is_rolling = console.prng.chance(1, 2);
+    for node in console.voters() {
+        console.stop(node);
+        console.start(node);
+        if is_rolling {
+            await_green(console, node)?;
+        }
+    }
+    Ok(())
+}
+
+/// Adds a voter in one of five ways.
+fn grow(console: &mut Console<'_>) -> Outcome {
+    let node = free_machine(console);
+    let peer_urls = vec![peer_url(node)];
+    let way = console.prng.below(5);
+    let addition = match way {
+        0 => MemberChange::Add { peer_urls, learner: false },
+        1 => MemberChange::Join { peer_urls },
+        2 => MemberChange::Add { peer_urls, learner: true },
+        _ => put_server(node, node as u64, way == 3),
+    };
+    add(console, node, addition)?;
+    let promotion = match way {
+        0 | 1 => None,
+        2 => Some(MemberChange::Promote(console.world.hosts.at(node).id)),
+        3 => Some(put_server(node, node as u64, false)),
+        // The reply may precede the start of the new server.
+        _ => None,
+    };
+    if console.prng.chance(1, 2) {
+        // The operator knows the size of the store and the width of the link, so the copy cannot be complete.
+        let span = console.prng.span(Duration::ZERO, console.params.copy_time * 9 / 10);
+        let probes = promotion.iter().cloned().map(signals::reply).collect();
+        if let Some(answer) = console.poll_for(span, probes)? {
+            console.log(node, answer.meaning);
+        }
+        console.log(node, "it is still copying");
+        console.stop(node);
+        stop_minority(console)?;
+        let up = console.world.up();
+        let is_spare = console.writers.iter().all(|it| console.inventory.must_serve(it.store, &up));
+        if is_spare && console.prng.chance(1, 3) {
+            return remove(console, node);
+        }
+        console.start(node);
+    }
+    match promotion {
+        Some(change) => promote(console, node, change),
+        None => await_vote(console, node, None),
+    }
+}
+
+fn shrink(console: &mut Console<'_>) -> Outcome {
+    let node = console.any_voter();
+    remove(console, node)
+}
+
+fn remove_dead(console: &mut Console<'_>) -> Outcome {
+    let node = console.any_voter();
+    console.stop(node);
+    remove(console, node)
+}
+
+/// Drains a voter, stops it if the others are a majority, and removes it.
+fn drain(console: &mut Console<'_>) -> Outcome {
+    let node = console.any_voter();
+    let id = console.world.hosts.at(node).id;
+    console.log(node, "drain it");
+    console.await_signal(node, vec![signals::reply(MemberChange::Drain(id))])?;
+    console.inventory.members.insert(node, Standing::Drained);
+    if console.voters().len() >= 2 {
+        console.stop(node);
+    }
+    stop_minority(console)?;
+    remove(console, node)
+}
+
+/// Makes a voter an observer and stops it. Then it is removed, or becomes a participant again.
+fn demote(console: &mut Console<'_>) -> Outcome {
+    let node = console.any_voter();
+    let number = server_number(console, node)?;
+    console.log(node, "make it an observer");
+    console.world.invariants.voters.on_removal_requested();
+    console.await_signal(node, vec![signals::reply(put_server(node, number, true))])?;
+    console.inventory.members.insert(node, Standing::NonVoter);
+    console.stop(node);
+    stop_minority(console)?;
+    console.start(node);
+    if console.prng.chance(1, 2) {
+        return remove(console, node);
+    }
+    await_green(console, node)?;
+    promote(console, node, put_server(node, number, false))
+}
+
+/// Empties one voter, or two in a row.
+fn empty(console: &mut Console<'_>) -> Outcome {
+    for _ in 0..console.prng.between(1, 2) {
+        let node = console.any_voter();
+        let former = console.world.hosts.at(node).id;
+        let has_founders = console.world.counts.losses + console.world.counts.removals == 0;
+        console.log(node, "empty it");
+        console.world.empty(node);
+        console.inventory.members.insert(node, Standing::Emptied);
+        // Once the ids in its flags are outdated, a real node asks a peer for the members.
+        if has_founders {
+            console.start(node);
+        } else {
+            start_as_listed(console, node, Vec::new())?;
+        }
+        await_vote(console, node, Some(former))?;
+    }
+    Ok(())
+}
+
+/// Stops a voter for good and starts a newcomer, which must take its vote.
+fn replace(console: &mut Console<'_>) -> Outcome {
+    let old = console.any_voter();
+    let new = free_machine(console);
+    console.stop(old);
+    let peer_urls = vec![peer_url(new)];
+    let addition = MemberChange::Join { peer_urls };
+    add(console, new, addition)?;
+    await_vote(console, new, None)?;
+    console.inventory.members.insert(old, Standing::NonVoter);
+    stop_minority(console)?;
+    remove(console, old)
+}
+
+fn free_machine(console: &Console<'_>) -> usize {
+    let mut machines = 0..console.world.size();
+    machines.find(|it| !console.inventory.members.contains_key(it)).expect("a machine is free")
+}
+
+fn add(console: &mut Console<'_>, node: usize, change: MemberChange) -> Outcome {
+    console.log(node, &format!("{change:?}"));
+    start_as_listed(console, node, vec![signals::reply(change)])?;
+    console.inventory.members.insert(node, Standing::Joining);
+    Ok(())
+}
+
+/// Starts an empty machine under the id that a response or the list of members has for it.
+fn start_as_listed(console: &mut Console<'_>, node: usize, mut probes: Vec<Probe>) -> Outcome {
+    loop {
+        probes.push(signals::listed(node));
+        let response = console.poll(core::mem::take(&mut probes))?.response;
+        if let Response::Members(members) | Response::Joined { members, .. } = response
+            && let Some(member) = signals::member_on(&members, node)
+        {
+            console.log(node, &format!("start it as {}", member.id));
+            console.world.join(node, member.id, &members);
+            return Ok(());
+        }
+    }
+}
+
+fn promote(console: &mut Console<'_>, node: usize, change: MemberChange) -> Outcome {
+    console.log(node, &format!("{change:?}"));
+    let mut probes = vec![signals::reply(change)];
+    if console.prng.chance(1, 2) {
+        probes.push(signals::listed_as_voter(node, None));
+    }
+    console.await_signal(node, probes)?;
+    console.inventory.members.insert(node, Standing::Voter);
+    Ok(())
+}
+
+/// Waits for one of the signals that a new member votes.
+fn await_vote(console: &mut Console<'_>, node: usize, former: Option<NodeId>) -> Outcome {
+    if console.prng.chance(1, 4) {
+        console.await_signal(node, vec![signals::listed_as_voter(node, former)])?;
+    } else {
+        await_green(console, node)?;
+    }
+    console.inventory.members.insert(node, Standing::Voter);
+    Ok(())
+}
+
+/// Waits for one of the signals that the node itself gives.
+fn await_green(console: &mut Console<'_>, node: usize) -> Outcome {
+    if console.prng.chance(1, 3) {
+        return console.await_ready(node);
+    }
+    let store = console.prng.pick(&console.writers).map_or(Store::Default, |it| it.store);
+    console.await_signal(node, vec![signals::healthy(node, store)])
+}
+
+/// Removes a member, and destroys its machine as soon as the reply or the list allows.
+fn remove(console: &mut Console<'_>, node: usize) -> Outcome {
+    let change = if console.prng.chance(1, 3) {
+        let leaving = Leaving::These(vec![server_number(console, node)?]);
+        MemberChange::Reconfigure(Reconfiguration { version: None, joining: Vec::new(), leaving })
+    } else {
+        MemberChange::Remove(console.world.hosts.at(node).id)
+    };
+    console.log(node, &format!("{change:?}"));
+    console.world.invariants.voters.on_removal_requested();
+    if let Some(standing @ Standing::Voter) = console.inventory.members.get_mut(&node) {
+        *standing = Standing::Leaving;
+    }
+    let mut reply = signals::reply(change);
+    if console.world.up().contains(&node) && console.prng.chance(1, 3) {
+        console.log(node, "it gets that request itself");
+        reply = reply.at(node);
+    }
+    let mut probes = vec![reply];
+    if console.prng.chance(1, 3) {
+        probes.push(signals::unlisted(node));
+    }
+    console.await_signal(node, probes)?;
+    console.inventory.members.remove(&node);
+    console.log(node, "destroy it");
+    if !console.world.hosts.at(node).wiped {
+        console.world.wipe(node);
+    }
+    Ok(())
+}
+
+/// Adds or changes the line of a machine, as ZooKeeper's `reconfig` does.
+fn put_server(node: usize, number: u64, is_observer: bool) -> MemberChange {
+    let server = Server { number, peer_url: peer_url(node), is_observer, details: String::new() };
+    MemberChange::Reconfigure(Reconfiguration {
+        version: None,
+        joining: vec![server],
+        leaving: Leaving::These(Vec::new()),
+    })
+}
+
+fn server_number(console: &mut Console<'_>, node: usize) -> Outcome<u64> {
+    let number = move |response: &Response| {
+        let Response::Servers(list) = response else { return None };
+        list.servers.iter().find(|it| it.peer_url == peer_url(node)).map(|it| it.number)
+    };
+    let request = generate::of_cluster(Body::Read(StateQuery::Servers));
+    let probe = Probe::new("it has a number", request, move |it| number(it).is_some());
+    Ok(number(&console.poll(vec![probe])?.response).unwrap_or_default())
+}

@@ -1,0 +1,125 @@
+//! Founds or restores the cluster and fills its keyspaces, and reads them back at the end.
+
+use super::console::{Console, Outcome};
+use super::inventory::Standing;
+use super::signals::Probe;
+use super::stores::{Store, is_acknowledgement, keys_in};
+use super::writers::Writer;
+use crate::record::{Violation, name};
+use crate::workload::generate;
+use base::{Index, KeyspaceId, NodeId, Revision};
+use bytes::Bytes;
+use etcd::{Data, KeyValue, Machine, StoredVersion};
+use metadata::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind};
+use model::session::Sessions;
+use node::event::{Body, Response};
+
+/// The size of the values that fill a keyspace.
+const VALUE_BYTES: usize = 16_000;
+
+/// Starts the founders, and creates the keyspaces and their writers.
+pub(super) fn found(console: &mut Console<'_>) -> Outcome {
+    let params = console.params;
+    let keys = params.filled_bytes().div_ceil(VALUE_BYTES as u64);
+    for node in 0..console.world.params.founders() {
+        if params.is_restored {
+            console.world.restore(node, restored_state(keys));
+        }
+        console.world.start(node, None);
+        console.inventory.members.insert(node, Standing::Voter);
+    }
+    for node in console.voters() {
+        console.await_ready(node)?;
+    }
+    let mut stores = vec![Store::Metadata, Store::Default];
+    if params.has_consul {
+        create(console, Store::Consul, ServiceKind::Consul, 1)?;
+        stores.push(Store::Consul);
+    }
+    if params.has_shards {
+        create(console, Store::Sharded, ServiceKind::Etcd, 3)?;
+        stores.push(Store::Sharded);
+    }
+    if !params.is_restored {
+        fill(console, Store::Default, keys)?;
+    }
+    console.inventory.filled.push(Store::Default);
+    if params.fills_consul {
+        fill(console, Store::Consul, keys)?;
+        console.inventory.filled.push(Store::Consul);
+    }
+    for store in stores {
+        let next_key = if console.inventory.filled.contains(&store) { keys } else { 0 };
+        console.writers.push(Writer::new(store, next_key, console.world.now()));
+    }
+    console.await_writes()
+}
+
+/// Values differ, so that no copy can share them.
+fn value(key: u64) -> Bytes {
+    key.to_le_bytes().repeat(VALUE_BYTES / size_of::<u64>()).into()
+}
+
+/// The state that is read from a snapshot of etcd. Its index says nothing about its size.
+fn restored_state(keys: u64) -> Machine {
+    let revision = Revision(2);
+    let version = |key: u64| StoredVersion {
+        kv: KeyValue {
+            key: key.to_string().into(),
+            create: revision,
+            modified: revision,
+            version: 1,
+            lease: 0,
+            value: value(key),
+            extension: Bytes::new(),
+        },
+        deleted: false,
+    };
+    let versions: Vec<_> = (0..keys).map(version).collect();
+    let (data, _) = Data::from_versions(&versions, revision, Some(revision), Sessions::default())
+        .expect("the keys differ");
+    let mut machine = Machine::with(KeyspaceId::DEFAULT, data);
+    machine.skip(Index(1));
+    machine
+}
+
+fn create(console: &mut Console<'_>, store: Store, service: ServiceKind, shards: usize) -> Outcome {
+    let new = NewKeyspace {
+        name: store.name().into(),
+        service,
+        shards,
+        replicas: None,
+        partition: Partition::default(),
+        protocol: None,
+    };
+    let request = generate::of_cluster(Body::ChangeKeyspaces(KeyspaceChange::Create(new)));
+    let exists = |it: &Response| {
+        matches!(it, Response::Keyspaces(_) | Response::KeyspaceUnchanged(KeyspaceError::Exists))
+    };
+    console.poll(vec![Probe::new("it exists", request, exists)]).map(drop)
+}
+
+fn fill(console: &mut Console<'_>, store: Store, keys: u64) -> Outcome {
+    for key in 0..keys {
+        let request = store.write(NodeId::ZERO, key, value(key));
+        console.poll(vec![Probe::new("it is written", request, is_acknowledgement)])?;
+    }
+    Ok(())
+}
+
+/// Requires every voter to serve every acknowledged key.
+pub(super) fn read_back(console: &mut Console<'_>) -> Outcome {
+    for Writer { store, next_key, .. } in core::mem::take(&mut console.writers) {
+        let Some(request) = store.read() else { continue };
+        for node in console.voters() {
+            let probe = Probe::new("it is read", request.clone(), |it| keys_in(it).is_some());
+            let found = keys_in(&console.poll(vec![probe.at(node)])?.response).unwrap_or_default();
+            if let Some(key) = (0..next_key).find(|key| !found.contains(key)) {
+                let what =
+                    format!("{} lacks the acknowledged key {key} at {}", store.name(), name(node));
+                return Err(Violation::new("impatient/lost", what));
+            }
+        }
+    }
+    Ok(())
+}

@@ -27,7 +27,9 @@ impl Metadata {
                     || self.is_getting_replicas(it.id)
                     || self.may_get_replicas(it.id)
             };
-            it.has_started() && it.presence != Presence::Dead && self.is_arriving(it.id)
+            // An observer may run before the metadata knows that, and the list does not show its promotion yet.
+            let is_expected = it.has_started() || it.role == Role::Learner;
+            is_expected && it.presence != Presence::Dead && self.is_arriving(it.id)
                 || it.is_up() && is_owed()
         };
         let members = self.shown_members();

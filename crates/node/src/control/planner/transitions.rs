@@ -9,7 +9,7 @@ use crate::control::membership::promotion::awaits_replicas;
 use crate::replica::log::pending_changes::pending_changes;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId};
-use metadata::member::Role;
+use metadata::member::{Member, Role};
 use metadata::state::change::Change;
 
 impl Planner {
@@ -31,7 +31,7 @@ impl Planner {
     fn has_more_steps(&self, view: &PlannerView<'_>, node: NodeId) -> bool {
         let metadata = view.metadata;
         let Some(member) = metadata.member(node) else {
-            return metadata.keyspaces().has_holder(node);
+            return metadata.keyspaces().has_holder(node) || is_restoring_replicas(view);
         };
         if !metadata.is_arriving(node) {
             return false;
@@ -48,6 +48,16 @@ impl Planner {
             || metadata.is_newcomer(node) && self.has_missing_voter(view)
             || awaits_replicas(view.host, node)
     }
+}
+
+/// Whether established members are making up for the replicas of a dead one. Until they have, a shard survives fewer
+/// failures than the list of members suggests. A shard without a majority would hold up the transition for ever.
+fn is_restoring_replicas(view: &PlannerView<'_>) -> bool {
+    let metadata = view.metadata;
+    let is_up = |node| metadata.member(node).is_some_and(Member::is_up);
+    let mut established = metadata.all().filter(|it| it.is_up() && !metadata.is_arriving(it.id));
+    metadata.keyspaces().shards().all(|shard| shard.has_majority(is_up))
+        && established.any(|it| awaits_replicas(view.host, it.id))
 }
 
 /// Whether the metadata group and `default` have committed that the node votes, or that it does not, as the metadata

@@ -74,7 +74,9 @@ impl VoterSelection<'_> {
             return Some((Some(dead.id), Some(to.id), Reason::Dead { node: dead.id }));
         }
         if !moving.is_empty() {
-            return None;
+            // A member that has stopped during its copy never gets its vote, so its removal cannot wait for that.
+            let is_moving = |it: &VoteMove| it.0.is_some_and(|from| moving.contains(&from));
+            return self.of_vacating().filter(is_moving);
         }
         if view.metadata.has_free_vote() {
             let to = self.successor(None).map(|it| (None, Some(it.id), Reason::Missing));

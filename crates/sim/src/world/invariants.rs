@@ -31,6 +31,8 @@ pub(crate) struct Invariants {
     changes_members: bool,
     /// Whether they do so because a disk was lost.
     has_replacements: bool,
+    /// Whether `default` has begun with a restored state.
+    is_restored: bool,
     /// The changes of roles after which a surplus vote was removed. A repeated proposal counts once.
     surplus_votes: BTreeSet<base::Index>,
 }
@@ -50,6 +52,7 @@ impl Invariants {
             },
             changes_members: params.changes_members(),
             has_replacements: false,
+            is_restored: params.impatient.is_some_and(|it| it.is_restored),
             surplus_votes: BTreeSet::new(),
         }
     }
@@ -109,6 +112,12 @@ impl Invariants {
                     self.changes_members || self.has_replacements || *group > GroupId::DEFAULT;
                 let shared = moves && lane.protocol(*group) == Some(ProtocolKind::Paxos);
                 self.agreement.leader(node, *group, *term, *nodes.get(leader).filter(|_| !shared)?)
+            }
+            // A restore records no members, unlike the checkpoint that a node then writes of the same state.
+            Note::Installed { group: GroupId::DEFAULT, index: base::Index(1), .. }
+                if self.is_restored =>
+            {
+                None
             }
             Note::Checkpoint { group, .. } | Note::Installed { group, .. } => {
                 let (index, whole) = lane.checkpoint_hash(*group)?;

@@ -7,7 +7,7 @@ use super::stores::Store;
 use crate::hardware::host::peer_url;
 use crate::workload::generate;
 use base::NodeId;
-use base::limits::VOTERS_MAX;
+use base::limits::{REPLICAS_USUAL, VOTERS_MAX};
 use core::time::Duration;
 use model::servers::{Leaving, Reconfiguration, Server};
 use node::event::{Body, MemberChange, Response, StateQuery};
@@ -22,7 +22,12 @@ pub(super) fn any(console: &mut Console<'_>) -> Outcome {
         possible.extend([grow as Procedure; 7]);
     }
     if voters >= 2 {
-        possible.extend([shrink, shrink, drain, demote] as [Procedure; 4]);
+        possible.extend([shrink, shrink, demote] as [Procedure; 3]);
+    }
+    // A drain is refused if it leaves a keyspace fewer than the usual replicas.
+    let has_replicas = console.params.has_consul || console.params.has_shards;
+    if voters > if has_replicas { REPLICAS_USUAL } else { 1 } {
+        possible.extend([drain as Procedure; 2]);
     }
     if voters >= 3 {
         possible.extend([remove_dead, empty, empty] as [Procedure; 3]);
@@ -164,8 +169,9 @@ fn empty(console: &mut Console<'_>) -> Outcome {
         console.log(node, "empty it");
         console.world.empty(node);
         console.inventory.members.insert(node, Standing::Emptied);
-        // Once the ids in its flags are outdated, a real node asks a peer for the members.
-        if has_founders {
+        // Once the ids in its flags are outdated, a real node asks a peer for the members. An only founder needs
+        // `--join`, or it would found another cluster.
+        if has_founders && console.params.founders > 1 {
             console.start(node);
         } else {
             start_as_listed(console, node, Vec::new())?;

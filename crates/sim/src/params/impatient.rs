@@ -1,12 +1,10 @@
-//! Draws the runs of the impatient operator: no random faults, and links so narrow that a small store takes long to copy.
+//! The parameters of the impatient operator.
 
-use super::{Params, TcpParams, ms, one_of, some};
-use base::prng::Prng;
 use core::fmt;
 use core::time::Duration;
 
 /// Bytes that a link carries in a second, which is one election timeout.
-const RATE: u64 = 64_000;
+pub(super) const RATE: u64 = 64_000;
 
 /// The cluster that the impatient operator finds, and how much it does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,42 +31,6 @@ impl ImpatientParams {
     /// The bytes of the values in a filled keyspace.
     pub(crate) const fn filled_bytes(&self) -> u64 {
         RATE * self.copy_time.as_secs()
-    }
-}
-
-impl Params {
-    pub(super) fn draw_impatient(&mut self, prng: &mut Prng) {
-        self.heartbeat = ms(200);
-        self.election = ms(1_000);
-        self.request_timeout = self.election * some(prng.between(3, 7));
-        self.quiet();
-        // Small clusters have the least to spare, and are the cheapest to run.
-        let members_max = one_of(prng, &[2, 2, 3, 3, 3, 3, 4, 4, 5, 7]);
-        // A newcomer needs a machine beside that of the voter that it replaces.
-        self.nodes = members_max + 1;
-        self.faults.notice = one_of(prng, &[0, 10_000, 10_000]);
-        self.repair.replace_after = Some(Duration::from_secs(3_600));
-        self.segment_bytes = 256 << 10;
-        self.checkpoint_bytes = one_of(prng, &[128 << 10, 1 << 30]);
-        self.tcp = Some(TcpParams {
-            trip: one_of(prng, &[ms(1), ms(10), ms(60)]),
-            rate: RATE,
-            queue_bytes: 32 << 20,
-            late: 0,
-            timeout: self.election * 5,
-            unit: self.election,
-        });
-        let has_consul = prng.chance(3, 4);
-        self.impatient = Some(ImpatientParams {
-            founders: one_of(prng, &[1, members_max - 1, members_max]),
-            is_restored: prng.chance(1, 2),
-            copy_time: self.election * one_of(prng, &[1, 5, 8, 16]),
-            has_consul,
-            fills_consul: has_consul && prng.chance(1, 3),
-            has_shards: prng.chance(1, 4),
-            is_idle: prng.chance(1, 3),
-            procedures: prng.between(4, 7),
-        });
     }
 }
 

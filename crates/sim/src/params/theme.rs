@@ -1,6 +1,7 @@
 //! Adapts the drawn parameters to a theme.
 
-use super::{Params, Theme, ms, one_of, some};
+use super::impatient::{self, ImpatientParams};
+use super::{Params, TcpParams, Theme, ms, one_of, some};
 use base::prng::Prng;
 use core::time::Duration;
 use node::lane::boot::RepairPolicy;
@@ -270,6 +271,41 @@ impl Params {
         self.faults.switch_crashes = 8_000;
         self.faults.early_crashes = 4_000;
         self.faults.corruption_without_fallback = one_of(prng, &[2_000, 5_000]);
+    }
+
+    /// No random faults, and links so narrow that a small store takes long to copy.
+    fn draw_impatient(&mut self, prng: &mut Prng) {
+        self.heartbeat = ms(200);
+        self.election = ms(1_000);
+        self.request_timeout = self.election * some(prng.between(3, 7));
+        self.quiet();
+        // Small clusters have the least to spare, and are the cheapest to run.
+        let members_max = one_of(prng, &[2, 2, 3, 3, 3, 3, 4, 4, 5, 7]);
+        // A newcomer needs a machine beside that of the voter that it replaces.
+        self.nodes = members_max + 1;
+        self.faults.notice = one_of(prng, &[0, 10_000, 10_000]);
+        self.repair.replace_after = Some(Duration::from_secs(3_600));
+        self.segment_bytes = 256 << 10;
+        self.checkpoint_bytes = one_of(prng, &[128 << 10, 1 << 30]);
+        self.tcp = Some(TcpParams {
+            trip: one_of(prng, &[ms(1), ms(10), ms(60)]),
+            rate: impatient::RATE,
+            queue_bytes: 32 << 20,
+            late: 0,
+            timeout: self.election * 5,
+            unit: self.election,
+        });
+        let has_consul = prng.chance(3, 4);
+        self.impatient = Some(ImpatientParams {
+            founders: one_of(prng, &[1, members_max - 1, members_max]),
+            is_restored: prng.chance(1, 2),
+            copy_time: self.election * one_of(prng, &[1, 5, 8, 16]),
+            has_consul,
+            fills_consul: has_consul && prng.chance(1, 3),
+            has_shards: prng.chance(1, 4),
+            is_idle: prng.chance(1, 3),
+            procedures: prng.between(4, 7),
+        });
     }
 
     /// Three nodes, few other troubles.

@@ -87,8 +87,12 @@ impl Planner {
     pub(super) fn track_liveness(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
         let Some(log) = view.led_log() else { return self.liveness = Liveness::Following };
         let started = || view.metadata.all().filter(|member| member.has_started());
-        // After a few replacements, the former members alone would look like an outage.
-        let expected = || started().filter(|it| !view.metadata.is_replaced(it));
+        // After a few replacements, the former members alone would look like an outage. So would a second member that
+        // stops during its copy.
+        let has_given_up =
+            |it: &Member| view.metadata.is_arriving(it.id) && !view.is_reachable(it.id);
+        let expected =
+            || started().filter(|it| !view.metadata.is_replaced(it) && !has_given_up(it));
         let members = expected().count();
         let silent = expected().filter(|it| !view.is_reachable(it.id)).count();
         let mut report = |step| steps.push(PlannerStep::Note(Note::Repair(step)));

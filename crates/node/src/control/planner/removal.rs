@@ -14,6 +14,7 @@ use crate::event::{MemberError, Note, Response};
 use crate::replica::log::pending_changes::pending_changes;
 use alloc::vec::Vec;
 use base::{NodeId, RequestId, Time};
+use cluster::risk::Risk;
 use metadata::member::{ListingState, Member, Role};
 use metadata::state::change::Change;
 
@@ -144,7 +145,8 @@ fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
     }
     // The last heartbeat of a process that has just died is still valid, but its connections are closed.
     let heard = view.host.reaches(view.now, node);
-    if base::mutant!(MemberRemovedBeforeDrain, is_dead(view, node), true) {
+    let has_stopped_copying = is_dead(view, node) && is_only_copying(view, node);
+    if base::mutant!(MemberRemovedBeforeDrain, is_dead(view, node) && !has_stopped_copying, true) {
         return if metadata.risks_of_losing(node, |it| view.is_reachable(it)).is_empty() {
             RemovalStep::Propose(Change::Remove { node, dead: true })
         } else if !metadata.risks_of_losing(node, |it| !is_dead(view, it)).is_empty() {
@@ -159,10 +161,25 @@ fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
     match keyspaces.is_drained(node) {
         false if drained => RemovalStep::End(MemberError::CalledOff),
         _ if until <= view.now => RemovalStep::End(MemberError::HoldsShards),
-        drained if drained || !heard => RemovalStep::Wait { drained },
+        drained if drained || !(heard || has_stopped_copying) => RemovalStep::Wait { drained },
         _ if would_drain(view, node) => RemovalStep::Drain,
         _ => RemovalStep::End(MemberError::TooFewHolders),
     }
+}
+
+/// Whether the member is needed only if it votes in shards that it was still copying, and those have leaders without
+/// it. The metadata cannot know that it does not vote, but a drain lets their groups drop it.
+fn is_only_copying(view: &PlannerView<'_>, node: NodeId) -> bool {
+    let risks = view.metadata.risks_of_losing(node, |it| !is_dead(view, it));
+    let is_refuted = |risk: &Risk| match *risk {
+        Risk::MajorityInDoubt(group) => {
+            let shard = view.metadata.keyspaces().shard(group);
+            shard.is_some_and(|it| it.complete_holders().all(|holder| holder != node))
+                && view.host.has_leader(view.now, group) == Some(true)
+        }
+        _ => false,
+    };
+    !risks.is_empty() && risks.iter().all(is_refuted)
 }
 
 /// Whether the metadata would accept the drain that precedes a removal.

@@ -47,6 +47,7 @@ impl Planner {
         metadata.awaits_vote(node)
             || metadata.is_newcomer(node) && self.has_missing_voter(view)
             || awaits_replicas(view.host, node)
+            || member.role == Role::Voter && is_restoring_replicas(view)
     }
 }
 

@@ -392,7 +392,8 @@ impl Checkpointer {
             // A source sends nothing while its disk hangs, or while it does not hear this node.
             let sends =
                 !turn.stall.has(log.me, source) && coordinator.is_there(turn.group_time, source);
-            let stays = heard && (source == from || sends);
+            // The offer shows that its sender is alive, even if its heartbeat is late.
+            let stays = source == from || heard && sends;
             fetch.is_over(applied) || !stays && !fetch.is_busy()
         });
         if !useful || !free || self.is_discarding {

@@ -1,6 +1,6 @@
 //! Consul's dialect: `-retry-join`, `leave`, `force-leave`, `operator raft` and the autopilot's health.
 
-use super::fleet::{self, Attempt, Dialect, Fleet, Step, VOTERS_MAX, fetch, or_already, run_tool};
+use super::fleet::{self, Attempt, Dialect, Fleet, Step, VOTERS_MAX, fetch, run_tool};
 use crate::as_etcd::{called, words};
 use crate::chaos::stores;
 use rustix::process::Signal;
@@ -92,9 +92,11 @@ fn remove_peer(fleet: &mut Fleet) {
     fleet.destroy(server);
     let at = fleet.pick_voter();
     let line = format!("operator raft remove-peer -address={}", fleet.peer_address(server));
-    fleet.retry(&format!("consul {line}, at n{at}"), || {
-        or_already("not found in the Raft configuration", consul(fleet, at, &line))
-    });
+    fleet.retry_change(
+        &format!("consul {line}, at n{at}"),
+        "not found in the Raft configuration",
+        || consul(fleet, at, &line),
+    );
 }
 
 /// Nobody removes the old server: Consul's autopilot does that.

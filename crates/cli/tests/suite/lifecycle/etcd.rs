@@ -1,6 +1,6 @@
 //! etcd's dialect: `etcdctl member`, `--initial-cluster-state existing` and `/health`.
 
-use super::fleet::{Attempt, Dialect, Fleet, Step, VOTERS_MAX, fetch, or_already, run_tool};
+use super::fleet::{Attempt, Dialect, Fleet, Step, VOTERS_MAX, fetch, run_tool};
 use crate::as_etcd::called;
 use crate::chaos::stores;
 use crate::harness::network::Network;
@@ -81,8 +81,8 @@ pub(super) fn etcdctl(url: &str, line: &str) -> Attempt<String> {
 
 /// Repeats `etcdctl member LINE` at a server until it succeeds, or fails with `done`.
 fn change_members(fleet: &Fleet, at: usize, line: &str, done: &str) {
-    fleet.retry(&format!("etcdctl member {line}, at n{at}"), || {
-        or_already(done, etcdctl(&fleet.client_url(at), &format!("member {line}")))
+    fleet.retry_change(&format!("etcdctl member {line}, at n{at}"), done, || {
+        etcdctl(&fleet.client_url(at), &format!("member {line}"))
     });
 }
 

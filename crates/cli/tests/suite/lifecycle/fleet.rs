@@ -268,6 +268,23 @@ impl Fleet {
         }
     }
 
+    /// Repeats a change of the members. After the first attempt the error `done` is a success too: it says that an
+    /// earlier attempt has taken effect.
+    pub(super) fn retry_change(
+        &self,
+        what: &str,
+        done: &str,
+        attempt: impl Fn() -> Attempt<String>,
+    ) {
+        let mut is_first = true;
+        self.retry(what, || {
+            let Err(error) = attempt() else { return Ok(()) };
+            assert!(!is_first || !error.contains(done), "{what}: {error}");
+            is_first = false;
+            if error.contains(done) { Ok(()) } else { Err(error) }
+        });
+    }
+
     /// Adds a line to the script's log, with the time of day that the servers' logs have.
     pub(super) fn note(&self, line: &str) {
         let now = SystemTime::UNIX_EPOCH.elapsed().expect("a clock");
@@ -306,14 +323,6 @@ pub(super) fn replace_disk(fleet: &mut Fleet) {
 pub(super) fn run_tool(tool: Command, line: &str) -> Attempt<String> {
     let result = output(tool, &words(line));
     if result.code == Some(0) { Ok(result.out) } else { Err(result.out + &result.err) }
-}
-
-/// Takes the error `done` for a success: it says that an earlier attempt, whose reply was lost, took effect.
-pub(super) fn or_already(done: &str, attempt: Attempt<String>) -> Attempt {
-    match attempt {
-        Err(error) if !error.contains(done) => Err(error),
-        _ => Ok(()),
-    }
 }
 
 /// The body of a page, if its status is 200.

@@ -8,8 +8,8 @@ use crate::harness::{self, wait_until};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The restored store has so many values of [`VALUE_BYTES`]. Its copy takes six election timeouts.
-const VALUES: u64 = 8;
+/// The restored store has so many values of [`VALUE_BYTES`]. Its copy takes 16 election timeouts.
+const VALUES: u64 = 20;
 const VALUE_BYTES: u64 = 1_000_000;
 /// 10 Mbit/s.
 const LINK_BYTES_PER_SECOND: u64 = 1_250_000;
@@ -113,8 +113,10 @@ fn restored_node(name: &str) -> Fleet {
 
 /// Kills the second server. Its link is fast afterwards, to keep the test short.
 fn kill_during_copy(fleet: &mut Fleet, network: &Network) {
-    wait_until("half of the store is sent", || network.bytes((1, 2)) > VALUES * VALUE_BYTES / 2);
+    wait_until("a third of the store is sent", || network.bytes((1, 2)) > VALUES * VALUE_BYTES / 3);
+    etcdctl(&fleet.client_url(1), "put during copy").expect("writes go on");
     fleet.kill(2);
+    assert!(network.bytes((1, 2)) < VALUES * VALUE_BYTES, "the write has waited for the copy");
     network.shape(network.members(), Shape::default());
 }
 

@@ -1,7 +1,7 @@
 //! Trimaran's own dialect: `--join`, `member`, `node drain`, `/readyz` and `status --wait`, with a sharded keyspace.
 
 use super::etcd::{self, ADDED, PROMOTED, peer_url};
-use super::fleet::{self, Attempt, Dialect, Fleet, Step, VOTERS_MAX, fetch, or_already, run_tool};
+use super::fleet::{self, Attempt, Dialect, Fleet, Step, VOTERS_MAX, fetch, run_tool};
 use crate::chaos::stores::{self, NAME};
 use crate::harness;
 use std::process::Command;
@@ -50,9 +50,7 @@ fn call(fleet: &Fleet, at: usize, line: &str) {
 fn change_member(fleet: &mut Fleet, verb: &str, server: usize, done: &str) {
     let at = fleet.pick_other(server);
     let line = format!("member {verb} n{server}");
-    fleet.retry(&format!("trimaran {line}, at n{at}"), || {
-        or_already(done, attempt(fleet, at, &line))
-    });
+    fleet.retry_change(&format!("trimaran {line}, at n{at}"), done, || attempt(fleet, at, &line));
 }
 
 /// The reply to `keyspace set` only says that the copying has begun.

@@ -100,6 +100,8 @@ fn grow(console: &mut Console<'_>) -> Outcome {
         let probes = promotion.iter().cloned().map(signals::reply).collect();
         if let Some(answer) = console.poll_for(span, probes)? {
             console.log(node, answer.meaning);
+            let what = "a promotion has succeeded before the copy could be complete".to_owned();
+            return Err(crate::record::Violation::new("impatient/change", what));
         }
         console.log(node, "it is still copying");
         console.stop(node);

@@ -110,7 +110,7 @@ pub(crate) enum MemberCommand {
     /// Remove a member from the cluster permanently
     ///
     /// MEMBER is a name or a hexadecimal ID. A member that holds shards is drained first; `trimaran node undrain`
-    /// cancels the removal. An unreachable member is removed at once.
+    /// cancels the removal. An unreachable member is not drained.
     Remove(MemberArgs),
     /// Change the peer URLs of a member
     ///

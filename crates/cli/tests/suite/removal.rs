@@ -116,11 +116,14 @@ fn undrain_makes_a_waiting_drain_or_member_remove_fail() {
 
 #[test]
 #[ignore = "long"]
-fn unreachable_member_is_removed_without_draining() {
+fn removal_of_an_unreachable_member_waits_for_new_replicas_if_there_can_be_any() {
     let (cluster, endpoints) = sharded("dead", 4);
     let pid = cluster.node("n4").pid.expect("it runs");
     send(pid, Signal::KILL);
     crate::harness::wait_until("its connections are closed", || !crate::harness::lives(pid));
     let output = at(&endpoints[..3], &["member", "remove", "n4"]).ok();
-    assert!(output.contains("n4 was unreachable and was removed without draining"), "{output}");
+    assert!(!output.contains("lost a replica"), "{output}");
+    cluster.dev(&["kill", "n3"]).ok();
+    let output = at(&endpoints[..2], &["member", "remove", "n3"]).ok();
+    assert!(output.contains("n3 was unreachable and was removed without draining"), "{output}");
 }

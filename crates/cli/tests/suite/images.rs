@@ -119,6 +119,8 @@ fn member_add_is_refused_while_the_others_would_be_no_quorum() {
     assert!(refused.err.contains("etcdserver: unhealthy cluster"), "{refused:?}");
     assert_eq!(site.ctl(0, "member list").ok().lines().count(), 3);
     add(0, 1, "--learner").ok();
+    // Otherwise the fourth member would take the place of the third.
+    site.ctl(0, "node offline n2").ok();
     let (_fourth, log) = site.start(3, &format!("--join {}", site.client(0)));
     logged(&log, CONNECTED);
     site.until_connected(0, 2.0);

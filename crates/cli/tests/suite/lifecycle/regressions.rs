@@ -90,9 +90,10 @@ fn restored_node(name: &str) -> Fleet {
     fleet.is_in_network = true;
     fleet.found(1);
     let url = fleet.client_url(1);
-    let value: Vec<_> = (0..VALUE_BYTES).map(|_| fleet.prng.next() as u8).collect();
-    std::fs::write("value", value).expect("a file");
     for key in 0..VALUES {
+        // Equal values would be sent only once.
+        let value: Vec<_> = (0..VALUE_BYTES).map(|_| fleet.prng.next() as u8).collect();
+        std::fs::write("value", value).expect("a file");
         fleet.retry("put a large value", || {
             let mut put = harness::etcdctl();
             put.stdin(std::fs::File::open("value").expect("it was written"));

@@ -44,6 +44,11 @@ pub(super) enum Liveness {
 }
 
 impl Liveness {
+    /// Whether an outage has lasted longer than a new leader needs to hear the members.
+    pub(super) const fn is_paused(&self) -> bool {
+        matches!(self, Self::Outage { is_reported: true, .. })
+    }
+
     /// Whether the cluster may change anything by itself.
     pub(super) const fn may_act(&self) -> bool {
         matches!(self, Self::Judging(_))

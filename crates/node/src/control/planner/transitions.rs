@@ -30,8 +30,9 @@ impl Planner {
     /// Whether the planner has yet to give the node a vote or a replica, or to take a replica from a removed one.
     fn has_more_steps(&self, view: &PlannerView<'_>, node: NodeId) -> bool {
         let metadata = view.metadata;
+        let is_repairing = || !self.liveness.is_paused() && is_restoring_replicas(view);
         let Some(member) = metadata.member(node) else {
-            return metadata.keyspaces().has_holder(node) || is_restoring_replicas(view);
+            return metadata.keyspaces().has_holder(node) || is_repairing();
         };
         if !metadata.is_arriving(node) {
             return false;
@@ -47,7 +48,7 @@ impl Planner {
         metadata.awaits_vote(node)
             || metadata.is_newcomer(node) && self.has_missing_voter(view)
             || awaits_replicas(view.host, node)
-            || member.role == Role::Voter && is_restoring_replicas(view)
+            || member.role == Role::Voter && is_repairing()
     }
 }
 
@@ -58,7 +59,7 @@ fn is_restoring_replicas(view: &PlannerView<'_>) -> bool {
     let is_up = |node| metadata.member(node).is_some_and(Member::is_up);
     let mut established = metadata.all().filter(|it| it.is_up() && !metadata.is_arriving(it.id));
     metadata.keyspaces().shards().all(|shard| shard.has_majority(is_up))
-        && established.any(|it| awaits_replicas(view.host, it.id))
+        && established.any(|it| view.host.has_room(it.id) && awaits_replicas(view.host, it.id))
 }
 
 /// Whether the metadata group and `default` have committed that the node votes, or that it does not, as the metadata

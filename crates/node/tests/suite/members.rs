@@ -245,3 +245,17 @@ fn removing_an_unknown_member_or_one_needed_for_quorum_is_rejected() {
     cluster.step(silent, Event::Timeout);
     assert!(cluster.get(silent, "k").is_some());
 }
+
+/// The removal was accepted, and the joint configuration then needed the voter that hung.
+#[test]
+fn a_live_voter_is_not_removed_just_after_another_has_begun_to_hang() {
+    let mut cluster = Cluster::new();
+    let leader = cluster.leader();
+    crate::scaling::wait(&mut cluster, Duration::from_secs(1));
+    cluster.kill_unheard((leader + 1) % 3);
+    crate::scaling::wait(&mut cluster, Duration::from_millis(10));
+    let live = id(&cluster, (leader + 2) % 3);
+    let response = change(&mut cluster, leader, MemberChange::Remove(live));
+    assert_eq!(response, Response::Error(Unavailable::AtRisk.into()));
+    revision(&cluster.put(leader, "k", "1"));
+}

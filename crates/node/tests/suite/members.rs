@@ -250,8 +250,9 @@ fn removing_an_unknown_member_or_one_needed_for_quorum_is_rejected() {
 #[test]
 fn a_live_voter_is_not_removed_just_after_another_has_begun_to_hang() {
     let mut cluster = Cluster::new();
-    let leader = cluster.leader();
+    cluster.run(Cluster::led);
     crate::scaling::wait(&mut cluster, Duration::from_secs(1));
+    let leader = cluster.leader();
     cluster.kill_unheard((leader + 1) % 3);
     crate::scaling::wait(&mut cluster, Duration::from_millis(10));
     let live = id(&cluster, (leader + 2) % 3);

@@ -91,6 +91,7 @@ impl Invariants {
     }
 
     /// Checks a node's note. `nodes` maps ids to nodes.
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind of note")]
     pub(super) fn on_note(
         &mut self,
         node: usize,

@@ -7,6 +7,7 @@ use base::{Index, NodeId};
 use bytes::Bytes;
 use consensus::entry::EntryKind;
 use consensus::members::{self, ChangeError};
+use consensus::quorum::Quorum;
 use metadata::member::Role;
 use metadata::state::Metadata;
 use metadata::state::change::Change;
@@ -73,6 +74,14 @@ pub(crate) fn reason_to_reject(
         return Some(NotProposed::NotLeader);
     }
     let is_promotion = matches!(change, members::Change::Promote(_));
+    // The group's own timers stand still while it is quiescent, so it notices a silent voter later than the node does.
+    if !is_promotion
+        && log.members().votes(node)
+        && let Ok(next) = log.members().changed(change)
+        && !next.are_enough(Quorum::Commit, |id| !turn.connectivity.is_silent(turn.now, id))
+    {
+        return Some(NotProposed::AtRisk);
+    }
     match log.protocol().would(turn.group_time, change).err()? {
         // It was added a moment ago.
         ChangeError::Unknown(node) if metadata.has_role(node, Role::Learner) && is_promotion => {

@@ -6,6 +6,7 @@ use crate::keyspace::{Keyspace, ServiceKind};
 use crate::member::{Member, Presence, Role};
 use crate::state::change::Change;
 use crate::version::Version;
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::limits::REPLICAS_USUAL;
 use base::limits::VOTERS_MAX;
@@ -33,9 +34,8 @@ impl Metadata {
                 Some(self.keyspaces_or(created))
             }
             Change::Assign { group, nodes, leader } => {
-                let Self { keyspaces, members, .. } = self;
-                let holds = |node| members.get(&node).is_some_and(|it| it.role != Role::Learner);
-                keyspaces.assign(index, group, &nodes, leader, holds);
+                let assignable = self.assignable();
+                self.keyspaces.assign(index, group, &nodes, leader, |it| assignable.contains(&it));
                 None
             }
             Change::Settled { group, assigned } => {
@@ -92,10 +92,19 @@ impl Metadata {
     fn create_keyspace(&mut self, index: Index, keyspace: Keyspace) -> Result<(), KeyspaceError> {
         self.check_not_rebuilt(keyspace.id)?;
         self.v1_check_drains(&keyspace, &[])?;
-        let Self { keyspaces, members, .. } = self;
-        keyspaces.create(index, keyspace, |node| {
-            members.get(&node).is_some_and(|it| it.role != Role::Learner)
-        })
+        let assignable = self.assignable();
+        self.keyspaces.create(index, keyspace, |node| assignable.contains(&node))
+    }
+
+    /// The members that a placement may name. It may have been planned before a drain, whose success has meanwhile
+    /// permitted the operator to stop that member.
+    pub(super) fn assignable(&self) -> BTreeSet<NodeId> {
+        let candidates = self.all().filter(|it| it.role != Role::Learner);
+        let mut nodes: BTreeSet<NodeId> = candidates.map(|it| it.id).collect();
+        if self.version() >= Version::V2 {
+            nodes.retain(|it| !self.keyspaces.is_drained(*it) || self.keyspaces.has_holder(*it));
+        }
+        nodes
     }
 
     fn delete_keyspace(&mut self, index: Index, id: KeyspaceId) -> Result<(), KeyspaceError> {

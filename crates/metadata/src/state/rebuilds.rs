@@ -3,7 +3,6 @@
 
 use super::Metadata;
 use crate::keyspace::{Keyspace, KeyspaceError};
-use crate::member::Role;
 use crate::rebuild::{
     CURSOR_BYTES_MAX, CancelReason, CopyProgress, Rebuild, RebuildKind, RebuildPlan, RebuildStage,
     RebuildUpdate,
@@ -78,12 +77,9 @@ impl Metadata {
         new.name = Rebuild::staging_name(&name);
         new.id = KeyspaceId::named(&new.name);
         let id = new.id;
-        let Self { keyspaces, members, .. } = self;
-        let holds = |node| {
-            members.get(&node).is_some_and(|it| it.role != Role::Learner)
-                && !plan.removed.contains(&node)
-        };
-        let first_group = keyspaces.insert(index, new, holds)?;
+        let assignable = self.assignable();
+        let holds = |node| assignable.contains(&node) && !plan.removed.contains(&node);
+        let first_group = self.keyspaces.insert(index, new, holds)?;
         let stage =
             if plan.upload.is_some() { RebuildStage::Uploading } else { RebuildStage::Copying };
         let uploaded = Fingerprint::default();

@@ -19,6 +19,8 @@ enum Fault {
     RepairRefused,
     MoveStuck,
     DepartureStuck,
+    /// A member got a replica after its drain had succeeded.
+    DrainUndone,
 }
 
 /// What the model knows of the group of a shard.
@@ -175,6 +177,11 @@ impl World {
         let metadata = self.metadata.after(change.clone());
         if metadata == *unchanged {
             return if self.is_due_repair(change) { Err(Fault::RepairRefused) } else { Ok(None) };
+        }
+        let before = self.metadata.keyspaces();
+        if before.drained().any(|it| !before.has_holder(it) && metadata.keyspaces().has_holder(it))
+        {
+            return Err(Fault::DrainUndone);
         }
         let is_recovery = matches!(change, Change::BeginRebuild(..) | Change::UpdateRebuild(..));
         let mut next = Self { metadata, ..self.clone() };

@@ -104,6 +104,8 @@ pub(crate) struct Replica {
     pub(crate) reconciled: Index,
     /// Set while the shard's move cannot go on.
     pub(crate) move_wait: Option<MoveWait>,
+    /// Since when this leader's next step has been to remove a voter.
+    pub(crate) removal_due_since: Option<Time>,
     /// It is the replica of `default` on a node that the group does not keep current. It serves no client.
     pub(crate) is_dormant: bool,
     /// Nodes that send heartbeats of this group although the local members do not include them, and when they last
@@ -150,6 +152,7 @@ impl Replica {
             initial_members,
             reconciled: Index::ZERO,
             move_wait: None,
+            removal_due_since: None,
             is_dormant: false,
             unlisted_peers: Vec::new(),
             non_voting: setup.non_voting,

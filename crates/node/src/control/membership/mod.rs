@@ -23,6 +23,7 @@ use alloc::vec::Vec;
 use base::{GroupId, Index, NodeId, Time};
 use consensus::members::ChangeError;
 use consensus::members::{self, Members};
+use consensus::quorum::Quorum;
 use metadata::member::Role;
 use metadata::state::change::Change;
 use metadata::state::{DesiredMembers, MemberRole, Metadata};
@@ -80,6 +81,7 @@ impl MembershipReconciler {
             {
                 replica.reconciled = applied;
                 replica.move_wait = None;
+                replica.removal_due_since = None;
             } else {
                 all_match = false;
                 let retired = retired_voter(host, now, group);
@@ -364,6 +366,7 @@ fn propose_next_change(
     waiting: &[NodeId],
 ) {
     let is_shard = replica.log.sender.group > GroupId::DEFAULT;
+    let removal_due_since = replica.removal_due_since.take().unwrap_or(turn.now);
     if !replica.log.protocol().status().serves {
         // A leader that is cut off from the metadata cannot know that it should report anything.
         match replica.log.leader().filter(|_| is_shard && replica.log.members().by() < wanted.by) {
@@ -404,6 +407,12 @@ fn propose_next_change(
         {
             continue;
         }
+        if let members::Change::Remove(node) = *change
+            && !can_spare(&replica.log, turn, node, removal_due_since)
+        {
+            replica.removal_due_since = Some(removal_due_since);
+            continue;
+        }
         if replica.change_members(turn, *change) {
             if matches!(change, members::Change::Replace { .. }) {
                 base::sometimes!(VoterReplaced);
@@ -416,6 +425,19 @@ fn propose_next_change(
         let obstacle = obstacle_to(changes.first().copied(), replica, turn);
         note_obstacle(replica, turn, obstacle);
     }
+}
+
+/// Whether a group is known to commit without this node. A voter that has just begun to hang counts as live for an
+/// election timeout, so only those count that were heard after `since`.
+fn can_spare(log: &ReplicatedLog, turn: &TurnContext<'_>, node: NodeId, since: Time) -> bool {
+    let links = &turn.connectivity;
+    let is_live = |id| id == log.me || links.reaches(turn.now, id);
+    if !log.members().votes(node) || !is_live(node) {
+        return true;
+    }
+    let is_confirmed = |id| id == log.me || is_live(id) && links.heard(id) > Some(since);
+    let next = log.members().changed(members::Change::Remove(node));
+    next.is_ok_and(|next| next.settled().are_enough(Quorum::Commit, is_confirmed))
 }
 
 /// A shard gets each new replica before it loses an old one, and loses those that do not answer first. Once it has as

@@ -173,8 +173,8 @@ fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
     }
 }
 
-/// Whether it is too early to tell that the other voters are a quorum. A voter that has just begun to hang counts as
-/// live for an election timeout, and a group that drops another voter meanwhile stops until it returns.
+/// Whether it is too early to tell that the other voters are a quorum. The groups would keep the member while another
+/// voter hangs, but a removal cannot be called off once it is recorded.
 fn awaits_remaining_voters(view: &PlannerView<'_>, removal: &Removal) -> bool {
     let host = view.host;
     let is_heard = |id| id == host.own.me || host.connectivity.heard(id) > Some(removal.began);

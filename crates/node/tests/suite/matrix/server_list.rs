@@ -153,3 +153,34 @@ fn a_server_is_drained_by_the_entry_in_which_it_leaves() {
     metadata.apply(metadata.applied().next(), Some(Change::Reconfigure { change, seed: 1 }));
     assert!(metadata.keyspaces().is_drained(id(&site.cluster, 2)));
 }
+
+/// Every group began a joint configuration that needed the voter that hung.
+#[test]
+fn a_server_that_leaves_just_after_another_has_begun_to_hang_keeps_its_votes() {
+    for is_consul in [false, true] {
+        let mut site = Site::founded(3);
+        let leader = site.cluster.leader();
+        let hanging = (leader + 1) % 3;
+        let live = (leader + 2) % 3;
+        let node = id(&site.cluster, live);
+        let unlist = |numbers| {
+            let leaving = Leaving::These(numbers);
+            MemberChange::Reconfigure(Reconfiguration { version: None, joining: vec![], leaving })
+        };
+        let change = if is_consul {
+            MemberChange::Retire { node, kept: 2 }
+        } else {
+            unlist(vec![line(&site, live).number])
+        };
+        site.cluster.kill_unheard(hanging);
+        site.cluster.answer(leader, plain(Body::ChangeMembers(change)));
+        site.wait(REPLACE_AFTER / 4);
+        site.assert_serves();
+        let next = site.cluster.answer(leader, plain(Body::ChangeMembers(unlist(Vec::new()))));
+        assert_eq!(next, Response::Unchanged(MemberError::ListChanging));
+
+        site.cluster.start(hanging);
+        site.cluster.run(|it| it.removed.contains(&live));
+        site.assert_serves();
+    }
+}

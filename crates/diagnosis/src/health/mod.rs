@@ -250,7 +250,11 @@ fn hint(state: HealthState, nodes: &[NodeHealth]) -> Option<String> {
             return access_hint;
         }
         (HealthState::NoQuorum, [_, ..]) => format!("start {}", names.join(", ")),
-        (HealthState::NoLeader | HealthState::Unknown, _) => "trimaran status --wait".into(),
+        // During a change of its voters, a group needs more of them than a majority of the listed ones.
+        (HealthState::NoLeader | HealthState::Unknown, [_, ..]) => {
+            format!("start {}, then: trimaran status --wait", names.join(", "))
+        }
+        (HealthState::NoLeader | HealthState::Unknown, []) => "trimaran status --wait".into(),
         (HealthState::Degraded, [one, ..]) if one.member.is_offline => {
             format!("start {}, then: trimaran node online {}", one.name(), one.argument())
         }
@@ -626,6 +630,13 @@ mod tests {
             assert!(!hint.contains("unsafe"), "{hint}");
         }
         assert_eq!(ClusterHealth::new(nodes(3, 1), "raft", None).hint, Some("start n2, n3".into()));
+    }
+
+    /// The group was stuck in a joint configuration, and the only advice was to wait.
+    #[test]
+    fn hint_names_the_silent_member_of_a_group_without_a_leader() {
+        let hint = hint(HealthState::NoLeader, &nodes(3, 2));
+        assert_eq!(hint, Some("start n3, then: trimaran status --wait".into()));
     }
 
     /// Three members that all said `localhost` were taken for healthy with two of them dead.

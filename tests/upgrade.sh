@@ -237,13 +237,13 @@ scene_restore() {
   found
   for n in 1 2 3; do restart $n "$new"; done
   check_writes
-  expect ok "" "$new" snapshot save "$dir/backup"
+  expect ok "" "$new" --endpoints "$host.1:2379" snapshot save "$dir/backup"
   restore "$old"
   for n in 1 2 3; do start $n "$old"; done
   healthy
   check_writes
   rm "$dir/backup"
-  expect ok "" "$old" snapshot save "$dir/backup"
+  expect ok "" "$old" --endpoints "$host.1:2379" snapshot save "$dir/backup"
   restore "$new"
   for n in 1 2 3; do start $n "$new"; done
   healthy

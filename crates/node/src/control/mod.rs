@@ -167,20 +167,17 @@ impl ControlPlane {
             }
             MemberChange::Update { node, peer_urls } => Change::Move { node, peer_urls },
             MemberChange::RaiseVersion(version) => Change::RaiseVersion(version),
-            MemberChange::Remove(node) => {
-                host.requests.admit(now, id, request, GroupId::METADATA, 0)?;
-                self.plan(host, now, out, |planner, view, steps| {
-                    planner.remove_member(
-                        view,
-                        id,
-                        node,
-                        view.host.requests.reply_by(now, request),
-                        steps,
-                    );
-                });
-                return Ok(None);
-            }
+            MemberChange::Remove(node) => Change::Remove { node, dead: false },
         };
+        if let Change::Remove { .. } | Change::Reconfigure { .. } | Change::Retire { .. } = change {
+            host.requests.admit(now, id, request, GroupId::METADATA, change.encode().len())?;
+            let until = host.requests.reply_by(now, request);
+            let check = planner::quorum_check::QuorumCheck { id, change, began: now, until };
+            self.plan(host, now, out, |planner, view, steps| {
+                planner.check_quorum(view, check, steps)
+            });
+            return Ok(None);
+        }
         write_metadata(host, now, id, request, &change, out)
     }
 

@@ -7,6 +7,7 @@ pub(crate) mod keyspaces;
 mod liveness;
 mod move_budget;
 mod placement;
+pub(super) mod quorum_check;
 mod removal;
 pub(super) mod strict_check;
 mod substitute;
@@ -93,12 +94,14 @@ pub(crate) struct Planner {
     moves: Vec<keyspaces::RequestedMove>,
     /// Pending requests for keyspaces that wait for members.
     unplaced: Vec<keyspaces::Unplaced>,
+    /// Pending requests to give up voters that wait to hear the others.
+    quorum_checks: Vec<quorum_check::QuorumCheck>,
     /// Pending requests to remove members.
     removals: Vec<removal::Removal>,
 }
 
 /// The duties of the planner, in their order.
-pub(crate) const DUTIES: [fn(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerStep>); 12] = [
+pub(crate) const DUTIES: [fn(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerStep>); 13] = [
     Planner::mark_silent,
     Planner::track_liveness,
     Planner::assign_votes,
@@ -109,6 +112,7 @@ pub(crate) const DUTIES: [fn(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerSte
     Planner::place_keyspaces,
     Planner::move_shards,
     Planner::remove_members,
+    Planner::check_quorums,
     Planner::vacate_members,
     Planner::end_transitions,
 ];
@@ -121,6 +125,7 @@ impl Planner {
             placement: Default::default(),
             moves: Default::default(),
             unplaced: Default::default(),
+            quorum_checks: Default::default(),
             removals: Default::default(),
         }
     }

@@ -26,8 +26,6 @@ const DEAD_AFTER: u32 = 2;
 pub(super) struct Removal {
     id: RequestId,
     node: NodeId,
-    /// When the request came.
-    began: Time,
     /// The deadline for responding to the request.
     until: Time,
     /// The metadata has marked the member as drained.
@@ -48,7 +46,7 @@ enum RemovalStep {
 
 impl Planner {
     /// Starts removing a member.
-    pub(crate) fn remove_member(
+    pub(super) fn remove_member(
         &mut self,
         view: &PlannerView<'_>,
         id: RequestId,
@@ -59,7 +57,6 @@ impl Planner {
         let removal = Removal {
             id,
             node,
-            began: view.now,
             until: until.min(view.wait_until()),
             drained: false,
             retry_after: view.now,
@@ -142,9 +139,6 @@ fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
     let Removal { node, until, drained, .. } = *removal;
     let metadata = view.metadata;
     let keyspaces = view.metadata.keyspaces();
-    if awaits_remaining_voters(view, removal) {
-        return RemovalStep::Wait { drained };
-    }
     // The local metadata may be stale, so the metadata leader decides.
     if !metadata.has(node) || !keyspaces.has_holder(node) {
         return RemovalStep::Propose(Change::Remove { node, dead: false });
@@ -171,17 +165,6 @@ fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
         _ if would_drain(view, node) => RemovalStep::Drain,
         _ => RemovalStep::End(MemberError::TooFewHolders),
     }
-}
-
-/// Whether it is too early to tell that the other voters are a quorum. The groups would keep the member while another
-/// voter hangs, but a removal cannot be called off once it is recorded.
-fn awaits_remaining_voters(view: &PlannerView<'_>, removal: &Removal) -> bool {
-    let host = view.host;
-    let is_heard = |id| id == host.own.me || host.connectivity.heard(id) > Some(removal.began);
-    let others = || view.metadata.with_role(Role::Voter).filter(|it| it.id != removal.node);
-    view.metadata.has_role(removal.node, Role::Voter)
-        && view.now.since(removal.began) <= host.election_timeout()
-        && 2 * others().filter(|it| is_heard(it.id)).count() <= others().count()
 }
 
 /// Whether the member is needed only if it votes in shards that it was still copying, and those have leaders without

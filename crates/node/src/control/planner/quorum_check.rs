@@ -1,0 +1,84 @@
+//! Refuses to give up a live voter unless a quorum of the others answers after the request has come.
+//!
+//! A voter that has just begun to hang counts as live for an election timeout. The groups would not drop the other one
+//! meanwhile ([`crate::control::membership`]), but its departure could not be called off once it is recorded.
+
+use super::{Planner, PlannerStep, PlannerView};
+use crate::event::{Member, MemberError, Response, Unavailable};
+use alloc::vec::Vec;
+use base::{NodeId, RequestId, Time};
+use cluster::risk::Risk;
+use metadata::member::Role;
+use metadata::state::change::Change;
+
+/// An admitted request for a change that may take votes away.
+#[derive(Debug)]
+pub(crate) struct QuorumCheck {
+    pub(crate) id: RequestId,
+    pub(crate) change: Change,
+    /// When the request came.
+    pub(crate) began: Time,
+    /// The deadline for responding to it.
+    pub(crate) until: Time,
+}
+
+impl Planner {
+    /// Passes a change on, refuses it, or waits for heartbeats.
+    pub(crate) fn check_quorum(
+        &mut self,
+        view: &PlannerView<'_>,
+        check: QuorumCheck,
+        steps: &mut Vec<PlannerStep>,
+    ) {
+        let id = check.id;
+        if !view.host.requests.has(id) {
+            return;
+        }
+        match (check.refusal(view), &check.change) {
+            (None, &Change::Remove { node, .. }) => {
+                self.remove_member(view, id, node, check.until, steps);
+            }
+            (None, _) => steps.push(PlannerStep::Change(id, check.change)),
+            (Some(refusal), _) if view.now.since(check.began) > view.host.election_timeout() => {
+                steps.push(PlannerStep::Respond(id, refusal));
+            }
+            (Some(_), _) => {
+                steps.push(PlannerStep::Monitor(view.host.peers.ids().collect()));
+                self.quorum_checks.push(check);
+            }
+        }
+    }
+
+    /// Advances all pending checks.
+    pub(super) fn check_quorums(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
+        for check in core::mem::take(&mut self.quorum_checks) {
+            self.check_quorum(view, check, steps);
+        }
+    }
+}
+
+impl QuorumCheck {
+    /// The response if no further member is heard.
+    fn refusal(&self, view: &PlannerView<'_>) -> Option<Response> {
+        let PlannerView { host, metadata, now, .. } = *view;
+        let is_heard = |id| id == host.own.me || host.connectivity.heard(id) > Some(self.began);
+        let is_live_voter = |id: NodeId| {
+            metadata.has_role(id, Role::Voter)
+                && (id == host.own.me || !host.connectivity.is_silent(now, id))
+        };
+        if let Change::Remove { node, .. } = self.change {
+            let others = || metadata.with_role(Role::Voter).filter(|it| it.id != node);
+            let heard = others().filter(|it| is_heard(it.id)).count();
+            // The metadata has a better reason to keep the last voter.
+            let is_needed = others().count() > 0 && 2 * heard <= others().count();
+            return (is_live_voter(node) && is_needed)
+                .then(|| Response::Error(Unavailable::AtRisk.into()));
+        }
+        let after = metadata.after(self.change.clone());
+        let is_given_up =
+            |it: &Member| !it.is_vacating() && after.member(it.id).is_some_and(Member::is_vacating);
+        let is_needed = metadata.all().any(|it| is_live_voter(it.id) && is_given_up(it))
+            && after.risks(is_heard).has(Risk::NoFutureQuorum);
+        is_needed.then_some(Response::Unchanged(MemberError::ListWithoutQuorum))
+    }
+}

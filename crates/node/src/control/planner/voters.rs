@@ -7,7 +7,7 @@
 use super::{Planner, PlannerStep, PlannerView};
 use crate::event::{Member, Note, Reason, RepairStep};
 use crate::replica::log::ReplicatedLog;
-use crate::replica::log::pending_changes::pending_changes;
+use crate::replica::log::pending_changes::{holds_up_votes, pending_changes};
 use alloc::vec::Vec;
 use base::NodeId;
 use consensus::members;
@@ -58,8 +58,8 @@ struct VoterSelection<'a> {
 impl VoterSelection<'_> {
     fn next(&self, moving: &[NodeId], may_act: bool) -> Option<VoteMove> {
         let Self { view, voters, .. } = self;
-        // A node that dies while it gets its vote passes it on.
-        let may_move = |it: &Member| moving.is_empty() || moving.contains(&it.id);
+        let may_move =
+            |it: &Member| moving.is_empty() || holds_up_votes(view.metadata, moving, it.id);
         let is_dead = |it: &Member| it.presence == Presence::Dead && !view.is_reachable(it.id);
         if let Some(dead) = voters.iter().find(|it| may_act && is_dead(it) && may_move(it)) {
             if moving.is_empty()

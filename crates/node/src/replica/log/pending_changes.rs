@@ -31,8 +31,14 @@ impl VoteProgress {
     }
 }
 
+/// Whether the votes that are `moving` cannot settle before this silent member has lost its own. It may have died while
+/// it got its vote, or the groups may keep a leaving voter only because they have no quorum with the silent one.
+pub(crate) fn holds_up_votes(metadata: &Metadata, moving: &[NodeId], silent: NodeId) -> bool {
+    moving.contains(&silent) || moving.iter().all(|node| !metadata.has_role(*node, Role::Voter))
+}
+
 /// Why the leader must not propose this membership change now: a group could not carry it out. Votes move one at a
-/// time, so the voters of a group never differ from those in the metadata by more than one.
+/// time, except for that of a member that [`holds_up_votes`].
 pub(crate) fn reason_to_reject(
     turn: &TurnContext<'_>,
     log: &ReplicatedLog,
@@ -66,9 +72,12 @@ pub(crate) fn reason_to_reject(
         Change::Remove { node, .. } => (node, members::Change::Remove(node)),
         _ => return None,
     };
-    // A node that dies while it gets its vote can be removed: that vote would move for ever.
+    let is_silent = node != log.me && turn.connectivity.is_silent(turn.now, node);
     let may_go_now = |moving: &[NodeId]| {
-        moving.is_empty() || moving.contains(&node) || metadata.has_role(node, Role::Standby)
+        moving.is_empty()
+            || moving.contains(&node)
+            || metadata.has_role(node, Role::Standby)
+            || is_silent && holds_up_votes(metadata, moving, node)
     };
     if !turn.votes.moving(log, metadata).is_some_and(may_go_now) {
         return Some(NotProposed::NotLeader);

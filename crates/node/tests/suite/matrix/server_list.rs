@@ -154,33 +154,86 @@ fn a_server_is_drained_by_the_entry_in_which_it_leaves() {
     assert!(metadata.keyspaces().is_drained(id(&site.cluster, 2)));
 }
 
-/// Every group began a joint configuration that needed the voter that hung.
+fn unlist(numbers: Vec<u64>) -> MemberChange {
+    let leaving = Leaving::These(numbers);
+    MemberChange::Reconfigure(Reconfiguration { version: None, joining: Vec::new(), leaving })
+}
+
+/// The change was recorded, could not finish, and held up all later ones.
 #[test]
-fn a_server_that_leaves_just_after_another_has_begun_to_hang_keeps_its_votes() {
-    for is_consul in [false, true] {
+fn no_live_server_begins_to_leave_just_after_another_has_begun_to_hang() {
+    let mut site = Site::founded(3);
+    let node = id(&site.cluster, 1);
+    let changes = [
+        unlist(vec![line(&site, 1).number]),
+        MemberChange::Retire { node, kept: 2 },
+        MemberChange::Remove(node),
+    ];
+    for change in changes {
+        site.cluster.kill_unheard(2);
+        site.wait(Duration::from_millis(10));
+        let response = site.cluster.answer(0, plain(Body::ChangeMembers(change)));
+        assert!(!metadata(&site.cluster).keyspaces().is_drained(node), "{response:?}");
+        site.assert_serves();
+        site.cluster.start(2);
+        site.wait(REPLACE_AFTER / 4);
+    }
+}
+
+/// Three servers, of which one hangs as soon as the departure of another is recorded.
+struct StalledDeparture {
+    site: Site,
+    leader: usize,
+    hanging: usize,
+    leaving: usize,
+}
+
+impl StalledDeparture {
+    fn new() -> Self {
         let mut site = Site::founded(3);
         let leader = site.cluster.leader();
         let hanging = (leader + 1) % 3;
-        let live = (leader + 2) % 3;
-        let node = id(&site.cluster, live);
-        let unlist = |numbers| {
-            let leaving = Leaving::These(numbers);
-            MemberChange::Reconfigure(Reconfiguration { version: None, joining: vec![], leaving })
-        };
-        let change = if is_consul {
-            MemberChange::Retire { node, kept: 2 }
-        } else {
-            unlist(vec![line(&site, live).number])
-        };
-        site.cluster.kill_unheard(hanging);
-        site.cluster.answer(leader, plain(Body::ChangeMembers(change)));
-        site.wait(REPLACE_AFTER / 4);
-        site.assert_serves();
-        let next = site.cluster.answer(leader, plain(Body::ChangeMembers(unlist(Vec::new()))));
-        assert_eq!(next, Response::Unchanged(MemberError::ListChanging));
-
-        site.cluster.start(hanging);
-        site.cluster.run(|it| it.removed.contains(&live));
-        site.assert_serves();
+        let leaving = (leader + 2) % 3;
+        let node = id(&site.cluster, leaving);
+        let mut this = Self { site, leader, hanging, leaving };
+        this.ask(MemberChange::Retire { node, kept: 2 });
+        this.site.cluster.kill_unheard(hanging);
+        this.site.wait(REPLACE_AFTER / 4);
+        this.site.assert_serves();
+        assert_eq!(this.ask(unlist(Vec::new())), Response::Unchanged(MemberError::ListChanging));
+        this
     }
+
+    fn ask(&mut self, change: MemberChange) -> Response {
+        self.site.cluster.answer(self.leader, plain(Body::ChangeMembers(change)))
+    }
+
+    fn assert_ends(mut self) {
+        self.site.cluster.run(|it| it.removed.contains(&self.leaving));
+        self.site.assert_serves();
+    }
+}
+
+/// Every group began a joint configuration that needed the voter that hung.
+#[test]
+fn a_leaving_server_keeps_its_votes_until_a_hanging_one_returns() {
+    let mut stalled = StalledDeparture::new();
+    stalled.site.cluster.start(stalled.hanging);
+    stalled.assert_ends();
+}
+
+/// The removal waited for the vote that could not move without it.
+#[test]
+fn a_hanging_server_can_be_removed_while_a_departure_waits_for_it() {
+    let mut stalled = StalledDeparture::new();
+    let silent = metadata(&stalled.site.cluster).all().find(|it| it.is_silent).unwrap().id;
+    stalled.ask(MemberChange::Remove(silent));
+    stalled.assert_ends();
+}
+
+#[test]
+fn a_newcomer_replaces_a_hanging_server_while_a_departure_waits_for_it() {
+    let mut stalled = StalledDeparture::new();
+    super::transitions::start(&mut stalled.site, stalled.leader, super::transitions::join);
+    stalled.assert_ends();
 }

@@ -33,7 +33,7 @@ fn complete(site: &mut Site, at: usize, change: &MemberChange) {
 }
 
 /// Starts a node that `change` adds at a peer URL, and waits until it is ready.
-fn start(site: &mut Site, via: usize, change: fn(Vec<String>) -> MemberChange) -> usize {
+pub(super) fn start(site: &mut Site, via: usize, change: fn(Vec<String>) -> MemberChange) -> usize {
     let peer_urls = vec![format!("http://{}:2380", NAMES[site.cluster.nodes.len()])];
     let Response::Joined { node, members } = ask(site, via, change(peer_urls)) else {
         panic!("it was not added")
@@ -43,7 +43,7 @@ fn start(site: &mut Site, via: usize, change: fn(Vec<String>) -> MemberChange) -
     at
 }
 
-const fn join(peer_urls: Vec<String>) -> MemberChange {
+pub(super) const fn join(peer_urls: Vec<String>) -> MemberChange {
     MemberChange::Join { peer_urls }
 }
 

@@ -255,6 +255,37 @@ fn automatic_repair_pauses_while_half_of_the_members_are_silent() {
     assert!(metadata(&cluster).keyspaces().shards().eq(&before));
 }
 
+/// It waited for a replica that the paused planner never assigned, so a script added no further member.
+#[test]
+fn a_new_member_gets_ready_while_automatic_repair_pauses() {
+    let mut cluster = Cluster::founded(3, in_zones);
+    cluster.run(Cluster::led);
+    grow(&mut cluster, 16, false);
+    create(&mut cluster, 0, 1, 3);
+    cluster.run(is_settled);
+    wait(&mut cluster, Duration::from_secs(2));
+    let before = metadata(&cluster).clone();
+    let lost = before.keyspaces().shards().next().unwrap().nodes.iter();
+    let lost = *lost.min_by_key(|it| before.has_role(**it, Role::Voter)).unwrap();
+    for at in 0..16 {
+        let node = id(&cluster, at);
+        let is_idle = before.has_role(node, Role::Standby) && !before.keyspaces().has_holder(node);
+        if node == lost || is_idle {
+            cluster.kill(at);
+        }
+    }
+    wait(&mut cluster, Duration::from_secs(4));
+    let leader = cluster.leader();
+    cluster.answer(leader, plain(Body::ChangeMembers(MemberChange::Remove(lost))));
+    assert!(!metadata(&cluster).has(lost));
+    let Response::Joined { node, members } = cluster.answer(leader, add(16, false)) else {
+        panic!("it was not added")
+    };
+    let at = cluster.join(node, members);
+    cluster.run(|it| crate::emptied::is_ready(it, at));
+    assert!(!metadata(&cluster).keyspaces().has_holder(node), "the repair still pauses");
+}
+
 #[test]
 fn an_offline_member_keeps_its_vote_and_its_shards() {
     let mut cluster = cluster_of(6);

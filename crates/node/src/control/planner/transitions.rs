@@ -47,7 +47,9 @@ impl Planner {
         }
         metadata.awaits_vote(node)
             || metadata.is_newcomer(node) && self.has_missing_voter(view)
-            || awaits_replicas(view.host, node)
+            || metadata.is_getting_replicas(node)
+            // During an outage nothing is assigned, and only further members may end it.
+            || !self.liveness.is_paused() && awaits_replicas(view.host, node)
             || member.role == Role::Voter && is_repairing()
     }
 }

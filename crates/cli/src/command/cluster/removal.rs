@@ -34,15 +34,21 @@ pub(crate) async fn remove(
     if !for_people || !before.values().any(|nodes| nodes.contains(&id)) {
         return ask_until_gone(id, context).await;
     }
+    // Only the removal's own reply counts. The other requests fail once the removed member was the only endpoint.
+    let progress = async {
+        _ = report_progress(id, name, context, out).await;
+        std::future::pending().await
+    };
     let without = tokio::select! {
         biased;
         without = ask_until_gone(id, context) => without?,
-        Err(why) = report_progress(id, name, context, out) => return Err(why),
+        never = progress => never,
+    };
+    let Ok(after) = context.client.send(ListKeyspacesRequest { serializable: false }).await else {
+        return Ok(without);
     };
     let mut lacking = 0;
-    for keyspace in
-        context.client.send(ListKeyspacesRequest { serializable: false }).await?.keyspaces
-    {
+    for keyspace in after.keyspaces {
         let has_fewer =
             |it: &&Shard| before.get(&it.group).is_some_and(|nodes| it.nodes.len() < nodes.len());
         let fewer: Vec<&Shard> = keyspace.shards.iter().filter(has_fewer).collect();

@@ -29,6 +29,22 @@ fn one_of_two_members_can_be_stopped_as_soon_as_its_removal_succeeds() {
     }
 }
 
+/// The command went on asking the removed member about its shards, and failed although the removal had succeeded.
+#[test]
+#[ignore = "long"]
+fn a_holder_of_shards_can_be_removed_through_its_own_endpoint() {
+    let mut fleet = Fleet::new("own-removal", &trimaran::DIALECT);
+    fleet.found(1);
+    (trimaran::DIALECT.prepare)(&mut fleet);
+    for server in 1..=4 {
+        super::fleet::join(&mut fleet);
+        let remove = format!("--command-timeout 30s member remove n{server}");
+        trimaran::attempt(&fleet, server, &remove).expect("it is removed");
+        fleet.destroy(server);
+    }
+    fleet.write();
+}
+
 /// A restored store stands at index 1, so an empty member counted as caught up, and got its vote.
 #[test]
 #[ignore = "needs etcdctl and network namespaces"]

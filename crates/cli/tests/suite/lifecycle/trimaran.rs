@@ -38,7 +38,7 @@ pub(super) fn command(fleet: &Fleet, server: usize) -> Command {
     command
 }
 
-fn attempt(fleet: &Fleet, at: usize, line: &str) -> Attempt<String> {
+pub(super) fn attempt(fleet: &Fleet, at: usize, line: &str) -> Attempt<String> {
     run_tool(harness::command(), &format!("--endpoints {} {line}", fleet.client_url(at)))
 }
 

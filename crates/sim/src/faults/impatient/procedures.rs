@@ -30,7 +30,7 @@ pub(super) fn any(console: &mut Console<'_>) -> Outcome {
         possible.extend([drain as Procedure; 2]);
     }
     if voters >= 3 {
-        possible.extend([remove_dead, empty, empty] as [Procedure; 3]);
+        possible.extend([remove_dead, shrink_after_loss, empty, empty] as [Procedure; 4]);
     }
     if voters >= 3 && voters < console.world.size() {
         possible.extend([replace as Procedure; 2]);
@@ -45,14 +45,15 @@ pub(super) fn any(console: &mut Console<'_>) -> Outcome {
     Ok(())
 }
 
-/// Stops as many voters as the cluster can spare, requires writes, and starts them again.
+/// Stops as many voters as one of the stores can spare, requires writes, and starts them again.
 fn stop_minority(console: &mut Console<'_>) -> Outcome {
+    let store = console.prng.pick(&console.writers).map_or(Store::Default, |it| it.store);
     let mut stopped = Vec::new();
     loop {
         let node = console.any_voter();
         let mut up = console.world.up();
         up.retain(|it| *it != node);
-        if !console.inventory.must_serve(Store::Default, &up) {
+        if ![Store::Default, store].iter().all(|it| console.inventory.must_serve(*it, &up)) {
             break;
         }
         console.stop(node);
@@ -97,7 +98,8 @@ fn grow(console: &mut Console<'_>) -> Outcome {
     if console.prng.chance(1, 2) {
         // The operator knows the size of the store and the width of the link, so the copy cannot be complete.
         let span = console.prng.span(Duration::ZERO, console.params.copy_time * 9 / 10);
-        let probes = promotion.iter().cloned().map(signals::reply).collect();
+        let mut probes = vec![signals::listed_as_voter(node, None)];
+        probes.extend(promotion.clone().map(signals::reply));
         if let Some(answer) = console.poll_for(span, probes)? {
             console.log(node, answer.meaning);
             let what = "a promotion has succeeded before the copy could be complete".to_owned();
@@ -128,6 +130,23 @@ fn remove_dead(console: &mut Console<'_>) -> Outcome {
     let node = console.any_voter();
     console.stop(node);
     remove(console, node)
+}
+
+/// Asks for the removal of a live voter in the instant in which another is lost, and then follows the advice to remove
+/// the lost one.
+fn shrink_after_loss(console: &mut Console<'_>) -> Outcome {
+    let leaving = console.any_voter();
+    let change = removal(console, leaving)?;
+    let leaving_id = console.world.hosts.at(leaving).id;
+    console.inventory.members.insert(leaving, Standing::Leaving);
+    let lost = console.any_voter();
+    console.stop(lost);
+    console.log(leaving, &format!("{change:?}"));
+    console.world.invariants.voters.on_removal_requested();
+    console.poll_for(console.world.params.election * 3, vec![signals::reply(change)])?;
+    console.await_writes()?;
+    remove_by(console, lost, MemberChange::Remove(console.world.hosts.at(lost).id))?;
+    remove_by(console, leaving, MemberChange::Remove(leaving_id))
 }
 
 /// Drains a voter, stops it if the others are a majority, and removes it.
@@ -255,14 +274,32 @@ fn await_green(console: &mut Console<'_>, node: usize) -> Outcome {
     console.await_signal(node, vec![signals::healthy(node, store)])
 }
 
-/// Removes a member, and destroys its machine as soon as the reply or the list allows.
 fn remove(console: &mut Console<'_>, node: usize) -> Outcome {
-    let change = if console.prng.chance(1, 3) {
-        let leaving = Leaving::These(vec![server_number(console, node)?]);
-        MemberChange::Reconfigure(Reconfiguration { version: None, joining: Vec::new(), leaving })
-    } else {
-        MemberChange::Remove(console.world.hosts.at(node).id)
-    };
+    let change = removal(console, node)?;
+    remove_by(console, node, change)
+}
+
+/// The request of ZooKeeper's `reconfig`, of Consul's `leave` or of `member remove`.
+fn removal(console: &mut Console<'_>, node: usize) -> Outcome<MemberChange> {
+    let id = console.world.hosts.at(node).id;
+    Ok(match console.prng.below(4) {
+        0 => {
+            let leaving = Leaving::These(vec![server_number(console, node)?]);
+            MemberChange::Reconfigure(Reconfiguration {
+                version: None,
+                joining: Vec::new(),
+                leaving,
+            })
+        }
+        1 if console.voters().contains(&node) => MemberChange::Retire { node: id, kept: 1 },
+        _ => MemberChange::Remove(id),
+    })
+}
+
+/// Removes a member, and destroys its machine as soon as the reply or the list allows.
+fn remove_by(console: &mut Console<'_>, node: usize, change: MemberChange) -> Outcome {
+    // That reply only says that the departure has begun, and reaches no client.
+    let is_retiring = matches!(change, MemberChange::Retire { .. });
     console.log(node, &format!("{change:?}"));
     console.world.invariants.voters.on_removal_requested();
     if let Some(standing @ Standing::Voter) = console.inventory.members.get_mut(&node) {
@@ -274,10 +311,13 @@ fn remove(console: &mut Console<'_>, node: usize) -> Outcome {
         reply = reply.at(node);
     }
     let mut probes = vec![reply];
-    if console.prng.chance(1, 3) {
+    if is_retiring || console.prng.chance(1, 3) {
         probes.push(signals::unlisted(node));
     }
     console.await_signal(node, probes)?;
+    if is_retiring {
+        console.await_signal(node, vec![signals::unlisted(node)])?;
+    }
     console.inventory.members.remove(&node);
     console.log(node, "destroy it");
     if !console.world.hosts.at(node).wiped {

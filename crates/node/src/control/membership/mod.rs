@@ -288,10 +288,13 @@ fn vote_progress(host: &ReplicaHost) -> Option<VoteProgress> {
         return None;
     }
     let wanted: BTreeSet<NodeId> = metadata.with_role(Role::Voter).map(|it| it.id).collect();
+    // A leader that is losing its vote must go on planning, although its replica of `default` is dormant.
+    let is_leaving_leader =
+        host.groups.get(GroupId::METADATA)?.log.leads() && !wanted.contains(&host.own.me);
     let mut moving = Vec::new();
     for group in [GroupId::METADATA, GroupId::DEFAULT] {
-        let log =
-            &host.groups.get(group).filter(|it| host.holds(group) && is_settled(&it.log))?.log;
+        let is_current = host.holds(group) || is_leaving_leader;
+        let log = &host.groups.get(group).filter(|it| is_current && is_settled(&it.log))?.log;
         moving.extend(wanted.symmetric_difference(&log.members().voters().into_iter().collect()));
     }
     Some(VoteProgress { compared: metadata.applied(), moving })
@@ -427,8 +430,8 @@ fn propose_next_change(
     }
 }
 
-/// Whether a group is known to commit without this node. A voter that has just begun to hang counts as live for an
-/// election timeout, so only those count that were heard after `since`.
+/// Whether a group is known to commit without this node. A voter that has just begun to hang counts as live for a
+/// while, so only those count that were heard after `since`.
 fn can_spare(log: &ReplicatedLog, turn: &TurnContext<'_>, node: NodeId, since: Time) -> bool {
     let links = &turn.connectivity;
     let is_live = |id| id == log.me || links.reaches(turn.now, id);

@@ -1,6 +1,6 @@
 //! Refuses to give up a live voter unless a quorum of the others answers after the request has come.
 //!
-//! A voter that has just begun to hang counts as live for an election timeout. The groups would not drop the other one
+//! A voter that has just begun to hang counts as live for a while. The groups would not drop the other one
 //! meanwhile ([`crate::control::membership`]), but its departure could not be called off once it is recorded.
 
 use super::{Planner, PlannerStep, PlannerView};

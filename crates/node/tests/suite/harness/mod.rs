@@ -142,7 +142,7 @@ pub(crate) struct Cluster {
     /// Every frame that was sent since this was set.
     pub(crate) traffic: Option<Vec<Bytes>>,
     /// The links, each in one direction, that lose everything.
-    severed: BTreeSet<(usize, usize)>,
+    pub(crate) severed: BTreeSet<(usize, usize)>,
     /// The number of initial members, if it is not that of the options.
     founders: Option<usize>,
     /// How many requests were made.

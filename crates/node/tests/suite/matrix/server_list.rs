@@ -2,7 +2,8 @@
 
 use super::site::{History, REPLACE_AFTER, Site};
 use crate::harness::plain;
-use crate::scaling::{grow, id, metadata};
+use crate::scaling::{grow, id, lane, metadata};
+use base::GroupId;
 use metadata::member::{Presence, Role};
 use metadata::state::change::Change;
 use model::servers::{Leaving, Reconfiguration, Server};
@@ -190,7 +191,10 @@ struct StalledDeparture {
 
 impl StalledDeparture {
     fn new() -> Self {
-        let mut site = Site::founded(3);
+        Self::of(Site::founded(3))
+    }
+
+    fn of(mut site: Site) -> Self {
         let leader = site.cluster.leader();
         let hanging = (leader + 1) % 3;
         let leaving = (leader + 2) % 3;
@@ -206,6 +210,11 @@ impl StalledDeparture {
 
     fn ask(&mut self, change: MemberChange) -> Response {
         self.site.cluster.answer(self.leader, plain(Body::ChangeMembers(change)))
+    }
+
+    fn remove_hanging(&mut self) {
+        let silent = metadata(&self.site.cluster).all().find(|it| it.is_silent).unwrap().id;
+        self.ask(MemberChange::Remove(silent));
     }
 
     fn assert_ends(mut self) {
@@ -226,8 +235,30 @@ fn a_leaving_server_keeps_its_votes_until_a_hanging_one_returns() {
 #[test]
 fn a_hanging_server_can_be_removed_while_a_departure_waits_for_it() {
     let mut stalled = StalledDeparture::new();
-    let silent = metadata(&stalled.site.cluster).all().find(|it| it.is_silent).unwrap().id;
-    stalled.ask(MemberChange::Remove(silent));
+    stalled.remove_hanging();
+    stalled.assert_ends();
+}
+
+/// Its replica of `default` was dormant, so it never learned which votes were moving, and accepted no removal.
+#[test]
+fn a_leaving_server_that_leads_only_the_metadata_removes_a_hanging_one() {
+    let mut site = Site::founded(3);
+    site.settle();
+    let leader = site.cluster.leader();
+    let leaving = (leader + 2) % 3;
+    // `default` keeps its leader, because the target does not acknowledge its last entry.
+    site.cluster.severed.insert((leaving, leader));
+    site.cluster.put(leader, "k", "v");
+    site.cluster.ask(leader, plain(Body::MoveLeader(id(&site.cluster, leaving))));
+    site.wait(REPLACE_AFTER / 4);
+    site.cluster.heal();
+    site.settle();
+    assert!(lane(&site.cluster, leaving).leads(GroupId::METADATA));
+    assert!(lane(&site.cluster, leader).leads(GroupId::DEFAULT));
+    let mut stalled = StalledDeparture::of(site);
+    // A further change of roles outdates what the leader saw before it became a standby.
+    stalled.ask(MemberChange::Add { peer_urls: vec!["http://new:2380".into()], learner: true });
+    stalled.remove_hanging();
     stalled.assert_ends();
 }
 

@@ -154,6 +154,8 @@ impl Planner {
             let fit = fit && !view.host.space.is_full(leader) && !view.host.stall.has(me, leader);
             // A non-voter cannot lead, and must not block the transfer of other shards.
             let fit = fit && replica.log.members().votes(leader);
+            // The copies of a new member fill its links, and requests to it would wait behind them.
+            let fit = fit && !view.metadata.is_arriving(leader);
             (fit && since + patience * 6 <= now).then_some(PlannerStep::HandOver(group, leader))
         };
         let before = steps.len();

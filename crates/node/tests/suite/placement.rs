@@ -174,7 +174,7 @@ fn moves_that_wait_for_one_member_do_not_hold_up_the_repair_of_other_shards() {
     let mut cluster = started(6, quick_repair);
     let drain = |cluster: &mut Cluster, on| {
         let node = id(cluster, SLOW);
-        cluster.ask(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on })));
+        cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on })));
     };
     drain(&mut cluster, true);
     let Response::Keyspaces(all) = create(&mut cluster, 0, 12, 3) else { panic!("not created") };

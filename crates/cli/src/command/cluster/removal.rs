@@ -41,12 +41,15 @@ pub(crate) async fn remove(
     };
     let without = tokio::select! {
         biased;
-        without = ask_until_gone(id, context) => without?,
+        without = ask_until_gone(id, context) => without,
         never = progress => never,
     };
-    let Ok(after) = context.client.send(ListKeyspacesRequest { serializable: false }).await else {
-        return Ok(without);
-    };
+    let list = ListKeyspacesRequest { serializable: without.is_err() };
+    let Ok(after) = context.client.send(list).await else { return without };
+    if without.is_err() && after.drained.contains(&id) {
+        write(out, format!("{name} stays drained; to undo that: trimaran node undrain {name}\n"))?;
+    }
+    let without = without?;
     let mut lacking = 0;
     for keyspace in after.keyspaces {
         let has_fewer =

@@ -188,6 +188,8 @@ fn moves_that_wait_for_one_member_do_not_hold_up_the_repair_of_other_shards() {
     drain(&mut cluster, false);
     cluster.run(|it| shards(it).iter().filter(|shard| shard.moving).count() == MOVES_MAX);
     cluster.stalled.insert(SLOW);
+    // Until the stall is detected, the planner may begin further moves to that member.
+    wait(&mut cluster, Duration::from_secs(10));
     let slow = id(&cluster, SLOW);
     let dead = id(&cluster, VICTIM);
     let needs_repair = |it: &Shard| it.since(dead).is_some() && it.since(slow).is_none();

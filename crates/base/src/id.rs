@@ -73,6 +73,11 @@ number!(
     ClusterId, |it, f| show_id("c", it, f)
 );
 number!(
+    /// The random number that tells apart clusters that were founded with the same flags, and so have the same
+    /// [`ClusterId`]. Never 0.
+    ClusterIdentity, |it, f| write!(f, "{it:016x}")
+);
+number!(
     /// A named key space with its own revisions.
     KeyspaceId, "ks"
 );

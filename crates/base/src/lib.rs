@@ -19,7 +19,7 @@ pub mod prng;
 pub mod time;
 
 pub use id::{
-    Ballot, ChunkId, ClusterId, Era, GroupId, Incarnation, Index, KeyspaceId, Lsn, NodeId,
-    RequestId, Revision, WatchKey,
+    Ballot, ChunkId, ClusterId, ClusterIdentity, Era, GroupId, Incarnation, Index, KeyspaceId, Lsn,
+    NodeId, RequestId, Revision, WatchKey,
 };
 pub use time::Time;

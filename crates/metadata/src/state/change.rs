@@ -16,7 +16,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::codec::{CodecError, Reader, Writer};
 use base::limits::VOTERS_MAX;
-use base::{GroupId, Incarnation, Index, KeyspaceId, NodeId};
+use base::{ClusterIdentity, GroupId, Incarnation, Index, KeyspaceId, NodeId};
 use bytes::Bytes;
 use consensus::kind::ProtocolKind;
 use consensus::quorum::{Quorum, Voters};
@@ -59,12 +59,15 @@ const KIND_UPDATE_REBUILD: u8 = 48;
 const KIND_ARRIVE: u8 = 49;
 const KIND_FOLLOWED: u8 = 50;
 const KIND_RETIRE: u8 = 51;
+const KIND_IDENTIFY: u8 = 52;
 
 /// A command of the metadata group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
     /// The first entry of every cluster: the record it was started from.
     Bootstrap(Bootstrap),
+    /// Gives the cluster its identity, unless it has one. No request of a client leads to this change.
+    Identify(ClusterIdentity),
     /// Publishes what may change at each start of a member.
     Publish {
         /// Which member.
@@ -284,7 +287,7 @@ impl Change {
     /// The version that introduced it. No node proposes it at a lower cluster version.
     pub const fn since(&self) -> Version {
         match self {
-            Self::Retire { .. } => Version::V2,
+            Self::Identify(_) | Self::Retire { .. } => Version::V2,
             Self::Bootstrap(_)
             | Self::Publish { .. }
             | Self::RaiseVersion(_)
@@ -385,7 +388,7 @@ impl Change {
         bytes.into()
     }
 
-    /// Encodes the commands of transitions and of the list of servers.
+    /// Encodes the commands of the identity, of transitions and of the list of servers.
     fn put_of_servers(&self, bytes: &mut Vec<u8>) {
         match self {
             Self::Reconfigure { change, seed } => {
@@ -406,6 +409,10 @@ impl Change {
                 bytes.put_u8(KIND_RETIRE);
                 bytes.put_u64(node.0);
                 bytes.put_varint(*kept);
+            }
+            Self::Identify(identity) => {
+                bytes.put_u8(KIND_IDENTIFY);
+                bytes.put_u64(identity.0);
             }
             Self::Confirm(servers) => {
                 bytes.put_u8(KIND_CONFIRM);
@@ -524,6 +531,10 @@ impl Change {
         }
         let change = match reader.u8()? {
             KIND_BOOTSTRAP => Self::Bootstrap(take_bootstrap(&mut reader)?),
+            KIND_IDENTIFY => match reader.u64()? {
+                0 => return Err(CodecError::Invalid { what: "identity", got: 0 }),
+                number => Self::Identify(ClusterIdentity(number)),
+            },
             KIND_PUBLISH => Self::Publish {
                 node: NodeId(reader.u64()?),
                 client_urls: take_strings(&mut reader)?,

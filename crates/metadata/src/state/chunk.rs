@@ -20,7 +20,7 @@ use base::limits::{
     CHUNK_BYTES_MAX, GONE_MAX, GROUPS_MAX, KEYSPACE_NAME_BYTES_MAX, KEYSPACES_MAX, MEMBERS_MAX,
     NAME_BYTES_MAX, URL_BYTES_MAX, URLS_MAX, USERS_BYTES_MAX, VOTERS_MAX,
 };
-use base::{Incarnation, Index, NodeId};
+use base::{ClusterIdentity, Incarnation, Index, NodeId};
 use bytes::Bytes;
 use model::codec::Codec;
 use model::servers::DETAILS_BYTES_MAX;
@@ -89,9 +89,11 @@ impl Metadata {
         let supported = take_list(&mut reader, MEMBERS_MAX, report)?.into_iter().collect();
         let mut transitions = BTreeMap::new();
         let mut retired = BTreeSet::new();
+        let mut identity = None;
         if version >= Some(Version::V2) {
             transitions.extend(take_list(&mut reader, MEMBERS_MAX, take_transition)?);
             retired.extend(take_nodes_of(&mut reader, MEMBERS_MAX + GONE_MAX)?);
+            identity = Some(ClusterIdentity(reader.u64()?)).filter(|it| it.0 > 0);
         }
         let rebuilds = Box::new(Rebuilds::take(&mut reader)?);
         reader.finish()?;
@@ -100,6 +102,7 @@ impl Metadata {
         let incarnations = base::mutant!(IncarnationsNotRestored, incarnations, BTreeMap::new());
         let members = members.into_iter().map(|(member, _)| (member.id, member)).collect();
         Ok(Self {
+            identity,
             members,
             incarnations,
             gone,
@@ -143,6 +146,7 @@ impl Metadata {
                 put_transition(bytes, node, transition);
             }
             put_nodes(bytes, &Vec::from_iter(self.retired.iter().copied()));
+            bytes.put_u64(self.identity.unwrap_or_default().0);
         }
         // It comes last, because it takes no bytes before the first rebuild.
         self.rebuilds.put(bytes);

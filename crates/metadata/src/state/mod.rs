@@ -22,7 +22,7 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::{GroupId, Incarnation, Index, NodeId};
+use base::{ClusterIdentity, GroupId, Incarnation, Index, NodeId};
 use journal::record::Owner;
 pub use keyspaces::Keyspaces;
 use model::servers::Server;
@@ -30,6 +30,8 @@ use model::servers::Server;
 /// The cluster metadata, as far as this node has applied it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Metadata {
+    /// The first identity that was committed. Never changes.
+    identity: Option<ClusterIdentity>,
     members: BTreeMap<NodeId, Member>,
     /// The first incarnation that each member registered. Never changes.
     incarnations: BTreeMap<NodeId, Incarnation>,
@@ -109,6 +111,15 @@ pub struct DesiredMembers {
 }
 
 impl Metadata {
+    /// The identity of the cluster. It has none at version 1, and in its first moments.
+    pub const fn identity(&self) -> Option<ClusterIdentity> {
+        self.identity
+    }
+
+    fn lacks_identity(&self) -> bool {
+        self.identity.is_none() && self.version() >= Version::V2
+    }
+
     /// How far the log is applied.
     pub const fn applied(&self) -> Index {
         self.applied
@@ -255,7 +266,11 @@ impl Metadata {
                 self.incarnations.entry(node).or_insert(incarnation);
                 return None;
             }
-            Change::Bootstrap(_) | Change::Incarnation { .. } => return None,
+            Change::Identify(identity) if self.lacks_identity() => {
+                self.identity = Some(identity);
+                return None;
+            }
+            Change::Bootstrap(_) | Change::Incarnation { .. } | Change::Identify(_) => return None,
             Change::Confirm(servers) => {
                 self.confirm(index, &servers);
                 return None;
@@ -311,7 +326,7 @@ impl Metadata {
     }
 
     /// The next missing record that this node should propose: the bootstrap record if it leads, then its incarnation,
-    /// name, zone, client URLs and supported versions, and the servers of its file.
+    /// the identity if it leads, its name, zone, client URLs and supported versions, and the servers of its file.
     pub fn lacks(&self, own: &LocalNode, leads: bool) -> Option<Change> {
         if self.members.is_empty() {
             let first = leads && own.bootstrap.joined.is_none();
@@ -320,6 +335,9 @@ impl Metadata {
         let member = self.members.get(&own.me)?;
         if self.incarnation(own.me).is_none() {
             return Some(Change::Incarnation { node: own.me, incarnation: own.owner.incarnation });
+        }
+        if leads && self.lacks_identity() {
+            return Some(Change::Identify(own.proposed_identity));
         }
         if member.name != own.name || member.site != own.site {
             let name = own.name.clone();
@@ -340,7 +358,7 @@ impl Metadata {
         (!due.is_empty()).then_some(Change::Confirm(due))
     }
 
-    /// Makes this node the only member and the holder of all shards.
+    /// Makes this node the only member and the holder of all shards, in a new cluster.
     pub fn rescued(mut self, me: Member) -> Self {
         self.forget_rebuilds();
         self.keyspaces.rescue(self.applied, me.id);
@@ -348,6 +366,7 @@ impl Metadata {
         (self.incarnations, self.supported, self.gone) = Default::default();
         self.transitions.clear();
         self.retired.clear();
+        self.identity = None;
         self.roles_changed = Index::ZERO;
         self
     }
@@ -412,6 +431,8 @@ pub struct LocalNode {
     pub supported: Supported,
     /// The bootstrap record of its cluster.
     pub bootstrap: Bootstrap,
+    /// The random identity that it proposes if it leads a cluster without one.
+    pub proposed_identity: ClusterIdentity,
     /// The servers that its configuration file lists, if it has such a file.
     pub servers: Vec<Server>,
 }
@@ -434,7 +455,17 @@ mod tests {
         let client_urls = vec!["http://a:2".into()];
         let site = Site::default();
         let supported = Supported::BUILD;
-        LocalNode { me, name, site, owner, client_urls, supported, bootstrap, servers: Vec::new() }
+        LocalNode {
+            me,
+            name,
+            site,
+            owner,
+            client_urls,
+            supported,
+            bootstrap,
+            proposed_identity: ClusterIdentity(7),
+            servers: Vec::new(),
+        }
     }
 
     #[test]
@@ -466,6 +497,7 @@ mod tests {
             Change::Followed { node: NodeId(9), since: Index(3) },
             Change::Retire { node: NodeId(9), kept: 3 },
             Change::LimitVoters(5),
+            Change::Identify(ClusterIdentity(7)),
             Change::Replace { old: NodeId(9), new: NodeId(10) },
             Change::RaiseVersion(Version(2)),
             Change::Offline { node: NodeId(9), on: true },
@@ -493,7 +525,7 @@ mod tests {
         let own = own();
         let mut metadata = Metadata::default();
         assert_eq!(metadata.lacks(&own, false), None);
-        for index in 1..=3 {
+        for index in 1..=4 {
             let change = metadata.lacks(&own, true).unwrap();
             metadata.apply(Index(index), Some(change));
         }
@@ -646,6 +678,19 @@ mod tests {
         let (metadata, _) = changed(joins.chain(drains).collect());
         assert_eq!(metadata.keyspaces().drained().count(), 9);
         assert_eq!(Metadata::decode(&metadata.encode()), Ok(metadata));
+    }
+
+    #[test]
+    fn only_the_first_identity_from_version_2_on_counts() {
+        let identify = |number| Change::Identify(ClusterIdentity(number));
+        let publish = Change::Publish {
+            node: own().me,
+            client_urls: Vec::new(),
+            supported: Supported::BUILD,
+        };
+        let (metadata, _) = changed(vec![identify(1), publish, identify(2), identify(3)]);
+        assert_eq!(metadata.identity(), Some(ClusterIdentity(2)));
+        assert!(Change::decode(&identify(0).encode()).is_err());
     }
 
     #[test]

@@ -429,6 +429,7 @@ pub(crate) fn status(
     let supported = host.own.supported;
     let members_behind = host.metadata().map_or(0, |it| it.count_unsupporting(supported.newest));
     Ok(Some(Response::Status(Box::new(Status {
+        identity: host.metadata().and_then(Metadata::identity),
         version: VersionStatus { cluster: host.version, supported, members_behind },
         quota: Some(host.quotas.quota_of(&host.groups, group)),
         disk_full: host.space.is_short(),

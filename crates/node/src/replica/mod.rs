@@ -739,6 +739,7 @@ impl Replica {
         let Self { log, state, .. } = self;
         let (writes_parked, writes_forwarded, writes_placed) = self.writes.pending.waiting();
         Status {
+            identity: None,
             protocol: log.protocol().kind(),
             leader: log.leader(),
             term: log.term(),

@@ -8,7 +8,7 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::consistency::{Freshness, Positions};
-use base::{GroupId, Index, NodeId, Revision, WatchKey};
+use base::{ClusterIdentity, GroupId, Index, NodeId, Revision, WatchKey};
 use consensus::entry::Place;
 use consensus::kind::ProtocolKind;
 use core::time::Duration;
@@ -144,6 +144,8 @@ impl From<ChangeOutcome> for Response {
 /// A node's own view of its status and of the keyspace `default`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Status {
+    /// The identity of the cluster, once this node has applied it.
+    pub identity: Option<ClusterIdentity>,
     /// The consensus protocol.
     pub protocol: ProtocolKind,
     /// The leader, if known.

@@ -39,7 +39,7 @@ fn unwritten() -> Cluster {
 
 /// A cluster with a keyspace of four shards: each key was written twice, and one hangs on the
 /// lease with this id.
-fn sharded() -> (Cluster, i64) {
+pub(crate) fn sharded() -> (Cluster, i64) {
     let mut cluster = unwritten();
     for value in ["old", "new"] {
         for key in KEYS {
@@ -58,7 +58,7 @@ fn sharded() -> (Cluster, i64) {
 }
 
 /// The backups of the directory, of `default` and of all shards, each from a node that has it.
-fn backups(cluster: &mut Cluster) -> Vec<Vec<Found>> {
+pub(crate) fn backups(cluster: &mut Cluster) -> Vec<Vec<Found>> {
     let directory = backup(cluster, GroupId::METADATA);
     let Found::Chunk(chunk) = &directory[1] else { panic!("{directory:?}") };
     let groups: Vec<GroupId> = shards(chunk).unwrap().0.iter().map(|shard| shard.group).collect();

@@ -2,7 +2,7 @@
 
 use crate::harness::fixtures::assert_unchanged;
 use crate::harness::pair;
-use base::{GroupId, Incarnation, Index, KeyspaceId, NodeId, Revision};
+use base::{ClusterIdentity, GroupId, Incarnation, Index, KeyspaceId, NodeId, Revision};
 use bytes::Bytes;
 use consensus::kind::ProtocolKind;
 use metadata::bootstrap::{Bootstrap, MemberSpec};
@@ -219,6 +219,7 @@ fn golden_entries_of_the_metadata_are_unchanged() {
         Change::Bootstrap(Bootstrap::new("t", ProtocolKind::Raft, &[spec]).unwrap()),
         Change::Publish { node, client_urls: urls(), supported },
         Change::RaiseVersion(Version(2)),
+        Change::Identify(ClusterIdentity(7)),
         Change::Silent { node, on: true },
         Change::Leave(node),
         Change::Incarnation { node, incarnation: Incarnation(3) },

@@ -188,6 +188,7 @@ fn golden_directories_open_and_hold_what_was_acknowledged() {
         assert_eq!(revision(&cluster.put(1, "after", "4")).0, KEYS.len() as u64 + 2);
         let version = cluster.status(0).version.cluster;
         assert_eq!(version == Version::V1, release == "0.1", "a directory keeps its version");
+        assert_eq!(cluster.status(0).identity.is_none(), release == "0.1");
     }
 }
 

@@ -569,7 +569,7 @@ fn shards_rebalance_when_nodes_join_drain_die_or_are_removed() {
 }
 
 /// What is left when these nodes are all that there is, and which shards nobody has.
-fn rescued(cluster: &mut Cluster, left: &[usize]) -> (Cluster, Vec<usize>) {
+pub(crate) fn rescued(cluster: &mut Cluster, left: &[usize]) -> (Cluster, Vec<usize>) {
     // What is on its way arrives: a majority has what was acknowledged, and not everybody.
     let soon = cluster.now + std::time::Duration::from_secs(1);
     cluster.run(|cluster| cluster.now >= soon);

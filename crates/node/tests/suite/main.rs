@@ -25,6 +25,7 @@ mod golden;
 mod harness;
 mod healing;
 mod hung;
+mod identity;
 mod isolation;
 mod keyspaces;
 mod leases;

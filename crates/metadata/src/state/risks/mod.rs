@@ -207,6 +207,7 @@ const fn may_add_risk(change: &Change) -> bool {
         Change::UpdateRebuild(..) | Change::Demote(_) => false,
         // These take away no living holder, and never the last voter.
         Change::Bootstrap(_)
+        | Change::Identify(_)
         | Change::Publish { .. }
         | Change::RaiseVersion(_)
         | Change::Incarnation { .. }

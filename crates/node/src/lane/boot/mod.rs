@@ -425,6 +425,7 @@ fn assemble(
         client_urls,
         supported: options.supported,
         bootstrap,
+        proposed_identity: base::ClusterIdentity(prng.next().max(1)),
         servers: options.servers.clone(),
     };
     let groups = Groups::new(groups);

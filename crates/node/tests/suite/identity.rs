@@ -1,0 +1,67 @@
+//! Each cluster has one random identity for life.
+
+use crate::backup_all::{backups, restored, sharded};
+use crate::harness::{Cluster, options, plain};
+use crate::keyspaces::rescued;
+use base::ClusterIdentity;
+use node::event::{Body, MemberChange, Response, Supported, Version};
+use node::lane::boot::BootOptions;
+use std::time::Duration;
+
+/// The identity that all nodes show after a while.
+fn identity(cluster: &mut Cluster) -> Option<ClusterIdentity> {
+    let end = cluster.now + Duration::from_secs(3);
+    cluster.run(|it| it.now >= end);
+    let first = cluster.status(0).identity;
+    for at in 1..cluster.nodes.len() {
+        assert_eq!(cluster.status(at).identity, first);
+    }
+    first
+}
+
+/// The harness gives every new cluster the same seeds.
+fn with_other_seed(name: &str, seed: u64) -> BootOptions {
+    options(name, seed + 100)
+}
+
+fn restart_all(cluster: &mut Cluster) {
+    (0..3).for_each(|at| cluster.kill(at));
+    (0..3).for_each(|at| cluster.start(at));
+}
+
+#[test]
+fn an_identity_outlives_restarts_and_the_same_flags_found_another() {
+    let mut cluster = Cluster::new();
+    let first = identity(&mut cluster).unwrap();
+    restart_all(&mut cluster);
+    assert_eq!(identity(&mut cluster), Some(first));
+    assert_ne!(identity(&mut Cluster::started(with_other_seed)).unwrap(), first);
+}
+
+#[test]
+fn a_restore_and_a_rescue_get_new_identities() {
+    let (mut old, _) = sharded();
+    let first = identity(&mut old).unwrap();
+    let mut new = restored(&backups(&mut old), None, with_other_seed);
+    assert_ne!(identity(&mut new).unwrap(), first);
+    let (mut alone, _) = rescued(&mut old, &[0, 1]);
+    assert_ne!(identity(&mut alone).unwrap(), first);
+}
+
+#[test]
+fn a_cluster_gets_its_identity_as_soon_as_it_rises_to_version_2() {
+    let mut cluster = Cluster::started(|name, seed| BootOptions {
+        supported: Supported { oldest: Version::V1, newest: Version::V1 },
+        ..options(name, seed)
+    });
+    assert_eq!(identity(&mut cluster), None);
+    cluster.options = options;
+    restart_all(&mut cluster);
+    assert_eq!(identity(&mut cluster), None);
+    let raise = Body::ChangeMembers(MemberChange::RaiseVersion(Version::V2));
+    assert!(matches!(cluster.answer(0, plain(raise)), Response::Members(_)));
+    let end = cluster.now + Duration::from_millis(100);
+    cluster.run(|it| it.now >= end);
+    let raised = cluster.status(0).identity.unwrap();
+    assert_eq!(identity(&mut cluster), Some(raised));
+}

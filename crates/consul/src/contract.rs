@@ -295,6 +295,7 @@ impl contract::Command for Command {
             | Action::ForceLeave { .. }
             | Action::Expire { .. }
             | Action::Renew { .. } => Version::V1,
+            Action::MoveAgents(_) => Version::V2,
         }
     }
 
@@ -323,6 +324,7 @@ impl contract::Command for Command {
             | Action::Enroll(_)
             | Action::Leave(_)
             | Action::ForceLeave { .. }
+            | Action::MoveAgents(_)
             | Action::Expire { .. }
             | Action::Renew { .. } => true,
         }

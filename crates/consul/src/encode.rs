@@ -111,6 +111,7 @@ variants! { Action {
     14 => Renew { new_leader, ids },
     15 => Leave(agent),
     16 => ForceLeave { node, prunes },
+    17 => MoveAgents(members),
 } }
 
 variants! { Read {

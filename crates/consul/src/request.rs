@@ -79,6 +79,9 @@ pub enum Action {
     DeleteRole(Uuid),
     /// Makes these the instances of the service `consul`. Each node's address is also that of its instance.
     Members(Vec<(Node, u64)>),
+    /// Gives the agents that these members embed the members' addresses. The heartbeats of such an agent would otherwise
+    /// be refused as those of another host, until it had failed.
+    MoveAgents(Vec<Node>),
 
     /// [`model::session::SessionChange::Expire`].
     Expire {

@@ -56,7 +56,10 @@ pub(crate) fn of_command(table: &Table, Command { action, .. }: &Command) -> usi
         | Action::DeleteRole(_)
         | Action::SetDefaultPolicy(_) => 0,
         // Only nodes send these, and the number of members bounds what they store.
-        Action::Members(_) | Action::Expire { .. } | Action::Renew { .. } => 0,
+        Action::Members(_)
+        | Action::MoveAgents(_)
+        | Action::Expire { .. }
+        | Action::Renew { .. } => 0,
     }
 }
 

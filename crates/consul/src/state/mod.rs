@@ -153,7 +153,7 @@ fn run(
         Action::DeleteRole(id) => acl::delete_role(table, &permit, *id)?,
         Action::SetDefaultPolicy(it) => acl::set_default_policy(table, &permit, *it)?,
         Action::Members(members) => Catalog { table, changed_nodes }.set_members(members),
-
+        Action::MoveAgents(members) => agents::relocate(Catalog { table, changed_nodes }, members),
         Action::Expire { ids } => ids.iter().for_each(|id| expire(table, changed_nodes, *id)),
         Action::Renew { new_leader, ids } => {
             if *new_leader {

@@ -162,6 +162,7 @@ fn golden_entries_of_consul_are_unchanged() {
         Action::SetPolicy { policy, is_update: false },
         Action::DeletePolicy(id),
         Action::Members(vec![(node.clone(), 2)]),
+        Action::MoveAgents(vec![node.clone()]),
         Action::Expire { ids: vec![4, 5] },
         Action::Renew { new_leader: true, ids: vec![4] },
     ];

@@ -163,10 +163,12 @@ pub struct ClusterMember {
 }
 
 impl Cluster {
-    /// The command that makes the members the instances of the service `consul`.
+    /// The commands that make the members the instances of the service `consul`, at their present addresses. A cluster
+    /// at version 1 refuses the first.
     #[must_use]
-    pub fn registration(&self) -> Action {
-        Action::Members(self.instances().collect())
+    pub fn registration(&self) -> [Action; 2] {
+        let nodes = self.instances().map(|(node, _)| node).collect();
+        [Action::MoveAgents(nodes), Action::Members(self.instances().collect())]
     }
 
     /// Reads the members that are registered.

@@ -300,3 +300,24 @@ fn each_host_is_one_node_and_an_agent_leaves_the_service_of_its_member_alone() {
     );
     assert_eq!(address_count(&site, "consul"), 1);
 }
+
+/// A server that returned at a new address was taken for another host. DNS gave its old address until it had failed.
+#[test]
+fn the_agent_of_a_member_moves_with_it_and_keeps_its_lock() {
+    let mut site = with_lock(3);
+    let moved = node_at("h1", "10.0.0.9");
+    site.hosts[0].agent.set_node(moved.clone());
+    site.apply(&Action::Members(vec![(moved.clone(), 2380)]).into());
+    let namesake = Node { id: "another".into(), ..moved.clone() };
+    site.apply(&Action::MoveAgents(vec![namesake]).into());
+    site.wait(1000);
+    assert!(is_refused(&site, 0));
+    assert_eq!(site.get("catalog/service/consul")[0]["Address"], "10.0.0.1");
+
+    site.apply(&Action::MoveAgents(vec![moved]).into());
+    let instance = &site.get("catalog/service/consul")[0];
+    assert_eq!([&instance["Address"], &instance["TaggedAddresses"]["lan"]], ["10.0.0.9"; 2]);
+    site.restart();
+    site.wait(2 * FAILED_MS);
+    assert!(!is_refused(&site, 0) && is_locked(&mut site));
+}

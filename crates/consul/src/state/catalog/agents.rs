@@ -2,7 +2,7 @@
 
 use super::{Catalog, presences};
 use crate::acl::Resource;
-use crate::catalog::{MEMBERS, NODE_CHECK};
+use crate::catalog::{MEMBERS, NODE_CHECK, Node};
 use crate::key;
 use crate::presence::Liveness::{Alive, Failed, Left, Silent, Suspect};
 use crate::presence::{AgentRun, Enrollment, Liveness, Presence, Update};
@@ -79,6 +79,19 @@ fn require_name(old: &Presence, new: &Enrollment) -> Result<(), Refusal> {
             agent.node
         ))
     })
+}
+
+/// See [`crate::Action::MoveAgents`]. The agents keep their liveness and their timers.
+pub(in crate::state) fn relocate(mut catalog: Catalog, members: &[Node]) {
+    for member in members {
+        let Some(old) = lookup::presence(catalog.table, &member.name) else { continue };
+        if old.id == member.id && old.address != member.address && old.liveness != Left {
+            let new = Presence { address: member.address.clone(), ..old.clone() };
+            catalog.table.set(key::agent(&member.name), Value::Presence(new.into()));
+            catalog.table.touch(key::Topic::Agents);
+            catalog.set_member(member);
+        }
+    }
 }
 
 fn enter(table: &mut Table, presence: Presence, liveness: Liveness) {

@@ -386,7 +386,8 @@ pub(crate) fn setup(dispatcher: &Dispatcher) -> KeyspaceSetup {
             };
             let members = members.iter().filter_map(|it| member(it, None)).collect();
             let cluster = Cluster { members, leader: None };
-            let update = || Body::Write(Command::from(cluster.registration()).into());
+            let write = |action| Body::Write(Command::from(action).into());
+            let update = || cluster.registration().map(write).into();
             (!cluster.is_registered(stored)).then(update)
         },
         interval: std::time::Duration::from_secs(5),

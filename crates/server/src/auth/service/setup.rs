@@ -18,8 +18,8 @@ pub(super) struct MemberList {
     pub(super) query: fn() -> StateQuery,
     /// The query for the members in the metadata.
     pub(super) members: StateQuery,
-    /// The write that is due after these responses to the two queries, if any.
-    pub(super) update: fn(&ServiceResponse, &Response) -> Option<Body>,
+    /// The writes that are due after these responses to the two queries, if any. Only the last one must succeed.
+    pub(super) update: fn(&ServiceResponse, &Response) -> Option<Vec<Body>>,
     /// How often a node compares the two.
     pub(super) interval: Duration,
 }
@@ -117,7 +117,11 @@ impl KeyspaceSetup {
         }
         // This node's list may be the one that is old.
         let update = (list.update)(&stored, &members(Consistency::LINEARIZABLE).await.ok()?)?;
-        ask(dispatcher, keyspace.id(), update, Consistency::LINEARIZABLE).await.ok().map(|_| false)
+        let mut outcome = None;
+        for write in update {
+            outcome = ask(dispatcher, keyspace.id(), write, Consistency::LINEARIZABLE).await.ok();
+        }
+        outcome.map(|_| false)
     }
 
     fn state(&self) -> MutexGuard<'_, Setup> {

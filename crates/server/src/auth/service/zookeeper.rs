@@ -67,7 +67,7 @@ pub(crate) fn setup(dispatcher: &Dispatcher) -> KeyspaceSetup {
             let text = config_text(list).into();
             let is_current = data.as_ref() == Some(&text);
             (!is_current)
-                .then(|| Body::Write(Command::Configure { text, after: stat.mzxid }.into()))
+                .then(|| vec![Body::Write(Command::Configure { text, after: stat.mzxid }.into())])
         },
         interval: Duration::from_secs(1),
     };

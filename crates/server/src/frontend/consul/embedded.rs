@@ -21,6 +21,8 @@ use tracing::warn;
 
 /// How often the agent's address is compared with the member's, until it has one and afterwards.
 const FIRST_INTERVAL: Duration = Duration::from_millis(50);
+const ADDRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the keyspace and its ACLs are compared with the files.
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Opens the agent of a node that serves Consul's clients. It blocks.
@@ -58,21 +60,36 @@ impl ConsulService {
         tokio::select! {
             never = self.agent.run(self) => match never {},
             () = self.follow_member() => {}
+            () = self.follow_files() => {}
         }
     }
 
-    /// Gives the agent the member's address. One with files or services counts as a client, and creates the keyspace once.
+    /// Gives the agent the member's address.
     async fn follow_member(&self) {
         let me = self.dispatcher().header().member_id.0;
-        let mut has_keyspace = false;
-        let mut warning = None;
         loop {
             let members = self.keyspace.cluster().await.map(|it| it.members).unwrap_or_default();
             let Some(own) = members.iter().find(|it| it.id == me) else {
                 sleep(FIRST_INTERVAL).await;
                 continue;
             };
-            self.agent.move_to(node_at(&self.node, &own.host));
+            if self.agent.inspect(|it| it.node().address != own.host) {
+                self.agent.move_to(node_at(&self.node, &own.host));
+                // The catalog refuses the heartbeats until it has the new address.
+                self.setup.catch_up().await;
+            }
+            sleep(ADDRESS_INTERVAL).await;
+        }
+    }
+
+    /// An agent with files or services counts as a client, and creates the keyspace once.
+    async fn follow_files(&self) {
+        while self.agent.inspect(|it| it.node().address.is_empty()) {
+            sleep(FIRST_INTERVAL).await;
+        }
+        let mut has_keyspace = false;
+        let mut warning = None;
+        loop {
             let figures = self.agent.inspect(agent::Agent::figures);
             if !has_keyspace && (self.agent.has_files() || figures.services + figures.checks > 0) {
                 has_keyspace = self.setup.prepare(None).await.is_ok();

@@ -5,7 +5,7 @@ use super::state::{CONFLICT, ConsulModel, on_node, require};
 use super::table::Rows;
 use consul::Liveness::{Alive, Failed, Left, Silent, Suspect};
 use consul::{
-    AgentRun, Check, Enrollment, Failure, Health, Liveness, Op, Presence, Refusal, Resource,
+    AgentRun, Check, Enrollment, Failure, Health, Liveness, Node, Op, Presence, Refusal, Resource,
     Service, Target, Update, Verb,
 };
 
@@ -82,6 +82,15 @@ impl ConsulModel {
         self.set_node_check(&node.name, Health::Passing);
         self.nodes.set(key.clone(), node, &mut self.clock);
         Ok(self.agents.row(&key))
+    }
+
+    pub(super) fn move_agent(&mut self, member: &Node) {
+        let Some(old) = self.agent(&member.name) else { return };
+        if old.id == member.id && old.liveness != Left && old.address != member.address {
+            let moved = Presence { address: member.address.clone(), ..old };
+            self.agents.set(member.name.to_ascii_lowercase(), moved, &mut self.clock);
+            self.set_address(member);
+        }
     }
 
     pub(super) fn expire_agent(&mut self, key: &String) {

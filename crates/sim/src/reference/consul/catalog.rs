@@ -213,9 +213,13 @@ impl ConsulModel {
     /// A node with an agent is that agent's business. Of another known one only the address can change.
     fn register_member(&mut self, member: &Node) {
         let key = member.name.to_ascii_lowercase();
-        if self.agents.get(&key).is_some_and(|it| it.liveness != Liveness::Left) {
-            return;
+        if self.agents.get(&key).is_none_or(|it| it.liveness == Liveness::Left) {
+            self.set_address(member);
         }
+    }
+
+    pub(super) fn set_address(&mut self, member: &Node) {
+        let key = member.name.to_ascii_lowercase();
         let node =
             Node { address: member.address.clone(), ..self.node(&key).unwrap_or(member).clone() };
         if self.checks.get(&on_node(&key, "serfHealth")).is_none() {

@@ -80,6 +80,7 @@ impl ConsulModel {
             }
             Action::DeletePolicy(id) => self.delete_policy(&caller, *id)?,
             Action::Members(members) => self.set_members(members),
+            Action::MoveAgents(members) => members.iter().for_each(|it| self.move_agent(it)),
             Action::Enroll(heartbeat) => return Ok(self.enroll(&caller, heartbeat)?),
             Action::Reconcile { agent, sequence, update } => {
                 self.reconcile(&caller, agent, *sequence, update)?

@@ -256,6 +256,7 @@ fn action_of_agent(prng: &mut Prng) -> Action {
         ),
         4 => Action::Leave(agent),
         5 => Action::ForceLeave { node: agent.node, prunes: prng.chance(1, 2) },
+        6 => Action::MoveAgents(some(prng, 2, node)),
         _ => Action::Reconcile { agent, sequence: prng.below(100), update: update(prng) },
     }
 }

@@ -51,6 +51,24 @@ pub fn client_address(server: &Server) -> Option<&str> {
     server.details.split_once(';').map(|(_, address)| address)
 }
 
+/// The line that a starting server asks for, from the listed one and that of its own file. The file says where it serves
+/// clients, and without `reconfig` whether it is an observer.
+#[must_use]
+pub fn wanted_line(listed: &Server, own: &Server, has_reconfig: bool) -> Server {
+    let mut wanted = listed.clone();
+    if !has_reconfig {
+        wanted.is_observer = own.is_observer;
+    }
+    // A server's own line often has a wildcard where the other files have its address.
+    let is_wildcard = |it: &str| it.starts_with("0.0.0.0:") || it.starts_with("[::]:");
+    if let Some(address) = client_address(own).filter(|it| !is_wildcard(it))
+        && let Some((election_port, _)) = listed.details.split_once(';')
+    {
+        wanted.details = format!("{election_port};{address}");
+    }
+    wanted
+}
+
 /// The text of `/zookeeper/config`. A client address appears only if a line has named it: Curator uses it in place of
 /// those that it was given.
 #[must_use]
@@ -120,6 +138,14 @@ mod tests {
             "server.7=a:2888:3888:participant\nserver.10=[::1]:1:2:observer;0.0.0.0:2181\n\
              server.255=10.0.0.1:1:2:participant;b_c.d:3\nversion=1a"
         );
+    }
+
+    #[test]
+    fn a_server_takes_its_client_address_from_its_own_file() {
+        let line = |text| parse_server("1", text, "http").unwrap();
+        let wanted = |own, has_reconfig| wanted_line(&line("a:1:2;a:3"), &line(own), has_reconfig);
+        assert_eq!(wanted("b:1:2:observer;b:3", true), line("a:1:2;b:3"));
+        assert_eq!(wanted("0.0.0.0:1:2:observer;3", false), line("a:1:2:observer;a:3"));
     }
 
     #[test]

@@ -13,7 +13,9 @@ mod words;
 
 pub use auth::name_of as scheme_name;
 pub use connection::{Connection, Disconnect, Login, Peer, Proof, Step};
-pub use ensemble::{RECONFIG_WAIT_MAX, client_address, config_text, parse_server, server_line};
+pub use ensemble::{
+    RECONFIG_WAIT_MAX, client_address, config_text, parse_server, server_line, wanted_line,
+};
 pub use settings::{Settings, WORDS};
 pub use survey::survey;
 pub use words::{

@@ -4,9 +4,10 @@ use crate::auth::probe::Probe;
 use crate::config::{ServerConfig, ServerFile};
 use crate::error::ServerError;
 use crate::peer::join::has_other_cluster;
+use api::zookeeper::wanted_line;
 use base::ClusterId;
 use futures_util::future::join_all;
-use model::servers::{Leaving, Reconfiguration, Server, ServerList};
+use model::servers::{Leaving, Reconfiguration, ServerList};
 use node::request::MemberChange;
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -50,14 +51,14 @@ impl<'a> FileFollower<'a> {
         let has_reconfig = self.config.zookeeper.settings.has_reconfig;
         let dynamic = self.config.zookeeper.dynamic_file.as_deref().filter(|_| has_reconfig);
         let mut is_first = true;
-        let mut has_own_role = has_reconfig;
+        let mut has_own_line = false;
         loop {
             if let Ok(list) = self.probe.servers().await {
                 self.forget_removed(&list);
                 if let Some(error) = self.find_other_cluster(&list, cluster).await {
                     return error;
                 }
-                has_own_role = has_own_role || self.take_own_role(&list).await;
+                has_own_line = has_own_line || self.take_own_line(&list).await;
                 match dynamic {
                     Some(path) => self.rewrite(path, &list),
                     None if is_first => self.compare(&list),
@@ -109,28 +110,34 @@ impl<'a> FileFollower<'a> {
         )))
     }
 
-    /// Without `reconfig`, a server's own line says whether it is an observer. Returns whether nothing is left to do.
-    async fn take_own_role(&mut self, list: &ServerList) -> bool {
+    /// Puts the [`wanted_line`] into the list. Returns whether nothing is left to do.
+    async fn take_own_line(&mut self, list: &ServerList) -> bool {
         let own = &self.file.own;
         let Some(listed) = list.servers.iter().find(|it| it.number == own.number) else {
             return false;
         };
+        let has_reconfig = self.config.zookeeper.settings.has_reconfig;
+        let wanted = wanted_line(listed, own, has_reconfig);
+        if has_reconfig && wanted == *listed {
+            // The file must not undo a later `reconfig`.
+            return true;
+        }
         if list.is_shrinking || list.arriving.contains(&own.number) {
             // The list shows a new role only when the groups have followed.
             return false;
         }
-        if listed.is_observer == own.is_observer {
+        if wanted == *listed {
             return true;
         }
         let change = Reconfiguration {
             version: Some(list.version),
-            joining: vec![Server { is_observer: own.is_observer, ..listed.clone() }],
+            joining: vec![wanted],
             leaving: Leaving::These(Vec::new()),
         };
         match self.probe.change_members(MemberChange::Reconfigure(change)).await {
-            Ok(()) => info!(is_observer = own.is_observer, "took the role that zoo.cfg names"),
+            Ok(()) => info!("took the role and the client address that zoo.cfg names"),
             Err(why) => self.warn_once(format!(
-                "cannot take the role that zoo.cfg names yet; retrying: {}",
+                "cannot take the role or the client address that zoo.cfg names yet; retrying: {}",
                 why.text
             )),
         }

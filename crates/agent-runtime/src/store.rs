@@ -3,6 +3,7 @@
 //! ```text
 //! registry, statuses, learned:  "TRIMAGNT" | format u8 | content | CRC-32C u32
 //! node-id:                      a UUID, as text
+//! cluster:                      the identity of the cluster, as text
 //! ```
 //!
 //! With a master key the first three are sealed under it (see [`base::cipher::seal_file`]).
@@ -11,6 +12,7 @@ use crate::clock::unpredictable;
 use agent::{REGISTRY_BYTES_MAX, Registry, SavedStatus};
 use agent_config::Config;
 use api::consul::{link, node_at};
+use base::ClusterIdentity;
 use base::checksum::crc32c;
 use base::cipher::{MasterKeys, UnsealError, is_sealed, seal_file, unseal_file};
 use base::codec::Reader;
@@ -31,6 +33,8 @@ const LEARNED: &str = "learned";
 /// The files that may have secrets.
 const SECRET_FILES: [&str; 3] = [REGISTRY, STATUSES, LEARNED];
 const NODE_ID: &str = "node-id";
+/// It is no part of [`LEARNED`], because 0.1.0 refuses further fields there.
+const CLUSTER: &str = "cluster";
 const LOCK: &str = "lock";
 /// Outputs can take more than the definitions do.
 const FILE_BYTES_MAX: u64 = 4 * REGISTRY_BYTES_MAX as u64;
@@ -55,6 +59,8 @@ pub struct Store {
 pub struct Learned {
     /// The servers of its cluster.
     pub servers: link::Servers,
+    /// The identity of that cluster, if it has one.
+    pub cluster: Option<ClusterIdentity>,
     /// The configured addresses through which it has found them. Other addresses may mean another cluster.
     pub join: Vec<String>,
     /// The secret of the default token, if it was set through the API.
@@ -63,14 +69,31 @@ pub struct Learned {
     pub agent_token: String,
 }
 
-model::record!(Learned { servers, join, default_token, agent_token });
+impl Codec for Learned {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.servers.put(out);
+        self.join.put(out);
+        self.default_token.put(out);
+        self.agent_token.put(out);
+    }
+
+    fn take(reader: &mut Reader) -> model::codec::Read<Self> {
+        Ok(Self {
+            servers: Codec::take(reader)?,
+            join: Codec::take(reader)?,
+            default_token: Codec::take(reader)?,
+            agent_token: Codec::take(reader)?,
+            cluster: None,
+        })
+    }
+}
 
 impl Learned {
     /// The part that outlasts a restart with this configuration.
     pub(crate) fn persistent(self, config: &Config) -> Self {
         match config.acl.enable_token_persistence {
             Some(true) => self,
-            _ => Self { servers: self.servers, join: self.join, ..Self::default() },
+            _ => Self { default_token: String::new(), agent_token: String::new(), ..self },
         }
     }
 }
@@ -141,7 +164,7 @@ impl Store {
     /// # Errors
     /// A file cannot be deleted.
     pub fn delete(directory: &Path) -> io::Result<()> {
-        for name in SECRET_FILES.into_iter().chain([NODE_ID, LOCK]) {
+        for name in SECRET_FILES.into_iter().chain([NODE_ID, CLUSTER, LOCK]) {
             let path = directory.join(name);
             let files = [path.with_extension("new"), path];
             files.iter().filter(|it| it.is_file()).try_for_each(fs::remove_file)?;
@@ -240,10 +263,16 @@ impl Store {
         };
         let advice = "the file is damaged, or another version has written it\n  try: remove it, and set again the \
                       tokens that are not in the configuration";
-        decode(&bytes).ok_or_else(|| failure(&path, advice))
+        let learned = decode(&bytes).ok_or_else(|| failure(&path, advice))?;
+        let text = read(&self.directory.join(CLUSTER)).ok().flatten().unwrap_or_default();
+        Ok(Learned { cluster: ClusterIdentity::parse(&text), ..learned })
     }
 
     pub(crate) fn save_learned(&self, learned: &Learned) -> Result<(), StoreError> {
+        match learned.cluster {
+            Some(identity) => self.replace(CLUSTER, identity.to_string().as_bytes(), true)?,
+            None => _ = fs::remove_file(self.directory.join(CLUSTER)),
+        }
         self.save(LEARNED, learned, true)
     }
 

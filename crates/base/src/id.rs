@@ -159,6 +159,15 @@ impl fmt::Debug for ChunkId {
     }
 }
 
+impl ClusterIdentity {
+    /// The inverse of its `Display`.
+    #[must_use]
+    pub fn parse(text: &[u8]) -> Option<Self> {
+        let number = u64::from_str_radix(core::str::from_utf8(text).ok()?, 16).ok()?;
+        (number > 0).then_some(Self(number))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

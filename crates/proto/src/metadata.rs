@@ -29,6 +29,10 @@ pub const GROUP: &str = "trimaran-group";
 /// clients ignore the key.
 pub const PROTOCOL: &str = "trimaran-protocol";
 
+/// In the responses to `Status` and `GET /version`: the random identity of the cluster, as 16 hexadecimal digits. A
+/// cluster at version 1 has none.
+pub const IDENTITY: &str = "trimaran-identity";
+
 /// In the refusal of an auth token: the id of the member, in decimal. A new member refuses a token that others have extended,
 /// and the client must still be able to verify that member's address.
 pub const MEMBER: &str = "trimaran-member";

@@ -38,6 +38,7 @@ mod gateway;
 mod golden;
 mod harness;
 mod hosts;
+mod identity;
 mod images;
 mod import;
 mod keyspace_ports;

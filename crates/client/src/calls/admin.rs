@@ -8,7 +8,7 @@ use proto::client::{
     KvClient, LeaseClient, MaintenanceClient, UpgradesClient,
 };
 use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::metadata::PROTOCOL;
+use proto::metadata::{IDENTITY, PROTOCOL};
 use proto::{etcdserverpb as wire, trimaranpb as own};
 use tonic::Response;
 
@@ -146,6 +146,8 @@ pub struct MemberStatus {
     pub response: wire::StatusResponse,
     /// The consensus protocol, which etcd servers do not report.
     pub protocol: Option<String>,
+    /// The random identity of the cluster, if it has one. Clusters that were founded with the same flags differ only in it.
+    pub identity: Option<String>,
 }
 
 /// Returns the status of the responding member. Works without a leader. To query a specific member, create a client
@@ -156,9 +158,10 @@ impl Call for wire::StatusRequest {
     async fn send(self, client: &Client) -> Result<MemberStatus, Error> {
         let call = |connection| async move {
             let response = MaintenanceClient::new(connection).status(self).await?;
-            let protocol = response.metadata().get(PROTOCOL).and_then(|it| it.to_str().ok());
-            let protocol = protocol.map(String::from);
-            Ok(Response::new(MemberStatus { response: response.into_inner(), protocol }))
+            let text = |key: &str| Some(response.metadata().get(key)?.to_str().ok()?.to_owned());
+            let protocol = text(PROTOCOL);
+            let identity = text(IDENTITY);
+            Ok(Response::new(MemberStatus { response: response.into_inner(), protocol, identity }))
         };
         client.read(call).await
     }

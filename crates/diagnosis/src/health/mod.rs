@@ -1,6 +1,7 @@
 //! Derives a cluster's health and remaining fault tolerance from the status of its members. Uses `address`,
 //! `cluster_status` and `upgrade`.
 
+mod clusters;
 mod keyspace;
 mod node;
 mod quorum;
@@ -8,6 +9,7 @@ mod quorum;
 use crate::address::is_loopback;
 use crate::cluster_status::{ClusterStatus, DEFAULT, METADATA};
 use crate::upgrade::Upgrade;
+pub use clusters::Responder;
 pub use keyspace::{HealthState, KeyspaceHealth};
 use keyspace::{default, leaderless_metadata, sharded};
 use node::leader;
@@ -42,8 +44,8 @@ pub struct ClusterHealth {
     pub has_users: Option<bool>,
     /// How far an upgrade is, if known.
     pub upgrade: Option<Upgrade>,
-    /// The addresses that answer for each cluster id, if there is more than one.
-    pub clusters: BTreeMap<u64, Vec<String>>,
+    /// The addresses that answer for each cluster, if there is more than one.
+    pub clusters: BTreeMap<String, Vec<String>>,
     /// The name of the member that provided the member list, if it has stopped serving.
     pub stale_source: Option<String>,
     /// Every member.
@@ -144,7 +146,8 @@ impl ClusterHealth {
     }
 
     /// Adds the addresses at which each cluster responds. More than one outweighs every other problem.
-    pub fn with_clusters(mut self, clusters: BTreeMap<u64, Vec<String>>) -> Self {
+    pub fn with_clusters(mut self, responders: &[Responder]) -> Self {
+        let clusters = clusters::addresses_by_cluster(responders);
         if clusters.len() > 1 {
             self.state = HealthState::Split;
             self.hint = Some(SPLIT_REMEDY.into());
@@ -176,7 +179,7 @@ impl ClusterHealth {
 
     /// Names the clusters and their addresses, if there is more than one.
     pub fn split(&self) -> Option<String> {
-        let each = self.clusters.iter().map(|(id, at)| format!("{id:x} at {}", at.join(", ")));
+        let each = self.clusters.iter().map(|(id, at)| format!("{id} at {}", at.join(", ")));
         let count = self.clusters.len();
         let each = each.collect::<Vec<_>>().join("; ");
         (count > 1).then(|| format!("{count} clusters respond: {each}"))

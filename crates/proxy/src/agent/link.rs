@@ -1,5 +1,6 @@
 //! Sends the agent's own calls to the servers, with its tokens.
 
+use super::v1;
 use crate::call::context::{Client, Shared};
 use crate::upstream::head::{CONSUL_KEYSPACE, CONSUL_TOKEN, Head, KEYSPACE};
 use crate::upstream::http::{HttpRequest, Refusal};
@@ -195,6 +196,7 @@ impl Link {
         let remember = |it: &mut Learned| {
             it.servers.clone_from(&servers);
             it.join.clone_from(&self.join);
+            it.cluster = self.client.shared.cluster.followed.identity.get();
         };
         if let Err(why) = runtime.learn(remember).await {
             warn!(why, "cannot save the list of the servers");
@@ -207,11 +209,8 @@ impl Link {
         let secret = self.tokens().agent.clone();
         let call = Call::Servers { node: node.into() };
         let KnownServers { servers, is_remembered } = self.members(&call, runtime).await?;
-        let members = self
-            .client
-            .shared
-            .cluster
-            .set_members(servers.iter().map(|(id, urls)| (*id, urls.as_slice())));
+        let cluster = &self.client.shared.cluster;
+        let members = cluster.set_members(servers.iter().map(|(id, urls)| (*id, urls.as_slice())));
         let head = self.head(secret).ok()?;
         let request = self.request(&call);
         let trust = |member: &Member| {
@@ -219,23 +218,20 @@ impl Link {
                 info!(url = member.url(), "discovered a member");
             }
         };
+        let has_identity = cluster.followed.identity.get().is_some();
         let verify = async |member: &Arc<Member>| {
             let listed = attempt::<link::Servers>(member, &head, &request);
-            let listed = timeout(VERIFY_TIMEOUT, listed).await;
-            let overlap = match listed {
-                Ok(Ok(own)) => Overlap::between(&own, &servers),
-                _ => Overlap::None,
-            };
-            if overlap == Overlap::Majority {
+            let own = timeout(VERIFY_TIMEOUT, listed).await.ok()?.ok()?;
+            // With an identity, no call reaches a server of another cluster.
+            if has_identity || v1::is_same_cluster(&own, &servers) {
                 trust(member);
             }
-            overlap
+            Some(own)
         };
         let asked = members.values().filter(|it| is_remembered || !it.is_verified.load(Relaxed));
-        let overlaps = join_all(asked.clone().map(verify)).await;
-        if is_remembered && !overlaps.contains(&Overlap::Majority) {
-            let survivors = asked.zip(overlaps).filter(|(_, it)| *it == Overlap::Minority);
-            survivors.for_each(|(member, _)| trust(member));
+        let lists = join_all(asked.clone().map(verify)).await;
+        if is_remembered && !has_identity {
+            v1::survivors(asked, &lists, &servers).into_iter().for_each(|it| trust(it));
         }
         let are_verified = members.values().all(|it| it.is_verified.load(Relaxed));
         Some(members.len() == servers.len() && are_verified)
@@ -246,29 +242,6 @@ impl Link {
             method: Method::PUT,
             path: self.path.clone(),
             body: link::encode(call).into(),
-        }
-    }
-}
-
-/// How many of the known servers another list names.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Overlap {
-    None,
-    /// The other servers may have been replaced while the agent was down.
-    Minority,
-    Majority,
-}
-
-impl Overlap {
-    fn between(listed: &link::Servers, known: &link::Servers) -> Self {
-        let shared = listed.keys().filter(|id| known.contains_key(id)).count();
-        if 2 * shared > known.len() {
-            Self::Majority
-        } else if shared > 0 && listed.len() > 1 {
-            Self::Minority
-        } else {
-            // A server that has bootstrapped again on an empty disk has its former id, and lists only itself.
-            Self::None
         }
     }
 }
@@ -318,20 +291,5 @@ impl Source for DnsSource {
                 CallError::Refused(_) | CallError::Unavailable(_) => Unavailable::NoLeader.into(),
             })
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_server_that_lists_only_itself_is_not_taken_for_a_survivor() {
-        let servers = |ids: &[u64]| ids.iter().map(|id| (*id, Vec::new())).collect();
-        let overlap = |listed| Overlap::between(&servers(listed), &servers(&[1, 2, 3]));
-        assert_eq!(overlap(&[1]), Overlap::None);
-        assert_eq!(overlap(&[4, 5]), Overlap::None);
-        assert_eq!(overlap(&[1, 4]), Overlap::Minority);
-        assert_eq!(overlap(&[1, 2]), Overlap::Majority);
     }
 }

@@ -5,6 +5,7 @@ mod forward;
 mod link;
 mod query;
 mod response;
+mod v1;
 
 use crate::call::context::{Client, Shared};
 use crate::grpc::message::Frame;
@@ -83,6 +84,11 @@ impl HostAgent {
             }
         }
         let shared = Shared::new(config)?;
+        if learned.join == config.endpoints {
+            // This precedes the first heartbeat, which an emptied server at a configured address must not get.
+            shared.cluster.followed.identity.set(learned.cluster);
+            shared.cluster.set_members(learned.servers.iter().map(|(id, urls)| (*id, &urls[..])));
+        }
         let expects_acls =
             tokens != Tokens::default() || runtime.config().acl.enabled == Some(true);
         Ok(Self {

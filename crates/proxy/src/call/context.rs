@@ -67,7 +67,7 @@ impl Shared {
         });
         let memory = budget::budget(config.buffer_bytes);
         Ok(Arc::new(Self {
-            cluster: Arc::new(Cluster::new(config)?),
+            cluster: Cluster::new(config)?,
             feeds: Feeds::new(budget::account(
                 &memory,
                 Ipv4Addr::UNSPECIFIED.into(),

@@ -1,6 +1,7 @@
 //! Knows the members and the shards of the cluster, and orders the members for a call.
 
 use super::head::Head;
+use super::identity::Followed;
 use super::member::Member;
 use crate::bounds::{SHARD_MAPS_MAX, TOKENS_MAX};
 use crate::config::{Config, ConfigError};
@@ -30,6 +31,7 @@ const TOKEN_INTERVAL: Duration = Duration::from_secs(30);
 pub(crate) struct Cluster {
     pub(crate) balancer: Balancer,
     pub(crate) metrics: Metrics,
+    pub(crate) followed: Arc<Followed>,
     policy: Option<Policy>,
     security: Option<Arc<Security>>,
     configured: Vec<Arc<Member>>,
@@ -65,9 +67,10 @@ pub(crate) enum Placement {
 }
 
 impl Cluster {
-    pub(crate) fn new(config: &Config) -> Result<Self, ConfigError> {
+    pub(crate) fn new(config: &Config) -> Result<Arc<Self>, ConfigError> {
+        let followed = Arc::<Followed>::default();
         let member = |url: &String| {
-            let member = Member::new(url, config.upstream_tls.clone());
+            let member = Member::new(url, config.upstream_tls.clone(), &followed);
             let member = member.ok_or_else(|| ConfigError::BadEndpoint(url.clone()))?;
             member.is_verified.store(true, Relaxed);
             Ok(Arc::new(member))
@@ -76,14 +79,17 @@ impl Cluster {
         if configured.is_empty() {
             return Err(ConfigError::NoEndpoint);
         }
-        Ok(Self {
+        let cluster = Arc::new(Self {
+            followed,
             balancer: Balancer::default(),
             metrics: Metrics::default(),
             policy: config.policy,
             security: config.upstream_tls.clone(),
             configured,
             known: Mutex::default(),
-        })
+        });
+        cluster.followed.cluster.get_or_init(|| Arc::downgrade(&cluster));
+        Ok(cluster)
     }
 
     /// Whether it is reached with TLS.
@@ -95,6 +101,15 @@ impl Cluster {
     pub(crate) fn members(&self) -> Vec<Arc<Member>> {
         let known = self.known();
         self.configured.iter().chain(&known.others).filter(is_verified).cloned().collect()
+    }
+
+    /// Those members, and the addresses that are not verified.
+    pub(super) fn addresses(&self) -> Vec<Arc<Member>> {
+        self.configured.iter().chain(&self.known().others).cloned().collect()
+    }
+
+    pub(super) fn is_configured(&self, member: &Arc<Member>) -> bool {
+        self.configured.iter().any(|it| Arc::ptr_eq(it, member))
     }
 
     /// The position of the shard of `key` in its keyspace; 0 while that is not known.
@@ -223,13 +238,12 @@ impl Cluster {
             let found = all.find(|it| urls.iter().any(|url| url.trim_end_matches('/') == it.url()));
             found.cloned().or_else(|| {
                 let url = urls.iter().find(|url| url.starts_with(scheme))?;
-                Member::new(url, self.security.clone()).map(Arc::new)
+                Member::new(url, self.security.clone(), &self.followed).map(Arc::new)
             })
         };
         let members: HashMap<_, _> =
             listed.filter_map(|(id, urls)| Some((id, resolve(urls)?))).collect();
-        let is_other = |it: &&Arc<Member>| !self.configured.iter().any(|one| Arc::ptr_eq(one, it));
-        known.others = members.values().filter(is_other).cloned().collect();
+        known.others = members.values().filter(|it| !self.is_configured(it)).cloned().collect();
         members
     }
 

@@ -1,14 +1,17 @@
 //! Opens, checks and pools the HTTP/2 connections to one member.
 
+use super::identity::{Followed, IdentityCell};
 use crate::bounds::{DIAL_TIMEOUT, MEMBER_STREAMS_MAX};
 use crate::socket::Socket;
+use base::ClusterIdentity;
 use bytes::Bytes;
 use client::balance::Load;
 use h2::client::SendRequest;
 use h2::{Ping, PingPong};
-use http::Uri;
 use http::uri::PathAndQuery;
+use http::{Request, Uri};
 use ingress::task;
+use proto::metadata::IDENTITY;
 use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -45,6 +48,7 @@ pub(crate) struct Member {
     pub(crate) is_verified: AtomicBool,
     /// When it last ended a watch because it had no leader.
     leaderless_at: Mutex<Option<Instant>>,
+    followed: Arc<Followed>,
     uri: Uri,
     target: Target,
     security: Option<Arc<Security>>,
@@ -66,6 +70,12 @@ pub(crate) struct Connection {
     pub(crate) is_closed: AtomicBool,
     /// Whether a call has begun since the last ping. One that was cancelled may have waited on a dead connection.
     was_used: AtomicBool,
+    /// The identity that the server has shown last.
+    pub(super) identity: IdentityCell,
+    /// Whether the log says that the server belongs to another cluster.
+    pub(super) was_reported: AtomicBool,
+    /// The page that shows the identity. It needs no user.
+    version_page: Uri,
 }
 
 impl AsRef<Load> for Member {
@@ -76,7 +86,11 @@ impl AsRef<Load> for Member {
 
 impl Member {
     /// `None` unless `url` has a scheme, a host and a port.
-    pub(crate) fn new(url: &str, security: Option<Arc<Security>>) -> Option<Self> {
+    pub(crate) fn new(
+        url: &str,
+        security: Option<Arc<Security>>,
+        followed: &Arc<Followed>,
+    ) -> Option<Self> {
         let url = url.trim_end_matches('/');
         let uri: Uri = url.parse().ok()?;
         let is_valid = matches!(uri.scheme_str()?, "http" | "https") && uri.port().is_some();
@@ -84,6 +98,7 @@ impl Member {
             load: Load::default(),
             is_verified: AtomicBool::new(false),
             leaderless_at: Mutex::default(),
+            followed: Arc::clone(followed),
             uri,
             target: Target::new(url),
             security,
@@ -119,8 +134,17 @@ impl Member {
         Uri::from_parts(parts).unwrap_or_default()
     }
 
-    /// A connection with room for a call.
+    /// A connection to the followed cluster, with room for a call.
     pub(crate) async fn connection(&self, traffic: Traffic) -> Result<Arc<Connection>, String> {
+        let connection = self.pooled(traffic).await?;
+        if connection.identity.get() != self.followed.identity.get() {
+            Box::pin(self.followed.admit(self, &connection)).await?;
+        }
+        Ok(connection)
+    }
+
+    /// A connection with room for a call, to whichever server has the address.
+    pub(super) async fn pooled(&self, traffic: Traffic) -> Result<Arc<Connection>, String> {
         let (pool, window) = match traffic {
             Traffic::Calls => (&self.calls, 4 << 20),
             Traffic::Own => (&self.own, 1 << 20),
@@ -161,6 +185,9 @@ impl Member {
             sender,
             is_closed: AtomicBool::new(false),
             was_used: AtomicBool::new(false),
+            identity: IdentityCell::default(),
+            was_reported: AtomicBool::new(false),
+            version_page: self.uri(PathAndQuery::from_static("/version")),
         });
         let weak = Arc::downgrade(&connection);
         task::spawn(async move {
@@ -172,7 +199,30 @@ impl Member {
                 connection.is_closed.store(true, Relaxed);
             }
         });
-        Ok(connection)
+        if connection.ask_identity().await { Ok(connection) } else { Err("it hung up".into()) }
+    }
+}
+
+impl Connection {
+    /// Updates [`Self::identity`], and returns whether the server has responded.
+    pub(super) async fn ask_identity(&self) -> bool {
+        let mut request = Request::new(());
+        *request.uri_mut() = self.version_page.clone();
+        let Ok((response, _)) = self.sender.clone().send_request(request, true) else {
+            self.is_closed.store(true, Relaxed);
+            return false;
+        };
+        let mut response = match response.await {
+            Ok(response) => response,
+            // A server that speaks only gRPC may reset the stream.
+            Err(why) => return why.is_reset(),
+        };
+        if let Some(shown) = response.headers().get(IDENTITY) {
+            self.identity.set(ClusterIdentity::parse(shown.as_bytes()));
+        }
+        // An unread response would reset the stream, and servers limit resets.
+        while let Some(Ok(_)) = response.body_mut().data().await {}
+        true
     }
 }
 
@@ -199,6 +249,11 @@ async fn until_silent(mut pings: PingPong, connection: &Weak<Connection>) {
         if !is_idle && !matches!(timeout(PING_TIMEOUT, pings.ping(Ping::opaque())).await, Ok(Ok(_)))
         {
             return;
+        }
+        // A cluster gets its identity when its version is raised.
+        if let Some(it) = connection.upgrade().filter(|it| !is_idle && it.identity.get().is_none())
+        {
+            _ = timeout(PING_TIMEOUT, it.ask_identity()).await;
         }
     }
 }

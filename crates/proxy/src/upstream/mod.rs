@@ -5,5 +5,6 @@ pub(crate) mod discovery;
 pub(crate) mod exchange;
 pub(crate) mod head;
 pub(crate) mod http;
+pub(crate) mod identity;
 pub(crate) mod member;
 pub(crate) mod retry;

@@ -8,7 +8,7 @@ use crate::metrics::events::RecordedEvent;
 use api::etcd::error::Status as Failure;
 use api::etcd::kv as etcd_api;
 use api::zookeeper::Figure;
-use base::{KeyspaceId, NodeId, Revision};
+use base::{ClusterIdentity, KeyspaceId, NodeId, Revision};
 use dashboard::report::FailoverRecord;
 use etcd::Query;
 use metadata::keyspace::Keyspace;
@@ -32,6 +32,15 @@ impl Probe {
     /// The status of this node, whatever the state of the listener's keyspace.
     pub(crate) async fn node_status(&self) -> Result<Status, String> {
         self.status_of(KeyspaceId::DEFAULT).await
+    }
+
+    /// The identity of the cluster, if this node knows it. It is kept, so that a busy lane delays no proxy's connection.
+    pub(crate) async fn identity(&self) -> Option<ClusterIdentity> {
+        let kept = &self.dispatcher.node_view().identity;
+        if kept.get().is_none() {
+            _ = kept.set(self.node_status().await.ok()?.identity?);
+        }
+        kept.get().copied()
     }
 
     /// The status of this node's replica of the keyspace.

@@ -3,9 +3,10 @@
 use crate::metrics::events::{Events, Failovers};
 use api::etcd::header::Header;
 use base::KeyspaceId;
-use base::{ClusterId, NodeId, Revision};
+use base::{ClusterId, ClusterIdentity, NodeId, Revision};
 use node::event::EncryptionStatus;
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -19,6 +20,8 @@ pub(crate) type Leaderless = BTreeMap<KeyspaceId, Instant>;
 pub(crate) struct NodeView {
     cluster: ClusterId,
     me: NodeId,
+    /// The identity of the cluster, once a probe has read it.
+    pub(crate) identity: OnceLock<ClusterIdentity>,
     term: AtomicU64,
     revision: AtomicU64,
     leaderless: watch::Sender<Leaderless>,
@@ -43,6 +46,7 @@ impl NodeView {
             term,
             revision,
             leaderless: watch::Sender::new([(KeyspaceId::DEFAULT, Instant::now())].into()),
+            identity: OnceLock::new(),
             is_leaving: AtomicBool::new(false),
             is_removed: watch::Sender::new(false),
             encryption: watch::Sender::default(),

@@ -90,7 +90,7 @@ async fn status(
     let mut statuses = Vec::new();
     for (endpoint, response) in responses {
         match response {
-            Ok(MemberStatus { response, protocol: reported }) => {
+            Ok(MemberStatus { response, protocol: reported, .. }) => {
                 let reported = protocol.then(|| reported.unwrap_or_else(|| "unknown".into()));
                 statuses.push(EndpointStatus { endpoint, response, protocol: reported });
             }

@@ -18,6 +18,8 @@ pub(in crate::command) struct Reached {
     pub(in crate::command) status: StatusResponse,
     /// Its consensus protocol.
     pub(in crate::command) protocol: Option<String>,
+    /// The identity of its cluster.
+    pub(super) identity: Option<String>,
 }
 
 impl Reached {
@@ -88,6 +90,6 @@ pub(super) async fn reach_advertised(
 pub(super) async fn ask(context: &ClientContext, url: &str) -> Option<Reached> {
     let client = context.of(url).ok()?;
     let response = timeout(context.timeouts.dial, client.send(StatusRequest {})).await;
-    let MemberStatus { response: status, protocol } = response.ok()?.ok()?;
-    Some(Reached { client, url: url.to_owned(), status, protocol })
+    let MemberStatus { response: status, protocol, identity } = response.ok()?.ok()?;
+    Some(Reached { client, url: url.to_owned(), status, protocol, identity })
 }

@@ -13,7 +13,7 @@ use client::own::UpgradeStatusRequest;
 use client::wire::{AuthStatusRequest, Member, MemberListRequest};
 use diagnosis::address::{address_of, is_loopback};
 use diagnosis::cluster_status::Liveness;
-use diagnosis::health::{ClusterHealth, HealthState, NodeHealth};
+use diagnosis::health::{ClusterHealth, HealthState, NodeHealth, Responder};
 use diagnosis::summary::sort_members;
 use diagnosis::upgrade::Upgrade;
 use futures_util::future::join_all;
@@ -96,26 +96,24 @@ pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHeal
     let protocol = protocol.as_deref().unwrap_or("unknown");
     let health = ClusterHealth::new(nodes, protocol, cluster_status)
         .with_member_list_from(source)
-        .with_clusters(clusters);
+        .with_clusters(&clusters);
     Ok(ClusterHealth { has_users, upgrade, ..health })
 }
 
-/// The addresses that answer for each cluster id, of the endpoints and the members' client URLs. A member's loopback
+/// The clusters that answer at the endpoints and at the members' client URLs. A member's loopback
 /// URL counts only if the endpoints are local too: it leads to whatever runs on this machine.
-async fn clusters(context: &ClientContext, members: &[Member]) -> BTreeMap<u64, Vec<String>> {
+async fn clusters(context: &ClientContext, members: &[Member]) -> Vec<Responder> {
     let is_local = context.endpoints.iter().all(|url| is_loopback(url));
     let advertised = members.iter().flat_map(|member| &member.client_urls);
     let urls =
         context.endpoints.iter().chain(advertised.filter(|url| is_local || !is_loopback(url)));
     let urls: BTreeMap<&str, &String> = urls.map(|url| (address_of(url), url)).collect();
-    let ids = urls.values().map(|url| async move { ask(context, url).await?.status.header });
-    let mut clusters: BTreeMap<u64, Vec<String>> = BTreeMap::new();
-    for (address, header) in urls.keys().zip(join_all(ids).await) {
-        if let Some(header) = header {
-            clusters.entry(header.cluster_id).or_default().push((*address).to_owned());
-        }
-    }
-    clusters
+    let responders = urls.into_iter().map(|(address, url)| async move {
+        let reached = ask(context, url).await?;
+        let cluster_id = reached.status.header?.cluster_id;
+        Some(Responder { address: address.into(), cluster_id, identity: reached.identity })
+    });
+    join_all(responders).await.into_iter().flatten().collect()
 }
 
 /// The members, as far as they are known without a leader, and the id of the member that listed them.

@@ -16,7 +16,7 @@ use metadata::users::{Need, UsersQuery};
 use node::event;
 use node::event::{Body, Consistency, Summary};
 use proto::etcdserverpb as wire;
-use proto::metadata::PROTOCOL;
+use proto::metadata::{IDENTITY, PROTOCOL};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Response;
 use tonic::metadata::MetadataValue;
@@ -37,6 +37,9 @@ pub(crate) async fn status(
     let mut response = Response::new(status_to_wire(dispatcher, &status, header));
     let protocol = MetadataValue::from_static(status.protocol.name());
     response.metadata_mut().insert(PROTOCOL, protocol);
+    if let Some(identity) = status.identity.and_then(|it| it.to_string().parse().ok()) {
+        response.metadata_mut().insert(IDENTITY, identity);
+    }
     Ok(response)
 }
 

@@ -12,7 +12,7 @@ use axum::routing::get;
 use base::KeyspaceId;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, StatusCode};
-use proto::metadata::KEYSPACE;
+use proto::metadata::{IDENTITY, KEYSPACE};
 use serde::Serialize;
 use serde_json::json;
 
@@ -63,7 +63,7 @@ async fn health(
     }
 }
 
-async fn version() -> Response {
+async fn version(State(probe): State<Probe>) -> Response {
     /// The fields have etcd's order.
     #[derive(Serialize)]
     struct Versions<'a> {
@@ -72,7 +72,10 @@ async fn version() -> Response {
         storage: &'a str,
     }
     let cluster = format!("{}.0", VERSION.rsplit_once('.').map_or(VERSION, |(minor, _)| minor));
-    json(&Versions { etcdserver: VERSION, etcdcluster: &cluster, storage: STORAGE_VERSION })
+    let identity = probe.identity().await.map(|it| [(IDENTITY, it.to_string())]);
+    let versions =
+        Versions { etcdserver: VERSION, etcdcluster: &cluster, storage: STORAGE_VERSION };
+    (identity, json(&versions)).into_response()
 }
 
 async fn metrics(State(probe): State<Probe>) -> Response {

@@ -1,0 +1,64 @@
+//! Agents, proxies and `status` tell apart clusters that have the same ids.
+
+use crate::as_etcd::words;
+use crate::harness::agent::Agent;
+use crate::harness::http::page;
+use crate::harness::{Running, command, directory, ports, run, send, text, wait_until};
+use crate::proxy::proxy;
+use rustix::process::Signal;
+use std::process::Stdio;
+
+/// Founds a cluster of one node, which has `name` under the key `k` of both APIs. All that advertise `peer` have the same ids.
+fn found(name: &str, client: u16, peer: u16) -> Running {
+    let [listen, consul] = ports();
+    let mut server = command();
+    server.args(["server", "--data-dir", text(&directory(name))]).stderr(Stdio::null());
+    server.args(words(&format!(
+        "--name n --listen-client-urls http://127.0.0.1:{client} --listen-consul-urls http://127.0.0.1:{consul} \
+         --listen-peer-urls http://127.0.0.1:{listen} --initial-advertise-peer-urls http://127.0.0.1:{peer}"
+    )));
+    let server = Running::start(server);
+    let at = format!("127.0.0.1:{client}");
+    wait_until("it serves", || run(&["--endpoints", &at, "put", "k", name]).code == Some(0));
+    wait_until("it has an identity", || page(&at, "/version").contains("trimaran-identity"));
+    wait_until("it serves Consul's API", || {
+        let time_limit = std::time::Duration::from_secs(10);
+        crate::harness::consul::call(consul, "PUT /v1/kv/k", name, time_limit)
+            .is_some_and(|it| it.status == 200)
+    });
+    server
+}
+
+/// All three took the two servers for one cluster, and calls went to either.
+#[test]
+#[ignore = "long"]
+fn a_second_founding_is_reported_and_gets_calls_only_after_the_first_has_ended() {
+    let [one, other, peer] = ports();
+    let both = format!("127.0.0.1:{one},127.0.0.1:{other}");
+    let mut first = found("identity-first", one, peer);
+    let (_proxy, url) = proxy(&[format!("--endpoints={both}"), "--policy=round-robin".into()]);
+    let mut agent = Agent::up("identity-agent", &both);
+    let are_served_by = |agent: &Agent, name: &str| {
+        run(&["--endpoints", &url, "get", "k"]).out.contains(name)
+            && agent.call("GET /v1/kv/k?raw", "").body == name
+    };
+    assert!(are_served_by(&agent, "identity-first"));
+    wait_until("the agent has saved its servers", || agent.path("data/learned").exists());
+
+    let _second = found("identity-second", other, peer);
+    // An agent begins with a random one of its addresses.
+    for _ in 0..4 {
+        agent.stop(Signal::KILL);
+        agent.start();
+        agent.wait_until_heard();
+        assert!((0..4).all(|_| are_served_by(&agent, "identity-first")));
+    }
+    for verb in ["status", "doctor"] {
+        let output = run(&["--endpoints", &both, "--dial-timeout=60s", verb]);
+        assert!(output.out.contains("2 clusters respond"), "{output:?}");
+    }
+
+    send(first.pid(), Signal::KILL);
+    first.wait();
+    wait_until("they follow the second", || are_served_by(&agent, "identity-second"));
+}

@@ -342,6 +342,16 @@ mutants! {
     /// A member is ready before it votes where it should.
     ReadyWithoutVote,
 
+    // Starts and addresses.
+    /// A node founds a cluster although it has heard of its own.
+    FoundsAfterHearing,
+    /// A node at a new address needs only a majority that does not object.
+    MoveAdmittedOnSilence,
+    /// Peers do not compare a directory with what they remember of its member.
+    StaleCopyAdmitted,
+    /// A process that answers as the same member is not noticed.
+    RunningOriginalIgnored,
+
     // Consul's data model.
     /// A session ends after its TTL, and not after twice that.
     SessionLivesOneTtl,

@@ -189,7 +189,7 @@ macro_rules! identifiers {
     )*};
 }
 
-identifiers!(GroupId, Index, NodeId);
+identifiers!(ClusterId, ClusterIdentity, GroupId, Incarnation, Index, Lsn, NodeId);
 
 /// Decodes a value that takes all of `bytes`.
 pub fn decode<T: Codec>(bytes: &Bytes) -> Read<T> {

@@ -1,7 +1,7 @@
 //! Errors that prevent a server from starting or force it to stop.
 
 use journal::disk::DiskError;
-use node::event::{Halt, Joining, Unsupported};
+use node::event::Unsupported;
 use node::lane::boot::BootError;
 use std::io;
 use std::path::PathBuf;
@@ -105,9 +105,22 @@ pub enum ServerError {
         /// The OS error.
         why: io::Error,
     },
-    /// The node cannot join the cluster. Nothing was changed.
-    #[error("cannot join the cluster: {0}")]
-    Join(String),
+    /// The node can neither join nor found a cluster.
+    #[error("{0}")]
+    NoCluster(String),
+    /// The data directory is a copy of a member's, and never votes again. Its data is unchanged.
+    #[error(
+        "the data directory {0} is a copy of a member's, or older than that: {why}\n  try: start the member on its own \
+         directory; if that is lost, remove the member, and let a node with an empty directory join\n  or, for a separate \
+         cluster with this data: trimaran unsafe-recover {0} --in-place",
+        path.display()
+    )]
+    Copy {
+        /// The path.
+        path: PathBuf,
+        /// What shows it.
+        why: String,
+    },
     /// A thread cannot be spawned.
     #[error("cannot start: {0}")]
     Threads(io::Error),
@@ -152,18 +165,6 @@ pub enum ServerError {
         /// The file that keeps the directory from being started.
         marker: std::path::PathBuf,
     },
-    /// The node has never voted, and the cluster has another id for it. Start it again with these settings.
-    #[error("this node starts again as the member {}, and discards its directory, which has never voted", joining.me)]
-    Rejoin {
-        /// For [`crate::ServerConfig::joining`].
-        joining: Box<Joining>,
-        /// For [`crate::ServerConfig::token`], if it differs.
-        token: Option<String>,
-    },
-    /// The node's own `server.N` line has a wildcard, and another server lists it with this URL. Start it again after
-    /// [`crate::ServerConfig::set_peer_url`].
-    #[error("this node starts again with the peer URL {0}, which another server has for it")]
-    PeerUrlFound(String),
     /// A thread panicked on a broken invariant; the message is in the log.
     #[error("the {0} thread panicked; this is a bug, report it with the log")]
     BrokeDown(&'static str),
@@ -206,16 +207,4 @@ pub enum LayoutError {
          try: put them back, or remove the folder `member` to start without data"
     )]
     Emptied,
-}
-
-impl From<Halt> for ServerError {
-    fn from(halt: Halt) -> Self {
-        match halt {
-            Halt::Disk(error) => Self::Disk(error),
-            Halt::UnknownCommand { group, index } => Self::UnknownCommand { group, index },
-            Halt::Version(why) => Self::Version(why),
-            Halt::Removed => Self::Removed,
-            Halt::Rejoin(joining) => Self::Rejoin { joining, token: None },
-        }
-    }
 }

@@ -2,11 +2,14 @@
 
 use server::config::ServerConfig;
 
-/// The banner, for stdout. `joins` means that the node is about to join an existing cluster.
-pub(crate) fn of(config: &ServerConfig, joins: bool) -> String {
+/// The banner, for stdout.
+pub(crate) fn of(config: &ServerConfig) -> String {
     let members = match config.initial_cluster.len() {
-        _ if joins => "joins a cluster".to_owned(),
-        0 => "restarts from its data".to_owned(),
+        _ if server::config::has_node(&config.data_dir) => "restarts from its data".to_owned(),
+        0 => "joins or founds a cluster".to_owned(),
+        _ if config.policy.permission != startup::Permission::Listed => {
+            "joins a cluster".to_owned()
+        }
         1 => "one durable node".to_owned(),
         several => format!("one of {several} members"),
     };

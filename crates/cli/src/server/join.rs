@@ -1,142 +1,220 @@
-//! Joins an existing cluster through any of its members.
+//! Makes the calls with which a node joins a cluster through the client address of a member.
 
 use crate::args::transport;
 use crate::failure::Failure;
 use client::own::UpgradeStatusRequest;
-use client::wire::{Member, MemberAddRequest, MemberListRequest, StatusRequest};
+use client::wire::{
+    Member, MemberAddRequest, MemberListRequest, MemberRemoveRequest, StatusRequest,
+};
 use client::{Client, Transport};
-use diagnosis::address::is_loopback;
-use futures_util::future::join_all;
-use server::config::{self, Joining, ProtocolKind, ServerConfig, Supported, Version};
-use std::net::ToSocketAddrs;
-use std::time::{Duration, Instant};
+use diagnosis::address::address_of;
+use futures_util::future::BoxFuture;
+use server::config::{self, ProtocolKind, ServerConfig, Version};
+use startup::{Lookup, Roster, Seed, SeedOutcome};
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 use tls::{Files, Options, Role};
 
-/// How long a node tries to reach the cluster.
-const TIMEOUT: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(500);
-/// How long a node waits to learn whether a cluster runs at an address.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a server may take to show that it runs.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a node that ends tries to remove the member that it has added.
+const UNDO_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Records the membership in `config`. With the client addresses `join` the node adds itself; without them, it must
-/// have been added. If the join fails while the DNS name `signal` resolves, the node bootstraps the cluster instead.
-pub(super) fn prepare(
-    join: Option<&str>,
-    signal: Option<&str>,
-    config: &mut ServerConfig,
-) -> Result<(), Failure> {
-    // A node that was added and cannot start would stay in the member list.
-    server::check_start(config).map_err(super::serve::failure)?;
-    config.joining = crate::os::block_on(async {
-        match join {
-            Some(endpoints) => request_join(endpoints, signal, config).await,
-            None => server::join_by_peer_urls(config)
-                .await
-                .map(Some)
-                .map_err(|why| Failure::error(why.to_string())),
-        }
-    })?;
-    Ok(())
+/// `--join`, or Consul's `retry_join`.
+#[derive(Debug, Default)]
+pub(crate) struct JoinAddresses {
+    pub(crate) endpoints: Vec<String>,
+    /// This server's client address, if each address of a name is a server of its own, as with Consul.
+    pub(crate) own: Option<SocketAddr>,
+    /// While this name resolves, the node may create the cluster instead of joining it.
+    pub(crate) signal: Option<String>,
 }
 
-/// Checks that a cluster with a quorum serves this client address. The inner error says why none seems to.
-pub(super) async fn probe(
-    endpoint: &str,
-    config: &ServerConfig,
-) -> Result<Result<(), String>, Failure> {
-    let client = Client::builder([endpoint]).transport(transport(config)?).build()?;
-    let request = client.send(MemberListRequest { linearizable: true });
-    Ok(match tokio::time::timeout(PROBE_TIMEOUT, request).await {
-        Ok(Err(why)) if !why.is_denied() => Err(why.to_string()),
-        Ok(_) => Ok(()),
-        Err(_) => Err(format!("{endpoint} has not named a leader in time")),
-    })
+/// The client of a node that joins.
+#[derive(Debug)]
+pub(super) struct JoinClient {
+    addresses: JoinAddresses,
+    config: ServerConfig,
+    /// Where the node has asked to be added, until it runs.
+    added_at: Mutex<Option<String>>,
 }
 
-/// The members, as the server at this client address knows them. `None` if it does not tell.
-pub(super) async fn members_at(endpoint: &str, config: &ServerConfig) -> Option<Vec<Member>> {
-    list_members(endpoint, config).await?.ok()
-}
-
-/// Asks without a login, which would need a quorum. `None` if there is no response in time.
-async fn list_members(
-    endpoint: &str,
-    config: &ServerConfig,
-) -> Option<Result<Vec<Member>, client::Error>> {
-    let client = Client::builder([endpoint]).transport(transport(config).ok()?).build().ok()?;
-    let request = client.send(MemberListRequest { linearizable: false });
-    Some(tokio::time::timeout(PROBE_TIMEOUT, request).await.ok()?.map(|it| it.members))
-}
-
-/// Retries until the cluster responds, for at most `TIMEOUT`. `None` if `signal` resolves first.
-async fn request_join(
-    endpoints: &str,
-    signal: Option<&str>,
-    config: &ServerConfig,
-) -> Result<Option<Joining>, Failure> {
-    let mut builder = Client::builder([endpoints]).transport(transport(config)?);
-    if let Some(password) = config.root_password().map_err(|why| Failure::error(why.to_string()))? {
-        builder = builder.user("root", password);
-    }
-    let client = builder.build()?;
-    let until = Instant::now() + TIMEOUT;
-    loop {
-        match attempt(&client, endpoints, config).await {
-            Ok(joining) => return joining.map(Some),
-            // Retrying cannot fix a denied request.
-            Err(why) if why.is_denied() => return Err(refused(&why)),
-            Err(why)
-                if signal.is_some_and(resolves) && may_create(endpoints, config, &why).await =>
-            {
-                tracing::info!(
-                    signal,
-                    "no cluster can be joined, and the bootstrap signal is given: starting as an initial member"
-                );
-                return Ok(None);
+impl server::Seeds for JoinClient {
+    fn look_up(&self) -> Lookup {
+        let JoinAddresses { endpoints, own, signal } = &self.addresses;
+        let resolves =
+            |host: &str| (host, 0).to_socket_addrs().is_ok_and(|mut it| it.next().is_some());
+        let mut lookup =
+            Lookup { is_signalled: signal.as_deref().is_some_and(resolves), ..Lookup::default() };
+        for endpoint in endpoints {
+            let found = own.map_or_else(|| vec![endpoint.clone()], |own| resolve(endpoint, own));
+            if found.is_empty() {
+                lookup.unresolved = Some(endpoint.clone());
             }
-            Err(why) if Instant::now() >= until => {
-                return Err(Failure::from(why).while_doing("join the cluster"));
-            }
-            Err(why) => {
-                tracing::info!(%why, "cannot join the cluster yet; retrying");
-                tokio::time::sleep(PAUSE).await;
+            for address in found {
+                let peer_url = self.peer_url_at(&address);
+                let is_other = own.is_none_or(|own| own.to_string() != address);
+                lookup.seeds.push(Seed { endpoint: is_other.then_some(address), peer_url });
             }
         }
+        lookup.seeds.sort();
+        lookup.seeds.dedup();
+        lookup
+    }
+
+    fn list<'a>(&'a self, endpoint: &'a str) -> BoxFuture<'a, SeedOutcome> {
+        Box::pin(async { self.try_list(endpoint).await.map_or_else(|it| it, SeedOutcome::Listed) })
+    }
+
+    fn add<'a>(&'a self, endpoint: &'a str) -> BoxFuture<'a, SeedOutcome> {
+        Box::pin(async { self.try_add(endpoint).await.map_or_else(|it| it, SeedOutcome::Listed) })
     }
 }
 
-/// Whether to bootstrap after this failure to join. A single initial member would serve an empty store at once, so it does so only if no
-/// endpoint accepts a connection. Several initial members confirm to each other that they are new, but do not ask members that joined
-/// later. So they do not bootstrap if an endpoint lists such a member or requires a login: both show that a cluster exists.
-async fn may_create(endpoints: &str, config: &ServerConfig, why: &client::Error) -> bool {
-    if config.initial_cluster.len() <= 1 {
-        return matches!(why, client::Error::Unreachable { .. });
+impl JoinClient {
+    pub(super) fn new(addresses: JoinAddresses, config: &ServerConfig) -> Self {
+        let config = ServerConfig { loaded_keys: None, ..config.clone() };
+        Self { addresses, config, added_at: Mutex::default() }
     }
-    let is_initial = |member: &Member| {
-        let mut urls = config.initial_cluster.iter().flat_map(|(_, urls)| urls);
-        urls.any(|url| member.peer_urls.contains(url))
-    };
-    let lists = join_all(endpoints.split(',').map(|it| list_members(it, config))).await;
-    lists.iter().flatten().all(|list| match list {
-        Ok(members) => members.iter().all(is_initial),
-        Err(why) => !why.is_denied(),
-    })
+
+    /// The peer URL that a server at this client address has if its settings are like this node's.
+    fn peer_url_at(&self, endpoint: &str) -> String {
+        let own = self.config.initial_advertise_peer_urls.first().map_or("", String::as_str);
+        let scheme = own.split("://").next().unwrap_or_default();
+        let port = own.rsplit(':').next().unwrap_or_default();
+        let address = address_of(endpoint);
+        format!("{scheme}://{}:{port}", address.rsplit_once(':').map_or(address, |(host, _)| host))
+    }
+
+    fn client(&self, endpoint: &str, logs_in: bool) -> Result<Client, SeedOutcome> {
+        let build = || {
+            let mut builder = Client::builder([endpoint]).transport(transport(&self.config)?);
+            let password =
+                self.config.root_password().map_err(|why| Failure::error(why.to_string()))?;
+            if !logs_in {
+                builder = builder.timeout(PROBE_TIMEOUT);
+            } else if let Some(password) = password {
+                builder = builder.user("root", password);
+            }
+            Ok(builder.build()?)
+        };
+        build().map_err(|why: Failure| {
+            SeedOutcome::Denied(why.words().trim_start_matches("Error: ").into())
+        })
+    }
+
+    async fn try_list(&self, endpoint: &str) -> Result<Roster, SeedOutcome> {
+        // A login may need a quorum, and this list does not.
+        let known = match self
+            .client(endpoint, false)?
+            .send(MemberListRequest { linearizable: false })
+            .await
+        {
+            Ok(list) => Some(to_nodes(list.members)),
+            Err(why) if why.is_denied() => None,
+            Err(why) => return Err(self.outcome_of(&why, endpoint, Some(Vec::new()))),
+        };
+        let failed = |why| self.outcome_of(&why, endpoint, known.clone());
+        let client = self.client(endpoint, true)?;
+        let list = client.send(MemberListRequest { linearizable: true }).await.map_err(failed)?;
+        let spoken = client.send(StatusRequest {}).await.map_err(failed)?.protocol;
+        let Some(protocol) = spoken.as_deref().and_then(ProtocolKind::named) else {
+            return Err(SeedOutcome::Denied("the endpoint is not a trimaran cluster".into()));
+        };
+        let version = client.send(UpgradeStatusRequest {}).await.map_err(failed)?.cluster_version;
+        Ok(Roster {
+            cluster: base::ClusterId(list.header.map_or(0, |header| header.cluster_id)),
+            protocol,
+            version: Version(u16::try_from(version).unwrap_or(u16::MAX)),
+            members: to_nodes(list.members),
+        })
+    }
+
+    async fn try_add(&self, endpoint: &str) -> Result<Roster, SeedOutcome> {
+        server::rehearse_peers(&self.config).map_err(SeedOutcome::Denied)?;
+        let roster = self.try_list(endpoint).await?;
+        let peer_urls = self.config.initial_advertise_peer_urls.clone();
+        let request = MemberAddRequest { peer_urls, is_learner: false, is_running: true };
+        self.set_added_at(Some(endpoint.into()));
+        let added = self.client(endpoint, true)?.send(request).await;
+        let added = added.map_err(|why| self.outcome_of(&why, endpoint, None))?;
+        Ok(Roster { members: to_nodes(added.members), ..roster })
+    }
+
+    fn outcome_of(
+        &self,
+        why: &client::Error,
+        endpoint: &str,
+        members: Option<Vec<config::Member>>,
+    ) -> SeedOutcome {
+        if matches!(why, client::Error::Unreachable { .. }) {
+            return SeedOutcome::Unreachable(why.to_string());
+        }
+        if !why.is_denied() {
+            return SeedOutcome::Unavailable { why: why.to_string(), members };
+        }
+        SeedOutcome::Denied(if self.addresses.own.is_some() {
+            format!(
+                "{why}\n  try: if the cluster has ACLs, run this as root at {endpoint}, and start this server again: \
+                 trimaran --endpoints {endpoint} member add {} --peer-urls {}",
+                self.config.name,
+                self.config.initial_advertise_peer_urls.join(","),
+            )
+        } else if why.to_string().starts_with("trimaran: ") {
+            // The member's own error names the remedy for a cluster without users.
+            why.to_string()
+        } else {
+            format!(
+                "{why}\n  try: --root-password-file, with the current password of the cluster's root user"
+            )
+        })
+    }
+
+    /// Returns the earlier value.
+    pub(super) fn set_added_at(&self, endpoint: Option<String>) -> Option<String> {
+        std::mem::replace(
+            &mut self.added_at.lock().unwrap_or_else(PoisonError::into_inner),
+            endpoint,
+        )
+    }
+
+    /// Removes the member that this node has added, if it ends without a data directory for it.
+    pub(super) async fn undo(&self) {
+        let endpoint = self.set_added_at(None).filter(|_| !config::has_node(&self.config.data_dir));
+        let Some(Ok(client)) = endpoint.map(|it| self.client(&it, true)) else { return };
+        let remove = async {
+            for it in client.send(MemberListRequest { linearizable: true }).await?.members {
+                if it.name.is_empty() && it.peer_urls == self.config.initial_advertise_peer_urls {
+                    client.send(MemberRemoveRequest { id: it.id }).await?;
+                }
+            }
+            Ok::<_, client::Error>(())
+        };
+        if !matches!(tokio::time::timeout(UNDO_TIMEOUT, remove).await, Ok(Ok(()))) {
+            tracing::warn!(
+                "the cluster may still list a member for this node; start it again, or see `trimaran member list`"
+            );
+        }
+    }
 }
 
-/// It blocks, which is harmless: nothing else runs yet.
-fn resolves(host: &str) -> bool {
-    (host, 0).to_socket_addrs().is_ok_and(|mut found| found.next().is_some())
+/// The servers that an address of Consul's stands for. Of a name only the addresses of this server's family count.
+fn resolve(address: &str, own: SocketAddr) -> Vec<String> {
+    if let Ok(server) = address.parse::<SocketAddr>() {
+        return vec![server.to_string()];
+    }
+    let found =
+        address.to_socket_addrs().into_iter().flatten().filter(|it| it.is_ipv4() == own.is_ipv4());
+    found.map(|it| as_others_see(it, own).to_string()).collect()
 }
 
-fn refused(why: &client::Error) -> Failure {
-    // The member's own error names the remedy for a cluster without users.
-    if why.to_string().starts_with("trimaran: ") {
-        return Failure::error(format!("cannot join the cluster: {why}"));
+/// Debian gives the name of the host itself a loopback address.
+fn as_others_see(found: SocketAddr, own: SocketAddr) -> SocketAddr {
+    match found.ip().is_loopback() && !own.ip().is_loopback() {
+        true => SocketAddr::new(own.ip(), found.port()),
+        false => found,
     }
-    Failure::error(format!(
-        "cannot join the cluster: {why}\n  \
-         try: --root-password-file, with the current password of the cluster's root user"
-    ))
 }
 
 /// The transport to a member, with this node's own certificates. An address without a scheme is taken to be served like
@@ -158,97 +236,24 @@ fn transport(config: &ServerConfig) -> Result<Transport, Failure> {
     Ok(Transport { secure, ..transport::from_options(options)? })
 }
 
-/// One attempt. The inner error is permanent; the outer one may be retried.
-async fn attempt(
-    client: &Client,
-    endpoints: &str,
-    config: &ServerConfig,
-) -> Result<Result<Joining, Failure>, client::Error> {
-    let response = client.send(MemberListRequest { linearizable: true }).await?;
-    let spoken = client.send(StatusRequest {}).await?.protocol;
-    let Some(protocol) = spoken.as_deref().and_then(ProtocolKind::named) else {
-        return Ok(Err(Failure::error("cannot join: the endpoint is not a trimaran cluster")));
+fn to_nodes(members: Vec<Member>) -> Vec<config::Member> {
+    let to_node = |it: Member| config::Member {
+        client_urls: it.client_urls,
+        ..config::Member::new(config::NodeId(it.id), it.name, it.peer_urls)
     };
-    // Before this node is added, so that a refusal leaves no member behind.
-    if let Some(fault) = unsupported(client).await? {
-        return Ok(Err(fault));
+    members.into_iter().map(to_node).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_with_a_loopback_address_is_the_server_itself() {
+        let at = |host: u8| SocketAddr::from(([10, 0, 0, host], 8301));
+        let local = |host: u8| SocketAddr::from(([127, 0, 1, host], 8301));
+        assert_eq!(as_others_see(local(1), at(1)), at(1));
+        assert_eq!(as_others_see(at(2), at(1)), at(2));
+        assert_eq!(as_others_see(local(2), local(1)), local(2));
     }
-    let cluster = response.header.map_or(0, |header| header.cluster_id);
-    let here = |member: &&Member| {
-        member.peer_urls.iter().any(|url| config.initial_advertise_peer_urls.contains(url))
-    };
-    let (me, members) = match response.members.iter().find(here) {
-        // It was added and never started, or it has lost its disk, and the node will have it replaced.
-        Some(member) if member.name.is_empty() || member.name == config.name => {
-            (member.id, response.members.clone())
-        }
-        Some(member) => return Ok(Err(known(member, "has this node's peer URL", endpoints))),
-        None => {
-            if let Some(fault) = unreachable(&response.members, &config.initial_advertise_peer_urls)
-            {
-                return Ok(Err(fault));
-            }
-            if let Some(member) = response.members.iter().find(|member| member.name == config.name)
-            {
-                return Ok(Err(known(member, "has this node's name", endpoints)));
-            }
-            let peer_urls = config.initial_advertise_peer_urls.clone();
-            let request = MemberAddRequest { peer_urls, is_learner: false, is_running: true };
-            let added = client.send(request).await?;
-            (added.member.map_or(0, |member| member.id), added.members)
-        }
-    };
-    tracing::info!(
-        member = format!("{me:x}"),
-        cluster = format!("{cluster:x}"),
-        "joined the cluster"
-    );
-    Ok(Ok(Joining::new(cluster, me, protocol, members.into_iter().map(to_node).collect())))
-}
-
-/// Rejects a cluster whose version this build does not support.
-async fn unsupported(client: &Client) -> Result<Option<Failure>, client::Error> {
-    let version = client.send(UpgradeStatusRequest {}).await?.cluster_version;
-    let checked = Supported::BUILD.check(Version(u16::try_from(version).unwrap_or(u16::MAX)));
-    Ok(checked.err().map(|why| Failure::error(format!("cannot join the cluster: {why}"))))
-}
-
-/// A node takes the place of a member that has run before only with both its name and its peer URL.
-fn known(member: &Member, what: &str, endpoints: &str) -> Failure {
-    let Member { id, name, .. } = member;
-    Failure::error(format!(
-        "member {name:?} {what} and has already been started\n  \
-         try: trimaran --endpoints {endpoints} member remove {id:x}, if it is permanently lost; otherwise another \
-         --name and address for this node"
-    ))
-}
-
-/// Rejects a mix of loopback and other peer URLs: such a member would count in quorums but be unreachable.
-fn unreachable(members: &[Member], own: &[String]) -> Option<Failure> {
-    let local = |urls: &[String]| urls.iter().all(|url| is_loopback(url));
-    let here = local(own);
-    let there = members.iter().find(|member| !local(&member.peer_urls));
-    match (here, there, members.first()) {
-        (true, Some(_), _) => Some(Failure::arguments(format!(
-            "the members would look for this node at {}, which is a loopback address\n  \
-             try: --insecure --listen-peer-urls http://ADDRESS:2380 --listen-client-urls \
-             http://ADDRESS:2379, with an address of this machine",
-            own.join(",")
-        ))),
-        (false, None, Some(Member { id, name, peer_urls, .. })) => {
-            Some(Failure::arguments(format!(
-                "this node would look for member {name:?} at {}, which is a loopback address\n  \
-                 try: start {name} with --insecure --listen-peer-urls http://ADDRESS:2380, its \
-                 machine's address, then there: trimaran member update {id:x} --peer-urls \
-                 http://ADDRESS:2380",
-                peer_urls.join(",")
-            )))
-        }
-        _ => None,
-    }
-}
-
-fn to_node(member: Member) -> config::Member {
-    let known = config::Member::new(config::NodeId(member.id), member.name, member.peer_urls);
-    config::Member { client_urls: member.client_urls, ..known }
 }

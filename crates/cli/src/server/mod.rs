@@ -73,8 +73,7 @@ pub(crate) fn run<R>(
     // Those who run etcd parse every line of its output.
     let has_banner =
         settings.program == Program::Trimaran && !outputs.iter().any(|it| it == "stdout");
-    let banner =
-        if has_banner { banner::of(&resolved.config, resolved.joins) } else { String::new() };
+    let banner = if has_banner { banner::of(&resolved.config) } else { String::new() };
     let mut config = resolved.config;
     files.review.log();
     report_zookeeper_settings(&config, &settings);
@@ -84,14 +83,7 @@ pub(crate) fn run<R>(
     let start = || {
         serve::load_keys(&mut config)?;
         auto_tls::prepare(&config, resolved.validity)?;
-        if resolved.joins {
-            join::prepare(
-                resolved.join.as_deref(),
-                resolved.bootstrap_signal.as_deref(),
-                &mut config,
-            )?;
-        }
-        serve::serve(config, &banner, &[], || reload(&args, &log))
+        serve::serve(config, resolved.join, &banner, &[], || reload(&args, &log))
     };
     start().inspect_err(log_fatal)
 }

@@ -1,14 +1,16 @@
 //! Runs the server until a termination signal arrives, and reports its state to systemd (`sd_notify(3)`).
 
+use super::join::{JoinAddresses, JoinClient};
 use crate::failure::Failure;
 use crate::os::signals::Stop;
 use sd_notify::NotifyState;
 use server::Server;
-use server::config::{ServerConfig, has_node};
+use server::config::ServerConfig;
 use server::error::ServerError;
 use std::convert::Infallible;
 use std::io::Write;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::timeout;
@@ -29,7 +31,8 @@ pub(super) fn load_keys(config: &mut ServerConfig) -> Result<(), Failure> {
 /// Runs the node, and prints `banner` once it has its ports and its data. SIGTERM and SIGINT stop it cleanly, and
 /// SIGHUP calls `reload`. At the signals in `leaves_at` it first leaves the cluster, if it may.
 pub(super) fn serve(
-    mut config: ServerConfig,
+    config: ServerConfig,
+    join: JoinAddresses,
     mut banner: &str,
     leaves_at: &[SignalKind],
     reload: impl Fn(),
@@ -40,67 +43,40 @@ pub(super) fn serve(
         let mut hangups = signal(SignalKind::hangup())
             .map_err(|why| Failure::io("install signal handlers", &why))?;
         let data_dir = config.data_dir.clone();
-        loop {
-            if config.joining.is_none() && config.former_member().is_some() {
-                notify(&[NotifyState::Status("removed; waiting to be added again")]);
-                tokio::select! {
-                    () = stop.asked() => return Ok(()),
-                    outcome = server::await_readmission(&mut config) => outcome.map_err(failure)?,
+        let servers_kept = config.consul.servers_kept;
+        let seeds = Arc::new(JoinClient::new(join, &config));
+        let supervise = async |server: Option<&Server>| {
+            let Some(server) = server else {
+                notify(&[NotifyState::Status("looking for its cluster")]);
+                return tokio::select! {
+                    () = stop.asked() => {}
                     ((), never) = async { tokio::join!(feed_watchdog(async || true), std::future::pending::<Infallible>()) } => match never {},
-                }
-            }
-            // ZooKeeper's servers wait for the next `reconfig`. Consul's add themselves, so only a start may bring one back:
-            // a start that finds an earlier removal.
-            let is_of_file = config.server_file.is_some();
-            let mut outlasts_removal =
-                is_of_file || config.removed_dir.is_some() && has_node(&data_dir);
-            let supervise = async |server: &Server| {
-                let confirm = async {
-                    if outlasts_removal && !is_of_file {
-                        server.confirmed().await;
-                        outlasts_removal = false;
-                    }
                 };
-                // A closed stdout must not stop the node.
-                let _ = std::io::stdout().write_all(std::mem::take(&mut banner).as_bytes());
-                notify(&[NotifyState::Status("waiting for a quorum")]);
-                tokio::select! {
-                    kind = stop.next() => {
-                        tracing::info!("stopping");
-                        outlasts_removal = false;
-                        if let Some(kept) = config.consul.servers_kept.filter(|_| leaves_at.contains(&kind)) {
-                            leave(server, kept, &mut stop).await;
-                        }
+            };
+            seeds.set_added_at(None);
+            // A closed stdout must not stop the node.
+            let _ = std::io::stdout().write_all(std::mem::take(&mut banner).as_bytes());
+            notify(&[NotifyState::Status("waiting for a quorum")]);
+            tokio::select! {
+                kind = stop.next() => {
+                    tracing::info!("stopping");
+                    if let Some(kept) = servers_kept.filter(|_| leaves_at.contains(&kind)) {
+                        leave(server, kept, &mut stop).await;
                     }
-                    () = server.leave_asked() => tracing::info!("stopping at a client's request; the node stays a member"),
-                    (never, ..) = async { tokio::join!(report(server, &mut hangups, &reload), feed_watchdog(async || server.responds().await), confirm, extend_start(server), explain_wait(server, &data_dir)) } => match never {},
                 }
-                notify(&[NotifyState::Stopping, NotifyState::Status("handing over leadership")]);
-            };
-            let Err(error) = server::run(config.clone(), supervise).await else {
-                return Ok(());
-            };
-            // They may have been rotated since.
-            config.loaded_keys = None;
-            // The text of a removal says what to do with a directory that has stayed.
-            let has_stayed = matches!(error, ServerError::Removed) && config.removed_dir.is_none();
-            if has_stayed
-                || matches!(error, ServerError::Rejoin { .. } | ServerError::PeerUrlFound(_))
-            {
-                tracing::warn!("{error}");
+                () = server.leave_asked() => tracing::info!("stopping at a client's request; the node stays a member"),
+                (never, ..) = async { tokio::join!(report(server, &mut hangups, &reload), feed_watchdog(async || server.responds().await), extend_start(server), explain_wait(server, &data_dir)) } => match never {},
             }
-            match error {
-                ServerError::Removed if outlasts_removal => config.joining = None,
-                // Exit successfully, so that a service manager does not restart a removed member.
-                ServerError::Removed => return Ok(()),
-                ServerError::Rejoin { joining, token } => {
-                    config.joining = Some(*joining);
-                    config.token = token.unwrap_or(config.token);
-                }
-                ServerError::PeerUrlFound(url) => config.set_peer_url(url),
-                error => return Err(failure(error)),
-            }
+            notify(&[NotifyState::Stopping, NotifyState::Status("handing over leadership")]);
+        };
+        let outcome = server::run(config, Some(seeds.clone()), supervise).await;
+        seeds.undo().await;
+        // Exit successfully, so that a service manager does not restart a removed member.
+        if let Err(error @ ServerError::Removed) = outcome {
+            tracing::warn!("{error}");
+            return Ok(());
         }
+        outcome.map_err(failure)
     })
 }
 
@@ -176,7 +152,7 @@ fn notify(states: &[NotifyState<'_>]) {
     }
 }
 
-pub(super) fn failure(error: ServerError) -> Failure {
+fn failure(error: ServerError) -> Failure {
     let help = match &error {
         ServerError::Listen { port: Some(port), .. } => format!(
             "\n  try: stop the process that uses the port (see `ss -ltnp 'sport = :{port}'`), or choose other \

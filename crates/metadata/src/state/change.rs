@@ -30,6 +30,7 @@ const KIND_INCARNATION: u8 = 3;
 const KIND_JOIN: u8 = 6;
 const KIND_PROMOTE: u8 = 7;
 const KIND_MOVE: u8 = 9;
+const KIND_MOVED: u8 = 53;
 const KIND_DESCRIBE: u8 = 10;
 const KIND_CREATE_KEYSPACE: u8 = 11;
 const KIND_ASSIGN: u8 = 13;
@@ -146,6 +147,13 @@ pub enum Change {
         node: NodeId,
         /// Remove it even if it holds shards.
         dead: bool,
+    },
+    /// A member says where it is now. Another one may still be recorded there, as when two have swapped.
+    Moved {
+        /// The member.
+        node: NodeId,
+        /// Where other nodes reach it.
+        peer_urls: Vec<String>,
     },
     /// Retires the id of a member that has lost its disk, and gives its place to a new one.
     Replace {
@@ -277,6 +285,7 @@ impl Change {
                 | Self::Remove { .. }
                 | Self::Replace { .. }
                 | Self::Move { .. }
+                | Self::Moved { .. }
                 | Self::Describe { .. }
                 | Self::Confirm(_)
                 | Self::BeginRebuild(..)
@@ -287,7 +296,7 @@ impl Change {
     /// The version that introduced it. No node proposes it at a lower cluster version.
     pub const fn since(&self) -> Version {
         match self {
-            Self::Identify(_) | Self::Retire { .. } => Version::V2,
+            Self::Identify(_) | Self::Retire { .. } | Self::Moved { .. } => Version::V2,
             Self::Bootstrap(_)
             | Self::Publish { .. }
             | Self::RaiseVersion(_)
@@ -359,11 +368,8 @@ impl Change {
                 bytes.put_u8(KIND_REPLACE);
                 [old, new].iter().for_each(|node| bytes.put_u64(node.0));
             }
-            Self::Move { node, peer_urls } => {
-                bytes.put_u8(KIND_MOVE);
-                bytes.put_u64(node.0);
-                put_strings(&mut bytes, peer_urls);
-            }
+            Self::Move { node, peer_urls } => put_urls(&mut bytes, KIND_MOVE, *node, peer_urls),
+            Self::Moved { node, peer_urls } => put_urls(&mut bytes, KIND_MOVED, *node, peer_urls),
             Self::Vote { from, to, after } => {
                 bytes.put_u8(KIND_VOTE);
                 [from, to].iter().for_each(|node| bytes.put_u64(node.unwrap_or_default().0));
@@ -570,6 +576,9 @@ impl Change {
             KIND_MOVE => {
                 Self::Move { node: NodeId(reader.u64()?), peer_urls: take_strings(&mut reader)? }
             }
+            KIND_MOVED => {
+                Self::Moved { node: NodeId(reader.u64()?), peer_urls: take_strings(&mut reader)? }
+            }
             KIND_DESCRIBE => Self::Describe {
                 node: NodeId(reader.u64()?),
                 name: take_string(&mut reader)?,
@@ -667,4 +676,10 @@ fn take_quorums(reader: &mut Reader, voters: &Voters) -> Result<Voters, CodecErr
     let votes: Result<_, _> = voters.ids().map(|id| Ok((id, reader.u32()?))).collect();
     let invalid = CodecError::Invalid { what: "quorums", got: claim.into() };
     Voters::weighted(votes?, Some(claim), Some(commit)).map_err(|_| invalid)
+}
+
+fn put_urls(bytes: &mut Vec<u8>, kind: u8, node: NodeId, urls: &[String]) {
+    bytes.put_u8(kind);
+    bytes.put_u64(node.0);
+    put_strings(bytes, urls);
 }

@@ -1,6 +1,7 @@
 //! Applies membership changes: joins, roles, removals and new addresses.
 
 use super::Metadata;
+use super::change::Change;
 use crate::member::{Member, MemberError, Presence, Role};
 use crate::version::Version;
 use alloc::collections::BTreeMap;
@@ -215,6 +216,30 @@ impl Metadata {
         peer_urls: Vec<String>,
     ) -> Result<(), MemberError> {
         self.check_urls_unused(node, &peer_urls)?;
+        self.set_peer_urls(node, peer_urls)
+    }
+
+    /// The change that records a member's new URLs, if it would have an effect.
+    pub(super) fn change_of_urls(&self, member: &Member, urls: &[String]) -> Option<Change> {
+        if urls.is_empty()
+            || member.peer_urls == urls
+            || !self.may_replace_urls(&member.peer_urls, urls)
+        {
+            return None;
+        }
+        let node = member.id;
+        let peer_urls = urls.to_vec();
+        if self.check_urls_unused(node, urls).is_ok() {
+            return Some(Change::Move { node, peer_urls });
+        }
+        (self.version() >= Version::V2).then_some(Change::Moved { node, peer_urls })
+    }
+
+    pub(super) fn set_peer_urls(
+        &mut self,
+        node: NodeId,
+        peer_urls: Vec<String>,
+    ) -> Result<(), MemberError> {
         let old = &self.member(node).ok_or(MemberError::Unknown)?.peer_urls;
         if !self.may_replace_urls(old, &peer_urls) {
             return Err(MemberError::TooManyMembers);

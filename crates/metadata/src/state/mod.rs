@@ -296,6 +296,7 @@ impl Metadata {
             Change::Remove { node, dead } => self.depart(index, node, dead),
             Change::Retire { node, kept } => self.retire(index, node, kept),
             Change::Move { node, peer_urls } => self.relocate(node, peer_urls),
+            Change::Moved { node, peer_urls } => self.set_peer_urls(node, peer_urls),
             Change::RaiseVersion(version) => self.raise_version(version),
             other => return self.apply_to_keyspaces(index, other),
         };
@@ -326,7 +327,7 @@ impl Metadata {
     }
 
     /// The next missing record that this node should propose: the bootstrap record if it leads, then its incarnation,
-    /// the identity if it leads, its name, zone, client URLs and supported versions, and the servers of its file.
+    /// the identity if it leads, its name, zone, URLs and supported versions, and the servers of its file.
     pub fn lacks(&self, own: &LocalNode, leads: bool) -> Option<Change> {
         if self.members.is_empty() {
             let first = leads && own.bootstrap.joined.is_none();
@@ -338,6 +339,9 @@ impl Metadata {
         }
         if leads && self.lacks_identity() {
             return Some(Change::Identify(own.proposed_identity));
+        }
+        if let Some(change) = self.change_of_urls(member, &own.new_peer_urls) {
+            return Some(change);
         }
         if member.name != own.name || member.site != own.site {
             let name = own.name.clone();
@@ -427,6 +431,8 @@ pub struct LocalNode {
     pub owner: Owner,
     /// Where clients reach it.
     pub client_urls: Vec<String>,
+    /// Where other nodes reach it, if it has moved and the metadata may lack that. Otherwise empty.
+    pub new_peer_urls: Vec<String>,
     /// The cluster versions that its build supports.
     pub supported: Supported,
     /// The bootstrap record of its cluster.
@@ -465,6 +471,7 @@ mod tests {
             bootstrap,
             proposed_identity: ClusterIdentity(7),
             servers: Vec::new(),
+            new_peer_urls: Vec::new(),
         }
     }
 
@@ -487,6 +494,7 @@ mod tests {
             Change::Promote(NodeId(9)),
             Change::Remove { node: NodeId(9), dead: true },
             Change::Move { node: NodeId(9), peer_urls: vec!["http://d:3".into()] },
+            Change::Moved { node: NodeId(9), peer_urls: vec!["http://d:3".into()] },
             Change::Describe {
                 node: NodeId(9),
                 name: "d".into(),

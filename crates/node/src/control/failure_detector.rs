@@ -301,6 +301,7 @@ fn monitor_peers(host: &mut ReplicaHost, now: Time, with_quiescent: bool) {
         host.connectivity.monitor(now, peer);
     }
     host.connectivity.expire_monitors(now);
+    host.connectivity.progress.retain(|node, _| host.peers.has(*node));
     host.connectivity.emptied.retain(|node| host.peers.has(*node));
 }
 

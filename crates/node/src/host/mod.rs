@@ -13,7 +13,9 @@ use crate::disk::loads::Loads;
 use crate::disk::space::DiskSpace;
 use crate::disk::stall::Stall;
 use crate::disk::values::ValueLoader;
-use crate::event::{Action, Delays, Halt, KeyspaceLoad, Load, Note, Request, Served};
+use crate::event::{
+    Action, Clearance, Delays, Halt, KeyspaceLoad, Load, Note, Progress, Request, Served,
+};
 use crate::host::factory::Factory;
 use crate::host::groups::{Groups, Selection};
 use crate::host::load::LoadMeter;
@@ -53,6 +55,7 @@ use model::machine::rebuild::{RebuildState, ShardPhase};
 pub(crate) struct ReplicaHost {
     /// This node's identity and addresses.
     pub(crate) own: LocalNode,
+    pub(crate) clearance: Clearance,
     /// The cluster version as of the last [`Self::follow_version`]. The true one is never lower.
     pub(crate) version: Version,
     pub(crate) groups: Groups,
@@ -111,6 +114,7 @@ impl ReplicaHost {
         Self {
             peers: Peers::new(addresses::first(&own.bootstrap, own.me)),
             own,
+            clearance: Clearance::default(),
             version: Version::V1,
             groups,
             factory,
@@ -293,6 +297,10 @@ impl ReplicaHost {
         // The stamp names this process, which the peer must know as soon as it hears it.
         self.send(to, PeerMessage::Stamp(self.round_trips.stamp(now, to)));
         self.send(to, PeerMessage::Heartbeat { node, groups });
+        if self.clearance.start > 0 {
+            let progress = Progress { start: self.clearance.start, lsn: self.durable };
+            self.send(to, PeerMessage::Progress(progress));
+        }
     }
 
     /// Asks a peer for its heartbeats, for some seconds. If it is alive, the first comes within a round trip.

@@ -16,6 +16,11 @@ use model::Unavailable;
 pub(super) const REFUSAL: RequestError = RequestError::Unavailable(Unavailable::NoLeader);
 
 impl Lane {
+    /// Whether this node has diverged, or is treated alike until it is admitted at a new address.
+    pub(super) fn is_isolated(&self) -> bool {
+        self.has_diverged() || self.host.clearance.is_fenced
+    }
+
     /// Cuts this node off from its peers, and ends all requests and watches.
     pub(super) fn on_diverged(&mut self, now: Time, why: String, out: &mut Vec<Action>) {
         self.control.repair.on_diverged(why, out);

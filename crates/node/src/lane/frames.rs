@@ -77,6 +77,11 @@ impl Lane {
                     self.run_subrequests(now, out);
                 }
             }
+            PeerMessage::Progress(progress) => {
+                if !host.connectivity.emptied.contains(&from) {
+                    host.connectivity.progress.insert(from, progress);
+                }
+            }
             PeerMessage::Stamp(stamp) => detector.on_stamp(host, now, from, stamp),
             PeerMessage::MemberAddress { node, urls } => {
                 if node != host.own.me && !host.peers.has(node) {

@@ -1,8 +1,9 @@
 //! Read-only access to a lane for its driver, the simulator's checkers and tests.
 
 use super::Lane;
-use crate::event::EncryptionStatus;
+use crate::event::{EncryptionStatus, LinkStatus};
 use crate::pipeline::authorizer::users_are_fresh;
+use alloc::vec::Vec;
 use base::checksum::hash64;
 use base::{GroupId, Incarnation, Index, NodeId, Revision, Time};
 use consensus::contract::Status;
@@ -114,6 +115,50 @@ impl Lane {
     #[must_use]
     pub fn metadata(&self) -> Option<&metadata::state::Metadata> {
         self.host.metadata()
+    }
+
+    /// The durable position of its log.
+    #[must_use]
+    pub fn durable(&self) -> base::Lsn {
+        self.host.durable()
+    }
+
+    /// The state of its link to a peer.
+    #[must_use]
+    pub fn link(&self, now: Time, peer: NodeId) -> LinkStatus {
+        let links = &self.host.connectivity;
+        let is_heard = links.reaches(now, peer);
+        let is_open = links.is_up(peer) == Some(true) && !links.is_silent(now, peer);
+        LinkStatus {
+            is_heard,
+            is_linked: is_heard || is_open,
+            progress: links.progress.get(&peer).copied(),
+        }
+    }
+
+    /// Whether the metadata group has a leader that this node reaches, and whose entries it applies.
+    #[must_use]
+    pub fn is_current(&self, now: Time) -> bool {
+        let Some(replica) = self.host.groups.get(GroupId::METADATA) else { return false };
+        let status = replica.log.protocol().status();
+        !self.is_isolated()
+            && replica
+                .log
+                .leader()
+                .is_some_and(|it| status.serves || self.host.connectivity.reaches(now, it))
+            && replica.state.place.ballot == replica.log.lead.ballot
+    }
+
+    /// The removed members that no group needs any more, and that this node does not notify over a link.
+    #[must_use]
+    pub fn removed_members(&self) -> Vec<NodeId> {
+        let Some(metadata) = self.host.metadata() else { return Vec::new() };
+        let is_needed = |node: NodeId| {
+            self.host.peers.has(node)
+                || metadata.is_departing(node)
+                || metadata.keyspaces().has_holder(node)
+        };
+        metadata.all_gone().filter(|node| !is_needed(*node)).collect()
     }
 
     /// The number of peers that get this node's heartbeats.

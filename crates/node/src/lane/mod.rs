@@ -131,7 +131,7 @@ impl Lane {
     }
 
     fn on_event(&mut self, now: Time, event: Event, out: &mut Vec<Action>) {
-        if self.has_diverged() && diverged::ignores(&event, out) {
+        if self.is_isolated() && diverged::ignores(&event, out) {
             return;
         }
         let Self { host, watches, router, control, .. } = self;
@@ -188,6 +188,11 @@ impl Lane {
                 }
             }
             Event::RotateKeys(rotation) => self.scheduler.rotation.request(*rotation),
+            Event::Clearance(clearance) => {
+                host.own.new_peer_urls.clone_from(&clearance.new_peer_urls);
+                host.clearance = *clearance;
+                host.wake_if(now, |replica| replica.log.sender.group == GroupId::METADATA);
+            }
             Event::Leave => control.begin_shutdown(host, now, out),
         }
     }
@@ -326,7 +331,7 @@ impl Lane {
         if core::mem::replace(&mut self.default_leader, leader) != leader {
             out.push(Action::Note(Note::DefaultLeader(leader)));
         }
-        let is_intact = self.may_vote() && !self.is_healing();
+        let is_intact = self.may_vote() && !self.is_healing() && !self.host.clearance.is_fenced;
         self.readiness.update(&mut self.host, now, is_intact);
         if self.lifecycle == Lifecycle::Starting && self.is_ready() {
             self.lifecycle = Lifecycle::Ready;
@@ -346,7 +351,7 @@ impl Lane {
     }
 
     fn flush_frames(&mut self, out: &mut Vec<Action>) {
-        if self.has_diverged() {
+        if self.is_isolated() {
             self.host.outgoing.flush(&mut Vec::new());
         }
         self.host.outgoing.flush(out);

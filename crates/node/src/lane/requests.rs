@@ -29,7 +29,7 @@ impl Lane {
         request: Box<Request>,
         out: &mut Vec<Action>,
     ) {
-        if self.has_diverged() && !diverged::serves(&request) {
+        if self.is_isolated() && !diverged::serves(&request) {
             return self.host.requests.reject(id, diverged::REFUSAL);
         }
         let Self { host, authorizer, router, subrequests, .. } = self;

@@ -5,7 +5,7 @@
 //! `consensus::coordinator` needs. Closed sockets are reported at once, because they reveal a dead process long before a
 //! timeout does.
 
-use crate::event::Class;
+use crate::event::{Class, Progress};
 use crate::peer::heartbeat::{DefaultLead, NodeHeartbeat};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -37,6 +37,8 @@ pub(crate) struct Connectivity {
     pub(crate) lagging: BTreeSet<NodeId>,
     /// Members whose last heartbeat came from another disk than the metadata names. They cannot vote until they are replaced.
     pub(crate) emptied: BTreeSet<NodeId>,
+    /// What the last heartbeat of each peer's registered disk has said.
+    pub(crate) progress: BTreeMap<NodeId, Progress>,
 }
 
 /// This many heartbeats cannot be leftovers from a closed connection.
@@ -65,6 +67,7 @@ impl Connectivity {
             full: Default::default(),
             lagging: Default::default(),
             emptied: Default::default(),
+            progress: BTreeMap::new(),
         }
     }
 

@@ -10,6 +10,8 @@ use core::fmt;
 /// The version of the handshake and the frames. A release keeps it, or it cannot talk to the previous one: it adds
 /// kinds of messages instead.
 pub const VERSION: u16 = 4;
+/// If both sides speak this version, each sends an introduction after the two hellos.
+const VERSION_WITH_INTRODUCTION: u16 = 5;
 const VERSION_MIN: u16 = 4;
 const MAGIC: [u8; 8] = *b"TRIMPEER";
 
@@ -28,6 +30,8 @@ pub struct Hello {
     pub class: Class,
     /// The disk that the dialling side's metadata has registered for the receiver.
     pub registered: Option<IncarnationTag>,
+    /// Whether the sender can exchange introductions. Release 0.1 cannot.
+    pub introduces: bool,
 }
 
 /// The low 23 bits of an incarnation and a set bit above them. Different tags prove different disks.
@@ -93,7 +97,7 @@ impl Hello {
         let mut bytes = Vec::with_capacity(Self::BYTES);
         bytes.extend_from_slice(&MAGIC);
         bytes.put_u16(VERSION_MIN);
-        bytes.put_u16(VERSION);
+        bytes.put_u16(if self.introduces { VERSION_WITH_INTRODUCTION } else { VERSION });
         bytes.put_u8(self.class as u8);
         bytes.extend_from_slice(&self.registered.map_or([0; 3], |tag| tag.0));
         bytes.put_u64(0); // feature bits that the other side must know
@@ -140,6 +144,7 @@ impl Hello {
             to: NodeId(reader.u64()?),
             class,
             registered: (tag != [0; 3]).then_some(IncarnationTag(tag)),
+            introduces: newest >= VERSION_WITH_INTRODUCTION,
         };
         let cipher = reader.u32()?;
         Ok(if cipher == 0 { Ok(hello) } else { Err(HelloError::Cipher(cipher)) })
@@ -169,6 +174,7 @@ mod tests {
             to: NodeId(2),
             class: Class::Bulk,
             registered: None,
+            introduces: false,
         }
     }
 

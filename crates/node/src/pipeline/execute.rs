@@ -447,17 +447,8 @@ pub(crate) fn status(
         queues: Queues { requests, request_bytes, log_bytes, messages, ..status.queues },
         delays: host.delays,
         lacks_vote: host.lacks_vote(),
-        removed_members: host.metadata().map(|it| unneeded_members(host, it)).unwrap_or_default(),
         ..status
     }))))
-}
-
-/// The removed members whose votes no group needs any more.
-fn unneeded_members(host: &ReplicaHost, metadata: &Metadata) -> Vec<NodeId> {
-    let is_needed = |node: NodeId| {
-        host.peers.has(node) || metadata.is_departing(node) || metadata.keyspaces().has_holder(node)
-    };
-    metadata.all_gone().filter(|node| !is_needed(*node)).collect()
 }
 
 /// Reports the health of the request's keyspace, at once if this node knows it.

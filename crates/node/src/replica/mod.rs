@@ -758,7 +758,6 @@ impl Replica {
             diverged: None,
             non_voting: self.non_voting,
             lacks_vote: false,
-            removed_members: Vec::new(),
             version: VersionStatus::default(),
             delays: Default::default(),
             queues: Queues {

@@ -182,8 +182,6 @@ pub struct Status {
     pub non_voting: bool,
     /// See [`KeyspaceStatus::lacks_vote`].
     pub lacks_vote: bool,
-    /// The former members that the metadata still names, and that no group needs.
-    pub removed_members: Vec<NodeId>,
     /// The cluster version, and how far an upgrade is.
     pub version: VersionStatus,
     /// The lane's queue lengths.

@@ -76,12 +76,8 @@ impl Probe {
         self.dispatcher.node_view().is_removed.send_replace(true);
     }
 
-    /// Whether a removal from now on is meant for this process: it was asked to leave, or a quorum says that it is a
-    /// member which is not leaving.
-    pub(crate) async fn is_past_earlier_removals(&self) -> bool {
-        if self.dispatcher.node_view().is_leaving.load(std::sync::atomic::Ordering::Relaxed) {
-            return true;
-        }
+    /// Whether a quorum says that this node is a member which is not leaving.
+    pub(crate) async fn is_confirmed(&self) -> bool {
         let me = self.dispatcher.header().member_id;
         let members = super::service::members(&self.dispatcher, Consistency::LINEARIZABLE).await;
         members.is_ok_and(|all| all.iter().any(|it| it.id == me && !it.is_vacating()))
@@ -93,23 +89,30 @@ impl Probe {
         list.map_err(|why| Failure::from(why).text.into())
     }
 
-    /// Changes the members for an authenticated peer that asks to join.
+    /// Changes the members as the node.
     pub(crate) async fn change_members(&self, change: MemberChange) -> Result<(), Failure> {
         self.change_members_as(Caller::Node, change).await
     }
 
-    /// Takes a removed peer back if it has left by itself, or if the cluster lets anybody add members.
-    pub(crate) async fn readmit(
-        &self,
-        former: NodeId,
-        peer_urls: Vec<String>,
-    ) -> Result<(), Failure> {
-        let change = MemberChange::Readmit { former, peer_urls };
-        match self.change_members(change.clone()).await {
-            Err(why) if why == Failure::MEMBER_NOT_FOUND => {
-                self.change_members_as(Caller::Anonymous, change).await
+    /// Changes the members for a peer that asks to join. The error is the refusal for that peer.
+    pub(crate) async fn change_for_peer(&self, change: MemberChange) -> Result<(), String> {
+        let mut outcome = self.change_members(change.clone()).await;
+        // A peer that has not left by itself comes back only if the cluster lets anybody add members.
+        if outcome == Err(Failure::MEMBER_NOT_FOUND) {
+            outcome = self.change_members_as(Caller::Anonymous, change.clone()).await;
+        }
+        match (outcome, change) {
+            // Another member was faster.
+            (Err(why), _) if why == Failure::PEER_URLS_TAKEN => Ok(()),
+            (Err(why), MemberChange::Admit { number, peer_url })
+                if why == Failure::MEMBER_ID_TAKEN =>
+            {
+                Err(format!(
+                    "the server at {peer_url} was removed, or server.{number} has another address, and a server without data changes \
+                 neither\n  try: `reconfig -add`, or `trimaran member add` or `member update` with --peer-urls {peer_url}"
+                ))
             }
-            outcome => outcome,
+            (outcome, _) => outcome.map_err(|why| why.text.into()),
         }
     }
 

@@ -31,6 +31,8 @@ pub use node::lane::boot::{Joining, ProtocolKind, RepairPolicy, Site};
 use node::lane::boot::{KEY_FILE, check_keys};
 use proto::trimaranpb::OpenPorts;
 pub use server_file::{ListedServer, ServerFile, client_address, is_wildcard, parse_server};
+use startup::Policy;
+pub(crate) use startup::RESTORED_FROM;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -85,6 +87,8 @@ pub struct ServerConfig {
     pub server_file: Option<ServerFile>,
     /// Where the node moves its data when it is removed, so that it can come back. With `None` the data stays, and is obsolete.
     pub removed_dir: Option<PathBuf>,
+    /// Where it looks for its cluster, and whether it may found one.
+    pub policy: Policy,
     /// Its name in `initial_cluster`, if that is another one.
     pub listed_as: Option<String>,
     /// The existing cluster that this node joins, if it has no data yet.
@@ -233,7 +237,7 @@ pub fn awaits_peers(data_dir: &Path) -> bool {
 /// How a data directory began, if its identity can be read.
 pub(crate) fn origin_in(data_dir: &Path) -> Option<node::lane::boot::Origin> {
     let identity = std::fs::read(files_in(data_dir).join(node::lane::boot::IDENTITY_FILE)).ok()?;
-    node::lane::boot::origin_in(&identity.into())
+    node::lane::boot::origin_in(&identity.into()).ok()
 }
 
 /// Whether a restore has made this directory for a cluster of one.
@@ -241,9 +245,6 @@ pub(crate) fn origin_in(data_dir: &Path) -> Option<node::lane::boot::Origin> {
 pub fn is_restored_alone(data_dir: &Path) -> bool {
     origin_in(data_dir).is_some_and(|it| it.members.len() == 1 && it.token.contains(RESTORED_FROM))
 }
-
-/// Joins the token of a restored cluster to what identifies its backup.
-pub(crate) const RESTORED_FROM: &str = " from ";
 
 /// A node that has been down this long is unlikely to return soon.
 const REPLACE_AFTER: Duration = Duration::from_secs(600);
@@ -262,6 +263,23 @@ pub(crate) fn urls_of(keyspace: KeyspaceId, published: &[String]) -> Vec<String>
 }
 
 impl ServerConfig {
+    /// What the node's start decides by.
+    pub(crate) fn startup(&self) -> startup::Config {
+        let member = |(name, peer_urls)| MemberSpec { name, peer_urls };
+        startup::Config {
+            name: self.name.clone(),
+            listed_as: self.listed_as.clone(),
+            peer_urls: self.initial_advertise_peer_urls.clone(),
+            number: self.server_file.as_ref().map(|it| it.own.number),
+            founders: self.initial_cluster.iter().cloned().map(member).collect(),
+            token: self.token.clone(),
+            protocol: self.protocol.unwrap_or_default(),
+            policy: self.policy.clone(),
+            endpoint: self.advertise_client_urls.first().cloned().unwrap_or_default(),
+            data_dir: std::path::absolute(&self.data_dir).unwrap_or_default().display().to_string(),
+        }
+    }
+
     /// How many voters the files of Consul or ZooKeeper name. With `reconfig` a file may be outdated, and names none.
     pub(crate) fn expected_voters(&self) -> Option<usize> {
         match &self.server_file {
@@ -281,7 +299,7 @@ impl ServerConfig {
     }
 
     /// Takes the address that another server has for this node, whose own `server.N` line has a wildcard.
-    pub fn set_peer_url(&mut self, url: String) {
+    pub(crate) fn set_peer_url(&mut self, url: String) {
         if let Some(file) = &mut self.server_file {
             file.own.peer_url.clone_from(&url);
             self.initial_cluster = file.initial_cluster();
@@ -385,6 +403,7 @@ impl ServerConfig {
             initial_cluster: Vec::new(),
             server_file: None,
             removed_dir: None,
+            policy: Policy::default(),
             listed_as: None,
             joining: None,
             token: "etcd-cluster".into(),

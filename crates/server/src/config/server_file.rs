@@ -52,7 +52,7 @@ impl ServerFile {
             members.truncate(VOTERS_MAX - 1);
             members.push(self.own.clone());
         }
-        members.into_iter().map(|it| (Self::name_of(it.number), vec![it.peer_url])).collect()
+        members.into_iter().map(|it| (startup::server_name(it.number), vec![it.peer_url])).collect()
     }
 
     /// The other lines whose servers are not in the list.
@@ -88,12 +88,6 @@ impl ServerFile {
             line.split_once('=').and_then(|(_, value)| parse_server("0", value, "http")).is_some()
         };
         Some(servers.iter().map(server_line).filter(is_readable).collect())
-    }
-
-    /// The name of the member with this number.
-    #[must_use]
-    pub fn name_of(number: u64) -> String {
-        format!("zk{number}")
     }
 }
 

@@ -8,4 +8,5 @@ pub(crate) mod item;
 pub(crate) mod leaders;
 pub(crate) mod node_view;
 pub(crate) mod responses;
+pub(crate) mod starter;
 pub(crate) mod watch_queue;

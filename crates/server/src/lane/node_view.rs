@@ -1,13 +1,14 @@
 //! Tracks the data for response headers: cluster and member ids, and the latest term and revision.
 
+use super::starter::Starter;
 use crate::metrics::events::{Events, Failovers};
 use api::etcd::header::Header;
 use base::KeyspaceId;
 use base::{ClusterId, ClusterIdentity, NodeId, Revision};
 use node::event::EncryptionStatus;
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -25,8 +26,9 @@ pub(crate) struct NodeView {
     term: AtomicU64,
     revision: AtomicU64,
     leaderless: watch::Sender<Leaderless>,
-    /// Whether this process was asked to leave the cluster.
-    pub(crate) is_leaving: AtomicBool,
+    pub(crate) starter: Arc<Starter>,
+    /// It has a receiver for each request to stop that was not refused.
+    pub(crate) stop_requests: watch::Sender<()>,
     /// Whether all its groups have removed it.
     pub(crate) is_removed: watch::Sender<bool>,
     pub(crate) encryption: watch::Sender<EncryptionStatus>,
@@ -36,7 +38,7 @@ pub(crate) struct NodeView {
 }
 
 impl NodeView {
-    pub(crate) fn new(cluster: ClusterId, me: NodeId) -> Self {
+    pub(crate) fn new(cluster: ClusterId, me: NodeId, starter: Arc<Starter>) -> Self {
         // Clients take term 0 to mean an uninitialized member.
         let term = AtomicU64::new(1);
         let revision = AtomicU64::new(0);
@@ -47,12 +49,18 @@ impl NodeView {
             revision,
             leaderless: watch::Sender::new([(KeyspaceId::DEFAULT, Instant::now())].into()),
             identity: OnceLock::new(),
-            is_leaving: AtomicBool::new(false),
+            starter,
+            stop_requests: watch::Sender::new(()),
             is_removed: watch::Sender::new(false),
             encryption: watch::Sender::default(),
             events: Events::default(),
             failovers: Failovers::default(),
         }
+    }
+
+    /// Whether another member must not count on this one to stay.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stop_requests.receiver_count() > 0
     }
 
     /// Records whether a keyspace has a leader.

@@ -65,6 +65,12 @@ pub fn choose(survivors: &[Survivor]) -> Result<Vec<Chosen>, RescueFault> {
     rescue::choose(survivors).map_err(RescueFault::Rescue)
 }
 
+/// Exchanges the nodes of two data directories on one file system, atomically.
+pub fn exchange(one: &Path, other: &Path) -> Result<(), RescueFault> {
+    let fault = |why| RescueFault::Server(ServerError::Directory { path: one.into(), why });
+    layout::exchange(one, other).map_err(fault)
+}
+
 /// Creates the data directory of a new single-member cluster from the best copies, with revisions raised by `raise`.
 /// No node starts in the directory before everything is durable.
 pub fn make(

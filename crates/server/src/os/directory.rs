@@ -1,7 +1,7 @@
 //! Creates, locks and syncs the data directory, and changes its files atomically. Only files with names that a node
 //! makes are ever removed.
 
-use super::layout::{self, AGENT, MEMBER, UNFINISHED, check, files_in, is_ignored};
+use super::layout::{self, AGENT, MEMBER, RECORD, UNFINISHED, check, files_in, is_ignored};
 use crate::error::ServerError;
 use bytes::Bytes;
 use node::lane::boot::is_own_file;
@@ -45,7 +45,7 @@ pub fn delete(path: &Path) -> io::Result<()> {
     let files = files_in(path);
     if files.is_dir() {
         remove_files(&files, |name| is_own_file(name) || is_temporary(name))?;
-        remove_files(&files, |name| name == UNFINISHED)?;
+        remove_files(&files, |name| name == UNFINISHED || name.starts_with(RECORD))?;
         remove_lock(&files)?;
     }
     agent_runtime::Store::delete(&path.join(AGENT))?;
@@ -313,7 +313,7 @@ impl Directory {
 }
 
 /// Makes the names of the folders durable, from that of the files up to the data directory.
-fn sync_parents(data_dir: &Path) -> io::Result<()> {
+pub(super) fn sync_parents(data_dir: &Path) -> io::Result<()> {
     let files = files_in(data_dir);
     let resolved = data_dir.canonicalize()?;
     let inner = files.ancestors().skip(1).take_while(|it| it.starts_with(data_dir));

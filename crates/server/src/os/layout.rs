@@ -23,6 +23,9 @@ const MARKER: &str = "member/wal/README";
 const MARKER_TEXT: &str = "This is a data directory of Trimaran. Its log and its checkpoints are in ../snap/db.\n\
     etcd cannot start here. To back it up, or to go back to etcd, use `etcdctl snapshot save`.\n";
 
+/// The record of the node's start, among its files. It is hidden, because release 0.1 refuses other files that it does not know.
+pub(super) const RECORD: &str = ".startup";
+
 /// Exists among the files while a restore fills the directory.
 pub(super) const UNFINISHED: &str = ".unfinished-restore";
 
@@ -120,4 +123,11 @@ pub(super) fn remove(data_dir: &Path) {
         // It may hold other files, or be a mount point.
         let _ = fs::remove_dir(data_dir.join(folder));
     }
+}
+
+/// Exchanges the folders `member` of two data directories.
+pub(crate) fn exchange(one: &Path, other: &Path) -> io::Result<()> {
+    use rustix::fs::{CWD, RenameFlags, renameat_with};
+    renameat_with(CWD, one.join(MEMBER), CWD, other.join(MEMBER), RenameFlags::EXCHANGE)?;
+    [one, other].iter().try_for_each(|it| fs::File::open(it)?.sync_all())
 }

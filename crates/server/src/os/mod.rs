@@ -3,11 +3,11 @@
 pub(crate) mod clock;
 pub(crate) mod directory;
 pub mod disk;
-pub(crate) mod former_member;
 pub(crate) mod layout;
 pub mod memory;
 pub(crate) mod peer_socket;
 pub(crate) mod process;
+pub(crate) mod record;
 pub(crate) mod socket;
 pub(crate) mod threads;
 pub(crate) mod watch_runtime;

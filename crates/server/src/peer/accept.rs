@@ -4,8 +4,8 @@ use super::admission;
 use super::frame;
 use super::handshake::{self, HandshakeError, JOINING};
 
-use super::join::JoinService;
 use super::peers::{HELLO_TIMEOUT, PeerConnections, RemoteNode, revoked};
+use super::question::Answerer;
 use super::report::{self, Reporter};
 use crate::metrics::class_name;
 use crate::os::process::files_max;
@@ -14,6 +14,7 @@ use base::NodeId;
 use ingress::evict::EvictOldest;
 use node::event::Class;
 use node::peer::hello::Hello;
+use startup::LinkRefusal;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -41,7 +42,7 @@ const READ_BUFFER_BYTES: usize = 64 << 10;
 pub(crate) struct PeerAcceptor {
     peers: Arc<PeerConnections>,
     /// These answer nodes that join and members that ask for a report.
-    answers: Option<(JoinService, Arc<dyn Reporter>)>,
+    answers: Option<(Answerer, Arc<dyn Reporter>)>,
 
     handshakes: EvictOldest,
     streams: Mutex<BTreeMap<(NodeId, Class), Arc<InboundStream>>>,
@@ -59,7 +60,7 @@ struct InboundStream {
 impl PeerAcceptor {
     pub(crate) fn new(
         peers: Arc<PeerConnections>,
-        answers: Option<(JoinService, Arc<dyn Reporter>)>,
+        answers: Option<(Answerer, Arc<dyn Reporter>)>,
     ) -> Self {
         let files = usize::try_from(files_max()).unwrap_or(usize::MAX);
         let max = (files / 16).clamp(64, HANDSHAKES_MAX);
@@ -80,6 +81,9 @@ impl PeerAcceptor {
                 if let HandshakeError::Hello(node::peer::hello::HelloError::Cluster(other)) = why {
                     self.peers.counted.other_cluster.record(other, from.ip());
                 }
+                if let HandshakeError::Refused(LinkRefusal::OtherIdentity) = why {
+                    self.peers.counted.other_cluster.record(self.peers.identity.cluster, from.ip());
+                }
                 warn!(%from, %why, "rejected a connection on the peer port");
             }
         }
@@ -92,7 +96,7 @@ impl PeerAcceptor {
         secure: bool,
         from: SocketAddr,
     ) -> Result<Option<(Stream, Hello, Arc<RemoteNode>)>, HandshakeError> {
-        let PeerConnections { options, identity, bootstrap_guard, .. } = &*self.peers;
+        let PeerConnections { options, identity, starter, .. } = &*self.peers;
         socket::tune_peer(&socket, options.silence)?;
         let exchange = async {
             let security = options.tls.security.as_deref().filter(|_| secure);
@@ -100,11 +104,12 @@ impl PeerAcceptor {
             let accepted = accepted.await.map_err(|_| HandshakeError::Slow)?;
             let mut connection = accepted.map_err(HandshakeError::before_hello)?;
             let admit = |hello: &Hello, peer: Option<&_>| {
-                if let Some(guard) = bootstrap_guard
-                    && admission::is_of_a_node(peer, &options.tls)
-                    && guard.refuses(hello, identity.incarnation, from.ip())
-                {
-                    return Err(HandshakeError::EarlierCluster(hello.node));
+                admission::check_kind(peer, &options.tls).map_err(HandshakeError::Certificate)?;
+                if let Some(starter) = starter {
+                    let from = from.ip().to_string();
+                    starter
+                        .input(|it, now| it.on_hello(now, hello, &from))
+                        .map_err(HandshakeError::Refused)?;
                 }
                 self.peers.admit(hello.node, peer).map_err(HandshakeError::Certificate)?;
                 let remote =
@@ -116,9 +121,18 @@ impl PeerAcceptor {
             };
             let hello = handshake::as_callee(&mut connection, *identity, admit).await?;
             match &self.answers {
-                _ if hello.cluster != JOINING.cluster => return Ok(Some((connection, hello))),
+                _ if hello.cluster != JOINING.cluster => {
+                    let introduced =
+                        handshake::introduce(&mut connection, starter.as_deref(), &hello, false);
+                    timeout(HELLO_TIMEOUT, introduced)
+                        .await
+                        .map_err(|_| HandshakeError::Slow)??;
+                    return Ok(Some((connection, hello)));
+                }
                 Some((joins, _)) if hello.node == JOINING.node => {
-                    joins.answer(&mut connection, &self.peers).await?
+                    joins
+                        .answer(&mut connection, identity.hello(JOINING.node, JOINING.class))
+                        .await?
                 }
                 Some((_, reporter)) => {
                     report::answer(&mut connection, hello, &self.peers, &**reporter).await?

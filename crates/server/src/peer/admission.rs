@@ -22,9 +22,14 @@ pub(super) fn check<'a>(
     check_with(peer, tls, |peer| urls.any(|url| peer.covers(url.host())))
 }
 
-/// Whether the certificate could be that of a node, at whatever host.
-pub(super) fn is_of_a_node(peer: Option<&Peer>, tls: &PeerTls) -> bool {
-    check_with(peer, tls, |_| true).is_ok()
+/// Checks that the certificate could be that of a node, at whatever host.
+pub(super) fn check_kind(peer: Option<&Peer>, tls: &PeerTls) -> Result<(), String> {
+    check_with(peer, tls, |_| true)
+}
+
+/// Whether it is that of a node at this URL: a [`startup::Credential`].
+pub(crate) fn covers(peer: Option<&Peer>, tls: &PeerTls, url: &str) -> bool {
+    check_with(peer, tls, |peer| peer.covers(Target::new(url).host())).is_ok()
 }
 
 /// Lets the node dial itself in memory at each of its secure peer URLs, with the checks of a real connection. Returns

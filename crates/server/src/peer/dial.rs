@@ -28,7 +28,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// A peer that has refused this many attempts in a row is down for long, and is dialled less often. When it starts, its
 /// own connection ends the pause.
 const REFUSALS_MAX: u32 = 20;
-const PAUSE_WHEN_DOWN: Duration = Duration::from_secs(5);
+const PAUSE_WHEN_DOWN: Duration = Duration::from_secs(1);
 
 /// A connection that lasts this long resets the back-off.
 const GOOD_AFTER: Duration = Duration::from_secs(1);
@@ -178,7 +178,9 @@ async fn call(
     let registered = *to.registered.borrow();
     let hello =
         Hello { registered: registered.map(Into::into), ..peers.identity.hello(to.id, class) };
-    let incarnation = handshake::as_caller(&mut connection, hello).await?;
+    let theirs = handshake::as_caller(&mut connection, hello).await?;
+    handshake::introduce(&mut connection, peers.starter.as_deref(), &theirs, true).await?;
+    let incarnation = theirs.incarnation;
     if class == Class::Urgent {
         to.incarnation.send_replace(Some(incarnation));
     }

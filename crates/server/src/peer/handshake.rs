@@ -1,6 +1,7 @@
 //! The handshake in which both ends of a peer connection identify themselves.
 
 use super::peers::{HELLO_TIMEOUT, LocalIdentity};
+use crate::lane::starter::Starter;
 use base::{ClusterId, Incarnation, NodeId};
 use node::event::Class;
 use node::peer::hello::{Hello, HelloError};
@@ -14,6 +15,9 @@ use tokio::time::timeout;
 const TLS_HANDSHAKE: u8 = 0x16;
 const HTTP: u8 = b'H';
 
+/// Room for the URLs of a member, of the founders and of some other nodes.
+const INTRODUCTION_BYTES_MAX: usize = 32 << 10;
+
 /// The hello of a node that has no cluster yet. No cluster has the id zero.
 pub(super) const JOINING: Hello = Hello {
     cluster: ClusterId(0),
@@ -22,6 +26,7 @@ pub(super) const JOINING: Hello = Hello {
     to: NodeId(0),
     class: Class::Urgent,
     registered: None,
+    introduces: false,
 };
 
 /// In place of the receiver in a response: the caller is not the process that answers at its member's peer URL.
@@ -46,10 +51,8 @@ pub(super) enum HandshakeError {
     Slow,
     #[error("the node {0} is not a member")]
     UnknownNode(NodeId),
-    #[error(
-        "the node {0} expects another disk here, so it may belong to an earlier cluster with the same id"
-    )]
-    EarlierCluster(NodeId),
+    #[error("{0}")]
+    Refused(startup::LinkRefusal),
     #[error("it has another disk than the registered one")]
     OtherDisk,
     #[error("too many handshakes at once")]
@@ -58,8 +61,6 @@ pub(super) enum HandshakeError {
     Dns(#[from] tls::DnsFailure),
     #[error("{why}; its address may be out of date, because {dns}")]
     StaleAddress { why: Box<Self>, dns: tls::DnsFailure },
-    #[error("it asks to join, but {0}")]
-    Join(String),
     #[error(
         "two processes run as the member {0}, and the other one answers at its peer URL; stop one of them"
     )]
@@ -78,22 +79,18 @@ impl HandshakeError {
     }
 }
 
-/// The dialling side sends first, and learns the incarnation of the other. The caller applies the timeout.
+/// The dialling side sends first, and gets the hello of the other. The caller applies the timeout.
 pub(super) async fn as_caller(
     connection: &mut Stream,
     own: Hello,
-) -> Result<Incarnation, HandshakeError> {
+) -> Result<Hello, HandshakeError> {
     connection.write_all(&own.encode()).await?;
     let theirs = read_hello(connection).await?;
     if theirs.to == DUPLICATE {
         return Err(HandshakeError::Duplicate(own.node));
     }
     theirs.check(&own)?;
-    if theirs.node == own.to {
-        Ok(theirs.incarnation)
-    } else {
-        Err(HelloError::WrongNode(theirs.node).into())
-    }
+    if theirs.node == own.to { Ok(theirs) } else { Err(HelloError::WrongNode(theirs.node).into()) }
 }
 
 /// The accepting side responds even to a hello that it rejects, so that the other node can log the reason. It does
@@ -120,6 +117,23 @@ pub(super) async fn as_callee(
         Ok(theirs)
     };
     timeout(HELLO_TIMEOUT, exchange).await.unwrap_or(Err(HandshakeError::Slow))
+}
+
+/// Exchanges introductions after the hellos, if both sides can, and has the other one judged. The caller applies the timeout.
+pub(super) async fn introduce(
+    connection: &mut Stream,
+    starter: Option<&Starter>,
+    theirs: &Hello,
+    is_caller: bool,
+) -> Result<(), HandshakeError> {
+    let Some(starter) = starter.filter(|_| theirs.introduces) else { return Ok(()) };
+    let own = starter.machine().introduction();
+    send(connection, Vec::new(), &own).await?;
+    let other =
+        receive(connection, INTRODUCTION_BYTES_MAX).await.map_err(HandshakeError::before_hello)?;
+    starter
+        .input(|it, now| it.on_link(now, theirs.node, &other, is_caller))
+        .map_err(HandshakeError::Refused)
 }
 
 pub(super) async fn read_hello(connection: &mut Stream) -> Result<Hello, HandshakeError> {

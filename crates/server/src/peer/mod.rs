@@ -1,17 +1,16 @@
 //! Connections between nodes. Each node dials every other one once per traffic class, so that bulk traffic never
 //! delays a vote. Connections are one-way: the dialling side sends.
 //!
-//! Uses `lane` and the folders that it uses, and `auth` to list the members for a node that joins.
+//! Uses `lane` and the folders that it uses, and `auth` to add a node that joins.
 
 mod accept;
 pub(crate) mod admission;
-pub(crate) mod bootstrap_guard;
 mod dial;
 mod frame;
 mod handshake;
-pub(crate) mod join;
 mod link;
 mod peers;
+pub(crate) mod question;
 pub(crate) mod report;
 mod send_queue;
 

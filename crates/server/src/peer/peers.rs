@@ -1,11 +1,11 @@
 //! Tracks the other nodes and their send queues.
 
 use super::admission;
-use super::bootstrap_guard::BootstrapGuard;
 use super::link::LinkMonitor;
 use super::send_queue::SendQueue;
 use crate::lane::event_loop::Execution;
 use crate::lane::inbox::Inbox;
+use crate::lane::starter::Starter;
 use crate::metrics::{LiveMetrics, PeerMeter};
 use crate::os::clock::PeerClocks;
 use crate::transport::certificates::PeerTls;
@@ -17,7 +17,7 @@ use node::peer::hello::Hello;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 use tls::Target;
 use tokio::sync::{Notify, mpsc, watch};
@@ -46,6 +46,7 @@ impl LocalIdentity {
             to,
             class,
             registered: None,
+            introduces: true,
         }
     }
 }
@@ -74,10 +75,12 @@ pub(super) fn revoked(peer: Option<&tls::Peer>) -> impl Future<Output = ()> + Se
 pub(crate) struct PeerConnections {
     pub(super) identity: LocalIdentity,
     pub(super) options: PeerOptions,
-    pub(super) inbox: Arc<Inbox>,
+    pub(crate) inbox: Arc<Inbox>,
     pub(crate) clocks: Arc<PeerClocks>,
-    /// Only an initial member has one.
-    pub(crate) bootstrap_guard: Option<Arc<BootstrapGuard>>,
+    /// It judges the handshakes, and knows where peers have moved. Only tests of connections have none.
+    pub(crate) starter: Option<Arc<Starter>>,
+    /// The peers as the lane has named them.
+    of_lane: Mutex<Vec<Peer>>,
     pub(super) counted: LiveMetrics,
     remotes: RwLock<BTreeMap<NodeId, Arc<RemoteNode>>>,
     /// Peers still to be dialled; bounded by the number of peers.
@@ -208,7 +211,8 @@ impl PeerConnections {
             options,
             inbox,
             clocks: Arc::default(),
-            bootstrap_guard: None,
+            starter: None,
+            of_lane: Mutex::default(),
             counted,
             remotes: RwLock::default(),
             new_peers,
@@ -219,16 +223,26 @@ impl PeerConnections {
 
     /// Replaces the set of peers. Those with unchanged URLs keep their connections.
     pub(crate) fn replace(&self, peers: Vec<Peer>) {
-        if let Some(guard) = &self.bootstrap_guard {
-            guard.on_peers(&peers);
-        }
+        *self.of_lane.lock().unwrap_or_else(PoisonError::into_inner) = peers;
+        self.relocate();
+    }
+
+    /// Dials each peer where it is now.
+    pub(crate) fn relocate(&self) {
+        let of_lane = self.of_lane.lock().unwrap_or_else(PoisonError::into_inner);
+        let peers = self
+            .starter
+            .as_ref()
+            .map_or_else(|| of_lane.clone(), |it| it.machine().locate(&of_lane));
         let mut remotes = self.remotes.write().unwrap_or_else(PoisonError::into_inner);
         let mut before = std::mem::take(&mut *remotes);
         for peer in peers {
-            let same = before
-                .remove(&peer.id)
-                .filter(|remote| remote.urls.iter().map(Target::url).eq(&peer.urls))
-                .filter(|remote| remote.register(peer.registered));
+            let is_same = before.get(&peer.id).is_some_and(|remote| {
+                remote.urls.iter().map(Target::url).eq(&peer.urls)
+                    && remote.register(peer.registered)
+            });
+            // Any other stays behind, and is retired.
+            let same = if is_same { before.remove(&peer.id) } else { None };
             let remote = same.unwrap_or_else(|| {
                 let remote = Arc::new(RemoteNode::new(peer, &self.inbox, &self.counted));
                 // Fails only during shutdown.
@@ -249,12 +263,6 @@ impl PeerConnections {
     /// The number of peers.
     pub(super) fn count(&self) -> usize {
         self.remotes.read().unwrap_or_else(PoisonError::into_inner).len()
-    }
-
-    /// The URLs of all peers.
-    pub(crate) fn urls(&self) -> Vec<String> {
-        let remotes = self.remotes.read().unwrap_or_else(PoisonError::into_inner);
-        remotes.values().flat_map(|it| &it.urls).map(|it| it.url().to_owned()).collect()
     }
 
     /// The peer with this id.

@@ -16,15 +16,16 @@ use crate::metrics::events::{
 use crate::os::clock;
 use crate::peer::PeerConnections;
 use crate::runtime::timing::{LoopTimes, RequestTimes};
-use base::{GroupId, NodeId, RequestId, Time, WatchKey};
+use base::{GroupId, Index, NodeId, RequestId, Time, WatchKey};
 use journal::disk::DiskOp;
 use node::event::EncryptionStatus;
 use node::event::{
-    Action, ClientInput, ClientOutput, ConnectionId, Event, Events, Failover, Note, RequestError,
-    Response, WatchEvent,
+    Action, ClientInput, ClientOutput, ConnectionId, Event, Events, Failover, Halt, Note,
+    RequestError, Response, WatchEvent,
 };
 use node::job::Job;
 use node::lane::Lane;
+use startup::View;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, SyncSender};
@@ -64,6 +65,9 @@ pub(crate) struct Driver {
     pub(crate) writing: usize,
     pub(crate) under_load_until: Time,
     pub(crate) last_turn: Time,
+    /// When the node's start has last seen the lane, and how far the metadata was applied then.
+    pub(crate) viewed_at: Time,
+    pub(crate) viewed_index: Option<Index>,
     /// The actions of a turn; kept to reuse the allocation.
     pub(crate) out: Vec<Action>,
 }
@@ -105,6 +109,13 @@ impl EventLoop for Driver {
         if took > self.slow_apply && !self.slow_apply.is_zero() {
             self.metrics.counted.slow_applies.inc();
             warn!(took_ms = took.as_millis() as u64, "one turn of the event loop was slow");
+        }
+        let applied = self.lane.applied(GroupId::METADATA);
+        if now.since(self.viewed_at) >= View::INTERVAL || applied != self.viewed_index {
+            self.viewed_at = now;
+            self.viewed_index = applied;
+            let view = View::of(&self.lane, now);
+            self.node_view.starter.input(|it, now| it.on_view(now, view));
         }
         self.perform()?;
         self.metrics.counted.loop_busy.inc_by(clock::now().since(now).as_secs_f64());
@@ -180,13 +191,28 @@ impl Driver {
                     }
                 }
                 Action::Note(note) => self.note(&note),
-                Action::Halt(halt) => halted = Err(halt.into()),
+                Action::Halt(halt) => halted = self.on_halt(halt),
             }
         }
         self.out = out;
         self.waiting.wake();
         self.waiting.event_batch.end();
         halted
+    }
+
+    /// A halt that is no fault goes to the node's start, which decides what follows.
+    fn on_halt(&self, halt: Halt) -> Result<(), ServerError> {
+        match halt {
+            Halt::Disk(error) => return Err(ServerError::Disk(error)),
+            Halt::UnknownCommand { group, index } => {
+                return Err(ServerError::UnknownCommand { group, index });
+            }
+            Halt::Version(why) => return Err(ServerError::Version(why)),
+            Halt::Removed => self.node_view.starter.input(|it, _| it.on_removed()),
+            Halt::Rejoin(joining) => self.node_view.starter.input(|it, _| it.on_replaced(*joining)),
+        }
+        self.left.send_replace(true);
+        Ok(())
     }
 
     fn count_failure(&self, id: RequestId, why: RequestError) {

@@ -1,13 +1,11 @@
 //! Starts and stops the components of a server in the right order.
 
-use crate::auth::audit::Audit;
 use crate::auth::authenticator::Authenticator;
 use crate::auth::authenticator::logins::Logins;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::gate::Gate;
 use crate::auth::probe::Probe;
 use crate::auth::service::consul::ConsulKeyspace;
-use crate::config::AuditConfig;
 use crate::config::ServerFile;
 use crate::config::{Listen, ServerConfig, origin_in};
 use crate::error::ServerError;
@@ -18,40 +16,37 @@ use crate::lane::inbox::Inbox;
 use crate::lane::inbox::turns::LaneEnd;
 use crate::lane::item::InboxItem;
 use crate::lane::node_view::NodeView;
+use crate::lane::starter::Starter;
 use crate::metrics::Metrics;
 use crate::os::clock;
 use crate::os::disk::RealDisk;
-use crate::os::former_member::set_aside;
 use crate::os::layout;
-use crate::os::process::raise_file_limit;
 use crate::os::socket;
 use crate::os::threads;
 use crate::os::threads::{Breakdown, Handle};
 use crate::os::watch_runtime::watch_runtime;
 use crate::peer::admission::keep_rehearsing;
-use crate::peer::bootstrap_guard::{BootstrapGuard, age_of};
-use crate::peer::join::{JoinService, detect_removal, find_current_id};
+use crate::peer::question::Answerer;
 use crate::peer::{LocalIdentity, NewPeers, PeerAcceptor, PeerConnections, PeerOptions, dial};
 use crate::runtime::driver::{DIVERGED, Driver, Waiters};
 use crate::runtime::log_thread;
 use crate::runtime::server_file::FileFollower;
+use crate::runtime::start_driver::{Next, Seeds, StartDriver, error_of};
 use crate::runtime::work_thread;
-use crate::transport::certificates::TlsContexts;
+use crate::transport::certificates::{PeerTls, TlsContexts};
 use crate::transport::listen;
 use crate::transport::listen::{Bound, Listeners};
 use agent_runtime::{Store, StoreError};
 use base::limits::STATE_BYTES_MAX;
-use base::{ClusterId, KeyspaceId, Time};
+use base::{KeyspaceId, Time};
 use encryption::MasterKeys;
 use ingress::task;
-use metadata::bootstrap::MemberSpec;
-use node::event::Event;
+use node::event::{Action, Event};
 use node::lane::Lane;
 use node::lane::boot::{BootOptions, Booted, Supported, Timing, boot};
-use rustix::fs::{Access, access};
+use startup::{End, Return};
 use std::io;
 use std::mem::take;
-use std::path::Path;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -81,7 +76,9 @@ pub struct Server {
     /// Set once the sockets are served.
     probe: Option<Probe>,
     agent: Option<Arc<agent_runtime::Runtime>>,
-    peers: Arc<PeerConnections>,
+    starter: Arc<Starter>,
+    /// The task of the node's start, once the sockets are served.
+    next: Mutex<Option<JoinHandle<Next>>>,
     /// The lane's thread comes first: the others exit when it drops their queues.
     threads: Vec<Handle>,
     services: Option<JoinHandle<()>>,
@@ -99,60 +96,22 @@ struct Shared {
     metrics: Arc<Metrics>,
 }
 
-/// Runs a node until `supervise` returns, then shuts it down gracefully: transfers leadership, stops accepting, drains
-/// requests and finishes the last disk operation. After [`ServerError::Rejoin`] the caller runs it again.
-pub async fn run(
-    config: ServerConfig,
-    supervise: impl AsyncFnOnce(&Server),
-) -> Result<(), ServerError> {
-    raise_file_limit();
-    let copy = config.clone();
-    let starting = tokio::task::spawn_blocking(move || Server::start(&copy));
-    let server = starting.await.map_err(|_| ServerError::BrokeDown("starting"))??;
-    let outcome = tokio::select! {
-        () = supervise(&server) => Ok(()),
-        error = server.ended() => Err(error),
-        Some(rejoin) = find_current_id(&config) => Err(rejoin),
-        Some(error) = async { detect_removal(server.probe.as_ref()?, &config.data_dir).await } => Err(error),
-        Some(error) = server.follow_file(&config) => Err(error),
-        Some(error) = async { server.peers.bootstrap_guard.as_ref()?.detect_earlier_cluster().await } => Err(error),
-    };
-    let is_removed = matches!(outcome, Err(ServerError::Removed));
-    if is_removed && let Some(probe) = &server.probe {
-        probe.on_removed();
-    }
-    let peer_urls = server.peers.urls();
-    let stopping = tokio::task::spawn_blocking(move || server.stop());
-    stopping.await.map_err(|_| ServerError::BrokeDown("stopping"))?;
-    if is_removed && let Some(path) = config.removed_dir {
-        info!(directory = %path.display(), "this node was removed from its cluster, and moves its data aside");
-        set_aside(&config.data_dir, &path, &peer_urls)
-            .map_err(|why| ServerError::Directory { path, why })?;
-    }
-    outcome
+/// The start of a node, which outlasts the runs of its lane.
+#[derive(Clone, Debug)]
+pub(super) struct Start {
+    pub(super) starter: Arc<Starter>,
+    pub(super) seeds: Option<Arc<dyn Seeds>>,
 }
 
-/// Finds the usual reasons why a new node would not start, without creating its data directory.
-///
-/// # Errors
-/// An address cannot be bound, a certificate or key cannot be used, or the directory or the audit log cannot be written.
-pub fn check_start(config: &ServerConfig) -> Result<(), ServerError> {
-    Listeners::bind(config)?;
-    TlsContexts::load(config)?;
-    let authenticator = Authenticator::new(ClusterId(0), &config.token_kind)?;
-    // Start scripts for etcd take what they find in the data directory for a member.
-    let is_outside =
-        |it: &AuditConfig| it.file.as_ref().is_some_and(|it| !it.starts_with(&config.data_dir));
-    if let Some(policy) = config.audit.clone().filter(is_outside) {
-        Audit::open(policy, Arc::new(authenticator), Default::default())?;
-    }
-    let existing = config.data_dir.ancestors().find(|it| it.exists()).unwrap_or(Path::new(""));
-    access(existing.join("."), Access::WRITE_OK)
-        .map_err(|why| ServerError::Directory { path: config.data_dir.clone(), why: why.into() })
+/// A lane that its node's start has seen, with what both have asked for since.
+struct ClearedLane {
+    lane: Lane,
+    out: Vec<Action>,
+    start_actions: Vec<startup::Action>,
 }
 
 impl Server {
-    /// Starts a node on the addresses of its configuration.
+    /// Starts a node on the addresses of its configuration, from its data or as a founder. [`crate::run`] also joins.
     pub fn start(config: &ServerConfig) -> Result<Self, ServerError> {
         let listeners = Listeners::bind(config)?;
         Self::start_on(config, listeners)
@@ -166,33 +125,47 @@ impl Server {
     /// Like [`Self::start_on`], with these HTTP routes on the client ports.
     pub(crate) fn start_with(
         config: &ServerConfig,
+        listeners: Listeners,
+        routes: axum::Router<Dispatcher>,
+    ) -> Result<Self, ServerError> {
+        let starter = Arc::new(Starter::new(config)?);
+        if let Some(startup::Action::End(end)) = starter.machine().poll(clock::now()).pop() {
+            return Err(error_of(end, &config.data_dir));
+        }
+        Self::start_by(Start { starter, seeds: None }, config, listeners, routes)
+    }
+
+    pub(super) fn start_by(
+        Start { starter, seeds }: Start,
+        config: &ServerConfig,
         mut listeners: Listeners,
         routes: axum::Router<Dispatcher>,
     ) -> Result<Self, ServerError> {
         let transport = TlsContexts::load(config)?;
         let root_password = config.root_password()?;
-        let age = age_of(&config.data_dir)?;
-        let (disk, booted, agent_files) = open(config)?;
+        let (disk, booted, agent_files) = open(config, &starter)?;
         let Booted { lane, cluster, me, incarnation, peers, damaged, .. } = booted;
+        let ClearedLane { lane, out, start_actions } = clear(lane, &starter, config)?;
         let inbox = Arc::new(Inbox::new());
-        let node_view = Arc::new(NodeView::new(cluster, me));
+        let node_view = Arc::new(NodeView::new(cluster, me, Arc::clone(&starter)));
         let identity = LocalIdentity { cluster, me, incarnation };
         let metrics = Arc::new(Metrics::new(me, config, transport.shown()));
         let agent = frontend::open_agent(config, &agent_files, &metrics.counted.agent)?;
         metrics.counted.damaged_checkpoints.inc_by(damaged.len() as u64);
         let silence = socket::peer_silence(config.election);
         let options = PeerOptions { silence, tls: transport.peer.clone() };
-        let (mut peers, new_peers) =
-            PeerConnections::new(identity, options, peers, &inbox, &metrics.counted);
-        peers.bootstrap_guard = BootstrapGuard::new(&config.data_dir, age).map(Arc::new);
-        let peers = Arc::new(peers);
+        let (mut connections, new_peers) =
+            PeerConnections::new(identity, options, Vec::new(), &inbox, &metrics.counted);
+        connections.starter = Some(Arc::clone(&starter));
+        connections.replace(peers);
+        let peers = Arc::new(connections);
 
         let authenticator = Authenticator::new(cluster, &config.token_kind)?
             .with_clocks(me, Arc::clone(&peers.clocks))
             .with_certificate_users(config.client_cert_auth);
         let authenticator = Arc::new(authenticator);
         let shared = Shared { inbox, peers, node_view, authenticator, metrics };
-        let mut server = Self::start_threads(config, disk, lane, shared.clone())?;
+        let mut server = Self::start_threads(config, disk, lane, out, shared.clone())?;
         let Shared { inbox, peers, node_view, authenticator, metrics } = shared;
 
         let watch_runtime = server
@@ -227,8 +200,14 @@ impl Server {
         task::spawn(keep_sampling(probe.clone()));
         task::spawn(keep_rehearsing(probe.clone()));
         let dashboard = Dashboard::new(config, probe.clone(), Arc::clone(&peers)).map(Arc::new);
+        if config.policy.after_removal == Return::AtStart {
+            task::spawn(confirm_membership(probe.clone()));
+        }
+        let driver =
+            StartDriver::new(starter, transport.peer.clone(), seeds, Some(Arc::clone(&peers)));
+        *server.next.get_mut() = Some(task::spawn(driver.run(start_actions)));
         // Peers first: a cluster that has no leader cannot serve its clients.
-        let clients = serve_peers(take(&mut listeners.peer), config, peers, new_peers, &probe)
+        let clients = serve_peers(take(&mut listeners.peer), peers, new_peers, &probe)
             .and_then(|()| client_listeners(listeners, config, &transport, dashboard))
             .map_err(ServerError::Threads)?;
         server.services = Some(task::spawn(frontend::serve(clients, dispatcher, options)));
@@ -242,6 +221,7 @@ impl Server {
         config: &ServerConfig,
         disk: RealDisk,
         lane: Lane,
+        out: Vec<Action>,
         shared: Shared,
     ) -> Result<Self, ServerError> {
         let Shared { inbox, peers, node_view, authenticator, metrics } = shared;
@@ -260,12 +240,13 @@ impl Server {
         let (log, log_thread) =
             log_thread::start(disk, Arc::clone(&inbox), Arc::clone(&metrics), breakdown.clone())
                 .map_err(ServerError::Threads)?;
+        let starter = Arc::clone(&node_view.starter);
         let driver = Driver {
             lane,
             log,
             work,
             reads,
-            peers: Arc::clone(&peers),
+            peers,
             node_view,
             authenticator,
             metrics,
@@ -276,7 +257,9 @@ impl Server {
             writing: 0,
             under_load_until: Time::ZERO,
             last_turn: Time::ZERO,
-            out: Vec::new(),
+            viewed_at: Time::ZERO,
+            viewed_index: None,
+            out,
         };
         driver.on_encryption(&driver.lane.encryption());
         let end = LaneEnd::new(&inbox, driver);
@@ -290,7 +273,8 @@ impl Server {
             ended: Mutex::new(ended),
             probe: None,
             agent: None,
-            peers,
+            starter,
+            next: Mutex::default(),
             threads,
             services: None,
             runtime: None,
@@ -312,7 +296,7 @@ impl Server {
     }
 
     /// Once the node is ready, follows its `zoo.cfg`, if it has one.
-    async fn follow_file(&self, config: &ServerConfig) -> Option<ServerError> {
+    pub(super) async fn follow_file(&self, config: &ServerConfig) -> Option<ServerError> {
         let follower =
             FileFollower::new(config, config.server_file.as_ref()?, self.probe.as_ref()?);
         self.ready().await.then_some(())?;
@@ -347,9 +331,10 @@ impl Server {
         }
     }
 
-    /// Has this node removed if `kept` running servers stay. If it is, [`run`] ends before this returns.
+    /// Has this node removed if `kept` running servers stay. If it is, [`crate::run`] ends before this returns.
     pub async fn leave(&self, kept: usize) {
         let Some(probe) = &self.probe else { return };
+        self.starter.machine().on_confirmed();
         // At version 1 nothing keeps servers that get a signal together above `kept`.
         if !probe.node_status().await.is_ok_and(|it| it.version.cluster >= model::Version::V2) {
             return info!("this server stays a member until `trimaran upgrade finish`");
@@ -362,13 +347,17 @@ impl Server {
         }
     }
 
-    /// Waits until a quorum has confirmed that this node is a member which is not leaving, or it is asked to leave.
-    pub async fn confirmed(&self) {
-        while let Some(probe) = &self.probe
-            && !probe.is_past_earlier_removals().await
-        {
-            tokio::time::sleep(CONFIRM_INTERVAL).await;
+    /// Waits until the lane must stop.
+    pub(super) async fn next(&self) -> Result<Next, ServerError> {
+        let task = self.next.lock().await.take().ok_or(ServerError::BrokeDown("starting"))?;
+        let next = tokio::select! {
+            error = self.ended() => return Err(error),
+            next = task => next.map_err(|_| ServerError::BrokeDown("starting"))?,
+        };
+        if let (Next::End(End::Removed { .. }), Some(probe)) = (&next, &self.probe) {
+            probe.on_removed();
         }
+        Ok(next)
     }
 
     /// Waits for a fatal error and returns it.
@@ -389,6 +378,8 @@ impl Server {
             // Clients that remain after the grace period are disconnected.
             let _ = runtime.block_on(async { tokio::time::timeout(GRACE, services).await });
         }
+        let record = self.starter.machine().record().clone();
+        self.starter.store(&record);
     }
 }
 
@@ -409,8 +400,51 @@ impl Drop for Server {
     }
 }
 
+/// Shows a new lane to the node's start. An ordinary member is cleared here, so it refuses no request.
+fn clear(
+    mut lane: Lane,
+    starter: &Starter,
+    config: &ServerConfig,
+) -> Result<ClearedLane, ServerError> {
+    let unreadable = || ServerError::Directory {
+        path: config.data_dir.clone(),
+        why: io::ErrorKind::InvalidData.into(),
+    };
+    let origin = origin_in(&config.data_dir).ok_or_else(unreadable)?;
+    let mut out = Vec::new();
+    let mut start_actions = Vec::new();
+    let mut machine = starter.machine();
+    machine.on_booted(clock::now(), origin, &mut lane, &mut out);
+    loop {
+        let actions = machine.poll(clock::now());
+        if actions.is_empty() {
+            return Ok(ClearedLane { lane, out, start_actions });
+        }
+        for action in actions {
+            match action {
+                startup::Action::Store(record) => machine.on_stored(starter.store(&record)),
+                startup::Action::Clear(it) => {
+                    lane.step(clock::now(), Event::Clearance(it.into()), &mut out)
+                }
+                other => start_actions.push(other),
+            }
+        }
+    }
+}
+
+/// Tells the node's start once a quorum has said that it is a member.
+async fn confirm_membership(probe: Probe) {
+    while !probe.is_confirmed().await {
+        tokio::time::sleep(CONFIRM_INTERVAL).await;
+    }
+    probe.dispatcher.node_view().starter.machine().on_confirmed();
+}
+
 /// Opens the data directory and boots the node from it.
-fn open(config: &ServerConfig) -> Result<(RealDisk, Booted, Store), ServerError> {
+fn open(
+    config: &ServerConfig,
+    starter: &Starter,
+) -> Result<(RealDisk, Booted, Store), ServerError> {
     let master_keys = config.master_keys()?;
     let agent_failure = |why: StoreError| ServerError::Agent(why.to_string());
     let agent_files = Store::open(config.data_dir.join(layout::AGENT), master_keys.clone());
@@ -421,7 +455,12 @@ fn open(config: &ServerConfig) -> Result<(RealDisk, Booted, Store), ServerError>
     crate::offline::zookeeper_start::take_over(&mut disk, config)?;
     // Before the data is loaded, which may be what ends the process.
     warn_of_little_memory(config);
-    let booted = boot(&mut disk, &boot_options(config, master_keys), clock::now());
+    let known_peers = starter.machine().known_peers();
+    let booted = boot(
+        &mut disk,
+        &BootOptions { known_peers, ..boot_options(config, master_keys) },
+        clock::now(),
+    );
     let booted = booted.map_err(ServerError::Boot)?;
     // A full disk must not keep the node from starting.
     if let Err(why) = layout::mark_initialized(&config.data_dir) {
@@ -461,14 +500,10 @@ fn warn_of_little_memory(config: &ServerConfig) {
 }
 
 fn boot_options(config: &ServerConfig, master_keys: Option<MasterKeys>) -> BootOptions {
-    let member = |(name, peer_urls): &(String, Vec<String>)| MemberSpec {
-        name: name.clone(),
-        peer_urls: peer_urls.clone(),
-    };
     BootOptions {
         name: config.name.clone(),
         token: config.token.clone(),
-        members: config.initial_cluster.iter().map(member).collect(),
+        members: config.startup().founders,
         protocol: config.protocol,
         quorums: config.quorums.clone(),
         joining: config.joining.clone(),
@@ -516,19 +551,16 @@ fn start_lane(lane: LaneEnd, breakdown: Breakdown) -> io::Result<Handle> {
 /// Accepts the connections of peers, and dials them.
 fn serve_peers(
     listeners: Vec<Bound>,
-    config: &ServerConfig,
     peers: Arc<PeerConnections>,
     new_peers: NewPeers,
     probe: &Probe,
 ) -> io::Result<()> {
     let reporter = Arc::new(NodeReporter(probe.clone()));
-    let token = origin_in(&config.data_dir).map(|it| it.token).unwrap_or_default();
-    let joins = JoinService {
-        probe: probe.clone(),
-        token,
-        file: config.server_file.clone(),
-        data_dir: config.data_dir.clone(),
-        readmits: config.consul.servers_kept.is_some(),
+    let starter = Arc::clone(&probe.dispatcher.node_view().starter);
+    let joins = Answerer {
+        starter,
+        tls: PeerTls::clone(&probe.dispatcher.peer_tls),
+        probe: Some(probe.clone()),
     };
     let calls = Arc::new(PeerAcceptor::new(Arc::clone(&peers), Some((joins, reporter))));
     for bound in listeners {

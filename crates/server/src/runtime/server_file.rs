@@ -3,18 +3,20 @@
 use crate::auth::probe::Probe;
 use crate::config::{ServerConfig, ServerFile};
 use crate::error::ServerError;
-use crate::peer::join::has_other_cluster;
+use crate::peer::question::ask;
 use api::zookeeper::wanted_line;
 use base::ClusterId;
 use futures_util::future::join_all;
 use model::servers::{Leaving, Reconfiguration, ServerList};
 use node::request::MemberChange;
+use startup::{Outcome, Question};
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
-use tokio::time::sleep;
+use tls::Target;
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 /// How often the file is compared with the members.
@@ -92,7 +94,18 @@ impl<'a> FileFollower<'a> {
         let strangers = self.file.strangers(list);
         let own = list.servers.iter().find(|it| it.number == self.file.own.number);
         let own_url = &own.unwrap_or(&self.file.own).peer_url;
-        let asked = strangers.iter().map(|it| has_other_cluster(self.config, own_url, it, cluster));
+        let peer_urls = vec![own_url.clone()];
+        let question =
+            Question { peer_urls, is_check: true, asks_for_cluster: true, ..Question::default() };
+        let has_other_cluster = async |url: &str| {
+            let reply = timeout(
+                INTERVAL * 2,
+                ask(&self.probe.dispatcher.peer_tls, &Target::new(url), &question),
+            )
+            .await;
+            matches!(reply.map(|it| it.outcome), Ok(Outcome::Answered { hello, answer }) if answer.has_begun && hello.cluster != cluster)
+        };
+        let asked = strangers.iter().map(|it| has_other_cluster(&it.peer_url));
         let answers = join_all(asked).await;
         let (other, _) = strangers.iter().zip(answers).find(|(_, is_other)| *is_other)?;
         let text = format!(

@@ -292,8 +292,11 @@ fn run_returns_ok_on_shutdown_and_keeps_the_data() {
     world.ready();
     world.nodes[0].stop();
     let config = world.nodes[0].config.clone();
-    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
-    let running = world.runtime.spawn(server::run(config, async move |_| drop(stopped.await)));
+    let (stop, mut stopped) = tokio::sync::mpsc::unbounded_channel::<()>();
+    let handle = world.runtime.handle().clone();
+    let run =
+        move || handle.block_on(server::run(config, None, async |_| _ = stopped.recv().await));
+    let running = world.runtime.spawn_blocking(run);
     world.put(0, "k", "v");
     stop.send(()).unwrap();
     world.run(running).unwrap().unwrap();

@@ -148,7 +148,15 @@ fn forged_member_removed_notices_do_not_remove_a_member() {
     let node = id("n1");
     let to = id("n3");
     let incarnation = Incarnation(1);
-    let hello = Hello { cluster, node, incarnation, to, class: Class::Urgent, registered: None };
+    let hello = Hello {
+        cluster,
+        node,
+        incarnation,
+        to,
+        class: Class::Urgent,
+        registered: None,
+        introduces: false,
+    };
     let mut line =
         TcpStream::connect(world.nodes[2].config.listen_peer[0].address.tcp().unwrap()).unwrap();
     line.set_read_timeout(Some(crate::world::LONG)).unwrap();
@@ -221,6 +229,7 @@ fn peer_port_accepts_only_member_certificates_or_allowed_names() {
                 to,
                 class: Class::Checkpoints,
                 registered: None,
+                introduces: false,
             };
             let unknown = Hello { node: NodeId(4711), ..known };
             for hello in [known, unknown] {

@@ -8,8 +8,8 @@ use std::path::PathBuf;
 ///
 /// This is unsafe: acknowledged writes that only the lost members had are lost, and this command cannot detect them.
 ///
-/// Stop the surviving members and copy their data directories to one machine. The directories are not modified. Without
-/// --into, the command only shows what they contain.
+/// Stop the surviving members and copy their data directories to one machine. Their data is not modified. Without
+/// --into or --in-place, the command only shows what they contain.
 #[derive(Parser, Debug)]
 #[command(name = "trimaran unsafe-recover", args_override_self = true)]
 pub(crate) struct RecoverArgs {
@@ -19,6 +19,9 @@ pub(crate) struct RecoverArgs {
     /// Create this data directory for the first member of the new cluster
     #[arg(long, value_name = "DIR")]
     pub(super) into: Option<PathBuf>,
+    /// Put the new member into the first directory, and keep the old one in its folder before-recovery
+    #[arg(long, conflicts_with = "into")]
+    pub(super) in_place: bool,
     /// Name of the new member
     #[arg(long, default_value = "default")]
     pub(super) name: String,

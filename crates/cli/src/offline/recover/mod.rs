@@ -23,7 +23,9 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let chosen = rescue::choose(&survivors).map_err(failure)?;
     write(&mut stdout(), print::survivors(format, &chosen))?;
     warn(&survivors, &chosen);
-    let Some(into) = &args.into else {
+    let in_place = args.directories.first().filter(|_| args.in_place);
+    let kept = in_place.map(|it| it.join("before-recovery"));
+    let Some(into) = args.into.as_ref().or(kept.as_ref()) else {
         note!("Nothing was changed. To create a cluster from this data, add --into NEW-DIR");
         return Ok(());
     };
@@ -40,9 +42,14 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
         args.raise,
     );
     let losses: String = made.lost.iter().map(describe_losses).collect();
+    let mut steps = next_steps(&args, into);
+    if let Some(directory) = in_place {
+        rescue::exchange(directory, into).map_err(failure)?;
+        steps = format!("with its usual command. The old data is in {}", into.display());
+    }
+    let into = in_place.unwrap_or(into);
     keep(into, &format!("{report}{losses}"))?;
     let dir = into.display();
-    let steps = next_steps(&args, into);
     write(
         &mut stdout(),
         format!("{losses}\nCreated cluster {} in {dir}. Start it:\n  {steps}\n", made.cluster),

@@ -13,6 +13,7 @@ pub(crate) mod users;
 pub(super) mod zookeeper;
 
 use super::flags::ServerArgs;
+use super::join::JoinAddresses;
 use crate::args::KeyArgs;
 use crate::args::RestoreArgs;
 use crate::args::duration;
@@ -21,10 +22,11 @@ use crate::failure::Failure;
 use crate::os::program::Program;
 use encryption::KeySource;
 use server::config::{
-    DashboardConfig, Guard, Keepalive, Listen, ProtocolKind, REQUEST_BYTES_MAX, ServerConfig,
-    TXN_OPS_MAX, awaits_peers, has_node, name_in,
+    DashboardConfig, Guard, Keepalive, Listen, MemberSpec, ProtocolKind, REQUEST_BYTES_MAX,
+    ServerConfig, TXN_OPS_MAX, awaits_peers, has_node, name_in,
 };
 use settings::Settings;
+use startup::{Permission, Policy, Return};
 use std::time::Duration;
 use tls::Options;
 
@@ -41,12 +43,8 @@ const GRPC_KEEPALIVE_MIN: Duration = Duration::from_secs(300);
 #[derive(Debug)]
 pub(crate) struct Resolved {
     pub(crate) config: ServerConfig,
-    /// Whether this node has no data and joins an existing cluster.
-    pub(crate) joins: bool,
     /// Members of the cluster to join.
-    pub(crate) join: Option<String>,
-    /// While this name resolves, the node may create the cluster instead of joining it.
-    pub(crate) bootstrap_signal: Option<String>,
+    pub(crate) join: JoinAddresses,
     /// The validity of generated certificates in years.
     pub(crate) validity: i64,
 }
@@ -55,7 +53,7 @@ pub(crate) fn resolve(args: &ServerArgs, settings: &Settings<'_>) -> Result<Reso
     let mut config = config(args, settings)?;
     let join = settings.of(&args.join, "join");
     let validity = security::validity(&args.tls, settings)?;
-    // A node with data ignores the bootstrap flags. As with etcd, the same command line keeps working while the
+    // A node with data takes only addresses from the bootstrap flags. As with etcd, the same command line keeps working while the
     // membership changes.
     let is_new = !has_node(&config.data_dir);
     // A zoo.cfg may still be corrected while its cluster has not begun.
@@ -70,11 +68,48 @@ pub(crate) fn resolve(args: &ServerArgs, settings: &Settings<'_>) -> Result<Reso
         && !members(listed.as_deref().unwrap_or_default())?
             .iter()
             .any(|(name, _)| *name == config.name);
+    let named = named_members(&config, listed.as_deref());
     let is_existing =
         reads_members && begin(&mut config, listed.filter(|_| !is_later), args, settings)?;
-    let bootstrap_signal = signal.filter(|_| !is_later && !is_existing);
-    let joins = is_new && (is_existing || join.is_some());
-    Ok(Resolved { config, joins, join, bootstrap_signal, validity })
+    let permission = if is_existing || is_later {
+        Permission::Never
+    } else if signal.is_some() {
+        Permission::OnSignal
+    } else if join.is_some() {
+        Permission::Never
+    } else {
+        Permission::Listed
+    };
+    let has_address = settings.of(&args.listen_peer_urls, "listen-peer-urls").is_some()
+        || settings.of(&args.initial_advertise_peer_urls, "initial-advertise-peer-urls").is_some();
+    config.policy = Policy {
+        listed: named,
+        has_seeds: join.is_some(),
+        permission,
+        // `dev` knows whether its cluster exists.
+        listens_first: has_address && args.dev_relay.is_none(),
+        after_removal: if config.server_file.is_some() { Return::WhenAdded } else { Return::Never },
+    };
+    let join = JoinAddresses { endpoints: settings.list(&args.join, "join"), own: None, signal };
+    Ok(Resolved { config, join, validity })
+}
+
+/// The members in the `zoo.cfg` or in `--initial-cluster`. A node with data starts whatever that flag says.
+fn named_members(config: &ServerConfig, initial_cluster: Option<&str>) -> Vec<MemberSpec> {
+    let all = match (&config.server_file, initial_cluster) {
+        (Some(file), _) => file
+            .all()
+            .into_iter()
+            .map(|it| (startup::server_name(it.number), vec![it.peer_url]))
+            .collect(),
+        (None, Some(text)) => members(text).unwrap_or_default(),
+        // A zoo.cfg without servers is that of a single one.
+        (None, None) if config.zookeeper.directories.is_some() => {
+            vec![(config.name.clone(), Vec::new())]
+        }
+        (None, None) => Vec::new(),
+    };
+    all.into_iter().map(|(name, peer_urls)| MemberSpec { name, peer_urls }).collect()
 }
 
 /// The configuration for a restored data directory. It matches that of a server with the same flags, so that server
@@ -132,7 +167,7 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
     let mut config = ServerConfig::new(&name, data_dir);
     config.advertise_client_urls =
         settings.advertise(&args.advertise_client_urls, "advertise-client-urls", &clients)?;
-    // `begin` is stricter. A node with data uses these only for its banner and its generated certificates.
+    // `begin` is stricter. A node with data that cannot tell its address keeps the one that it has.
     let advertised = settings.advertise(
         &args.initial_advertise_peer_urls,
         "initial-advertise-peer-urls",

@@ -171,8 +171,12 @@ pub(super) fn errors(cluster: &ClusterFacts) -> Found {
     let enough = cluster.health.state < HealthState::NoLeader;
     let findings = cluster.responding().flat_map(|(node, status)| {
         status.errors.iter().filter(own).map(|error| {
+            // A member names the remedy itself if that depends on its configuration.
+            let (error, own_remedy) = error.split_once("; try: ").unwrap_or((error, ""));
             let problem = format!("{}: {error}", node.name());
-            let (impact, remedy) = if error.starts_with(STALLED) {
+            let (impact, remedy) = if !own_remedy.is_empty() {
+                ("a node that was started does not serve", own_remedy.to_owned())
+            } else if error.starts_with(STALLED) {
                 let impact = "it acknowledges no writes, so they depend on the other disks";
                 (impact, format!("{LOOK}{}", if enough { STOP } else { "" }))
             } else if node.has_diverged() {

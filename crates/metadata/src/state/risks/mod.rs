@@ -222,6 +222,7 @@ const fn may_add_risk(change: &Change) -> bool {
         | Change::Silent { .. }
         | Change::Confirm(_)
         | Change::Move { .. }
+        | Change::Moved { .. }
         | Change::Describe { .. }
         | Change::DeleteKeyspace(_)
         | Change::Cleared { .. }

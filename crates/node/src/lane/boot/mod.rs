@@ -53,6 +53,7 @@ use model::servers::Server;
 pub const IDENTITY_FILE: &str = journal::identity::FILE;
 
 pub use crate::control::RepairPolicy;
+pub use journal::lost::DIVERGED_FILE;
 pub use journal::names::{BOOTSTRAPPED_FILE, IMPORTED_FILE, is_own as is_own_file};
 pub use metadata::member::Site;
 pub use metadata::version::Supported;
@@ -423,6 +424,7 @@ fn assemble(
         site: options.site.clone(),
         owner,
         client_urls,
+        new_peer_urls: Vec::new(),
         supported: options.supported,
         bootstrap,
         proposed_identity: base::ClusterIdentity(prng.next().max(1)),

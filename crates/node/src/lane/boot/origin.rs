@@ -1,5 +1,6 @@
 //! Describes how a data directory began, and recognises callers from an earlier cluster with the same ids.
 
+use super::error::BootError;
 use crate::event::Peer;
 use crate::peer::hello::Hello;
 use alloc::string::String;
@@ -15,6 +16,8 @@ pub struct Origin {
     pub cluster: ClusterId,
     /// Its node.
     pub node: NodeId,
+    /// Its disk.
+    pub incarnation: Incarnation,
     /// The token of the cluster.
     pub token: String,
     /// The members at that time.
@@ -46,13 +49,14 @@ impl Origin {
 }
 
 /// Reads the content of [`super::IDENTITY_FILE`].
-#[must_use]
-pub fn origin_in(identity: &Bytes) -> Option<Origin> {
-    let Identity { owner, bootstrap, .. } = identity::decode(identity).ok()?;
+pub fn origin_in(identity: &Bytes) -> Result<Origin, BootError> {
+    let Identity { owner, bootstrap, .. } =
+        identity::decode(identity).map_err(BootError::Identity)?;
     let peer = |it: identity::Member| Peer::new(it.node, it.name, it.peer_urls);
-    Some(Origin {
+    Ok(Origin {
         cluster: owner.cluster,
         node: owner.node,
+        incarnation: owner.incarnation,
         token: String::from_utf8_lossy(&bootstrap.token).into(),
         members: bootstrap.members.into_iter().map(peer).collect(),
         has_joined: bootstrap.joined,
@@ -70,6 +74,7 @@ mod tests {
         let origin = Origin {
             cluster: ClusterId(7),
             node: NodeId(1),
+            incarnation: own,
             token: String::new(),
             members: [1, 2].map(|id| Peer::new(NodeId(id), String::new(), Vec::new())).into(),
             has_joined: false,
@@ -81,6 +86,7 @@ mod tests {
             to: origin.node,
             class: Class::Urgent,
             registered: Some(Incarnation(4).into()),
+            introduces: false,
         };
         assert!(origin.is_disputed_by(&hello, own, false));
         let for_unknown_id = Hello { to: NodeId(8), ..hello };

@@ -2,7 +2,7 @@
 
 use super::leaders::LeaderReport;
 use crate::disk::fetch::Offer;
-use crate::event::{Class, Member, ReplacementObstacle};
+use crate::event::{Class, Member, Progress, ReplacementObstacle};
 use crate::peer::heartbeat::{GroupHeartbeat, NodeHeartbeat};
 use crate::peer::round_trip::Stamp;
 use crate::state::timeline::Timeline;
@@ -175,6 +175,8 @@ pub(crate) enum PeerMessage {
     },
     /// Timestamps for measuring round trips, sent with each heartbeat.
     Stamp(Stamp),
+    /// The progress of the sender's directory, sent with each heartbeat.
+    Progress(Progress),
     /// Asks for the receiver's log position, while the sender repairs its log.
     PositionQuery {
         /// Identifies the response.

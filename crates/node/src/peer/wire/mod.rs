@@ -67,6 +67,7 @@ const KIND_REPLACEMENT_REFUSED: u8 = 45;
 const KIND_SUCCESSOR: u8 = 46;
 const KIND_VALUE_REQUEST: u8 = 47;
 const KIND_VALUE_RESPONSE: u8 = 48;
+const KIND_PROGRESS: u8 = 49;
 
 /// In nanoseconds.
 const MICROSECOND: u64 = 1000;
@@ -175,6 +176,7 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
         PeerMessage::PositionAnswer(position) => put_position(frame, position),
         PeerMessage::Acknowledged(acknowledged) => put_acknowledged(frame, acknowledged),
         PeerMessage::RolledBack { ballot } => put_rolled_back(frame, *ballot),
+        PeerMessage::Progress(progress) => put_progress(frame, progress),
         PeerMessage::Timeline(timeline) => put_timeline(frame, timeline),
         PeerMessage::MemberAddress { node, urls } => {
             frame.put_u64(node.0);
@@ -370,6 +372,11 @@ fn put_acknowledged(frame: &mut Vec<u8>, acknowledged: &Acknowledged) -> u8 {
     put_number(frame, incarnation, KIND_ACKNOWLEDGED)
 }
 
+fn put_progress(frame: &mut Vec<u8>, progress: &crate::event::Progress) -> u8 {
+    model::codec::Codec::put(progress, frame);
+    KIND_PROGRESS
+}
+
 fn put_rolled_back(frame: &mut Vec<u8>, ballot: Ballot) -> u8 {
     put_ballot(frame, ballot);
     KIND_ROLLED_BACK
@@ -519,6 +526,7 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
         KIND_POSITION_RESPONSE => PeerMessage::PositionAnswer(take_position(body)?),
         KIND_ACKNOWLEDGED => PeerMessage::Acknowledged(take_acknowledged(body)?),
         KIND_ROLLED_BACK => PeerMessage::RolledBack { ballot: take_ballot(body)? },
+        KIND_PROGRESS => PeerMessage::Progress(model::codec::Codec::take(body)?),
         KIND_TIMELINE => PeerMessage::Timeline(Timeline::decode(body)?),
         KIND_MEMBER_ADDRESS => {
             PeerMessage::MemberAddress { node: NodeId(body.u64()?), urls: take_strings(body)? }

@@ -477,7 +477,8 @@ pub(crate) mod tests {
 
     /// A dispatcher that no lane serves, and the switch that closes it.
     pub(crate) fn without_lane(config: &ServerConfig) -> (Dispatcher, watch::Sender<bool>) {
-        let node_view = Arc::new(NodeView::new(ClusterId(7), NodeId(1)));
+        let starter = crate::lane::starter::Starter::new(&ServerConfig::new("n", "")).unwrap();
+        let node_view = Arc::new(NodeView::new(ClusterId(7), NodeId(1), starter.into()));
         let metrics = Arc::new(Metrics::new(NodeId(1), config, Vec::new()));
         let authenticator = Authenticator::new(ClusterId(7), &config.token_kind).expect("no files");
         let logins = Logins::new(4, tokio::runtime::Handle::current());

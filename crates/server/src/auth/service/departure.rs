@@ -8,7 +8,6 @@ use base::{KeyspaceId, NodeId};
 use model::BadRequest;
 use node::event::{Body, MemberChange, MemberError, RequestError, Response};
 use std::future::pending;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -27,7 +26,7 @@ impl ConsulKeyspace {
         if self.cluster().await?.departure(node.0, kept)? == Departure::Stop {
             return Ok(Departure::Stop);
         }
-        self.dispatcher.node_view().is_leaving.store(true, Ordering::Relaxed);
+        self.dispatcher.node_view().starter.machine().on_confirmed();
         let retire = async {
             match self.change(&call, MemberChange::Retire { node, kept: kept as u64 }).await {
                 // Others have left meanwhile, and more may be about to stop. A stop could take the quorum.

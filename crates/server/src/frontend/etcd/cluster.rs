@@ -4,7 +4,7 @@ use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::member_status;
 use crate::config::{is_wildcard, urls_of};
-use crate::peer::join::majority_answers;
+use crate::peer::question::roll_call;
 use api::etcd::cluster as etcd_api;
 use api::etcd::error::Status;
 use base::{KeyspaceId, NodeId};
@@ -51,9 +51,22 @@ pub(crate) async fn member_update(
 ) -> Result<wire::MemberUpdateResponse, Status> {
     let wire::MemberUpdateRequest { id, peer_urls } = request;
     let peer_urls = etcd_api::peer_urls(peer_urls)?;
+    let target = format!("{id:x} {}", peer_urls.join(","));
+    let starter = &dispatcher.node_view().starter;
+    if starter.machine().waits_at().is_some() {
+        let confirm = async { Ok(starter.input(|it, _| it.confirm_move(NodeId(id), &peer_urls))) };
+        if dispatcher
+            .administer(call, UsersQuery::Administer, "ConfirmMove", &target, confirm)
+            .await?
+        {
+            let list =
+                member_list(dispatcher, call, wire::MemberListRequest { linearizable: false })
+                    .await?;
+            return Ok(wire::MemberUpdateResponse { header: list.header, members: list.members });
+        }
+    }
     if dispatcher.settings.strict_reconfig_check {
         let check = check_peer_urls(dispatcher, call, NodeId(id), &peer_urls);
-        let target = format!("{id:x} {}", peer_urls.join(","));
         dispatcher
             .administer(call, UsersQuery::Administer, "CheckPeerUrls", &target, check)
             .await?;
@@ -80,7 +93,10 @@ async fn check_peer_urls(
     let Some(moved) = voters.iter_mut().find(|it| it.id == node) else { return Ok(()) };
     moved.peer_urls =
         peer_urls.iter().filter(|url| !(has_remote && is_local(url))).cloned().collect();
-    if voters.len() == 1 || majority_answers(&dispatcher.peer_tls, &voters).await {
+    let majority = voters.len() / 2 + 1;
+    if voters.len() == 1
+        || roll_call(&dispatcher.peer_tls, &voters, majority).await.len() == majority
+    {
         Ok(())
     } else {
         Err(Status::URLS_WITHOUT_QUORUM)
@@ -136,7 +152,13 @@ fn for_listener(
 ) -> Vec<wire::Member> {
     let keyspace = call.listener();
     let me = dispatcher.header().member_id;
-    let member = |member: event::Member| {
+    let waits_at = dispatcher.node_view().starter.machine().waits_at().map(<[_]>::to_vec);
+    let member = |mut member: event::Member| {
+        // Other members that have moved find this one by its list, and so does `doctor`.
+        if let Some(urls) = waits_at.as_ref().filter(|_| member.id == me) {
+            member.peer_urls.clone_from(urls);
+            member.client_urls = dispatcher.settings.published_urls.to_vec();
+        }
         // This node may not have published a new listener yet, and a client without any endpoint is lost.
         let is_own = member.id == me && keyspace != KeyspaceId::DEFAULT;
         let published =

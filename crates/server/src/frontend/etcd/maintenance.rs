@@ -175,6 +175,9 @@ pub(in crate::frontend) fn status_to_wire(
     let counted = &dispatcher.metrics().counted;
     response.errors.extend(counted.other_cluster.report());
     response.errors.extend(
+        dispatcher.node_view().starter.machine().problems().iter().map(ToString::to_string),
+    );
+    response.errors.extend(
         (counted.peer_certificate_refused.get() != 0).then(|| REFUSES_OWN_CERTIFICATE.into()),
     );
     response

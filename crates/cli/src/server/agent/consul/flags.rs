@@ -54,13 +54,8 @@ impl Network {
         })
     }
 
-    /// The peer address of a server that has this one's settings.
-    pub(super) const fn peer_address(&self, host: IpAddr) -> SocketAddr {
-        SocketAddr::new(host, self.peer_port)
-    }
-
     pub(super) fn peer_url(&self, host: IpAddr) -> String {
-        url(self.is_secure, self.peer_address(host))
+        url(self.is_secure, SocketAddr::new(host, self.peer_port))
     }
 
     /// The flags for all listeners.

@@ -1,9 +1,6 @@
-//! `consul agent`: runs the agent of a host, or a server. `flags` translates a server's settings, `bootstrap` and `hub` find its
-//! cluster, and `node` runs it.
+//! `consul agent`: runs the agent of a host, or a server. `flags` translates a server's settings, and `node` runs it.
 
-mod bootstrap;
 mod flags;
-mod hub;
 mod node;
 
 use super::options::Options;

@@ -1,6 +1,5 @@
 //! Runs `consul agent -server` and `consul agent -dev` as a node.
 
-use super::bootstrap::{self, Wanted};
 use super::flags::Network;
 use crate::args::env::{Environment, NoEnv, ProcessEnv};
 use crate::args::{KeyArgs, value};
@@ -12,25 +11,22 @@ use crate::server::agent::process::PidFile;
 use crate::server::agent::review::Role;
 use crate::server::config::settings::Settings;
 use crate::server::flags::ServerArgs;
+use crate::server::join::JoinAddresses;
 use crate::server::{banner, config, log, serve};
 use agent_config::{Config, Sources};
 use agent_runtime::Files;
 use server::config::{ServerConfig, check_data_dir, has_node};
+use startup::{Permission, Policy, Return};
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::timeout;
 use tracing::{info, warn};
 
 /// The node's folder in `data_dir`, which may hold other files.
 const DIRECTORY: &str = "trimaran";
 /// Where the data of a removed member is kept.
 const REMOVED: &str = "trimaran.removed";
-
-/// How long a removed server asks its former peers.
-const READMISSION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A server that leaves is removed only if so many others run, or `bootstrap_expect` or `min_quorum` if that is more.
 const SERVERS_KEPT_MIN: usize = 3;
@@ -83,16 +79,22 @@ pub(super) fn run(sources: Sources, files: Config) -> Result<(), Failure> {
     }
     config.removed_dir = Some(removed);
     config.initial_advertise_peer_urls = vec![network.peer_url(network.own.ip())];
-    if has_node(&config.data_dir) {
-        bootstrap::check_address(&network, &config)?;
-    } else if config.former_member().is_some() {
-        come_back(&network, &mut config)?;
-    } else {
-        let wanted = Wanted { is_alone: files.bootstrap == Some(true) || files.is_dev, expected };
-        bootstrap::prepare(&network, wanted, &mut config)?;
-    }
+    config.initial_cluster.clear();
+    let is_alone = files.bootstrap == Some(true) || files.is_dev;
+    config.policy = Policy {
+        listed: Vec::new(),
+        has_seeds: !network.join.is_empty(),
+        permission: if is_alone {
+            Permission::Alone
+        } else {
+            expected.map_or(Permission::Invited, Permission::Expected)
+        },
+        listens_first: !files.is_dev,
+        after_removal: Return::AtStart,
+    };
+    let join = JoinAddresses { endpoints: network.join, own: Some(network.own), signal: None };
     let _pid_file = PidFile::write(files)?;
-    let banner = banner::of(&config, config.joining.is_some());
+    let banner = banner::of(&config);
     let mut leaves_at = Vec::new();
     if files.leave_on_terminate == Some(true) {
         leaves_at.push(SignalKind::terminate());
@@ -100,18 +102,7 @@ pub(super) fn run(sources: Sources, files: Config) -> Result<(), Failure> {
     if files.skip_leave_on_interrupt == Some(false) {
         leaves_at.push(SignalKind::interrupt());
     }
-    serve::serve(config, &banner, &leaves_at, || {})
-}
-
-/// Asks the former peers of a removed server to take it back. If they do not, as at a new address, it joins like a new
-/// server. Its cluster exists, so it must not start another.
-fn come_back(network: &Network, config: &mut ServerConfig) -> Result<(), Failure> {
-    server::check_start(config).map_err(serve::failure)?;
-    let asked = async { Ok(timeout(READMISSION_TIMEOUT, server::await_readmission(config)).await) };
-    if let Ok(Ok(())) = os::block_on(asked)? {
-        return Ok(());
-    }
-    bootstrap::prepare(network, Wanted { is_alone: false, expected: None }, config)
+    serve::serve(config, join, &banner, &leaves_at, || {})
 }
 
 fn resolve(

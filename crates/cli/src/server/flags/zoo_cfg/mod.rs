@@ -82,7 +82,7 @@ fn translate(
             format!("{} must hold the N of this node's server.N", dir.join("myid").display())
         })?,
     };
-    cfg.values.insert("name", ServerFile::name_of(number));
+    cfg.values.insert("name", startup::server_name(number));
     let is_standalone_enabled =
         keys.remove("standaloneEnabled").is_none_or(|it| it.eq_ignore_ascii_case("true"));
     cfg.is_ensemble = servers.len() > 1 || !servers.is_empty() && !is_standalone_enabled;

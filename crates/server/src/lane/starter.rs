@@ -1,0 +1,56 @@
+//! Shares the node's [`Startup`] between the lane, the sockets and the task that performs its actions.
+
+use crate::config::ServerConfig;
+use crate::error::ServerError;
+use crate::os::{clock, record};
+use base::Time;
+use startup::{Process, Record, Startup};
+use std::path::PathBuf;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use tokio::sync::Notify;
+use tracing::warn;
+
+/// The machine, and where its record is.
+#[derive(Debug)]
+pub(crate) struct Starter {
+    machine: Mutex<Startup>,
+    /// Notified after each input.
+    pub(crate) changed: Notify,
+    /// Locked during a write.
+    data_dir: Mutex<PathBuf>,
+}
+
+impl Starter {
+    /// Reads the directory, and changes nothing.
+    pub(crate) fn new(config: &ServerConfig) -> Result<Self, ServerError> {
+        crate::config::check_data_dir(&config.data_dir)?;
+        let directory = record::load(&config.data_dir, config.former_member())?;
+        let process = Process { nonce: clock::random(), wall_ms: clock::wall_ms() };
+        let machine = Startup::new(config.startup(), directory, process, clock::now());
+        Ok(Self {
+            machine: machine.into(),
+            changed: Notify::new(),
+            data_dir: config.data_dir.clone().into(),
+        })
+    }
+
+    pub(crate) fn machine(&self) -> MutexGuard<'_, Startup> {
+        self.machine.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Gives the machine an input, with the time.
+    pub(crate) fn input<T>(&self, input: impl FnOnce(&mut Startup, Time) -> T) -> T {
+        let result = input(&mut self.machine(), clock::now());
+        self.changed.notify_one();
+        result
+    }
+
+    /// Writes a record, and returns whether it is durable. It blocks.
+    pub(crate) fn store(&self, record: &Record) -> bool {
+        let data_dir = self.data_dir.lock().unwrap_or_else(PoisonError::into_inner);
+        let stored = record::store(&data_dir, record);
+        stored
+            .inspect_err(|why| warn!(%why, "cannot store the addresses of the members; retrying"))
+            .is_ok()
+    }
+}

@@ -1,0 +1,152 @@
+//! Carries the questions of [`startup`] over the peer port, each on a connection of its own.
+//!
+//! ```text
+//! asking node     the hello `JOINING` | length u32 | Question
+//! answering node  its hello | length u32 | Answer
+//! ```
+
+use super::admission;
+use super::handshake::{HandshakeError, JOINING, read_hello, receive, send};
+use super::peers::HELLO_TIMEOUT;
+use crate::auth::probe::Probe;
+use crate::config::Member;
+use crate::lane::starter::Starter;
+use crate::transport::certificates::PeerTls;
+use base::NodeId;
+use base::limits::{MEMBERS_MAX, URL_BYTES_MAX, URLS_MAX};
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use node::peer::hello::Hello;
+use startup::{ASK_TIMEOUT, Answer, Outcome, Question};
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{io, iter};
+use tls::{Peer, Stream, Target};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+const URLS_BYTES_MAX: usize = URLS_MAX * (URL_BYTES_MAX + 4);
+const QUESTION_BYTES_MAX: usize = 4 * URLS_BYTES_MAX;
+const ANSWER_BYTES_MAX: usize = MEMBERS_MAX * 2 * URLS_BYTES_MAX;
+
+/// How long a member may take to show that it runs. It is below the usual deadline of a client.
+const ROLL_CALL_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// What came of a question, with the certificate of the node that has answered.
+pub(crate) struct Reply {
+    pub(crate) outcome: Outcome,
+    pub(crate) certificate: Option<Peer>,
+}
+
+/// Asks at one address, for at most [`ASK_TIMEOUT`].
+pub(crate) async fn ask(tls: &PeerTls, target: &Target, question: &Question) -> Reply {
+    let mut certificate = None;
+    let exchange = async {
+        let mut connection = tls::dial_target(tls.for_dialling(), target).await?;
+        certificate = connection.peer().cloned();
+        admission::check(connection.peer(), tls, iter::once(target))
+            .map_err(HandshakeError::Certificate)?;
+        send(&mut connection, JOINING.encode(), question).await?;
+        let hello = read_hello(&mut connection).await?;
+        Ok(Outcome::Answered { hello, answer: receive(&mut connection, ANSWER_BYTES_MAX).await? })
+    };
+    let outcome = match timeout(ASK_TIMEOUT, exchange).await.unwrap_or(Err(HandshakeError::Slow)) {
+        Ok(outcome) => outcome,
+        Err(HandshakeError::Io(why)) if why.kind() == io::ErrorKind::ConnectionRefused => {
+            Outcome::Vacant
+        }
+        Err(HandshakeError::Io(why))
+            if why.get_ref().is_some_and(|it| it.is::<tls::TlsFailure>()) =>
+        {
+            Outcome::Rejected(why.to_string())
+        }
+        Err(why @ (HandshakeError::Certificate(_) | HandshakeError::NeedsTls)) => {
+            Outcome::Rejected(why.to_string())
+        }
+        Err(why) => Outcome::Silent(why.to_string()),
+    };
+    Reply { outcome, certificate }
+}
+
+/// Those of these members that answer at a peer URL under their own ids, and are not about to stop. It returns early with `enough`.
+pub(crate) async fn roll_call(
+    tls: &PeerTls,
+    members: &[Member],
+    enough: usize,
+) -> BTreeSet<NodeId> {
+    let question = &Question { is_check: true, asks_for_cluster: true, ..Question::default() };
+    let mut attempts = FuturesUnordered::new();
+    for member in members {
+        for url in &member.peer_urls {
+            attempts.push(async move {
+                let reply =
+                    timeout(ROLL_CALL_TIMEOUT, ask(tls, &Target::new(url), question)).await.ok()?;
+                let Outcome::Answered { hello, answer } = reply.outcome else { return None };
+                (hello.node == member.id && !answer.is_stopping).then_some(member.id)
+            });
+        }
+    }
+    let mut answered = BTreeSet::new();
+    while answered.len() < enough
+        && let Some(node) = attempts.next().await
+    {
+        answered.extend(node);
+    }
+    answered
+}
+
+/// What a node needs to answer.
+#[derive(Debug)]
+pub(crate) struct Answerer {
+    pub(crate) starter: Arc<Starter>,
+    pub(crate) tls: PeerTls,
+    /// `None` while it runs no lane.
+    pub(crate) probe: Option<Probe>,
+}
+
+impl Answerer {
+    /// Answers a node that has sent the hello [`JOINING`].
+    pub(super) async fn answer(
+        &self,
+        connection: &mut Stream,
+        own: Hello,
+    ) -> Result<(), HandshakeError> {
+        let question = timeout(HELLO_TIMEOUT, receive(connection, QUESTION_BYTES_MAX));
+        let question: Question = question.await.map_err(|_| HandshakeError::Slow)??;
+        let certificate = connection.peer();
+        let (mut answer, change) = match admission::check_kind(certificate, &self.tls) {
+            Ok(()) => {
+                let credential = |url: &str| admission::covers(certificate, &self.tls, url);
+                self.starter.input(|it, now| it.answer(now, &question, &credential))
+            }
+            Err(refusal) => (Answer { refusal, ..Answer::default() }, None),
+        };
+        if let Some(probe) = &self.probe {
+            answer.is_stopping = probe.dispatcher.node_view().is_stopping();
+            if let Some(change) = change {
+                answer.refusal = probe.change_for_peer(change).await.err().unwrap_or_default();
+            }
+        }
+        // The node that asked may have given up, which is no fault of its own.
+        _ = timeout(ASK_TIMEOUT, send(connection, own.encode(), &answer)).await;
+        Ok(())
+    }
+
+    /// Serves a connection to a node that runs no lane. The caller enforces a timeout.
+    pub(crate) async fn serve_early(
+        &self,
+        socket: TcpStream,
+        secure: bool,
+        from: SocketAddr,
+    ) -> Option<()> {
+        let mut connection =
+            tls::accept(self.tls.security.as_deref().filter(|_| secure), socket).await.ok()?;
+        let hello = read_hello(&mut connection).await.ok()?;
+        if hello.node == JOINING.node {
+            return self.answer(&mut connection, JOINING).await.ok();
+        }
+        admission::check_kind(connection.peer(), &self.tls).ok()?;
+        self.starter.input(|it, now| it.on_hello(now, &hello, &from.ip().to_string())).ok()
+    }
+}

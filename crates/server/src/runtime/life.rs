@@ -1,0 +1,170 @@
+//! Runs a node from its start to its end: first without a lane, and then with one for each plan of its [`startup::Startup`].
+
+use super::server::{Server, Start};
+use super::start_driver::{Next, Seeds, StartDriver, error_of};
+use crate::auth::audit::Audit;
+use crate::auth::authenticator::Authenticator;
+use crate::config::{AuditConfig, ServerConfig};
+use crate::error::ServerError;
+use crate::frontend::http::client_routes;
+use crate::lane::starter::Starter;
+use crate::os::clock;
+use crate::os::process::raise_file_limit;
+use crate::os::record::set_aside;
+use crate::peer::question::Answerer;
+use crate::transport::certificates::TlsContexts;
+use crate::transport::listen::{self, Listeners};
+use base::ClusterId;
+use futures_util::future::join_all;
+use ingress::evict::EvictOldest;
+use ingress::task;
+use rustix::fs::{Access, access};
+use startup::{ASK_TIMEOUT, Action, End, Plan};
+use std::future::pending;
+use std::path::Path;
+use std::sync::Arc;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+use tracing::{info, warn};
+
+/// How many connections a node without a lane serves at once.
+const EARLY_CONNECTIONS_MAX: usize = 256;
+
+/// Runs a node until `supervise` returns, then shuts it down gracefully: transfers leadership, stops accepting, drains
+/// requests and finishes the last disk operation. `supervise` is called for each run of a lane, and with `None` while the
+/// node looks for its cluster.
+pub async fn run(
+    mut config: ServerConfig,
+    seeds: Option<Arc<dyn Seeds>>,
+    mut supervise: impl AsyncFnMut(Option<&Server>),
+) -> Result<(), ServerError> {
+    raise_file_limit();
+    loop {
+        let start = Start { starter: Starter::new(&config)?.into(), seeds: seeds.clone() };
+        let mut next = tokio::select! {
+            biased;
+            next = search(&config, &start) => next?,
+            () = supervise(None) => return Ok(()),
+        };
+        let end = loop {
+            match next {
+                Next::Boot(plan) => follow(plan, &mut config),
+                Next::End(end) => break end,
+            }
+            let Some(after) = run_lane(&config, &start, &mut supervise).await? else {
+                return Ok(());
+            };
+            next = after;
+            // They may have been rotated since.
+            config.loaded_keys = None;
+        };
+        let (End::Removed { returns }, Some(path)) = (&end, config.removed_dir.clone()) else {
+            return Err(error_of(end, &config.data_dir));
+        };
+        info!(directory = %path.display(), "this node was removed from its cluster, and moves its data aside");
+        set_aside(&config.data_dir, &path).map_err(|why| ServerError::Directory { path, why })?;
+        if !returns {
+            return Ok(());
+        }
+    }
+}
+
+/// Asks and answers on the peer port, until the node knows how to boot.
+async fn search(config: &ServerConfig, start: &Start) -> Result<Next, ServerError> {
+    let actions = start.starter.machine().poll(clock::now());
+    let tls = TlsContexts::load(config)?.peer;
+    let driver =
+        StartDriver::new(Arc::clone(&start.starter), tls.clone(), start.seeds.clone(), None);
+    if let Some(Action::Boot(_) | Action::End(_)) = actions.last() {
+        return Ok(driver.run(actions).await);
+    }
+    if let Some(directory) = config.former_member() {
+        warn!(
+            directory = %directory.display(),
+            "this server was removed, and waits until it is added again; to use it in another cluster, delete this directory"
+        );
+    }
+    check_files(config)?;
+    // The other ports are only tried: a client would wait there in vain.
+    let sockets = Listeners::bind(config)?.peer;
+    let answerer = &Arc::new(Answerer { starter: Arc::clone(&start.starter), tls, probe: None });
+    let connections = &Arc::new(EvictOldest::new(EARLY_CONNECTIONS_MAX));
+    let mut listeners = Vec::new();
+    for bound in sockets {
+        let (listener, listen) = bound.register().map_err(ServerError::Threads)?;
+        listeners.push(listen::accept(listener, move |socket, from| {
+            let answerer = Arc::clone(answerer);
+            let connections = Arc::clone(connections);
+            task::spawn(async move {
+                connections
+                    .run(
+                        from.ip(),
+                        timeout(ASK_TIMEOUT, answerer.serve_early(socket, listen.secure, from)),
+                    )
+                    .await;
+            });
+        }));
+    }
+    tokio::select! {
+        next = driver.run(actions) => Ok(next),
+        never = async { join_all(listeners).await; pending().await } => never,
+    }
+}
+
+/// Finds the usual reasons why a new node would not start, before a cluster adds it. It creates no data directory.
+fn check_files(config: &ServerConfig) -> Result<(), ServerError> {
+    let authenticator = Authenticator::new(ClusterId(0), &config.token_kind)?;
+    // Start scripts for etcd take what they find in the data directory for a member.
+    let is_outside =
+        |it: &AuditConfig| it.file.as_ref().is_some_and(|it| !it.starts_with(&config.data_dir));
+    if let Some(policy) = config.audit.clone().filter(is_outside) {
+        Audit::open(policy, Arc::new(authenticator), Default::default())?;
+    }
+    let existing = config.data_dir.ancestors().find(|it| it.exists()).unwrap_or(Path::new(""));
+    access(existing.join("."), Access::WRITE_OK)
+        .map_err(|why| ServerError::Directory { path: config.data_dir.clone(), why: why.into() })
+}
+
+/// Puts a plan into the settings from which the lane boots.
+fn follow(plan: Plan, config: &mut ServerConfig) {
+    match plan {
+        Plan::AsConfigured => {}
+        Plan::At(url) => {
+            info!(url, "this node takes the peer URL that another server has for it");
+            config.set_peer_url(url);
+        }
+        Plan::Found { members, listed_as } => {
+            config.initial_cluster =
+                members.into_iter().map(|it| (it.name, it.peer_urls)).collect();
+            config.listed_as = Some(listed_as);
+        }
+        Plan::Join { joining, token } => {
+            info!(member = %joining.me, cluster = %joining.cluster, "joined the cluster");
+            config.joining = Some(joining);
+            if let Some(token) = token {
+                config.token = token;
+            }
+        }
+    }
+}
+
+/// `None` if `supervise` has returned.
+async fn run_lane(
+    config: &ServerConfig,
+    start: &Start,
+    supervise: &mut impl AsyncFnMut(Option<&Server>),
+) -> Result<Option<Next>, ServerError> {
+    let copy = config.clone();
+    let start = start.clone();
+    let starting = spawn_blocking(move || {
+        Server::start_by(start, &copy, Listeners::bind(&copy)?, client_routes())
+    });
+    let server = starting.await.map_err(|_| ServerError::BrokeDown("starting"))??;
+    let outcome = tokio::select! {
+        () = supervise(Some(&server)) => Ok(None),
+        next = server.next() => next.map(Some),
+        Some(error) = server.follow_file(config) => Err(error),
+    };
+    spawn_blocking(move || server.stop()).await.map_err(|_| ServerError::BrokeDown("stopping"))?;
+    outcome
+}

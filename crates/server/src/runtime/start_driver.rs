@@ -1,0 +1,173 @@
+//! Performs the actions of the node's [`startup::Startup`]. Makes no decisions of its own.
+
+use crate::error::ServerError;
+use crate::lane::item::InboxItem;
+use crate::lane::starter::Starter;
+use crate::os::clock;
+use crate::os::layout::files_in;
+use crate::peer::question::ask;
+use crate::peer::{PeerConnections, admission};
+use crate::transport::certificates::PeerTls;
+use base::Time;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use node::event::Event;
+use node::lane::boot::BOOTSTRAPPED_FILE;
+use startup::{ASK_TIMEOUT, Action, End, Lookup, Plan, Question, SeedOutcome};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+use tls::Target;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+/// The servers through which a node joins, by their client addresses. Each call has a time limit.
+pub trait Seeds: fmt::Debug + Send + Sync {
+    /// Resolves their names. It blocks.
+    fn look_up(&self) -> Lookup;
+    /// Lists the members at one of them.
+    fn list<'a>(&'a self, endpoint: &'a str) -> BoxFuture<'a, SeedOutcome>;
+    /// Adds this node there.
+    fn add<'a>(&'a self, endpoint: &'a str) -> BoxFuture<'a, SeedOutcome>;
+}
+
+/// What follows the present phase of a start.
+#[derive(Debug)]
+pub(crate) enum Next {
+    Boot(Plan),
+    End(End),
+}
+
+/// An address that is asked again and again. It keeps a slow lookup of its name going.
+struct Asked {
+    target: Arc<Target>,
+    last: Time,
+}
+
+/// The driver for the time before a lane runs, or for one run of a lane. Dropping it ends the calls under way.
+pub(crate) struct StartDriver {
+    starter: Arc<Starter>,
+    tls: Arc<PeerTls>,
+    seeds: Option<Arc<dyn Seeds>>,
+    peers: Option<Arc<PeerConnections>>,
+    asked: BTreeMap<String, Asked>,
+    calls: FuturesUnordered<BoxFuture<'static, ()>>,
+}
+
+impl StartDriver {
+    pub(crate) fn new(
+        starter: Arc<Starter>,
+        tls: PeerTls,
+        seeds: Option<Arc<dyn Seeds>>,
+        peers: Option<Arc<PeerConnections>>,
+    ) -> Self {
+        Self {
+            starter,
+            tls: tls.into(),
+            seeds,
+            peers,
+            asked: BTreeMap::new(),
+            calls: FuturesUnordered::new(),
+        }
+    }
+
+    /// Begins with these actions.
+    pub(crate) async fn run(mut self, mut actions: Vec<Action>) -> Next {
+        loop {
+            for action in actions {
+                if let Some(next) = self.perform(action) {
+                    return next;
+                }
+            }
+            let now = clock::now();
+            self.asked.retain(|_, it| now.since(it.last) < ASK_TIMEOUT);
+            let wait = self.starter.machine().deadline().since(now);
+            tokio::select! {
+                () = self.starter.changed.notified() => {}
+                () = sleep(wait) => {}
+                Some(()) = self.calls.next() => {}
+            }
+            actions = self.starter.machine().poll(clock::now());
+        }
+    }
+
+    fn perform(&mut self, action: Action) -> Option<Next> {
+        let starter = Arc::clone(&self.starter);
+        match action {
+            Action::Boot(plan) => return Some(Next::Boot(plan)),
+            Action::End(end) => return Some(Next::End(end)),
+            Action::Ask { url, question } => self.ask(url, question),
+            Action::Log(line) if line.contains("try: ") => warn!("{line}"),
+            Action::Log(line) => info!("{line}"),
+            Action::Redial => self.peers.as_ref()?.relocate(),
+            Action::Clear(clearance) => self
+                .peers
+                .as_ref()?
+                .inbox
+                .push(InboxItem::Event(Event::Clearance(clearance.into()))),
+            Action::Store(record) => drop(spawn_blocking(move || {
+                let is_durable = starter.store(&record);
+                starter.input(|it, _| it.on_stored(is_durable));
+            })),
+            Action::Resolve => {
+                let seeds = self.seeds.clone()?;
+                // A runtime would wait for a silent name server when it stops.
+                std::thread::spawn(move || {
+                    let lookup = seeds.look_up();
+                    starter.input(|it, now| it.on_lookup(now, lookup));
+                });
+            }
+            Action::List(endpoint) => {
+                let seeds = self.seeds.clone()?;
+                self.calls.push(Box::pin(async move {
+                    let outcome = seeds.list(&endpoint).await;
+                    starter.input(|it, now| it.on_seed(now, endpoint, outcome));
+                }));
+            }
+            Action::Add(endpoint) => {
+                let seeds = self.seeds.clone()?;
+                self.calls.push(Box::pin(async move {
+                    let outcome = seeds.add(&endpoint).await;
+                    starter.input(|it, now| it.on_added(now, endpoint, outcome));
+                }));
+            }
+        }
+        None
+    }
+
+    fn ask(&mut self, url: String, question: Question) {
+        let began = clock::now();
+        let asked = self
+            .asked
+            .entry(url.clone())
+            .or_insert_with(|| Asked { target: Target::new(&url).into(), last: began });
+        asked.last = began;
+        let target = Arc::clone(&asked.target);
+        let starter = Arc::clone(&self.starter);
+        let tls = Arc::clone(&self.tls);
+        self.calls.push(Box::pin(async move {
+            let reply = ask(&tls, &target, &question).await;
+            // An address that another node has named may lack TLS, and then proves nothing about those that have it.
+            let credential = |url: &str| {
+                (target.is_secure() || !Target::new(url).is_secure())
+                    && admission::covers(reply.certificate.as_ref(), &tls, url)
+            };
+            starter.input(|it, now| it.on_outcome(now, &url, began, &reply.outcome, &credential));
+        }));
+    }
+}
+
+/// The error with which the node of this directory ends.
+pub(crate) fn error_of(end: End, data_dir: &Path) -> ServerError {
+    match end {
+        End::NoCluster(why) => ServerError::NoCluster(why),
+        End::Disputed(caller) => ServerError::BootstrappedTwice {
+            caller,
+            marker: files_in(data_dir).join(BOOTSTRAPPED_FILE),
+        },
+        End::Refused(why) => ServerError::Copy { why, path: data_dir.into() },
+        End::Removed { .. } => ServerError::Removed,
+    }
+}

@@ -1,0 +1,93 @@
+//! What the driver of a [`crate::Startup`] must do.
+
+use crate::message::Question;
+use crate::record::Record;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+use metadata::bootstrap::MemberSpec;
+use node::event::{Clearance, Joining};
+
+/// One thing to do. The driver performs all of a batch in their order, and waits for none.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Action {
+    /// Resolve the configured names, for [`crate::Startup::on_lookup`].
+    Resolve,
+    /// Ask at a peer URL, for [`crate::Startup::on_outcome`].
+    Ask {
+        /// Where.
+        url: String,
+        /// What.
+        question: Question,
+    },
+    /// List the members at this client address, for [`crate::Startup::on_seed`].
+    List(String),
+    /// Add this node there, for [`crate::Startup::on_added`].
+    Add(String),
+    /// Write the record durably, and call [`crate::Startup::on_stored`].
+    Store(Record),
+    /// Pass this to the lane.
+    Clear(Clearance),
+    /// Dial each peer where [`crate::Startup::locate`] says.
+    Redial,
+    /// Tell the operator.
+    Log(String),
+    /// Stop the lane if it runs, boot it by this plan, and call [`crate::Startup::on_booted`].
+    Boot(Plan),
+    /// Stop the lane if it runs. This machine does nothing more.
+    End(End),
+}
+
+/// How to boot the lane.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Plan {
+    /// From its directory, or else as one of [`crate::Config::founders`].
+    AsConfigured,
+    /// The same, at the peer URL that another server has for this one.
+    At(String),
+    /// As a founder of this cluster.
+    Found {
+        /// All founders.
+        members: Vec<MemberSpec>,
+        /// This node's name among them.
+        listed_as: String,
+    },
+    /// As a member of an existing cluster. A directory that has never voted is discarded.
+    Join {
+        /// The cluster and the member.
+        joining: Joining,
+        /// The cluster's token, if a member has told it.
+        token: Option<String>,
+    },
+}
+
+/// Why a node stops.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum End {
+    /// It can neither join nor found a cluster. The text names a remedy.
+    NoCluster(String),
+    /// It has founded a cluster, and then a member of its earlier one has called from this address.
+    Disputed(String),
+    /// Its directory is a copy, for this reason.
+    Refused(String),
+    /// It was removed from its cluster.
+    Removed {
+        /// Whether a new machine is to start once the directory is set aside.
+        returns: bool,
+    },
+}
+
+/// Something that an operator should mend.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Problem {
+    /// What is wrong.
+    pub what: String,
+    /// What to do.
+    pub remedy: String,
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}; try: {}", self.what, self.remedy)
+    }
+}

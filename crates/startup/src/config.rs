@@ -1,0 +1,143 @@
+//! What every dialect of configuration is translated into: addresses, and the permission to found a cluster.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::ClusterId;
+use metadata::bootstrap::{Bootstrap, MemberSpec};
+use node::lane::boot::ProtocolKind;
+
+/// Joins the token of a restored cluster to what identifies its backup.
+pub const RESTORED_FROM: &str = " from ";
+
+/// The configuration of a start.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Config {
+    /// The node's name.
+    pub name: String,
+    /// Its name among the founders, if that is another one.
+    pub listed_as: Option<String>,
+    /// Where other nodes reach it. A wildcard means that the node cannot tell.
+    pub peer_urls: Vec<String>,
+    /// Its number in a `zoo.cfg`. Nodes with numbers add each other.
+    pub number: Option<u64>,
+    /// The initial members, with this node, if they are listed.
+    pub founders: Vec<MemberSpec>,
+    /// Distinguishes clusters with the same founders.
+    pub token: String,
+    /// The protocol of a cluster that it founds.
+    pub protocol: ProtocolKind,
+    /// How it finds or founds its cluster.
+    pub policy: Policy,
+    /// The client URL of this node, for the commands in remedies.
+    pub endpoint: String,
+    /// Its data directory, for the same purpose.
+    pub data_dir: String,
+}
+
+/// Where a node looks for its cluster, and what it may do if there is none.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Policy {
+    /// All members that the configuration names, with this node.
+    pub listed: Vec<MemberSpec>,
+    /// Whether it names client addresses of members, which [`Lookup`] gives.
+    pub has_seeds: bool,
+    /// Whether the node may found a cluster.
+    pub permission: Permission,
+    /// Whether an earlier cluster may know this address, so that the node listens before it founds one alone.
+    pub listens_first: bool,
+    /// What the node does after its removal.
+    pub after_removal: Return,
+}
+
+/// Which cluster a node without data may found.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Permission {
+    /// That of [`Config::founders`].
+    #[default]
+    Listed,
+    /// The same, while [`Lookup::is_signalled`].
+    OnSignal,
+    /// None.
+    Never,
+    /// One of its own: Consul's `-bootstrap`.
+    Alone,
+    /// One of so many new servers: Consul's `-bootstrap-expect`.
+    Expected(usize),
+    /// Only one whose founders another server has collected.
+    Invited,
+}
+
+impl Permission {
+    /// Whether the founders are collected, and not listed. Such a node waits for its cluster without a limit.
+    pub(crate) const fn collects(self) -> bool {
+        matches!(self, Self::Alone | Self::Expected(_) | Self::Invited)
+    }
+}
+
+/// Whether a removed node comes back as a new member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Return {
+    /// It ends, and keeps its directory.
+    #[default]
+    Never,
+    /// It waits until it is added again, as a server of ZooKeeper does.
+    WhenAdded,
+    /// It adds itself at its next start, as a server of Consul does.
+    AtStart,
+}
+
+/// What the names in the configuration stand for now.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Lookup {
+    /// The servers to join through. This node may be among them.
+    pub seeds: Vec<Seed>,
+    /// A name without an address.
+    pub unresolved: Option<String>,
+    /// Whether the name of `--bootstrap-signal` has an address.
+    pub is_signalled: bool,
+}
+
+/// A server to join through.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Seed {
+    /// Its client address; `None` if it is this node.
+    pub endpoint: Option<String>,
+    /// Its peer URL, if it has the scheme and the port of this node's.
+    pub peer_url: String,
+}
+
+impl Config {
+    pub(crate) fn is_called(&self, name: &str) -> bool {
+        self.name == name || self.listed_as.as_deref() == Some(name)
+    }
+
+    /// The id that a cluster with majorities gets from these founders.
+    pub(crate) fn cluster_of(&self, founders: &[MemberSpec]) -> Option<ClusterId> {
+        Some(Bootstrap::new(&self.token, self.protocol, founders).ok()?.cluster())
+    }
+}
+
+/// Whether two lists have a URL in common.
+pub(crate) fn overlap(one: &[String], other: &[String]) -> bool {
+    one.iter().any(|url| other.contains(url))
+}
+
+/// The host and port of a URL.
+pub(crate) fn address_of(url: &str) -> &str {
+    url.split_once("://").map_or(url, |(_, address)| address)
+}
+
+/// Whether no other machine can use any of these URLs.
+pub(crate) fn are_local(urls: &[String]) -> bool {
+    urls.iter().all(|url| {
+        let host = address_of(url).rsplit_once(':').map_or("", |(host, _)| host);
+        let ip = host.trim_matches(['[', ']']).parse::<core::net::IpAddr>();
+        url.starts_with("unix") || host == "localhost" || ip.is_ok_and(|it| it.is_loopback())
+    })
+}
+
+/// The name of the member with this number in a `zoo.cfg`.
+#[must_use]
+pub fn server_name(number: u64) -> String {
+    alloc::format!("zk{number}")
+}

@@ -1,0 +1,142 @@
+//! What all states of a start share: the configuration, the record, the known addresses and the output.
+
+use crate::action::{Action, End};
+use crate::config::{Config, Lookup};
+use crate::record::{Record, Standing};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::Time;
+use base::limits::URL_BYTES_MAX;
+use core::time::Duration;
+
+/// How many addresses a node takes from other nodes, and for how long.
+const CONTACTS_MAX: usize = 64;
+const CONTACT_AGE_MAX: Duration = Duration::from_secs(10);
+
+/// How many of them it passes on. With its own URLs they fit into a question to release 0.1.
+const CONTACTS_SHARED_MAX: usize = 8;
+
+/// A line is not repeated within this time, in which at most so many are logged.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+const LOG_LINES_MAX: usize = 64;
+
+/// What distinguishes one process from all others.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Process {
+    /// A random number.
+    pub nonce: u64,
+    /// The wall clock at its start, in milliseconds. It keeps the numbers of starts rising after the loss of a record.
+    pub wall_ms: u64,
+}
+
+#[derive(Debug)]
+pub(crate) struct Context {
+    pub(crate) config: Config,
+    pub(crate) process: Process,
+    pub(crate) now: Time,
+    pub(crate) record: Record,
+    /// Whether the record has changed in a way that must be stored at once.
+    pub(crate) is_dirty: bool,
+    pub(crate) lookup: Option<Lookup>,
+    /// The peer URLs that other nodes have named, and when they last did.
+    learned: BTreeMap<String, Time>,
+    /// Those at which a node has answered or called. Only they are passed on, so a dead address is forgotten.
+    met: BTreeMap<String, Time>,
+    logged: BTreeMap<String, Time>,
+    pub(crate) out: Vec<Action>,
+    /// An [`Action::Boot`] or [`Action::End`], which waits until the record is stored.
+    pub(crate) decision: Option<Action>,
+}
+
+impl Context {
+    pub(crate) const fn new(config: Config, process: Process, record: Record, now: Time) -> Self {
+        Self {
+            config,
+            process,
+            now,
+            record,
+            is_dirty: false,
+            lookup: None,
+            learned: BTreeMap::new(),
+            met: BTreeMap::new(),
+            logged: BTreeMap::new(),
+            out: Vec::new(),
+            decision: None,
+        }
+    }
+
+    pub(crate) fn enter(&mut self, standing: Standing) {
+        match &standing {
+            Standing::Disputed(caller) => self.end(End::Disputed(caller.clone())),
+            Standing::Refused(why) => self.end(End::Refused(why.clone())),
+            _ => {}
+        }
+        self.is_dirty |= self.record.standing != standing;
+        self.record.standing = standing;
+    }
+
+    pub(crate) fn end(&mut self, end: End) {
+        self.decision = Some(Action::End(end));
+    }
+
+    pub(crate) fn log(&mut self, line: String) {
+        if !self.logged.contains_key(&line) && self.logged.len() < LOG_LINES_MAX {
+            self.logged.insert(line.clone(), self.now);
+            self.out.push(Action::Log(line));
+        }
+    }
+
+    /// Takes note of addresses at which to ask.
+    pub(crate) fn learn(&mut self, urls: &[String]) {
+        for url in urls.iter().filter(|url| url.len() <= URL_BYTES_MAX) {
+            if self.learned.len() < CONTACTS_MAX || self.learned.contains_key(url) {
+                self.learned.insert(url.clone(), self.now);
+            }
+        }
+    }
+
+    /// Takes note of a node that runs at these addresses.
+    pub(crate) fn meet(&mut self, urls: &[String]) {
+        self.learn(urls);
+        for url in urls.iter().filter(|url| self.learned.contains_key(*url)) {
+            self.met.insert(url.clone(), self.now);
+        }
+    }
+
+    pub(crate) fn met(&self) -> Vec<String> {
+        self.met.keys().take(CONTACTS_SHARED_MAX).cloned().collect()
+    }
+
+    pub(crate) fn expire(&mut self) {
+        self.learned.retain(|_, at| self.now.since(*at) < CONTACT_AGE_MAX);
+        self.met.retain(|_, at| self.now.since(*at) < CONTACT_AGE_MAX);
+        self.logged.retain(|_, at| self.now.since(*at) < LOG_INTERVAL);
+    }
+
+    /// The client addresses of the other seeds.
+    pub(crate) fn endpoints(&self) -> impl Iterator<Item = &String> {
+        let seeds = self.lookup.iter().flat_map(|it| &it.seeds);
+        seeds.filter_map(|it| it.endpoint.as_ref()).take(CONTACTS_MAX)
+    }
+
+    pub(crate) fn seed_urls(&self) -> impl Iterator<Item = &String> {
+        self.lookup.iter().flat_map(|it| &it.seeds).map(|it| &it.peer_url).take(CONTACTS_MAX)
+    }
+
+    /// The peer URLs of other nodes that are listed or were learned.
+    pub(crate) fn contacts(&self) -> BTreeSet<String> {
+        let listed = self.config.policy.listed.iter().chain(&self.config.founders);
+        let others = listed.filter(|it| !self.config.is_called(&it.name));
+        others.flat_map(|it| &it.peer_urls).chain(self.learned.keys()).cloned().collect()
+    }
+
+    /// The peer URLs that the configuration has for this member: its own, or else those of the seeds.
+    pub(crate) fn configured_for(&self, name: &str) -> Vec<String> {
+        let listed = &self.config.policy.listed;
+        if let Some(own) = listed.iter().find(|it| it.name == name) {
+            return own.peer_urls.clone();
+        }
+        self.seed_urls().cloned().collect()
+    }
+}

@@ -1,0 +1,34 @@
+//! Decides how a node starts: whether it founds a cluster or joins one, and whether it may run at a new address.
+//!
+//! ```text
+//!   Config, Record --> Startup --> Action: ask, store, boot the lane, clear it, end
+//!                       ^   ^
+//!       View of the lane     questions and answers of other nodes
+//! ```
+//!
+//! [`Startup`] is pure, and the server and the simulator drive it. `search` finds a cluster for a node that has none, and `member` keeps a
+//! member and its peers in touch. The arguments are in docs/decisions/0090-startup.md and 0091-addresses.md.
+#![cfg_attr(not(test), no_std)]
+
+extern crate alloc;
+
+mod action;
+mod config;
+mod context;
+mod machine;
+mod member;
+mod message;
+mod record;
+mod search;
+mod view;
+
+pub use action::{Action, End, Plan, Problem};
+pub use config::{Config, Lookup, Permission, Policy, RESTORED_FROM, Return, Seed, server_name};
+pub use context::Process;
+pub use machine::Startup;
+pub use member::LinkRefusal;
+pub use message::{
+    ASK_TIMEOUT, Answer, Credential, Introduction, Outcome, Question, Roster, SeedOutcome,
+};
+pub use record::{Directory, Record, Standing};
+pub use view::View;

@@ -1,0 +1,504 @@
+//! Passes each input to the state that handles it, and orders the output: nothing is acted on before it is stored.
+
+use crate::action::{Action, End, Plan, Problem};
+use crate::config::{Config, Lookup, Return};
+use crate::context::{Context, Process};
+use crate::member::{LinkRefusal, Node};
+use crate::message::{Answer, Credential, Introduction, Outcome, Question, Roster, SeedOutcome};
+use crate::record::{Directory, KnownMember, Record, Standing};
+use crate::search::{Past, Search};
+use crate::view::View;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use base::{NodeId, Time};
+use core::time::Duration;
+use model::servers::is_wildcard;
+use node::event::{Clearance, Event, Joining, MemberChange, Peer};
+use node::lane::Lane;
+use node::lane::boot::Origin;
+use node::peer::hello::Hello;
+
+/// How often a node asks.
+const ROUND: Duration = Duration::from_millis(500);
+/// How often a member stores the progress of its peers, if that has changed.
+const STORE_INTERVAL: Duration = Duration::from_secs(10);
+/// After a run of this length a cluster is in use, and a stray node of an abandoned one must not stop it.
+const DISPUTE_TIME: Duration = Duration::from_secs(600);
+
+/// The start of one node. After each input the driver calls [`Self::poll`], and again at [`Self::deadline`].
+#[derive(Debug)]
+pub struct Startup {
+    cx: Context,
+    /// While the node is no member.
+    search: Option<Search>,
+    /// While its lane runs.
+    node: Option<Node>,
+    /// The node that the directory had before this process.
+    found: Option<Origin>,
+    began: Time,
+    next_round: Time,
+    is_resolving: bool,
+    /// The client addresses at which a call is under way.
+    listing: BTreeSet<String>,
+    /// The record that was last given to the driver, and when.
+    stored: Record,
+    stored_at: Time,
+    is_storing: bool,
+    /// What the lane was last told.
+    clearance: Clearance,
+    /// Whether the driver has been told to boot or to end.
+    has_decided: bool,
+    /// The address of a member of an earlier cluster that has called.
+    disputed_by: Option<String>,
+    /// Whether a removal that the node learns of may be older than this process.
+    may_be_removed: bool,
+}
+
+impl Startup {
+    /// The machine of a process that has found this directory.
+    #[must_use]
+    pub fn new(config: Config, directory: Directory, process: Process, now: Time) -> Self {
+        let Directory { mut origin, record, is_former } = directory;
+        let disk = origin.as_ref().map(|it| it.incarnation);
+        let record = record.filter(|it| it.incarnation == disk).unwrap_or_default();
+        let mut cx = Context::new(config, process, record, now);
+        cx.lookup = (!cx.config.policy.has_seeds).then(Lookup::default);
+        let mut search = None;
+        if let Some(mut former) = origin.take_if(|_| is_former) {
+            former
+                .members
+                .extend(core::mem::take(&mut cx.record).peers(former.node).unwrap_or_default());
+            search = Some(Search::new(Past::Removed(former), now));
+        } else if origin.is_none() {
+            search = Some(Search::new(Past::Nothing, now));
+        } else {
+            cx.decision = Some(Action::Boot(Plan::AsConfigured));
+            // A refusal holds for every later start.
+            cx.enter(cx.record.standing.clone());
+        }
+        Self {
+            search,
+            node: None,
+            may_be_removed: origin.is_some(),
+            found: origin,
+            began: now,
+            next_round: now,
+            is_resolving: false,
+            listing: BTreeSet::new(),
+            stored: cx.record.clone(),
+            stored_at: now,
+            is_storing: false,
+            clearance: Clearance::default(),
+            has_decided: false,
+            disputed_by: None,
+            cx,
+        }
+    }
+
+    /// The record as it is now. A driver stores it when a lane stops.
+    #[must_use]
+    pub const fn record(&self) -> &Record {
+        &self.cx.record
+    }
+
+    /// For [`node::lane::boot::BootOptions::known_peers`].
+    #[must_use]
+    pub fn known_peers(&self) -> Option<Vec<Peer>> {
+        let is_same_member = self.search.is_none() && self.node.is_none();
+        self.cx.record.peers(self.found.as_ref().filter(|_| is_same_member)?.node)
+    }
+
+    /// Takes a lane that was just booted, and has handled no event. The driver performs what is appended to `out`.
+    pub fn on_booted(
+        &mut self,
+        now: Time,
+        origin: Origin,
+        lane: &mut Lane,
+        out: &mut Vec<node::event::Action>,
+    ) {
+        let cx = &mut self.cx;
+        cx.now = now;
+        cx.decision = None;
+        self.has_decided = false;
+        self.is_resolving = false;
+        self.listing.clear();
+        // The lane replays its log at its first event.
+        self.clearance = Clearance { is_fenced: true, ..Clearance::default() };
+        lane.step(now, Event::Clearance(self.clearance.clone().into()), out);
+        let view = View::of(lane, now);
+        if cx.record.incarnation != Some(origin.incarnation) {
+            let standing = match cx.record.standing {
+                _ if origin.has_joined => Standing::Member,
+                // The call has come while the lane was booted.
+                Standing::Joining if self.found.is_none() => Standing::Joining,
+                _ if view.may_vote && self.found.is_some() => Standing::Member,
+                _ => Standing::Founding,
+            };
+            cx.record =
+                Record { incarnation: Some(origin.incarnation), standing, ..Record::default() };
+        }
+        if cx.record.members.is_empty() {
+            for Peer { id, name, urls, .. } in origin.members.clone() {
+                if id == origin.node {
+                    let is_new = self.found.as_ref() != Some(&origin);
+                    cx.record.configured.clone_from(if is_new {
+                        &cx.config.peer_urls
+                    } else {
+                        &urls
+                    });
+                }
+                cx.record.members.insert(
+                    id,
+                    KnownMember { name, recorded: urls, is_voter: true, ..KnownMember::default() },
+                );
+            }
+        }
+        self.search = Some(Search::new(Past::Founder(origin.clone()), now));
+        self.follow_founding(&origin, &view);
+        let node = self.node.insert(Node::new(&mut self.cx, origin, view));
+        // Links are faster, unless the node has moved.
+        self.next_round = if node.waits_at().is_some() { now } else { now + ROUND };
+    }
+
+    /// Takes a new view of the lane.
+    pub fn on_view(&mut self, now: Time, view: View) {
+        self.cx.now = now;
+        if let Some(mut node) = self.node.take() {
+            self.follow_founding(&node.origin, &view);
+            node.on_view(&mut self.cx, view);
+            self.node = Some(node);
+        }
+    }
+
+    fn follow_founding(&mut self, origin: &Origin, view: &View) {
+        let cx = &mut self.cx;
+        let has_grown = view.incarnations.keys().any(|id| !origin.lists(*id));
+        match cx.record.standing {
+            Standing::Founding | Standing::Joining if !view.may_vote => return,
+            Standing::Founding | Standing::Joining => {
+                self.began = cx.now;
+                cx.enter(self.disputed_by.take().map_or(Standing::Founded, Standing::Disputed));
+            }
+            Standing::Founded if has_grown || cx.now.since(self.began) >= DISPUTE_TIME => {
+                cx.enter(Standing::Member)
+            }
+            _ => {}
+        }
+        self.search = None;
+    }
+
+    /// The lane has halted, because its node is to be this member.
+    pub fn on_replaced(&mut self, joining: Joining) {
+        self.cx.decision.get_or_insert(Action::Boot(Plan::Join { joining, token: None }));
+    }
+
+    /// The lane has halted, because its member was removed.
+    pub fn on_removed(&mut self) {
+        let returns = match self.cx.config.policy.after_removal {
+            Return::Never => false,
+            Return::WhenAdded => true,
+            Return::AtStart => self.may_be_removed,
+        };
+        self.cx.end(End::Removed { returns });
+    }
+
+    /// A removal from now on is meant for this process: a quorum has confirmed its member, or it was asked to leave.
+    pub const fn on_confirmed(&mut self) {
+        self.may_be_removed = false;
+    }
+
+    /// The write of [`Action::Store`] has ended. A node with a full disk goes on with the record that it had.
+    pub fn on_stored(&mut self, is_durable: bool) {
+        self.is_storing = false;
+        if !is_durable {
+            self.stored = Record::default();
+        } else if let Some(node) = &mut self.node {
+            node.start = self.stored.start;
+        }
+    }
+
+    /// Takes the result of [`Action::Resolve`].
+    pub fn on_lookup(&mut self, now: Time, lookup: Lookup) {
+        self.is_resolving = false;
+        if self.cx.lookup.replace(lookup).is_none() {
+            self.next_round = now;
+        }
+    }
+
+    /// Takes the result of [`Action::List`].
+    pub fn on_seed(&mut self, now: Time, endpoint: String, outcome: SeedOutcome) {
+        self.cx.now = now;
+        self.listing.remove(&endpoint);
+        if let SeedOutcome::Listed(Roster { members, .. })
+        | SeedOutcome::Unavailable { members: Some(members), .. } = &outcome
+        {
+            members.iter().for_each(|it| self.cx.learn(&it.peer_urls));
+        }
+        if let Some(search) = &mut self.search {
+            search.on_seed(&mut self.cx, endpoint, outcome);
+        }
+    }
+
+    /// Takes the result of [`Action::Add`]: the members with this node, if it was added.
+    pub fn on_added(&mut self, now: Time, endpoint: String, outcome: SeedOutcome) {
+        self.cx.now = now;
+        if let Some(search) = &mut self.search {
+            search.on_added(&mut self.cx, endpoint, outcome);
+        }
+    }
+
+    /// Takes the result of an [`Action::Ask`] of the time `asked`. Those from before a boot must be dropped.
+    pub fn on_outcome(
+        &mut self,
+        now: Time,
+        url: &String,
+        asked: Time,
+        outcome: &Outcome,
+        credential: Credential<'_>,
+    ) {
+        self.cx.now = now;
+        if let Some(search) = &mut self.search {
+            search.on_outcome(&mut self.cx, url, outcome);
+        } else if let Some(node) = &mut self.node {
+            node.on_outcome(&mut self.cx, url, asked, outcome, credential);
+        }
+    }
+
+    /// Answers a node. The driver first makes the change, if there is one, and puts its failure into [`Answer::refusal`].
+    pub fn answer(
+        &mut self,
+        now: Time,
+        question: &Question,
+        credential: Credential<'_>,
+    ) -> (Answer, Option<MemberChange>) {
+        self.cx.now = now;
+        let mut answer = Answer::default();
+        let urls = &question.peer_urls;
+        if let Some(node) = &self.node {
+            // A node of release 0.1 that has applied its removal no longer knows its URLs.
+            let removed = question.asks_if_removed.filter(|_| question.introduction.is_none());
+            answer.is_removed = removed.is_some_and(|id| node.view.removed.contains(&NodeId(id)));
+            let number = question.number.filter(|_| urls.iter().all(|url| is_wildcard(url)));
+            if let Some(url) =
+                number.and_then(|it| node.url_of(&self.cx, it)).filter(|url| credential(url))
+            {
+                return (Answer { peer_url: url, ..answer }, None);
+            }
+        }
+        // A member's certificate is judged by the addresses that this node has for it.
+        let is_member = self.search.is_none()
+            && question.introduction.as_ref().is_some_and(|it| it.claim().is_some());
+        if !is_member && !urls.iter().any(|url| credential(url)) {
+            answer.refusal = format!("the peer certificate covers no host in {}", urls.join(","));
+            return (answer, None);
+        }
+        answer.introduction = Some(self.introduction());
+        if let Some((search, caller)) = self.search.as_mut().zip(question.introduction.as_ref()) {
+            search.on_question(&mut self.cx, urls, caller);
+        }
+        let change = self
+            .node
+            .as_mut()
+            .and_then(|it| it.answer(&mut self.cx, question, credential, &mut answer));
+        (answer, change)
+    }
+
+    /// What this process says of itself.
+    #[must_use]
+    pub fn introduction(&self) -> Introduction {
+        match (&self.search, &self.node) {
+            (Some(search), _) => search.introduction(&self.cx),
+            (None, Some(node)) => node.introduction(&self.cx),
+            (None, None) => Introduction::default(),
+        }
+    }
+
+    /// Whether the node must have no links now.
+    #[must_use]
+    pub const fn is_fenced(&self) -> bool {
+        self.node.is_none() || self.clearance.is_fenced || self.cx.record.standing.is_fenced()
+    }
+
+    /// Judges the hello with which a node at the address `from` opens a link.
+    pub fn on_hello(&mut self, now: Time, hello: &Hello, from: &str) -> Result<(), LinkRefusal> {
+        let cx = &mut self.cx;
+        cx.now = now;
+        let origin = self.node.as_ref().map(|it| &it.origin).filter(|it| !it.has_joined);
+        let is_disputed =
+            origin.is_some_and(|it| it.is_disputed_by(hello, it.incarnation, self.found.is_none()));
+        match &self.search {
+            // That cluster will replace a node that has founded nothing.
+            Some(search) if is_disputed => {
+                self.disputed_by = Some(from.into());
+                search.on_heard(cx);
+            }
+            Some(search) if hello.registered.is_some() => search.on_called_by(cx, hello.cluster),
+            None if is_disputed => {
+                if cx.record.standing == Standing::Founded {
+                    cx.enter(Standing::Disputed(from.into()));
+                }
+                return Err(LinkRefusal::EarlierCluster);
+            }
+            _ => {}
+        }
+        if self.is_fenced() { Err(LinkRefusal::Fenced) } else { Ok(()) }
+    }
+
+    /// Judges the introduction that follows the hello of `peer`. `is_dialled` says that this node has opened the link.
+    pub fn on_link(
+        &mut self,
+        now: Time,
+        peer: NodeId,
+        other: &Introduction,
+        is_dialled: bool,
+    ) -> Result<(), LinkRefusal> {
+        self.cx.now = now;
+        if other.claim().is_some_and(|it| it.node != peer) {
+            return Err(LinkRefusal::OtherProcess);
+        }
+        let is_fenced = self.is_fenced();
+        self.node.as_mut().filter(|_| !is_fenced).ok_or(LinkRefusal::Fenced)?.on_link(
+            &mut self.cx,
+            other,
+            is_dialled,
+        )
+    }
+
+    /// The peers of the lane, each with the URLs at which to dial it. A fenced node has none.
+    #[must_use]
+    pub fn locate(&self, peers: &[Peer]) -> Vec<Peer> {
+        let mut located = if self.is_fenced() { Vec::new() } else { peers.to_vec() };
+        for peer in &mut located {
+            if let Some(known) = self.cx.record.members.get(&peer.id) {
+                peer.urls = known.urls().to_vec();
+            }
+        }
+        located
+    }
+
+    /// The peer URLs at which this member waits to be admitted.
+    #[must_use]
+    pub fn waits_at(&self) -> Option<&[String]> {
+        self.node.as_ref()?.waits_at()
+    }
+
+    /// An administrator gives a member these URLs. Returns whether that confirms the move of this node.
+    pub fn confirm_move(&mut self, member: NodeId, urls: &[String]) -> bool {
+        self.node.as_mut().is_some_and(|it| it.confirm(member, urls))
+    }
+
+    /// What an operator should mend.
+    #[must_use]
+    pub fn problems(&self) -> Vec<Problem> {
+        self.node.as_ref().map(|it| it.problems(&self.cx)).unwrap_or_default()
+    }
+
+    /// When [`Self::poll`] is due at the latest.
+    #[must_use]
+    pub const fn deadline(&self) -> Time {
+        self.next_round
+    }
+
+    /// Returns what the driver must do now.
+    pub fn poll(&mut self, now: Time) -> Vec<Action> {
+        self.cx.now = now;
+        if self.cx.decision.is_none() {
+            match (&mut self.search, &mut self.node) {
+                (Some(search), _) => search.decide(&mut self.cx),
+                (None, Some(node)) if node.is_removed => self.on_removed(),
+                (None, Some(node)) => node.decide(&mut self.cx),
+                (None, None) => {}
+            }
+        }
+        self.store();
+        self.clear_lane();
+        if now >= self.next_round {
+            self.next_round = now + ROUND;
+            if self.cx.decision.is_none() {
+                self.begin_round();
+            }
+        }
+        if !self.is_storing
+            && !self.has_decided
+            && let Some(decision) = self.cx.decision.clone()
+        {
+            self.has_decided = true;
+            self.cx.out.push(decision);
+        }
+        core::mem::take(&mut self.cx.out)
+    }
+
+    fn store(&mut self) {
+        let cx = &mut self.cx;
+        if self.is_storing
+            || self.has_decided
+            || !cx.is_dirty && cx.now.since(self.stored_at) < STORE_INTERVAL
+        {
+            return;
+        }
+        cx.is_dirty = false;
+        self.stored_at = cx.now;
+        if cx.record != self.stored {
+            self.stored = cx.record.clone();
+            self.is_storing = true;
+            cx.out.push(Action::Store(cx.record.clone()));
+        }
+    }
+
+    fn clear_lane(&mut self) {
+        let Some(node) = &self.node else { return };
+        let record = &self.cx.record;
+        // After a crash, a record that still said `Moving` would be older than what the peers have heard.
+        let is_unstored = self.clearance.is_fenced && self.is_storing && node.start < record.start;
+        let clearance = Clearance {
+            is_fenced: record.standing.is_fenced() || is_unstored,
+            knows_of_cluster: record.standing == Standing::Joining,
+            start: node.start,
+            new_peer_urls: record
+                .members
+                .get(&node.origin.node)
+                .map(|it| it.moved_to.clone())
+                .unwrap_or_default(),
+        };
+        if clearance == self.clearance {
+            return;
+        }
+        self.cx.out.push(Action::Clear(clearance.clone()));
+        if clearance.is_fenced != self.clearance.is_fenced {
+            self.cx.out.push(Action::Redial);
+            if !clearance.new_peer_urls.is_empty() {
+                self.next_round = self.cx.now;
+            }
+        }
+        self.clearance = clearance;
+    }
+
+    fn begin_round(&mut self) {
+        for problem in self.problems() {
+            self.cx.log(problem.to_string());
+        }
+        let cx = &mut self.cx;
+        cx.expire();
+        let uses_seeds = match (&mut self.search, &self.node) {
+            (Some(search), _) => {
+                search.ask(cx);
+                search.uses_seeds(cx.now)
+            }
+            (None, Some(node)) if node.is_looking(cx) => {
+                node.ask(cx);
+                node.waits_at().is_some()
+            }
+            _ => return,
+        };
+        if cx.config.policy.has_seeds && !core::mem::replace(&mut self.is_resolving, true) {
+            cx.out.push(Action::Resolve);
+        }
+        for endpoint in Vec::from_iter(cx.endpoints().filter(|_| uses_seeds).cloned()) {
+            if self.listing.insert(endpoint.clone()) {
+                cx.out.push(Action::List(endpoint));
+            }
+        }
+    }
+}

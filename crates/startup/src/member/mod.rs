@@ -1,0 +1,479 @@
+//! Keeps a node whose lane runs in touch with its peers, wherever they and it are now.
+
+mod moving;
+mod newcomers;
+mod witness;
+
+use crate::action::{Action, Problem};
+use crate::config::{Permission, RESTORED_FROM, are_local, overlap};
+use crate::context::Context;
+use crate::message::{
+    Address, Answer, Claim, Credential, Introduction, Outcome, Question, Report, Verdict,
+    are_valid, pack, unpack,
+};
+use crate::record::Standing;
+use crate::view::View;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::{Lsn, NodeId, Time, mutant};
+use core::time::Duration;
+use model::servers::is_wildcard;
+use moving::{Decision, Move, Occupant, Opinion};
+use node::event::{MemberChange, Progress};
+use node::lane::boot::Origin;
+use node::peer::hello::Hello;
+pub use witness::LinkRefusal;
+use witness::Witness;
+
+/// After so long without a leader, a node says why its configuration cannot be obeyed.
+const EXPLAIN_AFTER: Duration = Duration::from_secs(10);
+/// A removed node that has links hears of its removal from each group, within this time.
+const NOTICE_TIME: Duration = Duration::from_secs(2);
+
+/// A node with a running lane.
+#[derive(Debug)]
+pub(crate) struct Node {
+    pub(crate) origin: Origin,
+    pub(crate) view: View,
+    /// The number of the last start that is durable.
+    pub(crate) start: u64,
+    pub(crate) is_removed: bool,
+    witness: Witness,
+    moving: Option<Move>,
+    booted: Time,
+    /// When this process has last followed a leader. From the first time on, nobody's word makes it a copy.
+    led: Option<Time>,
+    /// The URL that the file of a peer has for this node, whose own file has a wildcard.
+    offered_url: Option<String>,
+}
+
+impl Node {
+    pub(crate) fn new(cx: &mut Context, origin: Origin, view: View) -> Self {
+        let mut node = Self {
+            origin,
+            view: view.clone(),
+            start: cx.record.start,
+            is_removed: false,
+            witness: Witness::default(),
+            moving: None,
+            booted: cx.now,
+            led: None,
+            offered_url: None,
+        };
+        // The metadata may have newer addresses than the record. The links of the last run must stay meanwhile.
+        let standing =
+            core::mem::replace(&mut cx.record.standing, Standing::Moving(Progress::default()));
+        node.on_view(cx, view);
+        cx.record.standing = standing;
+        if node.has_moved(cx) {
+            node.begin_move(cx, cx.config.peer_urls.clone());
+        } else {
+            cx.record.configured.clone_from(&cx.config.peer_urls);
+            node.begin_run(cx);
+        }
+        node
+    }
+
+    /// Where the other members dial this one.
+    fn urls<'a>(&self, cx: &'a Context) -> &'a [String] {
+        cx.record.members.get(&self.origin.node).map_or(&[], |it| it.urls())
+    }
+
+    /// As with etcd, flags that were not updated after `member update`, or that name no usable address, mean nothing.
+    fn has_moved(&self, cx: &Context) -> bool {
+        let urls = &cx.config.peer_urls;
+        let is_usable = are_valid(urls)
+            && !urls.iter().any(|url| is_wildcard(url))
+            && (!are_local(urls) || cx.record.members.values().all(|it| are_local(it.urls())));
+        let is_member = !matches!(cx.record.standing, Standing::Founding | Standing::Joining);
+        is_member && is_usable && !overlap(urls, self.urls(cx)) && *urls != cx.record.configured
+    }
+
+    fn begin_move(&mut self, cx: &mut Context, urls: Vec<String>) {
+        if self.view.is_healing {
+            // Its log has begun again, and it votes only after a repair.
+            cx.enter(Standing::Moving(Progress { start: self.start, lsn: Lsn(u64::MAX) }));
+        } else {
+            cx.enter(Standing::Moving(self.progress(cx)));
+        }
+        cx.log(format!(
+            "this member was at {}, and asks its peers whether it may run at {}",
+            self.urls(cx).join(","),
+            urls.join(",")
+        ));
+        self.moving = Some(Move::new(cx, self.origin.node, urls));
+    }
+
+    fn begin_run(&mut self, cx: &mut Context) {
+        self.moving = None;
+        cx.record.start = cx.process.wall_ms.max(cx.record.start + 1);
+        cx.is_dirty = true;
+        if matches!(cx.record.standing, Standing::Moving(_)) {
+            cx.enter(Standing::Member);
+        }
+    }
+
+    /// A fenced lane still writes some records, which must not make its directory look newer.
+    fn progress(&self, cx: &Context) -> Progress {
+        match cx.record.standing {
+            Standing::Moving(progress) => progress,
+            _ => Progress { start: self.start, lsn: self.view.durable },
+        }
+    }
+
+    /// The address at which it waits to be admitted.
+    pub(crate) fn waits_at(&self) -> Option<&[String]> {
+        self.moving.as_ref().map(|it| &it.urls[..])
+    }
+
+    /// An administrator has given a member these URLs. Returns whether this node has waited for that.
+    pub(crate) fn confirm(&mut self, node: NodeId, urls: &[String]) -> bool {
+        let moving =
+            self.moving.as_mut().filter(|it| node == self.origin.node && overlap(&it.urls, urls));
+        moving.map(|it| it.is_confirmed = true).is_some()
+    }
+
+    pub(crate) fn introduction(&self, cx: &Context) -> Introduction {
+        let own = cx.record.members.get(&self.origin.node);
+        let urls = self.waits_at().unwrap_or(self.urls(cx)).to_vec();
+        let claim = Claim {
+            cluster: self.origin.cluster,
+            identity: cx.record.identity,
+            node: self.origin.node,
+            incarnation: self.origin.incarnation,
+            progress: self.progress(cx),
+            address: Address { urls, since: own.map_or(0, |it| it.since) },
+            arrived: cx.record.arrived,
+            is_recorded: own.is_none_or(|it| it.moved_to.is_empty()),
+            is_moving: cx.record.standing.is_fenced(),
+        };
+        Introduction {
+            process: cx.process.nonce,
+            claim: pack(&claim),
+            founders: Vec::new(),
+            contacts: cx.met(),
+        }
+    }
+
+    pub(crate) fn on_view(&mut self, cx: &mut Context, view: View) {
+        if view.identity.is_some() && cx.record.identity != view.identity {
+            cx.record.identity = view.identity;
+            cx.is_dirty = true;
+        }
+        if view.is_current {
+            self.led = Some(cx.now);
+        }
+        self.witness.on_view(cx, &view, self.origin.node);
+        self.view = view;
+    }
+
+    /// Whether it has a reason to ask anybody.
+    pub(crate) fn is_looking(&self, cx: &Context) -> bool {
+        self.led.is_none()
+            || cx.record.members.iter().any(|(id, it)| *id != self.origin.node && !it.is_linked)
+    }
+
+    /// Asks wherever a member without a link may be.
+    pub(crate) fn ask(&self, cx: &mut Context) {
+        let mut urls: BTreeSet<String> = cx.contacts();
+        urls.extend(
+            cx.seed_urls()
+                .chain(&self.offered_url)
+                .chain(self.waits_at().unwrap_or_default())
+                .cloned(),
+        );
+        for (id, known) in &cx.record.members {
+            let is_found =
+                if *id == self.origin.node { self.led.is_some() } else { known.is_linked };
+            if is_found && self.moving.is_none() {
+                urls.retain(|url| !known.urls().contains(url));
+            } else {
+                urls.extend(known.urls().iter().cloned());
+            }
+        }
+        let question = Question {
+            peer_urls: self.waits_at().unwrap_or(self.urls(cx)).to_vec(),
+            is_check: true,
+            // Release 0.1 answers either this, or who is at these URLs.
+            asks_if_removed: self.moving.is_none().then_some(self.origin.node.0),
+            introduction: Some(self.introduction(cx)),
+            ..Question::default()
+        };
+        cx.out.extend(urls.into_iter().map(|url| Action::Ask { url, question: question.clone() }));
+    }
+
+    fn is_of_cluster(&self, cx: &Context, claim: &Claim) -> bool {
+        claim.cluster == self.origin.cluster
+            && claim.identity.zip(cx.record.identity).is_none_or(|(one, other)| one == other)
+    }
+
+    /// Whether a certificate is that of some member, or of an address in the configuration.
+    fn is_trusted(cx: &Context, credential: Credential<'_>) -> bool {
+        let listed = cx.config.policy.listed.iter().flat_map(|it| &it.peer_urls);
+        let known = cx.record.members.values().flat_map(|it| it.urls());
+        known.chain(listed).chain(cx.seed_urls()).any(|url| credential(url))
+    }
+
+    /// Completes the answer. Returns a change of the members that the question asks for.
+    pub(crate) fn answer(
+        &mut self,
+        cx: &mut Context,
+        question: &Question,
+        credential: Credential<'_>,
+        answer: &mut Answer,
+    ) -> Option<MemberChange> {
+        answer.has_begun = self.view.may_vote
+            || self.origin.has_joined
+            || self.origin.token.contains(RESTORED_FROM);
+        let caller = question.introduction.as_ref();
+        let Some(claim) = caller.and_then(Introduction::claim) else {
+            if question.asks_if_removed.is_some() || self.moving.is_some() {
+                return None;
+            }
+            answer.token.clone_from(&self.origin.token);
+            return newcomers::answer(cx, &self.view, question, credential, answer);
+        };
+        if !self.is_of_cluster(cx, &claim)
+            || caller.is_some_and(|it| it.process == cx.process.nonce)
+        {
+            return None;
+        }
+        answer.is_removed = self.view.removed.contains(&claim.node);
+        if claim.node == self.origin.node {
+            if claim.incarnation == self.origin.incarnation && self.moving.is_none() {
+                self.witness.on_twin(&claim, cx.now);
+            }
+            return None;
+        }
+        let verdict = self.witness.judge(cx, &claim, credential, self.view.is_current);
+        let mut report = Report { verdict, voters: Vec::new(), addresses: BTreeMap::new() };
+        if verdict != Verdict::Untrusted && Self::is_trusted(cx, credential) {
+            cx.meet(&claim.address.urls);
+            if self.view.is_current {
+                report.voters = cx.record.voters();
+            }
+            for (id, it) in &cx.record.members {
+                if it.moved_to.is_empty() && (it.is_voter || it.since > 0) {
+                    report
+                        .addresses
+                        .insert(*id, Address { urls: it.recorded.clone(), since: it.since });
+                }
+            }
+        }
+        if let Some(known) =
+            cx.record.members.get(&claim.node).filter(|_| cx.config.number.is_some())
+        {
+            answer.peer_url = cx.configured_for(&known.name).concat();
+        }
+        answer.report = pack(&report);
+        None
+    }
+
+    /// The URL of the server with this number, for one whose own file has a wildcard.
+    pub(crate) fn url_of(&self, cx: &Context, number: u64) -> Option<String> {
+        newcomers::url_of(cx, &self.view, number)
+    }
+
+    pub(crate) fn on_outcome(
+        &mut self,
+        cx: &mut Context,
+        url: &String,
+        asked: Time,
+        outcome: &Outcome,
+        credential: Credential<'_>,
+    ) {
+        let mut occupant = Occupant::Known;
+        match outcome {
+            Outcome::Silent(_) => return,
+            Outcome::Rejected(_) => occupant = Occupant::Unverified,
+            Outcome::Vacant => self.witness.on_occupant(cx, url, None),
+            Outcome::Answered { hello, answer } => {
+                self.witness.on_occupant(cx, url, Some(hello.node));
+                if answer.introduction.as_ref().is_some_and(|it| it.process == cx.process.nonce) {
+                    occupant = Occupant::ThisProcess;
+                } else if hello.cluster == self.origin.cluster && Self::is_trusted(cx, credential) {
+                    self.on_answer(cx, url, asked, hello, answer, credential);
+                }
+            }
+        }
+        if let Some(moving) = &mut self.moving {
+            moving.occupants.insert(url.clone(), occupant);
+        } else if occupant == Occupant::ThisProcess
+            && self.led.is_none()
+            && self.offered_url.take_if(|it| it == url).is_some()
+        {
+            self.begin_move(cx, [url.clone()].into());
+        }
+    }
+
+    /// Handles the answer of another process with the id of this cluster.
+    fn on_answer(
+        &mut self,
+        cx: &mut Context,
+        url: &String,
+        asked: Time,
+        hello: &Hello,
+        answer: &Answer,
+        credential: Credential<'_>,
+    ) {
+        let claim = answer.introduction.as_ref().and_then(Introduction::claim);
+        let has_other_disk =
+            cx.record.members.get(&hello.node).is_some_and(|it| !it.has_disk(hello.incarnation));
+        if has_other_disk || claim.as_ref().is_some_and(|it| !self.is_of_cluster(cx, it)) {
+            return;
+        }
+        let is_moving = claim.as_ref().is_some_and(|it| it.is_moving);
+        if hello.node == self.origin.node {
+            let is_original = hello.incarnation == self.origin.incarnation
+                && !is_moving
+                && (self.moving.is_some() || self.urls(cx).contains(url));
+            if mutant!(RunningOriginalIgnored, is_original, false) && self.led.is_none() {
+                cx.enter(Standing::Refused(format!("the member runs at {url}")));
+            }
+            return;
+        }
+        // A node on an empty disk may have the id of one that it is to replace.
+        self.is_removed |=
+            answer.is_removed && self.view.may_vote && self.leaderless_for(cx) >= NOTICE_TIME;
+        let mut verdict = Verdict::Unknown;
+        if let Some((claim, report)) = claim.zip(unpack::<Report>(&answer.report)) {
+            if !is_moving {
+                self.witness.judge(cx, &claim, credential, self.view.is_current);
+            }
+            verdict = report.verdict;
+            cx.meet(core::slice::from_ref(url));
+            self.on_report(cx, url, report, answer);
+        } else if answer.introduction.is_none() {
+            // Release 0.1 says only that `member update` has given this member the new address.
+            verdict = if answer.id == self.origin.node.0 {
+                Verdict::Expected
+            } else {
+                Verdict::OldRelease
+            };
+        }
+        if let Some(moving) = &mut self.moving {
+            moving.on_opinion(
+                hello.node,
+                Opinion { verdict, asked, waits_at: is_moving.then(|| url.clone()) },
+            );
+        }
+    }
+
+    fn on_report(&mut self, cx: &mut Context, url: &str, report: Report, answer: &Answer) {
+        if let Some(other) = &answer.introduction {
+            cx.learn(&other.contacts);
+        }
+        for (id, address) in report.addresses.iter().filter(|(id, _)| **id != self.origin.node) {
+            match cx.record.members.get(id) {
+                Some(known) if known.since < address.since => {
+                    witness::follow(cx, *id, address, false)
+                }
+                _ if self.moving.is_some() => cx.learn(&address.urls),
+                _ => {}
+            }
+        }
+        if let Some(moving) = &mut self.moving {
+            if !report.voters.is_empty() {
+                moving.voters = report.voters;
+            }
+        } else if self.led.is_none() && report.verdict == Verdict::Superseded {
+            cx.enter(Standing::Refused(format!(
+                "{url} knows that the member has moved on with another directory"
+            )));
+        } else if report.verdict == Verdict::Untrusted {
+            cx.log(format!("{url} does not accept the certificate for this member's address until its configuration names that"));
+        } else if cx.config.peer_urls.iter().all(|it| is_wildcard(it))
+            && !answer.peer_url.is_empty()
+            && !is_wildcard(&answer.peer_url)
+            && !self.urls(cx).contains(&answer.peer_url)
+        {
+            self.offered_url = Some(answer.peer_url.clone());
+        }
+    }
+
+    /// Ends a move if enough is known.
+    pub(crate) fn decide(&mut self, cx: &mut Context) {
+        let Some(moving) = &mut self.moving else { return };
+        let urls = moving.urls.clone();
+        match moving.decide(cx, self.view.has_majorities) {
+            Decision::Wait => {}
+            Decision::Refuse(why) => cx.enter(Standing::Refused(why)),
+            Decision::Stay => {
+                cx.log(format!(
+                    "this member keeps its peer URLs, because it does not reach itself at {}",
+                    urls.join(",")
+                ));
+                self.begin_run(cx);
+            }
+            Decision::Admit => {
+                cx.record.arrived = self.progress(cx);
+                cx.record.configured.clone_from(&cx.config.peer_urls);
+                self.begin_run(cx);
+                witness::follow(
+                    cx,
+                    self.origin.node,
+                    &Address { urls, since: cx.record.start },
+                    true,
+                );
+            }
+        }
+    }
+
+    pub(crate) fn on_link(
+        &mut self,
+        cx: &mut Context,
+        other: &Introduction,
+        is_dialled: bool,
+    ) -> Result<(), LinkRefusal> {
+        let Some(claim) = other.claim() else { return Ok(()) };
+        if !self.is_of_cluster(cx, &claim) {
+            return Err(LinkRefusal::OtherIdentity);
+        }
+        if claim.is_moving || claim.node == self.origin.node {
+            return Err(LinkRefusal::Fenced);
+        }
+        self.witness.on_link(cx, &claim, other.process, is_dialled)
+    }
+
+    fn leaderless_for(&self, cx: &Context) -> Duration {
+        cx.now.since(self.led.unwrap_or(self.booted))
+    }
+
+    pub(crate) fn problems(&self, cx: &Context) -> Vec<Problem> {
+        let mut problems = self.witness.problems(cx);
+        match self.too_few_configured(cx) {
+            Some(problem) => problems.push(problem),
+            None => problems.extend(self.moving.as_ref().and_then(|it| it.problem(cx))),
+        }
+        problems
+    }
+
+    /// A file cannot take votes away: it looks the same if it is merely older than the other members.
+    fn too_few_configured(&self, cx: &Context) -> Option<Problem> {
+        let config = &cx.config;
+        let configured = match config.policy.permission {
+            Permission::Alone => 1,
+            Permission::Expected(count) => count,
+            _ => config.policy.listed.len(),
+        };
+        let voters = cx.record.voters().len();
+        let is_stuck = self.led.is_none()
+            && self.leaderless_for(cx) >= EXPLAIN_AFTER
+            && cx.met().len() < configured;
+        (is_stuck && (1..=voters / 2).contains(&configured)).then(|| Problem {
+            what: format!(
+                "this member's configuration names {configured} of the cluster's {voters} voters, but a file removes no member. \
+                 Start the others, and then remove them. Only if they are gone for good: stop this node, make it a cluster \
+                 of one, which may lose their last writes, and start it again"
+            ),
+            remedy: format!(
+                "trimaran unsafe-recover {} --in-place --name {} --initial-advertise-peer-urls {}",
+                config.data_dir,
+                config.name,
+                self.waits_at().unwrap_or(self.urls(cx)).join(",")
+            ),
+        })
+    }
+}

@@ -1,0 +1,224 @@
+//! Decides whether a node may be its member at a new address: the state `Moving`.
+
+use crate::action::Problem;
+use crate::config::address_of;
+use crate::context::Context;
+use crate::message::Verdict;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::{NodeId, Time, mutant};
+use core::time::Duration;
+
+/// For how long an answer counts, from the time of its question.
+const ANSWER_AGE_MAX: Duration = Duration::from_secs(3);
+/// How long a stored address may take to answer.
+const SILENCE: Duration = Duration::from_secs(3);
+/// Heartbeats that arrive for so long are not those of a process that has ended.
+const RUNNING_MAX: Duration = Duration::from_secs(10);
+
+/// What is at an address.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Occupant {
+    ThisProcess,
+    /// Another node, or nothing.
+    Known,
+    /// A process with which no TLS handshake succeeds. It may be a member.
+    Unverified,
+}
+
+/// The last answer of a member.
+#[derive(Clone, Debug)]
+pub(super) struct Opinion {
+    pub(super) verdict: Verdict,
+    pub(super) asked: Time,
+    /// Where it has answered, if it has moved too and waits.
+    pub(super) waits_at: Option<String>,
+}
+
+#[derive(PartialEq, Eq, Debug)]
+pub(super) enum Decision {
+    Wait,
+    Admit,
+    /// The stored address leads to this process, and the new one does not.
+    Stay,
+    Refuse(String),
+}
+
+/// What a node at a new address has found out.
+#[derive(Debug)]
+pub(super) struct Move {
+    me: NodeId,
+    pub(super) urls: Vec<String>,
+    began: Time,
+    pub(super) occupants: BTreeMap<String, Occupant>,
+    opinions: BTreeMap<NodeId, Opinion>,
+    /// Those of the record, or of a peer that follows a leader.
+    pub(super) voters: Vec<NodeId>,
+    /// Since when some peer hears another process of this member.
+    running_since: Option<Time>,
+    pub(super) is_confirmed: bool,
+}
+
+impl Move {
+    pub(super) fn new(cx: &Context, me: NodeId, urls: Vec<String>) -> Self {
+        Self {
+            me,
+            urls,
+            began: cx.now,
+            occupants: BTreeMap::new(),
+            opinions: BTreeMap::new(),
+            voters: cx.record.voters(),
+            running_since: None,
+            is_confirmed: false,
+        }
+    }
+
+    pub(super) fn on_opinion(&mut self, peer: NodeId, opinion: Opinion) {
+        if self.opinions.get(&peer).is_none_or(|it| it.asked <= opinion.asked) {
+            self.opinions.insert(peer, opinion);
+        }
+    }
+
+    /// The name of a peer with this verdict.
+    fn who_says(&self, cx: &Context, verdict: Verdict) -> Option<String> {
+        let (id, _) = self.opinions.iter().find(|(_, it)| it.verdict == verdict)?;
+        Some(name_of(cx, *id))
+    }
+
+    fn leads_here(&self, urls: &[String]) -> bool {
+        urls.iter().any(|url| self.occupants.get(url) == Some(&Occupant::ThisProcess))
+    }
+
+    pub(super) fn decide(&mut self, cx: &Context, has_majorities: bool) -> Decision {
+        let is_late = cx.now.since(self.began) >= SILENCE;
+        let are_tried =
+            |urls: &[String]| is_late || urls.iter().all(|url| self.occupants.contains_key(url));
+        let stored = cx.record.members.get(&self.me).map_or(&[][..], |it| it.urls());
+        if self.leads_here(stored) {
+            return match self.leads_here(&self.urls) {
+                true => Decision::Admit,
+                false if are_tried(&self.urls) => Decision::Stay,
+                false => Decision::Wait,
+            };
+        }
+        if let Some(peer) = self.who_says(cx, Verdict::Stale) {
+            let why = format!("{peer} remembers a later start or write of this member");
+            return if are_tried(stored) { Decision::Refuse(why) } else { Decision::Wait };
+        }
+        let are_all_tried = cx.record.members.values().all(|it| are_tried(it.urls()))
+            && are_tried(&Vec::from_iter(cx.contacts()))
+            && (is_late
+                || cx.lookup.is_some() && are_tried(&Vec::from_iter(cx.seed_urls().cloned())));
+        self.opinions.retain(|_, it| cx.now.since(it.asked) < ANSWER_AGE_MAX);
+        if let Some(peer) = self.who_says(cx, Verdict::Running) {
+            if cx.now.since(*self.running_since.get_or_insert(cx.now)) >= RUNNING_MAX {
+                return Decision::Refuse(format!("{peer} hears another process of this member"));
+            }
+            return Decision::Wait;
+        }
+        self.running_since = None;
+        let is_proven = self.unverified(cx).is_none() && self.has_witnesses(cx, has_majorities);
+        if are_all_tried
+            && self.who_says(cx, Verdict::Reserved).is_none()
+            && (is_proven || self.is_confirmed)
+        {
+            return Decision::Admit;
+        }
+        Decision::Wait
+    }
+
+    /// A stored address at which an original may run, while only copies may have answered.
+    fn unverified<'a>(&self, cx: &'a Context) -> Option<&'a String> {
+        if cx.record.members.len() == 1 || self.opinions.values().any(|it| it.waits_at.is_none()) {
+            return None;
+        }
+        let new = || self.opinions.values().flat_map(|it| &it.waits_at).chain(&self.urls);
+        cx.record.members.values().flat_map(|it| it.urls()).find(|url| {
+            self.occupants.get(*url) == Some(&Occupant::Unverified)
+                && !new().any(|it| address_of(it) == address_of(url))
+        })
+    }
+
+    /// The other voters that have not said that they know nothing against this node.
+    fn missing(&self) -> Vec<NodeId> {
+        let agrees = |it: &Opinion| {
+            matches!(it.verdict, Verdict::NoObjection | Verdict::SawEnd | Verdict::Expected)
+        };
+        let others = self.voters.iter().copied().filter(|id| *id != self.me);
+        others.filter(|id| !self.opinions.get(id).is_some_and(agrees)).collect()
+    }
+
+    fn has_witnesses(&self, cx: &Context, has_majorities: bool) -> bool {
+        let missing = self.missing();
+        let own = usize::from(self.voters.contains(&self.me));
+        let is_majority = |others: usize| 2 * (own + others) > self.voters.len();
+        if missing.is_empty() || has_majorities && !is_majority(missing.len()) {
+            return true;
+        }
+        // A peer that is cut off sees an end too. But without the missing voters the member could not have gone on.
+        let had_lost_them =
+            missing.iter().all(|id| cx.record.members.get(id).is_some_and(|it| !it.is_linked));
+        let vouches = |it: &&Opinion| match it.verdict {
+            Verdict::Expected => true,
+            Verdict::SawEnd if had_lost_them => true,
+            Verdict::SawEnd | Verdict::NoObjection => mutant!(MoveAdmittedOnSilence, false, true),
+            _ => false,
+        };
+        is_majority(
+            self.voters.iter().filter_map(|id| self.opinions.get(id)).filter(vouches).count(),
+        )
+    }
+
+    /// Why the node still waits, once that is unusual.
+    pub(super) fn problem(&self, cx: &Context) -> Option<Problem> {
+        if cx.now.since(self.began) <= SILENCE {
+            return None;
+        }
+        let urls = self.urls.join(",");
+        let mut remedy = format!(
+            "trimaran --endpoints {} member update {:x} --peer-urls {urls}",
+            cx.config.endpoint, self.me.0
+        );
+        let why = if let Some(peer) =
+            self.who_says(cx, Verdict::Running).or_else(|| self.who_says(cx, Verdict::Reserved))
+        {
+            remedy = "stop one of the two".into();
+            format!("{peer} knows of another process of this member")
+        } else if let Some(peer) = self.who_says(cx, Verdict::Untrusted) {
+            remedy = format!(
+                "restart the other members with {urls} for this one in their --initial-cluster, zoo.cfg or retry_join; or, if \
+                 they have a quorum, run there: trimaran member update {:x} --peer-urls {urls}",
+                self.me.0
+            );
+            format!("{peer} does not accept the certificate for that address")
+        } else if let Some(peer) = self.who_says(cx, Verdict::OldRelease) {
+            remedy = format!(
+                "its old address; or, if the others have a quorum, run there: trimaran member update {:x} --peer-urls {urls}",
+                self.me.0
+            );
+            format!("{peer} runs release 0.1")
+        } else {
+            let missing =
+                Vec::from_iter(self.missing().into_iter().map(|id| name_of(cx, id))).join(", ");
+            let doubt = match self.unverified(cx) {
+                Some(url) => format!("a process with other certificates runs at {url}"),
+                None => {
+                    format!("it needs the word of {missing} that its directory is no outdated copy")
+                }
+            };
+            format!(
+                "{doubt}. If that stays so, and this is the member's only and newest directory, confirm the move"
+            )
+        };
+        Some(Problem {
+            what: format!("this member has moved to {urls}, and does not serve yet: {why}"),
+            remedy,
+        })
+    }
+}
+
+fn name_of(cx: &Context, node: NodeId) -> String {
+    cx.record.members.get(&node).map_or_else(|| format!("{:x}", node.0), |it| it.name.clone())
+}

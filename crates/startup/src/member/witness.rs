@@ -1,0 +1,304 @@
+//! Remembers where the other members are and how far they have come, and judges who claims to be one of them.
+
+use crate::action::{Action, Problem};
+use crate::config::overlap;
+use crate::context::Context;
+use crate::message::{Address, Claim, Credential, Verdict, are_valid};
+use crate::record::KnownMember;
+use crate::view::View;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::{NodeId, Time, mutant};
+use core::fmt;
+use core::time::Duration;
+use metadata::member::Role;
+use node::event::Progress;
+
+/// For how long a member is reserved for the address of a process that may be admitted. It is twice the time for which
+/// that process counts the answer.
+const RESERVATION: Duration = Duration::from_secs(6);
+/// The longest time without news of an address that counts as watching it: two rounds of questions.
+const GAP_MAX: Duration = Duration::from_secs(1);
+/// For how long a copy is reported. It has ended, so it does not call again.
+const REPORT_TIME: Duration = Duration::from_secs(300);
+
+/// Why two processes have no link.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LinkRefusal {
+    /// One of them is not admitted.
+    Fenced,
+    /// Their clusters have the same id, and were founded apart.
+    OtherIdentity,
+    /// The other one expects another disk here.
+    EarlierCluster,
+    /// The other one is not the process that this node takes for that member.
+    OtherProcess,
+}
+
+impl fmt::Display for LinkRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Fenced => "one of the two nodes waits to be admitted",
+            Self::OtherIdentity => "it belongs to another cluster with the same id",
+            Self::EarlierCluster => "it expects another disk here, so it may belong to an earlier cluster with the same id",
+            Self::OtherProcess => "another process runs as that member",
+        })
+    }
+}
+
+/// An address from which a process has called.
+#[derive(Debug)]
+struct Call {
+    urls: Vec<String>,
+    at: Time,
+}
+
+/// What this process has seen of one member.
+#[derive(Debug, Default)]
+struct Sightings {
+    /// The process that has last answered where the member is dialled.
+    process: Option<u64>,
+    is_heard: bool,
+    /// Until when it was heard or its address was vacant, without a gap.
+    watched_until: Option<Time>,
+    /// Whether its address was last found vacant, or with another node.
+    has_left: bool,
+    is_displaced: bool,
+    reservation: Option<Call>,
+    copy: Option<Call>,
+}
+
+/// The part of a node that watches its peers. What must outlast the process is in the record.
+#[derive(Debug, Default)]
+pub(super) struct Witness {
+    members: BTreeMap<NodeId, Sightings>,
+    last_view: Time,
+    /// After a pause of this process, the heartbeats that it reads may be old.
+    resumed: Time,
+}
+
+impl Witness {
+    /// Brings the record up to date.
+    pub(super) fn on_view(&mut self, cx: &mut Context, view: &View, me: NodeId) {
+        if cx.now.since(self.last_view) > GAP_MAX && self.last_view > Time::ZERO {
+            self.resumed = cx.now;
+        }
+        self.last_view = cx.now;
+        // After a restart or the loss of the log, the record may be ahead of the metadata.
+        if view.applied >= cx.record.applied && view.members.iter().any(|it| it.id == me) {
+            follow_metadata(cx, view, me);
+        }
+        self.members.retain(|id, _| cx.record.members.contains_key(id));
+        for (id, known) in cx.record.members.iter_mut().filter(|(id, _)| **id != me) {
+            let link = view.links.get(id);
+            let seen = self.members.entry(*id).or_default();
+            let was_heard =
+                core::mem::replace(&mut seen.is_heard, link.is_some_and(|it| it.is_heard));
+            if seen.is_heard {
+                seen.watched_until = (cx.now.since(self.resumed) > GAP_MAX).then_some(cx.now);
+                seen.has_left = false;
+                seen.is_displaced = false;
+            }
+            if let Some(progress) = link.and_then(|it| it.progress)
+                && (seen.is_heard
+                    || was_heard
+                    || progress.start == known.progress.start && progress.lsn > known.progress.lsn)
+            {
+                cx.is_dirty |= known.progress.start != progress.start;
+                known.progress = progress;
+            }
+            let is_linked = link.is_some_and(|it| it.is_linked);
+            // A fenced node keeps the links of its last run, which its admission depends on.
+            if !cx.record.standing.is_fenced() && known.is_linked != is_linked {
+                known.is_linked = is_linked;
+                cx.is_dirty = true;
+            }
+        }
+    }
+
+    /// A question at this URL has found another node, or `None` and a refused connection.
+    pub(super) fn on_occupant(&mut self, cx: &Context, url: &String, occupant: Option<NodeId>) {
+        for (id, seen) in &mut self.members {
+            if cx.record.members.get(id).is_some_and(|it| it.urls().contains(url)) {
+                seen.has_left = occupant != Some(*id);
+                seen.is_displaced = seen.has_left && occupant.is_some();
+                if seen.has_left && seen.watched_until.is_some_and(|it| cx.now.since(it) <= GAP_MAX)
+                {
+                    seen.watched_until = Some(cx.now);
+                }
+            }
+        }
+    }
+
+    /// Judges a claim, and follows a member that was admitted at a new address.
+    pub(super) fn judge(
+        &mut self,
+        cx: &mut Context,
+        claim: &Claim,
+        credential: Credential<'_>,
+        is_current: bool,
+    ) -> Verdict {
+        let known = cx.record.members.get(&claim.node).filter(|it| it.has_disk(claim.incarnation));
+        let Some(known) = known else { return Verdict::Unknown };
+        let urls = &claim.address.urls;
+        let configured = cx.configured_for(&known.name);
+        let named = urls.iter().filter(|url| configured.contains(url));
+        if !known.urls().iter().chain(named).any(|url| credential(url)) {
+            return Verdict::Untrusted;
+        }
+        let seen = self.members.entry(claim.node).or_default();
+        let call = Call { urls: urls.clone(), at: cx.now };
+        if let Some(verdict) = objection(known, claim) {
+            seen.copy = Some(call);
+            return verdict;
+        }
+        if !claim.is_moving {
+            if !seen.is_reserved_against(urls, cx.now) {
+                follow(cx, claim.node, &claim.address, !claim.is_recorded);
+            }
+            return Verdict::NoObjection;
+        }
+        if mutant!(RunningOriginalIgnored, seen.is_heard, false) {
+            return Verdict::Running;
+        }
+        if seen.is_reserved_against(urls, cx.now) {
+            return Verdict::Reserved;
+        }
+        seen.reservation = Some(call);
+        let has_left = seen.is_displaced || !overlap(&configured, known.urls());
+        let is_updated = overlap(known.urls(), urls) && known.since >= claim.address.since;
+        if is_updated || overlap(&configured, urls) && has_left {
+            Verdict::Expected
+        } else if known.progress.start == 0 && claim.progress.start > 0 && !is_current {
+            Verdict::Unknown
+        } else if seen.has_left && seen.watched_until.is_some_and(|it| cx.now.since(it) <= GAP_MAX)
+        {
+            Verdict::SawEnd
+        } else {
+            Verdict::NoObjection
+        }
+    }
+
+    /// Decides on a link with a process of this cluster. `is_dialled` says that this node has opened it.
+    pub(super) fn on_link(
+        &mut self,
+        cx: &mut Context,
+        claim: &Claim,
+        process: u64,
+        is_dialled: bool,
+    ) -> Result<(), LinkRefusal> {
+        // The lane has a member with another disk replaced.
+        let known =
+            cx.record.members.get_mut(&claim.node).filter(|it| it.has_disk(claim.incarnation));
+        let Some(known) = known else { return Ok(()) };
+        let seen = self.members.entry(claim.node).or_default();
+        let is_second =
+            !is_dialled && known.is_linked && seen.process.is_some_and(|it| it != process);
+        if is_second
+            || objection(known, claim).is_some()
+            || seen.is_reserved_against(&claim.address.urls, cx.now)
+        {
+            return Err(LinkRefusal::OtherProcess);
+        }
+        if is_dialled && seen.process.replace(process) != Some(process) {
+            known.progress = claim.progress;
+            seen.reservation = None;
+            cx.is_dirty = true;
+        }
+        follow(cx, claim.node, &claim.address, !claim.is_recorded);
+        Ok(())
+    }
+
+    /// Another process has called as this node itself.
+    pub(super) fn on_twin(&mut self, claim: &Claim, now: Time) {
+        self.members.entry(claim.node).or_default().copy =
+            Some(Call { urls: claim.address.urls.clone(), at: now });
+    }
+
+    /// The copies that have called lately.
+    pub(super) fn problems(&self, cx: &Context) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        for (id, known) in &cx.record.members {
+            let copy = self.members.get(id).and_then(|it| it.copy.as_ref());
+            if let Some(Call { urls, .. }) = copy.filter(|it| cx.now.since(it.at) < REPORT_TIME) {
+                problems.push(Problem {
+                    what: format!("a copy of the data directory of {} was started at {}, and refused", known.name, urls.join(",")),
+                    remedy: "stop that process if it still runs, and do not start it on that directory again".into(),
+                });
+            }
+        }
+        problems
+    }
+}
+
+impl Sightings {
+    fn is_reserved_against(&self, urls: &[String], now: Time) -> bool {
+        self.reservation
+            .as_ref()
+            .is_some_and(|it| it.urls != urls && now.since(it.at) < RESERVATION)
+    }
+}
+
+/// What shows that a process runs on a copy. One at the known address is judged by its groups instead.
+fn objection(known: &KnownMember, claim: &Claim) -> Option<Verdict> {
+    let is_elsewhere = !overlap(known.urls(), &claim.address.urls);
+    if claim.is_moving {
+        is_behind(claim.progress, known.progress).then_some(Verdict::Stale)
+    } else if is_elsewhere && claim.address.since < known.since {
+        Some(Verdict::Superseded)
+    } else {
+        // Other peers have admitted it. This node may have heard it since, if it is at its known address.
+        let is_news = is_elsewhere && claim.address.since > known.since.max(known.progress.start);
+        (is_news && is_behind(claim.arrived, known.progress)).then_some(Verdict::Stale)
+    }
+}
+
+/// A start in isolation raises only one of the two numbers, so each must hold.
+fn is_behind(own: Progress, remembered: Progress) -> bool {
+    let is_behind = own.lsn < remembered.lsn || own.start > 0 && own.start < remembered.start;
+    mutant!(StaleCopyAdmitted, is_behind, false)
+}
+
+/// Dials a member at this address from now on, unless a later one is known.
+pub(super) fn follow(cx: &mut Context, node: NodeId, address: &Address, is_unrecorded: bool) {
+    let Some(known) = cx.record.members.get_mut(&node) else { return };
+    // With equal numbers the metadata decides, because `member update` gives no new one.
+    let is_pending = is_unrecorded || !known.moved_to.is_empty();
+    let is_later = address.since > known.since || address.since == known.since && is_pending;
+    if !is_later || !are_valid(&address.urls) {
+        return;
+    }
+    cx.is_dirty |= known.since != address.since;
+    known.since = address.since;
+    if known.urls() != address.urls {
+        known.moved_to.clone_from(&address.urls);
+        let line = format!("member {} has moved to {}", known.name, address.urls.join(","));
+        cx.log(line);
+        cx.is_dirty = true;
+        cx.out.push(Action::Redial);
+    }
+}
+
+fn follow_metadata(cx: &mut Context, view: &View, me: NodeId) {
+    let mut members = BTreeMap::new();
+    for member in &view.members {
+        let mut known = cx.record.members.get(&member.id).cloned().unwrap_or_default();
+        let is_updated = member.id != me && known.recorded != member.peer_urls;
+        if view.is_current && (known.moved_to == member.peer_urls || is_updated) {
+            known.moved_to.clear();
+        }
+        known.name.clone_from(&member.name);
+        known.recorded.clone_from(&member.peer_urls);
+        known.is_voter = member.role == Role::Voter;
+        known.incarnation = view.incarnations.get(&member.id).copied();
+        members.insert(member.id, known);
+    }
+    if members != cx.record.members {
+        cx.record.members = members;
+        cx.record.applied = view.applied;
+        cx.is_dirty = true;
+        cx.out.push(Action::Redial);
+    }
+}

@@ -1,0 +1,439 @@
+//! Finds a cluster for a node that is no member yet: the states `Probing`, `Joining` and `Founding`.
+
+mod founders;
+mod place;
+
+use crate::action::{Action, End, Plan};
+use crate::config::{Permission, RESTORED_FROM, address_of, overlap};
+use crate::context::Context;
+use crate::message::{Answer, Introduction, Outcome, Question, Roster, SeedOutcome};
+use crate::record::Standing;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::{ClusterId, Time, mutant};
+use core::time::Duration;
+use founders::Founders;
+use model::servers::is_wildcard;
+use node::event::Member;
+use node::lane::boot::Origin;
+use node::peer::hello::Hello;
+
+/// How long a node listens for its earlier cluster before it founds one alone: three rounds of a member's questions.
+const LISTEN_TIME: Duration = Duration::from_millis(1500);
+/// How long a node tries to join.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+/// For how long the members may refuse a node, because they have not applied its addition yet.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a removed server asks its former peers, before it also joins like a new one.
+const READMISSION_TIME: Duration = Duration::from_secs(10);
+
+/// What the node was before this search.
+#[derive(Debug)]
+pub(crate) enum Past {
+    Nothing,
+    /// A member that was removed. The origin has its last peers.
+    Removed(Origin),
+    /// A founder, whose lane runs without a vote.
+    Founder(Origin),
+}
+
+/// The search of one node.
+#[derive(Debug)]
+pub(crate) struct Search {
+    past: Past,
+    began: Time,
+    /// The last outcome at each client address.
+    seeds: BTreeMap<String, SeedOutcome>,
+    /// The peer URLs at which new servers answer.
+    new_servers: BTreeSet<String>,
+    /// The peer URLs of members that have called, and whether they have said since that this node is not one of theirs.
+    callers: BTreeMap<String, bool>,
+    /// The cluster whose peer port has accepted this node's certificate.
+    accepted_by: Option<ClusterId>,
+    is_adding: bool,
+    /// Why the node has not joined, and since when a member refuses it.
+    failure: String,
+    refused_since: Option<Time>,
+}
+
+impl Search {
+    pub(crate) fn new(past: Past, now: Time) -> Self {
+        Self {
+            past,
+            began: now,
+            seeds: BTreeMap::new(),
+            new_servers: BTreeSet::new(),
+            callers: BTreeMap::new(),
+            accepted_by: None,
+            is_adding: false,
+            failure: "no member has answered".into(),
+            refused_since: None,
+        }
+    }
+
+    pub(crate) fn introduction(&self, cx: &Context) -> Introduction {
+        let mut own = Introduction { process: cx.process.nonce, ..Introduction::default() };
+        match (&self.past, cx.config.policy.permission) {
+            (Past::Founder(origin), it)
+                if it.collects() && cx.record.standing == Standing::Founding =>
+            {
+                own.founders = origin.members.iter().flat_map(|it| it.urls.clone()).collect();
+            }
+            // If servers that collect passed addresses on, several of them would make lists.
+            (Past::Nothing, Permission::Invited) => own.contacts = cx.met(),
+            _ => {}
+        }
+        own
+    }
+
+    /// Whether the seeds are to be asked.
+    pub(crate) fn uses_seeds(&self, now: Time) -> bool {
+        match self.past {
+            Past::Nothing => true,
+            Past::Removed(_) => now.since(self.began) >= READMISSION_TIME,
+            Past::Founder(_) => false,
+        }
+    }
+
+    /// Asks at every address.
+    pub(crate) fn ask(&mut self, cx: &mut Context) {
+        let mut urls = cx.contacts();
+        if cx.config.policy.permission.collects() {
+            urls.extend(cx.seed_urls().cloned());
+        }
+        let own = cx.config.founders.iter().find(|it| cx.config.is_called(&it.name));
+        let mut question = Question {
+            peer_urls: own.map_or(&cx.config.peer_urls, |it| &it.peer_urls).clone(),
+            is_check: true,
+            number: cx.config.number,
+            asks_for_cluster: self.roster().is_some(),
+            introduction: Some(self.introduction(cx)),
+            ..Question::default()
+        };
+        if let Past::Removed(origin) | Past::Founder(origin) = &self.past {
+            let others = origin.members.iter().filter(|it| it.id != origin.node);
+            urls.extend(others.flat_map(|it| it.urls.clone()));
+        }
+        match &self.past {
+            Past::Removed(origin) => question.former_id = Some(origin.node.0),
+            Past::Founder(origin) if origin.token.contains(RESTORED_FROM) => question.number = None,
+            // With its number, a cluster that merely lists this node would add it.
+            Past::Nothing if !question.peer_urls.iter().all(|url| is_wildcard(url)) => {
+                question.number = None
+            }
+            _ => {}
+        }
+        self.callers.retain(|url, _| urls.contains(url));
+        self.new_servers.retain(|url| urls.contains(url));
+        self.seeds.retain(|endpoint, _| cx.endpoints().any(|it| it == endpoint));
+        for url in urls.into_iter().filter(|url| !question.peer_urls.contains(url)) {
+            let question = Question { dialled_url: url.clone(), ..question.clone() };
+            cx.out.push(Action::Ask { url, question });
+        }
+    }
+
+    /// A seed at which a quorum has confirmed the members.
+    fn roster(&self) -> Option<(&String, &Roster)> {
+        self.seeds.iter().find_map(|(endpoint, outcome)| match outcome {
+            SeedOutcome::Listed(roster) => Some((endpoint, roster)),
+            _ => None,
+        })
+    }
+
+    fn have_seeds_answered(&self, cx: &Context) -> bool {
+        cx.lookup.is_some() && cx.endpoints().all(|it| self.seeds.contains_key(it))
+    }
+
+    /// The node's cluster exists.
+    pub(crate) fn on_heard(&self, cx: &mut Context) {
+        // A node that may found nothing leaves its directory empty: start scripts take any file there for a member.
+        let may_found = cx.config.policy.permission != Permission::Never;
+        let is_needed = matches!(self.past, Past::Founder(_))
+            || matches!(self.past, Past::Nothing) && may_found;
+        if mutant!(FoundsAfterHearing, is_needed, false) {
+            cx.enter(Standing::Joining);
+        }
+    }
+
+    /// A member of this cluster expects a node here.
+    pub(crate) fn on_called_by(&self, cx: &mut Context, cluster: ClusterId) {
+        if matches!(self.past, Past::Nothing) && own_cluster(cx) == Some(cluster) {
+            self.on_heard(cx);
+        }
+    }
+
+    /// Another node has asked, and has proved that these are its peer URLs.
+    pub(crate) fn on_question(&mut self, cx: &mut Context, urls: &[String], caller: &Introduction) {
+        if let Some(claim) = caller.claim() {
+            cx.learn(urls);
+            self.on_called_by(cx, claim.cluster);
+            if let Some(url) = urls.first().filter(|url| cx.contacts().contains(*url)) {
+                self.callers.entry(url.clone()).or_insert(false);
+            }
+        } else if cx.config.policy.permission.collects() {
+            cx.meet(urls);
+        }
+    }
+
+    pub(crate) fn on_outcome(&mut self, cx: &mut Context, url: &String, outcome: &Outcome) {
+        self.new_servers.remove(url);
+        match outcome {
+            Outcome::Answered { hello, answer } => self.on_answer(cx, url, hello, answer),
+            Outcome::Rejected(why) => self.on_refusal(cx, url, why),
+            Outcome::Silent(why) => self.on_failure(cx, url, why),
+            Outcome::Vacant => self.on_failure(cx, url, "connection refused"),
+        }
+    }
+
+    fn on_failure(&mut self, cx: &mut Context, address: &str, why: &str) {
+        if self.refused_since.is_none() {
+            self.failure = format!("{address}: {why}");
+        }
+        match self.past {
+            Past::Nothing => cx.log(format!("cannot join the cluster yet: {address}: {why}")),
+            Past::Removed(_) => cx.log(format!("cannot come back yet: {address}: {why}")),
+            // Its links say whom it cannot reach.
+            Past::Founder(_) => {}
+        }
+    }
+
+    fn on_refusal(&mut self, cx: &mut Context, url: &str, why: &str) {
+        if matches!(self.past, Past::Founder(_)) {
+            return cx.log(format!("cannot join the cluster of {url}: {why}"));
+        }
+        self.on_failure(cx, url, why);
+        // A node that has yet to add itself is no member, and is told so.
+        if !cx.config.policy.has_seeds || self.roster().is_some() {
+            self.failure = format!("{url}: {why}");
+            self.refused_since.get_or_insert(cx.now);
+        }
+    }
+
+    fn on_answer(&mut self, cx: &mut Context, url: &String, hello: &Hello, answer: &Answer) {
+        if let Some(has_answered) = self.callers.get_mut(url) {
+            *has_answered = true;
+        }
+        if !answer.peer_url.is_empty() && cx.config.peer_urls.iter().all(|url| is_wildcard(url)) {
+            cx.config.peer_urls = [answer.peer_url.clone()].into();
+            cx.config.founders.retain(|it| it.name != cx.config.name);
+            if matches!(self.past, Past::Founder(_)) {
+                boot(cx, Plan::At(answer.peer_url.clone()));
+            }
+            return;
+        }
+        if answer.has_begun && self.uses_seeds(cx.now) && cx.config.policy.has_seeds {
+            self.on_heard(cx);
+        }
+        if answer.has_begun && answer.refusal.is_empty() {
+            self.accepted_by = Some(hello.cluster);
+        }
+        if let Some(other) = answer.introduction.as_ref().filter(|_| !answer.has_begun)
+            && cx.config.policy.permission != Permission::Never
+        {
+            return self.on_new_node(cx, url, hello, other);
+        }
+        match answer.roster(hello.cluster) {
+            Some(roster) => self.on_roster(cx, url, &roster, &answer.token),
+            None if answer.refusal.is_empty() => {}
+            None => self.on_refusal(cx, url, &answer.refusal),
+        }
+    }
+
+    /// A node has answered that belongs to no cluster yet.
+    fn on_new_node(&mut self, cx: &mut Context, url: &String, hello: &Hello, other: &Introduction) {
+        let count = match cx.config.policy.permission {
+            Permission::Expected(count) => count,
+            Permission::Invited => other.founders.len(),
+            _ => return,
+        };
+        if !self.may_found(cx) {
+            return;
+        }
+        if overlap(&other.founders, &cx.config.peer_urls) && other.founders.len() == count {
+            found(cx, &other.founders);
+        } else if hello.cluster == ClusterId(0) {
+            self.new_servers.insert(url.clone());
+            cx.meet(core::slice::from_ref(url));
+            cx.learn(&other.contacts);
+        }
+    }
+
+    /// A peer has a member at this node's address.
+    fn on_roster(&mut self, cx: &mut Context, url: &str, roster: &Roster, token: &String) {
+        let joining = match place::find(&cx.config, roster, "ENDPOINT") {
+            Ok(Some(joining)) => joining,
+            Ok(None) => return,
+            Err(why) => return self.on_refusal(cx, url, &why),
+        };
+        // The ids that flags give are outdated after a restore, and once the flags have other addresses.
+        let continues = |own: &String| {
+            let has_run = |it: &Member| it.id == joining.me && !it.name.is_empty();
+            token.starts_with(&format!("{own}{RESTORED_FROM}"))
+                || token == own && roster.members.iter().any(has_run)
+        };
+        let policy = &cx.config.policy;
+        let is_own = match &self.past {
+            Past::Removed(origin) => origin.cluster == roster.cluster && origin.node != joining.me,
+            Past::Founder(origin) if origin.cluster == roster.cluster => origin.node != joining.me,
+            Past::Founder(origin) => {
+                !origin.token.contains(RESTORED_FROM)
+                    && (cx.config.number.is_some() || continues(&origin.token))
+            }
+            // A quorum at a seed knows better than one peer.
+            Past::Nothing if policy.has_seeds => {
+                let has_heard = policy.permission == Permission::Never || !self.may_found(cx);
+                has_heard && self.have_seeds_answered(cx) && self.roster().is_none()
+            }
+            Past::Nothing => {
+                policy.permission == Permission::Never
+                    || own_cluster(cx) == Some(roster.cluster)
+                    || continues(&cx.config.token)
+            }
+        };
+        if is_own && !self.is_adding {
+            self.on_heard(cx);
+            boot(cx, Plan::Join { joining, token: Some(token.clone()) });
+        }
+    }
+
+    pub(crate) fn on_seed(&mut self, cx: &mut Context, endpoint: String, outcome: SeedOutcome) {
+        let had_roster = self.roster().is_some();
+        match &outcome {
+            SeedOutcome::Unreachable(why) => self.on_failure(cx, &endpoint, why),
+            SeedOutcome::Denied(why) => return fail(cx, why),
+            SeedOutcome::Listed(_) => self.on_heard(cx),
+            SeedOutcome::Unavailable { why, members } => {
+                self.on_failure(cx, &endpoint, why);
+                // A founder that waits for the others has no users, and knows of no member that has run.
+                if members.as_ref().is_none_or(|all| all.iter().any(Member::has_started)) {
+                    self.on_heard(cx);
+                }
+            }
+        }
+        self.seeds.insert(endpoint, outcome);
+        if !had_roster && self.roster().is_some() {
+            self.ask(cx);
+        }
+    }
+
+    pub(crate) fn on_added(&mut self, cx: &mut Context, endpoint: String, outcome: SeedOutcome) {
+        self.is_adding = false;
+        // The other lists may be older than the addition.
+        self.seeds.clear();
+        self.on_seed(cx, endpoint, outcome);
+    }
+
+    /// Joins or founds a cluster if that is possible now, or gives up.
+    pub(crate) fn decide(&mut self, cx: &mut Context) {
+        if self.is_adding || !self.uses_seeds(cx.now) {
+            return;
+        }
+        if let Some((endpoint, roster)) = self.roster() {
+            match place::find(&cx.config, roster, endpoint) {
+                Err(why) => return fail(cx, &why),
+                Ok(_) if self.accepted_by != Some(roster.cluster) => {}
+                Ok(Some(joining)) => return boot(cx, Plan::Join { joining, token: None }),
+                Ok(None) => {
+                    cx.out.push(Action::Add(endpoint.clone()));
+                    self.is_adding = true;
+                    self.refused_since = None;
+                    return;
+                }
+            }
+        } else if self.may_found(cx) {
+            self.maybe_found(cx);
+        }
+        if matches!(self.past, Past::Nothing) && cx.decision.is_none() {
+            self.maybe_give_up(cx);
+        }
+    }
+
+    fn maybe_give_up(&self, cx: &mut Context) {
+        let policy = &cx.config.policy;
+        let waited = cx.now.since(self.began);
+        if policy.permission == Permission::Never && !policy.has_seeds && cx.contacts().is_empty() {
+            let why = "--initial-cluster names no other member\n  try: the --initial-cluster that `member add` has \
+                       printed, or --join HOST:PORT with the client address of a member";
+            fail(cx, why);
+        } else if matches!(policy.permission, Permission::Never | Permission::OnSignal) {
+            let is_refused =
+                self.refused_since.is_some_and(|it| cx.now.since(it) >= REFUSAL_TIMEOUT);
+            if is_refused || waited >= JOIN_TIMEOUT {
+                fail(cx, &self.failure);
+            }
+        } else if cx.record.standing == Standing::Joining && waited >= REFUSAL_TIMEOUT {
+            cx.log(format!(
+                "this node has heard that its cluster exists, and founds no other; try: start it with --join HOST:PORT \
+                 (retry_join), the client address of a member; or, to give that cluster up, stop all its members and empty {}",
+                cx.config.data_dir
+            ));
+        }
+    }
+
+    fn may_found(&self, cx: &Context) -> bool {
+        matches!(self.past, Past::Nothing) && cx.record.standing == Standing::Probing
+    }
+
+    fn maybe_found(&self, cx: &mut Context) {
+        let Some(lookup) = cx.lookup.as_ref().filter(|_| self.have_seeds_answered(cx)) else {
+            return;
+        };
+        let policy = &cx.config.policy;
+        let is_alone = match policy.permission {
+            Permission::Listed | Permission::OnSignal => cx.config.founders.len() <= 1,
+            other => matches!(other, Permission::Alone | Permission::Expected(1)),
+        };
+        // Several founders ask each other whether they are new. A single one would serve an empty store at once.
+        let is_listening = policy.listens_first && cx.now.since(self.began) < LISTEN_TIME
+            || self.callers.values().any(|has_answered| !has_answered)
+            || self.seeds.values().any(|it| !matches!(it, SeedOutcome::Unreachable(_)));
+        if is_alone && is_listening {
+            return;
+        }
+        match policy.permission {
+            Permission::Listed => boot(cx, Plan::AsConfigured),
+            Permission::OnSignal if lookup.is_signalled => {
+                cx.log("no cluster can be joined, and the bootstrap signal is given: starting as an initial member".into());
+                boot(cx, Plan::AsConfigured);
+            }
+            Permission::Alone => found(cx, &cx.config.peer_urls.clone()),
+            Permission::Expected(count) => {
+                let new = Vec::from_iter(self.new_servers.iter().cloned());
+                match founders::collect(&cx.config.peer_urls.concat(), count, lookup, &new) {
+                    Founders::Known(urls) => found(cx, &urls),
+                    Founders::Wait(why) => cx.log(format!("no cluster runs at the join addresses; waiting: {why}")),
+                    Founders::Refuse(why) => cx.end(End::NoCluster(why)),
+                }
+            }
+            Permission::Invited if !policy.has_seeds => cx.end(End::NoCluster(
+                "a new server needs a cluster\n  try: -retry-join HOST to join one, or -bootstrap-expect N to start one".into(),
+            )),
+            Permission::OnSignal | Permission::Never | Permission::Invited => {}
+        }
+    }
+}
+
+/// The id of the cluster that the node would found without asking anybody.
+fn own_cluster(cx: &Context) -> Option<ClusterId> {
+    if cx.config.policy.permission.collects() {
+        cx.config.cluster_of(&founders::members_at(&cx.config.peer_urls))
+    } else {
+        cx.config.cluster_of(&cx.config.founders)
+    }
+}
+
+fn boot(cx: &mut Context, plan: Plan) {
+    cx.decision.get_or_insert(Action::Boot(plan));
+}
+
+fn found(cx: &mut Context, urls: &[String]) {
+    let listed_as = String::from(address_of(&cx.config.peer_urls.concat()));
+    cx.config.listed_as = Some(listed_as.clone());
+    boot(cx, Plan::Found { members: founders::members_at(urls), listed_as });
+}
+
+fn fail(cx: &mut Context, why: &str) {
+    cx.end(End::NoCluster(format!("cannot join the cluster: {why}")));
+}

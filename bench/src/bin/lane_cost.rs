@@ -271,6 +271,7 @@ fn options(at: usize) -> BootOptions {
         keep_history: None,
         keep_revisions: None,
         listed_as: None,
+        known_peers: None,
         site: node::lane::boot::Site::default(),
         repair: node::lane::boot::RepairPolicy::default(),
         segment_bytes: 64 << 20,

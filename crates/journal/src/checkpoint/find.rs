@@ -4,6 +4,7 @@ use super::contents::{Chunk, Contents};
 use super::manifest::{self, Manifest, manifest_name, manifest_of};
 use super::slot::{Slot, SlotFiles};
 use super::values::{self, ValueFiles};
+use crate::directory::lost::REJOIN;
 use crate::disk::{Disk, DiskError, DiskOp};
 use crate::format::keyring::{DataKey, Keyring};
 use crate::format::record::Owner;
@@ -98,9 +99,7 @@ pub enum CheckpointError {
         got: u64,
     },
     /// A manifest is intact, and its authentication tag is wrong.
-    #[error(
-        "{0} was changed by somebody without the key; restore the file, or let this node join again with an empty data directory"
-    )]
+    #[error("{0} was changed by somebody without the key; restore the file, or {REJOIN}")]
     Forged(String),
     /// A newer build wrote a manifest.
     #[error(

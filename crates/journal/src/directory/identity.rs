@@ -3,6 +3,7 @@
 //! It is written once, after the log is created and before the node participates in any group. A directory with an
 //! identity but no log has therefore lost its log.
 
+use crate::directory::lost::REJOIN;
 use crate::disk::{Disk, DiskError, DiskOp};
 use crate::format::record::Owner;
 use crate::format::reserved::{Needs, put_owner_with, take_features, take_owner};
@@ -121,11 +122,7 @@ impl fmt::Display for IdentityError {
                 "{FILE} was written by another version of Trimaran ({what} {got}), which this one cannot \
                  read; start that version instead"
             ),
-            Self::Damaged(why) => write!(
-                f,
-                "{FILE} is damaged ({why}): restore it, or let this node join again as a new \
-                 replica with an empty data directory"
-            ),
+            Self::Damaged(why) => write!(f, "{FILE} is damaged ({why}): restore it, or {REJOIN}"),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Opens the keys of a data directory, before anything else is read or changed: a wrong key must never pass for damage.
 
+use crate::directory::lost::REJOIN;
 use crate::directory::{lost, names};
 use crate::disk::{Disk, DiskError, DiskOp};
 use crate::format::keyring::{Decoded, FILE, FILE_BYTES, Keyring};
@@ -17,14 +18,16 @@ pub enum KeysError {
     #[error("the data directory cannot be opened, and is unchanged: {0}")]
     Locked(UnsealError),
     /// Neither copy in the key file is usable.
-    #[error("{FILE}, which has the keys of all other files, cannot be used: {0}; {REMEDY}")]
+    #[error(
+        "{FILE}, which has the keys of all other files, cannot be used: {0}; restore that file, or {REJOIN}"
+    )]
     Unusable(UnsealError),
     /// The key file is gone.
-    #[error("{0} is encrypted, and {FILE}, which has its key, is missing; {REMEDY}")]
+    #[error(
+        "{0} is encrypted, and {FILE}, which has its key, is missing; restore that file, or {REJOIN}"
+    )]
     Missing(String),
 }
-
-const REMEDY: &str = "restore that file, or let this node join again with an empty data directory";
 
 /// The operation that stores these keys. A plain directory needs none.
 #[must_use]

@@ -1,7 +1,7 @@
 //! Lost-tail detection: searches past the end of the readable log for proof that durable records are missing.
 
 use crate::disk::{Disk, DiskError};
-use crate::format::record::{ALIGN, DecodedRecord, RecordLink, Seal, decode, may_begin};
+use crate::format::record::{ALIGN, DecodedRecord, Record, RecordLink, Seal, decode, may_begin};
 use crate::format::segment;
 use crate::format::segment::{HEAD_BYTES, SegmentHead};
 use crate::recover::files::{LogEnd, SegmentFile};
@@ -10,6 +10,7 @@ use crate::recover::window::WindowReader;
 use crate::wal::options::Options;
 use alloc::string::String;
 use base::Lsn;
+use bytes::Bytes;
 
 /// Records that were durable and cannot be read.
 pub(crate) struct MissingRecords {
@@ -42,7 +43,7 @@ pub(crate) fn find_missing(
     if let Some(end) = end {
         let offset = end.segment.offset as usize;
         let file = WindowReader::new(disk, &end.file, end.size);
-        each_valid_link(file, &end.segment.seal, offset, |link| {
+        each_valid_link(file, &end.segment.seal, offset, |link, _, _| {
             scan.watermark = scan.watermark.max(link.durable);
         })?;
     }
@@ -116,7 +117,7 @@ impl TailScan {
         };
         let seal = Seal::new(&options.owner, options.lane, generation);
         let records = WindowReader::new(disk, &file.name, file.size);
-        each_valid_link(records, &seal, HEAD_BYTES, |link| {
+        each_valid_link(records, &seal, HEAD_BYTES, |link, _, _| {
             if link.lsn == history.tail.lsn.next() {
                 self.headless = Some(file.name.clone());
             }
@@ -126,12 +127,12 @@ impl TailScan {
 }
 
 /// Visits the valid headers at all aligned offsets from `offset` on. A record's body is skipped only if it is intact:
-/// the length field alone is not trusted.
-fn each_valid_link(
+/// the length field alone is not trusted. `visit` also gets the record if it is intact, and the bytes from its header on.
+pub(super) fn each_valid_link(
     mut file: WindowReader<'_>,
     seal: &Seal,
     offset: usize,
-    mut visit: impl FnMut(RecordLink),
+    mut visit: impl FnMut(RecordLink, Option<Record>, &Bytes),
 ) -> Result<(), DiskError> {
     let mut at = offset;
     while let Some(begin) = next_candidate(&mut file, seal, at)? {
@@ -146,16 +147,17 @@ fn each_valid_link(
             if !window.get(here..).is_some_and(|rest| may_begin(rest, seal)) {
                 continue;
             }
-            let link = match decode(&window.slice(here..), seal) {
-                DecodedRecord::Good { link, stored, .. } => {
+            let rest = window.slice(here..);
+            let (link, record) = match decode(&rest, seal) {
+                DecodedRecord::Good { link, record, stored, .. } => {
                     at = begin + here + stored;
-                    link
+                    (link, Some(record))
                 }
-                DecodedRecord::BadBody { link, .. } => link,
+                DecodedRecord::BadBody { link, .. } => (link, None),
                 _ => continue,
             };
             if link.durable < link.lsn {
-                visit(link);
+                visit(link, record, &rest);
             }
         }
     }

@@ -11,8 +11,10 @@ mod cut;
 mod files;
 pub mod history;
 mod lost_tail;
+pub mod salvage;
 mod window;
 
+use crate::directory::lost::REJOIN;
 use crate::disk::{Disk, DiskError, DiskOp};
 use crate::format::keyring::DataKey;
 use crate::format::log_start;
@@ -155,8 +157,6 @@ pub enum RecoverError {
     )]
     Gone,
 }
-
-const REJOIN: &str = "let this node join again as a new replica with an empty data directory";
 
 impl From<MissingRecords> for RecoverError {
     fn from(missing: MissingRecords) -> Self {
@@ -342,13 +342,8 @@ fn finish(
     Ok(recovered(options, history, end.segment.clone(), maintenance, report))
 }
 
-/// Creates a log if there was none, or if its first head was never written.
-fn begin(
-    disk: &mut dyn Disk,
-    options: &Options,
-    mut history: Replay,
-) -> Result<Recovered, RecoverError> {
-    let head = SegmentHead {
+fn first_head(options: &Options) -> SegmentHead {
+    SegmentHead {
         owner: options.owner,
         lane: options.lane,
         number: 1,
@@ -357,7 +352,16 @@ fn begin(
         first: Lsn(1),
         prev_hash: 0,
         key: options.keys.current().id(),
-    };
+    }
+}
+
+/// Creates a log if there was none, or if its first head was never written.
+fn begin(
+    disk: &mut dyn Disk,
+    options: &Options,
+    mut history: Replay,
+) -> Result<Recovered, RecoverError> {
+    let head = first_head(options);
     let file = segment::file_name(head.lane, head.number);
     disk.sync(DiskOp::Create { file: file.clone(), size: head.size, prewritten: true })?;
     disk.sync(DiskOp::Write { file, offset: 0, parts: vec![segment::encode(&head)] })?;

@@ -20,7 +20,6 @@ use crate::host::factory::Factory;
 use crate::host::groups::{Groups, Selection};
 use crate::host::load::LoadMeter;
 use crate::host::quota::Quotas;
-use crate::peer::addresses;
 use crate::peer::addresses::Peers;
 use crate::peer::connectivity::Connectivity;
 use crate::peer::heartbeat::{DefaultLead, DiskHealth, GroupHeartbeat, NodeHeartbeat};
@@ -112,7 +111,7 @@ impl ReplicaHost {
     ) -> Self {
         let timing = factory.timing;
         Self {
-            peers: Peers::new(addresses::first(&own.bootstrap, own.me)),
+            peers: Peers::default(),
             own,
             clearance: Clearance::default(),
             version: Version::V1,

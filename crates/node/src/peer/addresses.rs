@@ -24,10 +24,15 @@ impl<'a> From<&'a Member> for PeerRef<'a> {
     }
 }
 
+impl<'a> From<&'a Peer> for PeerRef<'a> {
+    fn from(Peer { id, name, urls, registered }: &'a Peer) -> Self {
+        Self { id: *id, name, urls, registered: *registered }
+    }
+}
+
 impl PartialEq<Peer> for PeerRef<'_> {
     fn eq(&self, other: &Peer) -> bool {
-        let Peer { id, name, urls, registered } = other;
-        *self == PeerRef { id: *id, name, urls, registered: *registered }
+        *self == PeerRef::from(other)
     }
 }
 
@@ -53,12 +58,14 @@ pub(crate) struct Peers {
     known: BTreeMap<NodeId, Peer>,
     /// Members that joined while this node was away, known only from address announcements. At most `MEMBERS_MAX`.
     announced: BTreeMap<NodeId, Peer>,
+    /// The members that the node knew before it lost its log. They override its metadata until that has caught up.
+    pub(crate) remembered: Vec<Peer>,
 }
 
 impl Peers {
     pub(crate) fn new(first: Vec<Peer>) -> Self {
         let known = first.into_iter().map(|peer| (peer.id, peer)).collect();
-        Self { known, announced: BTreeMap::new() }
+        Self { known, ..Self::default() }
     }
 
     /// Their ids, in ascending order.

@@ -116,8 +116,9 @@ impl Replica {
         }
     }
 
+    /// A replica under repair knows that its configuration may be an old one.
     fn is_sole_voter(&self) -> bool {
-        self.log.members().voters() == [self.log.me]
+        self.healing.is_none() && self.log.members().voters() == [self.log.me]
     }
 
     fn timeline(&self) -> Timeline {

@@ -1,13 +1,18 @@
 //! A log that lost something: its node is non-voting until it is whole, and healed by the
 //! others without a person.
 
-use crate::harness::{Cluster, get, plain};
+use crate::harness::{Cluster, get, options, plain, put};
+use crate::removal::remove;
+use crate::scaling::{grow, id, is_settled, lane, metadata, wait};
 use base::GroupId;
-use journal::disk::Disk;
+use journal::checkpoint::{Slot, manifest_name};
+use journal::disk::{Disk, DiskOp};
 use journal::memory::MemoryDisk;
+use journal::segment::HEAD_BYTES;
 use model::{Unavailable, UnknownOutcome};
 use node::event::{Body, Consistency, Request, RequestError, Response, StateQuery};
-use node::lane::boot::boot;
+use node::lane::boot::{BootOptions, Peer, boot};
+use std::time::Duration;
 
 fn in_step(cluster: &Cluster) -> bool {
     let mut groups = [GroupId::METADATA, GroupId::DEFAULT].into_iter();
@@ -84,7 +89,7 @@ fn a_node_with_a_damaged_log_starts_only_with_space_for_a_new_log() {
     cluster.kill(hurt);
     let disk = &mut cluster.disks[hurt];
     spoil(disk);
-    let options = crate::harness::options(["a", "b", "c"][hurt], 9);
+    let options = options(["a", "b", "c"][hurt], 9);
     // Not even for the mark, then for nothing but the mark, twice.
     for room in [0, 4096, 4096] {
         disk.limit(Some(disk.used() + room));
@@ -112,7 +117,7 @@ fn a_node_under_repair_counts_for_no_quorum_even_after_a_restart() {
     cluster.kill(away);
     for _ in 0..2 {
         cluster.start(hurt);
-        let end = cluster.now + std::time::Duration::from_secs(20);
+        let end = cluster.now + Duration::from_secs(20);
         cluster.run(|cluster| cluster.now > end);
         assert!(cluster.nodes[hurt].as_ref().unwrap().lane.is_healing());
         for at in [0, 1, 2].into_iter().filter(|at| *at != away) {
@@ -140,7 +145,7 @@ fn damage_on_a_majority_prevents_elections_and_keeps_the_damaged_log() {
     for at in [0, 1] {
         cluster.start(at);
     }
-    let end = cluster.now + std::time::Duration::from_secs(30);
+    let end = cluster.now + Duration::from_secs(30);
     cluster.run(|cluster| cluster.now > end);
     for at in 0..3 {
         let Response::Status(status) = cluster.answer(at, plain(Body::Status)) else {
@@ -161,7 +166,7 @@ fn a_leaderless_node_under_repair_serves_no_local_reads_or_partial_backups() {
     cluster.kill(hurt);
     spoil(&mut cluster.disks[hurt]);
     cluster.kill(away);
-    let end = cluster.now + std::time::Duration::from_secs(20);
+    let end = cluster.now + Duration::from_secs(20);
     cluster.run(|cluster| cluster.now > end);
     cluster.start(hurt);
     assert_serves_nothing(&mut cluster, hurt);
@@ -201,5 +206,129 @@ fn assert_serves_nothing(cluster: &mut Cluster, at: usize) {
             )
         );
         assert!(refused, "{response:?}");
+    }
+}
+
+/// Damages the head and the first record of each segment, so that a replay reads nothing.
+pub(crate) fn damage_log(disk: &mut MemoryDisk) {
+    for file in segments(disk) {
+        assert!(disk.rot(&file, 0, 4) && disk.rot(&file, HEAD_BYTES as u64 + 20, 4));
+    }
+}
+
+fn lose_log(disk: &mut MemoryDisk) {
+    for file in segments(disk) {
+        disk.sync(DiskOp::remove(file)).unwrap();
+    }
+}
+
+fn segments(disk: &mut MemoryDisk) -> Vec<String> {
+    let names = disk.list().unwrap().into_iter().map(|(name, _)| name);
+    names.filter(|it| it.starts_with("wal-") && it.ends_with(".seg")).collect()
+}
+
+/// What the startup record of a node has.
+fn peers_of(cluster: &Cluster, at: usize) -> Vec<Peer> {
+    metadata(cluster).all().filter(|it| it.id != id(cluster, at)).map(Peer::from).collect()
+}
+
+fn grown_from_one(has_checkpoint: bool) -> Cluster {
+    let mut cluster = Cluster::founded(1, options);
+    cluster.run(Cluster::led);
+    cluster.put(0, "a", "alone");
+    let manifest = manifest_name(GroupId::METADATA, Slot::A);
+    while has_checkpoint && cluster.disks[0].content(&manifest).is_none() {
+        cluster.answer(0, put("filler", &"x".repeat(2000)));
+        wait(&mut cluster, Duration::from_millis(50));
+    }
+    grow(&mut cluster, 3, false);
+    cluster.run(is_settled);
+    cluster.put(0, "a", "grown");
+    cluster
+}
+
+/// Release 0.1 looked for peers among the initial members, and refused to start.
+#[test]
+fn the_founder_of_a_grown_cluster_is_repaired_and_never_acts_alone() {
+    for (has_checkpoint, has_record) in [(false, false), (false, true), (true, false), (true, true)]
+    {
+        let mut cluster = grown_from_one(has_checkpoint);
+        let peers = peers_of(&cluster, 0);
+        let known_peers = has_record.then(|| peers.clone());
+        cluster.kill(0);
+        if has_record {
+            lose_log(&mut cluster.disks[0]);
+        } else {
+            damage_log(&mut cluster.disks[0]);
+        }
+        cluster.sever(0, 1);
+        cluster.sever(0, 2);
+        for seed in [7, 8] {
+            cluster
+                .boot(0, &BootOptions { known_peers: known_peers.clone(), ..options("a", seed) });
+            let dialled = &cluster.nodes[0].as_ref().unwrap().peers;
+            assert!(dialled.iter().map(|it| &it.urls).eq(peers.iter().map(|it| &it.urls)));
+            assert_serves_nothing(&mut cluster, 0);
+            assert!(lane(&cluster, 0).is_healing() && cluster.status(0).leader.is_none());
+            assert_eq!(cluster.peers[0].len(), 2, "its old metadata does not end the links");
+            cluster.kill(0);
+        }
+        cluster.heal();
+        cluster.boot(0, &BootOptions { known_peers, ..options("a", 9) });
+        cluster.run(whole);
+        cluster.kill(1);
+        assert_eq!(cluster.get(0, "a").as_deref(), Some(&b"grown"[..]));
+    }
+}
+
+#[test]
+fn a_node_is_repaired_after_all_other_initial_members_were_replaced() {
+    let mut cluster = filled();
+    grow(&mut cluster, 5, false);
+    remove_second_and_third(&mut cluster);
+    let peers = peers_of(&cluster, 0);
+    cluster.kill(0);
+    damage_log(&mut cluster.disks[0]);
+    cluster.start(0);
+    assert_eq!(cluster.peers[0], peers.iter().map(|it| it.id).collect());
+    cluster.run(|it| !lane(it, 0).is_healing());
+    cluster.kill(3);
+    assert_eq!(cluster.get(0, "a").as_deref(), Some(&b"4"[..]));
+}
+
+/// Release 0.1 set the only copy aside, and waited for the removed members.
+#[test]
+fn the_last_member_of_a_shrunk_cluster_refuses_to_start_and_keeps_its_log() {
+    let mut cluster = filled();
+    remove_second_and_third(&mut cluster);
+    assert_refuses_damaged_log(cluster);
+}
+
+#[test]
+fn learners_cannot_repair_the_only_voter() {
+    let mut cluster = Cluster::founded(1, options);
+    cluster.run(Cluster::led);
+    grow(&mut cluster, 2, true);
+    assert_refuses_damaged_log(cluster);
+}
+
+fn remove_second_and_third(cluster: &mut Cluster) {
+    for at in [1, 2] {
+        let node = id(cluster, at);
+        remove(cluster, 0, node);
+        cluster.run(|it| it.removed.contains(&at));
+    }
+}
+
+fn assert_refuses_damaged_log(mut cluster: Cluster) {
+    let peers = peers_of(&cluster, 0);
+    cluster.kill(0);
+    let disk = &mut cluster.disks[0];
+    damage_log(disk);
+    for known_peers in [None, Some(peers)] {
+        let booted = boot(disk, &BootOptions { known_peers, ..options("a", 9) }, cluster.now);
+        let refusal = booted.map(|it| it.report).unwrap_err().to_string();
+        assert!(refusal.contains("is damaged") && refusal.contains("--join"), "{refusal}");
+        assert_eq!(traces(disk), [""; 0]);
     }
 }

@@ -517,6 +517,7 @@ fn boot_options(config: &ServerConfig, master_keys: Option<MasterKeys>) -> BootO
         keep_history: config.keep_history,
         keep_revisions: config.keep_revisions,
         listed_as: config.listed_as.clone(),
+        known_peers: None,
         site: config.site.clone(),
         repair: node::lane::boot::RepairPolicy {
             expected_voters: config.expected_voters(),

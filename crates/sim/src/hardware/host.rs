@@ -382,6 +382,7 @@ fn options(params: &Params, node: usize) -> BootOptions {
         keep_history: params.keep_history,
         keep_revisions: None,
         listed_as: None,
+        known_peers: None,
         site: Site {
             zone: node.checked_rem(params.zones).map(|it| format!("z{it}")).unwrap_or_default(),
             weight: 1,

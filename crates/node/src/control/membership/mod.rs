@@ -106,6 +106,9 @@ impl MembershipReconciler {
 
     /// The peers are the members, and former members as long as a group may need them or they are heard.
     fn update_peers(&self, host: &mut ReplicaHost, out: &mut Vec<Action>) {
+        if host.groups.get(GroupId::METADATA).is_some_and(|it| it.reads.has_recovered()) {
+            host.peers.remembered.clear();
+        }
         let Some((metadata, replica)) = host.metadata().zip(host.groups.get(GroupId::METADATA))
         else {
             return;
@@ -114,13 +117,17 @@ impl MembershipReconciler {
         let pending = pending_changes(&replica.log, metadata.applied());
         let joining: Vec<Member> = pending.flat_map(Change::new_members).collect();
         let mut known: BTreeMap<NodeId, PeerRef<'_>> = BTreeMap::new();
-        if !metadata.has(host.own.me) {
+        if !metadata.has(host.own.me) && host.peers.remembered.is_empty() {
             // This node is about to join, or has not applied the metadata yet.
             known.extend(host.own.bootstrap.members.iter().map(|it| (it.id, it.into())));
         }
         for member in metadata.all() {
             let registered = metadata.incarnation(member.id);
             known.insert(member.id, PeerRef { registered, ..member.into() });
+        }
+        for peer in host.peers.remembered.iter().filter(|it| metadata.gone(it.id).is_none()) {
+            let registered = metadata.incarnation(peer.id).or(peer.registered);
+            known.insert(peer.id, PeerRef { registered, ..peer.into() });
         }
         for member in &joining {
             known.entry(member.id).or_insert(member.into());
@@ -271,7 +278,13 @@ impl MembershipReconciler {
         let initial = &host.own.bootstrap.members;
         let is_initial =
             |node| !metadata.has(host.own.me) && initial.iter().any(|it| it.id == node);
-        let knows = |node| metadata.has(node) || participants.contains(&node) || is_initial(node);
+        let is_remembered = |node| host.peers.remembered.iter().any(|it| it.id == node);
+        let knows = |node| {
+            metadata.has(node)
+                || is_remembered(node)
+                || participants.contains(&node)
+                || is_initial(node)
+        };
         for node in host.peers.ids().filter(|node| knows(*node)) {
             for (_, replica) in host.groups.iter().filter(|it| !self.removed_from.contains(&it.0)) {
                 host.outgoing.send(replica.log.sender, node, PeerMessage::VerifyRemoval { nonce });

@@ -2,7 +2,9 @@
 //! there are peers to repair it from.
 
 use super::error::BootError;
+use super::members::MemberSources;
 use crate::disk::restore::Restored;
+use crate::event::Peer;
 use crate::replica::log::retained_vote::RetainedVote;
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -31,10 +33,17 @@ pub(super) struct LogOpener<'a> {
     pub(super) segment_bytes: u64,
     /// Whether the data directory had a log before.
     pub(super) must_exist: bool,
-    pub(super) has_peers: bool,
+    pub(super) on_damage: OnDamage<'a>,
+}
+
+/// What to do with a damaged log.
+#[derive(Clone, Copy)]
+pub(super) enum OnDamage<'a> {
+    /// The log is quarantined if other members can repair it.
+    Repair(MemberSources<'a>),
     /// A group whose log does not continue its checkpoint is left out, and the other groups keep their logs. Only for
     /// a node that will not vote again.
-    pub(super) skips_damaged_groups: bool,
+    Skip,
 }
 
 pub(super) struct OpenedLog {
@@ -45,6 +54,8 @@ pub(super) struct OpenedLog {
     pub(super) retained_votes: BTreeMap<GroupId, RetainedVote>,
     /// The corruption of an earlier log, which stays quarantined until the node is repaired.
     pub(super) healing: Option<String>,
+    /// The other members as the node last knew them, if it is under repair.
+    pub(super) last_peers: Vec<Peer>,
     /// Why groups were left out.
     pub(super) skipped: Vec<String>,
 }
@@ -59,14 +70,46 @@ impl LogOpener<'_> {
         states: &mut BTreeMap<GroupId, Restored>,
     ) -> Result<OpenedLog, BootError> {
         let found = self.read(disk, owner, states);
-        let why = match &found {
-            Err(why) if self.must_exist && self.has_peers && is_damage(why) => why.to_string(),
-            _ => return found,
+        let is_damaged = self.must_exist && found.as_ref().is_err_and(is_damage);
+        let is_under_repair = lost::marked(disk).map_err(BootError::Disk)?.is_some();
+        let mut last_peers = Vec::new();
+        if (is_damaged || is_under_repair)
+            && let OnDamage::Repair(sources) = self.on_damage
+            && let Some(checkpoint) = states.get(&GroupId::METADATA)
+        {
+            let last = sources
+                .last_members(disk, &self.options(owner), checkpoint)
+                .map_err(BootError::Disk)?;
+            // A log under repair may have got only as far as the time when this node was alone.
+            if last.is_sole_voter && !is_under_repair {
+                return found;
+            }
+            last_peers = last.peers;
+        }
+        let opened = match found {
+            Err(why) if is_damaged => self.begin_again(disk, owner, states, &why.to_string())?,
+            found => found?,
         };
+        Ok(OpenedLog { last_peers, ..opened })
+    }
+
+    fn options(self, owner: Owner) -> Options {
+        let Self { segment_bytes, must_exist, .. } = self;
+        Options { owner, lane: 0, segment_bytes, must_exist, keys: self.keys.clone() }
+    }
+
+    /// Quarantines the log and opens an empty one.
+    fn begin_again(
+        self,
+        disk: &mut dyn Disk,
+        owner: Owner,
+        states: &mut BTreeMap<GroupId, Restored>,
+        why: &str,
+    ) -> Result<OpenedLog, BootError> {
         base::sometimes!(LogQuarantined);
         let lacks =
             states.iter().map(|(group, it)| format!(" {group} {} and up", it.place.index.next()));
-        let why = format!("{}; what is lacking is in{}", brief(&why), lacks.collect::<String>());
+        let why = format!("{}; what is lacking is in{}", brief(why), lacks.collect::<String>());
         lost::quarantine(disk, 0, &why).map_err(BootError::Disk)?;
         Self { must_exist: false, ..self }.read(disk, owner, states)
     }
@@ -101,13 +144,21 @@ impl LogOpener<'_> {
                     state.stored.on_log_opened(base);
                     stables.insert(*group, stable);
                 }
-                Err(why) if self.skips_damaged_groups && is_damage(&why) => {
+                Err(why) if matches!(self.on_damage, OnDamage::Skip) && is_damage(&why) => {
                     skipped.push(brief(&why.to_string()).into());
                 }
                 Err(why) => return Err(why),
             }
         }
-        Ok(OpenedLog { recovered, owner, stables, retained_votes, healing, skipped })
+        Ok(OpenedLog {
+            recovered,
+            owner,
+            stables,
+            retained_votes,
+            healing,
+            last_peers: Vec::new(),
+            skipped,
+        })
     }
 
     /// Recovers the log. A log without an identity file comes from a first start that crashed before it participated
@@ -118,14 +169,12 @@ impl LogOpener<'_> {
         owner: Owner,
         held: &BTreeMap<GroupId, Index>,
     ) -> Result<(Recovered, Owner), BootError> {
-        let Self { segment_bytes, must_exist, .. } = self;
-        let options =
-            |owner| Options { owner, lane: 0, segment_bytes, must_exist, keys: self.keys.clone() };
-        match recover(disk, &options(owner), held) {
+        match recover(disk, &self.options(owner), held) {
             Ok(recovered) => Ok((recovered, owner)),
-            Err(RecoverError::Foreign { what: "incarnation", got, .. }) if !must_exist => {
+            Err(RecoverError::Foreign { what: "incarnation", got, .. }) if !self.must_exist => {
                 let owner = Owner { incarnation: Incarnation(got), ..owner };
-                let recovered = recover(disk, &options(owner), held).map_err(BootError::Recover)?;
+                let recovered =
+                    recover(disk, &self.options(owner), held).map_err(BootError::Recover)?;
                 Ok((recovered, owner))
             }
             Err(error) => Err(BootError::Recover(error)),
@@ -135,8 +184,7 @@ impl LogOpener<'_> {
 
 /// Strips the advice from an error message: it applies only to nodes without peers.
 fn brief(why: &str) -> &str {
-    let whole = |cut| why.split_once(cut).map(|(what, _)| what);
-    whole("; restore").or_else(|| whole("; let this node")).unwrap_or(why)
+    why.split_once("; restore").map_or(why, |(what, _)| what)
 }
 
 /// Whether durable data is lost, and not merely inaccessible.

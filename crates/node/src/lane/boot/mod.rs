@@ -3,6 +3,7 @@
 
 mod error;
 mod log;
+mod members;
 mod origin;
 mod rejoin;
 mod resolve;
@@ -18,7 +19,7 @@ use crate::host::groups::Groups;
 use crate::host::quota::SpaceLimits;
 use crate::host::{HostDisk, ReplicaHost};
 use crate::lane::Lane;
-use crate::peer::addresses;
+use crate::peer::addresses::{self, Peers};
 use crate::replica::Limits;
 use crate::replica::log::retained_vote::RetainedVote;
 use alloc::collections::BTreeMap;
@@ -44,7 +45,8 @@ use journal::keyring::Keyring;
 use journal::record::Owner;
 use journal::recover::Recovered;
 use journal::wal::Wal;
-use log::{LogOpener, OpenedLog};
+use log::{LogOpener, OnDamage, OpenedLog};
+use members::MemberSources;
 use metadata::bootstrap::{Bootstrap, MemberSpec, QuorumSpec};
 use metadata::state::LocalNode;
 use model::servers::Server;
@@ -80,6 +82,9 @@ pub struct BootOptions {
     pub token: String,
     /// The initial members, in any order. Ignored if the data directory has an identity.
     pub members: Vec<MemberSpec>,
+    /// The other members as the node's startup record last saw them; `None` without a record. A damaged log is repaired
+    /// from them.
+    pub known_peers: Option<Vec<Peer>>,
     /// The protocol of its groups. `None` selects the stored one, or Raft for a new data directory.
     pub protocol: Option<ProtocolKind>,
     /// The election and commit quorums. `None` selects the stored ones, or majorities for a new data directory.
@@ -177,7 +182,8 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
         .map_or(Incarnation(options.incarnation.max(1)), |known| known.owner.incarnation);
     let owner = Owner { cluster, node: me, incarnation };
     let mut states = restore_all(disk, &owner, &keys)?;
-    let has_peers = bootstrap.members.len() > 1;
+    let sources =
+        MemberSources { bootstrap: &bootstrap, known_peers: options.known_peers.as_deref() };
     let segment_bytes = options.segment_bytes;
     let must_exist = known.is_some() && !rejoins;
     let log = LogOpener {
@@ -185,12 +191,12 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
         protocol,
         segment_bytes,
         must_exist,
-        has_peers,
-        skips_damaged_groups: false,
+        on_damage: OnDamage::Repair(sources),
     };
     let found = log.open(disk, owner, &mut states)?;
-    let OpenedLog { mut recovered, owner, stables, retained_votes, healing, .. } = found;
-    let non_voting = if known.is_none() && has_peers {
+    let OpenedLog { mut recovered, owner, stables, retained_votes, healing, last_peers, .. } =
+        found;
+    let non_voting = if known.is_none() && bootstrap.members.len() > 1 {
         identity::mark_non_voting(disk, &owner).map_err(BootError::Identity)?;
         true
     } else {
@@ -204,7 +210,8 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     }
     let report = report(&recovered, &states, &stables, healing.as_deref());
     let damaged = states.values().flat_map(|it| it.damaged.clone()).collect();
-    let peers = addresses::first(&bootstrap, me);
+    let peers =
+        if last_peers.is_empty() { addresses::first(&bootstrap, me) } else { last_peers.clone() };
     for (group, state) in &states {
         // I150: if the log lacks the restore record of the newest checkpoint, it may lack that of the older one too.
         let is_unlogged = stables.get(group).is_some_and(|it| it.restore_unwritten);
@@ -224,7 +231,9 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
         stables,
         retained_votes,
     };
-    let lane = assemble(parts, &mut states, bootstrap, options, now)?;
+    let mut lane = assemble(parts, &mut states, bootstrap, options, now)?;
+    lane.host.peers = Peers::new(peers.clone());
+    lane.host.peers.remembered = last_peers;
     let incarnation = owner.incarnation;
     Ok(Booted { lane, cluster, me, incarnation, protocol, peers, report, damaged })
 }
@@ -306,8 +315,7 @@ pub fn read_groups(
         protocol,
         segment_bytes,
         must_exist: true,
-        has_peers: true,
-        skips_damaged_groups: true,
+        on_damage: OnDamage::Skip,
     };
     let mut log = opener.open(disk, owner, &mut states)?;
     let with_log =

@@ -65,6 +65,7 @@ pub(crate) fn options(name: &str, seed: u64) -> BootOptions {
         keep_history: None,
         keep_revisions: None,
         listed_as: None,
+        known_peers: None,
         site: Site::default(),
         repair: RepairPolicy {
             replace_after: Some(Duration::from_secs(20)),
@@ -151,7 +152,7 @@ pub(crate) struct Cluster {
     /// The options of the next start of a node.
     pub(crate) options: fn(&str, u64) -> BootOptions,
     /// Whom each node can send to: those it was told of.
-    peers: Vec<BTreeSet<NodeId>>,
+    pub(crate) peers: Vec<BTreeSet<NodeId>>,
     /// Who heard that it is no member any more, and stopped.
     pub(crate) removed: Vec<usize>,
     /// The highest round that each running node has known in each group.
@@ -289,7 +290,7 @@ impl Cluster {
         at as u64 + 1 + self.now.0 + (self.kills << 40)
     }
 
-    fn boot(&mut self, at: usize, options: &BootOptions) {
+    pub(crate) fn boot(&mut self, at: usize, options: &BootOptions) {
         let supported = self.releases.get(&at).copied().unwrap_or(options.supported);
         let options = BootOptions { supported, ..options.clone() };
         let booted = boot(&mut self.disks[at], &options, self.now).unwrap();

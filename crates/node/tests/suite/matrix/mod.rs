@@ -4,6 +4,7 @@
 //! run in one thread with simulated time; the matrix of `cli` adds the proxy, the wire protocols and real processes.
 
 mod acls;
+mod damaged_disk;
 mod driver;
 mod encryption;
 mod fairness;

@@ -108,7 +108,7 @@ impl ShardReconciler {
             let is_current =
                 host.groups.get(GroupId::METADATA).is_some_and(|it| it.reads.has_recovered());
             let is_current = base::mutant!(BootstrapFromStaleMetadata, is_current, true);
-            let obsolete = obsolete_replicas(host);
+            let obsolete = obsolete_replicas(host, is_current);
             self.forget_deleted(host);
             host.forget_deleted();
             if is_current {
@@ -167,7 +167,8 @@ impl ShardReconciler {
         };
         let missing = |shard: &Shard| {
             let since = shard.since(host.own.me).filter(|_| !exists(shard.group))?;
-            let founders = if since == shard.made { shard.founders.clone() } else { Vec::new() };
+            let founds = since == shard.made && !was_founded_by_all(shard);
+            let founders = if founds { shard.founders.clone() } else { Vec::new() };
             let keyspace = keyspaces.of_shard(shard.group)?;
             Some((shard.group, keyspace.service, keyspace.protocol, founders, Incarnation(since.0)))
         };
@@ -297,8 +298,14 @@ impl ShardReconciler {
     }
 }
 
+/// Whether the shard has completed a move for which it needed each of its founders. A founder without a replica has
+/// then lost it, and would found a second, empty shard.
+fn was_founded_by_all(shard: &Shard) -> bool {
+    shard.founders.len() <= 2 && shard.settled > shard.made
+}
+
 /// The next local replicas of shards that have moved away or were deleted.
-fn obsolete_replicas(host: &ReplicaHost) -> Vec<GroupId> {
+fn obsolete_replicas(host: &ReplicaHost, is_current: bool) -> Vec<GroupId> {
     let Some(metadata) = host.metadata() else { return Vec::new() };
     let me = host.own.me;
     let keyspaces = metadata.keyspaces();
@@ -307,6 +314,10 @@ fn obsolete_replicas(host: &ReplicaHost) -> Vec<GroupId> {
         let Some(shard) = keyspaces.shard(*group).filter(|_| metadata.has(me)) else {
             return false;
         };
+        // A replica that has lost its log does not know since when it exists.
+        if replica.log.sender.incarnation == host.own.owner.incarnation {
+            return is_current && shard.since(me).is_none();
+        }
         let created = Index(replica.log.sender.incarnation.0);
         let moved = shard.since(me) != Some(created) && created <= metadata.applied();
         base::mutant!(ReplicaRemovedBeforeMove, moved, !shard.nodes.contains(&me))

@@ -1,13 +1,15 @@
 //! Knows the members and the shards of the cluster, and orders the members for a call.
 
 use super::head::Head;
-use super::identity::Followed;
-use super::member::Member;
-use crate::bounds::{SHARD_MAPS_MAX, TOKENS_MAX};
+use super::identity::{Followed, Shown, Survey};
+use super::member::{Member, Traffic};
+use crate::bounds::{DIAL_TIMEOUT, SHARD_MAPS_MAX, TOKENS_MAX};
 use crate::config::{Config, ConfigError};
 use crate::metrics::Metrics;
 use client::Policy;
 use client::balance::{Balancer, ShardMap};
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use http::HeaderValue;
 use std::collections::HashMap;
 use std::hash::BuildHasher;
@@ -15,6 +17,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tls::Security;
+use tokio::time::timeout;
+use tracing::warn;
 
 /// How often a shard map is fetched while calls succeed, and after one has failed.
 pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
@@ -88,7 +92,7 @@ impl Cluster {
             configured,
             known: Mutex::default(),
         });
-        cluster.followed.cluster.get_or_init(|| Arc::downgrade(&cluster));
+        _ = cluster.followed.cluster.set(Arc::<Self>::downgrade(&cluster));
         Ok(cluster)
     }
 
@@ -104,11 +108,11 @@ impl Cluster {
     }
 
     /// Those members, and the addresses that are not verified.
-    pub(super) fn addresses(&self) -> Vec<Arc<Member>> {
+    fn addresses(&self) -> Vec<Arc<Member>> {
         self.configured.iter().chain(&self.known().others).cloned().collect()
     }
 
-    pub(super) fn is_configured(&self, member: &Arc<Member>) -> bool {
+    fn is_configured(&self, member: &Arc<Member>) -> bool {
         self.configured.iter().any(|it| Arc::ptr_eq(it, member))
     }
 
@@ -253,6 +257,46 @@ impl Cluster {
 
     fn known(&self) -> MutexGuard<'_, Known> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Survey for Cluster {
+    fn survey(&self) -> BoxFuture<'_, ()> {
+        Box::pin(survey(self))
+    }
+}
+
+async fn survey(cluster: &Cluster) {
+    let Some(former) = cluster.followed.identity.get() else { return };
+    let mut asked = FuturesUnordered::new();
+    for member in cluster.addresses() {
+        asked.push(async move {
+            let ask = async {
+                let connection = member.pooled(Traffic::Own).await.ok()?;
+                connection.ask_identity().await.then_some(connection)
+            };
+            let connection = timeout(DIAL_TIMEOUT, ask).await.ok().flatten();
+            (member, connection)
+        });
+    }
+    let mut shown = Shown::default();
+    while let Some((member, connection)) = asked.next().await {
+        let identity = connection.as_ref().and_then(|it| it.identity.get());
+        if identity == Some(former) {
+            // A server that an agent only remembers may be the only way to its cluster.
+            member.is_verified.store(true, Relaxed);
+            return;
+        }
+        if cluster.is_configured(&member) {
+            shown.configured.extend(connection.map(|_| identity));
+        } else if member.is_verified.load(Relaxed) {
+            shown.discovered.push(identity);
+        }
+    }
+    let next = shown.successor_of(former);
+    if next != Some(former) {
+        warn!(%former, ?next, "no server of the cluster answers; following the one that has taken its place");
+        cluster.followed.identity.set(next);
     }
 }
 

@@ -2,17 +2,12 @@
 //!
 //! A process never changes its cluster, so one question for each connection leaves no moment in which a call could reach another.
 
-use super::cluster::Cluster;
-use super::member::{Connection, Member, Traffic};
-use crate::bounds::DIAL_TIMEOUT;
 use base::ClusterIdentity;
-use futures_util::stream::{FuturesUnordered, StreamExt};
+use futures_util::future::BoxFuture;
 use ingress::task;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 use tokio::sync::Mutex;
-use tokio::time::timeout;
-use tracing::warn;
 
 /// An identity, or none, that tasks share without a lock.
 #[derive(Debug, Default)]
@@ -33,101 +28,44 @@ impl IdentityCell {
 pub(crate) struct Followed {
     /// It has none before the first connection, and if the servers show none.
     pub(crate) identity: IdentityCell,
-    pub(super) cluster: OnceLock<Weak<Cluster>>,
-    /// Held during a [`survey`].
+    pub(super) cluster: OnceLock<Weak<dyn Survey>>,
+    /// Held during a [`Survey`].
     surveying: Arc<Mutex<()>>,
+}
+
+/// The owner of all addresses, as one of them sees it.
+pub(super) trait Survey: Send + Sync {
+    /// Asks all addresses, and follows another cluster if no server of the present one answers.
+    fn survey(&self) -> BoxFuture<'_, ()>;
 }
 
 /// What the servers show, in the order of their responses.
 #[derive(Default)]
-struct Shown {
-    configured: Vec<Option<ClusterIdentity>>,
+pub(super) struct Shown {
+    pub(super) configured: Vec<Option<ClusterIdentity>>,
     /// One for each discovered address that has been a server's, also if it is silent now.
-    discovered: Vec<Option<ClusterIdentity>>,
+    pub(super) discovered: Vec<Option<ClusterIdentity>>,
 }
 
 impl Followed {
-    /// Decides whether a connection that has not shown the followed identity may carry a call.
-    pub(super) async fn admit(
-        &self,
-        member: &Member,
-        connection: &Connection,
-    ) -> Result<(), String> {
-        if self.identity.get().is_none() {
-            // An address that is not verified gets only the call that verifies it.
-            if member.is_verified.load(Relaxed) {
-                self.identity.set(connection.identity.get());
-            }
-            return Ok(());
+    /// Waits for a [`Survey`], and begins one if none is under way.
+    pub(super) async fn reconsider(&self) {
+        if let Ok(guard) = Arc::clone(&self.surveying).try_lock_owned()
+            && let Some(cluster) = self.cluster.get().and_then(Weak::upgrade)
+        {
+            // A heartbeat gives up sooner than the dial of a dead server, and must not take the survey with it.
+            task::spawn(async move {
+                cluster.survey().await;
+                drop(guard);
+            });
         }
-        // The server may have learned its identity since the connection began.
-        if timeout(DIAL_TIMEOUT, connection.ask_identity()).await != Ok(true) {
-            return Err("no response in time".into());
-        }
-        let is_followed = || connection.identity.get() == self.identity.get();
-        if !is_followed() {
-            if let Ok(guard) = Arc::clone(&self.surveying).try_lock_owned()
-                && let Some(cluster) = self.cluster.get().and_then(Weak::upgrade)
-            {
-                // A heartbeat gives up sooner than the dial of a dead server, and must not take the survey with it.
-                task::spawn(async move {
-                    survey(&cluster).await;
-                    drop(guard);
-                });
-            }
-            drop(self.surveying.lock().await);
-        }
-        if is_followed() {
-            return Ok(());
-        }
-        let Some(identity) = connection.identity.get() else {
-            return Err("it does not show the identity of the cluster".into());
-        };
-        if !connection.was_reported.swap(true, Relaxed) {
-            warn!(url = member.url(), %identity, "a server belongs to another cluster, and gets no calls");
-        }
-        Err("it belongs to another cluster".into())
-    }
-}
-
-/// Asks all known addresses, and follows another cluster if no server of the present one answers.
-async fn survey(cluster: &Cluster) {
-    let Some(former) = cluster.followed.identity.get() else { return };
-    let mut asked = FuturesUnordered::new();
-    for member in cluster.addresses() {
-        asked.push(async move {
-            let ask = async {
-                let connection = member.pooled(Traffic::Own).await.ok()?;
-                connection.ask_identity().await.then_some(connection)
-            };
-            let connection = timeout(DIAL_TIMEOUT, ask).await.ok().flatten();
-            (member, connection)
-        });
-    }
-    let mut shown = Shown::default();
-    while let Some((member, connection)) = asked.next().await {
-        let identity = connection.as_ref().and_then(|it| it.identity.get());
-        if identity == Some(former) {
-            // A server that an agent only remembers may be the only way to its cluster.
-            member.is_verified.store(true, Relaxed);
-            return;
-        }
-        if cluster.is_configured(&member) {
-            shown.configured.extend(connection.map(|_| identity));
-        } else if member.is_verified.load(Relaxed) {
-            shown.discovered.push(identity);
-        }
-    }
-    let next = shown.successor_of(former);
-    if next != Some(former) {
-        warn!(%former, ?next, "no server of the cluster answers; following the one that has taken its place");
-        cluster.followed.identity.set(next);
+        drop(self.surveying.lock().await);
     }
 }
 
 impl Shown {
     /// The identity to follow while no server shows `former`.
-    fn successor_of(&self, former: ClusterIdentity) -> Option<ClusterIdentity> {
+    pub(super) fn successor_of(&self, former: ClusterIdentity) -> Option<ClusterIdentity> {
         if let Some(identity) = self.configured.iter().flatten().next() {
             return Some(*identity);
         }

@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 use tls::{Security, Target};
 use tokio::time::{sleep, timeout};
+use tracing::warn;
 
 /// Pings detect a member that is paused or cut off. Servers accept one in 5 s, and none on an idle connection.
 const PING_INTERVAL: Duration = Duration::from_secs(6);
@@ -73,7 +74,7 @@ pub(crate) struct Connection {
     /// The identity that the server has shown last.
     pub(super) identity: IdentityCell,
     /// Whether the log says that the server belongs to another cluster.
-    pub(super) was_reported: AtomicBool,
+    was_reported: AtomicBool,
     /// The page that shows the identity. It needs no user.
     version_page: Uri,
 }
@@ -138,9 +139,38 @@ impl Member {
     pub(crate) async fn connection(&self, traffic: Traffic) -> Result<Arc<Connection>, String> {
         let connection = self.pooled(traffic).await?;
         if connection.identity.get() != self.followed.identity.get() {
-            Box::pin(self.followed.admit(self, &connection)).await?;
+            Box::pin(self.admit(&connection)).await?;
         }
         Ok(connection)
+    }
+
+    /// Decides whether a connection that has not shown the followed identity may carry a call.
+    async fn admit(&self, connection: &Connection) -> Result<(), String> {
+        if self.followed.identity.get().is_none() {
+            // An address that is not verified gets only the call that verifies it.
+            if self.is_verified.load(Relaxed) {
+                self.followed.identity.set(connection.identity.get());
+            }
+            return Ok(());
+        }
+        // The server may have learned its identity since the connection began.
+        if timeout(DIAL_TIMEOUT, connection.ask_identity()).await != Ok(true) {
+            return Err("no response in time".into());
+        }
+        let is_followed = || connection.identity.get() == self.followed.identity.get();
+        if !is_followed() {
+            self.followed.reconsider().await;
+        }
+        if is_followed() {
+            return Ok(());
+        }
+        let Some(identity) = connection.identity.get() else {
+            return Err("it does not show the identity of the cluster".into());
+        };
+        if !connection.was_reported.swap(true, Relaxed) {
+            warn!(url = self.url(), %identity, "a server belongs to another cluster, and gets no calls");
+        }
+        Err("it belongs to another cluster".into())
     }
 
     /// A connection with room for a call, to whichever server has the address.

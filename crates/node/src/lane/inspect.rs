@@ -146,7 +146,7 @@ impl Lane {
                 .log
                 .leader()
                 .is_some_and(|it| status.serves || self.host.connectivity.reaches(now, it))
-            && replica.state.place.ballot == replica.log.lead.ballot
+            && replica.is_current()
     }
 
     /// The removed members that no group needs any more, and that this node does not notify over a link.

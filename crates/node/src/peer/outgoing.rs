@@ -81,7 +81,8 @@ impl Outgoing {
             | PeerMessage::LeadersResponse { .. }
             | PeerMessage::LivenessQuery { .. }
             | PeerMessage::LivenessResponse { .. }
-            | PeerMessage::Stamp(_) => Class::Urgent,
+            | PeerMessage::Stamp(_)
+            | PeerMessage::Progress(_) => Class::Urgent,
             PeerMessage::PositionQuery { .. }
             | PeerMessage::PositionAnswer(_)
             | PeerMessage::Acknowledged(_)

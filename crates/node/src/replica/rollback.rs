@@ -121,11 +121,15 @@ impl Replica {
         self.healing.is_none() && self.log.members().voters() == [self.log.me]
     }
 
+    /// Whether it has applied an entry of its present leader, and so all that earlier ones have committed.
+    pub(crate) fn is_current(&self) -> bool {
+        self.log.leader().is_some() && self.log.lead.ballot == self.state.place.ballot
+    }
+
     fn timeline(&self) -> Timeline {
         let log = &self.log;
         let mut timeline = self.state.timeline.clone();
-        let is_current = log.leader().is_some() && log.lead.ballot == self.state.place.ballot;
-        timeline.is_ordered = is_current || !log.protocol().kind().has_gaps();
+        timeline.is_ordered = self.is_current() || !log.protocol().kind().has_gaps();
         timeline
     }
 

@@ -392,7 +392,7 @@ impl Dispatcher {
         Ok(self.node_view.events.newest(usize::MAX))
     }
 
-    pub(super) fn node_view(&self) -> &NodeView {
+    pub(crate) fn node_view(&self) -> &NodeView {
         &self.node_view
     }
 

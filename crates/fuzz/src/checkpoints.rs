@@ -67,8 +67,13 @@ fn open_chunk(owner: &Owner, group: GroupId, file: &[u8]) -> Option<Bytes> {
     let payload = sealed_chunk(payload);
     let chunk = Chunk { id: content_id(&payload), bytes: payload.len() as u32 };
     let head = with_crc(&[head, &chunk.bytes.to_le_bytes()].concat());
-    let files =
-        checkpoint::SlotFiles { owner: *owner, group, slot: Slot::A, key: Default::default() };
+    let files = checkpoint::SlotFiles {
+        owner: *owner,
+        group,
+        slot: Slot::A,
+        key: Default::default(),
+        installed: None,
+    };
     files.open_chunk(&chunk, &[head, payload].concat().into()).ok()
 }
 

@@ -35,6 +35,8 @@ pub enum FoundCheckpoint {
         slot: Slot,
         /// The key of its files.
         key: DataKey,
+        /// See [`SlotFiles::installed`].
+        installed: Option<Index>,
         /// Its log position and chunks.
         contents: Contents,
     },
@@ -265,8 +267,10 @@ fn check_slot(
     if let Some((what, expected, got)) = owner.differs(&file_owner) {
         return Err(CheckpointError::Foreign { file, what, expected, got });
     }
-    let (key, contents) = match manifest {
-        Manifest::Readable(key, contents) => (key, contents),
+    let (files, contents) = match manifest {
+        Manifest::Readable { key, installed, contents } => {
+            (SlotFiles { owner: *owner, group, slot, key, installed }, contents)
+        }
         Manifest::UnknownKey(key) => {
             return Ok(FoundCheckpoint::Damaged { slot, file, why: FileDefect::Key(key) });
         }
@@ -275,10 +279,11 @@ fn check_slot(
     if contents.group != group {
         return Ok(FoundCheckpoint::Damaged { slot, file, why: FileDefect::Misnamed });
     }
-    let files = SlotFiles { owner: *owner, group, slot, key };
     let wrong = contents.chunks.iter().find_map(|chunk| wrong_file(&files, chunk, listing));
     Ok(match wrong {
-        None => FoundCheckpoint::Good { slot, key: files.key, contents },
+        None => {
+            FoundCheckpoint::Good { slot, key: files.key, installed: files.installed, contents }
+        }
         Some((file, why)) => FoundCheckpoint::Damaged { slot, file, why },
     })
 }

@@ -5,20 +5,20 @@ use super::slot::{Slot, SlotFiles};
 use crate::disk::DiskOp;
 use crate::format::keyring::{DataKey, Keyring};
 use crate::format::record::Owner;
-use crate::format::reserved::{
-    FileError, Needs, OWNER_HEADER_BYTES, open_with_key, put_owner_with,
-};
+use crate::format::reserved::{FileError, Needs, OWNER_HEADER_BYTES, open_with, put_owner_with};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::checksum::crc32c;
 use base::cipher::KeyId;
-use base::codec::Writer;
+use base::codec::{Reader, Writer};
 use base::limits::DISK_FILE_BYTES_MAX;
-use base::{GroupId, invariant};
+use base::{GroupId, Index, invariant};
 use bytes::Bytes;
 
 const MAGIC: &[u8; 8] = b"TRIMCKPT";
+/// The feature bit of a manifest that has [`SlotFiles::installed`] before its contents.
+const FEATURE_INSTALLED: u64 = 1;
 
 /// The name of a manifest's file.
 #[must_use]
@@ -39,7 +39,7 @@ impl SlotFiles {
     /// already be durable, and the contents must pass [`Contents::check`].
     #[must_use]
     pub fn write_manifest(&self, contents: &Contents) -> DiskOp {
-        let content = encode(&self.owner, &self.key, contents);
+        let content = encode(&self.owner, &self.key, self.installed, contents);
         DiskOp::Replace { file: manifest_name(self.group, self.slot), content }
     }
 }
@@ -47,17 +47,25 @@ impl SlotFiles {
 /// Returns the operation that writes the first checkpoints of new replicas to slot A. They have no chunks.
 #[must_use]
 pub fn write_first_manifests(owner: &Owner, key: &DataKey, all: &[Contents]) -> DiskOp {
-    let file = |it: &Contents| (manifest_name(it.group, Slot::A), encode(owner, key, it));
+    let file = |it: &Contents| (manifest_name(it.group, Slot::A), encode(owner, key, None, it));
     DiskOp::CreateAll { files: all.iter().map(file).collect() }
 }
 
-fn encode(owner: &Owner, key: &DataKey, contents: &Contents) -> Bytes {
+fn encode(owner: &Owner, key: &DataKey, installed: Option<Index>, contents: &Contents) -> Bytes {
     invariant!(I38, contents.check().is_ok(), "{:?}", contents.check());
+    let mut features = 0;
+    let mut plain = Vec::new();
+    if let Some(installed) = installed {
+        invariant!(I220, installed <= contents.index, "{installed} is after {}", contents.index);
+        features = FEATURE_INSTALLED;
+        plain.put_u64(installed.0);
+    }
+    plain.extend_from_slice(&contents.encode());
     let mut out = Vec::new();
-    put_owner_with(MAGIC, Needs { features: 0, key: key.id() }, owner, &mut out);
+    put_owner_with(MAGIC, Needs { features, key: key.id() }, owner, &mut out);
     match key.secret() {
-        Some(key) => key.seal(&out.clone(), &contents.encode(), &mut out),
-        None => out.extend_from_slice(&contents.encode()),
+        Some(key) => key.seal(&out.clone(), &plain, &mut out),
+        None => out.extend_from_slice(&plain),
     }
     out.put_u32(crc32c(&out));
     invariant!(I38, out.len() <= DISK_FILE_BYTES_MAX, "{} chunks", contents.chunks.len());
@@ -66,7 +74,11 @@ fn encode(owner: &Owner, key: &DataKey, contents: &Contents) -> Bytes {
 
 /// What follows the header of an intact manifest.
 pub(crate) enum Manifest {
-    Readable(DataKey, Contents),
+    Readable {
+        key: DataKey,
+        installed: Option<Index>,
+        contents: Contents,
+    },
     /// It names a key that the keyring lacks.
     UnknownKey(KeyId),
     /// Its authentication tag is wrong.
@@ -75,13 +87,17 @@ pub(crate) enum Manifest {
 
 /// Decodes a manifest file. Never panics.
 pub(crate) fn decode(content: &Bytes, keys: &Keyring) -> Result<(Owner, Manifest), FileError> {
-    let (owner, id, mut reader) = open_with_key(MAGIC, content)?;
+    let (owner, Needs { features, key: id }, mut reader) =
+        open_with(MAGIC, FEATURE_INSTALLED, content)?;
     let Some(key) = keys.find(id) else { return Ok((owner, Manifest::UnknownKey(id))) };
     let header = content.get(..OWNER_HEADER_BYTES).unwrap_or_default();
     let plain = match key.secret() {
         Some(key) => key.open(header, &reader.rest()).map(Bytes::from),
         None => Some(reader.rest()),
     };
-    let contents = plain.map(Contents::decode).transpose()?;
-    Ok((owner, contents.map_or(Manifest::Forged, |it| Manifest::Readable(key.clone(), it))))
+    let Some(mut plain) = plain.map(Reader::new) else { return Ok((owner, Manifest::Forged)) };
+    let installed =
+        if features & FEATURE_INSTALLED == 0 { None } else { Some(Index(plain.u64()?)) };
+    let contents = Contents::decode(plain.rest())?;
+    Ok((owner, Manifest::Readable { key: key.clone(), installed, contents }))
 }

@@ -2,7 +2,7 @@
 
 use crate::format::keyring::DataKey;
 use crate::format::record::Owner;
-use base::GroupId;
+use base::{GroupId, Index};
 
 /// The files of one checkpoint. Its manifest and all its chunks are under one key.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -15,6 +15,9 @@ pub struct SlotFiles {
     pub slot: Slot,
     /// Its key.
     pub key: DataKey,
+    /// What the manifest records: the index of the last checkpoint that the replica has installed from a peer, which may
+    /// be this one, or zero. `None` if it records nothing, as at cluster version 1.
+    pub installed: Option<Index>,
 }
 
 /// The location of a checkpoint. The two retained checkpoints use different slots and share no file, so one bad

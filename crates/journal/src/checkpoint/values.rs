@@ -50,7 +50,8 @@ impl ValueFiles {
     pub fn all(&self, group: GroupId, chunk: Chunk) -> impl Iterator<Item = ChunkFile> {
         self.keys.iter().flat_map(move |key| {
             Slot::ALL.into_iter().map(move |slot| {
-                let files = SlotFiles { owner: self.owner, group, slot, key: key.clone() };
+                let files =
+                    SlotFiles { owner: self.owner, group, slot, key: key.clone(), installed: None };
                 ChunkFile {
                     name: files.name_with(&name_prefix(group, slot), chunk.id),
                     files,

@@ -132,17 +132,18 @@ impl From<CodecError> for FileError {
 /// Opens a file that begins with what [`put_owner`] writes and ends with a checksum. Returns the owner and the bytes
 /// between the two. Never panics.
 pub(crate) fn open(magic: &[u8; 8], content: &Bytes) -> Result<(Owner, Reader), FileError> {
-    match open_with_key(magic, content)? {
-        (owner, KeyId::PLAIN, reader) => Ok((owner, reader)),
+    match open_with(magic, 0, content)? {
+        (owner, Needs { key: KeyId::PLAIN, .. }, reader) => Ok((owner, reader)),
         _ => Err(FileError::Newer { what: "cipher", got: CIPHER }),
     }
 }
 
-/// Like [`open`], for a file that may name a key.
-pub(crate) fn open_with_key(
+/// Like [`open`], for a file that may name a key and use the `known` features.
+pub(crate) fn open_with(
     magic: &[u8; 8],
+    known: u64,
     content: &Bytes,
-) -> Result<(Owner, KeyId, Reader), FileError> {
+) -> Result<(Owner, Needs, Reader), FileError> {
     let crc_at = content.len().saturating_sub(4);
     let fields = content.slice(..crc_at);
     let crc = content.get(crc_at..).unwrap_or_default();
@@ -155,8 +156,8 @@ pub(crate) fn open_with_key(
         let got = u64::from(begins.first().copied().unwrap_or_default());
         return Err(CodecError::Invalid { what: "magic", got }.into());
     }
-    match take_needs(&mut reader, 0)? {
+    match take_needs(&mut reader, known)? {
         Err((what, got)) => Err(FileError::Newer { what, got }),
-        Ok(Needs { key, .. }) => Ok((take_owner(&mut reader)?, key, reader)),
+        Ok(needs) => Ok((take_owner(&mut reader)?, needs, reader)),
     }
 }

@@ -1,7 +1,7 @@
 //! Segment files: their names and their header block (the "head").
 
 use crate::format::record::Owner;
-use crate::format::reserved::{FileError, Needs, open_with_key, put_owner_with};
+use crate::format::reserved::{FileError, Needs, open_with, put_owner_with};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -83,7 +83,8 @@ pub fn encode(head: &SegmentHead) -> Bytes {
 /// Decodes `block`, the first [`HEAD_BYTES`] of a file. They are zeros, and so invalid, if the segment was never
 /// opened. Never panics.
 pub fn decode(block: &[u8]) -> Result<SegmentHead, FileError> {
-    let (owner, key, mut reader) = open_with_key(MAGIC, &Bytes::copy_from_slice(block))?;
+    let (owner, Needs { key, .. }, mut reader) =
+        open_with(MAGIC, 0, &Bytes::copy_from_slice(block))?;
     Ok(SegmentHead {
         owner,
         lane: reader.u16()?,

@@ -277,8 +277,8 @@ impl MemoryDisk {
         let keys = keys.map(|it| it.keys).unwrap_or_default();
         let manifest = self.seen.get(&checkpoint::manifest_name(group, slot))?.read(0, usize::MAX);
         match checkpoint::decode_manifest(&manifest, &keys).ok()? {
-            (owner, Manifest::Readable(key, contents)) => {
-                Some((SlotFiles { owner, group, slot, key }, contents))
+            (owner, Manifest::Readable { key, installed, contents }) => {
+                Some((SlotFiles { owner, group, slot, key, installed }, contents))
             }
             _ => None,
         }

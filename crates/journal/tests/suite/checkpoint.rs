@@ -50,7 +50,12 @@ const fn slot(index: u64) -> Slot {
 }
 
 fn good(contents: Contents) -> FoundCheckpoint {
-    FoundCheckpoint::Good { slot: slot(contents.index.0), key: Default::default(), contents }
+    FoundCheckpoint::Good {
+        slot: slot(contents.index.0),
+        key: Default::default(),
+        installed: None,
+        contents,
+    }
 }
 
 fn store(disk: &mut MemoryDisk, index: u64, chunks: &[u64]) -> Contents {

@@ -201,6 +201,12 @@ impl StoredCheckpoints {
         self.since = 0;
     }
 
+    /// The index of the last install, which a local checkpoint inherits (I220). A checkpoint that records none may have
+    /// been installed itself.
+    pub(crate) fn last_install(&self) -> Index {
+        self.newest().map_or(Index::ZERO, |it| it.installed.unwrap_or(it.contents.index))
+    }
+
     pub(crate) const fn newest(&self) -> Option<&StoredCheckpoint> {
         self.newest.as_ref()
     }

@@ -121,8 +121,8 @@ pub(crate) fn restored(
 /// The checkpoint if it has all its files. Otherwise adds what is wrong to `damaged`.
 fn usable(found: FoundCheckpoint, damaged: &mut Vec<String>) -> Option<StoredCheckpoint> {
     match found {
-        FoundCheckpoint::Good { slot, key, contents } => {
-            Some(StoredCheckpoint::in_slot(slot, key, contents))
+        FoundCheckpoint::Good { slot, key, installed, contents } => {
+            Some(StoredCheckpoint::in_slot(slot, key, installed, contents))
         }
         FoundCheckpoint::Damaged { file, why, .. } => {
             damaged.push(format!("{file}: {why}"));

@@ -317,8 +317,13 @@ mod tests {
             members: Bytes::new(),
         };
         let source = GroupMachine::new(GROUP, ServiceKind::Etcd).freeze();
-        let files =
-            SlotFiles { owner: OWNER, group: GROUP, slot: Slot::A, key: Default::default() };
+        let files = SlotFiles {
+            owner: OWNER,
+            group: GROUP,
+            slot: Slot::A,
+            key: Default::default(),
+            installed: None,
+        };
         let mut job = Job::checkpoint(Checkpoint::new(files, older, contents, source, no_values()));
         while let Some(op) = job.next_op() {
             job.on_done(disk.perform(op));

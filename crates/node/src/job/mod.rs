@@ -108,7 +108,7 @@ impl Job {
 
     pub(crate) fn create(owner: &Owner, key: &DataKey, all: Vec<Contents>) -> Self {
         let op = kept::write_first_manifests(owner, key, &all);
-        let stored = |contents| StoredCheckpoint::in_slot(Slot::A, key.clone(), contents);
+        let stored = |contents| StoredCheckpoint::in_slot(Slot::A, key.clone(), None, contents);
         Self::new(JobKind::Create(all.into_iter().map(stored).collect(), Some(op)))
     }
 

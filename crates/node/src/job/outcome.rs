@@ -7,7 +7,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::vec::Vec;
-use base::{ChunkId, GroupId, NodeId, RequestId};
+use base::{ChunkId, GroupId, Index, NodeId, RequestId};
 use bytes::Bytes;
 use cluster::place::Placed;
 use cluster::plan::PlanError;
@@ -103,21 +103,34 @@ pub(crate) struct StoredCheckpoint {
     pub(crate) contents: Contents,
     pub(crate) slot: Slot,
     pub(crate) key: DataKey,
+    /// See [`SlotFiles::installed`].
+    pub(crate) installed: Option<Index>,
     /// [`Contents::value_bytes`].
     pub(crate) value_bytes: u64,
 }
 
 impl StoredCheckpoint {
     pub(crate) fn new(files: SlotFiles, contents: Contents) -> Self {
-        Self::in_slot(files.slot, files.key, contents)
+        Self::in_slot(files.slot, files.key, files.installed, contents)
     }
 
-    pub(crate) fn in_slot(slot: Slot, key: DataKey, contents: Contents) -> Self {
-        Self { value_bytes: contents.value_bytes(), contents, slot, key }
+    pub(crate) fn in_slot(
+        slot: Slot,
+        key: DataKey,
+        installed: Option<Index>,
+        contents: Contents,
+    ) -> Self {
+        Self { value_bytes: contents.value_bytes(), contents, slot, key, installed }
     }
 
     pub(crate) fn files(&self, owner: Owner) -> SlotFiles {
-        SlotFiles { owner, group: self.contents.group, slot: self.slot, key: self.key.clone() }
+        SlotFiles {
+            owner,
+            group: self.contents.group,
+            slot: self.slot,
+            key: self.key.clone(),
+            installed: self.installed,
+        }
     }
 }
 

@@ -21,6 +21,7 @@ use consensus::coordinator::ElectionCoordinator;
 use consensus::entry::Place;
 use core::time::Duration;
 use journal::checkpoint::{Contents, Slot, SlotFiles};
+use model::Version;
 use model::value::{ValueHandle, ValueNeeds};
 
 /// Large writes wait while the log since the newest checkpoint is so many times what makes the next one due.
@@ -171,6 +172,7 @@ impl Checkpointer {
             group: log.sender.group,
             slot: self.stored.next_slot(),
             key: turn.wal.key().clone(),
+            installed: (turn.version >= Version::V2).then(|| self.stored.last_install()),
         }
     }
 
@@ -254,10 +256,18 @@ impl Checkpointer {
     }
 
     /// A checkpoint is on disk, so the log up to the older one can be released.
-    pub(super) fn on_written(&mut self, turn: &mut TurnContext<'_>, kept: StoredCheckpoint) {
+    pub(super) fn on_written(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &ReplicatedLog,
+        kept: StoredCheckpoint,
+    ) {
         let group = kept.contents.group;
         self.stored.on_written(kept);
-        turn.wal.release(group, self.stored.released());
+        // I150: the log may have overtaken a fetched checkpoint only in memory, and still contradict it on disk.
+        let older = self.stored.released();
+        turn.wal
+            .release(group, if log.protocol().durable() < older { older.prev() } else { older });
     }
 
     /// Takes what that checkpoint has done with large values.
@@ -518,12 +528,9 @@ impl Checkpointer {
                     let is_small =
                         self.state_bytes <= self.interval_bytes / 4 && !self.is_for_stuck_state;
                     let steps = if is_small { InstallSteps::All } else { InstallSteps::Store };
-                    let job = job::Install::new(
-                        self.next_files(turn, log),
-                        &turn.values.files,
-                        contents,
-                        steps,
-                    );
+                    let mut files = self.next_files(turn, log);
+                    files.installed = files.installed.and(Some(place.index));
+                    let job = job::Install::new(files, &turn.values.files, contents, steps);
                     turn.out.push(Action::Job(Job::install(job)));
                 } else {
                     // The chunks stay on disk for the next offer.

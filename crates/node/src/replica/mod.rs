@@ -546,7 +546,7 @@ impl Replica {
         let chunks = kept.contents.chunks.len() + kept.contents.values.len();
         let bytes = kept.contents.bytes() + kept.value_bytes;
         turn.out.push(Action::Note(Note::Checkpoint { group, index, chunks, bytes }));
-        self.checkpoints.on_written(turn, kept);
+        self.checkpoints.on_written(turn, &self.log, kept);
         self.checkpoints.on_values_stored(turn, group, values);
         self.step(turn, Input::Trim { upto: index });
     }
@@ -572,7 +572,7 @@ impl Replica {
         if !skips_entry && !self.log.protocol().takes(Place { ballot, index }) {
             // The log has caught up meanwhile. The checkpoint is as good as a local one.
             self.checkpoints.fetch = None;
-            return self.checkpoints.on_written(turn, kept);
+            return self.checkpoints.on_written(turn, &self.log, kept);
         }
         // A leader's timers would miss the sessions that the skipped entries have begun.
         for ((origin, query), _) in self.state.sessions.stop() {
@@ -620,7 +620,7 @@ impl Replica {
         // Otherwise the log has caught up meanwhile, and the checkpoint is as good as a local one.
         let restores_log = log.protocol().takes(place);
         if !restores_log && state.machine.is_loaded() {
-            checkpoints.on_written(turn, kept);
+            checkpoints.on_written(turn, log, kept);
             return turn.out.push(Action::Job(Job::drop_state(machine)));
         }
         base::sometimes!(CheckpointInstalled);
@@ -646,7 +646,7 @@ impl Replica {
             self.advance(turn);
             self.step(turn, Input::Restore { place, log_time, members });
         } else {
-            self.checkpoints.on_written(turn, kept);
+            self.checkpoints.on_written(turn, &self.log, kept);
             self.advance(turn);
         }
         turn.out.push(Action::Note(Note::Installed { group, index, bytes }));

@@ -2,16 +2,17 @@
 //! what follows is what docs/reference/disk-failures.md says.
 
 use crate::harness;
-use model::{BadRequest, Unavailable, UnknownOutcome};
+use model::{BadRequest, Unavailable, UnknownOutcome, Version};
 
 use base::check::Mark;
 use base::{GroupId, Index, NodeId};
 use etcd::{Command, Put};
 use harness::{Cluster, KEYSPACE, Sick, about, get, options, plain, put};
+use journal::checkpoint::{self, FoundCheckpoint};
 use journal::disk::{Disk, DiskOp};
 use journal::memory::MemoryDisk;
 use node::event::{Body, Consistency, Halt, Request, RequestError, Response, ServiceResponse};
-use node::lane::boot::{BootOptions, Booted};
+use node::lane::boot::{BootOptions, Booted, Supported};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -218,6 +219,40 @@ fn start_isolated(cluster: &mut Cluster, node: usize) {
     cluster.start(node);
     let until = cluster.now + Duration::from_secs(1);
     cluster.run(|cluster| cluster.now >= until);
+}
+
+/// The last install that each manifest of `default` records.
+fn recorded_installs(cluster: &mut Cluster, at: usize) -> Vec<Option<Index>> {
+    let disk = &mut cluster.disks[at];
+    let owner = journal::identity::load(disk).unwrap().unwrap().owner;
+    let found = checkpoint::find(disk, &owner, &Default::default()).unwrap();
+    let installed = |it: &FoundCheckpoint| match it {
+        FoundCheckpoint::Good { installed, .. } => *installed,
+        FoundCheckpoint::Damaged { .. } => panic!("{it:?}"),
+    };
+    found[&GroupId::DEFAULT].iter().map(installed).collect()
+}
+
+#[test]
+#[ignore = "long"]
+fn manifests_record_and_inherit_the_last_install_from_version_2_on() {
+    let old = Cluster::started(|name, seed| BootOptions {
+        supported: Supported { oldest: Version::V1, newest: Version::V1 },
+        ..options(name, seed)
+    });
+    for (mut cluster, records) in [(old, false), (settled(), true)] {
+        cluster.put(0, "a", "first");
+        let node = fall_behind(&mut cluster, LogAtInstall::Short);
+        kill_after_an_install(&mut cluster, node);
+        let installed = recorded_installs(&mut cluster, node)[0];
+        assert_eq!(installed.map(|it| it > Index::ZERO), records.then_some(true));
+        cluster.start(node);
+        cluster.run(in_step);
+        fill(&mut cluster, node, 500);
+        assert_eq!(recorded_installs(&mut cluster, node), [installed; 2]);
+        let local = records.then_some(Index::ZERO);
+        assert_eq!(recorded_installs(&mut cluster, (node + 1) % 3), [local; 2]);
+    }
 }
 
 /// The log of a node when it installs a checkpoint.

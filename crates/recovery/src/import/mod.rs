@@ -443,7 +443,13 @@ impl NewDirectory {
     }
 
     fn files(&self, group: GroupId) -> SlotFiles {
-        SlotFiles { owner: self.owner, group, slot: SLOT, key: self.keys.current().clone() }
+        SlotFiles {
+            owner: self.owner,
+            group,
+            slot: SLOT,
+            key: self.keys.current().clone(),
+            installed: None,
+        }
     }
 
     pub(crate) fn write_manifest(

@@ -198,7 +198,7 @@ fn model_of(group: GroupId, records: &[Record]) -> GroupRecovered {
 
 /// The plain files of a checkpoint.
 pub(crate) fn slot_files(owner: &Owner, group: GroupId, slot: Slot) -> SlotFiles {
-    SlotFiles { owner: *owner, group, slot, key: Default::default() }
+    SlotFiles { owner: *owner, group, slot, key: Default::default(), installed: None }
 }
 
 pub(crate) fn write_manifest(

@@ -3,6 +3,7 @@
 
 use super::error::BootError;
 use super::members::MemberSources;
+use super::v1;
 use crate::disk::restore::Restored;
 use crate::event::Peer;
 use crate::replica::log::retained_vote::RetainedVote;
@@ -204,22 +205,43 @@ fn base_of(found: &GroupRecovered) -> Index {
     found.base.map_or(Index::ZERO, |(index, _)| index).max(found.released)
 }
 
-/// Whether the log is known to begin at the checkpoint at `place`, or to have the entries that it was made of.
-///
-/// Otherwise the node may have crashed between installing a peer's checkpoint and logging that, and the start writes the
-/// restore record. Without it, the log would seem complete if the checkpoint became corrupt: the node would vote with an
-/// older state, or apply entries that were never committed.
-fn leads_to(kind: ProtocolKind, found: &GroupRecovered, place: Place) -> bool {
-    if kind.has_gaps() {
-        // A matching slot proves nothing about the slots before it.
-        let is_chosen = base_of(found).max(found.committed) >= place.index;
-        return base::mutant!(SlotsBelowInstallTrusted, is_chosen, true);
+/// How a group's log relates to its checkpoint. See docs/decisions/0092-installed-checkpoints.md.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Continuity {
+    /// The log begins at the checkpoint, or has the entries that it was made of.
+    Continues,
+    /// The start must write a restore record. Without it, the log would seem complete if the checkpoint became corrupt:
+    /// the node would vote with an older state, or apply entries that were never committed.
+    NeedsRestore,
+    /// Entries are lost.
+    Broken,
+}
+
+/// `installed` is what the manifest of the checkpoint at `place` records.
+fn continuity(
+    kind: ProtocolKind,
+    found: &GroupRecovered,
+    place: Place,
+    installed: Option<Index>,
+) -> Continuity {
+    let base = base_of(found);
+    if base > place.index {
+        return Continuity::Broken;
     }
-    match found.entries.get(&place.index) {
-        Some(entry) => entry.ballot == place.ballot,
-        // A conflicting entry would still be here (I150), so any later entries follow the checkpoint.
-        None => base_of(found) >= place.index || !found.entries.is_empty(),
-    }
+    let last = found.entries.get(&place.index);
+    let has_last = last.is_some_and(|it| it.ballot == place.ballot);
+    let continues = match installed {
+        _ if base == place.index => true,
+        None => v1::leads_to(kind, found, place),
+        // A matching slot proves nothing about those that an install has replaced.
+        Some(installed) if kind.has_gaps() => {
+            base::mutant!(SlotsBelowInstallTrusted, has_last && installed <= base, true)
+        }
+        // I150 keeps the entry that tells whether the later ones are valid.
+        Some(_) if last.is_none() && !found.entries.is_empty() => return Continuity::Broken,
+        Some(_) => has_last,
+    };
+    if continues { Continuity::Continues } else { Continuity::NeedsRestore }
 }
 
 /// Converts a group's log after its checkpoint into the protocol's stable state.
@@ -237,10 +259,12 @@ fn stable(
         return Ok(Stable { restore_unwritten: base.index > Index::ZERO, ..empty });
     };
     let bad = |index, why| BootError::Log { group, index, why, damaged: state.damaged.clone() };
-    if base_of(&found) > base.index {
-        return Err(bad(base.index.next(), MISSING));
-    }
-    let restore_unwritten = !leads_to(kind, &found, base);
+    let installed = state.stored.newest().and_then(|it| it.installed);
+    let restore_unwritten = match continuity(kind, &found, base, installed) {
+        Continuity::Continues => false,
+        Continuity::NeedsRestore => true,
+        Continuity::Broken => return Err(bad(base.index.next(), MISSING)),
+    };
     let vote = found.vote.map(|(_, body)| body);
     if restore_unwritten && !kind.has_gaps() {
         // Any entries after the checkpoint's position were never committed.
@@ -267,4 +291,57 @@ fn stable(
     }
     let committed = found.committed;
     Ok(Stable { vote, restore_unwritten, entries, accepted, committed, ..empty })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Continuity::{Broken, Continues, NeedsRestore};
+    use super::*;
+    use crate::state::FIRST_ERA;
+    use base::Ballot;
+    use journal::history::RecoveredEntry;
+
+    /// Judges a log that begins after `base` and has one entry, beside a checkpoint at index 5.
+    fn judge(kind: ProtocolKind, base: u64, entry_at: u64, installed: Option<u64>) -> Continuity {
+        let ballot = Ballot::ZERO;
+        let entry = RecoveredEntry {
+            ballot,
+            accepted: ballot,
+            entry_kind: 1,
+            log_time: 0,
+            era: FIRST_ERA,
+            body: Default::default(),
+            lsn: Lsn(1),
+        };
+        let found = GroupRecovered {
+            incarnation: Incarnation(1),
+            era: FIRST_ERA,
+            vote: None,
+            base: Some((Index(base), ballot)),
+            released: Index::ZERO,
+            below: None,
+            committed: Index::ZERO,
+            entries: [(Index(entry_at), entry)].into(),
+        };
+        continuity(kind, &found, Place { ballot, index: Index(5) }, installed.map(Index))
+    }
+
+    #[test]
+    fn slots_continue_a_checkpoint_only_if_the_log_records_its_last_install() {
+        let kind = ProtocolKind::Paxos;
+        assert_eq!(judge(kind, 0, 5, Some(0)), Continues);
+        assert_eq!(judge(kind, 3, 5, Some(3)), Continues);
+        assert_eq!(judge(kind, 0, 5, Some(3)), NeedsRestore);
+        assert_eq!(judge(kind, 3, 5, Some(5)), NeedsRestore);
+        assert_eq!(judge(kind, 0, 5, None), NeedsRestore);
+    }
+
+    #[test]
+    fn entries_continue_a_checkpoint_only_after_its_last_entry_or_its_record() {
+        let kind = ProtocolKind::Raft;
+        assert_eq!(judge(kind, 0, 5, Some(5)), Continues);
+        assert_eq!(judge(kind, 5, 6, Some(5)), Continues);
+        assert_eq!(judge(kind, 0, 6, Some(5)), Broken);
+        assert_eq!(judge(kind, 0, 6, None), Continues);
+    }
 }

@@ -7,6 +7,7 @@ mod members;
 mod origin;
 mod rejoin;
 mod resolve;
+mod v1;
 
 use crate::control::eligibility::Eligibility;
 use crate::control::{ControlPlane, Repair};

@@ -3,8 +3,8 @@
 //! It is written once, after the log is created and before the node participates in any group. A directory with an
 //! identity but no log has therefore lost its log.
 
-use crate::directory::lost::REJOIN;
 use crate::disk::{Disk, DiskError, DiskOp};
+use crate::format::REJOIN;
 use crate::format::record::Owner;
 use crate::format::reserved::{Needs, put_owner_with, take_features, take_owner};
 use alloc::string::String;

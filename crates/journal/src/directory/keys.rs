@@ -1,8 +1,8 @@
 //! Opens the keys of a data directory, before anything else is read or changed: a wrong key must never pass for damage.
 
-use crate::directory::lost::REJOIN;
 use crate::directory::{lost, names};
 use crate::disk::{Disk, DiskError, DiskOp};
+use crate::format::REJOIN;
 use crate::format::keyring::{Decoded, FILE, FILE_BYTES, Keyring};
 use crate::format::segment::{self, HEAD_BYTES};
 use alloc::string::String;

@@ -6,8 +6,8 @@
 //! quarantined again.
 
 use crate::disk::{Disk, DiskError, DiskOp};
-use crate::format::log_start;
 use crate::format::segment;
+use crate::format::{QUARANTINE_PREFIX, log_start};
 use crate::wal::durable_position;
 use alloc::format;
 use alloc::string::String;
@@ -21,15 +21,8 @@ pub const MARK_FILE: &str = "node.healing";
 /// removes it.
 pub const DIVERGED_FILE: &str = "node.diverged";
 
-/// The alternative to restoring a damaged file. With its old flags alone, an emptied founder may begin a second cluster.
-pub(crate) const REJOIN: &str = "restore a backup; if the other members have a quorum, move the data directory away \
-    instead and start this node with --join HOST:PORT of one of them (without --join it may found a second cluster)";
-
 /// An upper bound on the length of the description in the marker file.
 const MARK_BYTES_MAX: u64 = 4096;
-
-/// The name prefix of quarantined files.
-pub(crate) const QUARANTINE_PREFIX: &str = "lost-";
 
 /// Returns the description of the loss if the node awaits repair. The existence of the marker file decides that,
 /// whatever its content.

@@ -14,8 +14,8 @@ mod lost_tail;
 pub mod salvage;
 mod window;
 
-use crate::directory::lost::REJOIN;
 use crate::disk::{Disk, DiskError, DiskOp};
+use crate::format::REJOIN;
 use crate::format::keyring::DataKey;
 use crate::format::log_start;
 use crate::format::log_start::LogStart;

@@ -1,8 +1,8 @@
 //! Reads the intact entries of a damaged or quarantined log, also those behind the damage. They are hints: some are
 //! missing, and others were never committed.
 
-use crate::directory::lost::QUARANTINE_PREFIX;
 use crate::disk::{Disk, DiskError};
+use crate::format::QUARANTINE_PREFIX;
 use crate::format::record::{Record, RecordKind};
 use crate::format::segment::{self, HEAD_BYTES, SegmentHead};
 use crate::format::slot;

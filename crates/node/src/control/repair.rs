@@ -259,8 +259,10 @@ impl Repair {
             // No short circuit: each replica remembers the moment at which it was complete.
             let mut complete = true;
             for Replica { healing, log, .. } in host.groups.all_mut() {
-                complete &=
-                    healing.as_mut().is_none_or(|it| it.is_complete(&log.protocol().status()));
+                let Some(healing) = healing else { continue };
+                // The log may have brought more voters since the last tick, and each must report.
+                healing.on_members(log.members());
+                complete &= healing.is_complete(&log.protocol().status());
             }
             // An older copy of the directory lacks the shards that the node has got since.
             if complete && ShardReconciler::has_all(host) {

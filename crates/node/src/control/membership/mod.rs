@@ -329,18 +329,14 @@ fn update_dormancy(host: &mut ReplicaHost, now: Time, is_standby: bool) {
     }
 }
 
-/// Passes a changed configuration to the election coordinator, the repair and, if it `reports`, the node's log.
+/// Passes a changed configuration to the election coordinator and, if it `reports`, the node's log.
 fn publish_members(replica: &mut Replica, turn: &mut TurnContext<'_>, reports: bool) {
     let group = replica.log.sender.group;
     let members = replica.log.members();
-    if replica.leadership.coordinator.on_members(members) {
-        if let Some(healing) = &mut replica.healing {
-            healing.on_members(members);
-        }
-        // Each join changes the metadata group, and the voters are enough to tell of it.
-        if reports && (group != GroupId::METADATA || members.votes(replica.log.me)) {
-            turn.out.push(Action::Note(Note::Members { group, members: members.clone() }));
-        }
+    let is_new = replica.leadership.coordinator.on_members(members);
+    // Each join changes the metadata group, and the voters are enough to tell of it.
+    if is_new && reports && (group != GroupId::METADATA || members.votes(replica.log.me)) {
+        turn.out.push(Action::Note(Note::Members { group, members: members.clone() }));
     }
 }
 

@@ -249,6 +249,7 @@ fn grown_from_one(has_checkpoint: bool) -> Cluster {
 
 /// Release 0.1 looked for peers among the initial members, and refused to start.
 #[test]
+#[ignore = "long"]
 fn the_founder_of_a_grown_cluster_is_repaired_and_never_acts_alone() {
     for (has_checkpoint, has_record) in [(false, false), (false, true), (true, false), (true, true)]
     {

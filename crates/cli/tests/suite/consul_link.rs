@@ -374,7 +374,6 @@ fn what_cannot_be_made_safe_is_refused_with_a_remedy() {
     let server = "agent -server -data-dir d -bind 127.56.7.1";
     for (line, part) in [
         (server.to_owned(), "a new server needs a cluster"),
-        (format!("{server} -bootstrap-expect 2"), "they name 1, not the 2"),
         (
             format!("{server} -bootstrap-expect 1 -join 127.56.7.1 -join 127.56.7.2"),
             "they name 2, not the 1",

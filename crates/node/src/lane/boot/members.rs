@@ -80,7 +80,7 @@ impl MemberSources<'_> {
 /// The change cannot be applied to the metadata, because earlier ones may be missing.
 fn note_addresses(peers: &mut BTreeMap<NodeId, Peer>, change: Change) {
     match change {
-        Change::Move { node, peer_urls } => {
+        Change::Move { node, peer_urls } | Change::Moved { node, peer_urls } => {
             peers.entry(node).and_modify(|peer| peer.urls = peer_urls);
         }
         Change::Replace { old, new } => {

@@ -173,3 +173,19 @@ fn without_cleanup_a_dead_server_keeps_its_vote_until_it_is_forced_to_leave() {
     assert!(!peers(&first).contains(&dead));
     wait_until("the new server votes", || votes(&fourth.ip));
 }
+
+/// The server that hung still counted as alive, and writes stopped.
+#[test]
+#[ignore = "long"]
+fn a_server_does_not_stop_at_a_leave_just_after_another_has_begun_to_hang() {
+    let site = Site::new(43, "");
+    let [mut first, second, _third] = [1, 2, 3].map(|it| site.start(it));
+    wait_for_voters(&first, 3);
+    send(second.process.pid(), Signal::STOP);
+    let refusal = first.call("PUT /v1/agent/leave", "").unwrap();
+    assert!(refusal.body.contains("no quorum"), "{}: {}", refusal.status, refusal.body);
+    first.wait_for_status("PUT /v1/kv/k", 200);
+    send(second.process.pid(), Signal::CONT);
+    first.wait_for_status("PUT /v1/agent/leave", 200);
+    assert_eq!(first.process.wait(), Some(0));
+}

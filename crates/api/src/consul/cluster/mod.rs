@@ -82,7 +82,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The cluster would lose its quorum.
-    fn stop_if_safe(&self, me: u64) -> Result<Departure, Reply> {
+    pub fn stop_if_safe(&self, me: u64) -> Result<Departure, Reply> {
         let voters = || self.members.iter().filter(|it| it.is_voter);
         let quorum = voters().count() / 2 + 1;
         let has_quorum = voters().filter(|it| it.is_present).count() >= quorum;

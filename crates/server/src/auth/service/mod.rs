@@ -63,7 +63,7 @@ pub(super) async fn ask(
     Ok(dispatcher.try_request(request, 0).await?.0)
 }
 
-pub(super) async fn members(
+pub(crate) async fn members(
     dispatcher: &Dispatcher,
     level: Consistency,
 ) -> Result<Vec<Member>, RequestError> {

@@ -2,14 +2,17 @@
 
 use super::service::ConsulService;
 use crate::auth::service::consul::ConsulCaller;
+use crate::auth::service::members;
 use crate::config::ServerConfig;
 use crate::error::ServerError;
 use crate::os::process::files_max;
+use crate::peer::question::roll_call;
 use agent::{Call, CallError, Caller, Contact, Owner};
 use agent_runtime::{Metrics, Runtime, Servers, Setup, Store};
 use api::consul::{
     Control, Departure, Description, Local, Reply, default_policy_warning, link, node_at,
 };
+use base::NodeId;
 use consul::{Permit, Read, Refusal, Resource, Response};
 use futures_util::future::BoxFuture;
 use node::event::Consistency;
@@ -203,11 +206,31 @@ impl ConsulService {
         }
     }
 
+    /// A server that has just begun to hang counts as alive for a while, so only those count that answer now.
+    async fn check_stop(&self) -> Result<(), Reply> {
+        let dispatcher = &self.keyspace.dispatcher;
+        let me = dispatcher.header().member_id;
+        let mut cluster = self.keyspace.cluster().await?;
+        let mut voters = members(dispatcher, Consistency::EVENTUAL).await?;
+        voters.retain(|voter| {
+            cluster.members.iter().any(|it| it.id == voter.id.0 && it.is_voter && it.is_present)
+        });
+        let answered = roll_call(&dispatcher.peer_tls, &voters, voters.len()).await;
+        for it in &mut cluster.members {
+            it.is_present &= it.id == me.0 || answered.contains(&NodeId(it.id));
+        }
+        cluster.stop_if_safe(me.0).map(drop)
+    }
+
     /// A removed node stops by itself.
     async fn leave(&self) -> Result<(), Reply> {
         let refusal = "A server does not leave by this call; use `trimaran member remove`";
         let kept = self.servers_kept.ok_or_else(|| Reply::error(501, refusal))?;
         if self.keyspace.leave(kept).await? == Departure::Stop {
+            // Before the others are asked, so that of two servers that leave together at least one learns of the other.
+            let request = self.keyspace.dispatcher.node_view().stop_requests.subscribe();
+            self.check_stop().await?;
+            std::mem::forget(request);
             self.agent.ask_to_stop();
         }
         Ok(())

@@ -9,6 +9,7 @@
 
 extern crate alloc;
 
+mod clearance;
 mod control;
 pub mod disk;
 pub mod event;

@@ -1,0 +1,39 @@
+//! What a lane and the start of its node tell each other.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// What a lane may do, by the decisions of its node's start (docs/decisions/0090-startup.md). The default restricts nothing.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Clearance {
+    /// The directory may be a copy: the lane exchanges no frames, and serves only its status.
+    pub is_fenced: bool,
+    /// The node has heard that its cluster exists, and must not found it.
+    pub knows_of_cluster: bool,
+    /// [`Progress::start`]. With 0 the heartbeats carry no progress.
+    pub start: u64,
+    /// The peer URLs that the metadata is to record for this node; empty if it has not moved.
+    pub new_peer_urls: Vec<String>,
+}
+
+/// How far a data directory has come (docs/decisions/0091-addresses.md).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Progress {
+    /// The number of its last start; 0 if that is unknown.
+    pub start: u64,
+    /// The durable position of its log.
+    pub lsn: base::Lsn,
+}
+
+model::record!(Progress { start, lsn });
+
+/// What a lane knows of its link to a peer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LinkStatus {
+    /// Whether its heartbeats arrive.
+    pub is_heard: bool,
+    /// Whether they do, or the connections are open and no heartbeat is due.
+    pub is_linked: bool,
+    /// What its last heartbeat has said.
+    pub progress: Option<Progress>,
+}

@@ -45,7 +45,7 @@ Long runs:
   swarm <FLAGS>          Run many simulator seeds; see `swarm --help`
   partitions [FLAGS]     Simulate partial network partitions; see `partitions --help`
   soak <TEST>            Run a test of real processes for a long time; see `soak --help`
-  lifecycle [FLAGS]      Add and remove real members by a script that never waits; see `lifecycle --help`
+  lifecycle [FLAGS]      Add, move and remove real members by a script that never waits; see `lifecycle --help`
 
 Examples:
   cargo xtask verify tidy clippy

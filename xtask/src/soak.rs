@@ -56,15 +56,16 @@ Usage: cargo xtask partitions [--seeds A..B] [--protocol raft|paxos|zab]
 
 const LIFECYCLE_HELP: &str = "\
 Usage: cargo xtask lifecycle [--dialect NAME,…] [--steps N] [--seed S] [--program FILE]
-                             [--jobs N] [--protocol raft|paxos|zab]
+                             [--tls off,on] [--jobs N] [--protocol raft|paxos|zab]
 
-  Adds, promotes, removes, empties, replaces and kills real processes in a random order, while
-  a client checks its writes. The script acts at once on each reply and each green probe.
+  Adds, promotes, moves, removes, empties, replaces and kills real processes in a random order,
+  while a client checks its writes. The script acts at once on each reply and each green probe.
 
   --dialect  trimaran, etcd, zookeeper and consul (the default), or real-etcd, which runs the
              script of the dialect etcd on etcd itself
-  --steps    the steps of each dialect, up to about 500 (100)
+  --steps    the steps of each dialect (100)
   --seed     selects the steps (1)
+  --tls      whether the servers use TLS between them; one run for each value (off,on)
   --program  tests this build of trimaran, and compiles only the unoptimised tests
   --jobs     how many dialects run at once (all)
 ";
@@ -96,12 +97,17 @@ pub(crate) fn run(args: &[&str]) -> Result {
 }
 
 pub(crate) fn lifecycle(args: &[&str]) -> Result {
-    let flags = parse(args, "--dialect --steps --seed --program --jobs").ok_or(LIFECYCLE_HELP)?;
+    let flags =
+        parse(args, "--dialect --steps --seed --tls --program --jobs").ok_or(LIFECYCLE_HELP)?;
     let number = |flag: &str, default: u64| match flags.get(flag) {
         Some(text) => text.parse().map_err(|_| LIFECYCLE_HELP),
         None => Ok(default),
     };
     let dialects: Vec<_> = flags.get("--dialect").unwrap_or(&DIALECTS).split(',').collect();
+    let tls_modes: Vec<_> = flags.get("--tls").unwrap_or(&"off,on").split(',').collect();
+    if !tls_modes.iter().all(|it| ["off", "on"].contains(it)) {
+        return Err(LIFECYCLE_HELP.into());
+    }
     let mut test = shell::command("cargo test -p cli --test suite");
     test.env("TRIMARAN_SOAK_STEPS", number("--steps", 100)?.to_string());
     test.env("TRIMARAN_SOAK_SEED", number("--seed", 1)?.to_string());
@@ -123,7 +129,10 @@ pub(crate) fn lifecycle(args: &[&str]) -> Result {
     if dialects.contains(&REAL_ETCD) && std::env::var_os("TRIMARAN_ETCD").is_none() {
         test.env("TRIMARAN_ETCD", etcd::install()?);
     }
-    shell::execute(&mut test)
+    for mode in tls_modes {
+        shell::execute(test.env("TRIMARAN_SOAK_TLS", mode))?;
+    }
+    Ok(())
 }
 
 fn lifecycle_test(dialect: &str) -> String {
@@ -191,6 +200,7 @@ mod tests {
             run(&["chaos", "--times", "many"]),
             lifecycle(&["--dialect", "etcd,chubby"]),
             lifecycle(&["--steps", "many"]),
+            lifecycle(&["--tls", "maybe"]),
             swarm(&[]),
             swarm(&["--dance", "1"]),
             partitions(&["--seeds", "many"]),

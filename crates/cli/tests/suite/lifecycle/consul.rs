@@ -1,19 +1,21 @@
 //! Consul's dialect: `-retry-join`, `leave`, `force-leave`, `operator raft` and the autopilot's health.
 
 use super::fleet::{self, Attempt, Dialect, Fleet, Step, VOTERS_MAX, fetch, run_tool};
+use super::moves;
 use crate::as_etcd::{called, words};
 use crate::chaos::stores;
 use rustix::process::Signal;
 use serde_json::Value;
 use std::process::Command;
 
-pub(super) const DIALECT: Dialect = Dialect {
+pub(crate) const DIALECT: Dialect = Dialect {
     name: "consul",
     stores: &[stores::CONSUL],
     losses_max: usize::MAX,
     command,
     probe,
     prepare: |_| (),
+    relocate: moves::restart_elsewhere,
     steps: &[
         Step { name: "join", voters: 1..=VOTERS_MAX - 1, weight: 7, run: fleet::join },
         // A server that leaves a smaller cluster stays a member.
@@ -23,10 +25,14 @@ pub(super) const DIALECT: Dialect = Dialect {
         Step { name: "remove-peer", voters: 3..=VOTERS_MAX, weight: 2, run: remove_peer },
         Step { name: "empty", voters: 3..=VOTERS_MAX, weight: 3, run: fleet::replace_disk },
         Step { name: "replace", voters: 3..=VOTERS_MAX, weight: 1, run: replace },
+        moves::ONE,
+        moves::SWAP,
+        moves::ALL,
     ],
 };
 
-fn command(fleet: &Fleet, server: usize) -> Command {
+/// The start line of a server, without the flags that say where its cluster is.
+pub(crate) fn agent(fleet: &Fleet, server: usize) -> Command {
     let mut command = called("consul", &fleet.dir);
     command.args(words(&format!(
         "agent -server -node n{server} -data-dir n{server} -bind {} -http-port {} -dns-port=-1 \
@@ -34,6 +40,18 @@ fn command(fleet: &Fleet, server: usize) -> Command {
         fleet.ip(server),
         fleet.api_port(server)
     )));
+    if fleet.has_tls {
+        let stem = fleet.certificate(server);
+        command.arg("-hcl").arg(format!(
+            r#"ca_file = "ca.crt" cert_file = "{stem}.crt" key_file = "{stem}.key"
+            verify_incoming = true verify_server_hostname = true"#
+        ));
+    }
+    command
+}
+
+fn command(fleet: &Fleet, server: usize) -> Command {
+    let mut command = agent(fleet, server);
     if !fleet.is_founded {
         command.arg(format!("-bootstrap-expect={}", fleet.voters.len()));
     }
@@ -58,13 +76,13 @@ fn probe(fleet: &Fleet, server: usize) -> Attempt {
 }
 
 /// Runs Consul's own program against a server.
-pub(super) fn consul(fleet: &Fleet, at: usize, line: &str) -> Attempt<String> {
+pub(crate) fn consul(fleet: &Fleet, at: usize, line: &str) -> Attempt<String> {
     let mut tool = Command::new("consul");
     tool.env("CONSUL_HTTP_ADDR", http_address(fleet, at));
     run_tool(tool, line)
 }
 
-pub(super) fn call(fleet: &Fleet, at: usize, line: &str) {
+pub(crate) fn call(fleet: &Fleet, at: usize, line: &str) {
     fleet.retry(&format!("consul {line}, at n{at}"), || consul(fleet, at, line));
 }
 

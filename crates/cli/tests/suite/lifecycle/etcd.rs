@@ -1,34 +1,40 @@
 //! etcd's dialect: `etcdctl member`, `--initial-cluster-state existing` and `/health`.
 
-use super::fleet::{Attempt, Dialect, Fleet, Step, VOTERS_MAX, fetch, run_tool};
+use super::fleet::{Attempt, Dialect, Fleet, Move, Step, VOTERS_MAX, fetch, run_tool};
+use super::moves;
 use crate::as_etcd::called;
 use crate::chaos::stores;
 use crate::harness::network::Network;
 use crate::harness::{self, program, without_our_words};
 use std::process::Command;
 
-pub(super) const DIALECT: Dialect = Dialect {
+pub(crate) const DIALECT: Dialect = Dialect {
     name: "etcd",
     stores: &[stores::DEFAULT],
     losses_max: usize::MAX,
     command,
     probe: |fleet, server| fetch(&fleet.client_url(server), "/health").map(drop),
     prepare: |_| (),
+    relocate,
     steps: &[
         Step { name: "add", voters: 1..=VOTERS_MAX - 1, weight: 3, run: add },
         Step { name: "add and promote", voters: 1..=VOTERS_MAX - 1, weight: 3, run: add_learner },
         Step { name: "remove", voters: 2..=VOTERS_MAX, weight: 4, run: remove },
         Step { name: "stop and remove", voters: 3..=VOTERS_MAX, weight: 2, run: remove_stopped },
         Step { name: "empty", voters: 3..=VOTERS_MAX, weight: 2, run: replace_disk },
+        // The others must be a quorum while a member is not at its peer URL.
+        Step { voters: 3..=VOTERS_MAX, ..moves::ONE },
+        Step { voters: 3..=VOTERS_MAX, ..moves::SWAP },
+        Step { voters: 3..=VOTERS_MAX, ..moves::ALL },
     ],
 };
 
 /// The same script for etcd itself.
-pub(super) const REAL: Dialect = Dialect { name: "real-etcd", command: real_command, ..DIALECT };
+pub(crate) const REAL: Dialect = Dialect { name: "real-etcd", command: real_command, ..DIALECT };
 
 /// The errors of a repeated `member add`, `promote` and `remove`.
-pub(super) const ADDED: &str = "Peer URLs already exists";
-pub(super) const PROMOTED: &str = "can only promote a learner member\n";
+pub(crate) const ADDED: &str = "Peer URLs already exists";
+pub(crate) const PROMOTED: &str = "can only promote a learner member\n";
 const REMOVED: &str = "member not found";
 
 fn command(fleet: &Fleet, server: usize) -> Command {
@@ -43,7 +49,7 @@ fn real_command(fleet: &Fleet, server: usize) -> Command {
 }
 
 /// `trimaran server`, at the place of this server.
-pub(super) fn own_server(fleet: &Fleet, server: usize) -> Command {
+pub(crate) fn own_server(fleet: &Fleet, server: usize) -> Command {
     let mut command = Command::new(program());
     if fleet.is_in_network {
         command = Network::at(server);
@@ -53,13 +59,24 @@ pub(super) fn own_server(fleet: &Fleet, server: usize) -> Command {
     without_our_words(command)
 }
 
-/// Adds the name, the directory and the addresses of a server.
-pub(super) fn with_identity(mut command: Command, fleet: &Fleet, server: usize) -> Command {
+/// Adds the name, the directory, the addresses and the certificate of a server.
+pub(crate) fn with_identity(mut command: Command, fleet: &Fleet, server: usize) -> Command {
     let client = fleet.client_url(server);
     let peer = peer_url(fleet, server);
     command.arg(format!("--name=n{server}")).arg("--data-dir").arg(fleet.data_dir(server));
     command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
     command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
+    with_certificate(command, fleet, server)
+}
+
+/// Adds the flags for TLS between the servers, if the fleet has that.
+pub(crate) fn with_certificate(mut command: Command, fleet: &Fleet, server: usize) -> Command {
+    if fleet.has_tls {
+        let stem = fleet.certificate(server);
+        command.arg(format!("--peer-cert-file={stem}.crt"));
+        command.arg(format!("--peer-key-file={stem}.key"));
+        command.arg("--peer-trusted-ca-file").arg(fleet.dir.join("ca.crt"));
+    }
     command
 }
 
@@ -71,11 +88,12 @@ fn with_initial_cluster(mut command: Command, fleet: &Fleet, server: usize) -> C
     with_identity(command, fleet, server)
 }
 
-pub(super) fn peer_url(fleet: &Fleet, server: usize) -> String {
-    format!("http://{}", fleet.peer_address(server))
+pub(crate) fn peer_url(fleet: &Fleet, server: usize) -> String {
+    let scheme = if fleet.has_tls { "https" } else { "http" };
+    format!("{scheme}://{}", fleet.peer_address(server))
 }
 
-pub(super) fn etcdctl(url: &str, line: &str) -> Attempt<String> {
+pub(crate) fn etcdctl(url: &str, line: &str) -> Attempt<String> {
     run_tool(harness::etcdctl(), &format!("--endpoints {url} {line}"))
 }
 
@@ -86,7 +104,7 @@ fn change_members(fleet: &Fleet, at: usize, line: &str, done: &str) {
     });
 }
 
-pub(super) fn member_id(fleet: &Fleet, at: usize, server: usize) -> String {
+pub(crate) fn member_id(fleet: &Fleet, at: usize, server: usize) -> String {
     fleet.retry(&format!("find the id of n{server}"), || {
         let list = etcdctl(&fleet.client_url(at), "member list")?;
         let line = list.lines().find(|it| it.contains(&peer_url(fleet, server)));
@@ -94,23 +112,23 @@ pub(super) fn member_id(fleet: &Fleet, at: usize, server: usize) -> String {
     })
 }
 
-pub(super) fn add_member(fleet: &mut Fleet, server: usize, flags: &str) {
+pub(crate) fn add_member(fleet: &mut Fleet, server: usize, flags: &str) {
     let at = fleet.pick_other(server);
     let line = format!("add n{server} --peer-urls {} {flags}", peer_url(fleet, server));
     change_members(fleet, at, line.trim_end(), ADDED);
 }
 
-pub(super) fn promote_member(fleet: &mut Fleet, server: usize) {
+pub(crate) fn promote_member(fleet: &mut Fleet, server: usize) {
     let at = fleet.pick_other(server);
     change_members(fleet, at, &format!("promote {}", member_id(fleet, at, server)), PROMOTED);
 }
 
-pub(super) fn remove_member(fleet: &mut Fleet, server: usize) {
+pub(crate) fn remove_member(fleet: &mut Fleet, server: usize) {
     let at = fleet.pick_other(server);
     change_members(fleet, at, &format!("remove {}", member_id(fleet, at, server)), REMOVED);
 }
 
-pub(super) fn add(fleet: &mut Fleet) {
+pub(crate) fn add(fleet: &mut Fleet) {
     let server = fleet.new_voter();
     add_member(fleet, server, "");
     fleet.start_until_ready(&[server]);
@@ -141,5 +159,25 @@ fn replace_disk(fleet: &mut Fleet) {
     fleet.empty(server);
     remove_member(fleet, server);
     add_member(fleet, server, "");
+    fleet.start_until_ready(&[server]);
+}
+
+/// etcd needs `member update`, and so a quorum: servers move one at a time, and swap by way of a third address.
+fn relocate(fleet: &mut Fleet, moves: &[Move]) {
+    for Move { server, ip } in moves {
+        if let Some(occupant) = fleet.voters.iter().copied().find(|it| fleet.ip(*it) == *ip) {
+            let spare = fleet.new_ip();
+            update_member(fleet, occupant, &spare);
+        }
+        update_member(fleet, *server, ip);
+    }
+}
+
+fn update_member(fleet: &mut Fleet, server: usize, ip: &str) {
+    let at = fleet.pick_other(server);
+    let id = member_id(fleet, at, server);
+    fleet.set_ip(server, ip);
+    let line = format!("update {id} --peer-urls {}", peer_url(fleet, server));
+    change_members(fleet, at, &line, ADDED);
     fleet.start_until_ready(&[server]);
 }

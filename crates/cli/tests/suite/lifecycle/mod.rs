@@ -1,17 +1,18 @@
-//! Members come and go under a script that never waits: it takes each reply and each green probe as permission to
-//! destroy the next machine.
+//! Members come, move and go under a script that never waits: it takes each reply and each green probe as permission
+//! to destroy the next machine.
 //!
 //! `fleet` has the processes. Each dialect has a module with its start line, its probe and its steps. The tests here
 //! run random steps, and `regressions` has the sequences that once lost a cluster.
 //!
 //! `cargo xtask test` runs a few steps, and `cargo xtask lifecycle` a hundred.
 
-mod consul;
-mod etcd;
-mod fleet;
+pub(crate) mod consul;
+pub(crate) mod etcd;
+pub(crate) mod fleet;
+pub(crate) mod moves;
 mod regressions;
-mod trimaran;
-mod zookeeper;
+pub(crate) mod trimaran;
+pub(crate) mod zookeeper;
 
 use crate::chaos::load::Load;
 use base::prng::Prng;
@@ -62,9 +63,13 @@ fn run_random_steps(dialect: &'static Dialect) {
     let seed = setting("TRIMARAN_SOAK_SEED").unwrap_or(1);
     let steps = setting("TRIMARAN_SOAK_STEPS").unwrap_or(SHORT_RUN_STEPS);
     let name = dialect.name;
-    let mut fleet = Fleet::new(&format!("{name}-{seed}"), dialect);
+    let tls = std::env::var("TRIMARAN_SOAK_TLS").unwrap_or_else(|_| "off".to_owned());
+    let mut fleet = Fleet::new(&format!("{name}-{seed}-tls-{tls}"), dialect);
+    fleet.has_tls = tls == "on";
     fleet.prng = Prng::new(seed);
-    fleet.note(&format!("cargo xtask lifecycle --dialect {name} --steps {steps} --seed {seed}"));
+    fleet.note(&format!(
+        "cargo xtask lifecycle --dialect {name} --steps {steps} --seed {seed} --tls {tls}"
+    ));
     fleet.found(1);
     (dialect.prepare)(&mut fleet);
     let load = Load::start_light(&fleet.clients, dialect.stores);
@@ -79,7 +84,9 @@ fn run_random_steps(dialect: &'static Dialect) {
     kill_minority(&mut fleet);
     let operations = fleet.clients.wait_for_operations(dialect.stores);
     load.finish();
-    println!("{name:>9} passed {steps} steps of seed {seed}, with {operations} checked operations");
+    println!(
+        "{name:>9} passed {steps} steps of seed {seed}, TLS {tls}, with {operations} checked operations"
+    );
 }
 
 fn setting(variable: &str) -> Option<u64> {

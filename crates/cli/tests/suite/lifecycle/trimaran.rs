@@ -1,7 +1,8 @@
 //! Trimaran's own dialect: `--join`, `member`, `node drain`, `/readyz` and `status --wait`, with a sharded keyspace.
 
 use super::etcd::{self, ADDED, PROMOTED, peer_url};
-use super::fleet::{self, Attempt, Dialect, Fleet, Step, VOTERS_MAX, fetch, run_tool};
+use super::fleet::{self, Attempt, Dialect, Fleet, SERVER_NAME, Step, VOTERS_MAX, fetch, run_tool};
+use super::moves;
 use crate::chaos::stores::{self, NAME};
 use crate::harness;
 use std::process::Command;
@@ -11,13 +12,14 @@ const REPLICAS: usize = 3;
 /// The error of a repeated `member remove NAME`.
 const REMOVED: &str = "does not exist";
 
-pub(super) const DIALECT: Dialect = Dialect {
+pub(crate) const DIALECT: Dialect = Dialect {
     name: "trimaran",
     stores: &[stores::DEFAULT, stores::SHARDED],
     losses_max: REPLICAS / 2,
     command,
     probe: |fleet, server| fetch(&fleet.client_url(server), "/readyz").map(drop),
     prepare: |fleet| call(fleet, 1, &format!("keyspace create {NAME} --shards 3 --replicas 1")),
+    relocate: moves::restart_elsewhere,
     steps: &[
         Step { name: "join", voters: 1..=VOTERS_MAX - 1, weight: 4, run: join },
         Step { name: "add and promote", voters: 1..=VOTERS_MAX - 1, weight: 2, run: add_learner },
@@ -26,11 +28,17 @@ pub(super) const DIALECT: Dialect = Dialect {
         Step { name: "drain", voters: 4..=VOTERS_MAX, weight: 2, run: drain },
         Step { name: "empty", voters: 3..=VOTERS_MAX, weight: 3, run: fleet::replace_disk },
         Step { name: "replace", voters: 3..=VOTERS_MAX, weight: 1, run: replace },
+        moves::ONE,
+        moves::SWAP,
+        moves::ALL,
     ],
 };
 
-pub(super) fn command(fleet: &Fleet, server: usize) -> Command {
+pub(crate) fn command(fleet: &Fleet, server: usize) -> Command {
     let mut command = etcd::with_identity(etcd::own_server(fleet, server), fleet, server);
+    if fleet.has_tls {
+        command.args(["--peer-cert-allowed-hostname", SERVER_NAME]);
+    }
     let others: Vec<_> = fleet.others(server).iter().map(|it| fleet.client_url(*it)).collect();
     if !others.is_empty() {
         command.args(["--join", &others.join(",")]);
@@ -38,11 +46,11 @@ pub(super) fn command(fleet: &Fleet, server: usize) -> Command {
     command
 }
 
-pub(super) fn attempt(fleet: &Fleet, at: usize, line: &str) -> Attempt<String> {
+pub(crate) fn attempt(fleet: &Fleet, at: usize, line: &str) -> Attempt<String> {
     run_tool(harness::command(), &format!("--endpoints {} {line}", fleet.client_url(at)))
 }
 
-fn call(fleet: &Fleet, at: usize, line: &str) {
+pub(crate) fn call(fleet: &Fleet, at: usize, line: &str) {
     fleet.retry(&format!("trimaran {line}, at n{at}"), || attempt(fleet, at, line));
 }
 

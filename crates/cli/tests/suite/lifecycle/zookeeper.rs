@@ -1,7 +1,8 @@
 //! ZooKeeper's dialect: `zoo.cfg`, rolling restarts, `reconfig` and the four-letter words.
 
-use super::etcd::own_server;
-use super::fleet::{self, Attempt, Dialect, Fleet, Step, VOTERS_MAX};
+use super::etcd::{own_server, with_certificate};
+use super::fleet::{self, Attempt, Dialect, Fleet, Move, Step, VOTERS_MAX};
+use super::moves;
 use crate::chaos::stores;
 use crate::ensemble::{self, RECONFIG};
 use crate::harness::zookeeper::{Client, string, word};
@@ -10,13 +11,14 @@ use rustix::process::Signal;
 use std::fs;
 use std::process::Command;
 
-pub(super) const DIALECT: Dialect = Dialect {
+pub(crate) const DIALECT: Dialect = Dialect {
     name: "zookeeper",
     stores: &[stores::ZOOKEEPER],
     losses_max: usize::MAX,
     command: |fleet, server| command(fleet, server, PARTICIPANT),
     probe: |fleet, server| expect(fleet, server, "srvr", "Mode: "),
     prepare: |_| (),
+    relocate,
     steps: &[
         Step { name: "add by reconfig", voters: 1..=VOTERS_MAX - 1, weight: 2, run: add },
         Step { name: "promote an observer", voters: 1..=VOTERS_MAX - 1, weight: 2, run: promote },
@@ -27,6 +29,9 @@ pub(super) const DIALECT: Dialect = Dialect {
         Step { name: "empty", voters: 3..=VOTERS_MAX, weight: 3, run: fleet::replace_disk },
         Step { name: "add by files", voters: 1..=VOTERS_MAX - 1, weight: 1, run: add_by_files },
         Step { name: "replace by files", voters: 3..=VOTERS_MAX, weight: 1, run: replace_by_files },
+        moves::ONE,
+        moves::SWAP,
+        moves::ALL,
     ],
 };
 
@@ -45,7 +50,7 @@ fn command(fleet: &Fleet, server: usize, role: &str) -> Command {
     fs::create_dir_all(&dir).expect("a directory");
     fs::write(dir.join("myid"), server.to_string()).expect("a file");
     fs::write(dir.join("zoo.cfg"), lines.join("\n")).expect("a file");
-    let mut command = own_server(fleet, server);
+    let mut command = with_certificate(own_server(fleet, server), fleet, server);
     command.args(["--listen-client-urls", &fleet.client_url(server)]);
     command.arg("--zookeeper-config").arg(dir.join("zoo.cfg"));
     command
@@ -61,7 +66,7 @@ fn server_line(fleet: &Fleet, server: usize, role: &str) -> String {
 }
 
 /// Succeeds if the answer to a four-letter word contains `part`.
-pub(super) fn expect(fleet: &Fleet, server: usize, command: &str, part: &str) -> Attempt {
+pub(crate) fn expect(fleet: &Fleet, server: usize, command: &str, part: &str) -> Attempt {
     let answer = word(fleet.api_port(server), command).map_err(|error| error.to_string())?;
     if answer.contains(part) { Ok(()) } else { Err(answer) }
 }
@@ -157,7 +162,7 @@ fn swap(fleet: &mut Fleet) {
 }
 
 /// Starts a new server, and restarts the others with files that list the present voters.
-pub(super) fn add_by_files(fleet: &mut Fleet) {
+pub(crate) fn add_by_files(fleet: &mut Fleet) {
     set_template(fleet, "");
     let server = fleet.new_voter();
     fleet.start(server);
@@ -170,4 +175,15 @@ fn replace_by_files(fleet: &mut Fleet) {
     let server = fleet.pick_voter();
     fleet.destroy(server);
     add_by_files(fleet);
+}
+
+/// ZooKeeper needs the new addresses in all files.
+fn relocate(fleet: &mut Fleet, moves: &[Move]) {
+    set_template(fleet, "");
+    let moved = moves::start_elsewhere(fleet, moves);
+    let others = fleet.voters.iter().copied().filter(|it| !moved.contains(it)).collect();
+    restart_in_turn(fleet, others);
+    for server in moved {
+        fleet.wait_until_ready(server);
+    }
 }

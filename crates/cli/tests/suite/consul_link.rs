@@ -173,11 +173,11 @@ fn servers_that_all_name_one_of_them_form_a_cluster_and_are_replaced_by_leaving(
     start(1, 3).wait_for_status("GET /v1/kv/k", 200);
 }
 
-/// It ran without being reached, and the agent knew only its configured server after a restart.
+/// The agent knew only its configured server after a restart.
 #[test]
 #[ignore = "long"]
-fn a_server_is_refused_at_a_new_address_and_an_agent_remembers_the_others() {
-    let dir = directory("consul-link-moved");
+fn an_agent_remembers_the_other_servers() {
+    let dir = directory("consul-link-remembered");
     let join = "-retry-join 127.56.10.1 -retry-join 127.56.10.2 -retry-join 127.56.10.3";
     let start = |number: u8, flags: &str| {
         Host::start(&dir, &format!("127.56.10.{number}"), &format!("-server {flags} {join}"))
@@ -197,10 +197,6 @@ fn a_server_is_refused_at_a_new_address_and_an_agent_remembers_the_others() {
     agent.stop(Signal::TERM);
     first.stop(Signal::TERM);
     client().wait_for_status("PUT /v1/kv/k", 200);
-
-    let moved = "agent -server -node 127.56.10.1 -data-dir 127.56.10.1 -bind 127.56.10.5";
-    let refusal = consul(&dir, &format!("{moved} {join}"));
-    assert!(refusal.code == Some(1) && refusal.err.contains("member update"), "{refusal:?}");
 }
 
 /// It trusted a remembered server only if most of the remembered ones were still members.

@@ -124,49 +124,6 @@ fn a_member_of_a_restored_cluster_is_replaced() {
     replace_values(&cluster, 1, Some("first"), "second");
 }
 
-/// It served an empty store under the same cluster id, and acknowledged writes, for as long as it ran.
-#[test]
-#[ignore = "long"]
-fn first_member_of_a_grown_cluster_stops_with_a_join_hint_when_its_disk_is_emptied() {
-    let dir = directory("emptied-founder");
-    let clients = ports::<3>().map(|port| format!("127.0.0.1:{port}"));
-    let peers = ports::<3>();
-    let server = |at: usize, join: Option<usize>| {
-        let mut server = command();
-        server.args(["server", "--name", NAMES[at], "--data-dir", text(&dir.join(NAMES[at]))]);
-        server.arg(format!("--listen-client-urls=http://{}", clients[at]));
-        server.arg(format!("--listen-peer-urls=http://127.0.0.1:{}", peers[at]));
-        server.args(join.map(|other| format!("--join={}", clients[other])));
-        server
-    };
-    let call = |at: usize, words: &[&str]| run(&[&["--endpoints", &clients[at]], words].concat());
-    let start = |at: usize, join: Option<usize>| {
-        let mut command = server(at, join);
-        command.stderr(std::process::Stdio::null());
-        let running = Running::start(command);
-        let port = clients[at].rsplit_once(':').unwrap().1.parse().unwrap();
-        wait_until("it is ready", || {
-            consul::call(port, "GET /readyz", "", PATIENCE).is_some_and(|it| it.status == 200)
-        });
-        running
-    };
-    let founder = start(0, None);
-    call(0, &["put", "key", "first"]).ok();
-    let _others = [start(1, Some(0)), start(2, Some(0))];
-    drop(founder);
-    std::fs::remove_dir_all(dir.join("n1")).unwrap();
-
-    // The second start does not serve at all.
-    for has_served in [true, false] {
-        let stopped = output(server(0, None), &[]);
-        assert!(stopped.code != Some(0) && stopped.err.contains("with --join"), "{stopped:?}");
-        assert_eq!(stopped.err.contains("opened the data directory"), has_served, "{stopped:?}");
-    }
-    std::fs::remove_dir_all(dir.join("n1")).unwrap();
-    let _successor = start(0, Some(1));
-    assert_eq!(call(0, &["get", "key"]).ok(), "key\nfirst\n");
-}
-
 /// A node of a cluster whose nodes all have the same flags. `localhost` is a signal that is given.
 fn with_shared_flags(
     dir: &Path,

@@ -73,6 +73,7 @@ mod shards;
 mod sim;
 mod soak;
 mod stall;
+mod startup;
 mod status;
 mod systemd;
 mod tls;

@@ -1,0 +1,106 @@
+//! Members return with their disks at other addresses, and nobody sends a command.
+
+use super::{ALL, assert_serves, members, stop_all, three_servers, wait_until_recorded};
+use crate::harness::port;
+use crate::lifecycle::fleet::{Attempt, Fleet};
+use crate::lifecycle::{consul, zookeeper};
+use simple_dns::rdata::RData;
+use simple_dns::{CLASS, Name, Packet, Question, TYPE};
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, UdpSocket};
+use std::time::Duration;
+
+fn member_ids(fleet: &Fleet) -> BTreeSet<String> {
+    members(fleet).lines().map(|line| line.split(',').next().unwrap().to_owned()).collect()
+}
+
+/// There were no writes, and the advised `member update` needed the lost quorum.
+#[test]
+#[ignore = "long"]
+fn consul_servers_serve_after_two_of_them_have_swapped_addresses() {
+    let mut fleet = three_servers("swapped", &consul::DIALECT);
+    let ids = member_ids(&fleet);
+    stop_all(&mut fleet);
+    let first = fleet.ip(1);
+    fleet.set_ip(1, &fleet.ip(2));
+    fleet.set_ip(2, &first);
+    fleet.start_until_ready(&ALL);
+    assert_serves(&fleet);
+    wait_until_recorded(&fleet);
+    assert_eq!(member_ids(&fleet), ids);
+}
+
+/// It refused to start.
+#[test]
+#[ignore = "long"]
+fn one_of_three_servers_returns_at_a_new_address_and_votes() {
+    let mut fleet = three_servers("pod", &consul::DIALECT);
+    let ids = member_ids(&fleet);
+    fleet.change_ip(3);
+    fleet.start_until_ready(&[3]);
+    fleet.wait_for_data(3);
+    wait_until_recorded(&fleet);
+    assert_eq!(member_ids(&fleet), ids);
+    fleet.kill(1);
+    fleet.write();
+}
+
+/// There was no quorum, and no message said why.
+#[test]
+#[ignore = "long"]
+fn an_ensemble_serves_after_all_hosts_have_changed_in_every_file() {
+    let mut fleet = three_servers("new-hosts", &zookeeper::DIALECT);
+    let ids = member_ids(&fleet);
+    stop_all(&mut fleet);
+    for server in ALL {
+        fleet.change_ip(server);
+    }
+    fleet.start_until_ready(&ALL);
+    assert_serves(&fleet);
+    wait_until_recorded(&fleet);
+    assert_eq!(member_ids(&fleet), ids);
+}
+
+/// DNS gave the old address.
+#[test]
+#[ignore = "long"]
+fn dns_gives_the_new_address_of_a_lone_consul_server() {
+    let mut fleet = Fleet::new("lone-dns", &consul::DIALECT);
+    fleet.found(1);
+    fleet.change_ip(1);
+    let dns_port = port();
+    let mut command = consul::agent(&fleet, 1);
+    command.arg("-bootstrap-expect=1").arg(format!("-dns-port={dns_port}"));
+    fleet.start_with(1, command);
+    assert_serves(&fleet);
+    for name in ["n1.node.consul", "consul.service.consul"] {
+        fleet.retry(&format!("resolve {name}"), || {
+            let found = resolve(dns_port, name)?;
+            if found == [fleet.ip(1)] { Ok(()) } else { Err(format!("{found:?}")) }
+        });
+    }
+    wait_until_recorded(&fleet);
+}
+
+/// The addresses in the A records of a name.
+fn resolve(port: u16, name: &str) -> Attempt<Vec<String>> {
+    let mut query = Packet::new_query(1);
+    query.questions.push(Question::new(
+        Name::new(name).unwrap(),
+        TYPE::A.into(),
+        CLASS::IN.into(),
+        false,
+    ));
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+    socket.send_to(&query.build_bytes_vec().unwrap(), ("127.0.0.1", port)).unwrap();
+    let mut response = [0; 512];
+    let length = socket.recv(&mut response).map_err(|error| error.to_string())?;
+    let mut addresses = Vec::new();
+    for answer in Packet::parse(&response[..length]).unwrap().answers {
+        if let RData::A(record) = answer.rdata {
+            addresses.push(Ipv4Addr::from(record.address).to_string());
+        }
+    }
+    Ok(addresses)
+}

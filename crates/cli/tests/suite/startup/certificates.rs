@@ -1,0 +1,60 @@
+//! Members change their addresses under TLS. Each certificate covers one address.
+
+use super::{assert_serves, members, wait_until_logged, wait_until_recorded};
+use crate::lifecycle::fleet::{self, Dialect, Fleet};
+use crate::lifecycle::{consul, etcd, moves, trimaran, zookeeper};
+use rustix::process::Signal;
+
+fn with_tls(name: &str, dialect: &'static Dialect, founders: usize) -> Fleet {
+    let mut fleet = Fleet::new(name, dialect);
+    fleet.has_tls = true;
+    fleet.found(founders);
+    fleet
+}
+
+#[test]
+#[ignore = "long"]
+fn a_certificate_for_a_new_address_is_refused_until_the_receivers_flags_name_that_address() {
+    let mut fleet = with_tls("tls-named", &etcd::DIALECT, 3);
+    fleet.change_ip(3);
+    fleet.start(3);
+    wait_until_logged(&fleet, 3, "does not accept the certificate");
+    assert!((fleet.dialect.probe)(&fleet, 3).is_err());
+    assert!(!members(&fleet).contains(&fleet.ip(3)));
+
+    for server in [1, 2] {
+        fleet.stop(server, Signal::TERM);
+        fleet.start_until_ready(&[server]);
+    }
+    assert_serves(&fleet);
+    wait_until_recorded(&fleet);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_certificate_with_an_allowed_name_is_accepted_at_a_new_address() {
+    let mut fleet = with_tls("tls-allowed", &trimaran::DIALECT, 1);
+    fleet::join(&mut fleet);
+    fleet::join(&mut fleet);
+    (moves::ONE.run)(&mut fleet);
+    assert_serves(&fleet);
+    wait_until_recorded(&fleet);
+}
+
+#[test]
+#[ignore = "long"]
+fn all_consul_servers_move_at_once_under_tls() {
+    let mut fleet = with_tls("tls-consul", &consul::DIALECT, 3);
+    (moves::ALL.run)(&mut fleet);
+    assert_serves(&fleet);
+}
+
+/// Each then has a certificate for the address at which the cluster knows the other.
+#[test]
+#[ignore = "long"]
+fn two_servers_of_an_ensemble_swap_addresses_under_tls() {
+    let mut fleet = with_tls("tls-ensemble", &zookeeper::DIALECT, 3);
+    (moves::SWAP.run)(&mut fleet);
+    assert_serves(&fleet);
+    wait_until_recorded(&fleet);
+}

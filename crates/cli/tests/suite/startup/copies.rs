@@ -1,0 +1,83 @@
+//! Copies of the members' disks start at other addresses.
+
+use super::{
+    ALL, assert_serves, members, stop_all, three_servers, wait_for_doctor, wait_until_recorded,
+};
+use crate::harness::{output, send, text};
+use crate::lifecycle::etcd;
+use crate::lifecycle::fleet::Fleet;
+use rustix::process::Signal;
+use std::fs;
+use std::process::Command;
+
+/// Takes a snapshot of each running server's disk, for a fleet whose flags name only its own addresses.
+fn copy_disks(fleet: &Fleet, name: &str) -> Fleet {
+    let mut copies = Fleet::new(name, fleet.dialect);
+    for server in ALL {
+        copies.new_voter();
+        send(fleet.pid(server), Signal::STOP);
+        fleet.retry("all threads have stopped", || {
+            for task in fs::read_dir(format!("/proc/{}/task", fleet.pid(server))).unwrap() {
+                let stat =
+                    fs::read_to_string(task.unwrap().path().join("stat")).unwrap_or_default();
+                if !stat.contains(") T ") {
+                    return Err(stat);
+                }
+            }
+            Ok(())
+        });
+        output(Command::new("cp"), &["-a", text(&fleet.data_dir(server)), text(&copies.dir)]).ok();
+        send(fleet.pid(server), Signal::CONT);
+    }
+    copies
+}
+
+fn assert_refused(copies: &mut Fleet, server: usize) {
+    let code = copies.wait_for_exit(server);
+    let log = copies.log(server);
+    assert!(code == Some(1) && log.contains("is a copy"), "{code:?}: {log}");
+    assert!(!log.contains("ready to serve"), "{log}");
+}
+
+/// They were accepted, the real links broke several times a second, and `doctor` was silent.
+#[test]
+#[ignore = "long"]
+fn copies_of_all_disks_are_refused_and_reported_beside_the_running_cluster() {
+    let fleet = three_servers("originals", &etcd::DIALECT);
+    let mut copies = copy_disks(&fleet, "copies");
+    wait_until_recorded(&fleet);
+    let before = members(&fleet);
+    for server in ALL {
+        copies.start(server);
+    }
+    for server in ALL {
+        assert_refused(&mut copies, server);
+    }
+    wait_for_doctor(&fleet, 1, &[], "a copy of");
+    assert_serves(&fleet);
+    assert_eq!(members(&fleet), before);
+}
+
+/// The member itself is down and its peers have restarted, so only their disks show that the copy is stale.
+#[test]
+#[ignore = "long"]
+fn a_stale_copy_is_refused_at_every_start_and_its_member_can_still_move() {
+    let mut fleet = three_servers("stale-original", &etcd::DIALECT);
+    let mut copies = copy_disks(&fleet, "stale-copy");
+    fleet.write_without(&[3]);
+    fleet.write();
+    stop_all(&mut fleet);
+    fleet.start_until_ready(&[1, 2]);
+    copies.start(3);
+    assert_refused(&mut copies, 3);
+    wait_for_doctor(&fleet, 1, &[], "a copy of");
+
+    fleet.change_ip(3);
+    fleet.start(3);
+    assert_serves(&fleet);
+
+    // Now no peer can object.
+    drop(fleet);
+    copies.start(3);
+    assert_refused(&mut copies, 3);
+}

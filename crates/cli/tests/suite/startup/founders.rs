@@ -1,0 +1,130 @@
+//! Who founds a cluster, and what a first member does once its cluster has grown.
+
+use super::{ALL, assert_serves, members, stop_all, wait_until_logged};
+use crate::lifecycle::fleet::{self, Fleet};
+use crate::lifecycle::{consul, etcd, trimaran};
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+
+/// A value that can be found in the files of a node.
+const VALUE: &str = "the-first-value";
+
+/// One founder, and two members that have joined it.
+fn grown_cluster(name: &str) -> Fleet {
+    let mut fleet = Fleet::new(name, &trimaran::DIALECT);
+    fleet.found(1);
+    fleet::join(&mut fleet);
+    fleet::join(&mut fleet);
+    trimaran::call(&fleet, 1, &format!("put key {VALUE}"));
+    fleet
+}
+
+/// Starts the founder with its first flags, which name no other node.
+fn start_founder(fleet: &mut Fleet) {
+    fleet.start_with(1, etcd::with_identity(etcd::own_server(fleet, 1), fleet, 1));
+}
+
+fn assert_first_response_has_the_value(fleet: &Fleet) {
+    let value = fleet.retry("read at the founder", || {
+        fleet.assert_runs(1);
+        trimaran::attempt(fleet, 1, "get key --print-value-only")
+    });
+    assert_eq!(value.trim(), VALUE);
+}
+
+struct Location {
+    segment: PathBuf,
+    offset: u64,
+}
+
+/// Looks for a value in the founder's write-ahead log.
+fn find_in_log(fleet: &Fleet, value: &str) -> Option<Location> {
+    for entry in fs::read_dir(server::config::files_in(&fleet.data_dir(1))).unwrap() {
+        let entry = entry.unwrap();
+        if !entry.file_name().to_string_lossy().starts_with("wal-") {
+            continue;
+        }
+        let content = fs::read(entry.path()).unwrap();
+        if let Some(offset) = content.windows(value.len()).position(|it| it == value.as_bytes()) {
+            return Some(Location { segment: entry.path(), offset: offset as u64 });
+        }
+    }
+    None
+}
+
+/// It refused to start, because it looked for peers among the initial members.
+#[test]
+#[ignore = "long"]
+fn first_member_of_a_grown_cluster_repairs_its_damaged_log() {
+    let mut fleet = grown_cluster("founder-damaged");
+    // Without later writes, the damage would look like a torn end.
+    assert_serves(&fleet);
+    fleet.kill(1);
+    let Location { segment, offset } = find_in_log(&fleet, VALUE).expect("the value is in the log");
+    File::options().write(true).open(segment).unwrap().write_all_at(b"XXX", offset).unwrap();
+    start_founder(&mut fleet);
+    wait_until_logged(&fleet, 1, "the log was repaired from peers");
+    assert_first_response_has_the_value(&fleet);
+    fleet.destroy(2);
+    assert_serves(&fleet);
+}
+
+/// It answered reads from an empty store, and then exited for good.
+#[test]
+#[ignore = "long"]
+fn first_member_of_a_grown_cluster_is_replaced_when_its_disk_is_emptied() {
+    let mut fleet = grown_cluster("founder-emptied");
+    fleet.empty(1);
+    start_founder(&mut fleet);
+    assert_first_response_has_the_value(&fleet);
+    fleet.wait_until_ready(1);
+    fleet.destroy(2);
+    assert_serves(&fleet);
+    assert_eq!(members(&fleet).lines().count(), 3);
+}
+
+/// It served an empty store under the same cluster id, and acknowledged writes, for as long as it ran.
+#[test]
+#[ignore = "long"]
+fn an_emptied_founder_that_its_cluster_calls_only_later_stops_and_keeps_its_directory() {
+    let mut fleet = grown_cluster("founder-called-late");
+    stop_all(&mut fleet);
+    fleet.empty(1);
+    start_founder(&mut fleet);
+    trimaran::call(&fleet, 1, "put key the-second-value");
+    fleet.start_until_ready(&[2, 3]);
+    assert_eq!(fleet.wait_for_exit(1), Some(1));
+    assert!(fleet.log(1).contains("--join"), "{}", fleet.log(1));
+
+    start_founder(&mut fleet);
+    assert_eq!(fleet.wait_for_exit(1), Some(1));
+    let log = fleet.log(1);
+    assert!(log.contains("--join") && !log.contains("ready to serve"), "{log}");
+    assert!(find_in_log(&fleet, "the-second-value").is_some(), "an acknowledged write was deleted");
+
+    fleet.empty(1);
+    fleet.start(1);
+    assert_first_response_has_the_value(&fleet);
+}
+
+/// No cluster formed.
+#[test]
+#[ignore = "long"]
+fn consul_servers_form_a_cluster_if_only_the_first_has_bootstrap_expect() {
+    let mut fleet = Fleet::new("one-expects", &consul::DIALECT);
+    for server in ALL {
+        fleet.new_voter();
+        let mut command = consul::agent(&fleet, server);
+        if server == 1 {
+            command.arg("-bootstrap-expect=3");
+        } else {
+            command.args(["-retry-join", &fleet.ip(1)]);
+        }
+        fleet.start_with(server, command);
+    }
+    fleet.write();
+    assert_serves(&fleet);
+    fleet.kill(1);
+    fleet.write();
+}

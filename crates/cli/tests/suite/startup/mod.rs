@@ -1,0 +1,86 @@
+//! How a real process starts: it founds, joins, returns at another address, or is refused as a copy. The tests use
+//! the fleets and start lines of `lifecycle`.
+
+mod addresses;
+mod certificates;
+mod copies;
+mod founders;
+mod joins;
+mod remedies;
+
+use crate::harness::{lives, run};
+use crate::lifecycle::fleet::{Dialect, Fleet};
+use crate::lifecycle::{etcd, trimaran};
+use rustix::process::Signal;
+
+const ALL: [usize; 3] = [1, 2, 3];
+
+/// Three founders, each of which has the script's data.
+fn three_servers(name: &str, dialect: &'static Dialect) -> Fleet {
+    let mut fleet = Fleet::new(name, dialect);
+    fleet.found(3);
+    for server in ALL {
+        fleet.wait_for_data(server);
+    }
+    fleet
+}
+
+fn stop_all(fleet: &mut Fleet) {
+    for server in fleet.voters.clone() {
+        fleet.stop(server, Signal::INT);
+    }
+}
+
+/// Waits until every voter is ready and has the old data, and the cluster takes writes.
+fn assert_serves(fleet: &Fleet) {
+    for server in &fleet.voters {
+        fleet.wait_until_ready(*server);
+        fleet.wait_for_data(*server);
+    }
+    fleet.write_to(fleet.dialect.stores[0]);
+}
+
+/// The lines of `member list`.
+fn members(fleet: &Fleet) -> String {
+    fleet.retry("member list", || trimaran::attempt(fleet, fleet.voters[0], "member list"))
+}
+
+/// Waits until the cluster lists each voter at its present peer and client URL.
+fn wait_until_recorded(fleet: &Fleet) {
+    fleet.retry("the addresses are recorded", || {
+        let list = members(fleet);
+        for server in fleet.voters.iter().copied() {
+            // A name ends with the number of its server.
+            let entry = format!(
+                "{server}, {}, {}",
+                etcd::peer_url(fleet, server),
+                fleet.client_url(server)
+            );
+            if !list.contains(&entry) {
+                return Err(list);
+            }
+        }
+        Ok(())
+    });
+}
+
+fn wait_until_logged(fleet: &Fleet, server: usize, part: &str) {
+    fleet.retry(&format!("n{server} logs {part:?}"), || {
+        let was_running = lives(fleet.pid(server));
+        let log = fleet.log(server);
+        if log.contains(part) {
+            return Ok(());
+        }
+        assert!(was_running, "n{server} has exited:\n{log}");
+        Err(log)
+    });
+}
+
+/// Repeats `doctor` with these flags until it prints `part`, and returns that output.
+fn wait_for_doctor(fleet: &Fleet, at: usize, flags: &[&str], part: &str) -> String {
+    fleet.retry(&format!("doctor says {part:?} at n{at}"), || {
+        let output = run(&[&["--endpoints", &fleet.client_url(at), "doctor"], flags].concat());
+        let report = output.out + &output.err;
+        if report.contains(part) { Ok(report) } else { Err(report) }
+    })
+}

@@ -11,10 +11,10 @@ shift 2
 home=$(mktemp -d)
 host=127.0.64 # Node N listens on $host.N, so it needs no free ports.
 pids=() writer=
+peer_ports=() # Of the nodes that have moved.
 checkpoint_bytes=4096
 trap 'kill -9 "${pids[@]}" $writer 2> /dev/null || true; wait' EXIT
 export TRIMARAN_ENDPOINTS=$host.1:2379,$host.2:2379,$host.3:2379
-founders="n1=http://$host.1:2380,n2=http://$host.2:2380,n3=http://$host.3:2380"
 
 fail() {
   tail -n 5 "$dir"/*.log >&2
@@ -43,14 +43,16 @@ eventually() {
 # flags N: the arguments of the server N.
 flags() {
   echo server --name "n$1" --data-dir "$dir/n$1" --segment-bytes 1048576 --checkpoint-bytes "$checkpoint_bytes" \
-    --listen-client-urls "http://$host.$1:2379" --listen-peer-urls "http://$host.$1:2380"
+    --listen-client-urls "http://$host.$1:2379" --listen-peer-urls "$(peer_url "$1")"
 }
-start() { "$2" $(flags "$1") --initial-cluster "$founders" >> "$dir/n$1.log" 2>&1 & pids[$1]=$!; }
+peer_url() { echo "http://$host.$1:${peer_ports[$1]:-2380}"; }
+members() { echo "n1=$(peer_url 1),n2=$(peer_url 2),n3=$(peer_url 3)"; }
+start() { "$2" $(flags "$1") --initial-cluster "$(members)" >> "$dir/n$1.log" 2>&1 & pids[$1]=$!; }
 join() { "$2" $(flags "$1") --join "$TRIMARAN_ENDPOINTS" >> "$dir/n$1.log" 2>&1 & pids[$1]=$!; }
 stop() { kill "${pids[$1]}"; wait "${pids[$1]}" || fail "n$1 did not stop cleanly"; unset "pids[$1]"; }
 destroy() { { kill -9 "${pids[$1]}"; wait "${pids[$1]}"; } 2> /dev/null || true; unset "pids[$1]"; rm -r "$dir/n$1"; }
 restart() { stop "$1"; start "$1" "$2"; healthy; }
-member_id() { "$old" member list | grep -F "$host.$1:2380" | cut -d , -f 1; }
+member_id() { "$old" member list | grep -F "$(peer_url "$1")" | cut -d , -f 1; }
 
 # Waits until all running nodes are ready, and the commands of both releases call the cluster healthy.
 healthy() {
@@ -137,10 +139,30 @@ change_members() {
   expect ok removed "${ask[@]}" member remove n6
   destroy 6
   healthy
-  stop 3
-  rm -r "$dir/n3"
-  start 3 "$program"
+  empty 3 "$program"
+}
+
+# empty N PROGRAM: the node returns on an empty disk, and must get a new id.
+empty() {
+  local before
+  before=$(member_id "$1")
+  stop "$1"
+  rm -r "$dir/n$1"
+  start "$1" "$2"
   healthy
+  [ "$(member_id "$1")" != "$before" ] || fail "n$1 was not replaced"
+}
+
+# move N PROGRAM: the node returns with its disk at another peer URL, after `member update`.
+move() {
+  local id
+  id=$(member_id "$1")
+  stop "$1"
+  peer_ports[$1]=$((${peer_ports[$1]:-2380} + 1))
+  eventually updated "$2" member update "$id" --peer-urls "$(peer_url "$1")"
+  start "$1" "$2"
+  healthy
+  [ "$(member_id "$1")" = "$id" ] || fail "n$1 is not listed at its new peer URL"
 }
 
 # go_back N...: the old release must read all that the new one has written on these nodes.
@@ -168,7 +190,7 @@ restore() {
   local n
   for n in "${!pids[@]}"; do destroy "$n"; done
   for n in 1 2 3; do
-    expect ok "" "$1" snapshot restore "$dir/backup" --name "n$n" --data-dir "$dir/n$n" --initial-cluster "$founders" \
+    expect ok "" "$1" snapshot restore "$dir/backup" --name "n$n" --data-dir "$dir/n$n" --initial-cluster "$(members)" \
       --initial-advertise-peer-urls "http://$host.$n:2380"
   done
 }
@@ -207,6 +229,32 @@ scene_rolling() {
 
 scene_old_leads() { mixed 1 2; }
 scene_new_leads() { mixed 2 1; }
+
+# An emptied node finds only peers of the other release. `mixed` empties one among peers of both.
+scene_emptied() {
+  found
+  empty 3 "$new"
+  go_back 3
+  for n in 1 2; do restart $n "$new"; done
+  empty 3 "$old"
+  empty 2 "$new"
+  go_back 1 2
+}
+
+# A node of each release moves among peers of the other one, and among peers of both.
+scene_moved() {
+  found
+  restart 3 "$new"
+  move 3 "$new"
+  move 1 "$old"
+  restart 2 "$new"
+  move 2 "$new"
+  move 1 "$old"
+  go_back 2 3
+  # What the new release has recorded on n2 and n3 is out of date when it returns.
+  move 3 "$old"
+  for n in 2 3; do restart $n "$new"; done
+}
 
 # The first founder that reports decides the version. Either all run at version 1, or the old ones stop and say why.
 scene_mixed_founders() {
@@ -250,9 +298,10 @@ scene_restore() {
   expect ok "cluster version 2" "$new" upgrade status
 }
 
-(($#)) || set -- rolling old_leads new_leads mixed_founders restore
+(($#)) || set -- rolling old_leads new_leads emptied moved mixed_founders restore
 for scene in "$@"; do
   dir=$home/$scene
+  peer_ports=()
   mkdir "$dir"
   "scene_$scene"
   check_writes

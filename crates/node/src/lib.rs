@@ -9,7 +9,6 @@
 
 extern crate alloc;
 
-mod clearance;
 mod control;
 pub mod disk;
 pub mod event;

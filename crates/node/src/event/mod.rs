@@ -1,6 +1,7 @@
 //! The interface of a lane: input events and output actions.
 
-pub use crate::clearance::{Clearance, LinkStatus, Progress};
+mod clearance;
+
 use crate::job::{Job, JobDone};
 pub use crate::request::response::{
     Delays, FollowerCounts, KeyspaceLoad, KeyspaceStatus, Load, MoveObstacle, NO_TERM, Queues,
@@ -14,6 +15,7 @@ use alloc::vec::Vec;
 use base::cipher::{Key, KeyId};
 use base::{ClusterId, GroupId, Incarnation, Index, KeyspaceId, NodeId, RequestId, WatchKey};
 use bytes::Bytes;
+pub use clearance::{Clearance, LinkStatus, Progress};
 use consensus::kind::ProtocolKind;
 use consensus::members::Members;
 use core::time::Duration;

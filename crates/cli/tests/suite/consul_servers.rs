@@ -2,6 +2,8 @@
 
 use crate::as_etcd::words;
 use crate::consul_link::{Host, SECRET, write};
+use crate::harness::consul::Response;
+use crate::harness::http::Request;
 use crate::harness::{Output, directory, output, run, send, wait_until};
 use crate::tls::logged;
 use rustix::process::Signal;
@@ -188,4 +190,22 @@ fn a_server_does_not_stop_at_a_leave_just_after_another_has_begun_to_hang() {
     send(second.process.pid(), Signal::CONT);
     first.wait_for_status("PUT /v1/agent/leave", 200);
     assert_eq!(first.process.wait(), Some(0));
+}
+
+#[test]
+#[ignore = "long"]
+fn of_three_servers_that_are_told_to_leave_together_at_most_one_stops() {
+    let site = Site::new(44, "");
+    let servers = [1, 2, 3].map(|it| site.start(it));
+    servers.iter().for_each(|it| wait_for_voters(it, 3));
+    let statuses = std::thread::scope(|scope| {
+        let calls = servers.each_ref().map(|it| {
+            let address = format!("{}:8500", it.ip);
+            scope.spawn(move || {
+                Request::new("PUT /v1/agent/leave").send(&address).and_then(Response::read)
+            })
+        });
+        calls.map(|it| it.join().unwrap().unwrap().status)
+    });
+    assert!(statuses.iter().filter(|it| **it == 200).count() <= 1, "{statuses:?}");
 }

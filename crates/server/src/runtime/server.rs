@@ -367,6 +367,8 @@ impl Server {
 
     /// Shuts down gracefully: transfers leadership and drains requests. Blocks until the node has stopped.
     pub fn stop(mut self) {
+        let _request =
+            self.probe.as_ref().map(|it| it.dispatcher.node_view().stop_requests.subscribe());
         self.agent.iter().for_each(|it| it.close());
         self.inbox.push(InboxItem::Event(Event::Leave));
         if let Some(runtime) = &self.runtime {

@@ -12,7 +12,6 @@ use agent_runtime::{Metrics, Runtime, Servers, Setup, Store};
 use api::consul::{
     Control, Departure, Description, Local, Reply, default_policy_warning, link, node_at,
 };
-use base::NodeId;
 use consul::{Permit, Read, Refusal, Resource, Response};
 use futures_util::future::BoxFuture;
 use node::event::Consistency;
@@ -210,16 +209,22 @@ impl ConsulService {
     async fn check_stop(&self) -> Result<(), Reply> {
         let dispatcher = &self.keyspace.dispatcher;
         let me = dispatcher.header().member_id;
-        let mut cluster = self.keyspace.cluster().await?;
-        let mut voters = members(dispatcher, Consistency::EVENTUAL).await?;
-        voters.retain(|voter| {
-            cluster.members.iter().any(|it| it.id == voter.id.0 && it.is_voter && it.is_present)
+        let cluster = self.keyspace.cluster().await?;
+        cluster.stop_if_safe(me.0)?;
+        let voters = || cluster.members.iter().filter(|it| it.is_voter);
+        let quorum = voters().count() / 2 + 1;
+        let mut others = members(dispatcher, Consistency::EVENTUAL).await?;
+        others.retain(|other| {
+            other.id != me && voters().any(|it| it.id == other.id.0 && it.is_present)
         });
-        let answered = roll_call(&dispatcher.peer_tls, &voters, voters.len()).await;
-        for it in &mut cluster.members {
-            it.is_present &= it.id == me.0 || answered.contains(&NodeId(it.id));
+        // With fewer, this server is alone or the quorum was lost before.
+        if others.len() >= quorum
+            && roll_call(&dispatcher.peer_tls, &others, quorum).await.len() < quorum
+        {
+            let why = "The other servers would have no quorum: too few answer and stay. Repeat the call, or stop this server with SIGTERM";
+            return Err(Reply::error(500, why));
         }
-        cluster.stop_if_safe(me.0).map(drop)
+        Ok(())
     }
 
     /// A removed node stops by itself.

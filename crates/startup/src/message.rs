@@ -1,6 +1,6 @@
 //! The one question that nodes ask each other on the peer port without a link, and its answer.
 //!
-//! Release 0.1 knows the fields up to [`Question::former_id`] and [`Answer::is_removed`], and skips the others.
+//! Release 0.1 knows the fields up to [`Question::asks_if_removed`] and [`Answer::is_removed`], and skips the others.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;

@@ -30,7 +30,8 @@ pub struct Record {
     pub incarnation: Option<Incarnation>,
     /// The state of the machine.
     pub standing: Standing,
-    pub(crate) identity: Option<ClusterIdentity>,
+    /// The identity of its cluster, once the node has applied that.
+    pub identity: Option<ClusterIdentity>,
     /// The number of the last admitted start, and its configured peer URLs.
     pub(crate) start: u64,
     pub(crate) configured: Vec<String>,

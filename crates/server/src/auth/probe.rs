@@ -34,13 +34,9 @@ impl Probe {
         self.status_of(KeyspaceId::DEFAULT).await
     }
 
-    /// The identity of the cluster, if this node knows it. It is kept, so that a busy lane delays no proxy's connection.
-    pub(crate) async fn identity(&self) -> Option<ClusterIdentity> {
-        let kept = &self.dispatcher.node_view().identity;
-        if kept.get().is_none() {
-            _ = kept.set(self.node_status().await.ok()?.identity?);
-        }
-        kept.get().copied()
+    /// The identity of the cluster, if this node knows it. A busy lane does not delay it.
+    pub(crate) fn identity(&self) -> Option<ClusterIdentity> {
+        self.dispatcher.node_view().starter.machine().record().identity
     }
 
     /// The status of this node's replica of the keyspace.

@@ -4,11 +4,11 @@ use super::starter::Starter;
 use crate::metrics::events::{Events, Failovers};
 use api::etcd::header::Header;
 use base::KeyspaceId;
-use base::{ClusterId, ClusterIdentity, NodeId, Revision};
+use base::{ClusterId, NodeId, Revision};
 use node::event::EncryptionStatus;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -21,8 +21,6 @@ pub(crate) type Leaderless = BTreeMap<KeyspaceId, Instant>;
 pub(crate) struct NodeView {
     cluster: ClusterId,
     me: NodeId,
-    /// The identity of the cluster, once a probe has read it.
-    pub(crate) identity: OnceLock<ClusterIdentity>,
     term: AtomicU64,
     revision: AtomicU64,
     leaderless: watch::Sender<Leaderless>,
@@ -48,7 +46,6 @@ impl NodeView {
             term,
             revision,
             leaderless: watch::Sender::new([(KeyspaceId::DEFAULT, Instant::now())].into()),
-            identity: OnceLock::new(),
             starter,
             stop_requests: watch::Sender::new(()),
             is_removed: watch::Sender::new(false),

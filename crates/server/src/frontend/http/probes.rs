@@ -72,7 +72,7 @@ async fn version(State(probe): State<Probe>) -> Response {
         storage: &'a str,
     }
     let cluster = format!("{}.0", VERSION.rsplit_once('.').map_or(VERSION, |(minor, _)| minor));
-    let identity = probe.identity().await.map(|it| [(IDENTITY, it.to_string())]);
+    let identity = probe.identity().map(|it| [(IDENTITY, it.to_string())]);
     let versions =
         Versions { etcdserver: VERSION, etcdcluster: &cluster, storage: STORAGE_VERSION };
     (identity, json(&versions)).into_response()

@@ -117,11 +117,13 @@ impl KeyspaceSetup {
         }
         // This node's list may be the one that is old.
         let update = (list.update)(&stored, &members(Consistency::LINEARIZABLE).await.ok()?)?;
-        let mut outcome = None;
         for write in update {
-            outcome = ask(dispatcher, keyspace.id(), write, Consistency::LINEARIZABLE).await.ok();
+            match ask(dispatcher, keyspace.id(), write, Consistency::LINEARIZABLE).await {
+                Ok(_) | Err(model::RequestError::Bad(model::BadRequest::NeedsUpgrade)) => {}
+                Err(_) => return None,
+            }
         }
-        outcome.map(|_| false)
+        Some(false)
     }
 
     fn state(&self) -> MutexGuard<'_, Setup> {

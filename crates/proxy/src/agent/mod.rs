@@ -87,7 +87,10 @@ impl HostAgent {
         if learned.join == config.endpoints {
             // This precedes the first heartbeat, which an emptied server at a configured address must not get.
             shared.cluster.followed.identity.set(learned.cluster);
-            shared.cluster.set_members(learned.servers.iter().map(|(id, urls)| (*id, &urls[..])));
+            let servers = learned.servers.iter().map(|(id, urls)| (*id, &urls[..]));
+            for member in shared.cluster.set_members(servers).values() {
+                member.is_remembered.store(true, std::sync::atomic::Ordering::Relaxed);
+            }
         }
         let expects_acls =
             tokens != Tokens::default() || runtime.config().acl.enabled == Some(true);

@@ -279,23 +279,26 @@ async fn survey(cluster: &Cluster) {
             (member, connection)
         });
     }
-    let mut shown = Shown::default();
+    let mut shown = Shown { configured_count: cluster.configured.len(), ..Shown::default() };
     while let Some((member, connection)) = asked.next().await {
         let identity = connection.as_ref().and_then(|it| it.identity.get());
         if identity == Some(former) {
             // A server that an agent only remembers may be the only way to its cluster.
             member.is_verified.store(true, Relaxed);
-            return;
+            shown.has_former = true;
+            if cluster.configured.len() < 3 {
+                return;
+            }
         }
         if cluster.is_configured(&member) {
             shown.configured.extend(connection.map(|_| identity));
-        } else if member.is_verified.load(Relaxed) {
+        } else if member.is_verified.load(Relaxed) || member.is_remembered.load(Relaxed) {
             shown.discovered.push(identity);
         }
     }
     let next = shown.successor_of(former);
     if next != Some(former) {
-        warn!(%former, ?next, "no server of the cluster answers; following the one that has taken its place");
+        warn!(%former, ?next, "another cluster has taken the place of the servers; following it");
         cluster.followed.identity.set(next);
     }
 }

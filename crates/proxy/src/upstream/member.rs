@@ -47,6 +47,8 @@ pub(crate) struct Member {
     pub(crate) load: Load,
     /// Whether it was configured, or the expected member has responded at its address.
     pub(crate) is_verified: AtomicBool,
+    /// Whether it was a server in the agent's last run.
+    pub(crate) is_remembered: AtomicBool,
     /// When it last ended a watch because it had no leader.
     leaderless_at: Mutex<Option<Instant>>,
     followed: Arc<Followed>,
@@ -73,8 +75,6 @@ pub(crate) struct Connection {
     was_used: AtomicBool,
     /// The identity that the server has shown last.
     pub(super) identity: IdentityCell,
-    /// Whether the log says that the server belongs to another cluster.
-    was_reported: AtomicBool,
     /// The page that shows the identity. It needs no user.
     version_page: Uri,
 }
@@ -98,6 +98,7 @@ impl Member {
         is_valid.then(|| Self {
             load: Load::default(),
             is_verified: AtomicBool::new(false),
+            is_remembered: AtomicBool::new(false),
             leaderless_at: Mutex::default(),
             followed: Arc::clone(followed),
             uri,
@@ -167,7 +168,8 @@ impl Member {
         let Some(identity) = connection.identity.get() else {
             return Err("it does not show the identity of the cluster".into());
         };
-        if !connection.was_reported.swap(true, Relaxed) {
+        // Behind a name or a load balancer, the next connection may reach the right cluster.
+        if !connection.is_closed.swap(true, Relaxed) {
             warn!(url = self.url(), %identity, "a server belongs to another cluster, and gets no calls");
         }
         Err("it belongs to another cluster".into())
@@ -216,7 +218,6 @@ impl Member {
             is_closed: AtomicBool::new(false),
             was_used: AtomicBool::new(false),
             identity: IdentityCell::default(),
-            was_reported: AtomicBool::new(false),
             version_page: self.uri(PathAndQuery::from_static("/version")),
         });
         let weak = Arc::downgrade(&connection);

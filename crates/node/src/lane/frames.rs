@@ -154,6 +154,10 @@ impl Lane {
                 control.membership.on_removal_notice(host, now, group, nonce, out)
             }
             message => {
+                if group == GroupId::DEFAULT && matches!(message, PeerMessage::PositionQuery { .. })
+                {
+                    control.membership.on_position_query(now, from);
+                }
                 let stale =
                     group > GroupId::DEFAULT && is_stale_sender(host, group, from, incarnation);
                 if base::mutant!(OldReplicaMessageAccepted, stale, false) {

@@ -35,6 +35,8 @@ const NOTICE_ELECTIONS: u32 = 20;
 const STALLED_MOVE_ELECTIONS: u32 = 20;
 /// After a move has waited so many election timeouts, a retired voter leaves the shard before its successor votes.
 const RETIRED_VOTER_ELECTIONS: u32 = 5;
+/// For so many election timeouts after its last query, a standby that repairs its log follows `default`.
+const REPAIR_ELECTIONS: u32 = 5;
 
 /// How far this node has carried out the membership that the metadata describes.
 #[derive(Debug, Default)]
@@ -43,6 +45,8 @@ pub(crate) struct MembershipReconciler {
     reconciled: Index,
     /// Removed members that were heard since the last tick, with the nonce of their question.
     former_members: BTreeMap<NodeId, u64>,
+    /// The nodes that repair their replica of `default`, and when each last asked for its position.
+    repairing: BTreeMap<NodeId, Time>,
     /// An unverified message has claimed since the last tick that this node was removed.
     removal_claimed: bool,
     /// Sent only to known members, so a notice that repeats it comes from one.
@@ -59,6 +63,7 @@ impl MembershipReconciler {
     /// Updates the peers, and takes one step in each group whose members differ from the metadata.
     pub(super) fn reconcile(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         self.update_peers(host, out);
+        self.check_repairing_standbys(host, now);
         let reports = core::mem::replace(&mut self.reports_changes, true);
         let Some(metadata) = host.metadata() else { return };
         let applied = metadata.applied();
@@ -70,7 +75,8 @@ impl MembershipReconciler {
             |(group, it): &(GroupId, &Replica)| it.reconciled < applied && host.holds(*group);
         let count = if self.reconciled < applied { usize::MAX } else { 2 };
         let behind = host.groups.iter().take(count).filter(is_behind);
-        let behind: Vec<_> = behind.map(|(group, _)| (group, metadata.wanted(group))).collect();
+        let behind: Vec<_> =
+            behind.map(|(group, _)| (group, self.wanted(metadata, group))).collect();
         host.for_replicas(Selection::Awake, now, out, |it, turn| {
             publish_members(it, turn, reports)
         });
@@ -98,6 +104,35 @@ impl MembershipReconciler {
             host.votes = progress;
         }
         update_dormancy(host, now, is_standby);
+    }
+
+    /// A node repairs its replica of `default`. It says so at every tick.
+    pub(crate) fn on_position_query(&mut self, now: Time, from: NodeId) {
+        self.repairing.insert(from, now);
+    }
+
+    /// Has the leader of `default` reconcile it when a standby's repair begins or ends, which changes no metadata. It
+    /// looks at the learners, because an earlier leader may have added one whose queries this node has never got.
+    fn check_repairing_standbys(&mut self, host: &mut ReplicaHost, now: Time) {
+        self.repairing.retain(|_, at| now.since(*at) < host.election_timeout() * REPAIR_ELECTIONS);
+        let leader = host.groups.get(GroupId::DEFAULT).filter(|it| it.log.leads());
+        let Some((metadata, leader)) = host.metadata().zip(leader) else { return };
+        let differs = |id| leader.log.members().learns(id) != self.repairing.contains_key(&id);
+        let is_due = metadata.with_role(Role::Standby).any(|it| differs(it.id));
+        if is_due && let Some(leader) = host.groups.get_mut(GroupId::DEFAULT) {
+            leader.reconciled = Index::ZERO;
+        }
+    }
+
+    /// What the metadata wants, except that a standby gets the log for its repair: it may have been a voter.
+    fn wanted(&self, metadata: &Metadata, group: GroupId) -> DesiredMembers {
+        let mut wanted = metadata.wanted(group);
+        for (node, role) in &mut wanted.roles {
+            if let MemberRole::Standby { follows } = role {
+                *follows |= self.repairing.contains_key(node);
+            }
+        }
+        wanted
     }
 
     pub(super) const fn on_new_replica(&mut self) {

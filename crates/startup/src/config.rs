@@ -45,6 +45,8 @@ pub struct Policy {
     pub permission: Permission,
     /// Whether an earlier cluster may know this address, so that the node listens before it founds one alone.
     pub listens_first: bool,
+    /// Whether its peer URLs are given as such, and not taken from its listeners. Only those replace URLs that still work.
+    pub is_advertised: bool,
     /// What the node does after its removal.
     pub after_removal: Return,
 }

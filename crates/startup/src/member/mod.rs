@@ -284,11 +284,14 @@ impl Node {
         outcome: &Outcome,
         credential: Credential<'_>,
     ) {
-        let mut occupant = Occupant::Known;
+        let mut occupant = Occupant::OtherNode;
         match outcome {
             Outcome::Silent(_) => return,
             Outcome::Rejected(_) => occupant = Occupant::Unverified,
-            Outcome::Vacant => self.witness.on_occupant(cx, url, None),
+            Outcome::Vacant => {
+                occupant = Occupant::Nothing;
+                self.witness.on_occupant(cx, url, None);
+            }
             Outcome::Answered { hello, answer } => {
                 self.witness.on_occupant(cx, url, Some(hello.node));
                 if answer.introduction.as_ref().is_some_and(|it| it.process == cx.process.nonce) {
@@ -402,7 +405,7 @@ impl Node {
             Decision::Refuse(why) => cx.enter(Standing::Refused(why)),
             Decision::Stay => {
                 cx.log(format!(
-                    "this member keeps its peer URLs, because it does not reach itself at {}",
+                    "this member keeps its peer URLs, which still lead to it; `trimaran member update` changes them to {}",
                     urls.join(",")
                 ));
                 self.begin_run(cx);

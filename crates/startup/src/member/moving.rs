@@ -22,8 +22,8 @@ const RUNNING_MAX: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Occupant {
     ThisProcess,
-    /// Another node, or nothing.
-    Known,
+    OtherNode,
+    Nothing,
     /// A process with which no TLS handshake succeeds. It may be a member.
     Unverified,
 }
@@ -41,7 +41,7 @@ pub(super) struct Opinion {
 pub(super) enum Decision {
     Wait,
     Admit,
-    /// The stored address leads to this process, and the new one does not.
+    /// The stored address leads to this process, and it keeps that.
     Stay,
     Refuse(String),
 }
@@ -91,17 +91,22 @@ impl Move {
         urls.iter().any(|url| self.occupants.get(url) == Some(&Occupant::ThisProcess))
     }
 
+    fn is_taken(&self) -> bool {
+        self.urls.iter().any(|url| self.occupants.get(url) == Some(&Occupant::OtherNode))
+    }
+
     pub(super) fn decide(&mut self, cx: &Context, has_majorities: bool) -> Decision {
         let is_late = cx.now.since(self.began) >= SILENCE;
         let are_tried =
             |urls: &[String]| is_late || urls.iter().all(|url| self.occupants.contains_key(url));
         let stored = cx.record.members.get(&self.me).map_or(&[][..], |it| it.urls());
-        if self.leads_here(stored) {
-            return match self.leads_here(&self.urls) {
-                true => Decision::Admit,
-                false if are_tried(&self.urls) => Decision::Stay,
-                false => Decision::Wait,
-            };
+        // It proves no move: on a cloned machine the member's name leads to the clone.
+        let may_stay = self.leads_here(stored);
+        if may_stay
+            && (!cx.config.policy.is_advertised
+                || are_tried(&self.urls) && !self.leads_here(&self.urls))
+        {
+            return Decision::Stay;
         }
         if let Some(peer) = self.who_says(cx, Verdict::Stale) {
             let why = format!("{peer} remembers a later start or write of this member");
@@ -121,12 +126,14 @@ impl Move {
         self.running_since = None;
         let is_proven = self.unverified(cx).is_none() && self.has_witnesses(cx, has_majorities);
         if are_all_tried
+            && !self.is_taken()
+            && (!may_stay || self.leads_here(&self.urls))
             && self.who_says(cx, Verdict::Reserved).is_none()
             && (is_proven || self.is_confirmed)
         {
             return Decision::Admit;
         }
-        Decision::Wait
+        if may_stay && is_late { Decision::Stay } else { Decision::Wait }
     }
 
     /// A stored address at which an original may run, while only copies may have answered.
@@ -181,7 +188,10 @@ impl Move {
             "trimaran --endpoints {} member update {:x} --peer-urls {urls}",
             cx.config.endpoint, self.me.0
         );
-        let why = if let Some(peer) =
+        let why = if self.is_taken() {
+            remedy = "correct the address that this member advertises".into();
+            "another node answers there".into()
+        } else if let Some(peer) =
             self.who_says(cx, Verdict::Running).or_else(|| self.who_says(cx, Verdict::Reserved))
         {
             remedy = "stop one of the two".into();

@@ -80,14 +80,17 @@ pub(crate) fn resolve(args: &ServerArgs, settings: &Settings<'_>) -> Result<Reso
     } else {
         Permission::Listed
     };
-    let has_address = settings.of(&args.listen_peer_urls, "listen-peer-urls").is_some()
-        || settings.of(&args.initial_advertise_peer_urls, "initial-advertise-peer-urls").is_some();
+    let is_advertised =
+        settings.of(&args.initial_advertise_peer_urls, "initial-advertise-peer-urls").is_some();
+    let has_address =
+        is_advertised || settings.of(&args.listen_peer_urls, "listen-peer-urls").is_some();
     config.policy = Policy {
         listed: named,
         has_seeds: join.is_some(),
         permission,
         // `dev` knows whether its cluster exists.
         listens_first: has_address && args.dev_relay.is_none(),
+        is_advertised,
         after_removal: if config.server_file.is_some() { Return::WhenAdded } else { Return::Never },
     };
     let join = JoinAddresses { endpoints: settings.list(&args.join, "join"), own: None, signal };

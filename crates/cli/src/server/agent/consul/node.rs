@@ -90,6 +90,7 @@ pub(super) fn run(sources: Sources, files: Config) -> Result<(), Failure> {
             expected.map_or(Permission::Invited, Permission::Expected)
         },
         listens_first: !files.is_dev,
+        is_advertised: true,
         after_removal: Return::AtStart,
     };
     let join = JoinAddresses { endpoints: network.join, own: Some(network.own), signal: None };

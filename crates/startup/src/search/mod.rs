@@ -164,9 +164,25 @@ impl Search {
         }
     }
 
+    /// Any cluster may once have had a member at this address. A node that is told where its own is asks no other.
+    fn may_belong_to(&self, cx: &Context, cluster: ClusterId) -> bool {
+        let policy = &cx.config.policy;
+        match &self.past {
+            Past::Removed(origin) | Past::Founder(origin) => origin.cluster == cluster,
+            Past::Nothing if policy.permission == Permission::Never => false,
+            Past::Nothing => {
+                cx.lookup.is_some() && cx.endpoints().next().is_none()
+                    || own_cluster(cx) == Some(cluster)
+            }
+        }
+    }
+
     /// Another node has asked, and has proved that these are its peer URLs.
     pub(crate) fn on_question(&mut self, cx: &mut Context, urls: &[String], caller: &Introduction) {
         if let Some(claim) = caller.claim() {
+            if !self.may_belong_to(cx, claim.cluster) {
+                return;
+            }
             cx.learn(urls);
             self.on_called_by(cx, claim.cluster);
             if let Some(url) = urls.first().filter(|url| cx.contacts().contains(*url)) {
@@ -223,7 +239,7 @@ impl Search {
             }
             return;
         }
-        if answer.has_begun && self.uses_seeds(cx.now) && cx.config.policy.has_seeds {
+        if answer.has_begun && self.uses_seeds(cx.now) && cx.endpoints().next().is_some() {
             self.on_heard(cx);
         }
         if answer.has_begun && answer.refusal.is_empty() {
@@ -282,7 +298,7 @@ impl Search {
                     && (cx.config.number.is_some() || continues(&origin.token))
             }
             // A quorum at a seed knows better than one peer.
-            Past::Nothing if policy.has_seeds => {
+            Past::Nothing if cx.lookup.is_none() || cx.endpoints().next().is_some() => {
                 let has_heard = policy.permission == Permission::Never || !self.may_found(cx);
                 has_heard && self.have_seeds_answered(cx) && self.roster().is_none()
             }

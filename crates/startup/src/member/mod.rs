@@ -242,7 +242,11 @@ impl Node {
         }
         answer.is_removed = self.view.removed.contains(&claim.node);
         if claim.node == self.origin.node {
-            if claim.incarnation == self.origin.incarnation && self.moving.is_none() {
+            let is_proven = |url: &String| credential(url) && !url.contains(char::is_whitespace);
+            if claim.incarnation == self.origin.incarnation
+                && self.moving.is_none()
+                && claim.address.urls.iter().all(is_proven)
+            {
                 self.witness.on_twin(&claim, cx.now);
             }
             return None;

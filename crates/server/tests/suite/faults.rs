@@ -175,11 +175,18 @@ fn leadership_is_not_moved_to_a_node_whose_disk_was_emptied() {
     world.nodes[emptied].kill();
     fs::remove_dir_all(&world.nodes[emptied].config.data_dir).unwrap();
     world.nodes[emptied].start();
-    let why = world.run(world.nodes[emptied].server.as_ref().unwrap().ended());
-    assert!(
-        matches!(&why, ServerError::Rejoin { joining, .. } if joining.me.0 != target_id),
-        "{why}"
-    );
+    let channel = world.channel((emptied + 1) % 3);
+    // Its lane halts once it has a successor, and `Server::start` boots no other.
+    world.run(async {
+        let mut cluster = proto::client::ClusterClient::new(channel);
+        loop {
+            let list = cluster.member_list(wire::MemberListRequest { linearizable: true }).await;
+            if list.is_ok_and(|it| it.get_ref().members.iter().all(|it| it.id != target_id)) {
+                return;
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    });
     world.nodes[emptied].kill();
     assert_eq!(world.get(leader(&world), "k").as_deref(), Some("kept"));
     let refused = loop {

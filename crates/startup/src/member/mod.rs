@@ -83,12 +83,16 @@ impl Node {
 
     /// As with etcd, flags that were not updated after `member update`, or that name no usable address, mean nothing.
     fn has_moved(&self, cx: &Context) -> bool {
+        self.is_elsewhere(cx) && cx.config.peer_urls != cx.record.configured
+    }
+
+    fn is_elsewhere(&self, cx: &Context) -> bool {
         let urls = &cx.config.peer_urls;
         let is_usable = are_valid(urls)
             && !urls.iter().any(|url| is_wildcard(url))
             && (!are_local(urls) || cx.record.members.values().all(|it| are_local(it.urls())));
         let is_member = !matches!(cx.record.standing, Standing::Founding | Standing::Joining);
-        is_member && is_usable && !overlap(urls, self.urls(cx)) && *urls != cx.record.configured
+        is_member && is_usable && !overlap(urls, self.urls(cx))
     }
 
     fn begin_move(&mut self, cx: &mut Context, urls: Vec<String>) {
@@ -453,6 +457,15 @@ impl Node {
         match self.too_few_configured(cx) {
             Some(problem) => problems.push(problem),
             None => problems.extend(self.moving.as_ref().and_then(|it| it.problem(cx))),
+        }
+        let is_cut_off =
+            self.moving.is_none() && self.led.is_none() && self.leaderless_for(cx) >= EXPLAIN_AFTER;
+        if is_cut_off && cx.config.policy.is_advertised && self.is_elsewhere(cx) {
+            let urls = cx.config.peer_urls.join(",");
+            problems.push(Problem {
+                what: format!("this member is configured for {urls}, but the others look for it at {}", self.urls(cx).join(",")),
+                remedy: format!("start it there; or, if they have a quorum, run at one of them: trimaran member update {:x} --peer-urls {urls}", self.origin.node.0),
+            });
         }
         problems
     }

@@ -85,6 +85,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "metadata",
             "node",
             "recovery",
+            "startup",
             "api",
             "proto",
         ],

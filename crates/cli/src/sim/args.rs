@@ -176,6 +176,8 @@ pub(super) enum ThemeName {
     Installs,
     /// A script that changes the members, and never waits
     Impatient,
+    /// Nodes begin on empty disks, and are emptied, moved and copied
+    Startup,
 }
 
 impl From<ThemeName> for Theme {
@@ -198,6 +200,7 @@ impl From<ThemeName> for Theme {
             ThemeName::Rebuilds => Self::Rebuilds,
             ThemeName::Installs => Self::Installs,
             ThemeName::Impatient => Self::Impatient,
+            ThemeName::Startup => Self::Startup,
         }
     }
 }

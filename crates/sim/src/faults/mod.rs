@@ -1,5 +1,5 @@
 //! Workloads that decide which faults happen and when: at random, or as a scenario or a recorded script says. The
-//! `impatient` operator causes its own. Uses `workload` and the folders below it.
+//! scripts `impatient` and `startup` cause their own. Uses `workload` and the folders below it.
 
 mod figure8;
 pub(crate) mod impatient;
@@ -7,3 +7,4 @@ pub(crate) mod playback;
 pub(crate) mod random;
 pub mod scenario;
 pub(crate) mod scenario_runner;
+pub(crate) mod startup;

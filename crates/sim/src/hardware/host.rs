@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, VecDeque};
 /// One machine.
 #[derive(Debug)]
 pub(crate) struct Host {
-    options: BootOptions,
+    pub(crate) options: BootOptions,
     encryption: Encryption,
     /// Its id; zero before its first start.
     pub(crate) id: NodeId,

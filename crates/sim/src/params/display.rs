@@ -21,7 +21,7 @@ impl Params {
     fn describe_cluster(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { theme, nodes, fault_time, .. } = self;
         let protocol = self.protocol.name();
-        if self.impatient.is_some() {
+        if self.is_scripted() {
             return writeln!(f, "  {theme:?}: {nodes} machines running {protocol}");
         }
         let weights: Vec<u32> = self.voters.votes().iter().map(|(_, weight)| *weight).collect();
@@ -88,6 +88,9 @@ impl fmt::Display for Params {
         }
         if let Some(impatient) = &self.impatient {
             return impatient.fmt(f);
+        }
+        if let Some(startup) = &self.startup {
+            return startup.fmt(f);
         }
         self.load.fmt(f)?;
         let FaultParams { corruption, double_corruption, log_corruption, losses, operator, .. } =

@@ -65,7 +65,7 @@ impl Params {
     pub(crate) fn connect(&mut self, network: Option<Network>, prng: &Prng) {
         let mut prng = prng.clone().fork().fork().fork().fork();
         let drawn = if prng.chance(1, 8) { Network::Lossy } else { Network::Tcp };
-        if self.is_far() || self.impatient.is_some() || network.unwrap_or(drawn) == Network::Lossy {
+        if self.is_far() || self.is_scripted() || network.unwrap_or(drawn) == Network::Lossy {
             return;
         }
         let usual = self.net.delay_max * 2;

@@ -5,6 +5,7 @@ mod far;
 mod impatient;
 pub(crate) mod network;
 pub(crate) mod quorums;
+mod startup;
 mod theme;
 
 use base::prng::Prng;
@@ -14,6 +15,7 @@ use core::time::Duration;
 pub use impatient::ImpatientParams;
 pub use network::{Network, ProgressDeadlines, TcpParams};
 use node::lane::boot::RepairPolicy;
+pub use startup::{Dialect, StartupParams};
 
 /// Selects the random stream that decides on pipelining. It was chosen so that the seeds that were stored or
 /// documented before clients could pipeline keep their runs.
@@ -60,6 +62,8 @@ pub enum Theme {
     Installs,
     /// A script changes the members, and at once does the worst that each reply or probe permits.
     Impatient,
+    /// Nodes begin on empty disks and find each other by address. They are emptied, moved and copied.
+    Startup,
 }
 
 impl Theme {
@@ -82,6 +86,7 @@ impl Theme {
         Self::Rebuilds,
         Self::Installs,
         Self::Impatient,
+        Self::Startup,
     ];
 
     /// Its display name.
@@ -105,6 +110,7 @@ impl Theme {
             Self::Rebuilds => "rebuilds",
             Self::Installs => "installs",
             Self::Impatient => "impatient",
+            Self::Startup => "startup",
         }
     }
 }
@@ -183,6 +189,8 @@ pub struct Params {
     pub faults: FaultParams,
     /// Set if the impatient operator takes the place of all workloads and faults.
     pub impatient: Option<ImpatientParams>,
+    /// Set if the script of the theme `startup` does, which also carries the frames.
+    pub startup: Option<StartupParams>,
 }
 
 /// What a network does to frames.
@@ -364,6 +372,7 @@ impl Params {
             load: LoadParams::new(prng, election),
             faults: FaultParams::new(prng, election),
             impatient: None,
+            startup: None,
         };
         params.faults.moment = (params.net.delay_max + params.disk.max) * 6;
         params.shape(prng);
@@ -417,6 +426,11 @@ impl Params {
         self.nodes.min(self.impatient.map_or(base::limits::VOTERS_MAX, |it| it.founders))
     }
 
+    /// Whether a script takes the place of all workloads and faults.
+    pub(crate) const fn is_scripted(&self) -> bool {
+        self.impatient.is_some() || self.startup.is_some()
+    }
+
     /// Whether members are replaced.
     #[must_use]
     pub const fn changes_members(&self) -> bool {
@@ -446,6 +460,7 @@ impl Params {
         self.history_fills_quota = false;
         self.churn = 0;
         self.impatient = None;
+        self.startup = None;
         self.load.large = 0;
         self.load.compactions = 0;
         self.faults = FaultParams { election: self.election, ..FaultParams::none() };

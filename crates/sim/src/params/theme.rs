@@ -30,6 +30,7 @@ impl Params {
             Theme::Large => return self.enlarge(prng),
             Theme::Rebuilds => return self.prepare_for_rebuilds(prng),
             Theme::Impatient => return self.draw_impatient(prng),
+            Theme::Startup => return self.draw_startup(prng),
             Theme::Installs => self.stress_installs(prng),
             Theme::Checkpoints => {
                 self.stress_checkpoints(prng);

@@ -102,6 +102,14 @@ counts! {
     jumps "clock jumps",
     /// Disks that were lost.
     losses "lost disks",
+    /// Members that got another address.
+    new_addresses "new addresses",
+    /// Moves that waited for the operator's command.
+    confirmed_moves "moves confirmed",
+    /// Processes on a copy of a disk that ended for that reason.
+    refused_copies "copies refused",
+    /// Founders that a member of their earlier cluster stopped.
+    disputes "founders disputed",
     /// Corrupted checkpoints.
     corrupted_checkpoints "corrupted checkpoints",
     /// Corrupted logs.

@@ -41,6 +41,7 @@ pub(crate) enum Traced {
     RollBack,
     ClientInput,
     ClientOutput,
+    Startup,
 }
 
 /// The trace of a run. Identical runs have the same hash.

@@ -6,8 +6,8 @@ pub mod shrink;
 mod workloads;
 
 use crate::check::live::{self, RecoveryTimes};
-use crate::faults::impatient;
 use crate::faults::scenario::Scenario;
+use crate::faults::{impatient, startup};
 use crate::params::{Network, Params, ProtocolKind, Theme};
 use crate::record::Violation;
 use crate::record::counts::OPERATIONS_MIN;
@@ -94,15 +94,15 @@ impl Options {
         }
         let usual = self.scenario.as_ref().map(|_| Network::Lossy);
         params.connect(self.network.or(usual), prng);
-        params.nodes = self.nodes.unwrap_or(params.nodes);
-        if self.scenario.is_none() && params.impatient.is_none() {
+        params.nodes = self.nodes.filter(|_| params.startup.is_none()).unwrap_or(params.nodes);
+        if self.scenario.is_none() && !params.is_scripted() {
             params.draw_pipelining(self.seed);
             params.choose_turn_budget(self.seed);
             params.choose_encryption(self.seed);
             params.choose_values_on_disk(self.seed);
         }
         params.count_equally();
-        if self.flexible && params.protocol.takes_any_quorums() && params.impatient.is_none() {
+        if self.flexible && params.protocol.takes_any_quorums() && !params.is_scripted() {
             params.count_flexibly(prng);
             // Members with such quorums are fixed.
             params.repair.voters = None;
@@ -150,14 +150,17 @@ struct RunPlan {
 fn play(seed: u64, mut params: Params, mut prng: Prng, plan: RunPlan) -> Report {
     let before = Marks::now();
     let mut world = World::new(&params, prng.fork(), plan.keep);
-    let workloads = match params.impatient {
-        Some(_) => Vec::new(),
-        None => workloads::create(plan.scenario, plan.script, prng.clone(), &mut world),
+    let workloads = match params.is_scripted() {
+        true => Vec::new(),
+        false => workloads::create(plan.scenario, plan.script, prng.clone(), &mut world),
     };
     let mut driver = Driver::new(world, workloads);
     let ended = catch_unwind(AssertUnwindSafe(|| {
         if let Some(own) = params.impatient {
             return impatient::run(&mut driver.world, own, prng);
+        }
+        if let Some(own) = params.startup {
+            return startup::run(&mut driver.world, own, prng);
         }
         params.fault_time = inject_faults(&mut driver, plan.extend);
         finish(&mut driver);

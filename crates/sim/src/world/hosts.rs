@@ -44,7 +44,7 @@ impl Hosts {
         self.all.get(node).expect("the node exists")
     }
 
-    pub(super) fn at_mut(&mut self, node: usize) -> &mut Host {
+    pub(crate) fn at_mut(&mut self, node: usize) -> &mut Host {
         self.all.get_mut(node).expect("the node exists")
     }
 

@@ -261,7 +261,12 @@ impl World {
         self.recorder.timeline.add(|| TimelineEvent::new(kind, now, Some(node), content()));
     }
 
-    fn trace(&mut self, kind: Traced, numbers: &[u64], describe: impl FnOnce() -> String) {
+    pub(crate) fn trace(
+        &mut self,
+        kind: Traced,
+        numbers: &[u64],
+        describe: impl FnOnce() -> String,
+    ) {
         self.recorder.trace.add(self.scheduler.now(), kind, numbers, describe);
     }
 

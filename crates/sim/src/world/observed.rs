@@ -2,7 +2,7 @@
 
 use base::{RequestId, Time, WatchKey};
 use core::any::Any;
-use node::event::{ClientOutput, ConnectionId, Response, Served, WatchEvent};
+use node::event::{Action, ClientOutput, ConnectionId, Response, Served, WatchEvent};
 
 /// Something that happened in the cluster.
 #[derive(Debug)]
@@ -32,6 +32,8 @@ pub(crate) enum Observed {
     Down { node: usize },
     /// A node stopped because it is no member any more, and its machine is empty.
     Removed { node: usize },
+    /// Only in the theme `startup`: a turn has ended, and the script must perform these of its actions.
+    Turn { node: usize, actions: Vec<Action> },
 }
 
 /// The value of a timer or signal. Workloads define the types, so the world needs no list of them.
@@ -46,5 +48,10 @@ impl Message {
     /// The value, if it has this type.
     pub(crate) fn get<T: Any>(&self) -> Option<&T> {
         self.0.downcast_ref()
+    }
+
+    /// Like [`Self::get`], for a message with one receiver.
+    pub(crate) fn take<T: Any>(self) -> Option<T> {
+        self.0.downcast().ok().map(|it| *it)
     }
 }

@@ -46,13 +46,30 @@ impl World {
             let kept = self.scheduler.prng.below(actions.len() as u64 + 1);
             actions.truncate(kept as usize);
         }
-        actions.drain(..).for_each(|action| self.perform(node, process, action));
-        self.actions = actions;
-        self.check_state(node);
+        if self.params.startup.is_some() {
+            self.pass_to_script(node, actions);
+        } else {
+            actions.drain(..).for_each(|action| self.perform(node, process, action));
+            self.actions = actions;
+            self.check_state(node);
+        }
         match pending_crash {
             Some((crash, _)) => self.crash_now(node, crash),
             None => self.hosts.arm(&mut self.scheduler, node),
         }
+    }
+
+    /// Performs only the actions for the disk and for clients. The world's network and checkers assume one cluster, and one
+    /// process for each member.
+    pub(crate) fn pass_to_script(&mut self, node: usize, mut actions: Vec<Action>) {
+        let process = self.hosts.at(node).process;
+        let is_local = |it: &mut Action| {
+            matches!(it, Action::Disk(_) | Action::Job(_) | Action::Respond { .. })
+        };
+        for action in actions.extract_if(.., is_local) {
+            self.perform(node, process, action);
+        }
+        self.observed.push(Observed::Turn { node, actions });
     }
 
     fn perform(&mut self, node: usize, process: u64, action: Action) {

@@ -13,7 +13,7 @@ mod inventory;
 mod procedures;
 mod setup;
 mod signals;
-mod stores;
+pub(super) mod stores;
 mod writers;
 
 use crate::params::ImpatientParams;

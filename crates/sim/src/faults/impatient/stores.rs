@@ -10,7 +10,7 @@ use node::event::{Body, Request, Response, ServiceResponse};
 
 /// Something that must take writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Store {
+pub(crate) enum Store {
     Metadata,
     Default,
     /// It has a replica on every voter.
@@ -20,7 +20,7 @@ pub(super) enum Store {
 }
 
 impl Store {
-    pub(super) const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Metadata => "the metadata",
             Self::Default => "default",
@@ -29,7 +29,7 @@ impl Store {
         }
     }
 
-    pub(super) fn keyspace(self) -> KeyspaceId {
+    pub(crate) fn keyspace(self) -> KeyspaceId {
         match self {
             Self::Metadata | Self::Default => KeyspaceId::DEFAULT,
             Self::Consul | Self::Sharded => KeyspaceId::named(self.name()),
@@ -37,7 +37,7 @@ impl Store {
     }
 
     /// A write for the member `node`. The metadata has no keys, and gets an entry that changes nothing.
-    pub(super) fn write(self, node: NodeId, key: u64, value: Bytes) -> Request {
+    pub(crate) fn write(self, node: NodeId, key: u64, value: Bytes) -> Request {
         let key = key.to_string();
         let body = match self {
             Self::Metadata => Body::ChangeKeyspaces(KeyspaceChange::Offline { node, on: false }),
@@ -62,7 +62,7 @@ impl Store {
     }
 
     /// A read of all keys, if it has any.
-    pub(super) fn read(self) -> Option<Request> {
+    pub(crate) fn read(self) -> Option<Request> {
         match self {
             Self::Metadata => None,
             Self::Default | Self::Sharded => Some(generate::keys_of(self.keyspace())),
@@ -75,7 +75,7 @@ impl Store {
 }
 
 /// Whether this response to [`Store::write`] is a success.
-pub(super) fn is_acknowledgement(response: &Response) -> bool {
+pub(crate) fn is_acknowledgement(response: &Response) -> bool {
     match response {
         Response::Service(response) => response.is_ok(),
         Response::Error(_) | Response::KeyspaceUnchanged(_) | Response::Unchanged(_) => false,
@@ -84,7 +84,7 @@ pub(super) fn is_acknowledgement(response: &Response) -> bool {
 }
 
 /// The keys in a successful response to [`Store::read`].
-pub(super) fn keys_in(response: &Response) -> Option<Vec<u64>> {
+pub(crate) fn keys_in(response: &Response) -> Option<Vec<u64>> {
     match response {
         Response::Service(ServiceResponse::Etcd(it)) => match &it.result {
             Ok(OpResult::Range(found)) => Some(generate::numbers(found)),

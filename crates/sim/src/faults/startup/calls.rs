@@ -1,0 +1,176 @@
+//! Carries the questions of a start, and its calls at the client addresses of seeds.
+
+use super::checks;
+use super::fleet::{Fleet, Phase, Timer};
+use super::process::{input, poll};
+use super::routes::Reach;
+use crate::workload::generate::of_cluster;
+use base::{ClusterIdentity, NodeId, RequestId, Time};
+use core::time::Duration;
+use node::event::{Body, Member, MemberChange, Response, StateQuery};
+use startup::{ASK_TIMEOUT, Lookup, Outcome, Question, Roster, SeedOutcome};
+
+/// How long the client of a joining node waits for a silent seed.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// What the loss of a packet adds to a call, which later ones then overtake.
+const RETRANSMISSION_MAX: Duration = Duration::from_millis(700);
+
+/// A call or its result, on its way. `source` is the cluster of the node that has answered.
+pub(super) enum Call {
+    Resolve,
+    Ask { url: String, asked: Time, question: Question },
+    Answer { url: String, asked: Time, outcome: Outcome, source: Option<ClusterIdentity> },
+    Seed { url: String, adds: bool },
+    SeedReply { url: String, adds: bool, outcome: SeedOutcome, source: Option<ClusterIdentity> },
+}
+
+/// A call that waits for the lane of a seed.
+pub(super) struct Pending {
+    from: Phase,
+    seed: Phase,
+    url: String,
+    adds: bool,
+    /// The cluster as the seed knew it without a quorum.
+    known: Roster,
+    source: Option<ClusterIdentity>,
+}
+
+/// Sends a call of the process `from`, or a result to it.
+pub(super) fn send(fleet: &mut Fleet<'_>, from: Phase, call: Call) {
+    let mut time = fleet.latency() * 2;
+    if fleet.prng.chance(1, 30) {
+        time += fleet.prng.span(Duration::ZERO, RETRANSMISSION_MAX);
+    }
+    send_after(fleet, time, from, call);
+}
+
+fn send_after(fleet: &mut Fleet<'_>, time: Duration, from: Phase, call: Call) {
+    fleet.world.set_timer(time, Timer::Call { from, call: call.into() });
+}
+
+/// A call or a result arrives.
+pub(super) fn on_call(fleet: &mut Fleet<'_>, from: Phase, call: Call) {
+    let node = from.node;
+    match call {
+        Call::Ask { url, asked, question } => return ask(fleet, from, url, asked, &question),
+        _ if !fleet.runs(from) => return,
+        Call::Seed { url, adds } => return call_seed(fleet, from, url, adds),
+        Call::Resolve => {
+            let seeds = fleet.process(node).map(|it| it.settings.seeds.clone()).unwrap_or_default();
+            // Nobody has removed the signal, which is the worst case.
+            let lookup = Lookup { seeds, unresolved: None, is_signalled: true };
+            input(fleet, node, |it, now| it.on_lookup(now, lookup));
+        }
+        Call::Answer { url, asked, outcome, source } => {
+            if matches!(&outcome, Outcome::Answered { answer, .. } if answer.has_begun && answer.id != 0)
+            {
+                checks::on_news(fleet, node, source, None);
+            }
+            input(fleet, node, |it, now| it.on_outcome(now, &url, asked, &outcome, &|_| true));
+        }
+        Call::SeedReply { url, adds, outcome, source } => {
+            checks::on_news(fleet, node, source, None);
+            input(fleet, node, |it, now| {
+                if adds { it.on_added(now, url, outcome) } else { it.on_seed(now, url, outcome) }
+            });
+        }
+    }
+    poll(fleet, node);
+}
+
+fn ask(fleet: &mut Fleet<'_>, from: Phase, url: String, asked: Time, question: &Question) {
+    let to = match fleet.routes.reach(from.node, &url) {
+        Reach::Process(to) => to,
+        Reach::Refused => {
+            return send(
+                fleet,
+                from,
+                Call::Answer { url, asked, outcome: Outcome::Vacant, source: None },
+            );
+        }
+        Reach::Silent => {
+            let outcome = Outcome::Silent("no answer".into());
+            return send_after(
+                fleet,
+                ASK_TIMEOUT,
+                from,
+                Call::Answer { url, asked, outcome, source: None },
+            );
+        }
+    };
+    // A founder whose lane runs is also asked by the cluster that it is founding, so a question tells it nothing.
+    if fleet.runs(from) && fleet.lane(to).is_none() {
+        let cluster = fleet.world.hosts.at(from.node).cluster;
+        checks::on_news(fleet, to, fleet.identity(from.node), Some(cluster));
+    }
+    let now = fleet.clock(to);
+    let process = fleet.process(to).expect("it listens");
+    let (answer, change) = process.startup.answer(now, question, &|_| true);
+    let outcome = Outcome::Answered { hello: process.hello(NodeId::ZERO), answer: answer.into() };
+    // The caller learns the result from its next question.
+    if let Some(change) = change {
+        request_as_node(fleet, to, change);
+    }
+    send(fleet, from, Call::Answer { url, asked, outcome, source: fleet.identity(to) });
+    poll(fleet, to);
+}
+
+/// Asks a lane for a change with the rights of a node, and ignores the response.
+pub(super) fn request_as_node(fleet: &mut Fleet<'_>, node: usize, change: MemberChange) {
+    let mut request = of_cluster(Body::ChangeMembers(change));
+    request.caller = node::event::Caller::Node;
+    fleet.world.request(node, request);
+}
+
+fn call_seed(fleet: &mut Fleet<'_>, from: Phase, url: String, adds: bool) {
+    let reach = fleet.routes.reach(from.node, &url);
+    if let Reach::Process(to) = reach
+        && let Some(metadata) = fleet.lane(to).and_then(|it| it.metadata())
+    {
+        let known = Roster {
+            cluster: fleet.world.hosts.at(to).cluster,
+            protocol: fleet.world.params.protocol,
+            version: metadata.version(),
+            members: metadata.shown_members(),
+        };
+        let source = metadata.identity().filter(|_| known.members.iter().any(Member::has_started));
+        let peer_urls = vec![fleet.at(from.node).url.clone()];
+        let body = if adds {
+            Body::ChangeMembers(MemberChange::Join { peer_urls })
+        } else {
+            Body::Read(StateQuery::Members)
+        };
+        let id = fleet.world.request(to, of_cluster(body)).expect("its lane runs");
+        let seed = fleet.phase(to).expect("it listens");
+        fleet.pending.insert(id, Pending { from, seed, url, adds, known, source });
+        return;
+    }
+    let time = if reach == Reach::Silent { PROBE_TIMEOUT } else { fleet.latency() };
+    let outcome = SeedOutcome::Unreachable("no connection".into());
+    send_after(fleet, time, from, Call::SeedReply { url, adds, outcome, source: None });
+}
+
+/// Ends the call that has waited for this request. Without a response its seed has ended.
+pub(super) fn finish(fleet: &mut Fleet<'_>, id: RequestId, response: Option<Response>) {
+    let Some(Pending { from, seed, url, adds, known, source }) = fleet.pending.remove(&id) else {
+        return;
+    };
+    let outcome = match response.filter(|_| !fleet.routes.is_cut(from.node, seed.node)) {
+        Some(Response::Members(members) | Response::Joined { members, .. }) => {
+            SeedOutcome::Listed(Roster { members, ..known })
+        }
+        other => SeedOutcome::Unavailable {
+            why: format!("{other:?}"),
+            members: (!adds).then_some(known.members),
+        },
+    };
+    send(fleet, from, Call::SeedReply { url, adds, outcome, source });
+}
+
+/// Fails the calls whose seeds have ended.
+pub(super) fn on_tick(fleet: &mut Fleet<'_>) {
+    let broken = fleet.pending.iter().filter(|(_, it)| !fleet.runs(it.seed));
+    for id in Vec::from_iter(broken.map(|(id, _)| *id)) {
+        finish(fleet, id, None);
+    }
+}

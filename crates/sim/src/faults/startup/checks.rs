@@ -1,0 +1,230 @@
+//! Checks safety, from what was delivered to each node and from what the script has done to its directory.
+
+use super::fleet::Fleet;
+use super::process::STORE_TIME_MAX;
+use crate::faults::impatient::stores::{Store, is_acknowledgement, keys_in};
+use crate::record::name;
+use crate::workload::generate::keys_of;
+use base::{ClusterId, ClusterIdentity, GroupId, Incarnation, Index, KeyspaceId, RequestId, Time};
+use bytes::Bytes;
+use consensus::entry::Entry;
+use node::event::Response;
+use startup::End;
+use std::collections::BTreeMap;
+
+/// What a directory is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) enum Provenance {
+    /// The only or the newest one of its member. It must not be refused.
+    #[default]
+    Original,
+    /// A copy that can be detected. It must stay fenced.
+    Copy,
+    /// One of two equal ones. Either may go on.
+    Rival,
+}
+
+/// What the script knows of a directory.
+#[derive(Debug, Default)]
+pub(super) struct Truth {
+    pub(super) provenance: Provenance,
+    /// Whether it has become a voter of a cluster that it has founded.
+    pub(super) has_founded: bool,
+    /// When its earlier cluster has first called under an id. With `None` a seed or a peer has named its members.
+    news: BTreeMap<Option<ClusterId>, Time>,
+    /// When the last write and the last read began that it has served.
+    pub(super) written_at: Time,
+    pub(super) read_at: Time,
+}
+
+#[derive(Debug)]
+enum Operation {
+    Write {
+        key: u64,
+    },
+    /// It must find so many of the acknowledged keys.
+    Read {
+        keys: usize,
+    },
+}
+
+#[derive(Debug)]
+struct Attempt {
+    node: usize,
+    identity: ClusterIdentity,
+    began: Time,
+    operation: Operation,
+}
+
+/// What one cluster has done.
+#[derive(Debug, Default)]
+struct Lineage {
+    applied: BTreeMap<GroupId, BTreeMap<Index, Entry>>,
+    acknowledged: Vec<u64>,
+}
+
+/// What all clusters of a run have done. An emptied founder that hears nobody may begin a second one.
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    /// That of the first cluster, once it is complete.
+    pub(super) identity: Option<ClusterIdentity>,
+    clusters: BTreeMap<ClusterIdentity, Lineage>,
+    disks: BTreeMap<Incarnation, ClusterIdentity>,
+    attempts: BTreeMap<RequestId, Attempt>,
+}
+
+/// A node has received word of the cluster `source`. A mere call names a `cluster` id, and counts only for that id.
+pub(super) fn on_news(
+    fleet: &mut Fleet<'_>,
+    node: usize,
+    source: Option<ClusterIdentity>,
+    cluster: Option<ClusterId>,
+) {
+    if source.is_some() && source == fleet.ledger.identity {
+        let now = fleet.world.now();
+        fleet.at_mut(node).truth.news.entry(cluster).or_insert(now);
+    }
+}
+
+/// A process may forget what it had no time to store, behind one write that was under way.
+pub(super) fn on_stopped(fleet: &mut Fleet<'_>, node: usize) {
+    let now = fleet.world.now();
+    fleet.at_mut(node).truth.news.retain(|_, at| now.since(*at) > STORE_TIME_MAX * 2);
+}
+
+pub(super) fn on_end(fleet: &mut Fleet<'_>, node: usize, end: &End) {
+    let truth = &fleet.at(node).truth;
+    let is_second = fleet.ledger.identity.is_some_and(|it| fleet.identity(node) != Some(it));
+    match end {
+        // A supervisor starts it again.
+        End::NoCluster(_) => {}
+        End::Refused(_) if truth.provenance != Provenance::Original => {
+            fleet.world.counts.refused_copies += 1
+        }
+        End::Disputed(_) if is_second => fleet.world.counts.disputes += 1,
+        _ => fleet.fail(
+            "startup/refused",
+            node,
+            &format!("has its member's true directory, and ends with {end:?}"),
+        ),
+    }
+}
+
+pub(super) fn check_fence(fleet: &mut Fleet<'_>, node: usize) {
+    let machine = fleet.at(node);
+    if machine.truth.provenance == Provenance::Copy
+        && machine.process.as_ref().is_some_and(|it| !it.startup.is_fenced())
+    {
+        fleet.fail("startup/copy", node, "runs on a copy, and is admitted");
+    }
+}
+
+pub(super) fn on_frame(fleet: &mut Fleet<'_>, from: usize, to: usize) {
+    if fleet.identity(from).zip(fleet.identity(to)).is_some_and(|(one, other)| one != other) {
+        fleet.fail(
+            "startup/mixed",
+            to,
+            &format!("gets a frame from {}, whose cluster has another identity", name(from)),
+        );
+    }
+}
+
+pub(super) fn after_turn(fleet: &mut Fleet<'_>, node: usize) {
+    let machine = fleet.at(node);
+    let Some(origin) = machine.process.as_ref().and_then(|it| it.origin.as_ref()) else { return };
+    let disk = origin.incarnation;
+    if !origin.has_joined
+        && !machine.truth.has_founded
+        && fleet.lane(node).is_some_and(|it| it.may_vote())
+    {
+        // Several founders decide one write to the disk before they vote.
+        let is_in_time =
+            |at: &Time| origin.members.len() == 1 || fleet.world.now().since(*at) > STORE_TIME_MAX;
+        let heard = [None, Some(origin.cluster)]
+            .iter()
+            .find_map(|it| machine.truth.news.get(it).copied().filter(is_in_time));
+        if let Some(at) = heard {
+            fleet.fail(
+                "startup/founded",
+                node,
+                &format!("has heard of its cluster at {at}, and founds another"),
+            );
+        }
+        fleet.at_mut(node).truth.has_founded = true;
+        fleet.log(node, "votes as a founder");
+    }
+    let Some(identity) = fleet.identity(node) else { return };
+    if *fleet.ledger.disks.entry(disk).or_insert(identity) != identity {
+        fleet.fail("startup/mixed", node, "has had another identity on the same disk");
+    }
+    let applied = &mut fleet.ledger.clusters.entry(identity).or_default().applied;
+    let mut conflict = None;
+    fleet.world.hosts.at_mut(node).applied_entries(|group, entry| {
+        let known =
+            applied.entry(group).or_default().entry(entry.index).or_insert_with(|| entry.clone());
+        if known != entry {
+            conflict = Some(format!("applies {entry:?} instead of {known:?} in {group}"));
+        }
+    });
+    if let Some(what) = conflict {
+        fleet.fail("applied", node, &what);
+    }
+    if fleet.ledger.identity.is_none() && fleet.ledger.clusters.len() > 1 {
+        fleet.fail(
+            "startup/founded",
+            node,
+            "is in a second cluster, although no member was emptied",
+        );
+    }
+}
+
+/// Writes a new key at this node, or reads all.
+pub(super) fn request(fleet: &mut Fleet<'_>, node: usize, is_write: bool) {
+    let Some(identity) = fleet.identity(node) else { return };
+    let keys = fleet.ledger.clusters.entry(identity).or_default().acknowledged.len();
+    let operation = if is_write {
+        Operation::Write { key: fleet.world.number() }
+    } else {
+        Operation::Read { keys }
+    };
+    let request = match operation {
+        Operation::Write { key } => {
+            Store::Default.write(fleet.world.hosts.at(node).id, key, Bytes::from_static(b"v"))
+        }
+        Operation::Read { .. } => keys_of(KeyspaceId::DEFAULT),
+    };
+    if let Some(id) = fleet.world.request(node, request) {
+        fleet
+            .ledger
+            .attempts
+            .insert(id, Attempt { node, identity, began: fleet.world.now(), operation });
+    }
+}
+
+pub(super) fn on_response(fleet: &mut Fleet<'_>, id: RequestId, response: &Response) {
+    let Some(Attempt { node, identity, began, operation }) = fleet.ledger.attempts.remove(&id)
+    else {
+        return;
+    };
+    if !is_acknowledgement(response) {
+        fleet.world.counts.unknown += 1;
+        return;
+    }
+    fleet.world.counts.ok += 1;
+    let acknowledged = &mut fleet.ledger.clusters.entry(identity).or_default().acknowledged;
+    match operation {
+        Operation::Write { key } => {
+            acknowledged.push(key);
+            fleet.at_mut(node).truth.written_at = began;
+        }
+        Operation::Read { keys } => {
+            let found = keys_in(response).unwrap_or_default();
+            if let Some(key) =
+                acknowledged.iter().take(keys).find(|it| !found.contains(it)).copied()
+            {
+                fleet.fail("durable", node, &format!("lacks the acknowledged key {key}"));
+            }
+            fleet.at_mut(node).truth.read_at = began;
+        }
+    }
+}

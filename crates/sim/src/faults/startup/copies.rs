@@ -1,0 +1,178 @@
+//! The episodes in which a member has two directories. They avoid what docs/decisions/0091-addresses.md calls undetectable.
+
+use super::checks::{Provenance, Truth};
+use super::episodes::{disturb, pause};
+use super::fleet::{Fleet, Verdict};
+use super::operator::{
+    any, await_service, cut, heal, isolate, readdress, shuffled, stop, until, wait, wipe,
+};
+use super::process::start;
+use crate::hardware::disk::Crash;
+use crate::record::name;
+use startup::End;
+
+/// The other machine of the same member.
+fn spare_of(fleet: &Fleet<'_>, node: usize) -> usize {
+    (node + fleet.params.members) % fleet.world.size()
+}
+
+/// Puts a snapshot of a disk on a machine with a new address, and returns that machine.
+fn take_copy(fleet: &mut Fleet<'_>, original: usize) -> usize {
+    let copy = spare_of(fleet, original);
+    fleet.log(original, &format!("copy its disk to {}", name(copy)));
+    let mut disk = fleet.world.hosts.at(original).disk.clone();
+    disk.crash(Crash::Power, &mut fleet.prng);
+    fleet.world.hosts.at_mut(copy).disk.restore(disk);
+    fleet.at_mut(copy).record = fleet.at(original).record.clone();
+    fleet.at_mut(copy).file = fleet.at(original).file.clone();
+    fleet.at_mut(copy).url = fleet.routes.allocate(copy);
+    fleet.at_mut(copy).truth = Truth::default();
+    fleet.at_mut(copy).truth.provenance = Provenance::Copy;
+    fleet.at_mut(copy).truth.has_founded = fleet.at(original).truth.has_founded;
+    copy
+}
+
+fn is_refused(fleet: &Fleet<'_>, node: usize) -> bool {
+    matches!(fleet.at(node).end, Some(End::Refused(_)))
+}
+
+/// Requires a copy to end, now and at its next start, and destroys it.
+fn await_refusal(fleet: &mut Fleet<'_>, copy: usize) -> Verdict {
+    until(fleet, &format!("{} is refused", name(copy)), |fleet| {
+        start(fleet, copy);
+        is_refused(fleet, copy)
+    })?;
+    wipe(fleet, copy);
+    Ok(())
+}
+
+/// Starts a copy of whose member all peers have heard more.
+pub(super) fn start_stale(fleet: &mut Fleet<'_>) -> Verdict {
+    let mut others = shuffled(fleet);
+    let original = others.remove(0);
+    let copy = take_copy(fleet, original);
+    if fleet.prng.chance(1, 3) {
+        stop(fleet, original);
+    }
+    await_service(fleet, &fleet.homes.clone())?;
+    wait(fleet, 300, 600)?;
+    stop(fleet, original);
+    let mut disturbed = vec![copy];
+    if fleet.prng.chance(2, 3) {
+        // The peers store the progress once they miss the member. Then not even their files may vouch for the copy.
+        wait(fleet, 2_500, 3_000)?;
+        disturbed.extend(&others);
+        if fleet.prng.chance(1, 2) {
+            let position = original % fleet.params.members;
+            let url = fleet.at(copy).url.clone();
+            for &node in &others {
+                stop(fleet, node);
+                fleet.at_mut(node).file.splice(position..=position, [url.clone()]);
+            }
+        }
+    }
+    for _ in 0..fleet.prng.below(6) {
+        disturb(fleet, &disturbed)?;
+    }
+    heal(fleet);
+    others.iter().for_each(|it| start(fleet, *it));
+    await_refusal(fleet, copy)
+}
+
+/// A and B commit, B restarts, and a lagging C meets a waiting copy of B.
+pub(super) fn meet_lagging_voters(fleet: &mut Fleet<'_>) -> Verdict {
+    let mut current = shuffled(fleet);
+    let mut behind = current.split_off(current.len() / 2 + 1);
+    let original = any(fleet, &current);
+    behind.push(spare_of(fleet, original));
+    if fleet.prng.chance(1, 2) {
+        behind.iter().for_each(|it| stop(fleet, *it));
+    }
+    isolate(fleet, &behind);
+    pause(fleet)?;
+    let copy = take_copy(fleet, original);
+    if fleet.prng.chance(1, 2) {
+        start(fleet, copy);
+    }
+    await_service(fleet, &current)?;
+    wait(fleet, 300, 600)?;
+    stop(fleet, original);
+    current.retain(|it| *it != original);
+    heal(fleet);
+    isolate(fleet, &current);
+    behind.iter().for_each(|it| start(fleet, *it));
+    wait(fleet, 3_000, 7_000)?;
+    if fleet.prng.chance(1, 2) {
+        start(fleet, original);
+        pause(fleet)?;
+    }
+    heal(fleet);
+    await_refusal(fleet, copy)
+}
+
+/// Starts a fresh copy of one disk, or of all, while the originals run.
+pub(super) fn start_beside_originals(fleet: &mut Fleet<'_>) -> Verdict {
+    let homes = fleet.homes.clone();
+    let mut copies = Vec::new();
+    if homes.len() == 1 || fleet.prng.chance(1, 2) {
+        copies.extend(homes.iter().map(|it| take_copy(fleet, *it)));
+        let file = Vec::from_iter(copies.iter().map(|it| fleet.at(*it).url.clone()));
+        copies.iter().for_each(|it| fleet.at_mut(*it).file.clone_from(&file));
+    } else {
+        let original = any(fleet, &homes);
+        copies.push(take_copy(fleet, original));
+        // One of the two witnesses remains: the peers, or the original itself.
+        match fleet.prng.below(3) {
+            0 => cut(fleet, &copies, &[original]),
+            1 => cut(fleet, &[original], &homes),
+            _ => {}
+        }
+    }
+    if fleet.prng.chance(1, 2) {
+        pause(fleet)?;
+    }
+    copies.iter().for_each(|it| start(fleet, *it));
+    copies.iter().try_for_each(|it| await_refusal(fleet, *it))
+}
+
+/// Starts two equal directories of a stopped member. Exactly one must go on.
+pub(super) fn race(fleet: &mut Fleet<'_>) -> Verdict {
+    let original = any(fleet, &fleet.homes.clone());
+    stop(fleet, original);
+    let mut rivals = [original, take_copy(fleet, original)];
+    fleet.at_mut(original).truth.provenance = Provenance::Rival;
+    if fleet.prng.chance(1, 2) {
+        let url = fleet.routes.allocate(original);
+        readdress(fleet, original, url);
+    }
+    if fleet.prng.chance(1, 2) {
+        rivals.reverse();
+    }
+    let [first, second] = rivals;
+    if fleet.prng.chance(1, 2) {
+        cut(fleet, &[first], &[second]);
+    }
+    for node in rivals {
+        fleet.at_mut(node).truth.provenance = Provenance::Rival;
+        pause(fleet)?;
+        start(fleet, node);
+    }
+    let began = fleet.world.now();
+    let asks_for_help = |fleet: &Fleet<'_>, node| {
+        let problems = fleet.at(node).process.iter().flat_map(|it| it.startup.problems());
+        problems.into_iter().any(|it| it.remedy.contains("stop one of the two"))
+    };
+    until(fleet, "one of the two is refused, or both wait", |fleet| {
+        rivals.iter().any(|it| is_refused(fleet, *it))
+            || rivals.iter().all(|it| asks_for_help(fleet, *it))
+    })?;
+    if rivals.iter().all(|it| fleet.at(*it).truth.written_at >= began) {
+        fleet.fail("startup/copy", first, "and its rival have both served");
+    }
+    let [winner, loser] = if is_refused(fleet, first) { [second, first] } else { rivals };
+    let position = original % fleet.params.members;
+    fleet.homes.splice(position..=position, [winner]);
+    fleet.at_mut(winner).truth.provenance = Provenance::Original;
+    wipe(fleet, loser);
+    Ok(())
+}

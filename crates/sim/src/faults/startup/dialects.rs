@@ -1,0 +1,88 @@
+//! Translates a list of addresses into a node's configuration, as the command line does for each dialect.
+
+use crate::params::{Dialect, ProtocolKind, StartupParams};
+use crate::record::name;
+use metadata::bootstrap::MemberSpec;
+use model::servers::Server;
+use startup::{Config, Permission, Return, Seed, server_name};
+
+/// What a process has read at its start.
+#[derive(Debug, Default)]
+pub(super) struct Settings {
+    pub(super) config: Config,
+    pub(super) seeds: Vec<Seed>,
+    pub(super) servers: Vec<Server>,
+}
+
+/// The settings of the member at `position` in `file`, which has the peer URLs of all. `is_first` says that the cluster has
+/// yet to form.
+pub(super) fn settings(
+    params: StartupParams,
+    protocol: ProtocolKind,
+    file: &[String],
+    position: usize,
+    is_first: bool,
+) -> Settings {
+    let StartupParams { dialect, founders, .. } = params;
+    let is_founder = position < founders;
+    let is_consul = matches!(dialect, Dialect::Expected | Dialect::Invited);
+    let mut members = Vec::new();
+    let mut seeds = Vec::new();
+    let mut servers = Vec::new();
+    for (at, url) in file.iter().enumerate() {
+        let number = at as u64 + 1;
+        let name = if dialect == Dialect::Numbered { server_name(number) } else { name(at) };
+        members.push(MemberSpec { name, peer_urls: vec![url.clone()] });
+        let is_seed = match dialect {
+            Dialect::Listed => !is_founder && at != position,
+            Dialect::Signalled | Dialect::Expected => true,
+            Dialect::Numbered => false,
+            Dialect::Invited => at == 0 && position > 0,
+        };
+        if is_seed {
+            let endpoint = (at != position || !is_consul).then(|| url.clone());
+            seeds.push(Seed { endpoint, peer_url: url.clone() });
+        }
+        if dialect == Dialect::Numbered && (at < founders || !is_founder || !is_first) {
+            servers.push(Server {
+                number,
+                peer_url: url.clone(),
+                is_observer: false,
+                details: String::new(),
+            });
+        }
+    }
+    let own = members.get(position).expect("the file has this member").clone();
+    let mut config = Config {
+        name: own.name.clone(),
+        peer_urls: own.peer_urls.clone(),
+        token: "sim".into(),
+        protocol,
+        ..Config::default()
+    };
+    let policy = &mut config.policy;
+    policy.has_seeds = !seeds.is_empty();
+    policy.listens_first = true;
+    policy.permission = match dialect {
+        Dialect::Listed | Dialect::Signalled if !is_founder => Permission::Never,
+        Dialect::Listed | Dialect::Numbered => Permission::Listed,
+        Dialect::Signalled => Permission::OnSignal,
+        Dialect::Invited if position > 0 => Permission::Invited,
+        Dialect::Invited if founders == 1 => Permission::Alone,
+        Dialect::Invited | Dialect::Expected => Permission::Expected(founders),
+    };
+    if is_consul {
+        policy.after_removal = Return::AtStart;
+    } else if policy.permission == Permission::Never {
+        config.founders = vec![own];
+    } else {
+        members.truncate(founders.max(servers.len()));
+        policy.listed.clone_from(&members);
+        config.founders = members;
+    }
+    if dialect == Dialect::Numbered {
+        policy.after_removal = Return::WhenAdded;
+        config.number = Some(position as u64 + 1);
+    }
+    Settings { config, seeds, servers }
+}

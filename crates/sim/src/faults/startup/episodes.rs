@@ -1,0 +1,180 @@
+//! The episodes in which each member has one directory. Each but the first begins with a whole cluster.
+
+use super::fleet::{Fleet, Verdict};
+use super::operator::{
+    any, await_service, cut, heal, isolate, readdress, shuffled, stop, until, update_file, wait,
+    wipe,
+};
+use super::process::start;
+use crate::params::Dialect;
+use std::collections::BTreeSet;
+
+/// Starts the empty machines in any order, with faults in between.
+pub(super) fn found(fleet: &mut Fleet<'_>) -> Verdict {
+    let homes = shuffled(fleet);
+    for &node in &homes {
+        start(fleet, node);
+        pause(fleet)?;
+        for _ in 0..fleet.prng.below(4) {
+            disturb(fleet, &homes)?;
+        }
+        // A loss between the first vote and the registration of the disk cannot be detected.
+        if fleet.prng.chance(1, 4) && !fleet.world.hosts.iter().any(|it| it.disk.votes()) {
+            let node = any(fleet, &homes);
+            wipe(fleet, node);
+        }
+    }
+    Ok(())
+}
+
+/// Waits for about a round trip, a round of questions, or a timeout.
+pub(super) fn pause(fleet: &mut Fleet<'_>) -> Verdict {
+    let max_ms = fleet.prng.pick(&[30, 200, 1_000, 1_000, 4_000]).copied().unwrap_or_default();
+    wait(fleet, 0, max_ms)
+}
+
+/// Stops, starts, cuts off or reconnects one of these machines, and pauses.
+pub(super) fn disturb(fleet: &mut Fleet<'_>, nodes: &[usize]) -> Verdict {
+    let node = any(fleet, nodes);
+    match fleet.prng.below(10) {
+        0 => stop(fleet, node),
+        1 => isolate(fleet, &[node]),
+        2 => {
+            let other = any(fleet, &fleet.homes.clone());
+            cut(fleet, &[node], &[other]);
+        }
+        3 | 4 => heal(fleet),
+        5 | 6 => {
+            stop(fleet, node);
+            start_badly(fleet, node);
+        }
+        _ => nodes.iter().for_each(|it| start_badly(fleet, *it)),
+    }
+    pause(fleet)
+}
+
+/// Starts a process that may crash in its boot, or in a write of its record.
+fn start_badly(fleet: &mut Fleet<'_>, node: usize) {
+    match fleet.prng.below(8) {
+        0 | 1 => fleet.at_mut(node).stores_left = Some(fleet.prng.below(4)),
+        2 => fleet.at_mut(node).boot_limit = Some(fleet.prng.below(24)),
+        _ => {}
+    }
+    start(fleet, node);
+}
+
+/// Empties a minority, and starts it with its usual flags.
+pub(super) fn empty(fleet: &mut Fleet<'_>) -> Verdict {
+    let mut emptied = if fleet.prng.chance(1, 2) { fleet.homes.clone() } else { shuffled(fleet) };
+    let kept = emptied.split_off(fleet.prng.between(1, (emptied.len() as u64 - 1) / 2) as usize);
+    for &node in &emptied {
+        wipe(fleet, node);
+    }
+    pause(fleet)?;
+    emptied.iter().for_each(|it| start_badly(fleet, *it));
+    if fleet.prng.chance(2, 3) {
+        // The cut comes before, between or after the first call and the first answer.
+        wait(fleet, 0, 600)?;
+        isolate(fleet, &emptied);
+        pause(fleet)?;
+        if fleet.prng.chance(1, 2) {
+            emptied.iter().for_each(|it| stop(fleet, *it));
+        }
+        emptied.iter().for_each(|it| start(fleet, *it));
+        wait(fleet, 1_500, 5_000)?;
+    }
+    for _ in 0..fleet.prng.below(5) {
+        disturb(fleet, &fleet.homes.clone())?;
+    }
+    heal(fleet);
+    await_service(fleet, &kept)?;
+    let member = any(fleet, &kept);
+    let cluster = fleet.world.hosts.at(member).cluster;
+    until(fleet, "the emptied nodes are back", |fleet| {
+        // Only a cluster with the old id that nobody has joined must stop by itself.
+        let is_given_up = |node: &usize| {
+            let machine = fleet.at(*node);
+            machine.truth.has_founded
+                && (machine.end.is_some()
+                    || emptied.len() > fleet.params.founders
+                    || fleet.world.hosts.at(*node).cluster != cluster)
+        };
+        if emptied.iter().any(is_given_up) {
+            emptied.iter().for_each(|it| wipe(fleet, *it));
+        }
+        emptied.iter().for_each(|it| start(fleet, *it));
+        emptied.iter().all(|it| fleet.identity(*it) == fleet.ledger.identity)
+    })
+}
+
+/// Gives some or all members new addresses, or each other's. A minority may be gone meanwhile.
+pub(super) fn change_addresses(fleet: &mut Fleet<'_>) -> Verdict {
+    let mut present = shuffled(fleet);
+    let spare = (present.len() as u64 - 1) / 2;
+    let gone = present.split_off(present.len() - fleet.prng.between(0, spare) as usize);
+    for &node in &gone {
+        stop(fleet, node);
+        pause(fleet)?;
+    }
+    let mut moved = present.clone();
+    moved.truncate(fleet.prng.between(1, present.len() as u64) as usize);
+    let stopped = if fleet.prng.chance(1, 3) { &present } else { &moved };
+    let is_at_once = fleet.prng.chance(1, 2);
+    for &node in stopped {
+        stop(fleet, node);
+        if !is_at_once {
+            pause(fleet)?;
+        }
+    }
+    // These files name only the first member, which may be gone.
+    let has_no_list =
+        fleet.params.dialect == Dialect::Invited && !gone.is_empty() && moved == present;
+    let swaps = moved.len() > 1 && (has_no_list || fleet.prng.chance(1, 2));
+    let mut urls = Vec::from_iter(moved.iter().map(|it| fleet.at(*it).url.clone()));
+    urls.rotate_left(1);
+    for (&node, url) in moved.iter().zip(urls) {
+        let url = if swaps { url } else { fleet.routes.allocate(node) };
+        readdress(fleet, node, url);
+    }
+    if moved == present && !swaps || fleet.prng.chance(1, 2) {
+        present.iter().chain(&gone).for_each(|it| update_file(fleet, *it));
+    }
+    for node in shuffled(fleet).into_iter().filter(|it| stopped.contains(it)) {
+        pause(fleet)?;
+        start_badly(fleet, node);
+    }
+    await_service(fleet, &present)
+}
+
+/// Moves members again and again, among crashes and cuts. They may get addresses that were given up.
+pub(super) fn storm(fleet: &mut Fleet<'_>) -> Verdict {
+    let homes = fleet.homes.clone();
+    let mut moved = BTreeSet::new();
+    let mut free = Vec::new();
+    for _ in 0..fleet.prng.between(4, 14) {
+        if fleet.prng.chance(2, 3) {
+            disturb(fleet, &homes)?;
+            continue;
+        }
+        let node = any(fleet, &homes);
+        stop(fleet, node);
+        let used = free.pop().filter(|_| fleet.prng.chance(1, 2));
+        let url = used.unwrap_or_else(|| fleet.routes.allocate(node));
+        free.push(fleet.at(node).url.clone());
+        readdress(fleet, node, url);
+        moved.insert(node);
+        if fleet.prng.chance(1, 2) {
+            homes.iter().for_each(|it| update_file(fleet, *it));
+        }
+        start_badly(fleet, node);
+        pause(fleet)?;
+    }
+    // The members find each other through one that has stayed, or else through their files.
+    if moved.len() == homes.len() {
+        for node in homes {
+            stop(fleet, node);
+            update_file(fleet, node);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,250 @@
+//! Dials each peer where the start locates it, and carries frames over the connections that both starts have accepted.
+//!
+//! As in the server, a connection carries frames only from its caller. One stands for those of all classes.
+
+use super::checks;
+use super::fleet::{Fleet, Phase, Timer};
+use super::process::{input, poll};
+use super::routes::Reach;
+use crate::record::name;
+use crate::record::trace::Traced;
+use base::{Incarnation, NodeId, Time};
+use bytes::Bytes;
+use core::time::Duration;
+use node::event::{Class, Event, Peer};
+use node::peer::hello::Hello;
+use std::collections::BTreeMap;
+
+/// The pause between two attempts doubles within these limits.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// After this time the kernel gives up a silent connection.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+
+/// What a process has for one peer.
+#[derive(Debug, Default)]
+pub(super) struct Remote {
+    /// `None` for a caller that the lane does not know.
+    url: Option<String>,
+    registered: Option<Incarnation>,
+    outgoing: Option<u64>,
+    /// The disk at the other end of `outgoing`.
+    answered: Option<Incarnation>,
+    /// Ascending. A frame on one closes those before it.
+    incoming: Vec<u64>,
+    reported: Option<bool>,
+    next_dial: Time,
+    pause: Duration,
+}
+
+#[derive(Clone, Debug)]
+struct Socket {
+    phase: Phase,
+    url: String,
+    hello: Hello,
+}
+
+#[derive(Debug)]
+struct Connection {
+    caller: Socket,
+    callee: Socket,
+    latency: Duration,
+    /// The frames that a cut holds back.
+    held: Vec<Bytes>,
+    /// When both ends were last in touch.
+    alive_at: Time,
+}
+
+/// The connections that are open at one end at least.
+#[derive(Debug, Default)]
+pub(super) struct Links(BTreeMap<u64, Connection>);
+
+fn remote<'a>(fleet: &'a mut Fleet<'_>, at: Phase, peer: NodeId) -> Option<&'a mut Remote> {
+    fleet.process(at.node).filter(|it| it.phase == at)?.remotes.get_mut(&peer)
+}
+
+/// Tells the lane if a link has changed.
+fn report(fleet: &mut Fleet<'_>, at: Phase, peer: NodeId, up: bool) {
+    let Some(remote) = remote(fleet, at, peer) else { return };
+    let is_whole = remote.outgoing.is_some() && !remote.incoming.is_empty();
+    if up == is_whole && remote.reported.replace(up) != Some(up) {
+        fleet.world.deliver(at.node, Event::Link { peer, up });
+    }
+}
+
+/// Drops the connections of the peers that are gone or elsewhere.
+pub(super) fn relocate(fleet: &mut Fleet<'_>, node: usize) {
+    let Some(process) = fleet.process(node) else { return };
+    let mut before = core::mem::take(&mut process.remotes);
+    for Peer { id, urls, registered, .. } in process.startup.locate(&process.peers) {
+        let url = urls.into_iter().next();
+        let stays = |it: &Remote| {
+            let has_other_disk =
+                registered.zip(it.answered).is_some_and(|(one, other)| one != other);
+            it.url == url && (it.registered == registered || !has_other_disk)
+        };
+        let kept = if before.get(&id).is_some_and(stays) { before.remove(&id) } else { None };
+        process.remotes.insert(id, Remote { url, registered, ..kept.unwrap_or_default() });
+    }
+    for (peer, _) in before.into_iter().filter(|(_, it)| !it.incoming.is_empty()) {
+        fleet.world.deliver(node, Event::Link { peer, up: false });
+    }
+}
+
+/// Notices the ends of connections and of cuts, and dials.
+pub(super) fn on_tick(fleet: &mut Fleet<'_>) {
+    for (number, mut connection) in core::mem::take(&mut fleet.links.0) {
+        if maintain(fleet, number, &mut connection) {
+            fleet.links.0.insert(number, connection);
+        }
+    }
+    let now = fleet.world.now();
+    for node in 0..fleet.world.size() {
+        let Some(process) = fleet.process(node) else { continue };
+        let mut dials = Vec::new();
+        for (peer, remote) in &mut process.remotes {
+            if remote.outgoing.is_none() && remote.next_dial <= now {
+                remote.pause = (remote.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
+                remote.next_dial = now + remote.pause;
+                dials.push(Timer::Dial { from: process.phase, peer: *peer });
+            }
+        }
+        for dial in dials {
+            let time = fleet.latency() * 3;
+            fleet.world.set_timer(time, dial);
+        }
+    }
+}
+
+/// Returns whether the connection stays.
+fn maintain(fleet: &mut Fleet<'_>, number: u64, connection: &mut Connection) -> bool {
+    let now = fleet.world.now();
+    let Connection { caller, callee, .. } = &*connection;
+    let sends = remote(fleet, caller.phase, callee.hello.node)
+        .is_some_and(|it| it.outgoing == Some(number));
+    let receives = remote(fleet, callee.phase, caller.hello.node).is_some_and(|it| {
+        it.incoming.contains(&number)
+            && it.answered.is_none_or(|disk| disk == caller.hello.incarnation)
+    });
+    if sends && receives && !fleet.routes.is_cut(caller.phase.node, callee.phase.node) {
+        connection.alive_at = now;
+        flush(fleet, number, connection);
+        return true;
+    }
+    let is_silent = sends && fleet.routes.reach(caller.phase.node, &callee.url) == Reach::Silent
+        || receives && fleet.routes.reach(callee.phase.node, &caller.url) == Reach::Silent;
+    if is_silent && now.since(connection.alive_at) < SILENCE_MAX {
+        return true;
+    }
+    if let Some(remote) = remote(fleet, caller.phase, callee.hello.node).filter(|_| sends) {
+        remote.outgoing = None;
+        remote.answered = None;
+        remote.pause = Duration::ZERO;
+        report(fleet, caller.phase, callee.hello.node, false);
+    }
+    if let Some(remote) =
+        remote(fleet, callee.phase, caller.hello.node).filter(|it| it.incoming.contains(&number))
+    {
+        remote.incoming.retain(|it| *it != number);
+        if remote.incoming.is_empty() {
+            remote.reported = None;
+            report(fleet, callee.phase, caller.hello.node, false);
+        }
+    }
+    false
+}
+
+/// An attempt to connect arrives.
+pub(super) fn on_dial(fleet: &mut Fleet<'_>, from: Phase, peer: NodeId) {
+    let remote = remote(fleet, from, peer).filter(|it| it.outgoing.is_none());
+    let Some(url) = remote.and_then(|it| it.url.clone()) else { return };
+    match fleet.routes.reach(from.node, &url) {
+        Reach::Silent => {}
+        Reach::Refused => report(fleet, from, peer, false),
+        Reach::Process(to) => {
+            let is_open = shake_hands(fleet, from, peer, to).is_some();
+            fleet.world.trace(Traced::Startup, &[from.node as u64, to as u64], || {
+                format!("dial  {} to {} as {peer}: open {is_open}", name(from.node), name(to))
+            });
+            report(fleet, from, peer, is_open);
+            poll(fleet, to);
+            poll(fleet, from.node);
+        }
+    }
+}
+
+/// `None` if one side refuses.
+fn shake_hands(fleet: &mut Fleet<'_>, from: Phase, peer: NodeId, to: usize) -> Option<()> {
+    let registered = remote(fleet, from, peer)?.registered.map(Into::into);
+    let hello = Hello { registered, ..fleet.process(from.node)?.hello(peer) };
+    let caller = Socket { phase: from, url: fleet.at(from.node).url.clone(), hello };
+    let response = fleet.process(to)?.hello(hello.node);
+    let callee = Socket { phase: fleet.phase(to)?, url: fleet.at(to).url.clone(), hello: response };
+    if registered.is_some() {
+        checks::on_news(fleet, to, fleet.identity(from.node), Some(hello.cluster));
+    }
+    input(fleet, to, |it, now| it.on_hello(now, &hello, &caller.url))?.ok()?;
+    let answered = remote(fleet, callee.phase, hello.node).and_then(|it| it.answered);
+    if answered.is_some_and(|it| it != hello.incarnation) || hello.check(&response).is_err() {
+        return None;
+    }
+    let of_caller = fleet.process(from.node)?.startup.introduction();
+    let of_callee = fleet.process(to)?.startup.introduction();
+    let accepted = input(fleet, to, |it, now| it.on_link(now, hello.node, &of_caller, false))?;
+    input(fleet, from.node, |it, now| it.on_link(now, peer, &of_callee, true))?
+        .and(accepted)
+        .ok()?;
+
+    let number = fleet.world.number();
+    let outbound = remote(fleet, from, peer)?;
+    outbound.outgoing = Some(number);
+    outbound.answered = Some(response.incarnation);
+    let inbound = fleet.process(to)?.remotes.entry(hello.node).or_default();
+    inbound.incoming.push(number);
+    inbound.next_dial = Time::ZERO;
+    report(fleet, callee.phase, hello.node, true);
+    for class in Class::ALL {
+        fleet.world.deliver(from.node, Event::Lost { peer, class });
+    }
+    let latency = fleet.latency();
+    let alive_at = fleet.world.now();
+    fleet
+        .links
+        .0
+        .insert(number, Connection { caller, callee, latency, held: Vec::new(), alive_at });
+    Some(())
+}
+
+/// Sends a frame. It is lost without a connection.
+pub(super) fn send(fleet: &mut Fleet<'_>, node: usize, to: NodeId, frame: Bytes) {
+    fleet.world.counts.frames += 1;
+    if let Some(connection) = fleet.process(node).and_then(|it| it.remotes.get(&to)?.outgoing)
+        && let Some(Connection { latency, .. }) = fleet.links.0.get(&connection)
+    {
+        fleet.world.set_timer(*latency, Timer::Frame { connection, frame });
+    }
+}
+
+/// A frame arrives, unless a cut holds it back.
+pub(super) fn on_frame(fleet: &mut Fleet<'_>, number: u64, frame: Bytes) {
+    let Some(mut connection) = fleet.links.0.remove(&number) else { return };
+    connection.held.push(frame);
+    if !fleet.routes.is_cut(connection.caller.phase.node, connection.callee.phase.node) {
+        flush(fleet, number, &mut connection);
+    }
+    fleet.links.0.insert(number, connection);
+}
+
+fn flush(fleet: &mut Fleet<'_>, number: u64, connection: &mut Connection) {
+    let Connection { caller, callee, held, .. } = connection;
+    let from = caller.hello.node;
+    for frame in held.drain(..) {
+        let remote = remote(fleet, callee.phase, from).filter(|it| it.incoming.contains(&number));
+        let Some(remote) = remote else { return };
+        remote.incoming.retain(|it| *it >= number);
+        if fleet.runs(caller.phase) {
+            checks::on_frame(fleet, caller.phase.node, callee.phase.node);
+        }
+        fleet.world.deliver(callee.phase.node, Event::Frame { from, frame });
+    }
+}

@@ -1,0 +1,52 @@
+//! The theme `startup`: every process runs the production [`startup::Startup`], and reaches others only by address.
+//!
+//! The `episodes` found a cluster, and empty, move and `copies` copy its members. They act through the `operator`, which lets
+//! time pass in the `fleet` of machines. There `process`, `links` and `calls` stand for the server: they perform the actions of
+//! a start, with a configuration from `dialects`, over the `routes`. The `checks` know the truth about each directory.
+
+mod calls;
+mod checks;
+mod copies;
+mod dialects;
+mod episodes;
+mod fleet;
+mod links;
+mod operator;
+mod process;
+mod routes;
+
+use crate::params::StartupParams;
+use crate::world::World;
+use base::prng::Prng;
+use fleet::{Fleet, Verdict};
+
+/// Runs the script in a world whose nodes have not started. A violation lists what has happened.
+pub(crate) fn run(world: &mut World, params: StartupParams, prng: Prng) {
+    let mut fleet = Fleet::new(world, params, prng);
+    if let Err(mut violation) = script(&mut fleet) {
+        violation.what += &format!("\n{params}{}", fleet.transcript);
+        violation.what += &world.hosts.shards();
+        world.violations.insert(0, violation);
+    }
+    world.hosts.validate();
+}
+
+fn script(fleet: &mut Fleet<'_>) -> Verdict {
+    episodes::found(fleet)?;
+    operator::settle(fleet)?;
+    for _ in 0..fleet.params.episodes {
+        fleet.is_idle = fleet.prng.chance(1, 3);
+        let has_spare = fleet.params.members >= 3;
+        match fleet.prng.below(12) {
+            0..=2 if has_spare => episodes::empty(fleet),
+            3 if has_spare => copies::meet_lagging_voters(fleet),
+            4 if fleet.params.members > 1 => copies::start_stale(fleet),
+            5 if fleet.params.members > 1 => copies::race(fleet),
+            6 => copies::start_beside_originals(fleet),
+            7 | 8 => episodes::storm(fleet),
+            _ => episodes::change_addresses(fleet),
+        }?;
+        operator::settle(fleet)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,257 @@
+//! The means of the episodes: it lets time pass, stops and cuts off machines, and waits until members serve.
+
+use super::checks::{self, Truth};
+use super::fleet::{Fleet, Timer, Verdict};
+use super::process::{self, Stop};
+use super::routes::Reach;
+use super::{calls, links};
+use crate::record::{Violation, name};
+use crate::world::Observed;
+use base::GroupId;
+use core::time::Duration;
+use metadata::member::Role;
+use model::servers::{Leaving, Reconfiguration};
+use node::event::MemberChange;
+
+/// The longest time between two looks at the timers of sockets and starts.
+const TICK_MAX: Duration = Duration::from_millis(60);
+/// How often the operator looks at the members for which it waits, and how many times.
+const LOOK_MS: u64 = 400;
+const LOOKS_MAX: u64 = 150;
+
+/// Lets a time between these two pass.
+pub(super) fn wait(fleet: &mut Fleet<'_>, min_ms: u64, max_ms: u64) -> Verdict {
+    let end = fleet.world.now() + Duration::from_millis(fleet.prng.between(min_ms, max_ms));
+    loop {
+        while !fleet.world.observed.is_empty() {
+            match fleet.world.observed.remove(0) {
+                Observed::Turn { node, actions } => process::on_turn(fleet, node, actions),
+                Observed::Response { id, response, .. } => {
+                    checks::on_response(fleet, id, &response);
+                    calls::finish(fleet, id, Some(response));
+                }
+                _ => {}
+            }
+        }
+        if !fleet.world.violations.is_empty() {
+            return Err(fleet.world.violations.remove(0));
+        }
+        if !fleet.world.step(end) {
+            return Ok(());
+        }
+        match fleet.world.signals.pop_front().and_then(|it| it.take()) {
+            Some(Timer::Tick) => on_tick(fleet),
+            Some(Timer::Stored(phase)) if fleet.runs(phase) => {
+                process::finish_store(fleet, phase.node);
+                process::poll(fleet, phase.node);
+            }
+            Some(Timer::Dial { from, peer }) => links::on_dial(fleet, from, peer),
+            Some(Timer::Frame { connection, frame }) => links::on_frame(fleet, connection, frame),
+            Some(Timer::Call { from, call }) => calls::on_call(fleet, from, *call),
+            Some(Timer::Stored(_)) | None => {}
+        }
+    }
+}
+
+fn on_tick(fleet: &mut Fleet<'_>) {
+    let pause = fleet.prng.span(Duration::ZERO, TICK_MAX);
+    fleet.world.set_timer(pause, Timer::Tick);
+    links::on_tick(fleet);
+    calls::on_tick(fleet);
+    for node in 0..fleet.world.size() {
+        if process::input(fleet, node, |it, now| it.deadline() <= now) == Some(true) {
+            process::poll(fleet, node);
+        }
+        if !fleet.is_idle && fleet.prng.chance(1, 40) {
+            let is_write = fleet.prng.chance(7, 8);
+            checks::request(fleet, node, is_write);
+        }
+    }
+}
+
+/// The machines of the members, in a random order.
+pub(super) fn shuffled(fleet: &mut Fleet<'_>) -> Vec<usize> {
+    let mut homes = fleet.homes.clone();
+    homes.sort_by_cached_key(|_| fleet.prng.next());
+    homes
+}
+
+pub(super) fn any(fleet: &mut Fleet<'_>, nodes: &[usize]) -> usize {
+    fleet.prng.pick(nodes).copied().expect("there is a machine")
+}
+
+/// Ends a process in any way.
+pub(super) fn stop(fleet: &mut Fleet<'_>, node: usize) {
+    let how = fleet.prng.pick(&[Stop::Orderly, Stop::Kill, Stop::Power]).copied();
+    process::stop(fleet, node, how.unwrap_or(Stop::Kill));
+}
+
+pub(super) fn wipe(fleet: &mut Fleet<'_>, node: usize) {
+    stop(fleet, node);
+    fleet.log(node, "empty its disk");
+    fleet.world.empty(node);
+    let machine = fleet.at_mut(node);
+    machine.record.clear();
+    machine.truth = Truth::default();
+    machine.end = None;
+    update_file(fleet, node);
+}
+
+/// Writes the present addresses into a machine's configuration, for its next start.
+pub(super) fn update_file(fleet: &mut Fleet<'_>, node: usize) {
+    let file: Vec<String> = fleet.homes.iter().map(|it| fleet.at(*it).url.clone()).collect();
+    if fleet.at(node).file != file {
+        fleet.log(node, "update its file");
+        fleet.at_mut(node).file = file;
+    }
+}
+
+/// Gives a stopped machine this address. Its old one refuses connections or is silent.
+pub(super) fn readdress(fleet: &mut Fleet<'_>, node: usize, url: String) {
+    let old = core::mem::replace(&mut fleet.at_mut(node).url, url);
+    let reach = if fleet.prng.chance(1, 2) { Reach::Refused } else { Reach::Silent };
+    fleet.routes.set(&old, node, reach);
+    fleet.world.counts.new_addresses += 1;
+}
+
+/// Cuts these machines off from all others.
+pub(super) fn isolate(fleet: &mut Fleet<'_>, side: &[usize]) {
+    let others = Vec::from_iter((0..fleet.world.size()).filter(|it| !side.contains(it)));
+    cut(fleet, side, &others);
+}
+
+pub(super) fn cut(fleet: &mut Fleet<'_>, side: &[usize], others: &[usize]) {
+    fleet.routes.cuts_refuse = fleet.prng.chance(1, 4);
+    fleet.world.counts.partitions += 1;
+    let how = if fleet.routes.cuts_refuse { "refusals" } else { "silence" };
+    for node in side {
+        fleet.log(*node, &format!("cut it off from {}, by {how}", names(others)));
+        for other in others {
+            fleet.routes.cut(*node, *other);
+        }
+    }
+}
+
+/// Ends all cuts, and cancels the crashes that are planned.
+pub(super) fn heal(fleet: &mut Fleet<'_>) {
+    fleet.transcript += &format!("\n  {} heal", fleet.world.now());
+    fleet.routes.heal();
+    for node in 0..fleet.world.size() {
+        fleet.at_mut(node).stores_left = None;
+        fleet.at_mut(node).boot_limit = None;
+    }
+}
+
+fn names(nodes: &[usize]) -> String {
+    Vec::from_iter(nodes.iter().copied().map(name)).join(" ")
+}
+
+/// Repeats `look` until it returns true, which must happen.
+pub(super) fn until(
+    fleet: &mut Fleet<'_>,
+    what: &str,
+    mut look: impl FnMut(&mut Fleet<'_>) -> bool,
+) -> Verdict {
+    for _ in 0..LOOKS_MAX {
+        if look(fleet) {
+            fleet.transcript += &format!("\n  {} {what}", fleet.world.now());
+            return Ok(());
+        }
+        wait(fleet, LOOK_MS, LOOK_MS)?;
+    }
+    Err(Violation::new("startup/live", format!("the operator waits in vain until {what}")))
+}
+
+/// Keeps these members running until each has served a write and a read. It confirms moves only while others are missing.
+pub(super) fn await_service(fleet: &mut Fleet<'_>, nodes: &[usize]) -> Verdict {
+    let began = fleet.world.now();
+    until(fleet, &format!("{} serve", names(nodes)), |fleet| {
+        let mut is_done = true;
+        for &node in nodes {
+            process::start(fleet, node);
+            if nodes.len() < fleet.params.members {
+                maybe_confirm(fleet, node);
+            }
+            let Truth { written_at, read_at, .. } = fleet.at(node).truth;
+            if written_at < began || read_at < began {
+                checks::request(fleet, node, written_at < began);
+                is_done = false;
+            }
+        }
+        is_done
+    })
+}
+
+/// Performs the `member update` that a waiting node prints.
+fn maybe_confirm(fleet: &mut Fleet<'_>, node: usize) {
+    let id = fleet.world.hosts.at(node).id;
+    let url = fleet.at(node).url.clone();
+    let command = format!("member update {:x} --peer-urls {url}", id.0);
+    let Some(process) = fleet.process(node) else { return };
+    if process.startup.problems().iter().any(|it| it.remedy.contains(&command))
+        && process.startup.confirm_move(id, &[url])
+    {
+        fleet.log(node, "confirm its move");
+        fleet.world.counts.confirmed_moves += 1;
+        process::poll(fleet, node);
+    }
+}
+
+/// Ends all faults, and requires the first cluster to become whole without a command.
+pub(super) fn settle(fleet: &mut Fleet<'_>) -> Verdict {
+    heal(fleet);
+    let homes = fleet.homes.clone();
+    until(fleet, "all members vote, and know each other's addresses", |fleet| {
+        for node in &homes {
+            process::start(fleet, *node);
+            take_own_line(fleet, *node);
+        }
+        homes.iter().all(|node| knows_all(fleet, *node))
+    })?;
+    fleet.ledger.identity = homes.iter().find_map(|it| fleet.identity(*it));
+    await_service(fleet, &homes)
+}
+
+/// A server that its peers have added as a learner asks for the vote that its `zoo.cfg` gives it.
+fn take_own_line(fleet: &mut Fleet<'_>, node: usize) {
+    let id = fleet.world.hosts.at(node).id;
+    let position = node % fleet.params.members;
+    if fleet
+        .lane(node)
+        .and_then(|it| it.metadata())
+        .is_some_and(|it| it.has_role(id, Role::Learner))
+        && let Some(own) = fleet.process(node).and_then(|it| it.settings.servers.get(position))
+    {
+        let change = Reconfiguration {
+            version: None,
+            joining: vec![own.clone()],
+            leaving: Leaving::These(Vec::new()),
+        };
+        calls::request_as_node(fleet, node, MemberChange::Reconfigure(change));
+    }
+}
+
+fn knows_all(fleet: &Fleet<'_>, node: usize) -> bool {
+    let Some(lane) = fleet.lane(node).filter(|it| it.may_vote() && !it.is_healing()) else {
+        return false;
+    };
+    let Some(metadata) = lane.metadata() else { return false };
+    let members = metadata.shown_members();
+    let is_known = |home: &usize| {
+        let id = fleet.world.hosts.at(*home).id;
+        let votes = |group| {
+            lane.members(group).is_some_and(|it| it.votes(id) && it.voters().len() == members.len())
+        };
+        members.iter().any(|it| {
+            it.id == id
+                && it.role == Role::Voter
+                && it.has_started()
+                && it.peer_urls.contains(&fleet.at(*home).url)
+        }) && lane.incarnation(id).is_some()
+            && votes(GroupId::METADATA)
+            && votes(GroupId::DEFAULT)
+    };
+    metadata.identity().is_some_and(|own| fleet.ledger.identity.is_none_or(|it| it == own))
+        && members.len() == fleet.homes.len()
+        && fleet.homes.iter().all(is_known)
+}

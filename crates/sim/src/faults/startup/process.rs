@@ -1,0 +1,299 @@
+//! Drives the start and the lane of one process, as the server's runtime does.
+
+use super::calls::{self, Call};
+use super::checks;
+use super::dialects::{self, Settings};
+use super::fleet::{Fleet, Phase, Timer};
+use super::links::{self, Remote};
+use super::routes::Reach;
+use crate::hardware::disk::{Crash, Moment};
+use crate::record::name;
+use crate::record::trace::Traced;
+use base::{GroupId, Index, NodeId, Time};
+use core::time::Duration;
+use node::event::{self, Class, Event, Halt, Peer};
+use node::lane::boot::Origin;
+use node::peer::hello::Hello;
+use startup::{Action, Directory, Plan, Record, Startup, View};
+use std::collections::BTreeMap;
+
+/// The longest write of a record.
+pub(super) const STORE_TIME_MAX: Duration = Duration::from_millis(40);
+
+/// How far the wall clocks of two starts may differ.
+const WALL_SKEW_MS: u64 = 20_000;
+
+/// How a process ends.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Stop {
+    /// It stores its record first.
+    Orderly,
+    Kill,
+    /// Its address falls silent too.
+    Power,
+}
+
+/// A running program.
+#[derive(Debug)]
+pub(super) struct Process {
+    pub(super) phase: Phase,
+    pub(super) startup: Startup,
+    pub(super) settings: Settings,
+    /// That of its lane, while one runs.
+    pub(super) origin: Option<Origin>,
+    /// The peers as the lane has named them.
+    pub(super) peers: Vec<Peer>,
+    pub(super) remotes: BTreeMap<NodeId, Remote>,
+    /// The record that is being written.
+    storing: Option<Record>,
+    viewed_at: Time,
+    viewed_index: Option<Index>,
+}
+
+impl Process {
+    /// Its ids are 0 while it runs no lane.
+    pub(super) fn hello(&self, to: NodeId) -> Hello {
+        let origin = self.origin.as_ref();
+        Hello {
+            cluster: origin.map(|it| it.cluster).unwrap_or_default(),
+            node: origin.map(|it| it.node).unwrap_or_default(),
+            incarnation: origin.map(|it| it.incarnation).unwrap_or_default(),
+            to,
+            class: Class::Urgent,
+            registered: None,
+            introduces: origin.is_some(),
+        }
+    }
+}
+
+/// Starts a process, unless one runs.
+pub(super) fn start(fleet: &mut Fleet<'_>, node: usize) {
+    if fleet.phase(node).is_some() {
+        return;
+    }
+    let position = node % fleet.params.members;
+    let url = fleet.at(node).url.clone();
+    let mut file = fleet.at(node).file.clone();
+    file.splice(position..=position, [url.clone()]);
+    fleet.log(node, &format!("start it at {url}"));
+    let is_first = fleet.ledger.identity.is_none();
+    let settings =
+        dialects::settings(fleet.params, fleet.world.params.protocol, &file, position, is_first);
+    let host = fleet.world.hosts.at_mut(node);
+    host.wiped = false;
+    host.disk.reopen();
+    host.options.name.clone_from(&settings.config.name);
+    host.options.members.clone_from(&settings.config.founders);
+    host.options.servers.clone_from(&settings.servers);
+    host.options.listed_as = None;
+    host.options.joining = None;
+    host.options.quorums = None;
+    let record = Record::decode(&fleet.at(node).record);
+    let directory = Directory { origin: fleet.origin(node), record, is_former: false };
+    let wall_ms =
+        fleet.world.now().since(Time::ZERO).as_millis() as u64 + fleet.prng.below(WALL_SKEW_MS);
+    let own = startup::Process { nonce: fleet.prng.next(), wall_ms };
+    fleet.at_mut(node).process = Some(Process {
+        phase: Phase { node, number: fleet.world.number() },
+        startup: Startup::new(settings.config.clone(), directory, own, fleet.clock(node)),
+        settings,
+        origin: None,
+        peers: Vec::new(),
+        remotes: BTreeMap::new(),
+        storing: None,
+        viewed_at: Time::ZERO,
+        viewed_index: None,
+    });
+    fleet.at_mut(node).end = None;
+    fleet.routes.set(&url, node, Reach::Process(node));
+    fleet.world.counts.restarts += 1;
+    poll(fleet, node);
+}
+
+/// Ends the process, if one runs.
+pub(super) fn stop(fleet: &mut Fleet<'_>, node: usize, how: Stop) {
+    let Some(process) = fleet.at_mut(node).process.take() else { return };
+    fleet.log(node, &format!("stops: {how:?}"));
+    if how == Stop::Orderly && process.origin.is_some() {
+        fleet.at_mut(node).record = process.startup.record().encode();
+    } else if let Some(record) = process.storing.filter(|_| fleet.prng.chance(1, 2)) {
+        fleet.at_mut(node).record = record.encode();
+    }
+    let crash = if how == Stop::Power { Crash::Power } else { Crash::Kill };
+    fleet.world.faults().crash(node, crash, Moment::Now);
+    let url = fleet.at(node).url.clone();
+    fleet.routes.set(&url, node, if how == Stop::Power { Reach::Silent } else { Reach::Refused });
+    checks::on_stopped(fleet, node);
+}
+
+/// Gives the start an input. The caller then calls [`poll`].
+pub(super) fn input<T>(
+    fleet: &mut Fleet<'_>,
+    node: usize,
+    input: impl FnOnce(&mut Startup, Time) -> T,
+) -> Option<T> {
+    let now = fleet.clock(node);
+    Some(input(&mut fleet.process(node)?.startup, now))
+}
+
+/// Performs what the start asks for now.
+pub(super) fn poll(fleet: &mut Fleet<'_>, node: usize) {
+    let Some(phase) = fleet.phase(node) else { return };
+    for action in input(fleet, node, Startup::poll).unwrap_or_default() {
+        perform(fleet, phase, action);
+    }
+    checks::check_fence(fleet, node);
+}
+
+fn perform(fleet: &mut Fleet<'_>, phase: Phase, action: Action) {
+    if !fleet.runs(phase) {
+        return;
+    }
+    let node = phase.node;
+    match action {
+        Action::Resolve => calls::send(fleet, phase, Call::Resolve),
+        Action::Ask { url, question } => {
+            let asked = fleet.clock(node);
+            calls::send(fleet, phase, Call::Ask { url, asked, question });
+        }
+        Action::List(url) => calls::send(fleet, phase, Call::Seed { url, adds: false }),
+        Action::Add(url) => calls::send(fleet, phase, Call::Seed { url, adds: true }),
+        Action::Store(record) => {
+            fleet.process(node).expect("it runs").storing = Some(record);
+            let time = fleet.prng.span(Duration::ZERO, STORE_TIME_MAX);
+            fleet.world.set_timer(time, Timer::Stored(phase));
+        }
+        Action::Clear(it) => fleet.world.deliver(node, Event::Clearance(it.into())),
+        Action::Redial => links::relocate(fleet, node),
+        Action::Log(line) => fleet.log(node, &line),
+        Action::Boot(plan) => boot(fleet, node, plan),
+        Action::End(end) => {
+            fleet.log(node, &format!("ends: {end:?}"));
+            checks::on_end(fleet, node, &end);
+            stop(fleet, node, Stop::Orderly);
+            fleet.at_mut(node).end = Some(end);
+        }
+    }
+}
+
+/// Ends the write of the record, or the process.
+pub(super) fn finish_store(fleet: &mut Fleet<'_>, node: usize) {
+    let machine = fleet.at_mut(node);
+    let crashes = machine.stores_left == Some(0);
+    machine.stores_left = machine.stores_left.and_then(|it| it.checked_sub(1));
+    if crashes {
+        fleet.world.counts.in_sync += 1;
+        fleet.log(node, "crashes while it writes its record");
+        stop(fleet, node, Stop::Power);
+    } else if let Some(process) = &mut machine.process
+        && let Some(record) = process.storing.take()
+    {
+        machine.record = record.encode();
+        process.startup.on_stored(true);
+    }
+}
+
+fn boot(fleet: &mut Fleet<'_>, node: usize, plan: Plan) {
+    let phase = Phase { node, number: fleet.world.number() };
+    let machine = fleet.at_mut(node);
+    let limit = machine.boot_limit.take();
+    let process = machine.process.as_mut().expect("it runs");
+    process.phase = phase;
+    process.remotes.clear();
+    if process.origin.take().is_some() {
+        machine.record = process.startup.record().encode();
+    }
+    let known_peers = process.startup.known_peers();
+    fleet.world.faults().crash(node, Crash::Kill, Moment::Now);
+    let options = &mut fleet.world.hosts.at_mut(node).options;
+    options.known_peers = known_peers;
+    match plan {
+        Plan::AsConfigured => {}
+        Plan::At(_) => unreachable!("no file has a wildcard"),
+        Plan::Found { members, listed_as } => {
+            options.members = members;
+            options.listed_as = Some(listed_as);
+        }
+        Plan::Join { joining, .. } => options.joining = Some(joining),
+    }
+    fleet.world.start(node, limit);
+    match fleet.origin(node).filter(|_| fleet.lane(node).is_some()) {
+        Some(origin) => clear(fleet, phase, origin),
+        None => stop(fleet, node, Stop::Kill),
+    }
+}
+
+/// Shows a new lane to the start. As in the server, the first records are written before the lane has a turn.
+fn clear(fleet: &mut Fleet<'_>, phase: Phase, origin: Origin) {
+    let node = phase.node;
+    let role = if origin.has_joined { "joiner" } else { "founder" };
+    fleet.log(node, &format!("boots as the {role} {} of {}", origin.node, origin.cluster));
+    let now = fleet.clock(node);
+    let mut out = Vec::new();
+    let mut process = fleet.at_mut(node).process.take().expect("it runs");
+    let host = fleet.world.hosts.at_mut(node);
+    process.peers = origin.members.iter().filter(|it| it.id != origin.node).cloned().collect();
+    process.origin = Some(origin.clone());
+    process.startup.on_booted(now, origin, host.lane.as_mut().expect("it has booted"), &mut out);
+    fleet.at_mut(node).process = Some(process);
+    let mut later = vec![Action::Redial];
+    while let Some(actions) = input(fleet, node, Startup::poll).filter(|it| !it.is_empty()) {
+        for action in actions {
+            let Some(lane) = &mut fleet.world.hosts.at_mut(node).lane else { return };
+            match action {
+                Action::Store(record) => {
+                    fleet.process(node).expect("it runs").storing = Some(record);
+                    finish_store(fleet, node);
+                }
+                Action::Clear(it) => lane.step(now, Event::Clearance(it.into()), &mut out),
+                other => later.push(other),
+            }
+        }
+    }
+    if fleet.runs(phase) {
+        fleet.world.pass_to_script(node, out);
+    }
+    for action in later {
+        perform(fleet, phase, action);
+    }
+}
+
+/// Performs what the world has left of a turn.
+pub(super) fn on_turn(fleet: &mut Fleet<'_>, node: usize, actions: Vec<event::Action>) {
+    let now = fleet.clock(node);
+    let Some(lane) = fleet.lane(node) else { return };
+    let applied = lane.applied(GroupId::METADATA);
+    let is_due =
+        |it: &Process| now.since(it.viewed_at) >= View::INTERVAL || it.viewed_index != applied;
+    let mut has_input = fleet.at(node).process.as_ref().is_some_and(is_due);
+    if has_input {
+        let view = View::of(lane, now);
+        let process = fleet.process(node).expect("it runs");
+        process.viewed_at = now;
+        process.viewed_index = applied;
+        process.startup.on_view(now, view);
+    }
+    checks::after_turn(fleet, node);
+    for action in actions {
+        has_input |= matches!(action, event::Action::Halt(_));
+        let process = fleet.process(node).expect("it runs");
+        match action {
+            event::Action::Send { to, frame, .. } => links::send(fleet, node, to, frame),
+            event::Action::Peers(peers) => {
+                process.peers = peers;
+                links::relocate(fleet, node);
+            }
+            event::Action::Halt(Halt::Rejoin(joining)) => process.startup.on_replaced(*joining),
+            event::Action::Halt(Halt::Removed) => process.startup.on_removed(),
+            event::Action::Halt(why) => fleet.fail("halt", node, &format!("stopped: {why:?}")),
+            event::Action::Note(note) => fleet
+                .world
+                .trace(Traced::Note, &[node as u64], || format!("note  {} {note:?}", name(node))),
+            // A connection resumes as soon as its cut ends, so none needs a standby.
+            _ => {}
+        }
+    }
+    if has_input {
+        poll(fleet, node);
+    }
+}

@@ -6,7 +6,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::codec::Reader;
-use base::{ClusterId, ClusterIdentity, Incarnation, NodeId};
+use base::{ClusterId, ClusterIdentity, Incarnation, Index, NodeId};
 use bytes::Bytes;
 use core::time::Duration;
 use metadata::version::Version;
@@ -123,6 +123,8 @@ pub(crate) struct Claim {
     pub(crate) arrived: Progress,
     /// Whether its own metadata has that address.
     pub(crate) is_recorded: bool,
+    /// How far that metadata is applied, at the least.
+    pub(crate) applied: Index,
     /// Whether it waits to be admitted there.
     pub(crate) is_moving: bool,
 }
@@ -179,6 +181,7 @@ model::record!(Claim {
     address,
     arrived,
     is_recorded,
+    applied,
     is_moving
 });
 model::record!(Address { urls, since });

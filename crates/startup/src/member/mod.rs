@@ -151,6 +151,7 @@ impl Node {
             address: Address { urls, since: own.map_or(0, |it| it.since) },
             arrived: cx.record.arrived,
             is_recorded: own.is_none_or(|it| it.moved_to.is_empty()),
+            applied: cx.record.applied,
             is_moving: cx.record.standing.is_fenced(),
         };
         Introduction {

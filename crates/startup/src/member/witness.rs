@@ -156,7 +156,7 @@ impl Witness {
         }
         if !claim.is_moving {
             if !seen.is_reserved_against(urls, cx.now) {
-                follow(cx, claim.node, &claim.address, !claim.is_recorded);
+                follow_claim(cx, claim);
             }
             return Verdict::NoObjection;
         }
@@ -207,7 +207,7 @@ impl Witness {
             seen.reservation = None;
             cx.is_dirty = true;
         }
-        follow(cx, claim.node, &claim.address, !claim.is_recorded);
+        follow_claim(cx, claim);
         Ok(())
     }
 
@@ -259,6 +259,12 @@ fn objection(known: &KnownMember, claim: &Claim) -> Option<Verdict> {
 fn is_behind(own: Progress, remembered: Progress) -> bool {
     let is_behind = own.lsn < remembered.lsn || own.start > 0 && own.start < remembered.start;
     mutant!(StaleCopyAdmitted, is_behind, false)
+}
+
+/// A node that catches up passes through the earlier addresses of its peers, and would lose them there.
+fn follow_claim(cx: &mut Context, claim: &Claim) {
+    let is_unrecorded = !claim.is_recorded || claim.applied > cx.record.applied;
+    follow(cx, claim.node, &claim.address, is_unrecorded);
 }
 
 /// Dials a member at this address from now on, unless a later one is known.

@@ -448,7 +448,7 @@ impl Startup {
     }
 
     fn clear_lane(&mut self) {
-        let Some(node) = &self.node else { return };
+        let Some(node) = &mut self.node else { return };
         let record = &self.cx.record;
         // After a crash, a record that still said `Moving` would be older than what the peers have heard.
         let is_unstored = self.clearance.is_fenced && self.is_storing && node.start < record.start;
@@ -462,6 +462,7 @@ impl Startup {
                 .map(|it| it.moved_to.clone())
                 .unwrap_or_default(),
         };
+        node.is_fenced = clearance.is_fenced;
         if clearance == self.clearance {
             return;
         }

@@ -40,6 +40,8 @@ pub(crate) struct Node {
     /// The number of the last start that is durable.
     pub(crate) start: u64,
     pub(crate) is_removed: bool,
+    /// Whether its lane is still fenced. After an admission that lasts until the record is stored.
+    pub(crate) is_fenced: bool,
     witness: Witness,
     moving: Option<Move>,
     booted: Time,
@@ -56,6 +58,7 @@ impl Node {
             view: view.clone(),
             start: cx.record.start,
             is_removed: false,
+            is_fenced: true,
             witness: Witness::default(),
             moving: None,
             booted: cx.now,
@@ -152,7 +155,9 @@ impl Node {
             arrived: cx.record.arrived,
             is_recorded: own.is_none_or(|it| it.moved_to.is_empty()),
             applied: cx.record.applied,
-            is_moving: cx.record.standing.is_fenced(),
+            // A peer that knew a number which a crash then undid would refuse the next move.
+            is_moving: cx.record.standing.is_fenced()
+                || self.is_fenced && own.is_some_and(|it| it.since > self.start),
         };
         Introduction {
             process: cx.process.nonce,

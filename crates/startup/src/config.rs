@@ -110,7 +110,10 @@ pub struct Seed {
 
 impl Config {
     pub(crate) fn is_called(&self, name: &str) -> bool {
-        self.name == name || self.listed_as.as_deref() == Some(name)
+        // A collected founder is listed under its address until it has told its name, also one that was emptied since.
+        let is_address = self.policy.permission.collects()
+            && self.peer_urls.iter().any(|url| address_of(url) == name);
+        is_address || self.name == name || self.listed_as.as_deref() == Some(name)
     }
 
     /// The id that a cluster with majorities gets from these founders.

@@ -446,7 +446,6 @@ fn boot(cx: &mut Context, plan: Plan) {
 
 fn found(cx: &mut Context, urls: &[String]) {
     let listed_as = String::from(address_of(&cx.config.peer_urls.concat()));
-    cx.config.listed_as = Some(listed_as.clone());
     boot(cx, Plan::Found { members: founders::members_at(urls), listed_as });
 }
 

@@ -15,8 +15,9 @@ use alloc::vec::Vec;
 use base::{ClusterId, Time, mutant};
 use core::time::Duration;
 use founders::Founders;
+use metadata::bootstrap::Bootstrap;
 use model::servers::is_wildcard;
-use node::event::Member;
+use node::event::{Joining, Member};
 use node::lane::boot::Origin;
 use node::peer::hello::Hello;
 
@@ -310,7 +311,30 @@ impl Search {
         };
         if is_own && !self.is_adding {
             self.on_heard(cx);
-            boot(cx, Plan::Join { joining, token: Some(token.clone()) });
+            self.join(cx, joining, Some(token.clone()));
+        }
+    }
+
+    /// No log names the first voters. So a founder that its cluster has never seen boots with their list, or it would never
+    /// vote. It has heard of that cluster, and so founds none.
+    fn join(&self, cx: &mut Context, joining: Joining, token: Option<String>) {
+        let Joining { cluster, me, members, .. } = &joining;
+        let is_unseen = matches!(self.past, Past::Nothing)
+            && cx.record.standing == Standing::Joining
+            && members.iter().any(|it| it.id == *me && it.client_urls.is_empty());
+        let urls = Vec::from_iter(members.iter().flat_map(|it| it.peer_urls.clone()));
+        let collects = cx.config.policy.permission.collects();
+        let list = if collects { founders::members_at(&urls) } else { cx.config.founders.clone() };
+        let are_founders =
+            Bootstrap::new(&cx.config.token, cx.config.protocol, &list).is_ok_and(|first| {
+                first.cluster() == *cluster && members.iter().all(|it| first.voters.contains(it.id))
+            });
+        if !is_unseen || !are_founders || list.len() == 1 {
+            boot(cx, Plan::Join { joining, token });
+        } else if collects {
+            found(cx, &urls);
+        } else {
+            boot(cx, Plan::AsConfigured);
         }
     }
 
@@ -350,7 +374,7 @@ impl Search {
             match place::find(&cx.config, roster, endpoint) {
                 Err(why) => return fail(cx, &why),
                 Ok(_) if self.accepted_by != Some(roster.cluster) => {}
-                Ok(Some(joining)) => return boot(cx, Plan::Join { joining, token: None }),
+                Ok(Some(joining)) => return self.join(cx, joining, None),
                 Ok(None) => {
                     cx.out.push(Action::Add(endpoint.clone()));
                     self.is_adding = true;

@@ -12,5 +12,6 @@ mod run_id;
 mod seeds;
 mod shards;
 mod size;
+mod startup;
 mod swarm;
 mod zab;

@@ -157,6 +157,10 @@ pub(super) fn after_turn(fleet: &mut Fleet<'_>, node: usize) {
     if *fleet.ledger.disks.entry(disk).or_insert(identity) != identity {
         fleet.fail("startup/mixed", node, "has had another identity on the same disk");
     }
+    // The fenced copy of a lone member elects itself, which nobody sees.
+    if fleet.process(node).is_some_and(|it| it.startup.is_fenced()) {
+        return;
+    }
     let applied = &mut fleet.ledger.clusters.entry(identity).or_default().applied;
     let mut conflict = None;
     fleet.world.hosts.at_mut(node).applied_entries(|group, entry| {

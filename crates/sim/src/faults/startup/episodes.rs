@@ -19,7 +19,10 @@ pub(super) fn found(fleet: &mut Fleet<'_>) -> Verdict {
             disturb(fleet, &homes)?;
         }
         // A loss between the first vote and the registration of the disk cannot be detected.
-        if fleet.prng.chance(1, 4) && !fleet.world.hosts.iter().any(|it| it.disk.votes()) {
+        let has_votes = fleet.world.hosts.iter().any(|it| it.disk.votes());
+        // The others may still begin on the word of the lost disk, and then need a majority without it.
+        let is_spare = fleet.params.founders != 2 && fleet.world.counts.losses == 0;
+        if fleet.prng.chance(1, 4) && !has_votes && is_spare {
             let node = any(fleet, &homes);
             wipe(fleet, node);
         }

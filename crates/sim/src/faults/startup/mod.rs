@@ -1,6 +1,6 @@
 //! The theme `startup`: every process runs the production [`startup::Startup`], and reaches others only by address.
 //!
-//! The `episodes` found a cluster, and empty, move and `copies` copy its members. They act through the `operator`, which lets
+//! The `episodes` found a cluster, and empty and move its members; `copies` copies their disks. Both act through the `operator`, which lets
 //! time pass in the `fleet` of machines. There `process`, `links` and `calls` stand for the server: they perform the actions of
 //! a start, with a configuration from `dialects`, over the `routes`. The `checks` know the truth about each directory.
 

@@ -94,6 +94,10 @@ impl Call {
         Self { is_owner: self.caller == Caller::Anonymous && socket.is_owner().await, ..self }
     }
 
+    pub(crate) const fn is_owner(&self) -> bool {
+        self.is_owner
+    }
+
     /// The same call, for administration that a data model's own ACL has permitted to its caller.
     pub(super) fn permitted_by_acl(self) -> Self {
         Self { is_owner: true, ..self }

@@ -4,7 +4,6 @@ use crate::world::{World, put, range};
 use proto::client::MaintenanceClient;
 use proto::client::WatchClient;
 use proto::etcdserverpb as wire;
-use server::error::ServerError;
 use std::fs;
 use std::time::Instant;
 use tokio::sync::mpsc;

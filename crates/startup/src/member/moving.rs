@@ -185,7 +185,7 @@ impl Move {
         }
         let urls = self.urls.join(",");
         let mut remedy = format!(
-            "trimaran --endpoints {} member update {:x} --peer-urls {urls}",
+            "trimaran --endpoints {} member update {:016x} --peer-urls {urls}",
             cx.config.endpoint, self.me.0
         );
         let why = if self.is_taken() {
@@ -219,7 +219,7 @@ impl Move {
                 }
             };
             format!(
-                "{doubt}. If that stays so, and this is the member's only and newest directory, confirm the move"
+                "{doubt}. If that stays so, and this is the member's only and newest directory, confirm the move on its machine"
             )
         };
         Some(Problem {

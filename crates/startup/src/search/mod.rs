@@ -346,8 +346,8 @@ impl Search {
             SeedOutcome::Listed(_) => self.on_heard(cx),
             SeedOutcome::Unavailable { why, members } => {
                 self.on_failure(cx, &endpoint, why);
-                // A founder that waits for the others has no users, and knows of no member that has run.
-                if members.as_ref().is_none_or(|all| all.iter().any(Member::has_started)) {
+                // A founder that waits for the others has no users, and lists no members yet.
+                if members.as_ref().is_none_or(|all| !all.is_empty()) {
                     self.on_heard(cx);
                 }
             }

@@ -73,12 +73,20 @@ async fn add(args: &MemberAddArgs, context: &ClientContext, out: Out<'_>) -> Res
     write(out, print::added(context.printer()?, name, &response))
 }
 
+/// A hexadecimal word of this length is an id, and no name.
+const FULL_ID_DIGITS: usize = 16;
+
 async fn update(
     args: &MemberUpdateArgs,
     context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    let id = member(&args.words, context).await?;
+    // A member that waits at a new address takes this call without a quorum, which the list of names needs.
+    let id = match &args.words[..] {
+        [word] if word.len() == FULL_ID_DIGITS => number::member(word).ok(),
+        _ => None,
+    };
+    let id = if let Some(id) = id { id } else { member(&args.words, context).await? };
     if args.peer_urls.is_empty() {
         return Err(Failure::arguments("member peer urls not provided"));
     }

@@ -383,8 +383,10 @@ impl Connection {
         }
         self.queue();
         let relay = self.relay_for(share, respond);
-        let is_decisive =
-            administers(request.uri().path()) && !self.shared.dispatcher.gate.requires_users();
+        let dispatcher = &self.shared.dispatcher;
+        let is_decisive = administers(request.uri().path())
+            && (!dispatcher.gate.requires_users()
+                || dispatcher.node_view().starter.machine().waits_at().is_some());
         let socket =
             is_decisive.then(|| self.client.origin.caller_socket(request.headers())).flatten();
         self.slow.push(Box::pin(unconstrained(async move {

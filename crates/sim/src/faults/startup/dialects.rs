@@ -63,6 +63,7 @@ pub(super) fn settings(
     let policy = &mut config.policy;
     policy.has_seeds = !seeds.is_empty();
     policy.listens_first = true;
+    policy.is_advertised = true;
     policy.permission = match dialect {
         Dialect::Listed | Dialect::Signalled if !is_founder => Permission::Never,
         Dialect::Listed | Dialect::Numbered => Permission::Listed,

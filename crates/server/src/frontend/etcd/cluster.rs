@@ -55,14 +55,22 @@ pub(crate) async fn member_update(
     let starter = &dispatcher.node_view().starter;
     if starter.machine().waits_at().is_some() {
         let confirm = async { Ok(starter.input(|it, _| it.confirm_move(NodeId(id), &peer_urls))) };
-        if dispatcher
-            .administer(call, UsersQuery::Administer, "ConfirmMove", &target, confirm)
-            .await?
-        {
-            let list =
-                member_list(dispatcher, call, wire::MemberListRequest { linearizable: false })
-                    .await?;
-            return Ok(wire::MemberUpdateResponse { header: list.header, members: list.members });
+        // A login needs a quorum, and the node's owner could change its files anyway.
+        let is_confirmed = match call.is_owner() {
+            true => confirm.await?,
+            false => {
+                dispatcher
+                    .administer(call, UsersQuery::Administer, "ConfirmMove", &target, confirm)
+                    .await?
+            }
+        };
+        if is_confirmed {
+            tracing::warn!(
+                member = target,
+                "an administrator has confirmed the move of this member"
+            );
+            let header = Some(etcd_api::header(dispatcher.header()));
+            return Ok(wire::MemberUpdateResponse { header, members: Vec::new() });
         }
     }
     if dispatcher.settings.strict_reconfig_check {

@@ -242,8 +242,11 @@ impl Node {
             if question.asks_if_removed.is_some() || self.moving.is_some() {
                 return None;
             }
-            answer.token.clone_from(&self.origin.token);
-            return newcomers::answer(cx, &self.view, question, credential, answer);
+            let change = newcomers::answer(cx, &self.view, question, credential, answer);
+            if answer.id != 0 {
+                answer.token.clone_from(&self.origin.token);
+            }
+            return change;
         };
         if !self.is_of_cluster(cx, &claim)
             || caller.is_some_and(|it| it.process == cx.process.nonce)
@@ -399,6 +402,8 @@ impl Node {
             cx.enter(Standing::Refused(format!(
                 "{url} knows that the member has moved on with another directory"
             )));
+        } else if matches!(report.verdict, Verdict::Superseded | Verdict::Stale) {
+            cx.log(format!("{url} knows another directory of this member, so writes may be lost; try: stop this node, keep both directories, and run `trimaran doctor`"));
         } else if report.verdict == Verdict::Untrusted {
             cx.log(format!("{url} does not accept the certificate for this member's address until its configuration names that"));
         } else if cx.config.peer_urls.iter().all(|it| is_wildcard(it))
@@ -425,6 +430,7 @@ impl Node {
                 self.begin_run(cx);
             }
             Decision::Admit => {
+                cx.log("this member is admitted; if it has left a directory at its old address, delete that".into());
                 cx.record.arrived = self.progress(cx);
                 cx.record.configured.clone_from(&cx.config.peer_urls);
                 self.begin_run(cx);

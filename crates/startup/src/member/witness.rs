@@ -224,7 +224,7 @@ impl Witness {
             let copy = self.members.get(id).and_then(|it| it.copy.as_ref());
             if let Some(Call { urls, .. }) = copy.filter(|it| cx.now.since(it.at) < REPORT_TIME) {
                 problems.push(Problem {
-                    what: format!("a copy of the data directory of {} was started at {}, and refused", known.name, urls.join(",")),
+                    what: format!("a copy of the data directory of {} was started at {}, and this member refuses it", known.name, urls.join(",")),
                     remedy: "stop that process if it still runs, and do not start it on that directory again".into(),
                 });
             }

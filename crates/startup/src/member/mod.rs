@@ -220,10 +220,11 @@ impl Node {
     }
 
     /// Whether a certificate is that of some member, or of an address in the configuration.
-    fn is_trusted(cx: &Context, credential: Credential<'_>) -> bool {
+    fn is_trusted(&self, cx: &Context, credential: Credential<'_>) -> bool {
         let listed = cx.config.policy.listed.iter().flat_map(|it| &it.peer_urls);
         let known = cx.record.members.values().flat_map(|it| it.urls());
-        known.chain(listed).chain(cx.seed_urls()).any(|url| credential(url))
+        let reported = self.moving.iter().flat_map(|it| &it.reported_urls);
+        known.chain(reported).chain(listed).chain(cx.seed_urls()).any(|url| credential(url))
     }
 
     /// Completes the answer. Returns a change of the members that the question asks for.
@@ -266,7 +267,7 @@ impl Node {
         }
         let verdict = self.witness.judge(cx, &claim, credential, self.view.is_current);
         let mut report = Report { verdict, voters: Vec::new(), addresses: BTreeMap::new() };
-        if verdict != Verdict::Untrusted && Self::is_trusted(cx, credential) {
+        if verdict != Verdict::Untrusted && self.is_trusted(cx, credential) {
             cx.meet(&claim.address.urls);
             if self.view.is_current {
                 report.voters = cx.record.voters();
@@ -313,7 +314,7 @@ impl Node {
                 self.witness.on_occupant(cx, url, Some(hello.node));
                 if answer.introduction.as_ref().is_some_and(|it| it.process == cx.process.nonce) {
                     occupant = Occupant::ThisProcess;
-                } else if hello.cluster == self.origin.cluster && Self::is_trusted(cx, credential) {
+                } else if hello.cluster == self.origin.cluster && self.is_trusted(cx, credential) {
                     self.on_answer(cx, url, asked, hello, answer, credential);
                 }
             }
@@ -397,6 +398,8 @@ impl Node {
         if let Some(moving) = &mut self.moving {
             if !report.voters.is_empty() {
                 moving.voters = report.voters;
+                moving.reported_urls =
+                    report.addresses.into_values().flat_map(|it| it.urls).collect();
             }
         } else if self.led.is_none() && report.verdict == Verdict::Superseded {
             cx.enter(Standing::Refused(format!(

@@ -56,6 +56,8 @@ pub(super) struct Move {
     opinions: BTreeMap<NodeId, Opinion>,
     /// Those of the record, or of a peer that follows a leader.
     pub(super) voters: Vec<NodeId>,
+    /// The addresses in the metadata of that peer.
+    pub(super) reported_urls: Vec<String>,
     /// Since when some peer hears another process of this member.
     running_since: Option<Time>,
     pub(super) is_confirmed: bool,
@@ -70,6 +72,7 @@ impl Move {
             occupants: BTreeMap::new(),
             opinions: BTreeMap::new(),
             voters: cx.record.voters(),
+            reported_urls: Vec::new(),
             running_since: None,
             is_confirmed: false,
         }

@@ -24,7 +24,7 @@ pub enum Action {
     List(String),
     /// Add this node there, for [`crate::Startup::on_added`].
     Add(String),
-    /// Write the record durably, and call [`crate::Startup::on_stored`].
+    /// Write this record or a later one durably, and call [`crate::Startup::on_stored`].
     Store(Record),
     /// Pass this to the lane.
     Clear(Clearance),

@@ -4,7 +4,7 @@ use crate::config::ServerConfig;
 use crate::error::ServerError;
 use crate::os::{clock, record};
 use base::Time;
-use startup::{Process, Record, Startup};
+use startup::{Process, Startup};
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
@@ -45,10 +45,11 @@ impl Starter {
         result
     }
 
-    /// Writes a record, and returns whether it is durable. It blocks.
-    pub(crate) fn store(&self, record: &Record) -> bool {
+    /// Writes the record as it is now, so that no write undoes a later one, and returns whether it is durable. It blocks.
+    pub(crate) fn store(&self) -> bool {
         let data_dir = self.data_dir.lock().unwrap_or_else(PoisonError::into_inner);
-        let stored = record::store(&data_dir, record);
+        let newest = self.machine().record().clone();
+        let stored = record::store(&data_dir, &newest);
         stored
             .inspect_err(|why| warn!(%why, "cannot store the addresses of the members; retrying"))
             .is_ok()

@@ -380,8 +380,7 @@ impl Server {
             // Clients that remain after the grace period are disconnected.
             let _ = runtime.block_on(async { tokio::time::timeout(GRACE, services).await });
         }
-        let record = self.starter.machine().record().clone();
-        self.starter.store(&record);
+        self.starter.store();
     }
 }
 
@@ -415,16 +414,18 @@ fn clear(
     let origin = origin_in(&config.data_dir).ok_or_else(unreadable)?;
     let mut out = Vec::new();
     let mut start_actions = Vec::new();
-    let mut machine = starter.machine();
-    machine.on_booted(clock::now(), origin, &mut lane, &mut out);
+    starter.machine().on_booted(clock::now(), origin, &mut lane, &mut out);
     loop {
-        let actions = machine.poll(clock::now());
+        let actions = starter.machine().poll(clock::now());
         if actions.is_empty() {
             return Ok(ClearedLane { lane, out, start_actions });
         }
         for action in actions {
             match action {
-                startup::Action::Store(record) => machine.on_stored(starter.store(&record)),
+                startup::Action::Store(_) => {
+                    let is_durable = starter.store();
+                    starter.machine().on_stored(is_durable);
+                }
                 startup::Action::Clear(it) => {
                     lane.step(clock::now(), Event::Clearance(it.into()), &mut out)
                 }

@@ -107,8 +107,8 @@ impl StartDriver {
                 .as_ref()?
                 .inbox
                 .push(InboxItem::Event(Event::Clearance(clearance.into()))),
-            Action::Store(record) => drop(spawn_blocking(move || {
-                let is_durable = starter.store(&record);
+            Action::Store(_) => drop(spawn_blocking(move || {
+                let is_durable = starter.store();
                 starter.input(|it, _| it.on_stored(is_durable));
             })),
             Action::Resolve => {

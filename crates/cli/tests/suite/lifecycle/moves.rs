@@ -1,13 +1,14 @@
-//! The steps in which servers change their addresses and keep their disks.
+//! The steps in which servers change their addresses and keep their disks. A lone server does not move here, so
+//! that a short run reaches a cluster of several.
 
 use super::fleet::{Fleet, Move, Step, VOTERS_MAX};
 
 pub(crate) const ONE: Step =
-    Step { name: "move one", voters: 1..=VOTERS_MAX, weight: 2, run: move_one };
+    Step { name: "move one", voters: 2..=VOTERS_MAX, weight: 2, run: move_one };
 pub(crate) const SWAP: Step =
     Step { name: "swap addresses", voters: 2..=VOTERS_MAX, weight: 1, run: swap };
 pub(crate) const ALL: Step =
-    Step { name: "move all", voters: 1..=VOTERS_MAX, weight: 1, run: move_all };
+    Step { name: "move all", voters: 2..=VOTERS_MAX, weight: 1, run: move_all };
 
 fn move_one(fleet: &mut Fleet) {
     let moves = [Move { server: fleet.pick_voter(), ip: fleet.new_ip() }];

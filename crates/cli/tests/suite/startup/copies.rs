@@ -53,7 +53,7 @@ fn copies_of_all_disks_are_refused_and_reported_beside_the_running_cluster() {
     for server in ALL {
         assert_refused(&mut copies, server);
     }
-    wait_for_doctor(&fleet, 1, &[], "a copy of");
+    wait_for_doctor(&fleet, 1, "a copy of");
     assert_serves(&fleet);
     assert_eq!(members(&fleet), before);
 }
@@ -70,7 +70,7 @@ fn a_stale_copy_is_refused_at_every_start_and_its_member_can_still_move() {
     fleet.start_until_ready(&[1, 2]);
     copies.start(3);
     assert_refused(&mut copies, 3);
-    wait_for_doctor(&fleet, 1, &[], "a copy of");
+    wait_for_doctor(&fleet, 1, "a copy of");
 
     fleet.change_ip(3);
     fleet.start(3);

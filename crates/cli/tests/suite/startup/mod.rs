@@ -76,10 +76,10 @@ fn wait_until_logged(fleet: &Fleet, server: usize, part: &str) {
     });
 }
 
-/// Repeats `doctor` with these flags until it prints `part`, and returns that output.
-fn wait_for_doctor(fleet: &Fleet, at: usize, flags: &[&str], part: &str) -> String {
+/// Repeats `doctor` until it prints `part`, and returns that output.
+fn wait_for_doctor(fleet: &Fleet, at: usize, part: &str) -> String {
     fleet.retry(&format!("doctor says {part:?} at n{at}"), || {
-        let output = run(&[&["--endpoints", &fleet.client_url(at), "doctor"], flags].concat());
+        let output = run(&["--endpoints", &fleet.client_url(at), "doctor"]);
         let report = output.out + &output.err;
         if report.contains(part) { Ok(report) } else { Err(report) }
     })

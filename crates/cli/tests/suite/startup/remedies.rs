@@ -3,49 +3,47 @@
 use super::{
     assert_serves, stop_all, three_servers, wait_for_doctor, wait_until_logged, wait_until_recorded,
 };
-use crate::harness::{Output, run};
+use crate::harness::network::{Network, in_namespaces};
+use crate::harness::{Output, command, output, program, without_our_words};
 use crate::lifecycle::fleet::{Dialect, Fleet};
 use crate::lifecycle::{consul, etcd, trimaran, zookeeper};
 use rustix::process::Signal;
+use std::process::Command;
 
-const AS_ROOT: &str = "--user=root:secret";
-
-/// The command with this verb, which the first server's log and `doctor` must both advise.
-fn wait_for_remedy(fleet: &Fleet, flags: &[&str], verb: &str) -> String {
-    wait_until_logged(fleet, 1, verb);
-    let remedy = find_command(&wait_for_doctor(fleet, 1, flags, verb), verb);
-    assert_eq!(find_command(&fleet.log(1), verb), remedy);
+/// The command that contains `part`, which the first server's log and `doctor` must both advise.
+fn wait_for_remedy(fleet: &Fleet, part: &str) -> String {
+    wait_until_logged(fleet, 1, part);
+    let remedy = find_command(&wait_for_doctor(fleet, 1, part), part);
+    assert_eq!(find_command(&fleet.log(1), part), remedy);
     remedy
 }
 
 /// A command follows `try: `, and ends with its line, with its field of the log or at a semicolon. Returns its arguments.
-fn find_command(text: &str, verb: &str) -> String {
+fn find_command(text: &str, part: &str) -> String {
     for line in text.lines() {
         let Some((_, advice)) = line.split_once("try: ") else { continue };
         for clause in advice.split([';', '"']) {
             if let Some((_, arguments)) = clause.split_once("trimaran ")
-                && arguments.contains(verb)
+                && arguments.contains(part)
             {
                 return arguments.trim().to_owned();
             }
         }
     }
-    panic!("no command with {verb:?} is advised:\n{text}");
+    panic!("no command with {part:?} is advised:\n{text}");
 }
 
-fn perform(remedy: &str, flags: &[&str]) -> Output {
+fn perform(program: Command, remedy: &str) -> Output {
     let words = shlex::split(remedy).expect("a shell can read it");
-    run(&Vec::from_iter(words.iter().map(String::as_str).chain(flags.iter().copied())))
+    output(program, &Vec::from_iter(words.iter().map(String::as_str)))
 }
 
-/// The third server is lost and the first one moves. The second is down meanwhile, and its flags have the old address.
-fn move_without_a_witness(fleet: &mut Fleet) {
+/// The third server is lost and the first one stops. The second is down meanwhile, so it has not watched either end.
+fn stop_without_a_witness(fleet: &mut Fleet) {
     for server in [2, 1, 3] {
         fleet.stop(server, Signal::TERM);
     }
     fleet.start(2);
-    fleet.change_ip(1);
-    fleet.start(1);
     fleet.destroy(3);
 }
 
@@ -58,30 +56,47 @@ fn assert_first_waits(fleet: &Fleet) {
 #[ignore = "long"]
 fn a_moved_node_without_a_witness_waits_for_the_member_update_that_it_prints() {
     let mut fleet = three_servers("no-witness", &etcd::DIALECT);
-    move_without_a_witness(&mut fleet);
-    let remedy = wait_for_remedy(&fleet, &[], "member update");
+    stop_without_a_witness(&mut fleet);
+    fleet.change_ip(1);
+    fleet.start(1);
+    let remedy = wait_for_remedy(&fleet, "member update");
     assert_first_waits(&fleet);
-    perform(&remedy, &[]).ok();
+    perform(command(), &remedy).ok();
     assert_serves(&fleet);
     wait_until_recorded(&fleet);
 }
 
+/// A login needs a quorum, so `doctor` cannot help here.
 #[test]
-#[ignore = "long"]
-fn with_authentication_only_an_administrator_admits_a_waiting_node() {
-    let mut fleet = three_servers("no-witness-users", &etcd::DIALECT);
-    for line in ["user add root:secret", "user add guest:secret", "auth enable"] {
-        trimaran::attempt(&fleet, 1, line).expect(line);
-    }
-    move_without_a_witness(&mut fleet);
-    let remedy = wait_for_remedy(&fleet, &[AS_ROOT], "member update");
-    for flags in [&[][..], &["--user=root:wrong"], &["--user=guest:secret"]] {
-        let refusal = perform(&remedy, flags);
-        assert_ne!(refusal.code, Some(0), "{flags:?}: {refusal:?}");
-    }
-    assert_first_waits(&fleet);
-    perform(&remedy, &[AS_ROOT]).ok();
-    trimaran::call(&fleet, 1, &format!("{AS_ROOT} put key value"));
+#[ignore = "needs network namespaces"]
+fn with_authentication_the_printed_member_update_works_only_on_the_nodes_machine() {
+    in_namespaces("", |_| {
+        let _network = Network::new(3);
+        let mut fleet = Fleet::new("no-witness-users", &etcd::DIALECT);
+        fleet.is_in_network = true;
+        fleet.found(3);
+        let on_its_machine = || {
+            let mut command = without_our_words(Network::at(1));
+            command.arg(program());
+            command
+        };
+        for line in ["user add root:secret", "auth enable"] {
+            perform(on_its_machine(), &format!("--endpoints {} {line}", fleet.client_url(1))).ok();
+        }
+        stop_without_a_witness(&mut fleet);
+        let url = format!("http://{}:8400", fleet.ip(1));
+        let mut moved = etcd::with_identity(etcd::own_server(&fleet, 1), &fleet, 1);
+        moved.args(["--listen-peer-urls", &url, "--initial-advertise-peer-urls", &url]);
+        fleet.start_with(1, moved);
+        wait_until_logged(&fleet, 1, "member update");
+        let remedy = find_command(&fleet.log(1), "member update");
+
+        let refusal = perform(command(), &remedy);
+        assert_eq!(refusal.code, Some(1), "{refusal:?}");
+        assert_first_waits(&fleet);
+        perform(on_its_machine(), &remedy).ok();
+        trimaran::call(&fleet, 1, "--user=root:secret put key value");
+    });
 }
 
 #[test]
@@ -104,10 +119,10 @@ fn shrink_to_one(name: &str, dialect: &'static Dialect) {
     // The start line becomes that of a lone founder.
     fleet.is_founded = false;
     fleet.start(1);
-    let remedy = wait_for_remedy(&fleet, &[], "unsafe-recover");
+    let remedy = wait_for_remedy(&fleet, "--in-place");
     assert_first_waits(&fleet);
     fleet.stop(1, Signal::INT);
-    perform(&remedy, &[]).ok();
+    perform(command(), &remedy).ok();
     fleet.start(1);
     assert_serves(&fleet);
 }

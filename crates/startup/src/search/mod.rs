@@ -57,6 +57,8 @@ pub(crate) struct Search {
     /// Why the node has not joined, and since when a member refuses it.
     failure: String,
     refused_since: Option<Time>,
+    /// The time from the first refusal to the last.
+    refused_for: Duration,
 }
 
 impl Search {
@@ -71,6 +73,7 @@ impl Search {
             is_adding: false,
             failure: "no member has answered".into(),
             refused_since: None,
+            refused_for: Duration::ZERO,
         }
     }
 
@@ -198,8 +201,8 @@ impl Search {
         self.new_servers.remove(url);
         match outcome {
             Outcome::Answered { hello, answer } => self.on_answer(cx, url, hello, answer),
-            Outcome::Rejected(why) => self.on_refusal(cx, url, why),
-            Outcome::Silent(why) => self.on_failure(cx, url, why),
+            // A busy peer hangs up on a slow handshake too.
+            Outcome::Rejected(why) | Outcome::Silent(why) => self.on_failure(cx, url, why),
             Outcome::Vacant => self.on_failure(cx, url, "connection refused"),
         }
     }
@@ -224,7 +227,7 @@ impl Search {
         // A node that has yet to add itself is no member, and is told so.
         if !cx.config.policy.has_seeds || self.roster().is_some() {
             self.failure = format!("{url}: {why}");
-            self.refused_since.get_or_insert(cx.now);
+            self.refused_for = cx.now.since(*self.refused_since.get_or_insert(cx.now));
         }
     }
 
@@ -398,9 +401,7 @@ impl Search {
                        printed, or --join HOST:PORT with the client address of a member";
             fail(cx, why);
         } else if matches!(policy.permission, Permission::Never | Permission::OnSignal) {
-            let is_refused =
-                self.refused_since.is_some_and(|it| cx.now.since(it) >= REFUSAL_TIMEOUT);
-            if is_refused || waited >= JOIN_TIMEOUT {
+            if self.refused_for >= REFUSAL_TIMEOUT || waited >= JOIN_TIMEOUT {
                 fail(cx, &self.failure);
             }
         } else if cx.record.standing == Standing::Joining && waited >= REFUSAL_TIMEOUT {

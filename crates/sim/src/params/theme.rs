@@ -1,7 +1,7 @@
 //! Adapts the drawn parameters to a theme.
 
 use super::impatient::{self, ImpatientParams};
-use super::{Params, TcpParams, Theme, ms, one_of, some};
+use super::{Dialect, Params, StartupParams, TcpParams, Theme, ms, one_of, some};
 use base::prng::Prng;
 use core::time::Duration;
 use node::lane::boot::RepairPolicy;
@@ -326,5 +326,26 @@ impl Params {
         self.faults.new_leader_isolations = one_of(prng, &[0, 2_000, 8_000]);
         self.faults.figure8 = one_of(prng, &[0, 5_000]);
         self.faults.cut = self.election * 4;
+    }
+
+    /// No random faults. The timing is the server's default, because the times of a start are constants.
+    fn draw_startup(&mut self, prng: &mut Prng) {
+        use Dialect::{Expected, Invited, Listed, Numbered, Signalled};
+        self.heartbeat = ms(100);
+        self.election = ms(1_000);
+        self.request_timeout = ms(3_000);
+        self.quiet();
+        self.faults.notice = 0;
+        let members = one_of(prng, &[1, 2, 3, 3, 3, 3, 3, 3, 4, 5]);
+        let dialect = one_of(prng, &[Listed, Listed, Signalled, Numbered, Expected, Invited]);
+        let founders = match dialect {
+            Listed | Signalled => one_of(prng, &[1, 1, members.min(2), members, members]),
+            Numbered => one_of(prng, &[members / 2 + 1, members]),
+            Expected => members,
+            Invited => one_of(prng, &[1, members]),
+        };
+        self.nodes = 2 * members;
+        self.startup =
+            Some(StartupParams { dialect, members, founders, episodes: prng.between(3, 6) });
     }
 }

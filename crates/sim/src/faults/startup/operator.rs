@@ -186,7 +186,7 @@ pub(super) fn await_service(fleet: &mut Fleet<'_>, nodes: &[usize]) -> Verdict {
 fn maybe_confirm(fleet: &mut Fleet<'_>, node: usize) {
     let id = fleet.world.hosts.at(node).id;
     let url = fleet.at(node).url.clone();
-    let command = format!("member update {:x} --peer-urls {url}", id.0);
+    let command = format!("member update {:016x} --peer-urls {url}", id.0);
     let Some(process) = fleet.process(node) else { return };
     if process.startup.problems().iter().any(|it| it.remedy.contains(&command))
         && process.startup.confirm_move(id, &[url])

@@ -349,8 +349,11 @@ impl Search {
             SeedOutcome::Listed(_) => self.on_heard(cx),
             SeedOutcome::Unavailable { why, members } => {
                 self.on_failure(cx, &endpoint, why);
-                // A founder that waits for the others has no users, and lists no members yet.
-                if members.as_ref().is_none_or(|all| !all.is_empty()) {
+                // A founder that waits for the others has no users, and its members have published nothing.
+                if members
+                    .as_ref()
+                    .is_none_or(|all| all.iter().any(|it| !it.client_urls.is_empty()))
+                {
                     self.on_heard(cx);
                 }
             }

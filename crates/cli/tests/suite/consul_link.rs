@@ -161,7 +161,7 @@ fn servers_that_all_name_one_of_them_form_a_cluster_and_are_replaced_by_leaving(
     assert!(dir.join("127.56.9.1/trimaran.removed").exists());
     second.wait_for_count("/v1/status/peers", 3);
     let again = consul(&dir, "agent -server -bootstrap -data-dir 127.56.9.1 -bind 127.56.9.5");
-    assert!(again.err.contains("a new server needs a cluster"), "{again:?}");
+    assert!(again.err.contains("do not take this server back"), "{again:?}");
 
     leave(&second).ok();
     assert_eq!(second.process.wait(), Some(0));
@@ -369,7 +369,6 @@ fn what_cannot_be_made_safe_is_refused_with_a_remedy() {
     write(&dir, "tls.hcl", "verify_incoming = true");
     let server = "agent -server -data-dir d -bind 127.56.7.1";
     for (line, part) in [
-        (server.to_owned(), "a new server needs a cluster"),
         (
             format!("{server} -bootstrap-expect 1 -join 127.56.7.1 -join 127.56.7.2"),
             "they name 2, not the 1",

@@ -390,6 +390,11 @@ impl Search {
             }
         } else if self.may_found(cx) {
             self.maybe_found(cx);
+        } else if matches!(self.past, Past::Removed(_))
+            && cx.config.policy.permission.collects()
+            && !cx.config.policy.has_seeds
+        {
+            fail(cx, "its former peers do not take this server back\n  try: -retry-join HOST");
         }
         if matches!(self.past, Past::Nothing) && cx.decision.is_none() {
             self.maybe_give_up(cx);
@@ -451,9 +456,8 @@ impl Search {
                     Founders::Refuse(why) => cx.end(End::NoCluster(why)),
                 }
             }
-            Permission::Invited if !policy.has_seeds => cx.end(End::NoCluster(
-                "a new server needs a cluster\n  try: -retry-join HOST to join one, or -bootstrap-expect N to start one".into(),
-            )),
+            Permission::Invited if !policy.has_seeds => cx.log(
+"waiting for a server with bootstrap_expect to call; try: -retry-join HOST to join a cluster, or -bootstrap-expect N to start one".into()),
             Permission::OnSignal | Permission::Never | Permission::Invited => {}
         }
     }

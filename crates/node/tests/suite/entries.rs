@@ -228,6 +228,7 @@ fn golden_entries_of_the_metadata_are_unchanged() {
         Change::Arrive(Member { role: Role::Standby, ..Member::new(node, "a".into(), urls()) }),
         Change::Followed { node, since: Index(4) },
         Change::Retire { node, kept: 3 },
+        Change::Moved { node, peer_urls: urls() },
         Change::Promote(node),
         Change::Demote(node),
         Change::Confirm(vec![server.clone()]),

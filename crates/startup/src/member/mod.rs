@@ -314,7 +314,8 @@ impl Node {
                 self.witness.on_occupant(cx, url, Some(hello.node));
                 if answer.introduction.as_ref().is_some_and(|it| it.process == cx.process.nonce) {
                     occupant = Occupant::ThisProcess;
-                } else if hello.cluster == self.origin.cluster && self.is_trusted(cx, credential) {
+                } else if self.is_trusted(cx, credential) {
+                    answer.introduction.iter().for_each(|it| cx.learn(&it.contacts));
                     self.on_answer(cx, url, asked, hello, answer, credential);
                 }
             }
@@ -329,7 +330,7 @@ impl Node {
         }
     }
 
-    /// Handles the answer of another process with the id of this cluster.
+    /// Handles the answer of another process.
     fn on_answer(
         &mut self,
         cx: &mut Context,
@@ -342,7 +343,10 @@ impl Node {
         let claim = answer.introduction.as_ref().and_then(Introduction::claim);
         let has_other_disk =
             cx.record.members.get(&hello.node).is_some_and(|it| !it.has_disk(hello.incarnation));
-        if has_other_disk || claim.as_ref().is_some_and(|it| !self.is_of_cluster(cx, it)) {
+        if hello.cluster != self.origin.cluster
+            || has_other_disk
+            || claim.as_ref().is_some_and(|it| !self.is_of_cluster(cx, it))
+        {
             return;
         }
         let is_moving = claim.as_ref().is_some_and(|it| it.is_moving);
@@ -383,9 +387,6 @@ impl Node {
     }
 
     fn on_report(&mut self, cx: &mut Context, url: &str, report: Report, answer: &Answer) {
-        if let Some(other) = &answer.introduction {
-            cx.learn(&other.contacts);
-        }
         for (id, address) in report.addresses.iter().filter(|(id, _)| **id != self.origin.node) {
             match cx.record.members.get(id) {
                 Some(known) if known.since < address.since => {
@@ -471,7 +472,8 @@ impl Node {
         let mut problems = self.witness.problems(cx);
         match self.too_few_configured(cx) {
             Some(problem) => problems.push(problem),
-            None => problems.extend(self.moving.as_ref().and_then(|it| it.problem(cx))),
+            None => problems
+                .extend(self.moving.as_ref().and_then(|it| it.problem(cx, self.view.may_vote))),
         }
         let is_cut_off =
             self.moving.is_none() && self.led.is_none() && self.leaderless_for(cx) >= EXPLAIN_AFTER;

@@ -182,7 +182,7 @@ impl Move {
     }
 
     /// Why the node still waits, once that is unusual.
-    pub(super) fn problem(&self, cx: &Context) -> Option<Problem> {
+    pub(super) fn problem(&self, cx: &Context, may_vote: bool) -> Option<Problem> {
         if cx.now.since(self.began) <= SILENCE {
             return None;
         }
@@ -194,6 +194,12 @@ impl Move {
         let why = if self.is_taken() {
             remedy = "correct the address that this member advertises".into();
             "another node answers there".into()
+        } else if !may_vote {
+            let name = &cx.config.name;
+            remedy = format!(
+                "at another member: trimaran member update {name} --peer-urls {urls}; then start this node with an empty directory"
+            );
+            "it has moved before it had got its vote".into()
         } else if let Some(peer) =
             self.who_says(cx, Verdict::Running).or_else(|| self.who_says(cx, Verdict::Reserved))
         {

@@ -87,6 +87,8 @@ impl Search {
             }
             // If servers that collect passed addresses on, several of them would make lists.
             (Past::Nothing, Permission::Invited) => own.contacts = cx.met(),
+            // Members that have moved may know only this address.
+            _ if !self.callers.is_empty() => own.contacts = cx.met(),
             _ => {}
         }
         own
@@ -187,7 +189,7 @@ impl Search {
             if !self.may_belong_to(cx, claim.cluster) {
                 return;
             }
-            cx.learn(urls);
+            cx.meet(urls);
             self.on_called_by(cx, claim.cluster);
             if let Some(url) = urls.first().filter(|url| cx.contacts().contains(*url)) {
                 self.callers.entry(url.clone()).or_insert(false);

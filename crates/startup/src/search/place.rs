@@ -47,7 +47,7 @@ fn taken(Member { id, name, .. }: &Member, what: &str, endpoint: &str) -> String
     format!(
         "member {name:?} has this node's {what} and has already been started\n  \
          try: trimaran --endpoints {endpoint} member remove {:x}, if it is permanently lost; otherwise another \
-         --name and address for this node",
+         name and address for this node",
         id.0
     )
 }

@@ -224,11 +224,13 @@ impl Move {
             let doubt = match self.unverified(cx) {
                 Some(url) => format!("a process with other certificates runs at {url}"),
                 None => {
-                    format!("it needs the word of {missing} that its directory is no outdated copy")
+                    format!(
+                        "it needs the word of {missing} that its directory is no outdated copy. If they have moved too, name their new addresses in its configuration"
+                    )
                 }
             };
             format!(
-                "{doubt}. If that stays so, and this is the member's only and newest directory, confirm the move on its machine"
+                "{doubt}. If nothing helps, and this is the member's only and newest directory, confirm the move on its machine"
             )
         };
         Some(Problem {

@@ -67,7 +67,12 @@ fn no_write_is_lost_or_doubled_while_shards_and_protocols_change_and_nodes_are_k
         .collect();
 
     let mut interrupted = 0;
-    for change in ["--shards=8", "--shards=3", "--protocol=zab", "--protocol=paxos"] {
+    let changes = ["--shards=8", "--shards=3", "--protocol=zab", "--protocol=paxos"];
+    for (done, change) in changes.repeat(5).into_iter().enumerate() {
+        // On a busy machine all kills of a round may come too late.
+        if interrupted > 0 && done % changes.len() == 0 {
+            break;
+        }
         let victim = cluster.leader().name;
         let mut set = command();
         set.args(["--endpoints", &all, "keyspace", "set", "orders", change]);

@@ -1,52 +1,18 @@
 //! Carries the questions of a start, and its calls at the client addresses of seeds.
 
 use super::checks;
-use super::fleet::{Fleet, Phase, Timer};
+use super::fleet::{Call, Fleet, Pending, Phase};
 use super::process::{input, poll};
 use super::routes::Reach;
+use super::sockets::{send, send_after};
 use crate::workload::generate::of_cluster;
-use base::{ClusterIdentity, NodeId, RequestId, Time};
+use base::{NodeId, RequestId, Time};
 use core::time::Duration;
 use node::event::{Body, Member, MemberChange, Response, StateQuery};
 use startup::{ASK_TIMEOUT, Lookup, Outcome, Question, Roster, SeedOutcome};
 
 /// How long the client of a joining node waits for a silent seed.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// What the loss of a packet adds to a call, which later ones then overtake.
-const RETRANSMISSION_MAX: Duration = Duration::from_millis(700);
-
-/// A call or its result, on its way. `source` is the cluster of the node that has answered.
-pub(super) enum Call {
-    Resolve,
-    Ask { url: String, asked: Time, question: Question },
-    Answer { url: String, asked: Time, outcome: Outcome, source: Option<ClusterIdentity> },
-    Seed { url: String, adds: bool },
-    SeedReply { url: String, adds: bool, outcome: SeedOutcome, source: Option<ClusterIdentity> },
-}
-
-/// A call that waits for the lane of a seed.
-pub(super) struct Pending {
-    from: Phase,
-    seed: Phase,
-    url: String,
-    adds: bool,
-    /// The cluster as the seed knew it without a quorum.
-    known: Roster,
-    source: Option<ClusterIdentity>,
-}
-
-/// Sends a call of the process `from`, or a result to it.
-pub(super) fn send(fleet: &mut Fleet<'_>, from: Phase, call: Call) {
-    let mut time = fleet.latency() * 2;
-    if fleet.prng.chance(1, 30) {
-        time += fleet.prng.span(Duration::ZERO, RETRANSMISSION_MAX);
-    }
-    send_after(fleet, time, from, call);
-}
-
-fn send_after(fleet: &mut Fleet<'_>, time: Duration, from: Phase, call: Call) {
-    fleet.world.set_timer(time, Timer::Call { from, call: call.into() });
-}
 
 /// A call or a result arrives.
 pub(super) fn on_call(fleet: &mut Fleet<'_>, from: Phase, call: Call) {
@@ -127,13 +93,20 @@ fn call_seed(fleet: &mut Fleet<'_>, from: Phase, url: String, adds: bool) {
     if let Reach::Process(to) = reach
         && let Some(metadata) = fleet.lane(to).and_then(|it| it.metadata())
     {
-        let known = Roster {
+        let mut known = Roster {
             cluster: fleet.world.hosts.at(to).cluster,
             protocol: fleet.world.params.protocol,
             version: metadata.version(),
             members: metadata.shown_members(),
         };
-        let source = metadata.identity().filter(|_| known.members.iter().any(Member::has_started));
+        let source = metadata
+            .identity()
+            .filter(|_| known.members.iter().any(|it| !it.client_urls.is_empty()));
+        // As the lane does until it has applied the first entry.
+        if known.members.is_empty() {
+            let founders = fleet.origin(to).into_iter().flat_map(|it| it.members);
+            known.members = founders.map(|it| Member::new(it.id, it.name, it.urls)).collect();
+        }
         let peer_urls = vec![fleet.at(from.node).url.clone()];
         let body = if adds {
             Body::ChangeMembers(MemberChange::Join { peer_urls })

@@ -1,77 +1,13 @@
 //! Checks safety, from what was delivered to each node and from what the script has done to its directory.
 
-use super::fleet::Fleet;
-use super::process::STORE_TIME_MAX;
+use super::fleet::{Attempt, Fleet, Operation, Provenance, STORE_TIME_MAX};
 use crate::faults::impatient::stores::{Store, is_acknowledgement, keys_in};
 use crate::record::name;
 use crate::workload::generate::keys_of;
-use base::{ClusterId, ClusterIdentity, GroupId, Incarnation, Index, KeyspaceId, RequestId, Time};
+use base::{ClusterId, ClusterIdentity, KeyspaceId, RequestId, Time};
 use bytes::Bytes;
-use consensus::entry::Entry;
 use node::event::Response;
 use startup::End;
-use std::collections::BTreeMap;
-
-/// What a directory is.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) enum Provenance {
-    /// The only or the newest one of its member. It must not be refused.
-    #[default]
-    Original,
-    /// A copy that can be detected. It must stay fenced.
-    Copy,
-    /// One of two equal ones. Either may go on.
-    Rival,
-}
-
-/// What the script knows of a directory.
-#[derive(Debug, Default)]
-pub(super) struct Truth {
-    pub(super) provenance: Provenance,
-    /// Whether it has become a voter of a cluster that it has founded.
-    pub(super) has_founded: bool,
-    /// When its earlier cluster has first called under an id. With `None` a seed or a peer has named its members.
-    news: BTreeMap<Option<ClusterId>, Time>,
-    /// When the last write and the last read began that it has served.
-    pub(super) written_at: Time,
-    pub(super) read_at: Time,
-}
-
-#[derive(Debug)]
-enum Operation {
-    Write {
-        key: u64,
-    },
-    /// It must find so many of the acknowledged keys.
-    Read {
-        keys: usize,
-    },
-}
-
-#[derive(Debug)]
-struct Attempt {
-    node: usize,
-    identity: ClusterIdentity,
-    began: Time,
-    operation: Operation,
-}
-
-/// What one cluster has done.
-#[derive(Debug, Default)]
-struct Lineage {
-    applied: BTreeMap<GroupId, BTreeMap<Index, Entry>>,
-    acknowledged: Vec<u64>,
-}
-
-/// What all clusters of a run have done. An emptied founder that hears nobody may begin a second one.
-#[derive(Debug, Default)]
-pub(super) struct Ledger {
-    /// That of the first cluster, once it is complete.
-    pub(super) identity: Option<ClusterIdentity>,
-    clusters: BTreeMap<ClusterIdentity, Lineage>,
-    disks: BTreeMap<Incarnation, ClusterIdentity>,
-    attempts: BTreeMap<RequestId, Attempt>,
-}
 
 /// A node has received word of the cluster `source`. A mere call names a `cluster` id, and counts only for that id.
 pub(super) fn on_news(

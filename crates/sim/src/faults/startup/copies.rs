@@ -1,8 +1,7 @@
 //! The episodes in which a member has two directories. They avoid what docs/decisions/0091-addresses.md calls undetectable.
 
-use super::checks::{Provenance, Truth};
 use super::episodes::{disturb, pause};
-use super::fleet::{Fleet, Verdict};
+use super::fleet::{Fleet, Provenance, Truth, Verdict};
 use super::operator::{
     any, await_service, cut, heal, isolate, readdress, shuffled, stop, until, wait, wipe,
 };

@@ -1,9 +1,6 @@
 //! The state of the script: the machines, and what is on its way between them.
 
-use super::calls::{Call, Pending};
-use super::checks::{Ledger, Truth};
-use super::links::Links;
-use super::process::Process;
+use super::dialects::Settings;
 use super::routes::Routes;
 use crate::hardware::host::local;
 use crate::params::StartupParams;
@@ -11,12 +8,15 @@ use crate::record::trace::Traced;
 use crate::record::{Violation, name};
 use crate::world::World;
 use base::prng::Prng;
-use base::{ClusterIdentity, NodeId, RequestId, Time};
+use base::{ClusterId, ClusterIdentity, GroupId, Incarnation, Index, NodeId, RequestId, Time};
 use bytes::Bytes;
+use consensus::entry::Entry;
 use core::time::Duration;
+use node::event::{Class, Peer};
 use node::lane::Lane;
 use node::lane::boot::{IDENTITY_FILE, Origin, origin_in};
-use startup::End;
+use node::peer::hello::Hello;
+use startup::{End, Outcome, Question, Record, Roster, SeedOutcome, Startup};
 use std::collections::BTreeMap;
 
 /// The first violation ends the script.
@@ -154,4 +154,159 @@ impl<'a> Fleet<'a> {
         let what = format!("{} {what}, at {}", name(node), self.world.now());
         self.world.violations.push(Violation::new(checker, what));
     }
+}
+
+/// The longest write of a record.
+pub(super) const STORE_TIME_MAX: Duration = Duration::from_millis(40);
+
+/// A running program.
+#[derive(Debug)]
+pub(super) struct Process {
+    pub(super) phase: Phase,
+    pub(super) startup: Startup,
+    pub(super) settings: Settings,
+    /// That of its lane, while one runs.
+    pub(super) origin: Option<Origin>,
+    /// The peers as the lane has named them.
+    pub(super) peers: Vec<Peer>,
+    pub(super) remotes: BTreeMap<NodeId, Remote>,
+    /// The record that is being written.
+    pub(super) storing: Option<Record>,
+    pub(super) viewed_at: Time,
+    pub(super) viewed_index: Option<Index>,
+}
+
+impl Process {
+    /// Its ids are 0 while it runs no lane.
+    pub(super) fn hello(&self, to: NodeId) -> Hello {
+        let origin = self.origin.as_ref();
+        Hello {
+            cluster: origin.map(|it| it.cluster).unwrap_or_default(),
+            node: origin.map(|it| it.node).unwrap_or_default(),
+            incarnation: origin.map(|it| it.incarnation).unwrap_or_default(),
+            to,
+            class: Class::Urgent,
+            registered: None,
+            introduces: origin.is_some(),
+        }
+    }
+}
+
+/// A call or its result, on its way. `source` is the cluster of the node that has answered.
+pub(super) enum Call {
+    Resolve,
+    Ask { url: String, asked: Time, question: Question },
+    Answer { url: String, asked: Time, outcome: Outcome, source: Option<ClusterIdentity> },
+    Seed { url: String, adds: bool },
+    SeedReply { url: String, adds: bool, outcome: SeedOutcome, source: Option<ClusterIdentity> },
+}
+
+/// A call that waits for the lane of a seed.
+pub(super) struct Pending {
+    pub(super) from: Phase,
+    pub(super) seed: Phase,
+    pub(super) url: String,
+    pub(super) adds: bool,
+    /// The cluster as the seed knew it without a quorum.
+    pub(super) known: Roster,
+    pub(super) source: Option<ClusterIdentity>,
+}
+
+/// What a process has for one peer.
+#[derive(Debug, Default)]
+pub(super) struct Remote {
+    /// `None` for a caller that the lane does not know.
+    pub(super) url: Option<String>,
+    pub(super) registered: Option<Incarnation>,
+    pub(super) outgoing: Option<u64>,
+    /// The disk at the other end of `outgoing`.
+    pub(super) answered: Option<Incarnation>,
+    /// Ascending. A frame on one closes those before it.
+    pub(super) incoming: Vec<u64>,
+    pub(super) reported: Option<bool>,
+    pub(super) next_dial: Time,
+    pub(super) pause: Duration,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Socket {
+    pub(super) phase: Phase,
+    pub(super) url: String,
+    pub(super) hello: Hello,
+}
+
+#[derive(Debug)]
+pub(super) struct Connection {
+    pub(super) caller: Socket,
+    pub(super) callee: Socket,
+    pub(super) latency: Duration,
+    /// The frames that a cut holds back.
+    pub(super) held: Vec<Bytes>,
+    /// When both ends were last in touch.
+    pub(super) alive_at: Time,
+}
+
+/// The connections that are open at one end at least.
+#[derive(Debug, Default)]
+pub(super) struct Links(pub(super) BTreeMap<u64, Connection>);
+
+/// What a directory is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) enum Provenance {
+    /// The only or the newest one of its member. It must not be refused.
+    #[default]
+    Original,
+    /// A copy that can be detected. It must stay fenced.
+    Copy,
+    /// One of two equal ones. Either may go on.
+    Rival,
+}
+
+/// What the script knows of a directory.
+#[derive(Debug, Default)]
+pub(super) struct Truth {
+    pub(super) provenance: Provenance,
+    /// Whether it has become a voter of a cluster that it has founded.
+    pub(super) has_founded: bool,
+    /// When its earlier cluster has first called under an id. With `None` a seed or a peer has named its members.
+    pub(super) news: BTreeMap<Option<ClusterId>, Time>,
+    /// When the last write and the last read began that it has served.
+    pub(super) written_at: Time,
+    pub(super) read_at: Time,
+}
+
+#[derive(Debug)]
+pub(super) enum Operation {
+    Write {
+        key: u64,
+    },
+    /// It must find so many of the acknowledged keys.
+    Read {
+        keys: usize,
+    },
+}
+
+#[derive(Debug)]
+pub(super) struct Attempt {
+    pub(super) node: usize,
+    pub(super) identity: ClusterIdentity,
+    pub(super) began: Time,
+    pub(super) operation: Operation,
+}
+
+/// What one cluster has done.
+#[derive(Debug, Default)]
+pub(super) struct Lineage {
+    pub(super) applied: BTreeMap<GroupId, BTreeMap<Index, Entry>>,
+    pub(super) acknowledged: Vec<u64>,
+}
+
+/// What all clusters of a run have done. An emptied founder that hears nobody may begin a second one.
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    /// That of the first cluster, once it is complete.
+    pub(super) identity: Option<ClusterIdentity>,
+    pub(super) clusters: BTreeMap<ClusterIdentity, Lineage>,
+    pub(super) disks: BTreeMap<Incarnation, ClusterIdentity>,
+    pub(super) attempts: BTreeMap<RequestId, Attempt>,
 }

@@ -3,93 +3,23 @@
 //! As in the server, a connection carries frames only from its caller. One stands for those of all classes.
 
 use super::checks;
-use super::fleet::{Fleet, Phase, Timer};
+use super::fleet::{Connection, Fleet, Phase, Socket, Timer};
 use super::process::{input, poll};
 use super::routes::Reach;
+use super::sockets::{remote, report};
 use crate::record::name;
 use crate::record::trace::Traced;
-use base::{Incarnation, NodeId, Time};
+use base::{NodeId, Time};
 use bytes::Bytes;
 use core::time::Duration;
-use node::event::{Class, Event, Peer};
+use node::event::{Class, Event};
 use node::peer::hello::Hello;
-use std::collections::BTreeMap;
 
 /// The pause between two attempts doubles within these limits.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// After this time the kernel gives up a silent connection.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
-
-/// What a process has for one peer.
-#[derive(Debug, Default)]
-pub(super) struct Remote {
-    /// `None` for a caller that the lane does not know.
-    url: Option<String>,
-    registered: Option<Incarnation>,
-    outgoing: Option<u64>,
-    /// The disk at the other end of `outgoing`.
-    answered: Option<Incarnation>,
-    /// Ascending. A frame on one closes those before it.
-    incoming: Vec<u64>,
-    reported: Option<bool>,
-    next_dial: Time,
-    pause: Duration,
-}
-
-#[derive(Clone, Debug)]
-struct Socket {
-    phase: Phase,
-    url: String,
-    hello: Hello,
-}
-
-#[derive(Debug)]
-struct Connection {
-    caller: Socket,
-    callee: Socket,
-    latency: Duration,
-    /// The frames that a cut holds back.
-    held: Vec<Bytes>,
-    /// When both ends were last in touch.
-    alive_at: Time,
-}
-
-/// The connections that are open at one end at least.
-#[derive(Debug, Default)]
-pub(super) struct Links(BTreeMap<u64, Connection>);
-
-fn remote<'a>(fleet: &'a mut Fleet<'_>, at: Phase, peer: NodeId) -> Option<&'a mut Remote> {
-    fleet.process(at.node).filter(|it| it.phase == at)?.remotes.get_mut(&peer)
-}
-
-/// Tells the lane if a link has changed.
-fn report(fleet: &mut Fleet<'_>, at: Phase, peer: NodeId, up: bool) {
-    let Some(remote) = remote(fleet, at, peer) else { return };
-    let is_whole = remote.outgoing.is_some() && !remote.incoming.is_empty();
-    if up == is_whole && remote.reported.replace(up) != Some(up) {
-        fleet.world.deliver(at.node, Event::Link { peer, up });
-    }
-}
-
-/// Drops the connections of the peers that are gone or elsewhere.
-pub(super) fn relocate(fleet: &mut Fleet<'_>, node: usize) {
-    let Some(process) = fleet.process(node) else { return };
-    let mut before = core::mem::take(&mut process.remotes);
-    for Peer { id, urls, registered, .. } in process.startup.locate(&process.peers) {
-        let url = urls.into_iter().next();
-        let stays = |it: &Remote| {
-            let has_other_disk =
-                registered.zip(it.answered).is_some_and(|(one, other)| one != other);
-            it.url == url && (it.registered == registered || !has_other_disk)
-        };
-        let kept = if before.get(&id).is_some_and(stays) { before.remove(&id) } else { None };
-        process.remotes.insert(id, Remote { url, registered, ..kept.unwrap_or_default() });
-    }
-    for (peer, _) in before.into_iter().filter(|(_, it)| !it.incoming.is_empty()) {
-        fleet.world.deliver(node, Event::Link { peer, up: false });
-    }
-}
 
 /// Notices the ends of connections and of cuts, and dials.
 pub(super) fn on_tick(fleet: &mut Fleet<'_>) {
@@ -213,16 +143,6 @@ fn shake_hands(fleet: &mut Fleet<'_>, from: Phase, peer: NodeId, to: usize) -> O
         .0
         .insert(number, Connection { caller, callee, latency, held: Vec::new(), alive_at });
     Some(())
-}
-
-/// Sends a frame. It is lost without a connection.
-pub(super) fn send(fleet: &mut Fleet<'_>, node: usize, to: NodeId, frame: Bytes) {
-    fleet.world.counts.frames += 1;
-    if let Some(connection) = fleet.process(node).and_then(|it| it.remotes.get(&to)?.outgoing)
-        && let Some(Connection { latency, .. }) = fleet.links.0.get(&connection)
-    {
-        fleet.world.set_timer(*latency, Timer::Frame { connection, frame });
-    }
 }
 
 /// A frame arrives, unless a cut holds it back.

@@ -14,6 +14,7 @@ mod links;
 mod operator;
 mod process;
 mod routes;
+mod sockets;
 
 use crate::params::StartupParams;
 use crate::world::World;

@@ -1,10 +1,9 @@
 //! The means of the episodes: it lets time pass, stops and cuts off machines, and waits until members serve.
 
-use super::checks::{self, Truth};
-use super::fleet::{Fleet, Timer, Verdict};
-use super::process::{self, Stop};
+use super::fleet::{Fleet, Timer, Truth, Verdict};
+use super::process::Stop;
 use super::routes::Reach;
-use super::{calls, links};
+use super::{calls, checks, links, process};
 use crate::record::{Violation, name};
 use crate::world::Observed;
 use base::GroupId;

@@ -1,24 +1,19 @@
 //! Drives the start and the lane of one process, as the server's runtime does.
 
-use super::calls::{self, Call};
-use super::checks;
-use super::dialects::{self, Settings};
-use super::fleet::{Fleet, Phase, Timer};
-use super::links::{self, Remote};
+use super::fleet::{Call, Fleet, Phase, Process, STORE_TIME_MAX, Timer};
 use super::routes::Reach;
+use super::sockets::{relocate, send, send_frame};
+use super::{checks, dialects};
 use crate::hardware::disk::{Crash, Moment};
 use crate::record::name;
 use crate::record::trace::Traced;
-use base::{GroupId, Index, NodeId, Time};
+use base::{GroupId, Time};
 use core::time::Duration;
-use node::event::{self, Class, Event, Halt, Peer};
+use node::event;
+use node::event::{Event, Halt};
 use node::lane::boot::Origin;
-use node::peer::hello::Hello;
 use startup::{Action, Directory, Plan, Record, Startup, View};
 use std::collections::BTreeMap;
-
-/// The longest write of a record.
-pub(super) const STORE_TIME_MAX: Duration = Duration::from_millis(40);
 
 /// How far the wall clocks of two starts may differ.
 const WALL_SKEW_MS: u64 = 20_000;
@@ -31,39 +26,6 @@ pub(super) enum Stop {
     Kill,
     /// Its address falls silent too.
     Power,
-}
-
-/// A running program.
-#[derive(Debug)]
-pub(super) struct Process {
-    pub(super) phase: Phase,
-    pub(super) startup: Startup,
-    pub(super) settings: Settings,
-    /// That of its lane, while one runs.
-    pub(super) origin: Option<Origin>,
-    /// The peers as the lane has named them.
-    pub(super) peers: Vec<Peer>,
-    pub(super) remotes: BTreeMap<NodeId, Remote>,
-    /// The record that is being written.
-    storing: Option<Record>,
-    viewed_at: Time,
-    viewed_index: Option<Index>,
-}
-
-impl Process {
-    /// Its ids are 0 while it runs no lane.
-    pub(super) fn hello(&self, to: NodeId) -> Hello {
-        let origin = self.origin.as_ref();
-        Hello {
-            cluster: origin.map(|it| it.cluster).unwrap_or_default(),
-            node: origin.map(|it| it.node).unwrap_or_default(),
-            incarnation: origin.map(|it| it.incarnation).unwrap_or_default(),
-            to,
-            class: Class::Urgent,
-            registered: None,
-            introduces: origin.is_some(),
-        }
-    }
 }
 
 /// Starts a process, unless one runs.
@@ -151,20 +113,20 @@ fn perform(fleet: &mut Fleet<'_>, phase: Phase, action: Action) {
     }
     let node = phase.node;
     match action {
-        Action::Resolve => calls::send(fleet, phase, Call::Resolve),
+        Action::Resolve => send(fleet, phase, Call::Resolve),
         Action::Ask { url, question } => {
             let asked = fleet.clock(node);
-            calls::send(fleet, phase, Call::Ask { url, asked, question });
+            send(fleet, phase, Call::Ask { url, asked, question });
         }
-        Action::List(url) => calls::send(fleet, phase, Call::Seed { url, adds: false }),
-        Action::Add(url) => calls::send(fleet, phase, Call::Seed { url, adds: true }),
+        Action::List(url) => send(fleet, phase, Call::Seed { url, adds: false }),
+        Action::Add(url) => send(fleet, phase, Call::Seed { url, adds: true }),
         Action::Store(record) => {
             fleet.process(node).expect("it runs").storing = Some(record);
             let time = fleet.prng.span(Duration::ZERO, STORE_TIME_MAX);
             fleet.world.set_timer(time, Timer::Stored(phase));
         }
         Action::Clear(it) => fleet.world.deliver(node, Event::Clearance(it.into())),
-        Action::Redial => links::relocate(fleet, node),
+        Action::Redial => relocate(fleet, node),
         Action::Log(line) => fleet.log(node, &line),
         Action::Boot(plan) => boot(fleet, node, plan),
         Action::End(end) => {
@@ -278,10 +240,10 @@ pub(super) fn on_turn(fleet: &mut Fleet<'_>, node: usize, actions: Vec<event::Ac
         has_input |= matches!(action, event::Action::Halt(_));
         let process = fleet.process(node).expect("it runs");
         match action {
-            event::Action::Send { to, frame, .. } => links::send(fleet, node, to, frame),
+            event::Action::Send { to, frame, .. } => send_frame(fleet, node, to, frame),
             event::Action::Peers(peers) => {
                 process.peers = peers;
-                links::relocate(fleet, node);
+                relocate(fleet, node);
             }
             event::Action::Halt(Halt::Rejoin(joining)) => process.startup.on_replaced(*joining),
             event::Action::Halt(Halt::Removed) => process.startup.on_removed(),

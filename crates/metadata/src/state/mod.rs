@@ -235,11 +235,7 @@ impl Metadata {
                 return None;
             }
             Change::Publish { node, client_urls, supported } => {
-                if self.may_replace_urls(&self.member(node)?.client_urls, &client_urls) {
-                    self.members.get_mut(&node)?.client_urls = client_urls;
-                }
-                self.on_supported(node, supported);
-                return None;
+                return self.publish(node, client_urls, supported);
             }
             Change::Describe { node, name, site } => return self.describe(node, name, site),
             Change::Vote { from, to, after } => {
@@ -312,6 +308,19 @@ impl Metadata {
             self.mark_newcomer(node);
         }
         ChangeOutcome::Joined { node, members: self.shown_members() }
+    }
+
+    fn publish(
+        &mut self,
+        node: NodeId,
+        client_urls: Vec<String>,
+        supported: Supported,
+    ) -> Option<ChangeOutcome> {
+        if self.may_replace_urls(&self.member(node)?.client_urls, &client_urls) {
+            self.members.get_mut(&node)?.client_urls = client_urls;
+        }
+        self.on_supported(node, supported);
+        None
     }
 
     fn describe(&mut self, node: NodeId, name: String, site: Site) -> Option<ChangeOutcome> {

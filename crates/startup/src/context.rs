@@ -120,6 +120,12 @@ impl Context {
         seeds.filter_map(|it| it.endpoint.as_ref()).take(CONTACTS_MAX)
     }
 
+    /// Whether some seed is another server, or may turn out to be one.
+    pub(crate) fn has_other_seeds(&self) -> bool {
+        self.lookup.as_ref().is_none_or(|it| it.unresolved.is_some())
+            || self.endpoints().next().is_some()
+    }
+
     pub(crate) fn seed_urls(&self) -> impl Iterator<Item = &String> {
         self.lookup.iter().flat_map(|it| &it.seeds).map(|it| &it.peer_url).take(CONTACTS_MAX)
     }

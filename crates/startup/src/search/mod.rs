@@ -176,10 +176,7 @@ impl Search {
         match &self.past {
             Past::Removed(origin) | Past::Founder(origin) => origin.cluster == cluster,
             Past::Nothing if policy.permission == Permission::Never => false,
-            Past::Nothing => {
-                cx.lookup.is_some() && cx.endpoints().next().is_none()
-                    || own_cluster(cx) == Some(cluster)
-            }
+            Past::Nothing => !cx.has_other_seeds() || own_cluster(cx) == Some(cluster),
         }
     }
 
@@ -304,7 +301,7 @@ impl Search {
                     && (cx.config.number.is_some() || continues(&origin.token))
             }
             // A quorum at a seed knows better than one peer.
-            Past::Nothing if cx.lookup.is_none() || cx.endpoints().next().is_some() => {
+            Past::Nothing if cx.has_other_seeds() => {
                 let has_heard = policy.permission == Permission::Never || !self.may_found(cx);
                 has_heard && self.have_seeds_answered(cx) && self.roster().is_none()
             }

@@ -145,19 +145,19 @@ impl Node {
     pub(crate) fn introduction(&self, cx: &Context) -> Introduction {
         let own = cx.record.members.get(&self.origin.node);
         let urls = self.waits_at().unwrap_or(self.urls(cx)).to_vec();
+        // A peer that knew a number which a crash then undid would refuse the next move.
+        let is_unstored = self.is_fenced && own.is_some_and(|it| it.since > self.start);
         let claim = Claim {
             cluster: self.origin.cluster,
             identity: cx.record.identity,
             node: self.origin.node,
             incarnation: self.origin.incarnation,
-            progress: self.progress(cx),
+            progress: if is_unstored { cx.record.arrived } else { self.progress(cx) },
             address: Address { urls, since: own.map_or(0, |it| it.since) },
             arrived: cx.record.arrived,
             is_recorded: own.is_none_or(|it| it.moved_to.is_empty()),
             applied: cx.record.applied,
-            // A peer that knew a number which a crash then undid would refuse the next move.
-            is_moving: cx.record.standing.is_fenced()
-                || self.is_fenced && own.is_some_and(|it| it.since > self.start),
+            is_moving: cx.record.standing.is_fenced() || is_unstored,
         };
         Introduction {
             process: cx.process.nonce,
@@ -265,7 +265,8 @@ impl Node {
             }
             return None;
         }
-        let verdict = self.witness.judge(cx, &claim, credential, self.view.is_current);
+        let verdict =
+            self.witness.judge(cx, &claim, caller?.process, credential, self.view.is_current);
         let mut report = Report { verdict, voters: Vec::new(), addresses: BTreeMap::new() };
         if verdict != Verdict::Untrusted && self.is_trusted(cx, credential) {
             cx.meet(&claim.address.urls);
@@ -304,7 +305,14 @@ impl Node {
     ) {
         let mut occupant = Occupant::OtherNode;
         match outcome {
-            Outcome::Silent(_) => return,
+            Outcome::Silent(_) => {
+                if let Some(moving) = &mut self.moving
+                    && moving.occupants.get(url) == Some(&Occupant::OtherNode)
+                {
+                    moving.occupants.remove(url);
+                }
+                return;
+            }
             Outcome::Rejected(_) => occupant = Occupant::Unverified,
             Outcome::Vacant => {
                 occupant = Occupant::Nothing;
@@ -365,7 +373,8 @@ impl Node {
         let mut verdict = Verdict::Unknown;
         if let Some((claim, report)) = claim.zip(unpack::<Report>(&answer.report)) {
             if !is_moving {
-                self.witness.judge(cx, &claim, credential, self.view.is_current);
+                let process = answer.introduction.as_ref().map_or(0, |it| it.process);
+                self.witness.judge(cx, &claim, process, credential, self.view.is_current);
             }
             verdict = report.verdict;
             cx.meet(core::slice::from_ref(url));

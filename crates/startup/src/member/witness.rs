@@ -137,6 +137,7 @@ impl Witness {
         &mut self,
         cx: &mut Context,
         claim: &Claim,
+        process: u64,
         credential: Credential<'_>,
         is_current: bool,
     ) -> Verdict {
@@ -149,6 +150,10 @@ impl Witness {
             return Verdict::Untrusted;
         }
         let seen = self.members.entry(claim.node).or_default();
+        // A question from before its admission may arrive after its link.
+        if claim.is_moving && seen.process == Some(process) && overlap(known.urls(), urls) {
+            return Verdict::NoObjection;
+        }
         let call = Call { urls: urls.clone(), at: cx.now };
         if let Some(verdict) = objection(known, claim) {
             seen.copy = Some(call);

@@ -357,6 +357,16 @@ impl Dispatcher {
         result
     }
 
+    /// Audits administration for which it was enough that the caller owns the node.
+    pub(crate) fn audit_for_owner(&self, call: &Call, verb: &str, target: &str) {
+        if let (_, Some(mut record)) =
+            self.authorization(call, UsersQuery::Administer, verb, target)
+        {
+            record.log_always();
+            record.end(Ok(()));
+        }
+    }
+
     /// The request that checks a permission, and the audit record of the operation.
     fn authorization(
         &self,

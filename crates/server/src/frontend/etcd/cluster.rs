@@ -57,7 +57,10 @@ pub(crate) async fn member_update(
         let confirm = async { Ok(starter.input(|it, _| it.confirm_move(NodeId(id), &peer_urls))) };
         // A login needs a quorum, and the node's owner could change its files anyway.
         let is_confirmed = match call.is_owner() {
-            true => confirm.await?,
+            true => {
+                dispatcher.audit_for_owner(call, "ConfirmMove", &target);
+                confirm.await?
+            }
             false => {
                 dispatcher
                     .administer(call, UsersQuery::Administer, "ConfirmMove", &target, confirm)

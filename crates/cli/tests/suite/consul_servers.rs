@@ -205,7 +205,14 @@ fn of_three_servers_that_are_told_to_leave_together_at_most_one_stops() {
                 Request::new("PUT /v1/agent/leave").send(&address).and_then(Response::read)
             })
         });
-        calls.map(|it| it.join().unwrap().unwrap().status)
+        calls.map(|it| {
+            let Response { status, body, .. } = it.join().unwrap().unwrap();
+            assert!(status == 200 || body.contains("no quorum"), "{status}: {body}");
+            status
+        })
     });
     assert!(statuses.iter().filter(|it| **it == 200).count() <= 1, "{statuses:?}");
+    for (server, _) in servers.iter().zip(statuses).filter(|(_, status)| *status != 200) {
+        server.wait_for_status("PUT /v1/kv/k", 200);
+    }
 }

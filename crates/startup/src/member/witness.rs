@@ -67,6 +67,8 @@ struct Sightings {
     has_left: bool,
     is_displaced: bool,
     reservation: Option<Call>,
+    /// The process that has asked for it, and may still decide to stay where it was.
+    reserved_by: u64,
     copy: Option<Call>,
 }
 
@@ -160,7 +162,7 @@ impl Witness {
             return verdict;
         }
         if !claim.is_moving {
-            if !seen.is_reserved_against(urls, cx.now) {
+            if !seen.is_reserved_against(urls, process, cx.now) {
                 follow_claim(cx, claim);
             }
             return Verdict::NoObjection;
@@ -168,10 +170,11 @@ impl Witness {
         if mutant!(RunningOriginalIgnored, seen.is_heard, false) {
             return Verdict::Running;
         }
-        if seen.is_reserved_against(urls, cx.now) {
+        if seen.is_reserved_against(urls, process, cx.now) {
             return Verdict::Reserved;
         }
         seen.reservation = Some(call);
+        seen.reserved_by = process;
         let has_left = seen.is_displaced || !overlap(&configured, known.urls());
         let is_updated = overlap(known.urls(), urls) && known.since >= claim.address.since;
         if is_updated || overlap(&configured, urls) && has_left {
@@ -203,7 +206,7 @@ impl Witness {
             !is_dialled && known.is_linked && seen.process.is_some_and(|it| it != process);
         if is_second
             || objection(known, claim).is_some()
-            || seen.is_reserved_against(&claim.address.urls, cx.now)
+            || seen.is_reserved_against(&claim.address.urls, process, cx.now)
         {
             return Err(LinkRefusal::OtherProcess);
         }
@@ -239,10 +242,12 @@ impl Witness {
 }
 
 impl Sightings {
-    fn is_reserved_against(&self, urls: &[String], now: Time) -> bool {
-        self.reservation
-            .as_ref()
-            .is_some_and(|it| it.urls != urls && now.since(it.at) < RESERVATION)
+    fn is_reserved_against(&self, urls: &[String], process: u64, now: Time) -> bool {
+        process != self.reserved_by
+            && self
+                .reservation
+                .as_ref()
+                .is_some_and(|it| it.urls != urls && now.since(it.at) < RESERVATION)
     }
 }
 

@@ -209,7 +209,7 @@ impl Startup {
         self.may_be_removed = false;
     }
 
-    /// The write of [`Action::Store`] has ended. A node with a full disk goes on with the record that it had.
+    /// The write of [`Action::Store`] has ended. A node with a full disk goes on with the record that it had, unless it has moved.
     pub fn on_stored(&mut self, is_durable: bool) {
         self.is_storing = false;
         if !is_durable {
@@ -451,7 +451,10 @@ impl Startup {
         let Some(node) = &mut self.node else { return };
         let record = &self.cx.record;
         // After a crash, a record that still said `Moving` would be older than what the peers have heard.
-        let is_unstored = self.clearance.is_fenced && self.is_storing && node.start < record.start;
+        let has_moved =
+            record.members.get(&node.origin.node).is_some_and(|it| it.since == record.start);
+        let is_unstored =
+            self.clearance.is_fenced && (self.is_storing || has_moved) && node.start < record.start;
         let clearance = Clearance {
             is_fenced: record.standing.is_fenced() || is_unstored,
             knows_of_cluster: record.standing == Standing::Joining,

@@ -294,7 +294,14 @@ impl Startup {
             answer.refusal = format!("the peer certificate covers no host in {}", urls.join(","));
             return (answer, None);
         }
-        answer.introduction = Some(self.introduction());
+        let mut own = self.introduction();
+        // Those may be members of a cluster that once had this address, which a new server would take for its own.
+        if question.introduction.as_ref().is_none_or(|it| it.claim().is_none())
+            && self.search.as_ref().is_some_and(Search::has_callers)
+        {
+            own.contacts.clear();
+        }
+        answer.introduction = Some(own);
         if let Some((search, caller)) = self.search.as_mut().zip(question.introduction.as_ref()) {
             search.on_question(&mut self.cx, urls, caller);
         }

@@ -88,10 +88,15 @@ impl Search {
             // If servers that collect passed addresses on, several of them would make lists.
             (Past::Nothing, Permission::Invited) => own.contacts = cx.met(),
             // Members that have moved may know only this address.
-            _ if !self.callers.is_empty() => own.contacts = cx.met(),
+            _ if self.has_callers() => own.contacts = cx.met(),
             _ => {}
         }
         own
+    }
+
+    /// Whether members of some cluster have called.
+    pub(crate) fn has_callers(&self) -> bool {
+        !self.callers.is_empty()
     }
 
     /// Whether the seeds are to be asked.

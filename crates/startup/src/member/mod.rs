@@ -316,6 +316,12 @@ impl Node {
             Outcome::Rejected(_) => occupant = Occupant::Unverified,
             Outcome::Vacant => {
                 occupant = Occupant::Nothing;
+                if self.moving.is_none()
+                    && self.urls(cx).contains(url)
+                    && self.leaderless_for(cx) >= EXPLAIN_AFTER
+                {
+                    cx.log(format!("nothing listens at this member's peer URL {url}; try: advertise an address on which it listens"));
+                }
                 self.witness.on_occupant(cx, url, None);
             }
             Outcome::Answered { hello, answer } => {
@@ -490,7 +496,7 @@ impl Node {
             let urls = cx.config.peer_urls.join(",");
             problems.push(Problem {
                 what: format!("this member is configured for {urls}, but the others look for it at {}", self.urls(cx).join(",")),
-                remedy: format!("start it there; or, if they have a quorum, run at one of them: trimaran member update {:x} --peer-urls {urls}", self.origin.node.0),
+                remedy: format!("start it there; or, if this is its only and newest directory and they have a quorum, run at one of them: trimaran member update {:x} --peer-urls {urls}", self.origin.node.0),
             });
         }
         problems

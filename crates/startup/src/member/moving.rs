@@ -230,7 +230,7 @@ impl Move {
                 }
             };
             format!(
-                "{doubt}. If nothing helps, and this is the member's only and newest directory, confirm the move on its machine"
+                "{doubt}. If nothing helps, and this is the member's only and newest directory, confirm the move on its machine, without a login"
             )
         };
         Some(Problem {

@@ -60,8 +60,8 @@ pub(super) fn answer(
         _ => {
             let urls = urls.join(",");
             answer.refusal = format!(
-                "no member has the peer URL {urls}\n  try: trimaran member add NAME --peer-urls {urls}, and start this node as that says, with an \
-                 empty directory\n  or, if it replaces a member that has lost its disk: trimaran member update NAME --peer-urls {urls}"
+                "no member has the peer URL {urls}\n  try: for a new member, trimaran member add NAME --peer-urls {urls}; for one that \
+                 has lost its disk, trimaran member update NAME --peer-urls {urls}; then start this node with an empty directory"
             );
         }
     }

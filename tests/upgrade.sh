@@ -215,7 +215,7 @@ scene_rolling() {
   expect fails "the cluster version is 2" "$old" $(flags 7) --join "$host.1:2379"
 
   # The old program meets the new version in the log, and then in a checkpoint.
-  for text in "the cluster version is 2" "this release of Trimaran"; do
+  for text in "the cluster version is 2" "was written by a newer version"; do
     stop 3
     before=$(checksum 3)
     expect fails "$text" "$old" $(flags 3)

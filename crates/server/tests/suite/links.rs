@@ -108,9 +108,8 @@ fn client_that_pings_too_often_gets_goaway_too_many_pings() {
         let ping = b"\0\0\x08\x06\0\0\0\0\0anybody?";
         let start = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], settings].concat();
         socket.write_all(&start).await.unwrap();
-        for _ in 0..4 {
-            socket.write_all(ping).await.unwrap();
-        }
+        // One write, because the server's settings would excuse a ping that follows them.
+        socket.write_all(&ping.repeat(4)).await.unwrap();
         let mut said = Vec::new();
         // Whether it ends with a reset depends on what was read before.
         let _ = socket.read_to_end(&mut said).await;

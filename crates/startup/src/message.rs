@@ -154,8 +154,6 @@ pub(crate) enum Verdict {
     Unknown,
     /// It remembers nothing that contradicts the claim.
     NoObjection,
-    /// It has also watched the member end at its old address.
-    SawEnd,
     /// It has no objection, and its metadata or its configuration has the new address.
     Expected,
     /// The certificate does not count for the member.
@@ -187,7 +185,7 @@ model::record!(Claim {
 model::record!(Address { urls, since });
 model::record!(Report { verdict, voters, addresses });
 model::variants! { Verdict {
-    1 => Unknown, 2 => NoObjection, 3 => SawEnd, 4 => Expected, 5 => Untrusted, 6 => Reserved, 7 => Running,
+    1 => Unknown, 2 => NoObjection, 4 => Expected, 5 => Untrusted, 6 => Reserved, 7 => Running,
     8 => Stale, 9 => Superseded, 10 => OldRelease,
 } }
 

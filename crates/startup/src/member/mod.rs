@@ -65,11 +65,8 @@ impl Node {
             led: None,
             offered_url: None,
         };
-        // The metadata may have newer addresses than the record. The links of the last run must stay meanwhile.
-        let standing =
-            core::mem::replace(&mut cx.record.standing, Standing::Moving(Progress::default()));
+        // The metadata may have newer addresses than the record.
         node.on_view(cx, view);
-        cx.record.standing = standing;
         if node.has_moved(cx) {
             node.begin_move(cx, cx.config.peer_urls.clone());
         } else {

@@ -153,9 +153,7 @@ impl Move {
 
     /// The other voters that have not said that they know nothing against this node.
     fn missing(&self) -> Vec<NodeId> {
-        let agrees = |it: &Opinion| {
-            matches!(it.verdict, Verdict::NoObjection | Verdict::SawEnd | Verdict::Expected)
-        };
+        let agrees = |it: &Opinion| matches!(it.verdict, Verdict::NoObjection | Verdict::Expected);
         let others = self.voters.iter().copied().filter(|id| *id != self.me);
         others.filter(|id| !self.opinions.get(id).is_some_and(agrees)).collect()
     }
@@ -167,13 +165,9 @@ impl Move {
         if missing.is_empty() || has_majorities && !is_majority(missing.len()) {
             return true;
         }
-        // A peer that is cut off sees an end too. But without the missing voters the member could not have gone on.
-        let had_lost_them =
-            missing.iter().all(|id| cx.record.members.get(id).is_some_and(|it| !it.is_linked));
         let vouches = |it: &&Opinion| match it.verdict {
             Verdict::Expected => true,
-            Verdict::SawEnd if had_lost_them => true,
-            Verdict::SawEnd | Verdict::NoObjection => mutant!(MoveAdmittedOnSilence, false, true),
+            Verdict::NoObjection => mutant!(MoveAdmittedOnSilence, false, true),
             _ => false,
         };
         is_majority(

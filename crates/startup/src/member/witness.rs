@@ -19,8 +19,6 @@ use node::event::Progress;
 /// For how long a member is reserved for the address of a process that may be admitted. It is twice the time for which
 /// that process counts the answer.
 const RESERVATION: Duration = Duration::from_secs(6);
-/// The longest time without news of an address that counts as watching it: two rounds of questions.
-const GAP_MAX: Duration = Duration::from_secs(1);
 /// For how long a copy is reported. It has ended, so it does not call again.
 const REPORT_TIME: Duration = Duration::from_secs(300);
 
@@ -61,10 +59,7 @@ struct Sightings {
     /// The process that has last answered where the member is dialled.
     process: Option<u64>,
     is_heard: bool,
-    /// Until when it was heard or its address was vacant, without a gap.
-    watched_until: Option<Time>,
-    /// Whether its address was last found vacant, or with another node.
-    has_left: bool,
+    /// Whether another node was last found at its address.
     is_displaced: bool,
     reservation: Option<Call>,
     /// The process that has asked for it, and may still decide to stay where it was.
@@ -76,18 +71,11 @@ struct Sightings {
 #[derive(Debug, Default)]
 pub(super) struct Witness {
     members: BTreeMap<NodeId, Sightings>,
-    last_view: Time,
-    /// After a pause of this process, the heartbeats that it reads may be old.
-    resumed: Time,
 }
 
 impl Witness {
     /// Brings the record up to date.
     pub(super) fn on_view(&mut self, cx: &mut Context, view: &View, me: NodeId) {
-        if cx.now.since(self.last_view) > GAP_MAX && self.last_view > Time::ZERO {
-            self.resumed = cx.now;
-        }
-        self.last_view = cx.now;
         // After a restart or the loss of the log, the record may be ahead of the metadata.
         if view.applied >= cx.record.applied && view.members.iter().any(|it| it.id == me) {
             follow_metadata(cx, view, me);
@@ -99,8 +87,6 @@ impl Witness {
             let was_heard =
                 core::mem::replace(&mut seen.is_heard, link.is_some_and(|it| it.is_heard));
             if seen.is_heard {
-                seen.watched_until = (cx.now.since(self.resumed) > GAP_MAX).then_some(cx.now);
-                seen.has_left = false;
                 seen.is_displaced = false;
             }
             if let Some(progress) = link.and_then(|it| it.progress)
@@ -112,8 +98,7 @@ impl Witness {
                 known.progress = progress;
             }
             let is_linked = link.is_some_and(|it| it.is_linked);
-            // A fenced node keeps the links of its last run, which its admission depends on.
-            if !cx.record.standing.is_fenced() && known.is_linked != is_linked {
+            if known.is_linked != is_linked {
                 known.is_linked = is_linked;
                 cx.is_dirty = true;
             }
@@ -124,12 +109,7 @@ impl Witness {
     pub(super) fn on_occupant(&mut self, cx: &Context, url: &String, occupant: Option<NodeId>) {
         for (id, seen) in &mut self.members {
             if cx.record.members.get(id).is_some_and(|it| it.urls().contains(url)) {
-                seen.has_left = occupant != Some(*id);
-                seen.is_displaced = seen.has_left && occupant.is_some();
-                if seen.has_left && seen.watched_until.is_some_and(|it| cx.now.since(it) <= GAP_MAX)
-                {
-                    seen.watched_until = Some(cx.now);
-                }
+                seen.is_displaced = occupant.is_some_and(|it| it != *id);
             }
         }
     }
@@ -181,9 +161,6 @@ impl Witness {
             Verdict::Expected
         } else if known.progress.start == 0 && claim.progress.start > 0 && !is_current {
             Verdict::Unknown
-        } else if seen.has_left && seen.watched_until.is_some_and(|it| cx.now.since(it) <= GAP_MAX)
-        {
-            Verdict::SawEnd
         } else {
             Verdict::NoObjection
         }

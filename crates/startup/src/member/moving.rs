@@ -60,6 +60,8 @@ pub(super) struct Move {
     pub(super) reported_urls: Vec<String>,
     /// Since when some peer hears another process of this member.
     running_since: Option<Time>,
+    /// Since when enough voters have no objection.
+    proven_since: Option<Time>,
     pub(super) is_confirmed: bool,
 }
 
@@ -74,6 +76,7 @@ impl Move {
             voters: cx.record.voters(),
             reported_urls: Vec::new(),
             running_since: None,
+            proven_since: None,
             is_confirmed: false,
         }
     }
@@ -127,7 +130,12 @@ impl Move {
             return Decision::Wait;
         }
         self.running_since = None;
-        let is_proven = self.unverified(cx).is_none() && self.has_witnesses(cx, has_majorities);
+        let is_proven = self.unverified(cx).is_none() && self.has_witnesses(has_majorities);
+        // When a partition ends, the voter that knows better may answer just after those that suffice.
+        self.proven_since = is_proven.then(|| self.proven_since.unwrap_or(cx.now));
+        let is_proven = self
+            .proven_since
+            .is_some_and(|it| self.missing().is_empty() || cx.now.since(it) >= SILENCE);
         if are_all_tried
             && !self.is_taken()
             && (!may_stay || self.leads_here(&self.urls))
@@ -136,7 +144,11 @@ impl Move {
         {
             return Decision::Admit;
         }
-        if may_stay && is_late { Decision::Stay } else { Decision::Wait }
+        if may_stay && is_late && self.proven_since.is_none() {
+            Decision::Stay
+        } else {
+            Decision::Wait
+        }
     }
 
     /// A stored address at which an original may run, while only copies may have answered.
@@ -158,7 +170,7 @@ impl Move {
         others.filter(|id| !self.opinions.get(id).is_some_and(agrees)).collect()
     }
 
-    fn has_witnesses(&self, cx: &Context, has_majorities: bool) -> bool {
+    fn has_witnesses(&self, has_majorities: bool) -> bool {
         let missing = self.missing();
         let own = usize::from(self.voters.contains(&self.me));
         let is_majority = |others: usize| 2 * (own + others) > self.voters.len();
@@ -177,7 +189,8 @@ impl Move {
 
     /// Why the node still waits, once that is unusual.
     pub(super) fn problem(&self, cx: &Context, may_vote: bool) -> Option<Problem> {
-        if cx.now.since(self.began) <= SILENCE {
+        let is_about_to_serve = self.proven_since.is_some_and(|it| cx.now.since(it) <= SILENCE);
+        if cx.now.since(self.began) <= SILENCE || is_about_to_serve {
             return None;
         }
         let urls = self.urls.join(",");

@@ -274,6 +274,7 @@ fn actions(rows: u64) -> Vec<Action> {
         Action::DeleteToken(Uuid(11)),
         Action::SetPolicy { policy: policy(0), is_update: true },
         Action::DeletePolicy(Uuid(100)),
+        Action::MoveAgents((0..7).map(|it| Node { address: "moved".into(), ..node(it) }).collect()),
         Action::Members(
             (0..7).map(|it| (Node { address: "moved".into(), ..node(it) }, 1)).collect(),
         ),

@@ -446,11 +446,11 @@ fn compare_all(seeds: Range<u64>) {
 
 #[test]
 fn pairs_catalog_and_acls_match_the_reference_model() {
-    compare_all(0..4);
+    compare_all(1..5);
 }
 
 #[test]
 #[ignore = "long"]
 fn pairs_catalog_and_acls_match_the_reference_model_for_many_seeds() {
-    compare_all(4..100);
+    compare_all(0..100);
 }

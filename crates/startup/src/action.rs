@@ -1,16 +1,16 @@
 //! What the driver of a [`crate::Startup`] must do.
 
 use crate::message::Question;
-use crate::record::Record;
+use crate::record::StartRecord;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 use metadata::bootstrap::MemberSpec;
-use node::event::{Clearance, Joining};
+use node::event::{Joining, StartStatus};
 
 /// One thing to do. The driver performs all of a batch in their order, and waits for none.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Action {
+pub enum StartAction {
     /// Resolve the configured names, for [`crate::Startup::on_lookup`].
     Resolve,
     /// Ask at a peer URL, for [`crate::Startup::on_outcome`].
@@ -25,23 +25,23 @@ pub enum Action {
     /// Add this node there, for [`crate::Startup::on_added`].
     Add(String),
     /// Write this record or a later one durably, and call [`crate::Startup::on_stored`].
-    Store(Record),
+    Store(StartRecord),
     /// Pass this to the lane.
-    Clear(Clearance),
+    UpdateLane(StartStatus),
     /// Dial each peer where [`crate::Startup::locate`] says.
     Redial,
     /// Tell the operator.
     Log(String),
     /// Stop the lane if it runs, boot it by this plan, and call [`crate::Startup::on_booted`].
-    Boot(Plan),
+    Boot(BootPlan),
     /// Stop the lane if it runs. This machine does nothing more.
     End(End),
 }
 
 /// How to boot the lane.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Plan {
-    /// From its directory, or else as one of [`crate::Config::founders`].
+pub enum BootPlan {
+    /// From its directory, or else as one of [`crate::StartConfig::founders`].
     AsConfigured,
     /// The same, at the peer URL that another server has for this one.
     At(String),
@@ -79,14 +79,14 @@ pub enum End {
 
 /// Something that an operator should mend.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Problem {
+pub struct StartProblem {
     /// What is wrong.
     pub what: String,
     /// What to do.
     pub remedy: String,
 }
 
-impl fmt::Display for Problem {
+impl fmt::Display for StartProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}; try: {}", self.what, self.remedy)
     }

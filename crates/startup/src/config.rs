@@ -11,7 +11,7 @@ pub const RESTORED_FROM: &str = " from ";
 
 /// The configuration of a start.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Config {
+pub struct StartConfig {
     /// The node's name.
     pub name: String,
     /// Its name among the founders, if that is another one.
@@ -27,7 +27,7 @@ pub struct Config {
     /// The protocol of a cluster that it founds.
     pub protocol: ProtocolKind,
     /// How it finds or founds its cluster.
-    pub policy: Policy,
+    pub policy: StartPolicy,
     /// The client URL of this node, for the commands in remedies.
     pub endpoint: String,
     /// Its data directory, for the same purpose.
@@ -36,13 +36,13 @@ pub struct Config {
 
 /// Where a node looks for its cluster, and what it may do if there is none.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Policy {
+pub struct StartPolicy {
     /// All members that the configuration names, with this node.
     pub listed: Vec<MemberSpec>,
     /// Whether it names client addresses of members, which [`Lookup`] gives.
     pub has_seeds: bool,
     /// Whether the node may found a cluster.
-    pub permission: Permission,
+    pub permission: FoundingPermission,
     /// Whether an earlier cluster may know this address, so that the node listens before it founds one alone.
     pub listens_first: bool,
     /// Whether its peer URLs are given as such, and not taken from its listeners. Only those replace URLs that still work.
@@ -53,8 +53,8 @@ pub struct Policy {
 
 /// Which cluster a node without data may found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Permission {
-    /// That of [`Config::founders`].
+pub enum FoundingPermission {
+    /// That of [`StartConfig::founders`].
     #[default]
     Listed,
     /// The same, while [`Lookup::is_signalled`].
@@ -69,7 +69,7 @@ pub enum Permission {
     Invited,
 }
 
-impl Permission {
+impl FoundingPermission {
     /// Whether the founders are collected, and not listed. Such a node waits for its cluster without a limit.
     pub(crate) const fn collects(self) -> bool {
         matches!(self, Self::Alone | Self::Expected(_) | Self::Invited)
@@ -108,7 +108,7 @@ pub struct Seed {
     pub peer_url: String,
 }
 
-impl Config {
+impl StartConfig {
     pub(crate) fn is_called(&self, name: &str) -> bool {
         // A collected founder is listed under its address until it has told its name, also one that was emptied since.
         let is_address = self.policy.permission.collects()

@@ -1,8 +1,8 @@
 //! What all states of a start share: the configuration, the record, the known addresses and the output.
 
-use crate::action::{Action, End};
-use crate::config::{Config, Lookup};
-use crate::record::{Record, Standing};
+use crate::action::{End, StartAction};
+use crate::config::{Lookup, StartConfig};
+use crate::record::{StartRecord, StartState};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -23,7 +23,7 @@ const LOG_LINES_MAX: usize = 64;
 
 /// What distinguishes one process from all others.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Process {
+pub struct ProcessIdentity {
     /// A random number.
     pub nonce: u64,
     /// The wall clock at its start, in milliseconds. It keeps the numbers of starts rising after the loss of a record.
@@ -31,11 +31,11 @@ pub struct Process {
 }
 
 #[derive(Debug)]
-pub(crate) struct Context {
-    pub(crate) config: Config,
-    pub(crate) process: Process,
+pub(crate) struct StartContext {
+    pub(crate) config: StartConfig,
+    pub(crate) process: ProcessIdentity,
     pub(crate) now: Time,
-    pub(crate) record: Record,
+    pub(crate) record: StartRecord,
     /// Whether the record has changed in a way that must be stored at once.
     pub(crate) is_dirty: bool,
     pub(crate) lookup: Option<Lookup>,
@@ -44,13 +44,18 @@ pub(crate) struct Context {
     /// Those at which a node has answered or called. Only they are passed on, so a dead address is forgotten.
     met: BTreeMap<String, Time>,
     logged: BTreeMap<String, Time>,
-    pub(crate) out: Vec<Action>,
-    /// An [`Action::Boot`] or [`Action::End`], which waits until the record is stored.
-    pub(crate) decision: Option<Action>,
+    pub(crate) out: Vec<StartAction>,
+    /// An [`StartAction::Boot`] or [`StartAction::End`], which waits until the record is stored.
+    pub(crate) decision: Option<StartAction>,
 }
 
-impl Context {
-    pub(crate) const fn new(config: Config, process: Process, record: Record, now: Time) -> Self {
+impl StartContext {
+    pub(crate) const fn new(
+        config: StartConfig,
+        process: ProcessIdentity,
+        record: StartRecord,
+        now: Time,
+    ) -> Self {
         Self {
             config,
             process,
@@ -66,24 +71,24 @@ impl Context {
         }
     }
 
-    pub(crate) fn enter(&mut self, standing: Standing) {
-        match &standing {
-            Standing::Disputed(caller) => self.end(End::Disputed(caller.clone())),
-            Standing::Refused(why) => self.end(End::Refused(why.clone())),
+    pub(crate) fn enter(&mut self, state: StartState) {
+        match &state {
+            StartState::Disputed(caller) => self.end(End::Disputed(caller.clone())),
+            StartState::Refused(why) => self.end(End::Refused(why.clone())),
             _ => {}
         }
-        self.is_dirty |= self.record.standing != standing;
-        self.record.standing = standing;
+        self.is_dirty |= self.record.state != state;
+        self.record.state = state;
     }
 
     pub(crate) fn end(&mut self, end: End) {
-        self.decision = Some(Action::End(end));
+        self.decision = Some(StartAction::End(end));
     }
 
     pub(crate) fn log(&mut self, line: String) {
         if !self.logged.contains_key(&line) && self.logged.len() < LOG_LINES_MAX {
             self.logged.insert(line.clone(), self.now);
-            self.out.push(Action::Log(line));
+            self.out.push(StartAction::Log(line));
         }
     }
 

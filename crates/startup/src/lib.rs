@@ -1,9 +1,9 @@
 //! Decides how a node starts: whether it founds a cluster or joins one, and whether it may run at a new address.
 //!
 //! ```text
-//!   Config, Record --> Startup --> Action: ask, store, boot the lane, clear it, end
+//!   StartConfig, StartRecord --> Startup --> StartAction: ask, store, boot the lane, clear it, end
 //!                       ^   ^
-//!       View of the lane     questions and answers of other nodes
+//!       LaneView of the lane     questions and answers of other nodes
 //! ```
 //!
 //! [`Startup`] is pure, and the server and the simulator drive it. `search` finds a cluster for a node that has none, and `member` keeps a
@@ -22,13 +22,16 @@ mod record;
 mod search;
 mod view;
 
-pub use action::{Action, End, Plan, Problem};
-pub use config::{Config, Lookup, Permission, Policy, RESTORED_FROM, Return, Seed, server_name};
-pub use context::Process;
+pub use action::{BootPlan, End, StartAction, StartProblem};
+pub use config::{
+    FoundingPermission, Lookup, RESTORED_FROM, Return, Seed, StartConfig, StartPolicy, server_name,
+};
+pub use context::ProcessIdentity;
 pub use machine::Startup;
 pub use member::LinkRefusal;
 pub use message::{
-    ASK_TIMEOUT, Answer, Credential, Introduction, Outcome, Question, Roster, SeedOutcome,
+    ASK_TIMEOUT, Answer, AskOutcome, ClusterListing, Credential, Introduction, Question,
+    SeedOutcome,
 };
-pub use record::{Directory, Record, Standing};
-pub use view::View;
+pub use record::{FoundDirectory, StartRecord, StartState};
+pub use view::LaneView;

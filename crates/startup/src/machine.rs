@@ -1,13 +1,15 @@
 //! Passes each input to the state that handles it, and orders the output: nothing is acted on before it is stored.
 
-use crate::action::{Action, End, Plan, Problem};
-use crate::config::{Config, Lookup, Return};
-use crate::context::{Context, Process};
-use crate::member::{LinkRefusal, Node};
-use crate::message::{Answer, Credential, Introduction, Outcome, Question, Roster, SeedOutcome};
-use crate::record::{Directory, KnownMember, Record, Standing};
+use crate::action::{BootPlan, End, StartAction, StartProblem};
+use crate::config::{Lookup, Return, StartConfig};
+use crate::context::{ProcessIdentity, StartContext};
+use crate::member::{LinkRefusal, RunningMember};
+use crate::message::{
+    Answer, AskOutcome, ClusterListing, Credential, Introduction, Question, SeedOutcome,
+};
+use crate::record::{FoundDirectory, KnownMember, StartRecord, StartState};
 use crate::search::{Past, Search};
-use crate::view::View;
+use crate::view::LaneView;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -15,7 +17,7 @@ use alloc::vec::Vec;
 use base::{NodeId, Time};
 use core::time::Duration;
 use model::servers::is_wildcard;
-use node::event::{Clearance, Event, Joining, MemberChange, Peer};
+use node::event::{Event, Joining, MemberChange, Peer, StartStatus};
 use node::lane::Lane;
 use node::lane::boot::Origin;
 use node::peer::hello::Hello;
@@ -30,11 +32,11 @@ const DISPUTE_TIME: Duration = Duration::from_secs(600);
 /// The start of one node. After each input the driver calls [`Self::poll`], and again at [`Self::deadline`].
 #[derive(Debug)]
 pub struct Startup {
-    cx: Context,
+    cx: StartContext,
     /// While the node is no member.
     search: Option<Search>,
     /// While its lane runs.
-    node: Option<Node>,
+    node: Option<RunningMember>,
     /// The node that the directory had before this process.
     found: Option<Origin>,
     began: Time,
@@ -43,11 +45,11 @@ pub struct Startup {
     /// The client addresses at which a call is under way.
     listing: BTreeSet<String>,
     /// The record that was last given to the driver, and when.
-    stored: Record,
+    stored: StartRecord,
     stored_at: Time,
     is_storing: bool,
     /// What the lane was last told.
-    clearance: Clearance,
+    start_status: StartStatus,
     /// Whether the driver has been told to boot or to end.
     has_decided: bool,
     /// The address of a member of an earlier cluster that has called.
@@ -59,11 +61,16 @@ pub struct Startup {
 impl Startup {
     /// The machine of a process that has found this directory.
     #[must_use]
-    pub fn new(config: Config, directory: Directory, process: Process, now: Time) -> Self {
-        let Directory { mut origin, record, is_former } = directory;
+    pub fn new(
+        config: StartConfig,
+        directory: FoundDirectory,
+        process: ProcessIdentity,
+        now: Time,
+    ) -> Self {
+        let FoundDirectory { mut origin, record, is_former } = directory;
         let disk = origin.as_ref().map(|it| it.incarnation);
         let record = record.filter(|it| it.incarnation == disk).unwrap_or_default();
-        let mut cx = Context::new(config, process, record, now);
+        let mut cx = StartContext::new(config, process, record, now);
         cx.lookup = (!cx.config.policy.has_seeds).then(Lookup::default);
         let mut search = None;
         if let Some(mut former) = origin.take_if(|_| is_former) {
@@ -74,9 +81,9 @@ impl Startup {
         } else if origin.is_none() {
             search = Some(Search::new(Past::Nothing, now));
         } else {
-            cx.decision = Some(Action::Boot(Plan::AsConfigured));
+            cx.decision = Some(StartAction::Boot(BootPlan::AsConfigured));
             // A refusal holds for every later start.
-            cx.enter(cx.record.standing.clone());
+            cx.enter(cx.record.state.clone());
         }
         Self {
             search,
@@ -90,7 +97,7 @@ impl Startup {
             stored: cx.record.clone(),
             stored_at: now,
             is_storing: false,
-            clearance: Clearance::default(),
+            start_status: StartStatus::default(),
             has_decided: false,
             disputed_by: None,
             cx,
@@ -99,7 +106,7 @@ impl Startup {
 
     /// The record as it is now. A driver stores it when a lane stops.
     #[must_use]
-    pub const fn record(&self) -> &Record {
+    pub const fn record(&self) -> &StartRecord {
         &self.cx.record
     }
 
@@ -125,19 +132,22 @@ impl Startup {
         self.is_resolving = false;
         self.listing.clear();
         // The lane replays its log at its first event.
-        self.clearance = Clearance { is_fenced: true, ..Clearance::default() };
-        lane.step(now, Event::Clearance(self.clearance.clone().into()), out);
-        let view = View::of(lane, now);
+        self.start_status = StartStatus { is_fenced: true, ..StartStatus::default() };
+        lane.step(now, Event::StartStatus(self.start_status.clone().into()), out);
+        let view = LaneView::of(lane, now);
         if cx.record.incarnation != Some(origin.incarnation) {
-            let standing = match cx.record.standing {
-                _ if origin.has_joined => Standing::Member,
+            let state = match cx.record.state {
+                _ if origin.has_joined => StartState::Member,
                 // The call has come while the lane was booted.
-                Standing::Joining if self.found.is_none() => Standing::Joining,
-                _ if view.may_vote && self.found.is_some() => Standing::Member,
-                _ => Standing::Founding,
+                StartState::Joining if self.found.is_none() => StartState::Joining,
+                _ if view.may_vote && self.found.is_some() => StartState::Member,
+                _ => StartState::Founding,
             };
-            cx.record =
-                Record { incarnation: Some(origin.incarnation), standing, ..Record::default() };
+            cx.record = StartRecord {
+                incarnation: Some(origin.incarnation),
+                state,
+                ..StartRecord::default()
+            };
         }
         if cx.record.members.is_empty() {
             for Peer { id, name, urls, .. } in origin.members.clone() {
@@ -157,13 +167,13 @@ impl Startup {
         }
         self.search = Some(Search::new(Past::Founder(origin.clone()), now));
         self.follow_founding(&origin, &view);
-        let node = self.node.insert(Node::new(&mut self.cx, origin, view));
+        let node = self.node.insert(RunningMember::new(&mut self.cx, origin, view));
         // Links are faster, unless the node has moved.
         self.next_round = if node.waits_at().is_some() { now } else { now + ROUND };
     }
 
     /// Takes a new view of the lane.
-    pub fn on_view(&mut self, now: Time, view: View) {
+    pub fn on_view(&mut self, now: Time, view: LaneView) {
         self.cx.now = now;
         if let Some(mut node) = self.node.take() {
             self.follow_founding(&node.origin, &view);
@@ -172,17 +182,17 @@ impl Startup {
         }
     }
 
-    fn follow_founding(&mut self, origin: &Origin, view: &View) {
+    fn follow_founding(&mut self, origin: &Origin, view: &LaneView) {
         let cx = &mut self.cx;
         let has_grown = view.incarnations.keys().any(|id| !origin.lists(*id));
-        match cx.record.standing {
-            Standing::Founding | Standing::Joining if !view.may_vote => return,
-            Standing::Founding | Standing::Joining => {
+        match cx.record.state {
+            StartState::Founding | StartState::Joining if !view.may_vote => return,
+            StartState::Founding | StartState::Joining => {
                 self.began = cx.now;
-                cx.enter(self.disputed_by.take().map_or(Standing::Founded, Standing::Disputed));
+                cx.enter(self.disputed_by.take().map_or(StartState::Founded, StartState::Disputed));
             }
-            Standing::Founded if has_grown || cx.now.since(self.began) >= DISPUTE_TIME => {
-                cx.enter(Standing::Member)
+            StartState::Founded if has_grown || cx.now.since(self.began) >= DISPUTE_TIME => {
+                cx.enter(StartState::Member)
             }
             _ => {}
         }
@@ -191,7 +201,7 @@ impl Startup {
 
     /// The lane has halted, because its node is to be this member.
     pub fn on_replaced(&mut self, joining: Joining) {
-        self.cx.decision.get_or_insert(Action::Boot(Plan::Join { joining, token: None }));
+        self.cx.decision.get_or_insert(StartAction::Boot(BootPlan::Join { joining, token: None }));
     }
 
     /// The lane has halted, because its member was removed.
@@ -209,17 +219,17 @@ impl Startup {
         self.may_be_removed = false;
     }
 
-    /// The write of [`Action::Store`] has ended. A node with a full disk goes on with the record that it had, unless it has moved.
+    /// The write of [`StartAction::Store`] has ended. A node with a full disk goes on with the record that it had, unless it has moved.
     pub fn on_stored(&mut self, is_durable: bool) {
         self.is_storing = false;
         if !is_durable {
-            self.stored = Record::default();
+            self.stored = StartRecord::default();
         } else if let Some(node) = &mut self.node {
             node.start = self.stored.start;
         }
     }
 
-    /// Takes the result of [`Action::Resolve`].
+    /// Takes the result of [`StartAction::Resolve`].
     pub fn on_lookup(&mut self, now: Time, lookup: Lookup) {
         self.is_resolving = false;
         if self.cx.lookup.replace(lookup).is_none() {
@@ -227,11 +237,11 @@ impl Startup {
         }
     }
 
-    /// Takes the result of [`Action::List`].
+    /// Takes the result of [`StartAction::List`].
     pub fn on_seed(&mut self, now: Time, endpoint: String, outcome: SeedOutcome) {
         self.cx.now = now;
         self.listing.remove(&endpoint);
-        if let SeedOutcome::Listed(Roster { members, .. })
+        if let SeedOutcome::Listed(ClusterListing { members, .. })
         | SeedOutcome::Unavailable { members: Some(members), .. } = &outcome
         {
             members.iter().for_each(|it| self.cx.learn(&it.peer_urls));
@@ -241,7 +251,7 @@ impl Startup {
         }
     }
 
-    /// Takes the result of [`Action::Add`]: the members with this node, if it was added.
+    /// Takes the result of [`StartAction::Add`]: the members with this node, if it was added.
     pub fn on_added(&mut self, now: Time, endpoint: String, outcome: SeedOutcome) {
         self.cx.now = now;
         if let Some(search) = &mut self.search {
@@ -249,13 +259,13 @@ impl Startup {
         }
     }
 
-    /// Takes the result of an [`Action::Ask`] of the time `asked`. Those from before a boot must be dropped.
+    /// Takes the result of an [`StartAction::Ask`] of the time `asked`. Those from before a boot must be dropped.
     pub fn on_outcome(
         &mut self,
         now: Time,
         url: &String,
         asked: Time,
-        outcome: &Outcome,
+        outcome: &AskOutcome,
         credential: Credential<'_>,
     ) {
         self.cx.now = now;
@@ -289,14 +299,14 @@ impl Startup {
         }
         // A member's certificate is judged by the addresses that this node has for it.
         let is_member = self.search.is_none()
-            && question.introduction.as_ref().is_some_and(|it| it.claim().is_some());
+            && question.introduction.as_ref().is_some_and(|it| it.announcement().is_some());
         if !is_member && !urls.iter().any(|url| credential(url)) {
             answer.refusal = format!("the peer certificate covers no host in {}", urls.join(","));
             return (answer, None);
         }
         let mut own = self.introduction();
         // Those may be members of a cluster that once had this address, which a new server would take for its own.
-        if question.introduction.as_ref().is_none_or(|it| it.claim().is_none())
+        if question.introduction.as_ref().is_none_or(|it| it.announcement().is_none())
             && self.search.as_ref().is_some_and(Search::has_callers)
         {
             own.contacts.clear();
@@ -325,7 +335,7 @@ impl Startup {
     /// Whether the node must have no links now.
     #[must_use]
     pub const fn is_fenced(&self) -> bool {
-        self.node.is_none() || self.clearance.is_fenced || self.cx.record.standing.is_fenced()
+        self.node.is_none() || self.start_status.is_fenced || self.cx.record.state.is_fenced()
     }
 
     /// Judges the hello with which a node at the address `from` opens a link.
@@ -343,8 +353,8 @@ impl Startup {
             }
             Some(search) if hello.registered.is_some() => search.on_called_by(cx, hello.cluster),
             None if is_disputed => {
-                if cx.record.standing == Standing::Founded {
-                    cx.enter(Standing::Disputed(from.into()));
+                if cx.record.state == StartState::Founded {
+                    cx.enter(StartState::Disputed(from.into()));
                 }
                 return Err(LinkRefusal::EarlierCluster);
             }
@@ -362,7 +372,7 @@ impl Startup {
         is_dialled: bool,
     ) -> Result<(), LinkRefusal> {
         self.cx.now = now;
-        if other.claim().is_some_and(|it| it.node != peer) {
+        if other.announcement().is_some_and(|it| it.node != peer) {
             return Err(LinkRefusal::OtherProcess);
         }
         let is_fenced = self.is_fenced();
@@ -398,7 +408,7 @@ impl Startup {
 
     /// What an operator should mend.
     #[must_use]
-    pub fn problems(&self) -> Vec<Problem> {
+    pub fn problems(&self) -> Vec<StartProblem> {
         self.node.as_ref().map(|it| it.problems(&self.cx)).unwrap_or_default()
     }
 
@@ -409,7 +419,7 @@ impl Startup {
     }
 
     /// Returns what the driver must do now.
-    pub fn poll(&mut self, now: Time) -> Vec<Action> {
+    pub fn poll(&mut self, now: Time) -> Vec<StartAction> {
         self.cx.now = now;
         if self.cx.decision.is_none() {
             match (&mut self.search, &mut self.node) {
@@ -420,7 +430,7 @@ impl Startup {
             }
         }
         self.store();
-        self.clear_lane();
+        self.update_lane();
         if now >= self.next_round {
             self.next_round = now + ROUND;
             if self.cx.decision.is_none() {
@@ -450,21 +460,22 @@ impl Startup {
         if cx.record != self.stored {
             self.stored = cx.record.clone();
             self.is_storing = true;
-            cx.out.push(Action::Store(cx.record.clone()));
+            cx.out.push(StartAction::Store(cx.record.clone()));
         }
     }
 
-    fn clear_lane(&mut self) {
+    fn update_lane(&mut self) {
         let Some(node) = &mut self.node else { return };
         let record = &self.cx.record;
         // After a crash, a record that still said `Moving` would be older than what the peers have heard.
         let has_moved =
             record.members.get(&node.origin.node).is_some_and(|it| it.since == record.start);
-        let is_unstored =
-            self.clearance.is_fenced && (self.is_storing || has_moved) && node.start < record.start;
-        let clearance = Clearance {
-            is_fenced: record.standing.is_fenced() || is_unstored,
-            knows_of_cluster: record.standing == Standing::Joining,
+        let is_unstored = self.start_status.is_fenced
+            && (self.is_storing || has_moved)
+            && node.start < record.start;
+        let start_status = StartStatus {
+            is_fenced: record.state.is_fenced() || is_unstored,
+            knows_of_cluster: record.state == StartState::Joining,
             start: node.start,
             new_peer_urls: record
                 .members
@@ -472,18 +483,18 @@ impl Startup {
                 .map(|it| it.moved_to.clone())
                 .unwrap_or_default(),
         };
-        node.is_fenced = clearance.is_fenced;
-        if clearance == self.clearance {
+        node.is_fenced = start_status.is_fenced;
+        if start_status == self.start_status {
             return;
         }
-        self.cx.out.push(Action::Clear(clearance.clone()));
-        if clearance.is_fenced != self.clearance.is_fenced {
-            self.cx.out.push(Action::Redial);
-            if !clearance.new_peer_urls.is_empty() {
+        self.cx.out.push(StartAction::UpdateLane(start_status.clone()));
+        if start_status.is_fenced != self.start_status.is_fenced {
+            self.cx.out.push(StartAction::Redial);
+            if !start_status.new_peer_urls.is_empty() {
                 self.next_round = self.cx.now;
             }
         }
-        self.clearance = clearance;
+        self.start_status = start_status;
     }
 
     fn begin_round(&mut self) {
@@ -504,11 +515,11 @@ impl Startup {
             _ => return,
         };
         if cx.config.policy.has_seeds && !core::mem::replace(&mut self.is_resolving, true) {
-            cx.out.push(Action::Resolve);
+            cx.out.push(StartAction::Resolve);
         }
         for endpoint in Vec::from_iter(cx.endpoints().filter(|_| uses_seeds).cloned()) {
             if self.listing.insert(endpoint.clone()) {
-                cx.out.push(Action::List(endpoint));
+                cx.out.push(StartAction::List(endpoint));
             }
         }
     }

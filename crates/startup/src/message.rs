@@ -16,7 +16,7 @@ use node::lane::boot::ProtocolKind;
 use node::peer::hello::Hello;
 use prost::Message;
 
-/// After this time a question has the outcome [`Outcome::Silent`].
+/// After this time a question has the outcome [`AskOutcome::Silent`].
 pub const ASK_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Whether the other side of a connection has proved that it may be a node at this peer URL. Without TLS, and with an
@@ -99,9 +99,9 @@ pub struct Introduction {
     /// A random number, by which a process knows itself.
     #[prost(uint64, tag = "1")]
     pub(crate) process: u64,
-    /// A [`Claim`], if it is a member.
+    /// An [`Announcement`], if it is a member.
     #[prost(bytes = "bytes", tag = "2")]
-    pub(crate) claim: Bytes,
+    pub(crate) announcement: Bytes,
     /// The peer URLs of the founders that it has collected, until they have founded their cluster.
     #[prost(string, repeated, tag = "3")]
     pub(crate) founders: Vec<String>,
@@ -112,13 +112,13 @@ pub struct Introduction {
 
 /// Which member a process is, and where.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Claim {
+pub(crate) struct Announcement {
     pub(crate) cluster: ClusterId,
     pub(crate) identity: Option<ClusterIdentity>,
     pub(crate) node: NodeId,
     pub(crate) incarnation: Incarnation,
     pub(crate) progress: Progress,
-    pub(crate) address: Address,
+    pub(crate) address: MemberAddress,
     /// The progress with which it came to that address.
     pub(crate) arrived: Progress,
     /// Whether its own metadata has that address.
@@ -131,7 +131,7 @@ pub(crate) struct Claim {
 
 /// Where a member is.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Address {
+pub(crate) struct MemberAddress {
     pub(crate) urls: Vec<String>,
     /// The number of the start at which it has last moved.
     pub(crate) since: u64,
@@ -139,20 +139,20 @@ pub(crate) struct Address {
 
 /// What one member tells another.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Report {
-    pub(crate) verdict: Verdict,
+pub(crate) struct PeerReport {
+    pub(crate) check: CopyCheck,
     /// The voters, if it follows a leader. Otherwise empty.
     pub(crate) voters: Vec<NodeId>,
     /// The addresses in its metadata of the voters, and of the members that have moved.
-    pub(crate) addresses: BTreeMap<NodeId, Address>,
+    pub(crate) addresses: BTreeMap<NodeId, MemberAddress>,
 }
 
-/// What a member thinks of a [`Claim`].
+/// What a member thinks of an [`Announcement`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Verdict {
+pub(crate) enum CopyCheck {
     /// It remembers nothing of that member.
     Unknown,
-    /// It remembers nothing that contradicts the claim.
+    /// It remembers nothing that contradicts the announcement.
     NoObjection,
     /// It has no objection, and its metadata or its configuration has the new address.
     Expected,
@@ -170,7 +170,7 @@ pub(crate) enum Verdict {
     OldRelease,
 }
 
-model::record!(Claim {
+model::record!(Announcement {
     cluster,
     identity,
     node,
@@ -182,16 +182,16 @@ model::record!(Claim {
     applied,
     is_moving
 });
-model::record!(Address { urls, since });
-model::record!(Report { verdict, voters, addresses });
-model::variants! { Verdict {
+model::record!(MemberAddress { urls, since });
+model::record!(PeerReport { check, voters, addresses });
+model::variants! { CopyCheck {
     1 => Unknown, 2 => NoObjection, 4 => Expected, 5 => Untrusted, 6 => Reserved, 7 => Running,
     8 => Stale, 9 => Superseded, 10 => OldRelease,
 } }
 
 /// What came of a question.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Outcome {
+pub enum AskOutcome {
     /// A node has answered.
     Answered {
         /// Its ids; all 0 if it runs no lane.
@@ -222,12 +222,12 @@ pub enum SeedOutcome {
     /// The call cannot work. The text names a remedy.
     Denied(String),
     /// A quorum has confirmed these members.
-    Listed(Roster),
+    Listed(ClusterListing),
 }
 
 /// A cluster, as it is shown to a node that wants to join.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Roster {
+pub struct ClusterListing {
     /// Its id.
     pub cluster: ClusterId,
     /// The protocol of its groups.
@@ -239,12 +239,12 @@ pub struct Roster {
 }
 
 impl Answer {
-    /// The roster of the cluster with this id, if the node is a member of it.
-    pub(crate) fn roster(&self, cluster: ClusterId) -> Option<Roster> {
+    /// The listing of the cluster with this id, if the node is a member of it.
+    pub(crate) fn listing(&self, cluster: ClusterId) -> Option<ClusterListing> {
         let members = self.members.iter();
         let members =
             members.map(|it| Member::new(NodeId(it.id), it.name.clone(), it.peer_urls.clone()));
-        Some(Roster {
+        Some(ClusterListing {
             cluster,
             protocol: ProtocolKind::named(&self.protocol)?,
             version: Version(u16::try_from(self.cluster_version).unwrap_or(u16::MAX)),
@@ -255,8 +255,8 @@ impl Answer {
 
 impl Introduction {
     /// `None` also if the metadata could not hold its address.
-    pub(crate) fn claim(&self) -> Option<Claim> {
-        unpack(&self.claim).filter(|it: &Claim| are_valid(&it.address.urls))
+    pub(crate) fn announcement(&self) -> Option<Announcement> {
+        unpack(&self.announcement).filter(|it: &Announcement| are_valid(&it.address.urls))
     }
 }
 

@@ -14,22 +14,22 @@ const MAGIC: &[u8; 8] = b"TRIMSTA1";
 
 /// What a start finds on the disk.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Directory {
+pub struct FoundDirectory {
     /// Its node, if it has one.
     pub origin: Option<Origin>,
     /// Its record, if that can be read.
-    pub record: Option<Record>,
+    pub record: Option<StartRecord>,
     /// Whether both are those of a removed member, whose data was set aside.
     pub is_former: bool,
 }
 
 /// What a node remembers from one start to the next.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Record {
+pub struct StartRecord {
     /// The disk that it belongs to; `None` before the directory has a node.
     pub incarnation: Option<Incarnation>,
     /// The state of the machine.
-    pub standing: Standing,
+    pub state: StartState,
     /// The identity of its cluster, once the node has applied that.
     pub identity: Option<ClusterIdentity>,
     /// The number of the last admitted start, and its configured peer URLs.
@@ -44,7 +44,7 @@ pub struct Record {
 
 /// The state of a node's start.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub enum Standing {
+pub enum StartState {
     /// It has no data, and knows of no cluster.
     #[default]
     Probing,
@@ -81,9 +81,9 @@ pub(crate) struct KnownMember {
     pub(crate) is_linked: bool,
 }
 
-model::record!(Record {
+model::record!(StartRecord {
     incarnation,
-    standing,
+    state,
     identity,
     start,
     configured,
@@ -101,7 +101,7 @@ model::record!(KnownMember {
     progress,
     is_linked
 });
-model::variants! { Standing {
+model::variants! { StartState {
     1 => Probing, 2 => Joining, 3 => Founding, 4 => Founded, 5 => Disputed(caller), 6 => Member,
     7 => Moving(progress), 8 => Refused(why),
 } }
@@ -118,7 +118,7 @@ impl KnownMember {
     }
 }
 
-impl Record {
+impl StartRecord {
     /// The bytes of its file.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -149,7 +149,7 @@ impl Record {
     }
 }
 
-impl Standing {
+impl StartState {
     /// Whether a lane must have no links, and serve only its status.
     pub(crate) const fn is_fenced(&self) -> bool {
         matches!(self, Self::Moving(_) | Self::Refused(_) | Self::Disputed(_))

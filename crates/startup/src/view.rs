@@ -11,7 +11,7 @@ use node::lane::boot::ProtocolKind;
 
 /// A lane at one moment.
 #[derive(Clone, Debug)]
-pub struct View {
+pub struct LaneView {
     /// How far the metadata is applied.
     pub(crate) applied: Index,
     pub(crate) members: Vec<Member>,
@@ -29,7 +29,7 @@ pub struct View {
     pub(crate) durable: Lsn,
 }
 
-impl View {
+impl LaneView {
     /// A driver shows the lane at least so often, and whenever it has applied more of the metadata.
     pub const INTERVAL: Duration = Duration::from_millis(100);
 

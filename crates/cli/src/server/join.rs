@@ -10,7 +10,7 @@ use client::{Client, Transport};
 use diagnosis::address::address_of;
 use futures_util::future::BoxFuture;
 use server::config::{self, ProtocolKind, ServerConfig, Version};
-use startup::{Lookup, Roster, Seed, SeedOutcome};
+use startup::{ClusterListing, Lookup, Seed, SeedOutcome};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -104,7 +104,7 @@ impl JoinClient {
         })
     }
 
-    async fn try_list(&self, endpoint: &str) -> Result<Roster, SeedOutcome> {
+    async fn try_list(&self, endpoint: &str) -> Result<ClusterListing, SeedOutcome> {
         // A login may need a quorum, and this list does not.
         let known = match self
             .client(endpoint, false)?
@@ -123,7 +123,7 @@ impl JoinClient {
             return Err(SeedOutcome::Denied("the endpoint is not a trimaran cluster".into()));
         };
         let version = client.send(UpgradeStatusRequest {}).await.map_err(failed)?.cluster_version;
-        Ok(Roster {
+        Ok(ClusterListing {
             cluster: base::ClusterId(list.header.map_or(0, |header| header.cluster_id)),
             protocol,
             version: Version(u16::try_from(version).unwrap_or(u16::MAX)),
@@ -131,7 +131,7 @@ impl JoinClient {
         })
     }
 
-    async fn try_add(&self, endpoint: &str) -> Result<Roster, SeedOutcome> {
+    async fn try_add(&self, endpoint: &str) -> Result<ClusterListing, SeedOutcome> {
         server::rehearse_peers(&self.config).map_err(SeedOutcome::Denied)?;
         let roster = self.try_list(endpoint).await?;
         let peer_urls = self.config.initial_advertise_peer_urls.clone();
@@ -139,7 +139,7 @@ impl JoinClient {
         self.set_added_at(Some(endpoint.into()));
         let added = self.client(endpoint, true)?.send(request).await;
         let added = added.map_err(|why| self.outcome_of(&why, endpoint, None))?;
-        Ok(Roster { members: to_nodes(added.members), ..roster })
+        Ok(ClusterListing { members: to_nodes(added.members), ..roster })
     }
 
     fn outcome_of(

@@ -1,6 +1,6 @@
 //! The interface of a lane: input events and output actions.
 
-mod clearance;
+mod start_status;
 
 use crate::job::{Job, JobDone};
 pub use crate::request::response::{
@@ -15,7 +15,6 @@ use alloc::vec::Vec;
 use base::cipher::{Key, KeyId};
 use base::{ClusterId, GroupId, Incarnation, Index, KeyspaceId, NodeId, RequestId, WatchKey};
 use bytes::Bytes;
-pub use clearance::{Clearance, LinkStatus, Progress};
 use consensus::kind::ProtocolKind;
 use consensus::members::Members;
 use core::time::Duration;
@@ -33,6 +32,7 @@ pub use model::{
     UnknownOutcome,
 };
 pub use service::{Change, Command, Events, Filter, Query, ServiceResponse};
+pub use start_status::{LinkStatus, Progress, StartStatus};
 
 /// An input to a lane.
 ///
@@ -137,7 +137,7 @@ pub enum Event {
     /// timeout.
     Leave,
     /// Says what the start of the node has decided so far.
-    Clearance(Box<Clearance>),
+    StartStatus(Box<StartStatus>),
     /// Changes the keys of the data directory. A [`Note::Encryption`] with the next `handled` answers it.
     RotateKeys(Box<Rotation>),
     /// Closes a watch. It receives no further events.

@@ -14,7 +14,7 @@ use crate::disk::space::DiskSpace;
 use crate::disk::stall::Stall;
 use crate::disk::values::ValueLoader;
 use crate::event::{
-    Action, Clearance, Delays, Halt, KeyspaceLoad, Load, Note, Progress, Request, Served,
+    Action, Delays, Halt, KeyspaceLoad, Load, Note, Progress, Request, Served, StartStatus,
 };
 use crate::host::factory::Factory;
 use crate::host::groups::{Groups, Selection};
@@ -54,7 +54,7 @@ use model::machine::rebuild::{RebuildState, ShardPhase};
 pub(crate) struct ReplicaHost {
     /// This node's identity and addresses.
     pub(crate) own: LocalNode,
-    pub(crate) clearance: Clearance,
+    pub(crate) start_status: StartStatus,
     /// The cluster version as of the last [`Self::follow_version`]. The true one is never lower.
     pub(crate) version: Version,
     pub(crate) groups: Groups,
@@ -113,7 +113,7 @@ impl ReplicaHost {
         Self {
             peers: Peers::default(),
             own,
-            clearance: Clearance::default(),
+            start_status: StartStatus::default(),
             version: Version::V1,
             groups,
             factory,
@@ -296,8 +296,8 @@ impl ReplicaHost {
         // The stamp names this process, which the peer must know as soon as it hears it.
         self.send(to, PeerMessage::Stamp(self.round_trips.stamp(now, to)));
         self.send(to, PeerMessage::Heartbeat { node, groups });
-        if self.clearance.start > 0 {
-            let progress = Progress { start: self.clearance.start, lsn: self.durable };
+        if self.start_status.start > 0 {
+            let progress = Progress { start: self.start_status.start, lsn: self.durable };
             self.send(to, PeerMessage::Progress(progress));
         }
     }

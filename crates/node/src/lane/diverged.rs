@@ -18,7 +18,7 @@ pub(super) const REFUSAL: RequestError = RequestError::Unavailable(Unavailable::
 impl Lane {
     /// Whether this node has diverged, or is treated alike until it is admitted at a new address.
     pub(super) fn is_isolated(&self) -> bool {
-        self.has_diverged() || self.host.clearance.is_fenced
+        self.has_diverged() || self.host.start_status.is_fenced
     }
 
     /// Cuts this node off from its peers, and ends all requests and watches.

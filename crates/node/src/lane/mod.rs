@@ -188,9 +188,9 @@ impl Lane {
                 }
             }
             Event::RotateKeys(rotation) => self.scheduler.rotation.request(*rotation),
-            Event::Clearance(clearance) => {
-                host.own.new_peer_urls.clone_from(&clearance.new_peer_urls);
-                host.clearance = *clearance;
+            Event::StartStatus(start_status) => {
+                host.own.new_peer_urls.clone_from(&start_status.new_peer_urls);
+                host.start_status = *start_status;
                 host.wake_if(now, |replica| replica.log.sender.group == GroupId::METADATA);
             }
             Event::Leave => control.begin_shutdown(host, now, out),
@@ -331,7 +331,7 @@ impl Lane {
         if core::mem::replace(&mut self.default_leader, leader) != leader {
             out.push(Action::Note(Note::DefaultLeader(leader)));
         }
-        let is_intact = self.may_vote() && !self.is_healing() && !self.host.clearance.is_fenced;
+        let is_intact = self.may_vote() && !self.is_healing() && !self.host.start_status.is_fenced;
         self.readiness.update(&mut self.host, now, is_intact);
         if self.lifecycle == Lifecycle::Starting && self.is_ready() {
             self.lifecycle = Lifecycle::Ready;

@@ -31,8 +31,8 @@ pub use node::lane::boot::{Joining, ProtocolKind, RepairPolicy, Site};
 use node::lane::boot::{KEY_FILE, check_keys};
 use proto::trimaranpb::OpenPorts;
 pub use server_file::{ListedServer, ServerFile, client_address, is_wildcard, parse_server};
-use startup::Policy;
 pub(crate) use startup::RESTORED_FROM;
+use startup::StartPolicy;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -88,7 +88,7 @@ pub struct ServerConfig {
     /// Where the node moves its data when it is removed, so that it can come back. With `None` the data stays, and is obsolete.
     pub removed_dir: Option<PathBuf>,
     /// Where it looks for its cluster, and whether it may found one.
-    pub policy: Policy,
+    pub policy: StartPolicy,
     /// Its name in `initial_cluster`, if that is another one.
     pub listed_as: Option<String>,
     /// The existing cluster that this node joins, if it has no data yet.
@@ -264,9 +264,9 @@ pub(crate) fn urls_of(keyspace: KeyspaceId, published: &[String]) -> Vec<String>
 
 impl ServerConfig {
     /// What the node's start decides by.
-    pub(crate) fn startup(&self) -> startup::Config {
+    pub(crate) fn startup(&self) -> startup::StartConfig {
         let member = |(name, peer_urls)| MemberSpec { name, peer_urls };
-        startup::Config {
+        startup::StartConfig {
             name: self.name.clone(),
             listed_as: self.listed_as.clone(),
             peer_urls: self.initial_advertise_peer_urls.clone(),
@@ -403,7 +403,7 @@ impl ServerConfig {
             initial_cluster: Vec::new(),
             server_file: None,
             removed_dir: None,
-            policy: Policy::default(),
+            policy: StartPolicy::default(),
             listed_as: None,
             joining: None,
             token: "etcd-cluster".into(),

@@ -4,7 +4,7 @@ use crate::config::ServerConfig;
 use crate::error::ServerError;
 use crate::os::{clock, record};
 use base::Time;
-use startup::{Process, Startup};
+use startup::{ProcessIdentity, Startup};
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
@@ -25,7 +25,7 @@ impl Starter {
     pub(crate) fn new(config: &ServerConfig) -> Result<Self, ServerError> {
         crate::config::check_data_dir(&config.data_dir)?;
         let directory = record::load(&config.data_dir, config.former_member())?;
-        let process = Process { nonce: clock::random(), wall_ms: clock::wall_ms() };
+        let process = ProcessIdentity { nonce: clock::random(), wall_ms: clock::wall_ms() };
         let machine = Startup::new(config.startup(), directory, process, clock::now());
         Ok(Self {
             machine: machine.into(),

@@ -16,7 +16,7 @@ use base::NodeId;
 use base::limits::{MEMBERS_MAX, URL_BYTES_MAX, URLS_MAX};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use node::peer::hello::Hello;
-use startup::{ASK_TIMEOUT, Answer, Outcome, Question};
+use startup::{ASK_TIMEOUT, Answer, AskOutcome, Question};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -31,11 +31,11 @@ const QUESTION_BYTES_MAX: usize = 4 * URLS_BYTES_MAX;
 const ANSWER_BYTES_MAX: usize = MEMBERS_MAX * 2 * URLS_BYTES_MAX;
 
 /// How long a member may take to show that it runs. It is below the usual deadline of a client.
-const ROLL_CALL_TIMEOUT: Duration = Duration::from_secs(3);
+const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What came of a question, with the certificate of the node that has answered.
 pub(crate) struct Reply {
-    pub(crate) outcome: Outcome,
+    pub(crate) outcome: AskOutcome,
     pub(crate) certificate: Option<Peer>,
 }
 
@@ -49,28 +49,31 @@ pub(crate) async fn ask(tls: &PeerTls, target: &Target, question: &Question) -> 
             .map_err(HandshakeError::Certificate)?;
         send(&mut connection, JOINING.encode(), question).await?;
         let hello = read_hello(&mut connection).await?;
-        Ok(Outcome::Answered { hello, answer: receive(&mut connection, ANSWER_BYTES_MAX).await? })
+        Ok(AskOutcome::Answered {
+            hello,
+            answer: receive(&mut connection, ANSWER_BYTES_MAX).await?,
+        })
     };
     let outcome = match timeout(ASK_TIMEOUT, exchange).await.unwrap_or(Err(HandshakeError::Slow)) {
         Ok(outcome) => outcome,
         Err(HandshakeError::Io(why)) if why.kind() == io::ErrorKind::ConnectionRefused => {
-            Outcome::Vacant
+            AskOutcome::Vacant
         }
         Err(HandshakeError::Io(why))
             if why.get_ref().is_some_and(|it| it.is::<tls::TlsFailure>()) =>
         {
-            Outcome::Rejected(why.to_string())
+            AskOutcome::Rejected(why.to_string())
         }
         Err(why @ (HandshakeError::Certificate(_) | HandshakeError::NeedsTls)) => {
-            Outcome::Rejected(why.to_string())
+            AskOutcome::Rejected(why.to_string())
         }
-        Err(why) => Outcome::Silent(why.to_string()),
+        Err(why) => AskOutcome::Silent(why.to_string()),
     };
     Reply { outcome, certificate }
 }
 
 /// Those of these members that answer at a peer URL under their own ids, and are not about to stop. It returns early with `enough`.
-pub(crate) async fn roll_call(
+pub(crate) async fn ping_members(
     tls: &PeerTls,
     members: &[Member],
     enough: usize,
@@ -81,8 +84,8 @@ pub(crate) async fn roll_call(
         for url in &member.peer_urls {
             attempts.push(async move {
                 let reply =
-                    timeout(ROLL_CALL_TIMEOUT, ask(tls, &Target::new(url), question)).await.ok()?;
-                let Outcome::Answered { hello, answer } = reply.outcome else { return None };
+                    timeout(PING_TIMEOUT, ask(tls, &Target::new(url), question)).await.ok()?;
+                let AskOutcome::Answered { hello, answer } = reply.outcome else { return None };
                 (hello.node == member.id && !answer.is_stopping).then_some(member.id)
             });
         }

@@ -25,7 +25,7 @@ use node::event::{
 };
 use node::job::Job;
 use node::lane::Lane;
-use startup::View;
+use startup::LaneView;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, SyncSender};
@@ -111,10 +111,10 @@ impl EventLoop for Driver {
             warn!(took_ms = took.as_millis() as u64, "one turn of the event loop was slow");
         }
         let applied = self.lane.applied(GroupId::METADATA);
-        if now.since(self.viewed_at) >= View::INTERVAL || applied != self.viewed_index {
+        if now.since(self.viewed_at) >= LaneView::INTERVAL || applied != self.viewed_index {
             self.viewed_at = now;
             self.viewed_index = applied;
-            let view = View::of(&self.lane, now);
+            let view = LaneView::of(&self.lane, now);
             self.node_view.starter.input(|it, now| it.on_view(now, view));
         }
         self.perform()?;

@@ -19,7 +19,7 @@ use futures_util::future::join_all;
 use ingress::evict::EvictOldest;
 use ingress::task;
 use rustix::fs::{Access, access};
-use startup::{ASK_TIMEOUT, Action, End, Plan};
+use startup::{ASK_TIMEOUT, BootPlan, End, StartAction};
 use std::future::pending;
 use std::path::Path;
 use std::sync::Arc;
@@ -75,7 +75,7 @@ async fn search(config: &ServerConfig, start: &Start) -> Result<Next, ServerErro
     let tls = TlsContexts::load(config)?.peer;
     let driver =
         StartDriver::new(Arc::clone(&start.starter), tls.clone(), start.seeds.clone(), None);
-    if let Some(Action::Boot(_) | Action::End(_)) = actions.last() {
+    if let Some(StartAction::Boot(_) | StartAction::End(_)) = actions.last() {
         return Ok(driver.run(actions).await);
     }
     if let Some(directory) = config.former_member() {
@@ -126,19 +126,19 @@ fn check_files(config: &ServerConfig) -> Result<(), ServerError> {
 }
 
 /// Puts a plan into the settings from which the lane boots.
-fn follow(plan: Plan, config: &mut ServerConfig) {
+fn follow(plan: BootPlan, config: &mut ServerConfig) {
     match plan {
-        Plan::AsConfigured => {}
-        Plan::At(url) => {
+        BootPlan::AsConfigured => {}
+        BootPlan::At(url) => {
             info!(url, "this node takes the peer URL that another server has for it");
             config.set_peer_url(url);
         }
-        Plan::Found { members, listed_as } => {
+        BootPlan::Found { members, listed_as } => {
             config.initial_cluster =
                 members.into_iter().map(|it| (it.name, it.peer_urls)).collect();
             config.listed_as = Some(listed_as);
         }
-        Plan::Join { joining, token } => {
+        BootPlan::Join { joining, token } => {
             info!(member = %joining.me, cluster = %joining.cluster, "joined the cluster");
             config.joining = Some(joining);
             if let Some(token) = token {

@@ -107,7 +107,7 @@ pub(super) struct Start {
 struct ClearedLane {
     lane: Lane,
     out: Vec<Action>,
-    start_actions: Vec<startup::Action>,
+    start_actions: Vec<startup::StartAction>,
 }
 
 impl Server {
@@ -129,7 +129,7 @@ impl Server {
         routes: axum::Router<Dispatcher>,
     ) -> Result<Self, ServerError> {
         let starter = Arc::new(Starter::new(config)?);
-        if let Some(startup::Action::End(end)) = starter.machine().poll(clock::now()).pop() {
+        if let Some(startup::StartAction::End(end)) = starter.machine().poll(clock::now()).pop() {
             return Err(error_of(end, &config.data_dir));
         }
         Self::start_by(Start { starter, seeds: None }, config, listeners, routes)
@@ -422,12 +422,12 @@ fn clear(
         }
         for action in actions {
             match action {
-                startup::Action::Store(_) => {
+                startup::StartAction::Store(_) => {
                     let is_durable = starter.store();
                     starter.machine().on_stored(is_durable);
                 }
-                startup::Action::Clear(it) => {
-                    lane.step(clock::now(), Event::Clearance(it.into()), &mut out)
+                startup::StartAction::UpdateLane(it) => {
+                    lane.step(clock::now(), Event::StartStatus(it.into()), &mut out)
                 }
                 other => start_actions.push(other),
             }

@@ -9,7 +9,7 @@ use base::ClusterId;
 use futures_util::future::join_all;
 use model::servers::{Leaving, Reconfiguration, ServerList};
 use node::request::MemberChange;
-use startup::{Outcome, Question};
+use startup::{AskOutcome, Question};
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::Path;
@@ -103,7 +103,7 @@ impl<'a> FileFollower<'a> {
                 ask(&self.probe.dispatcher.peer_tls, &Target::new(url), &question),
             )
             .await;
-            matches!(reply.map(|it| it.outcome), Ok(Outcome::Answered { hello, answer }) if answer.has_begun && hello.cluster != cluster)
+            matches!(reply.map(|it| it.outcome), Ok(AskOutcome::Answered { hello, answer }) if answer.has_begun && hello.cluster != cluster)
         };
         let asked = strangers.iter().map(|it| has_other_cluster(&it.peer_url));
         let answers = join_all(asked).await;

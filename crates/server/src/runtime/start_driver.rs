@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use node::event::Event;
 use node::lane::boot::BOOTSTRAPPED_FILE;
-use startup::{ASK_TIMEOUT, Action, End, Lookup, Plan, Question, SeedOutcome};
+use startup::{ASK_TIMEOUT, BootPlan, End, Lookup, Question, SeedOutcome, StartAction};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
@@ -36,7 +36,7 @@ pub trait Seeds: fmt::Debug + Send + Sync {
 /// What follows the present phase of a start.
 #[derive(Debug)]
 pub(crate) enum Next {
-    Boot(Plan),
+    Boot(BootPlan),
     End(End),
 }
 
@@ -74,7 +74,7 @@ impl StartDriver {
     }
 
     /// Begins with these actions.
-    pub(crate) async fn run(mut self, mut actions: Vec<Action>) -> Next {
+    pub(crate) async fn run(mut self, mut actions: Vec<StartAction>) -> Next {
         loop {
             for action in actions {
                 if let Some(next) = self.perform(action) {
@@ -93,25 +93,25 @@ impl StartDriver {
         }
     }
 
-    fn perform(&mut self, action: Action) -> Option<Next> {
+    fn perform(&mut self, action: StartAction) -> Option<Next> {
         let starter = Arc::clone(&self.starter);
         match action {
-            Action::Boot(plan) => return Some(Next::Boot(plan)),
-            Action::End(end) => return Some(Next::End(end)),
-            Action::Ask { url, question } => self.ask(url, question),
-            Action::Log(line) if line.contains("try: ") => warn!("{line}"),
-            Action::Log(line) => info!("{line}"),
-            Action::Redial => self.peers.as_ref()?.relocate(),
-            Action::Clear(clearance) => self
+            StartAction::Boot(plan) => return Some(Next::Boot(plan)),
+            StartAction::End(end) => return Some(Next::End(end)),
+            StartAction::Ask { url, question } => self.ask(url, question),
+            StartAction::Log(line) if line.contains("try: ") => warn!("{line}"),
+            StartAction::Log(line) => info!("{line}"),
+            StartAction::Redial => self.peers.as_ref()?.relocate(),
+            StartAction::UpdateLane(start_status) => self
                 .peers
                 .as_ref()?
                 .inbox
-                .push(InboxItem::Event(Event::Clearance(clearance.into()))),
-            Action::Store(_) => drop(spawn_blocking(move || {
+                .push(InboxItem::Event(Event::StartStatus(start_status.into()))),
+            StartAction::Store(_) => drop(spawn_blocking(move || {
                 let is_durable = starter.store();
                 starter.input(|it, _| it.on_stored(is_durable));
             })),
-            Action::Resolve => {
+            StartAction::Resolve => {
                 let seeds = self.seeds.clone()?;
                 // A runtime would wait for a silent name server when it stops.
                 std::thread::spawn(move || {
@@ -119,14 +119,14 @@ impl StartDriver {
                     starter.input(|it, now| it.on_lookup(now, lookup));
                 });
             }
-            Action::List(endpoint) => {
+            StartAction::List(endpoint) => {
                 let seeds = self.seeds.clone()?;
                 self.calls.push(Box::pin(async move {
                     let outcome = seeds.list(&endpoint).await;
                     starter.input(|it, now| it.on_seed(now, endpoint, outcome));
                 }));
             }
-            Action::Add(endpoint) => {
+            StartAction::Add(endpoint) => {
                 let seeds = self.seeds.clone()?;
                 self.calls.push(Box::pin(async move {
                     let outcome = seeds.add(&endpoint).await;

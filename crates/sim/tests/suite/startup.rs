@@ -7,7 +7,9 @@ use base::prng::Prng;
 use prost::Message;
 use sim::params::{ProtocolKind, Theme};
 use sim::{Options, run};
-use startup::{Answer, Config, Directory, Process, Question, Record, Startup};
+use startup::{
+    Answer, FoundDirectory, ProcessIdentity, Question, StartConfig, StartRecord, Startup,
+};
 use std::ops::Range;
 
 /// The protocols take turns.
@@ -37,8 +39,9 @@ fn members_serve_again_wherever_they_return_and_copies_never_do() {
 #[test]
 fn arbitrary_questions_answers_and_records_cause_no_panic() {
     let mut prng = Prng::new(1);
-    let process = Process { nonce: 1, wall_ms: 1 };
-    let mut machine = Startup::new(Config::default(), Directory::default(), process, Time::ZERO);
+    let process = ProcessIdentity { nonce: 1, wall_ms: 1 };
+    let mut machine =
+        Startup::new(StartConfig::default(), FoundDirectory::default(), process, Time::ZERO);
     let mut records = 0;
     for _ in 0..5_000 {
         // Small numbers are valid tags and lengths, so the decoders get further.
@@ -56,13 +59,13 @@ fn arbitrary_questions_answers_and_records_cause_no_panic() {
         };
         machine.answer(Time::ZERO, &question, &|_| true);
 
-        let mut file = Record::default().encode();
+        let mut file = StartRecord::default().encode();
         file.truncate(file.len() - 4);
         let at = prng.below(file.len() as u64) as usize;
         file.splice(at..=at, bytes);
         file.extend(crc32c(&file).to_le_bytes());
-        if let Some(record) = Record::decode(&file) {
-            assert_eq!(Record::decode(&record.encode()), Some(record));
+        if let Some(record) = StartRecord::decode(&file) {
+            assert_eq!(StartRecord::decode(&record.encode()), Some(record));
             records += 1;
         }
     }

@@ -2,17 +2,17 @@
 
 mod moving;
 mod newcomers;
-mod witness;
+mod peers;
 
-use crate::action::{Action, Problem};
-use crate::config::{Permission, RESTORED_FROM, are_local, overlap};
-use crate::context::Context;
+use crate::action::{StartAction, StartProblem};
+use crate::config::{FoundingPermission, RESTORED_FROM, are_local, overlap};
+use crate::context::StartContext;
 use crate::message::{
-    Address, Answer, Claim, Credential, Introduction, Outcome, Question, Report, Verdict,
-    are_valid, pack, unpack,
+    Announcement, Answer, AskOutcome, CopyCheck, Credential, Introduction, MemberAddress,
+    PeerReport, Question, are_valid, pack, unpack,
 };
-use crate::record::Standing;
-use crate::view::View;
+use crate::record::StartState;
+use crate::view::LaneView;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
@@ -20,12 +20,12 @@ use alloc::vec::Vec;
 use base::{Lsn, NodeId, Time, mutant};
 use core::time::Duration;
 use model::servers::is_wildcard;
-use moving::{Decision, Move, Occupant, Opinion};
+use moving::{MoveDecision, PeerResponse, PendingMove, ProbeResult};
 use node::event::{MemberChange, Progress};
 use node::lane::boot::Origin;
 use node::peer::hello::Hello;
-pub use witness::LinkRefusal;
-use witness::Witness;
+pub use peers::LinkRefusal;
+use peers::PeerTracker;
 
 /// After so long without a leader, a node says why its configuration cannot be obeyed.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(10);
@@ -34,16 +34,16 @@ const NOTICE_TIME: Duration = Duration::from_secs(2);
 
 /// A node with a running lane.
 #[derive(Debug)]
-pub(crate) struct Node {
+pub(crate) struct RunningMember {
     pub(crate) origin: Origin,
-    pub(crate) view: View,
+    pub(crate) view: LaneView,
     /// The number of the last start that is durable.
     pub(crate) start: u64,
     pub(crate) is_removed: bool,
     /// Whether its lane is still fenced. After an admission that lasts until the record is stored.
     pub(crate) is_fenced: bool,
-    witness: Witness,
-    moving: Option<Move>,
+    peers: PeerTracker,
+    moving: Option<PendingMove>,
     booted: Time,
     /// When this process has last followed a leader. From the first time on, nobody's word makes it a copy.
     led: Option<Time>,
@@ -51,15 +51,15 @@ pub(crate) struct Node {
     offered_url: Option<String>,
 }
 
-impl Node {
-    pub(crate) fn new(cx: &mut Context, origin: Origin, view: View) -> Self {
+impl RunningMember {
+    pub(crate) fn new(cx: &mut StartContext, origin: Origin, view: LaneView) -> Self {
         let mut node = Self {
             origin,
             view: view.clone(),
             start: cx.record.start,
             is_removed: false,
             is_fenced: true,
-            witness: Witness::default(),
+            peers: PeerTracker::default(),
             moving: None,
             booted: cx.now,
             led: None,
@@ -77,52 +77,52 @@ impl Node {
     }
 
     /// Where the other members dial this one.
-    fn urls<'a>(&self, cx: &'a Context) -> &'a [String] {
+    fn urls<'a>(&self, cx: &'a StartContext) -> &'a [String] {
         cx.record.members.get(&self.origin.node).map_or(&[], |it| it.urls())
     }
 
     /// As with etcd, flags that were not updated after `member update`, or that name no usable address, mean nothing.
-    fn has_moved(&self, cx: &Context) -> bool {
+    fn has_moved(&self, cx: &StartContext) -> bool {
         self.is_elsewhere(cx) && cx.config.peer_urls != cx.record.configured
     }
 
-    fn is_elsewhere(&self, cx: &Context) -> bool {
+    fn is_elsewhere(&self, cx: &StartContext) -> bool {
         let urls = &cx.config.peer_urls;
         let is_usable = are_valid(urls)
             && !urls.iter().any(|url| is_wildcard(url))
             && (!are_local(urls) || cx.record.members.values().all(|it| are_local(it.urls())));
-        let is_member = !matches!(cx.record.standing, Standing::Founding | Standing::Joining);
+        let is_member = !matches!(cx.record.state, StartState::Founding | StartState::Joining);
         is_member && is_usable && !overlap(urls, self.urls(cx))
     }
 
-    fn begin_move(&mut self, cx: &mut Context, urls: Vec<String>) {
+    fn begin_move(&mut self, cx: &mut StartContext, urls: Vec<String>) {
         if self.view.is_healing {
             // Its log has begun again, and it votes only after a repair.
-            cx.enter(Standing::Moving(Progress { start: self.start, lsn: Lsn(u64::MAX) }));
+            cx.enter(StartState::Moving(Progress { start: self.start, lsn: Lsn(u64::MAX) }));
         } else {
-            cx.enter(Standing::Moving(self.progress(cx)));
+            cx.enter(StartState::Moving(self.progress(cx)));
         }
         cx.log(format!(
             "this member was at {}, and asks its peers whether it may run at {}",
             self.urls(cx).join(","),
             urls.join(",")
         ));
-        self.moving = Some(Move::new(cx, self.origin.node, urls));
+        self.moving = Some(PendingMove::new(cx, self.origin.node, urls));
     }
 
-    fn begin_run(&mut self, cx: &mut Context) {
+    fn begin_run(&mut self, cx: &mut StartContext) {
         self.moving = None;
         cx.record.start = cx.process.wall_ms.max(cx.record.start + 1);
         cx.is_dirty = true;
-        if matches!(cx.record.standing, Standing::Moving(_)) {
-            cx.enter(Standing::Member);
+        if matches!(cx.record.state, StartState::Moving(_)) {
+            cx.enter(StartState::Member);
         }
     }
 
     /// A fenced lane still writes some records, which must not make its directory look newer.
-    fn progress(&self, cx: &Context) -> Progress {
-        match cx.record.standing {
-            Standing::Moving(progress) => progress,
+    fn progress(&self, cx: &StartContext) -> Progress {
+        match cx.record.state {
+            StartState::Moving(progress) => progress,
             _ => Progress { start: self.start, lsn: self.view.durable },
         }
     }
@@ -139,32 +139,32 @@ impl Node {
         moving.map(|it| it.is_confirmed = true).is_some()
     }
 
-    pub(crate) fn introduction(&self, cx: &Context) -> Introduction {
+    pub(crate) fn introduction(&self, cx: &StartContext) -> Introduction {
         let own = cx.record.members.get(&self.origin.node);
         let urls = self.waits_at().unwrap_or(self.urls(cx)).to_vec();
         // A peer that knew a number which a crash then undid would refuse the next move.
         let is_unstored = self.is_fenced && own.is_some_and(|it| it.since > self.start);
-        let claim = Claim {
+        let announcement = Announcement {
             cluster: self.origin.cluster,
             identity: cx.record.identity,
             node: self.origin.node,
             incarnation: self.origin.incarnation,
             progress: if is_unstored { cx.record.arrived } else { self.progress(cx) },
-            address: Address { urls, since: own.map_or(0, |it| it.since) },
+            address: MemberAddress { urls, since: own.map_or(0, |it| it.since) },
             arrived: cx.record.arrived,
             is_recorded: own.is_none_or(|it| it.moved_to.is_empty()),
             applied: cx.record.applied,
-            is_moving: cx.record.standing.is_fenced() || is_unstored,
+            is_moving: cx.record.state.is_fenced() || is_unstored,
         };
         Introduction {
             process: cx.process.nonce,
-            claim: pack(&claim),
+            announcement: pack(&announcement),
             founders: Vec::new(),
             contacts: cx.met(),
         }
     }
 
-    pub(crate) fn on_view(&mut self, cx: &mut Context, view: View) {
+    pub(crate) fn on_view(&mut self, cx: &mut StartContext, view: LaneView) {
         if view.identity.is_some() && cx.record.identity != view.identity {
             cx.record.identity = view.identity;
             cx.is_dirty = true;
@@ -172,18 +172,18 @@ impl Node {
         if view.is_current {
             self.led = Some(cx.now);
         }
-        self.witness.on_view(cx, &view, self.origin.node);
+        self.peers.on_view(cx, &view, self.origin.node);
         self.view = view;
     }
 
     /// Whether it has a reason to ask anybody.
-    pub(crate) fn is_looking(&self, cx: &Context) -> bool {
+    pub(crate) fn is_looking(&self, cx: &StartContext) -> bool {
         self.led.is_none()
             || cx.record.members.iter().any(|(id, it)| *id != self.origin.node && !it.is_linked)
     }
 
     /// Asks wherever a member without a link may be.
-    pub(crate) fn ask(&self, cx: &mut Context) {
+    pub(crate) fn ask(&self, cx: &mut StartContext) {
         let mut urls: BTreeSet<String> = cx.contacts();
         urls.extend(
             cx.seed_urls()
@@ -208,16 +208,18 @@ impl Node {
             introduction: Some(self.introduction(cx)),
             ..Question::default()
         };
-        cx.out.extend(urls.into_iter().map(|url| Action::Ask { url, question: question.clone() }));
+        cx.out.extend(
+            urls.into_iter().map(|url| StartAction::Ask { url, question: question.clone() }),
+        );
     }
 
-    fn is_of_cluster(&self, cx: &Context, claim: &Claim) -> bool {
-        claim.cluster == self.origin.cluster
-            && claim.identity.zip(cx.record.identity).is_none_or(|(one, other)| one == other)
+    fn is_of_cluster(&self, cx: &StartContext, announcement: &Announcement) -> bool {
+        announcement.cluster == self.origin.cluster
+            && announcement.identity.zip(cx.record.identity).is_none_or(|(one, other)| one == other)
     }
 
     /// Whether a certificate is that of some member, or of an address in the configuration.
-    fn is_trusted(&self, cx: &Context, credential: Credential<'_>) -> bool {
+    fn is_trusted(&self, cx: &StartContext, credential: Credential<'_>) -> bool {
         let listed = cx.config.policy.listed.iter().flat_map(|it| &it.peer_urls);
         let known = cx.record.members.values().flat_map(|it| it.urls());
         let reported = self.moving.iter().flat_map(|it| &it.reported_urls);
@@ -227,7 +229,7 @@ impl Node {
     /// Completes the answer. Returns a change of the members that the question asks for.
     pub(crate) fn answer(
         &mut self,
-        cx: &mut Context,
+        cx: &mut StartContext,
         question: &Question,
         credential: Credential<'_>,
         answer: &mut Answer,
@@ -236,7 +238,7 @@ impl Node {
             || self.origin.has_joined
             || self.origin.token.contains(RESTORED_FROM);
         let caller = question.introduction.as_ref();
-        let Some(claim) = caller.and_then(Introduction::claim) else {
+        let Some(announcement) = caller.and_then(Introduction::announcement) else {
             if question.asks_if_removed.is_some() || self.moving.is_some() {
                 return None;
             }
@@ -246,27 +248,27 @@ impl Node {
             }
             return change;
         };
-        if !self.is_of_cluster(cx, &claim)
+        if !self.is_of_cluster(cx, &announcement)
             || caller.is_some_and(|it| it.process == cx.process.nonce)
         {
             return None;
         }
-        answer.is_removed = self.view.removed.contains(&claim.node);
-        if claim.node == self.origin.node {
+        answer.is_removed = self.view.removed.contains(&announcement.node);
+        if announcement.node == self.origin.node {
             let is_proven = |url: &String| credential(url) && !url.contains(char::is_whitespace);
-            if claim.incarnation == self.origin.incarnation
+            if announcement.incarnation == self.origin.incarnation
                 && self.moving.is_none()
-                && claim.address.urls.iter().all(is_proven)
+                && announcement.address.urls.iter().all(is_proven)
             {
-                self.witness.on_twin(&claim, cx.now);
+                self.peers.on_own_copy(&announcement, cx.now);
             }
             return None;
         }
-        let verdict =
-            self.witness.judge(cx, &claim, caller?.process, credential, self.view.is_current);
-        let mut report = Report { verdict, voters: Vec::new(), addresses: BTreeMap::new() };
-        if verdict != Verdict::Untrusted && self.is_trusted(cx, credential) {
-            cx.meet(&claim.address.urls);
+        let check =
+            self.peers.check(cx, &announcement, caller?.process, credential, self.view.is_current);
+        let mut report = PeerReport { check, voters: Vec::new(), addresses: BTreeMap::new() };
+        if check != CopyCheck::Untrusted && self.is_trusted(cx, credential) {
+            cx.meet(&announcement.address.urls);
             if self.view.is_current {
                 report.voters = cx.record.voters();
             }
@@ -274,12 +276,12 @@ impl Node {
                 if it.moved_to.is_empty() && (it.is_voter || it.since > 0) {
                     report
                         .addresses
-                        .insert(*id, Address { urls: it.recorded.clone(), since: it.since });
+                        .insert(*id, MemberAddress { urls: it.recorded.clone(), since: it.since });
                 }
             }
         }
         if let Some(known) =
-            cx.record.members.get(&claim.node).filter(|_| cx.config.number.is_some())
+            cx.record.members.get(&announcement.node).filter(|_| cx.config.number.is_some())
         {
             answer.peer_url = cx.configured_for(&known.name).concat();
         }
@@ -288,43 +290,43 @@ impl Node {
     }
 
     /// The URL of the server with this number, for one whose own file has a wildcard.
-    pub(crate) fn url_of(&self, cx: &Context, number: u64) -> Option<String> {
+    pub(crate) fn url_of(&self, cx: &StartContext, number: u64) -> Option<String> {
         newcomers::url_of(cx, &self.view, number)
     }
 
     pub(crate) fn on_outcome(
         &mut self,
-        cx: &mut Context,
+        cx: &mut StartContext,
         url: &String,
         asked: Time,
-        outcome: &Outcome,
+        outcome: &AskOutcome,
         credential: Credential<'_>,
     ) {
-        let mut occupant = Occupant::OtherNode;
+        let mut probe = ProbeResult::OtherNode;
         match outcome {
-            Outcome::Silent(_) => {
+            AskOutcome::Silent(_) => {
                 if let Some(moving) = &mut self.moving
-                    && moving.occupants.get(url) == Some(&Occupant::OtherNode)
+                    && moving.probes.get(url) == Some(&ProbeResult::OtherNode)
                 {
-                    moving.occupants.remove(url);
+                    moving.probes.remove(url);
                 }
                 return;
             }
-            Outcome::Rejected(_) => occupant = Occupant::Unverified,
-            Outcome::Vacant => {
-                occupant = Occupant::Nothing;
+            AskOutcome::Rejected(_) => probe = ProbeResult::Unverified,
+            AskOutcome::Vacant => {
+                probe = ProbeResult::Nothing;
                 if self.moving.is_none()
                     && self.urls(cx).contains(url)
                     && self.leaderless_for(cx) >= EXPLAIN_AFTER
                 {
                     cx.log(format!("nothing listens at this member's peer URL {url}; try: advertise an address on which it listens"));
                 }
-                self.witness.on_occupant(cx, url, None);
+                self.peers.on_probe(cx, url, None);
             }
-            Outcome::Answered { hello, answer } => {
-                self.witness.on_occupant(cx, url, Some(hello.node));
+            AskOutcome::Answered { hello, answer } => {
+                self.peers.on_probe(cx, url, Some(hello.node));
                 if answer.introduction.as_ref().is_some_and(|it| it.process == cx.process.nonce) {
-                    occupant = Occupant::ThisProcess;
+                    probe = ProbeResult::ThisProcess;
                 } else if self.is_trusted(cx, credential) {
                     answer.introduction.iter().for_each(|it| cx.learn(&it.contacts));
                     self.on_answer(cx, url, asked, hello, answer, credential);
@@ -332,8 +334,8 @@ impl Node {
             }
         }
         if let Some(moving) = &mut self.moving {
-            moving.occupants.insert(url.clone(), occupant);
-        } else if occupant == Occupant::ThisProcess
+            moving.probes.insert(url.clone(), probe);
+        } else if probe == ProbeResult::ThisProcess
             && self.led.is_none()
             && self.offered_url.take_if(|it| it == url).is_some()
         {
@@ -344,65 +346,66 @@ impl Node {
     /// Handles the answer of another process.
     fn on_answer(
         &mut self,
-        cx: &mut Context,
+        cx: &mut StartContext,
         url: &String,
         asked: Time,
         hello: &Hello,
         answer: &Answer,
         credential: Credential<'_>,
     ) {
-        let claim = answer.introduction.as_ref().and_then(Introduction::claim);
+        let announcement = answer.introduction.as_ref().and_then(Introduction::announcement);
         let has_other_disk =
             cx.record.members.get(&hello.node).is_some_and(|it| !it.has_disk(hello.incarnation));
         if hello.cluster != self.origin.cluster
             || has_other_disk
-            || claim.as_ref().is_some_and(|it| !self.is_of_cluster(cx, it))
+            || announcement.as_ref().is_some_and(|it| !self.is_of_cluster(cx, it))
         {
             return;
         }
-        let is_moving = claim.as_ref().is_some_and(|it| it.is_moving);
+        let is_moving = announcement.as_ref().is_some_and(|it| it.is_moving);
         if hello.node == self.origin.node {
             let is_original = hello.incarnation == self.origin.incarnation
                 && !is_moving
                 && (self.moving.is_some() || self.urls(cx).contains(url));
             if mutant!(RunningOriginalIgnored, is_original, false) && self.led.is_none() {
-                cx.enter(Standing::Refused(format!("the member runs at {url}")));
+                cx.enter(StartState::Refused(format!("the member runs at {url}")));
             }
             return;
         }
         // A node on an empty disk may have the id of one that it is to replace.
         self.is_removed |=
             answer.is_removed && self.view.may_vote && self.leaderless_for(cx) >= NOTICE_TIME;
-        let mut verdict = Verdict::Unknown;
-        if let Some((claim, report)) = claim.zip(unpack::<Report>(&answer.report)) {
+        let mut check = CopyCheck::Unknown;
+        if let Some((announcement, report)) = announcement.zip(unpack::<PeerReport>(&answer.report))
+        {
             if !is_moving {
                 let process = answer.introduction.as_ref().map_or(0, |it| it.process);
-                self.witness.judge(cx, &claim, process, credential, self.view.is_current);
+                self.peers.check(cx, &announcement, process, credential, self.view.is_current);
             }
-            verdict = report.verdict;
+            check = report.check;
             cx.meet(core::slice::from_ref(url));
             self.on_report(cx, url, report, answer);
         } else if answer.introduction.is_none() {
             // Release 0.1 says only that `member update` has given this member the new address.
-            verdict = if answer.id == self.origin.node.0 {
-                Verdict::Expected
+            check = if answer.id == self.origin.node.0 {
+                CopyCheck::Expected
             } else {
-                Verdict::OldRelease
+                CopyCheck::OldRelease
             };
         }
         if let Some(moving) = &mut self.moving {
-            moving.on_opinion(
+            moving.on_response(
                 hello.node,
-                Opinion { verdict, asked, waits_at: is_moving.then(|| url.clone()) },
+                PeerResponse { check, asked, waits_at: is_moving.then(|| url.clone()) },
             );
         }
     }
 
-    fn on_report(&mut self, cx: &mut Context, url: &str, report: Report, answer: &Answer) {
+    fn on_report(&mut self, cx: &mut StartContext, url: &str, report: PeerReport, answer: &Answer) {
         for (id, address) in report.addresses.iter().filter(|(id, _)| **id != self.origin.node) {
             match cx.record.members.get(id) {
                 Some(known) if known.since < address.since => {
-                    witness::follow(cx, *id, address, false)
+                    peers::follow(cx, *id, address, false)
                 }
                 _ if self.moving.is_some() => cx.learn(&address.urls),
                 _ => {}
@@ -414,13 +417,13 @@ impl Node {
                 moving.reported_urls =
                     report.addresses.into_values().flat_map(|it| it.urls).collect();
             }
-        } else if self.led.is_none() && report.verdict == Verdict::Superseded {
-            cx.enter(Standing::Refused(format!(
+        } else if self.led.is_none() && report.check == CopyCheck::Superseded {
+            cx.enter(StartState::Refused(format!(
                 "{url} knows that the member has moved on with another directory"
             )));
-        } else if matches!(report.verdict, Verdict::Superseded | Verdict::Stale) {
+        } else if matches!(report.check, CopyCheck::Superseded | CopyCheck::Stale) {
             cx.log(format!("{url} knows another directory of this member, so writes may be lost; try: stop this node, keep both directories, and run `trimaran doctor`"));
-        } else if report.verdict == Verdict::Untrusted {
+        } else if report.check == CopyCheck::Untrusted {
             cx.log(format!("{url} does not accept the certificate for this member's address until its configuration names that"));
         } else if cx.config.peer_urls.iter().all(|it| is_wildcard(it))
             && !answer.peer_url.is_empty()
@@ -432,28 +435,28 @@ impl Node {
     }
 
     /// Ends a move if enough is known.
-    pub(crate) fn decide(&mut self, cx: &mut Context) {
+    pub(crate) fn decide(&mut self, cx: &mut StartContext) {
         let Some(moving) = &mut self.moving else { return };
         let urls = moving.urls.clone();
         match moving.decide(cx, self.view.has_majorities) {
-            Decision::Wait => {}
-            Decision::Refuse(why) => cx.enter(Standing::Refused(why)),
-            Decision::Stay => {
+            MoveDecision::Wait => {}
+            MoveDecision::Refuse(why) => cx.enter(StartState::Refused(why)),
+            MoveDecision::Stay => {
                 cx.log(format!(
                     "this member keeps its peer URLs, which still lead to it; `trimaran member update` changes them to {}",
                     urls.join(",")
                 ));
                 self.begin_run(cx);
             }
-            Decision::Admit => {
+            MoveDecision::Admit => {
                 cx.log("this member is admitted; if it has left a directory at its old address, delete that".into());
                 cx.record.arrived = self.progress(cx);
                 cx.record.configured.clone_from(&cx.config.peer_urls);
                 self.begin_run(cx);
-                witness::follow(
+                peers::follow(
                     cx,
                     self.origin.node,
-                    &Address { urls, since: cx.record.start },
+                    &MemberAddress { urls, since: cx.record.start },
                     true,
                 );
             }
@@ -462,26 +465,26 @@ impl Node {
 
     pub(crate) fn on_link(
         &mut self,
-        cx: &mut Context,
+        cx: &mut StartContext,
         other: &Introduction,
         is_dialled: bool,
     ) -> Result<(), LinkRefusal> {
-        let Some(claim) = other.claim() else { return Ok(()) };
-        if !self.is_of_cluster(cx, &claim) {
+        let Some(announcement) = other.announcement() else { return Ok(()) };
+        if !self.is_of_cluster(cx, &announcement) {
             return Err(LinkRefusal::OtherIdentity);
         }
-        if claim.is_moving || claim.node == self.origin.node {
+        if announcement.is_moving || announcement.node == self.origin.node {
             return Err(LinkRefusal::Fenced);
         }
-        self.witness.on_link(cx, &claim, other.process, is_dialled)
+        self.peers.on_link(cx, &announcement, other.process, is_dialled)
     }
 
-    fn leaderless_for(&self, cx: &Context) -> Duration {
+    fn leaderless_for(&self, cx: &StartContext) -> Duration {
         cx.now.since(self.led.unwrap_or(self.booted))
     }
 
-    pub(crate) fn problems(&self, cx: &Context) -> Vec<Problem> {
-        let mut problems = self.witness.problems(cx);
+    pub(crate) fn problems(&self, cx: &StartContext) -> Vec<StartProblem> {
+        let mut problems = self.peers.problems(cx);
         match self.too_few_configured(cx) {
             Some(problem) => problems.push(problem),
             None => problems
@@ -491,7 +494,7 @@ impl Node {
             self.moving.is_none() && self.led.is_none() && self.leaderless_for(cx) >= EXPLAIN_AFTER;
         if is_cut_off && cx.config.policy.is_advertised && self.is_elsewhere(cx) {
             let urls = cx.config.peer_urls.join(",");
-            problems.push(Problem {
+            problems.push(StartProblem {
                 what: format!("this member is configured for {urls}, but the others look for it at {}", self.urls(cx).join(",")),
                 remedy: format!("start it there; or, if this is its only and newest directory and they have a quorum, run at one of them: trimaran member update {:x} --peer-urls {urls}", self.origin.node.0),
             });
@@ -500,18 +503,18 @@ impl Node {
     }
 
     /// A file cannot take votes away: it looks the same if it is merely older than the other members.
-    fn too_few_configured(&self, cx: &Context) -> Option<Problem> {
+    fn too_few_configured(&self, cx: &StartContext) -> Option<StartProblem> {
         let config = &cx.config;
         let configured = match config.policy.permission {
-            Permission::Alone => 1,
-            Permission::Expected(count) => count,
+            FoundingPermission::Alone => 1,
+            FoundingPermission::Expected(count) => count,
             _ => config.policy.listed.len(),
         };
         let voters = cx.record.voters().len();
         let is_stuck = self.led.is_none()
             && self.leaderless_for(cx) >= EXPLAIN_AFTER
             && cx.met().len() < configured;
-        (is_stuck && (1..=voters / 2).contains(&configured)).then(|| Problem {
+        (is_stuck && (1..=voters / 2).contains(&configured)).then(|| StartProblem {
             what: format!(
                 "this member's configuration names {configured} of the cluster's {voters} voters, but a file removes no member. \
                  Start the others, and then remove them. Only if they are gone for good: stop this node, make it a cluster \

@@ -1,9 +1,9 @@
 //! Decides whether a node may be its member at a new address: the state `Moving`.
 
-use crate::action::Problem;
+use crate::action::StartProblem;
 use crate::config::address_of;
-use crate::context::Context;
-use crate::message::Verdict;
+use crate::context::StartContext;
+use crate::message::CopyCheck;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -20,7 +20,7 @@ const RUNNING_MAX: Duration = Duration::from_secs(10);
 
 /// What is at an address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Occupant {
+pub(super) enum ProbeResult {
     ThisProcess,
     OtherNode,
     Nothing,
@@ -30,15 +30,15 @@ pub(super) enum Occupant {
 
 /// The last answer of a member.
 #[derive(Clone, Debug)]
-pub(super) struct Opinion {
-    pub(super) verdict: Verdict,
+pub(super) struct PeerResponse {
+    pub(super) check: CopyCheck,
     pub(super) asked: Time,
     /// Where it has answered, if it has moved too and waits.
     pub(super) waits_at: Option<String>,
 }
 
 #[derive(PartialEq, Eq, Debug)]
-pub(super) enum Decision {
+pub(super) enum MoveDecision {
     Wait,
     Admit,
     /// The stored address leads to this process, and it keeps that.
@@ -48,12 +48,12 @@ pub(super) enum Decision {
 
 /// What a node at a new address has found out.
 #[derive(Debug)]
-pub(super) struct Move {
+pub(super) struct PendingMove {
     me: NodeId,
     pub(super) urls: Vec<String>,
     began: Time,
-    pub(super) occupants: BTreeMap<String, Occupant>,
-    opinions: BTreeMap<NodeId, Opinion>,
+    pub(super) probes: BTreeMap<String, ProbeResult>,
+    responses: BTreeMap<NodeId, PeerResponse>,
     /// Those of the record, or of a peer that follows a leader.
     pub(super) voters: Vec<NodeId>,
     /// The addresses in the metadata of that peer.
@@ -65,14 +65,14 @@ pub(super) struct Move {
     pub(super) is_confirmed: bool,
 }
 
-impl Move {
-    pub(super) fn new(cx: &Context, me: NodeId, urls: Vec<String>) -> Self {
+impl PendingMove {
+    pub(super) fn new(cx: &StartContext, me: NodeId, urls: Vec<String>) -> Self {
         Self {
             me,
             urls,
             began: cx.now,
-            occupants: BTreeMap::new(),
-            opinions: BTreeMap::new(),
+            probes: BTreeMap::new(),
+            responses: BTreeMap::new(),
             voters: cx.record.voters(),
             reported_urls: Vec::new(),
             running_since: None,
@@ -81,30 +81,30 @@ impl Move {
         }
     }
 
-    pub(super) fn on_opinion(&mut self, peer: NodeId, opinion: Opinion) {
-        if self.opinions.get(&peer).is_none_or(|it| it.asked <= opinion.asked) {
-            self.opinions.insert(peer, opinion);
+    pub(super) fn on_response(&mut self, peer: NodeId, response: PeerResponse) {
+        if self.responses.get(&peer).is_none_or(|it| it.asked <= response.asked) {
+            self.responses.insert(peer, response);
         }
     }
 
-    /// The name of a peer with this verdict.
-    fn who_says(&self, cx: &Context, verdict: Verdict) -> Option<String> {
-        let (id, _) = self.opinions.iter().find(|(_, it)| it.verdict == verdict)?;
+    /// The name of a peer with this check.
+    fn peer_reporting(&self, cx: &StartContext, check: CopyCheck) -> Option<String> {
+        let (id, _) = self.responses.iter().find(|(_, it)| it.check == check)?;
         Some(name_of(cx, *id))
     }
 
     fn leads_here(&self, urls: &[String]) -> bool {
-        urls.iter().any(|url| self.occupants.get(url) == Some(&Occupant::ThisProcess))
+        urls.iter().any(|url| self.probes.get(url) == Some(&ProbeResult::ThisProcess))
     }
 
     fn is_taken(&self) -> bool {
-        self.urls.iter().any(|url| self.occupants.get(url) == Some(&Occupant::OtherNode))
+        self.urls.iter().any(|url| self.probes.get(url) == Some(&ProbeResult::OtherNode))
     }
 
-    pub(super) fn decide(&mut self, cx: &Context, has_majorities: bool) -> Decision {
+    pub(super) fn decide(&mut self, cx: &StartContext, has_majorities: bool) -> MoveDecision {
         let is_late = cx.now.since(self.began) >= SILENCE;
         let are_tried =
-            |urls: &[String]| is_late || urls.iter().all(|url| self.occupants.contains_key(url));
+            |urls: &[String]| is_late || urls.iter().all(|url| self.probes.contains_key(url));
         let stored = cx.record.members.get(&self.me).map_or(&[][..], |it| it.urls());
         // It proves no move: on a cloned machine the member's name leads to the clone.
         let may_stay = self.leads_here(stored);
@@ -112,25 +112,27 @@ impl Move {
             && (!cx.config.policy.is_advertised
                 || are_tried(&self.urls) && !self.leads_here(&self.urls))
         {
-            return Decision::Stay;
+            return MoveDecision::Stay;
         }
-        if let Some(peer) = self.who_says(cx, Verdict::Stale) {
+        if let Some(peer) = self.peer_reporting(cx, CopyCheck::Stale) {
             let why = format!("{peer} remembers a later start or write of this member");
-            return if are_tried(stored) { Decision::Refuse(why) } else { Decision::Wait };
+            return if are_tried(stored) { MoveDecision::Refuse(why) } else { MoveDecision::Wait };
         }
         let are_all_tried = cx.record.members.values().all(|it| are_tried(it.urls()))
             && are_tried(&Vec::from_iter(cx.contacts()))
             && (is_late
                 || cx.lookup.is_some() && are_tried(&Vec::from_iter(cx.seed_urls().cloned())));
-        self.opinions.retain(|_, it| cx.now.since(it.asked) < ANSWER_AGE_MAX);
-        if let Some(peer) = self.who_says(cx, Verdict::Running) {
+        self.responses.retain(|_, it| cx.now.since(it.asked) < ANSWER_AGE_MAX);
+        if let Some(peer) = self.peer_reporting(cx, CopyCheck::Running) {
             if cx.now.since(*self.running_since.get_or_insert(cx.now)) >= RUNNING_MAX {
-                return Decision::Refuse(format!("{peer} hears another process of this member"));
+                return MoveDecision::Refuse(format!(
+                    "{peer} hears another process of this member"
+                ));
             }
-            return Decision::Wait;
+            return MoveDecision::Wait;
         }
         self.running_since = None;
-        let is_proven = self.unverified(cx).is_none() && self.has_witnesses(has_majorities);
+        let is_proven = self.unverified(cx).is_none() && self.has_enough_responses(has_majorities);
         // When a partition ends, the voter that knows better may answer just after those that suffice.
         self.proven_since = is_proven.then(|| self.proven_since.unwrap_or(cx.now));
         let is_proven = self
@@ -139,56 +141,57 @@ impl Move {
         if are_all_tried
             && !self.is_taken()
             && (!may_stay || self.leads_here(&self.urls))
-            && self.who_says(cx, Verdict::Reserved).is_none()
+            && self.peer_reporting(cx, CopyCheck::Reserved).is_none()
             && (is_proven || self.is_confirmed)
         {
-            return Decision::Admit;
+            return MoveDecision::Admit;
         }
         if may_stay && is_late && self.proven_since.is_none() {
-            Decision::Stay
+            MoveDecision::Stay
         } else {
-            Decision::Wait
+            MoveDecision::Wait
         }
     }
 
     /// A stored address at which an original may run, while only copies may have answered.
-    fn unverified<'a>(&self, cx: &'a Context) -> Option<&'a String> {
-        if cx.record.members.len() == 1 || self.opinions.values().any(|it| it.waits_at.is_none()) {
+    fn unverified<'a>(&self, cx: &'a StartContext) -> Option<&'a String> {
+        if cx.record.members.len() == 1 || self.responses.values().any(|it| it.waits_at.is_none()) {
             return None;
         }
-        let new = || self.opinions.values().flat_map(|it| &it.waits_at).chain(&self.urls);
+        let new = || self.responses.values().flat_map(|it| &it.waits_at).chain(&self.urls);
         cx.record.members.values().flat_map(|it| it.urls()).find(|url| {
-            self.occupants.get(*url) == Some(&Occupant::Unverified)
+            self.probes.get(*url) == Some(&ProbeResult::Unverified)
                 && !new().any(|it| address_of(it) == address_of(url))
         })
     }
 
     /// The other voters that have not said that they know nothing against this node.
     fn missing(&self) -> Vec<NodeId> {
-        let agrees = |it: &Opinion| matches!(it.verdict, Verdict::NoObjection | Verdict::Expected);
+        let agrees =
+            |it: &PeerResponse| matches!(it.check, CopyCheck::NoObjection | CopyCheck::Expected);
         let others = self.voters.iter().copied().filter(|id| *id != self.me);
-        others.filter(|id| !self.opinions.get(id).is_some_and(agrees)).collect()
+        others.filter(|id| !self.responses.get(id).is_some_and(agrees)).collect()
     }
 
-    fn has_witnesses(&self, has_majorities: bool) -> bool {
+    fn has_enough_responses(&self, has_majorities: bool) -> bool {
         let missing = self.missing();
         let own = usize::from(self.voters.contains(&self.me));
         let is_majority = |others: usize| 2 * (own + others) > self.voters.len();
         if missing.is_empty() || has_majorities && !is_majority(missing.len()) {
             return true;
         }
-        let vouches = |it: &&Opinion| match it.verdict {
-            Verdict::Expected => true,
-            Verdict::NoObjection => mutant!(MoveAdmittedOnSilence, false, true),
+        let vouches = |it: &&PeerResponse| match it.check {
+            CopyCheck::Expected => true,
+            CopyCheck::NoObjection => mutant!(MoveAdmittedOnSilence, false, true),
             _ => false,
         };
         is_majority(
-            self.voters.iter().filter_map(|id| self.opinions.get(id)).filter(vouches).count(),
+            self.voters.iter().filter_map(|id| self.responses.get(id)).filter(vouches).count(),
         )
     }
 
     /// Why the node still waits, once that is unusual.
-    pub(super) fn problem(&self, cx: &Context, may_vote: bool) -> Option<Problem> {
+    pub(super) fn problem(&self, cx: &StartContext, may_vote: bool) -> Option<StartProblem> {
         let is_about_to_serve = self.proven_since.is_some_and(|it| cx.now.since(it) <= SILENCE);
         if cx.now.since(self.began) <= SILENCE || is_about_to_serve {
             return None;
@@ -207,19 +210,20 @@ impl Move {
                 "at another member: trimaran member update {name} --peer-urls {urls}; then start this node with an empty directory"
             );
             "it has moved before it had got its vote".into()
-        } else if let Some(peer) =
-            self.who_says(cx, Verdict::Running).or_else(|| self.who_says(cx, Verdict::Reserved))
+        } else if let Some(peer) = self
+            .peer_reporting(cx, CopyCheck::Running)
+            .or_else(|| self.peer_reporting(cx, CopyCheck::Reserved))
         {
             remedy = "stop one of the two".into();
             format!("{peer} knows of another process of this member")
-        } else if let Some(peer) = self.who_says(cx, Verdict::Untrusted) {
+        } else if let Some(peer) = self.peer_reporting(cx, CopyCheck::Untrusted) {
             remedy = format!(
                 "restart the other members with {urls} for this one in their --initial-cluster, zoo.cfg or retry_join; or, if \
                  they have a quorum, run there: trimaran member update {:x} --peer-urls {urls}",
                 self.me.0
             );
             format!("{peer} does not accept the certificate for that address")
-        } else if let Some(peer) = self.who_says(cx, Verdict::OldRelease) {
+        } else if let Some(peer) = self.peer_reporting(cx, CopyCheck::OldRelease) {
             remedy = format!(
                 "its old address; or, if the others have a quorum, run there: trimaran member update {:x} --peer-urls {urls}",
                 self.me.0
@@ -240,13 +244,13 @@ impl Move {
                 "{doubt}. If nothing helps, and this is the member's only and newest directory, confirm the move on its machine, without a login"
             )
         };
-        Some(Problem {
+        Some(StartProblem {
             what: format!("this member has moved to {urls}, and does not serve yet: {why}"),
             remedy,
         })
     }
 }
 
-fn name_of(cx: &Context, node: NodeId) -> String {
+fn name_of(cx: &StartContext, node: NodeId) -> String {
     cx.record.members.get(&node).map_or_else(|| format!("{:x}", node.0), |it| it.name.clone())
 }

@@ -2,9 +2,9 @@
 //! (docs/decisions/0077-server-list.md).
 
 use crate::config::{Return, are_local};
-use crate::context::Context;
+use crate::context::StartContext;
 use crate::message::{Answer, Credential, Question, are_valid};
-use crate::view::View;
+use crate::view::LaneView;
 use alloc::format;
 use alloc::string::String;
 use base::NodeId;
@@ -13,8 +13,8 @@ use node::event::MemberChange;
 
 /// Completes the answer. Returns a change of the members after which the node would get an id.
 pub(super) fn answer(
-    cx: &Context,
-    view: &View,
+    cx: &StartContext,
+    view: &LaneView,
     question: &Question,
     credential: Credential<'_>,
     answer: &mut Answer,
@@ -69,7 +69,7 @@ pub(super) fn answer(
 }
 
 /// The URL of a server in the cluster's list, or else in this node's file, unless it is a wildcard.
-pub(super) fn url_of(cx: &Context, view: &View, number: u64) -> Option<String> {
+pub(super) fn url_of(cx: &StartContext, view: &LaneView, number: u64) -> Option<String> {
     let listed =
         view.members.iter().filter(|it| it.listing.as_ref().is_some_and(|it| it.number == number));
     let in_file = cx.configured_for(&crate::config::server_name(number));
@@ -77,7 +77,11 @@ pub(super) fn url_of(cx: &Context, view: &View, number: u64) -> Option<String> {
 }
 
 /// A server that ran alone may have a peer URL at which no other node can reach it, and a wildcard in its file.
-fn correct_own_url(cx: &Context, view: &View, dialled_url: &String) -> Option<MemberChange> {
+fn correct_own_url(
+    cx: &StartContext,
+    view: &LaneView,
+    dialled_url: &String,
+) -> Option<MemberChange> {
     let [own] = &view.members[..] else { return None };
     let is_unreachable =
         are_local(&own.peer_urls) || own.peer_urls.iter().all(|url| is_wildcard(url));

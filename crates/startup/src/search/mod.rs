@@ -3,11 +3,11 @@
 mod founders;
 mod place;
 
-use crate::action::{Action, End, Plan};
-use crate::config::{Permission, RESTORED_FROM, address_of, overlap};
-use crate::context::Context;
-use crate::message::{Answer, Introduction, Outcome, Question, Roster, SeedOutcome};
-use crate::record::Standing;
+use crate::action::{BootPlan, End, StartAction};
+use crate::config::{FoundingPermission, RESTORED_FROM, address_of, overlap};
+use crate::context::StartContext;
+use crate::message::{Answer, AskOutcome, ClusterListing, Introduction, Question, SeedOutcome};
+use crate::record::StartState;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
@@ -77,16 +77,16 @@ impl Search {
         }
     }
 
-    pub(crate) fn introduction(&self, cx: &Context) -> Introduction {
+    pub(crate) fn introduction(&self, cx: &StartContext) -> Introduction {
         let mut own = Introduction { process: cx.process.nonce, ..Introduction::default() };
         match (&self.past, cx.config.policy.permission) {
             (Past::Founder(origin), it)
-                if it.collects() && cx.record.standing == Standing::Founding =>
+                if it.collects() && cx.record.state == StartState::Founding =>
             {
                 own.founders = origin.members.iter().flat_map(|it| it.urls.clone()).collect();
             }
             // If servers that collect passed addresses on, several of them would make lists.
-            (Past::Nothing, Permission::Invited) => own.contacts = cx.met(),
+            (Past::Nothing, FoundingPermission::Invited) => own.contacts = cx.met(),
             // Members that have moved may know only this address.
             _ if self.has_callers() => own.contacts = cx.met(),
             _ => {}
@@ -109,7 +109,7 @@ impl Search {
     }
 
     /// Asks at every address.
-    pub(crate) fn ask(&mut self, cx: &mut Context) {
+    pub(crate) fn ask(&mut self, cx: &mut StartContext) {
         let mut urls = cx.contacts();
         if cx.config.policy.permission.collects() {
             urls.extend(cx.seed_urls().cloned());
@@ -119,7 +119,7 @@ impl Search {
             peer_urls: own.map_or(&cx.config.peer_urls, |it| &it.peer_urls).clone(),
             is_check: true,
             number: cx.config.number,
-            asks_for_cluster: self.roster().is_some(),
+            asks_for_cluster: self.listing().is_some(),
             introduction: Some(self.introduction(cx)),
             ..Question::default()
         };
@@ -141,58 +141,63 @@ impl Search {
         self.seeds.retain(|endpoint, _| cx.endpoints().any(|it| it == endpoint));
         for url in urls.into_iter().filter(|url| !question.peer_urls.contains(url)) {
             let question = Question { dialled_url: url.clone(), ..question.clone() };
-            cx.out.push(Action::Ask { url, question });
+            cx.out.push(StartAction::Ask { url, question });
         }
     }
 
     /// A seed at which a quorum has confirmed the members.
-    fn roster(&self) -> Option<(&String, &Roster)> {
+    fn listing(&self) -> Option<(&String, &ClusterListing)> {
         self.seeds.iter().find_map(|(endpoint, outcome)| match outcome {
-            SeedOutcome::Listed(roster) => Some((endpoint, roster)),
+            SeedOutcome::Listed(listing) => Some((endpoint, listing)),
             _ => None,
         })
     }
 
-    fn have_seeds_answered(&self, cx: &Context) -> bool {
+    fn have_seeds_answered(&self, cx: &StartContext) -> bool {
         cx.lookup.is_some() && cx.endpoints().all(|it| self.seeds.contains_key(it))
     }
 
     /// The node's cluster exists.
-    pub(crate) fn on_heard(&self, cx: &mut Context) {
+    pub(crate) fn on_heard(&self, cx: &mut StartContext) {
         // A node that may found nothing leaves its directory empty: start scripts take any file there for a member.
-        let may_found = cx.config.policy.permission != Permission::Never;
+        let may_found = cx.config.policy.permission != FoundingPermission::Never;
         let is_needed = matches!(self.past, Past::Founder(_))
             || matches!(self.past, Past::Nothing) && may_found;
         if mutant!(FoundsAfterHearing, is_needed, false) {
-            cx.enter(Standing::Joining);
+            cx.enter(StartState::Joining);
         }
     }
 
     /// A member of this cluster expects a node here.
-    pub(crate) fn on_called_by(&self, cx: &mut Context, cluster: ClusterId) {
+    pub(crate) fn on_called_by(&self, cx: &mut StartContext, cluster: ClusterId) {
         if matches!(self.past, Past::Nothing) && own_cluster(cx) == Some(cluster) {
             self.on_heard(cx);
         }
     }
 
     /// Any cluster may once have had a member at this address. A node that is told where its own is asks no other.
-    fn may_belong_to(&self, cx: &Context, cluster: ClusterId) -> bool {
+    fn may_belong_to(&self, cx: &StartContext, cluster: ClusterId) -> bool {
         let policy = &cx.config.policy;
         match &self.past {
             Past::Removed(origin) | Past::Founder(origin) => origin.cluster == cluster,
-            Past::Nothing if policy.permission == Permission::Never => false,
+            Past::Nothing if policy.permission == FoundingPermission::Never => false,
             Past::Nothing => !cx.has_other_seeds() || own_cluster(cx) == Some(cluster),
         }
     }
 
     /// Another node has asked, and has proved that these are its peer URLs.
-    pub(crate) fn on_question(&mut self, cx: &mut Context, urls: &[String], caller: &Introduction) {
-        if let Some(claim) = caller.claim() {
-            if !self.may_belong_to(cx, claim.cluster) {
+    pub(crate) fn on_question(
+        &mut self,
+        cx: &mut StartContext,
+        urls: &[String],
+        caller: &Introduction,
+    ) {
+        if let Some(announcement) = caller.announcement() {
+            if !self.may_belong_to(cx, announcement.cluster) {
                 return;
             }
             cx.meet(urls);
-            self.on_called_by(cx, claim.cluster);
+            self.on_called_by(cx, announcement.cluster);
             if let Some(url) = urls.first().filter(|url| cx.contacts().contains(*url)) {
                 self.callers.entry(url.clone()).or_insert(false);
             }
@@ -201,17 +206,17 @@ impl Search {
         }
     }
 
-    pub(crate) fn on_outcome(&mut self, cx: &mut Context, url: &String, outcome: &Outcome) {
+    pub(crate) fn on_outcome(&mut self, cx: &mut StartContext, url: &String, outcome: &AskOutcome) {
         self.new_servers.remove(url);
         match outcome {
-            Outcome::Answered { hello, answer } => self.on_answer(cx, url, hello, answer),
+            AskOutcome::Answered { hello, answer } => self.on_answer(cx, url, hello, answer),
             // A busy peer hangs up on a slow handshake too.
-            Outcome::Rejected(why) | Outcome::Silent(why) => self.on_failure(cx, url, why),
-            Outcome::Vacant => self.on_failure(cx, url, "connection refused"),
+            AskOutcome::Rejected(why) | AskOutcome::Silent(why) => self.on_failure(cx, url, why),
+            AskOutcome::Vacant => self.on_failure(cx, url, "connection refused"),
         }
     }
 
-    fn on_failure(&mut self, cx: &mut Context, address: &str, why: &str) {
+    fn on_failure(&mut self, cx: &mut StartContext, address: &str, why: &str) {
         if self.refused_since.is_none() {
             self.failure = format!("{address}: {why}");
         }
@@ -223,19 +228,19 @@ impl Search {
         }
     }
 
-    fn on_refusal(&mut self, cx: &mut Context, url: &str, why: &str) {
+    fn on_refusal(&mut self, cx: &mut StartContext, url: &str, why: &str) {
         if matches!(self.past, Past::Founder(_)) {
             return cx.log(format!("cannot join the cluster of {url}: {why}"));
         }
         self.on_failure(cx, url, why);
         // A node that has yet to add itself is no member, and is told so.
-        if !cx.config.policy.has_seeds || self.roster().is_some() {
+        if !cx.config.policy.has_seeds || self.listing().is_some() {
             self.failure = format!("{url}: {why}");
             self.refused_for = cx.now.since(*self.refused_since.get_or_insert(cx.now));
         }
     }
 
-    fn on_answer(&mut self, cx: &mut Context, url: &String, hello: &Hello, answer: &Answer) {
+    fn on_answer(&mut self, cx: &mut StartContext, url: &String, hello: &Hello, answer: &Answer) {
         if let Some(has_answered) = self.callers.get_mut(url) {
             *has_answered = true;
         }
@@ -243,7 +248,7 @@ impl Search {
             cx.config.peer_urls = [answer.peer_url.clone()].into();
             cx.config.founders.retain(|it| it.name != cx.config.name);
             if matches!(self.past, Past::Founder(_)) {
-                boot(cx, Plan::At(answer.peer_url.clone()));
+                boot(cx, BootPlan::At(answer.peer_url.clone()));
             }
             return;
         }
@@ -254,22 +259,28 @@ impl Search {
             self.accepted_by = Some(hello.cluster);
         }
         if let Some(other) = answer.introduction.as_ref().filter(|_| !answer.has_begun)
-            && cx.config.policy.permission != Permission::Never
+            && cx.config.policy.permission != FoundingPermission::Never
         {
             return self.on_new_node(cx, url, hello, other);
         }
-        match answer.roster(hello.cluster) {
-            Some(roster) => self.on_roster(cx, url, &roster, &answer.token),
+        match answer.listing(hello.cluster) {
+            Some(listing) => self.on_listing(cx, url, &listing, &answer.token),
             None if answer.refusal.is_empty() => {}
             None => self.on_refusal(cx, url, &answer.refusal),
         }
     }
 
     /// A node has answered that belongs to no cluster yet.
-    fn on_new_node(&mut self, cx: &mut Context, url: &String, hello: &Hello, other: &Introduction) {
+    fn on_new_node(
+        &mut self,
+        cx: &mut StartContext,
+        url: &String,
+        hello: &Hello,
+        other: &Introduction,
+    ) {
         let count = match cx.config.policy.permission {
-            Permission::Expected(count) => count,
-            Permission::Invited => other.founders.len(),
+            FoundingPermission::Expected(count) => count,
+            FoundingPermission::Invited => other.founders.len(),
             _ => return,
         };
         if !self.may_found(cx) {
@@ -285,8 +296,14 @@ impl Search {
     }
 
     /// A peer has a member at this node's address.
-    fn on_roster(&mut self, cx: &mut Context, url: &str, roster: &Roster, token: &String) {
-        let joining = match place::find(&cx.config, roster, "ENDPOINT") {
+    fn on_listing(
+        &mut self,
+        cx: &mut StartContext,
+        url: &str,
+        listing: &ClusterListing,
+        token: &String,
+    ) {
+        let joining = match place::find(&cx.config, listing, "ENDPOINT") {
             Ok(Some(joining)) => joining,
             Ok(None) => return,
             Err(why) => return self.on_refusal(cx, url, &why),
@@ -295,24 +312,25 @@ impl Search {
         let continues = |own: &String| {
             let has_run = |it: &Member| it.id == joining.me && !it.name.is_empty();
             token.starts_with(&format!("{own}{RESTORED_FROM}"))
-                || token == own && roster.members.iter().any(has_run)
+                || token == own && listing.members.iter().any(has_run)
         };
         let policy = &cx.config.policy;
         let is_own = match &self.past {
-            Past::Removed(origin) => origin.cluster == roster.cluster && origin.node != joining.me,
-            Past::Founder(origin) if origin.cluster == roster.cluster => origin.node != joining.me,
+            Past::Removed(origin) => origin.cluster == listing.cluster && origin.node != joining.me,
+            Past::Founder(origin) if origin.cluster == listing.cluster => origin.node != joining.me,
             Past::Founder(origin) => {
                 !origin.token.contains(RESTORED_FROM)
                     && (cx.config.number.is_some() || continues(&origin.token))
             }
             // A quorum at a seed knows better than one peer.
             Past::Nothing if cx.has_other_seeds() => {
-                let has_heard = policy.permission == Permission::Never || !self.may_found(cx);
-                has_heard && self.have_seeds_answered(cx) && self.roster().is_none()
+                let has_heard =
+                    policy.permission == FoundingPermission::Never || !self.may_found(cx);
+                has_heard && self.have_seeds_answered(cx) && self.listing().is_none()
             }
             Past::Nothing => {
-                policy.permission == Permission::Never
-                    || own_cluster(cx) == Some(roster.cluster)
+                policy.permission == FoundingPermission::Never
+                    || own_cluster(cx) == Some(listing.cluster)
                     || continues(&cx.config.token)
             }
         };
@@ -324,10 +342,10 @@ impl Search {
 
     /// No log names the first voters. So a founder that its cluster has never seen boots with their list, or it would never
     /// vote. It has heard of that cluster, and so founds none.
-    fn join(&self, cx: &mut Context, joining: Joining, token: Option<String>) {
+    fn join(&self, cx: &mut StartContext, joining: Joining, token: Option<String>) {
         let Joining { cluster, me, members, .. } = &joining;
         let is_unseen = matches!(self.past, Past::Nothing)
-            && cx.record.standing == Standing::Joining
+            && cx.record.state == StartState::Joining
             && members.iter().any(|it| it.id == *me && it.client_urls.is_empty());
         let urls = Vec::from_iter(members.iter().flat_map(|it| it.peer_urls.clone()));
         let collects = cx.config.policy.permission.collects();
@@ -337,16 +355,21 @@ impl Search {
                 first.cluster() == *cluster && members.iter().all(|it| first.voters.contains(it.id))
             });
         if !is_unseen || !are_founders || list.len() == 1 {
-            boot(cx, Plan::Join { joining, token });
+            boot(cx, BootPlan::Join { joining, token });
         } else if collects {
             found(cx, &urls);
         } else {
-            boot(cx, Plan::AsConfigured);
+            boot(cx, BootPlan::AsConfigured);
         }
     }
 
-    pub(crate) fn on_seed(&mut self, cx: &mut Context, endpoint: String, outcome: SeedOutcome) {
-        let had_roster = self.roster().is_some();
+    pub(crate) fn on_seed(
+        &mut self,
+        cx: &mut StartContext,
+        endpoint: String,
+        outcome: SeedOutcome,
+    ) {
+        let had_listing = self.listing().is_some();
         match &outcome {
             SeedOutcome::Unreachable(why) => self.on_failure(cx, &endpoint, why),
             SeedOutcome::Denied(why) => return fail(cx, why),
@@ -363,12 +386,17 @@ impl Search {
             }
         }
         self.seeds.insert(endpoint, outcome);
-        if !had_roster && self.roster().is_some() {
+        if !had_listing && self.listing().is_some() {
             self.ask(cx);
         }
     }
 
-    pub(crate) fn on_added(&mut self, cx: &mut Context, endpoint: String, outcome: SeedOutcome) {
+    pub(crate) fn on_added(
+        &mut self,
+        cx: &mut StartContext,
+        endpoint: String,
+        outcome: SeedOutcome,
+    ) {
         self.is_adding = false;
         // The other lists may be older than the addition.
         self.seeds.clear();
@@ -376,17 +404,17 @@ impl Search {
     }
 
     /// Joins or founds a cluster if that is possible now, or gives up.
-    pub(crate) fn decide(&mut self, cx: &mut Context) {
+    pub(crate) fn decide(&mut self, cx: &mut StartContext) {
         if self.is_adding || !self.uses_seeds(cx.now) {
             return;
         }
-        if let Some((endpoint, roster)) = self.roster() {
-            match place::find(&cx.config, roster, endpoint) {
+        if let Some((endpoint, listing)) = self.listing() {
+            match place::find(&cx.config, listing, endpoint) {
                 Err(why) => return fail(cx, &why),
-                Ok(_) if self.accepted_by != Some(roster.cluster) => {}
+                Ok(_) if self.accepted_by != Some(listing.cluster) => {}
                 Ok(Some(joining)) => return self.join(cx, joining, None),
                 Ok(None) => {
-                    cx.out.push(Action::Add(endpoint.clone()));
+                    cx.out.push(StartAction::Add(endpoint.clone()));
                     self.is_adding = true;
                     self.refused_since = None;
                     return;
@@ -405,18 +433,24 @@ impl Search {
         }
     }
 
-    fn maybe_give_up(&self, cx: &mut Context) {
+    fn maybe_give_up(&self, cx: &mut StartContext) {
         let policy = &cx.config.policy;
         let waited = cx.now.since(self.began);
-        if policy.permission == Permission::Never && !policy.has_seeds && cx.contacts().is_empty() {
+        if policy.permission == FoundingPermission::Never
+            && !policy.has_seeds
+            && cx.contacts().is_empty()
+        {
             let why = "--initial-cluster names no other member\n  try: the --initial-cluster that `member add` has \
                        printed, or --join HOST:PORT with the client address of a member";
             fail(cx, why);
-        } else if matches!(policy.permission, Permission::Never | Permission::OnSignal) {
+        } else if matches!(
+            policy.permission,
+            FoundingPermission::Never | FoundingPermission::OnSignal
+        ) {
             if self.refused_for >= REFUSAL_TIMEOUT || waited >= JOIN_TIMEOUT {
                 fail(cx, &self.failure);
             }
-        } else if cx.record.standing == Standing::Joining && waited >= REFUSAL_TIMEOUT {
+        } else if cx.record.state == StartState::Joining && waited >= REFUSAL_TIMEOUT {
             cx.log(format!(
                 "this node has heard that its cluster exists, and founds no other; try: start it with --join HOST:PORT \
                  (retry_join), the client address of a member; or, to give that cluster up, stop all its members and empty {}",
@@ -425,18 +459,20 @@ impl Search {
         }
     }
 
-    fn may_found(&self, cx: &Context) -> bool {
-        matches!(self.past, Past::Nothing) && cx.record.standing == Standing::Probing
+    fn may_found(&self, cx: &StartContext) -> bool {
+        matches!(self.past, Past::Nothing) && cx.record.state == StartState::Probing
     }
 
-    fn maybe_found(&self, cx: &mut Context) {
+    fn maybe_found(&self, cx: &mut StartContext) {
         let Some(lookup) = cx.lookup.as_ref().filter(|_| self.have_seeds_answered(cx)) else {
             return;
         };
         let policy = &cx.config.policy;
         let is_alone = match policy.permission {
-            Permission::Listed | Permission::OnSignal => cx.config.founders.len() <= 1,
-            other => matches!(other, Permission::Alone | Permission::Expected(1)),
+            FoundingPermission::Listed | FoundingPermission::OnSignal => {
+                cx.config.founders.len() <= 1
+            }
+            other => matches!(other, FoundingPermission::Alone | FoundingPermission::Expected(1)),
         };
         // Several founders ask each other whether they are new. A single one would serve an empty store at once.
         let is_listening = policy.listens_first && cx.now.since(self.began) < LISTEN_TIME
@@ -446,13 +482,13 @@ impl Search {
             return;
         }
         match policy.permission {
-            Permission::Listed => boot(cx, Plan::AsConfigured),
-            Permission::OnSignal if lookup.is_signalled => {
+            FoundingPermission::Listed => boot(cx, BootPlan::AsConfigured),
+            FoundingPermission::OnSignal if lookup.is_signalled => {
                 cx.log("no cluster can be joined, and the bootstrap signal is given: starting as an initial member".into());
-                boot(cx, Plan::AsConfigured);
+                boot(cx, BootPlan::AsConfigured);
             }
-            Permission::Alone => found(cx, &cx.config.peer_urls.clone()),
-            Permission::Expected(count) => {
+            FoundingPermission::Alone => found(cx, &cx.config.peer_urls.clone()),
+            FoundingPermission::Expected(count) => {
                 let new = Vec::from_iter(self.new_servers.iter().cloned());
                 match founders::collect(&cx.config.peer_urls.concat(), count, lookup, &new) {
                     Founders::Known(urls) => found(cx, &urls),
@@ -460,15 +496,15 @@ impl Search {
                     Founders::Refuse(why) => cx.end(End::NoCluster(why)),
                 }
             }
-            Permission::Invited if !policy.has_seeds => cx.log(
+            FoundingPermission::Invited if !policy.has_seeds => cx.log(
 "waiting for a server with bootstrap_expect to call; try: -retry-join HOST to join a cluster, or -bootstrap-expect N to start one".into()),
-            Permission::OnSignal | Permission::Never | Permission::Invited => {}
+            FoundingPermission::OnSignal | FoundingPermission::Never | FoundingPermission::Invited => {}
         }
     }
 }
 
 /// The id of the cluster that the node would found without asking anybody.
-fn own_cluster(cx: &Context) -> Option<ClusterId> {
+fn own_cluster(cx: &StartContext) -> Option<ClusterId> {
     if cx.config.policy.permission.collects() {
         cx.config.cluster_of(&founders::members_at(&cx.config.peer_urls))
     } else {
@@ -476,15 +512,15 @@ fn own_cluster(cx: &Context) -> Option<ClusterId> {
     }
 }
 
-fn boot(cx: &mut Context, plan: Plan) {
-    cx.decision.get_or_insert(Action::Boot(plan));
+fn boot(cx: &mut StartContext, plan: BootPlan) {
+    cx.decision.get_or_insert(StartAction::Boot(plan));
 }
 
-fn found(cx: &mut Context, urls: &[String]) {
+fn found(cx: &mut StartContext, urls: &[String]) {
     let listed_as = String::from(address_of(&cx.config.peer_urls.concat()));
-    boot(cx, Plan::Found { members: founders::members_at(urls), listed_as });
+    boot(cx, BootPlan::Found { members: founders::members_at(urls), listed_as });
 }
 
-fn fail(cx: &mut Context, why: &str) {
+fn fail(cx: &mut StartContext, why: &str) {
     cx.end(End::NoCluster(format!("cannot join the cluster: {why}")));
 }

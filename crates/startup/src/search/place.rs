@@ -1,7 +1,7 @@
 //! Finds a node's place among the members of a cluster.
 
-use crate::config::{Config, are_local, overlap};
-use crate::message::Roster;
+use crate::config::{StartConfig, are_local, overlap};
+use crate::message::ClusterListing;
 use alloc::format;
 use alloc::string::{String, ToString};
 use metadata::version::Supported;
@@ -10,11 +10,11 @@ use node::event::{Joining, Member};
 /// The member that this node is to be: one that was added and never started, or one that has lost its disk. `None` if the
 /// node can be added. The error says why it cannot join. `endpoint` is a client address of the cluster, for the remedy.
 pub(super) fn find(
-    config: &Config,
-    roster: &Roster,
+    config: &StartConfig,
+    listing: &ClusterListing,
     endpoint: &str,
 ) -> Result<Option<Joining>, String> {
-    let Roster { cluster, protocol, version, members } = roster;
+    let ClusterListing { cluster, protocol, version, members } = listing;
     Supported::BUILD.check(*version).map_err(|why| why.to_string())?;
     let is_here = |it: &Member| {
         overlap(&it.peer_urls, &config.peer_urls)

@@ -26,7 +26,7 @@ use server::config::{
     ServerConfig, TXN_OPS_MAX, awaits_peers, has_node, name_in,
 };
 use settings::Settings;
-use startup::{Permission, Policy, Return};
+use startup::{FoundingPermission, Return, StartPolicy};
 use std::time::Duration;
 use tls::Options;
 
@@ -72,19 +72,19 @@ pub(crate) fn resolve(args: &ServerArgs, settings: &Settings<'_>) -> Result<Reso
     let is_existing =
         reads_members && begin(&mut config, listed.filter(|_| !is_later), args, settings)?;
     let permission = if is_existing || is_later {
-        Permission::Never
+        FoundingPermission::Never
     } else if signal.is_some() {
-        Permission::OnSignal
+        FoundingPermission::OnSignal
     } else if join.is_some() {
-        Permission::Never
+        FoundingPermission::Never
     } else {
-        Permission::Listed
+        FoundingPermission::Listed
     };
     let is_advertised =
         settings.of(&args.initial_advertise_peer_urls, "initial-advertise-peer-urls").is_some();
     let has_address =
         is_advertised || settings.of(&args.listen_peer_urls, "listen-peer-urls").is_some();
-    config.policy = Policy {
+    config.policy = StartPolicy {
         listed: named,
         has_seeds: join.is_some(),
         permission,

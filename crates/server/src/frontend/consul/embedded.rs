@@ -6,7 +6,7 @@ use crate::auth::service::members;
 use crate::config::ServerConfig;
 use crate::error::ServerError;
 use crate::os::process::files_max;
-use crate::peer::question::roll_call;
+use crate::peer::question::ping_members;
 use agent::{Call, CallError, Caller, Contact, Owner};
 use agent_runtime::{Metrics, Runtime, Servers, Setup, Store};
 use api::consul::{
@@ -219,7 +219,7 @@ impl ConsulService {
         });
         // With fewer, this server is alone or the quorum was lost before.
         if others.len() >= quorum
-            && roll_call(&dispatcher.peer_tls, &others, quorum).await.len() < quorum
+            && ping_members(&dispatcher.peer_tls, &others, quorum).await.len() < quorum
         {
             let why = "The other servers would have no quorum: too few answer and stay. Repeat the call, or stop this server with SIGTERM";
             return Err(Reply::error(500, why));

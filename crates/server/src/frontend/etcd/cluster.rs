@@ -4,7 +4,7 @@ use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::member_status;
 use crate::config::{is_wildcard, urls_of};
-use crate::peer::question::roll_call;
+use crate::peer::question::ping_members;
 use api::etcd::cluster as etcd_api;
 use api::etcd::error::Status;
 use base::{KeyspaceId, NodeId};
@@ -106,7 +106,7 @@ async fn check_peer_urls(
         peer_urls.iter().filter(|url| !(has_remote && is_local(url))).cloned().collect();
     let majority = voters.len() / 2 + 1;
     if voters.len() == 1
-        || roll_call(&dispatcher.peer_tls, &voters, majority).await.len() == majority
+        || ping_members(&dispatcher.peer_tls, &voters, majority).await.len() == majority
     {
         Ok(())
     } else {

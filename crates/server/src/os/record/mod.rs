@@ -9,7 +9,7 @@ mod v1;
 use super::layout::{self, MEMBER, RECORD, files_in};
 use crate::error::ServerError;
 use node::lane::boot::{IDENTITY_FILE, origin_in};
-use startup::{Directory, Record};
+use startup::{FoundDirectory, StartRecord};
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
@@ -18,7 +18,7 @@ use std::path::Path;
 ///
 /// # Errors
 /// It has a node whose identity cannot be read.
-pub(crate) fn load(data_dir: &Path, former: Option<&Path>) -> Result<Directory, ServerError> {
+pub(crate) fn load(data_dir: &Path, former: Option<&Path>) -> Result<FoundDirectory, ServerError> {
     let files = former.map_or_else(|| files_in(data_dir), |it| it.join("snap/db"));
     let origin = match fs::read(files.join(IDENTITY_FILE)) {
         Ok(identity) => Some(origin_in(&identity.into()).map_err(ServerError::Boot)?),
@@ -27,21 +27,21 @@ pub(crate) fn load(data_dir: &Path, former: Option<&Path>) -> Result<Directory, 
             return Err(ServerError::Directory { path: former.unwrap_or(data_dir).into(), why });
         }
     };
-    let mut record = fs::read(files.join(RECORD)).ok().and_then(|it| Record::decode(&it));
+    let mut record = fs::read(files.join(RECORD)).ok().and_then(|it| StartRecord::decode(&it));
     if let Some(origin) = &origin {
         record = v1::read_markers(&files, origin.incarnation, record);
     }
-    Ok(Directory { origin, record, is_former: former.is_some() })
+    Ok(FoundDirectory { origin, record, is_former: former.is_some() })
 }
 
 /// Replaces the record atomically and durably.
-pub(crate) fn store(data_dir: &Path, record: &Record) -> io::Result<()> {
+pub(crate) fn store(data_dir: &Path, record: &StartRecord) -> io::Result<()> {
     let files = files_in(data_dir);
     if record.incarnation.is_none() {
         layout::create(&files)?;
         super::directory::sync_parents(data_dir)?;
     } else {
-        v1::write_markers(&files, &record.standing)?;
+        v1::write_markers(&files, &record.state)?;
     }
     file::replace(&files, RECORD, &record.encode())
 }

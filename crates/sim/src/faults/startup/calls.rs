@@ -9,7 +9,7 @@ use crate::workload::generate::of_cluster;
 use base::{NodeId, RequestId, Time};
 use core::time::Duration;
 use node::event::{Body, Member, MemberChange, Response, StateQuery};
-use startup::{ASK_TIMEOUT, Lookup, Outcome, Question, Roster, SeedOutcome};
+use startup::{ASK_TIMEOUT, AskOutcome, ClusterListing, Lookup, Question, SeedOutcome};
 
 /// How long the client of a joining node waits for a silent seed.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -28,7 +28,7 @@ pub(super) fn on_call(fleet: &mut Fleet<'_>, from: Phase, call: Call) {
             input(fleet, node, |it, now| it.on_lookup(now, lookup));
         }
         Call::Answer { url, asked, outcome, source } => {
-            if matches!(&outcome, Outcome::Answered { answer, .. } if answer.has_begun && answer.id != 0)
+            if matches!(&outcome, AskOutcome::Answered { answer, .. } if answer.has_begun && answer.id != 0)
             {
                 checks::on_news(fleet, node, source, None);
             }
@@ -51,11 +51,11 @@ fn ask(fleet: &mut Fleet<'_>, from: Phase, url: String, asked: Time, question: &
             return send(
                 fleet,
                 from,
-                Call::Answer { url, asked, outcome: Outcome::Vacant, source: None },
+                Call::Answer { url, asked, outcome: AskOutcome::Vacant, source: None },
             );
         }
         Reach::Silent => {
-            let outcome = Outcome::Silent("no answer".into());
+            let outcome = AskOutcome::Silent("no answer".into());
             return send_after(
                 fleet,
                 ASK_TIMEOUT,
@@ -72,7 +72,8 @@ fn ask(fleet: &mut Fleet<'_>, from: Phase, url: String, asked: Time, question: &
     let now = fleet.clock(to);
     let process = fleet.process(to).expect("it listens");
     let (answer, change) = process.startup.answer(now, question, &|_| true);
-    let outcome = Outcome::Answered { hello: process.hello(NodeId::ZERO), answer: answer.into() };
+    let outcome =
+        AskOutcome::Answered { hello: process.hello(NodeId::ZERO), answer: answer.into() };
     // The caller learns the result from its next question.
     if let Some(change) = change {
         request_as_node(fleet, to, change);
@@ -93,7 +94,7 @@ fn call_seed(fleet: &mut Fleet<'_>, from: Phase, url: String, adds: bool) {
     if let Reach::Process(to) = reach
         && let Some(metadata) = fleet.lane(to).and_then(|it| it.metadata())
     {
-        let mut known = Roster {
+        let mut known = ClusterListing {
             cluster: fleet.world.hosts.at(to).cluster,
             protocol: fleet.world.params.protocol,
             version: metadata.version(),
@@ -130,7 +131,7 @@ pub(super) fn finish(fleet: &mut Fleet<'_>, id: RequestId, response: Option<Resp
     };
     let outcome = match response.filter(|_| !fleet.routes.is_cut(from.node, seed.node)) {
         Some(Response::Members(members) | Response::Joined { members, .. }) => {
-            SeedOutcome::Listed(Roster { members, ..known })
+            SeedOutcome::Listed(ClusterListing { members, ..known })
         }
         other => SeedOutcome::Unavailable {
             why: format!("{other:?}"),

@@ -16,7 +16,7 @@ pub(super) fn on_news(
     source: Option<ClusterIdentity>,
     cluster: Option<ClusterId>,
 ) {
-    if source.is_some() && source == fleet.ledger.identity {
+    if source.is_some() && source == fleet.histories.identity {
         let now = fleet.world.now();
         fleet.at_mut(node).truth.news.entry(cluster).or_insert(now);
     }
@@ -30,7 +30,7 @@ pub(super) fn on_stopped(fleet: &mut Fleet<'_>, node: usize) {
 
 pub(super) fn on_end(fleet: &mut Fleet<'_>, node: usize, end: &End) {
     let truth = &fleet.at(node).truth;
-    let is_second = fleet.ledger.identity.is_some_and(|it| fleet.identity(node) != Some(it));
+    let is_second = fleet.histories.identity.is_some_and(|it| fleet.identity(node) != Some(it));
     match end {
         // A supervisor starts it again.
         End::NoCluster(_) => {}
@@ -90,14 +90,14 @@ pub(super) fn after_turn(fleet: &mut Fleet<'_>, node: usize) {
         fleet.log(node, "votes as a founder");
     }
     let Some(identity) = fleet.identity(node) else { return };
-    if *fleet.ledger.disks.entry(disk).or_insert(identity) != identity {
+    if *fleet.histories.disks.entry(disk).or_insert(identity) != identity {
         fleet.fail("startup/mixed", node, "has had another identity on the same disk");
     }
     // The fenced copy of a lone member elects itself, which nobody sees.
     if fleet.process(node).is_some_and(|it| it.startup.is_fenced()) {
         return;
     }
-    let applied = &mut fleet.ledger.clusters.entry(identity).or_default().applied;
+    let applied = &mut fleet.histories.clusters.entry(identity).or_default().applied;
     let mut conflict = None;
     fleet.world.hosts.at_mut(node).applied_entries(|group, entry| {
         let known =
@@ -109,7 +109,7 @@ pub(super) fn after_turn(fleet: &mut Fleet<'_>, node: usize) {
     if let Some(what) = conflict {
         fleet.fail("applied", node, &what);
     }
-    if fleet.ledger.identity.is_none() && fleet.ledger.clusters.len() > 1 {
+    if fleet.histories.identity.is_none() && fleet.histories.clusters.len() > 1 {
         fleet.fail(
             "startup/founded",
             node,
@@ -121,7 +121,7 @@ pub(super) fn after_turn(fleet: &mut Fleet<'_>, node: usize) {
 /// Writes a new key at this node, or reads all.
 pub(super) fn request(fleet: &mut Fleet<'_>, node: usize, is_write: bool) {
     let Some(identity) = fleet.identity(node) else { return };
-    let keys = fleet.ledger.clusters.entry(identity).or_default().acknowledged.len();
+    let keys = fleet.histories.clusters.entry(identity).or_default().acknowledged.len();
     let operation = if is_write {
         Operation::Write { key: fleet.world.number() }
     } else {
@@ -135,14 +135,14 @@ pub(super) fn request(fleet: &mut Fleet<'_>, node: usize, is_write: bool) {
     };
     if let Some(id) = fleet.world.request(node, request) {
         fleet
-            .ledger
+            .histories
             .attempts
             .insert(id, Attempt { node, identity, began: fleet.world.now(), operation });
     }
 }
 
 pub(super) fn on_response(fleet: &mut Fleet<'_>, id: RequestId, response: &Response) {
-    let Some(Attempt { node, identity, began, operation }) = fleet.ledger.attempts.remove(&id)
+    let Some(Attempt { node, identity, began, operation }) = fleet.histories.attempts.remove(&id)
     else {
         return;
     };
@@ -151,7 +151,7 @@ pub(super) fn on_response(fleet: &mut Fleet<'_>, id: RequestId, response: &Respo
         return;
     }
     fleet.world.counts.ok += 1;
-    let acknowledged = &mut fleet.ledger.clusters.entry(identity).or_default().acknowledged;
+    let acknowledged = &mut fleet.histories.clusters.entry(identity).or_default().acknowledged;
     match operation {
         Operation::Write { key } => {
             acknowledged.push(key);

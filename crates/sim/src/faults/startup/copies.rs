@@ -1,7 +1,7 @@
 //! The episodes in which a member has two directories. They avoid what docs/decisions/0091-addresses.md calls undetectable.
 
 use super::episodes::{disturb, pause};
-use super::fleet::{Fleet, Provenance, Truth, Verdict};
+use super::fleet::{EpisodeResult, Fleet, Provenance, Truth};
 use super::operator::{
     any, await_service, cut, heal, isolate, readdress, shuffled, stop, until, wait, wipe,
 };
@@ -36,7 +36,7 @@ fn is_refused(fleet: &Fleet<'_>, node: usize) -> bool {
 }
 
 /// Requires a copy to end, now and at its next start, and destroys it.
-fn await_refusal(fleet: &mut Fleet<'_>, copy: usize) -> Verdict {
+fn await_refusal(fleet: &mut Fleet<'_>, copy: usize) -> EpisodeResult {
     until(fleet, &format!("{} is refused", name(copy)), |fleet| {
         start(fleet, copy);
         is_refused(fleet, copy)
@@ -46,7 +46,7 @@ fn await_refusal(fleet: &mut Fleet<'_>, copy: usize) -> Verdict {
 }
 
 /// Starts a copy of whose member all peers have heard more.
-pub(super) fn start_stale(fleet: &mut Fleet<'_>) -> Verdict {
+pub(super) fn start_stale(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let mut others = shuffled(fleet);
     let original = others.remove(0);
     let copy = take_copy(fleet, original);
@@ -79,7 +79,7 @@ pub(super) fn start_stale(fleet: &mut Fleet<'_>) -> Verdict {
 }
 
 /// A and B commit, B restarts, and a lagging C meets a waiting copy of B.
-pub(super) fn meet_lagging_voters(fleet: &mut Fleet<'_>) -> Verdict {
+pub(super) fn meet_lagging_voters(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let mut current = shuffled(fleet);
     let mut behind = current.split_off(current.len() / 2 + 1);
     let original = any(fleet, &current);
@@ -110,7 +110,7 @@ pub(super) fn meet_lagging_voters(fleet: &mut Fleet<'_>) -> Verdict {
 }
 
 /// Starts a fresh copy of one disk, or of all, while the originals run.
-pub(super) fn start_beside_originals(fleet: &mut Fleet<'_>) -> Verdict {
+pub(super) fn start_beside_originals(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let homes = fleet.homes.clone();
     let mut copies = Vec::new();
     if homes.len() == 1 || fleet.prng.chance(1, 2) {
@@ -135,7 +135,7 @@ pub(super) fn start_beside_originals(fleet: &mut Fleet<'_>) -> Verdict {
 }
 
 /// Starts two equal directories of a stopped member. Exactly one must go on.
-pub(super) fn race(fleet: &mut Fleet<'_>) -> Verdict {
+pub(super) fn race(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let original = any(fleet, &fleet.homes.clone());
     stop(fleet, original);
     let mut rivals = [original, take_copy(fleet, original)];

@@ -4,12 +4,12 @@ use crate::params::{Dialect, ProtocolKind, StartupParams};
 use crate::record::name;
 use metadata::bootstrap::MemberSpec;
 use model::servers::Server;
-use startup::{Config, Permission, Return, Seed, server_name};
+use startup::{FoundingPermission, Return, Seed, StartConfig, server_name};
 
 /// What a process has read at its start.
 #[derive(Debug, Default)]
 pub(super) struct Settings {
-    pub(super) config: Config,
+    pub(super) config: StartConfig,
     pub(super) seeds: Vec<Seed>,
     pub(super) servers: Vec<Server>,
 }
@@ -53,28 +53,28 @@ pub(super) fn settings(
         }
     }
     let own = members.get(position).expect("the file has this member").clone();
-    let mut config = Config {
+    let mut config = StartConfig {
         name: own.name.clone(),
         peer_urls: own.peer_urls.clone(),
         token: "sim".into(),
         protocol,
-        ..Config::default()
+        ..StartConfig::default()
     };
     let policy = &mut config.policy;
     policy.has_seeds = !seeds.is_empty();
     policy.listens_first = true;
     policy.is_advertised = true;
     policy.permission = match dialect {
-        Dialect::Listed | Dialect::Signalled if !is_founder => Permission::Never,
-        Dialect::Listed | Dialect::Numbered => Permission::Listed,
-        Dialect::Signalled => Permission::OnSignal,
-        Dialect::Invited if position > 0 => Permission::Invited,
-        Dialect::Invited if founders == 1 => Permission::Alone,
-        Dialect::Invited | Dialect::Expected => Permission::Expected(founders),
+        Dialect::Listed | Dialect::Signalled if !is_founder => FoundingPermission::Never,
+        Dialect::Listed | Dialect::Numbered => FoundingPermission::Listed,
+        Dialect::Signalled => FoundingPermission::OnSignal,
+        Dialect::Invited if position > 0 => FoundingPermission::Invited,
+        Dialect::Invited if founders == 1 => FoundingPermission::Alone,
+        Dialect::Invited | Dialect::Expected => FoundingPermission::Expected(founders),
     };
     if is_consul {
         policy.after_removal = Return::AtStart;
-    } else if policy.permission == Permission::Never {
+    } else if policy.permission == FoundingPermission::Never {
         config.founders = vec![own];
     } else {
         members.truncate(founders.max(servers.len()));

@@ -1,6 +1,6 @@
 //! The episodes in which each member has one directory. Each but the first begins with a whole cluster.
 
-use super::fleet::{Fleet, Verdict};
+use super::fleet::{EpisodeResult, Fleet};
 use super::operator::{
     any, await_service, cut, heal, isolate, readdress, shuffled, stop, until, update_file, wait,
     wipe,
@@ -10,7 +10,7 @@ use crate::params::Dialect;
 use std::collections::BTreeSet;
 
 /// Starts the empty machines in any order, with faults in between.
-pub(super) fn found(fleet: &mut Fleet<'_>) -> Verdict {
+pub(super) fn found(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let homes = shuffled(fleet);
     for &node in &homes {
         start(fleet, node);
@@ -31,13 +31,13 @@ pub(super) fn found(fleet: &mut Fleet<'_>) -> Verdict {
 }
 
 /// Waits for about a round trip, a round of questions, or a timeout.
-pub(super) fn pause(fleet: &mut Fleet<'_>) -> Verdict {
+pub(super) fn pause(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let max_ms = fleet.prng.pick(&[30, 200, 1_000, 1_000, 4_000]).copied().unwrap_or_default();
     wait(fleet, 0, max_ms)
 }
 
 /// Stops, starts, cuts off or reconnects one of these machines, and pauses.
-pub(super) fn disturb(fleet: &mut Fleet<'_>, nodes: &[usize]) -> Verdict {
+pub(super) fn disturb(fleet: &mut Fleet<'_>, nodes: &[usize]) -> EpisodeResult {
     let node = any(fleet, nodes);
     match fleet.prng.below(10) {
         0 => stop(fleet, node),
@@ -67,7 +67,7 @@ fn start_badly(fleet: &mut Fleet<'_>, node: usize) {
 }
 
 /// Empties a minority, and starts it with its usual flags.
-pub(super) fn empty(fleet: &mut Fleet<'_>) -> Verdict {
+pub(super) fn empty(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let mut emptied = if fleet.prng.chance(1, 2) { fleet.homes.clone() } else { shuffled(fleet) };
     let kept = emptied.split_off(fleet.prng.between(1, (emptied.len() as u64 - 1) / 2) as usize);
     for &node in &emptied {
@@ -106,12 +106,12 @@ pub(super) fn empty(fleet: &mut Fleet<'_>) -> Verdict {
             emptied.iter().for_each(|it| wipe(fleet, *it));
         }
         emptied.iter().for_each(|it| start(fleet, *it));
-        emptied.iter().all(|it| fleet.identity(*it) == fleet.ledger.identity)
+        emptied.iter().all(|it| fleet.identity(*it) == fleet.histories.identity)
     })
 }
 
 /// Gives some or all members new addresses, or each other's. A minority may be gone meanwhile.
-pub(super) fn change_addresses(fleet: &mut Fleet<'_>) -> Verdict {
+pub(super) fn change_addresses(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let mut present = shuffled(fleet);
     let spare = (present.len() as u64 - 1) / 2;
     let gone = present.split_off(present.len() - fleet.prng.between(0, spare) as usize);
@@ -150,7 +150,7 @@ pub(super) fn change_addresses(fleet: &mut Fleet<'_>) -> Verdict {
 }
 
 /// Moves members again and again, among crashes and cuts. They may get addresses that were given up.
-pub(super) fn storm(fleet: &mut Fleet<'_>) -> Verdict {
+pub(super) fn storm(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let homes = fleet.homes.clone();
     let mut moved = BTreeSet::new();
     let mut free = Vec::new();

@@ -16,11 +16,11 @@ use node::event::{Class, Peer};
 use node::lane::Lane;
 use node::lane::boot::{IDENTITY_FILE, Origin, origin_in};
 use node::peer::hello::Hello;
-use startup::{End, Outcome, Question, Record, Roster, SeedOutcome, Startup};
+use startup::{AskOutcome, ClusterListing, End, Question, SeedOutcome, StartRecord, Startup};
 use std::collections::BTreeMap;
 
 /// The first violation ends the script.
-pub(super) type Verdict<T = ()> = Result<T, Violation>;
+pub(super) type EpisodeResult<T = ()> = Result<T, Violation>;
 
 /// What a machine has beside its host.
 #[derive(Debug, Default)]
@@ -67,7 +67,7 @@ pub(super) struct Fleet<'a> {
     pub(super) routes: Routes,
     pub(super) links: Links,
     pub(super) pending: BTreeMap<RequestId, Pending>,
-    pub(super) ledger: Ledger,
+    pub(super) histories: Histories,
     /// Whether clients write only when the operator waits for that.
     pub(super) is_idle: bool,
     /// What the operator has done and the nodes have logged, a line each.
@@ -93,7 +93,7 @@ impl<'a> Fleet<'a> {
             routes,
             links: Links::default(),
             pending: BTreeMap::new(),
-            ledger: Ledger::default(),
+            histories: Histories::default(),
             is_idle: false,
             transcript: String::new(),
         }
@@ -171,7 +171,7 @@ pub(super) struct Process {
     pub(super) peers: Vec<Peer>,
     pub(super) remotes: BTreeMap<NodeId, Remote>,
     /// The record that is being written.
-    pub(super) storing: Option<Record>,
+    pub(super) storing: Option<StartRecord>,
     pub(super) viewed_at: Time,
     pub(super) viewed_index: Option<Index>,
 }
@@ -196,7 +196,7 @@ impl Process {
 pub(super) enum Call {
     Resolve,
     Ask { url: String, asked: Time, question: Question },
-    Answer { url: String, asked: Time, outcome: Outcome, source: Option<ClusterIdentity> },
+    Answer { url: String, asked: Time, outcome: AskOutcome, source: Option<ClusterIdentity> },
     Seed { url: String, adds: bool },
     SeedReply { url: String, adds: bool, outcome: SeedOutcome, source: Option<ClusterIdentity> },
 }
@@ -208,7 +208,7 @@ pub(super) struct Pending {
     pub(super) url: String,
     pub(super) adds: bool,
     /// The cluster as the seed knew it without a quorum.
-    pub(super) known: Roster,
+    pub(super) known: ClusterListing,
     pub(super) source: Option<ClusterIdentity>,
 }
 
@@ -303,7 +303,7 @@ pub(super) struct Lineage {
 
 /// What all clusters of a run have done. An emptied founder that hears nobody may begin a second one.
 #[derive(Debug, Default)]
-pub(super) struct Ledger {
+pub(super) struct Histories {
     /// That of the first cluster, once it is complete.
     pub(super) identity: Option<ClusterIdentity>,
     pub(super) clusters: BTreeMap<ClusterIdentity, Lineage>,

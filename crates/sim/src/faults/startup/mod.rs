@@ -19,7 +19,7 @@ mod sockets;
 use crate::params::StartupParams;
 use crate::world::World;
 use base::prng::Prng;
-use fleet::{Fleet, Verdict};
+use fleet::{EpisodeResult, Fleet};
 
 /// Runs the script in a world whose nodes have not started. A violation lists what has happened.
 pub(crate) fn run(world: &mut World, params: StartupParams, prng: Prng) {
@@ -32,7 +32,7 @@ pub(crate) fn run(world: &mut World, params: StartupParams, prng: Prng) {
     world.hosts.validate();
 }
 
-fn script(fleet: &mut Fleet<'_>) -> Verdict {
+fn script(fleet: &mut Fleet<'_>) -> EpisodeResult {
     episodes::found(fleet)?;
     operator::settle(fleet)?;
     for _ in 0..fleet.params.episodes {

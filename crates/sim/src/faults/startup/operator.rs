@@ -1,6 +1,6 @@
 //! The means of the episodes: it lets time pass, stops and cuts off machines, and waits until members serve.
 
-use super::fleet::{Fleet, Timer, Truth, Verdict};
+use super::fleet::{EpisodeResult, Fleet, Timer, Truth};
 use super::process::Stop;
 use super::routes::Reach;
 use super::{calls, checks, links, process};
@@ -19,7 +19,7 @@ const LOOK_MS: u64 = 400;
 const LOOKS_MAX: u64 = 150;
 
 /// Lets a time between these two pass.
-pub(super) fn wait(fleet: &mut Fleet<'_>, min_ms: u64, max_ms: u64) -> Verdict {
+pub(super) fn wait(fleet: &mut Fleet<'_>, min_ms: u64, max_ms: u64) -> EpisodeResult {
     let end = fleet.world.now() + Duration::from_millis(fleet.prng.between(min_ms, max_ms));
     loop {
         while !fleet.world.observed.is_empty() {
@@ -150,7 +150,7 @@ pub(super) fn until(
     fleet: &mut Fleet<'_>,
     what: &str,
     mut look: impl FnMut(&mut Fleet<'_>) -> bool,
-) -> Verdict {
+) -> EpisodeResult {
     for _ in 0..LOOKS_MAX {
         if look(fleet) {
             fleet.transcript += &format!("\n  {} {what}", fleet.world.now());
@@ -162,7 +162,7 @@ pub(super) fn until(
 }
 
 /// Keeps these members running until each has served a write and a read. It confirms moves only while others are missing.
-pub(super) fn await_service(fleet: &mut Fleet<'_>, nodes: &[usize]) -> Verdict {
+pub(super) fn await_service(fleet: &mut Fleet<'_>, nodes: &[usize]) -> EpisodeResult {
     let began = fleet.world.now();
     until(fleet, &format!("{} serve", names(nodes)), |fleet| {
         let mut is_done = true;
@@ -197,7 +197,7 @@ fn maybe_confirm(fleet: &mut Fleet<'_>, node: usize) {
 }
 
 /// Ends all faults, and requires the first cluster to become whole without a command.
-pub(super) fn settle(fleet: &mut Fleet<'_>) -> Verdict {
+pub(super) fn settle(fleet: &mut Fleet<'_>) -> EpisodeResult {
     heal(fleet);
     let homes = fleet.homes.clone();
     until(fleet, "all members vote, and know each other's addresses", |fleet| {
@@ -207,7 +207,7 @@ pub(super) fn settle(fleet: &mut Fleet<'_>) -> Verdict {
         }
         homes.iter().all(|node| knows_all(fleet, *node))
     })?;
-    fleet.ledger.identity = homes.iter().find_map(|it| fleet.identity(*it));
+    fleet.histories.identity = homes.iter().find_map(|it| fleet.identity(*it));
     await_service(fleet, &homes)
 }
 
@@ -250,7 +250,7 @@ fn knows_all(fleet: &Fleet<'_>, node: usize) -> bool {
             && votes(GroupId::METADATA)
             && votes(GroupId::DEFAULT)
     };
-    metadata.identity().is_some_and(|own| fleet.ledger.identity.is_none_or(|it| it == own))
+    metadata.identity().is_some_and(|own| fleet.histories.identity.is_none_or(|it| it == own))
         && members.len() == fleet.homes.len()
         && fleet.homes.iter().all(is_known)
 }

@@ -12,7 +12,7 @@ use core::time::Duration;
 use node::event;
 use node::event::{Event, Halt};
 use node::lane::boot::Origin;
-use startup::{Action, Directory, Plan, Record, Startup, View};
+use startup::{BootPlan, FoundDirectory, LaneView, StartAction, StartRecord, Startup};
 use std::collections::BTreeMap;
 
 /// How far the wall clocks of two starts may differ.
@@ -38,7 +38,7 @@ pub(super) fn start(fleet: &mut Fleet<'_>, node: usize) {
     let mut file = fleet.at(node).file.clone();
     file.splice(position..=position, [url.clone()]);
     fleet.log(node, &format!("start it at {url}"));
-    let is_first = fleet.ledger.identity.is_none();
+    let is_first = fleet.histories.identity.is_none();
     let settings =
         dialects::settings(fleet.params, fleet.world.params.protocol, &file, position, is_first);
     let host = fleet.world.hosts.at_mut(node);
@@ -50,11 +50,11 @@ pub(super) fn start(fleet: &mut Fleet<'_>, node: usize) {
     host.options.listed_as = None;
     host.options.joining = None;
     host.options.quorums = None;
-    let record = Record::decode(&fleet.at(node).record);
-    let directory = Directory { origin: fleet.origin(node), record, is_former: false };
+    let record = StartRecord::decode(&fleet.at(node).record);
+    let directory = FoundDirectory { origin: fleet.origin(node), record, is_former: false };
     let wall_ms =
         fleet.world.now().since(Time::ZERO).as_millis() as u64 + fleet.prng.below(WALL_SKEW_MS);
-    let own = startup::Process { nonce: fleet.prng.next(), wall_ms };
+    let own = startup::ProcessIdentity { nonce: fleet.prng.next(), wall_ms };
     fleet.at_mut(node).process = Some(Process {
         phase: Phase { node, number: fleet.world.number() },
         startup: Startup::new(settings.config.clone(), directory, own, fleet.clock(node)),
@@ -107,29 +107,29 @@ pub(super) fn poll(fleet: &mut Fleet<'_>, node: usize) {
     checks::check_fence(fleet, node);
 }
 
-fn perform(fleet: &mut Fleet<'_>, phase: Phase, action: Action) {
+fn perform(fleet: &mut Fleet<'_>, phase: Phase, action: StartAction) {
     if !fleet.runs(phase) {
         return;
     }
     let node = phase.node;
     match action {
-        Action::Resolve => send(fleet, phase, Call::Resolve),
-        Action::Ask { url, question } => {
+        StartAction::Resolve => send(fleet, phase, Call::Resolve),
+        StartAction::Ask { url, question } => {
             let asked = fleet.clock(node);
             send(fleet, phase, Call::Ask { url, asked, question });
         }
-        Action::List(url) => send(fleet, phase, Call::Seed { url, adds: false }),
-        Action::Add(url) => send(fleet, phase, Call::Seed { url, adds: true }),
-        Action::Store(record) => {
+        StartAction::List(url) => send(fleet, phase, Call::Seed { url, adds: false }),
+        StartAction::Add(url) => send(fleet, phase, Call::Seed { url, adds: true }),
+        StartAction::Store(record) => {
             fleet.process(node).expect("it runs").storing = Some(record);
             let time = fleet.prng.span(Duration::ZERO, STORE_TIME_MAX);
             fleet.world.set_timer(time, Timer::Stored(phase));
         }
-        Action::Clear(it) => fleet.world.deliver(node, Event::Clearance(it.into())),
-        Action::Redial => relocate(fleet, node),
-        Action::Log(line) => fleet.log(node, &line),
-        Action::Boot(plan) => boot(fleet, node, plan),
-        Action::End(end) => {
+        StartAction::UpdateLane(it) => fleet.world.deliver(node, Event::StartStatus(it.into())),
+        StartAction::Redial => relocate(fleet, node),
+        StartAction::Log(line) => fleet.log(node, &line),
+        StartAction::Boot(plan) => boot(fleet, node, plan),
+        StartAction::End(end) => {
             fleet.log(node, &format!("ends: {end:?}"));
             checks::on_end(fleet, node, &end);
             stop(fleet, node, Stop::Orderly);
@@ -155,7 +155,7 @@ pub(super) fn finish_store(fleet: &mut Fleet<'_>, node: usize) {
     }
 }
 
-fn boot(fleet: &mut Fleet<'_>, node: usize, plan: Plan) {
+fn boot(fleet: &mut Fleet<'_>, node: usize, plan: BootPlan) {
     let phase = Phase { node, number: fleet.world.number() };
     let machine = fleet.at_mut(node);
     let limit = machine.boot_limit.take();
@@ -170,13 +170,13 @@ fn boot(fleet: &mut Fleet<'_>, node: usize, plan: Plan) {
     let options = &mut fleet.world.hosts.at_mut(node).options;
     options.known_peers = known_peers;
     match plan {
-        Plan::AsConfigured => {}
-        Plan::At(_) => unreachable!("no file has a wildcard"),
-        Plan::Found { members, listed_as } => {
+        BootPlan::AsConfigured => {}
+        BootPlan::At(_) => unreachable!("no file has a wildcard"),
+        BootPlan::Found { members, listed_as } => {
             options.members = members;
             options.listed_as = Some(listed_as);
         }
-        Plan::Join { joining, .. } => options.joining = Some(joining),
+        BootPlan::Join { joining, .. } => options.joining = Some(joining),
     }
     fleet.world.start(node, limit);
     match fleet.origin(node).filter(|_| fleet.lane(node).is_some()) {
@@ -198,16 +198,18 @@ fn clear(fleet: &mut Fleet<'_>, phase: Phase, origin: Origin) {
     process.origin = Some(origin.clone());
     process.startup.on_booted(now, origin, host.lane.as_mut().expect("it has booted"), &mut out);
     fleet.at_mut(node).process = Some(process);
-    let mut later = vec![Action::Redial];
+    let mut later = vec![StartAction::Redial];
     while let Some(actions) = input(fleet, node, Startup::poll).filter(|it| !it.is_empty()) {
         for action in actions {
             let Some(lane) = &mut fleet.world.hosts.at_mut(node).lane else { return };
             match action {
-                Action::Store(record) => {
+                StartAction::Store(record) => {
                     fleet.process(node).expect("it runs").storing = Some(record);
                     finish_store(fleet, node);
                 }
-                Action::Clear(it) => lane.step(now, Event::Clearance(it.into()), &mut out),
+                StartAction::UpdateLane(it) => {
+                    lane.step(now, Event::StartStatus(it.into()), &mut out)
+                }
                 other => later.push(other),
             }
         }
@@ -226,10 +228,10 @@ pub(super) fn on_turn(fleet: &mut Fleet<'_>, node: usize, actions: Vec<event::Ac
     let Some(lane) = fleet.lane(node) else { return };
     let applied = lane.applied(GroupId::METADATA);
     let is_due =
-        |it: &Process| now.since(it.viewed_at) >= View::INTERVAL || it.viewed_index != applied;
+        |it: &Process| now.since(it.viewed_at) >= LaneView::INTERVAL || it.viewed_index != applied;
     let mut has_input = fleet.at(node).process.as_ref().is_some_and(is_due);
     if has_input {
-        let view = View::of(lane, now);
+        let view = LaneView::of(lane, now);
         let process = fleet.process(node).expect("it runs");
         process.viewed_at = now;
         process.viewed_index = applied;

@@ -16,7 +16,7 @@ use crate::server::{banner, config, log, serve};
 use agent_config::{Config, Sources};
 use agent_runtime::Files;
 use server::config::{ServerConfig, check_data_dir, has_node};
-use startup::{Permission, Policy, Return};
+use startup::{FoundingPermission, Return, StartPolicy};
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -81,13 +81,13 @@ pub(super) fn run(sources: Sources, files: Config) -> Result<(), Failure> {
     config.initial_advertise_peer_urls = vec![network.peer_url(network.own.ip())];
     config.initial_cluster.clear();
     let is_alone = files.bootstrap == Some(true) || files.is_dev;
-    config.policy = Policy {
+    config.policy = StartPolicy {
         listed: Vec::new(),
         has_seeds: !network.join.is_empty(),
         permission: if is_alone {
-            Permission::Alone
+            FoundingPermission::Alone
         } else {
-            expected.map_or(Permission::Invited, Permission::Expected)
+            expected.map_or(FoundingPermission::Invited, FoundingPermission::Expected)
         },
         listens_first: !files.is_dev,
         is_advertised: true,

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 /// What a lane may do, by the decisions of its node's start (docs/decisions/0090-startup.md). The default restricts nothing.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Clearance {
+pub struct StartStatus {
     /// The directory may be a copy: the lane exchanges no frames, and serves only its status.
     pub is_fenced: bool,
     /// The node has heard that its cluster exists, and must not found it.

@@ -1,11 +1,11 @@
 //! Remembers where the other members are and how far they have come, and judges who claims to be one of them.
 
-use crate::action::{Action, Problem};
+use crate::action::{StartAction, StartProblem};
 use crate::config::overlap;
-use crate::context::Context;
-use crate::message::{Address, Claim, Credential, Verdict, are_valid};
+use crate::context::StartContext;
+use crate::message::{Announcement, CopyCheck, Credential, MemberAddress, are_valid};
 use crate::record::KnownMember;
-use crate::view::View;
+use crate::view::LaneView;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -48,34 +48,34 @@ impl fmt::Display for LinkRefusal {
 
 /// An address from which a process has called.
 #[derive(Debug)]
-struct Call {
+struct LastCall {
     urls: Vec<String>,
     at: Time,
 }
 
 /// What this process has seen of one member.
 #[derive(Debug, Default)]
-struct Sightings {
+struct TrackedPeer {
     /// The process that has last answered where the member is dialled.
     process: Option<u64>,
     is_heard: bool,
     /// Whether another node was last found at its address.
     is_displaced: bool,
-    reservation: Option<Call>,
+    reservation: Option<LastCall>,
     /// The process that has asked for it, and may still decide to stay where it was.
     reserved_by: u64,
-    copy: Option<Call>,
+    copy: Option<LastCall>,
 }
 
 /// The part of a node that watches its peers. What must outlast the process is in the record.
 #[derive(Debug, Default)]
-pub(super) struct Witness {
-    members: BTreeMap<NodeId, Sightings>,
+pub(super) struct PeerTracker {
+    members: BTreeMap<NodeId, TrackedPeer>,
 }
 
-impl Witness {
+impl PeerTracker {
     /// Brings the record up to date.
-    pub(super) fn on_view(&mut self, cx: &mut Context, view: &View, me: NodeId) {
+    pub(super) fn on_view(&mut self, cx: &mut StartContext, view: &LaneView, me: NodeId) {
         // After a restart or the loss of the log, the record may be ahead of the metadata.
         if view.applied >= cx.record.applied && view.members.iter().any(|it| it.id == me) {
             follow_metadata(cx, view, me);
@@ -106,109 +106,117 @@ impl Witness {
     }
 
     /// A question at this URL has found another node, or `None` and a refused connection.
-    pub(super) fn on_occupant(&mut self, cx: &Context, url: &String, occupant: Option<NodeId>) {
+    pub(super) fn on_probe(&mut self, cx: &StartContext, url: &String, probe: Option<NodeId>) {
         for (id, seen) in &mut self.members {
             if cx.record.members.get(id).is_some_and(|it| it.urls().contains(url)) {
-                seen.is_displaced = occupant.is_some_and(|it| it != *id);
+                seen.is_displaced = probe.is_some_and(|it| it != *id);
             }
         }
     }
 
-    /// Judges a claim, and follows a member that was admitted at a new address.
-    pub(super) fn judge(
+    /// Judges an announcement, and follows a member that was admitted at a new address.
+    pub(super) fn check(
         &mut self,
-        cx: &mut Context,
-        claim: &Claim,
+        cx: &mut StartContext,
+        announcement: &Announcement,
         process: u64,
         credential: Credential<'_>,
         is_current: bool,
-    ) -> Verdict {
-        let known = cx.record.members.get(&claim.node).filter(|it| it.has_disk(claim.incarnation));
-        let Some(known) = known else { return Verdict::Unknown };
-        let urls = &claim.address.urls;
+    ) -> CopyCheck {
+        let known = cx
+            .record
+            .members
+            .get(&announcement.node)
+            .filter(|it| it.has_disk(announcement.incarnation));
+        let Some(known) = known else { return CopyCheck::Unknown };
+        let urls = &announcement.address.urls;
         let configured = cx.configured_for(&known.name);
         let named = urls.iter().filter(|url| configured.contains(url));
         if !known.urls().iter().chain(named).any(|url| credential(url)) {
-            return Verdict::Untrusted;
+            return CopyCheck::Untrusted;
         }
-        let seen = self.members.entry(claim.node).or_default();
+        let seen = self.members.entry(announcement.node).or_default();
         // A question from before its admission may arrive after its link.
-        if claim.is_moving && seen.process == Some(process) && overlap(known.urls(), urls) {
-            return Verdict::NoObjection;
+        if announcement.is_moving && seen.process == Some(process) && overlap(known.urls(), urls) {
+            return CopyCheck::NoObjection;
         }
-        let call = Call { urls: urls.clone(), at: cx.now };
-        if let Some(verdict) = objection(known, claim) {
+        let call = LastCall { urls: urls.clone(), at: cx.now };
+        if let Some(check) = objection(known, announcement) {
             seen.copy = Some(call);
-            return verdict;
+            return check;
         }
-        if !claim.is_moving {
+        if !announcement.is_moving {
             if !seen.is_reserved_against(urls, process, cx.now) {
-                follow_claim(cx, claim);
+                follow_announcement(cx, announcement);
             }
-            return Verdict::NoObjection;
+            return CopyCheck::NoObjection;
         }
         if mutant!(RunningOriginalIgnored, seen.is_heard, false) {
-            return Verdict::Running;
+            return CopyCheck::Running;
         }
         if seen.is_reserved_against(urls, process, cx.now) {
-            return Verdict::Reserved;
+            return CopyCheck::Reserved;
         }
         seen.reservation = Some(call);
         seen.reserved_by = process;
         let has_left = seen.is_displaced || !overlap(&configured, known.urls());
-        let is_updated = overlap(known.urls(), urls) && known.since >= claim.address.since;
+        let is_updated = overlap(known.urls(), urls) && known.since >= announcement.address.since;
         if is_updated || overlap(&configured, urls) && has_left {
-            Verdict::Expected
-        } else if known.progress.start == 0 && claim.progress.start > 0 && !is_current {
-            Verdict::Unknown
+            CopyCheck::Expected
+        } else if known.progress.start == 0 && announcement.progress.start > 0 && !is_current {
+            CopyCheck::Unknown
         } else {
-            Verdict::NoObjection
+            CopyCheck::NoObjection
         }
     }
 
     /// Decides on a link with a process of this cluster. `is_dialled` says that this node has opened it.
     pub(super) fn on_link(
         &mut self,
-        cx: &mut Context,
-        claim: &Claim,
+        cx: &mut StartContext,
+        announcement: &Announcement,
         process: u64,
         is_dialled: bool,
     ) -> Result<(), LinkRefusal> {
         // The lane has a member with another disk replaced.
-        let known =
-            cx.record.members.get_mut(&claim.node).filter(|it| it.has_disk(claim.incarnation));
+        let known = cx
+            .record
+            .members
+            .get_mut(&announcement.node)
+            .filter(|it| it.has_disk(announcement.incarnation));
         let Some(known) = known else { return Ok(()) };
-        let seen = self.members.entry(claim.node).or_default();
+        let seen = self.members.entry(announcement.node).or_default();
         let is_second =
             !is_dialled && known.is_linked && seen.process.is_some_and(|it| it != process);
         if is_second
-            || objection(known, claim).is_some()
-            || seen.is_reserved_against(&claim.address.urls, process, cx.now)
+            || objection(known, announcement).is_some()
+            || seen.is_reserved_against(&announcement.address.urls, process, cx.now)
         {
             return Err(LinkRefusal::OtherProcess);
         }
         if is_dialled && seen.process.replace(process) != Some(process) {
-            known.progress = claim.progress;
+            known.progress = announcement.progress;
             seen.reservation = None;
             cx.is_dirty = true;
         }
-        follow_claim(cx, claim);
+        follow_announcement(cx, announcement);
         Ok(())
     }
 
     /// Another process has called as this node itself.
-    pub(super) fn on_twin(&mut self, claim: &Claim, now: Time) {
-        self.members.entry(claim.node).or_default().copy =
-            Some(Call { urls: claim.address.urls.clone(), at: now });
+    pub(super) fn on_own_copy(&mut self, announcement: &Announcement, now: Time) {
+        self.members.entry(announcement.node).or_default().copy =
+            Some(LastCall { urls: announcement.address.urls.clone(), at: now });
     }
 
     /// The copies that have called lately.
-    pub(super) fn problems(&self, cx: &Context) -> Vec<Problem> {
+    pub(super) fn problems(&self, cx: &StartContext) -> Vec<StartProblem> {
         let mut problems = Vec::new();
         for (id, known) in &cx.record.members {
             let copy = self.members.get(id).and_then(|it| it.copy.as_ref());
-            if let Some(Call { urls, .. }) = copy.filter(|it| cx.now.since(it.at) < REPORT_TIME) {
-                problems.push(Problem {
+            if let Some(LastCall { urls, .. }) = copy.filter(|it| cx.now.since(it.at) < REPORT_TIME)
+            {
+                problems.push(StartProblem {
                     what: format!("a copy of the data directory of {} was started at {}, and this member refuses it", known.name, urls.join(",")),
                     remedy: "stop that process if it still runs, and do not start it on that directory again".into(),
                 });
@@ -218,7 +226,7 @@ impl Witness {
     }
 }
 
-impl Sightings {
+impl TrackedPeer {
     fn is_reserved_against(&self, urls: &[String], process: u64, now: Time) -> bool {
         process != self.reserved_by
             && self
@@ -229,16 +237,17 @@ impl Sightings {
 }
 
 /// What shows that a process runs on a copy. One at the known address is judged by its groups instead.
-fn objection(known: &KnownMember, claim: &Claim) -> Option<Verdict> {
-    let is_elsewhere = !overlap(known.urls(), &claim.address.urls);
-    if claim.is_moving {
-        is_behind(claim.progress, known.progress).then_some(Verdict::Stale)
-    } else if is_elsewhere && claim.address.since < known.since {
-        Some(Verdict::Superseded)
+fn objection(known: &KnownMember, announcement: &Announcement) -> Option<CopyCheck> {
+    let is_elsewhere = !overlap(known.urls(), &announcement.address.urls);
+    if announcement.is_moving {
+        is_behind(announcement.progress, known.progress).then_some(CopyCheck::Stale)
+    } else if is_elsewhere && announcement.address.since < known.since {
+        Some(CopyCheck::Superseded)
     } else {
         // Other peers have admitted it. This node may have heard it since, if it is at its known address.
-        let is_news = is_elsewhere && claim.address.since > known.since.max(known.progress.start);
-        (is_news && is_behind(claim.arrived, known.progress)).then_some(Verdict::Stale)
+        let is_news =
+            is_elsewhere && announcement.address.since > known.since.max(known.progress.start);
+        (is_news && is_behind(announcement.arrived, known.progress)).then_some(CopyCheck::Stale)
     }
 }
 
@@ -249,13 +258,18 @@ fn is_behind(own: Progress, remembered: Progress) -> bool {
 }
 
 /// A node that catches up passes through the earlier addresses of its peers, and would lose them there.
-fn follow_claim(cx: &mut Context, claim: &Claim) {
-    let is_unrecorded = !claim.is_recorded || claim.applied > cx.record.applied;
-    follow(cx, claim.node, &claim.address, is_unrecorded);
+fn follow_announcement(cx: &mut StartContext, announcement: &Announcement) {
+    let is_unrecorded = !announcement.is_recorded || announcement.applied > cx.record.applied;
+    follow(cx, announcement.node, &announcement.address, is_unrecorded);
 }
 
 /// Dials a member at this address from now on, unless a later one is known.
-pub(super) fn follow(cx: &mut Context, node: NodeId, address: &Address, is_unrecorded: bool) {
+pub(super) fn follow(
+    cx: &mut StartContext,
+    node: NodeId,
+    address: &MemberAddress,
+    is_unrecorded: bool,
+) {
     let Some(known) = cx.record.members.get_mut(&node) else { return };
     // With equal numbers the metadata decides, because `member update` gives no new one.
     let is_pending = is_unrecorded || !known.moved_to.is_empty();
@@ -270,11 +284,11 @@ pub(super) fn follow(cx: &mut Context, node: NodeId, address: &Address, is_unrec
         let line = format!("member {} has moved to {}", known.name, address.urls.join(","));
         cx.log(line);
         cx.is_dirty = true;
-        cx.out.push(Action::Redial);
+        cx.out.push(StartAction::Redial);
     }
 }
 
-fn follow_metadata(cx: &mut Context, view: &View, me: NodeId) {
+fn follow_metadata(cx: &mut StartContext, view: &LaneView, me: NodeId) {
     let mut members = BTreeMap::new();
     for member in &view.members {
         let mut known = cx.record.members.get(&member.id).cloned().unwrap_or_default();
@@ -292,6 +306,6 @@ fn follow_metadata(cx: &mut Context, view: &View, me: NodeId) {
         cx.record.members = members;
         cx.record.applied = view.applied;
         cx.is_dirty = true;
-        cx.out.push(Action::Redial);
+        cx.out.push(StartAction::Redial);
     }
 }

@@ -42,7 +42,7 @@ pub struct StartPolicy {
     /// Whether it names client addresses of members, which [`Lookup`] gives.
     pub has_seeds: bool,
     /// Whether the node may found a cluster.
-    pub permission: FoundingPermission,
+    pub permission: MayFound,
     /// Whether an earlier cluster may know this address, so that the node listens before it founds one alone.
     pub listens_first: bool,
     /// Whether its peer URLs are given as such, and not taken from its listeners. Only those replace URLs that still work.
@@ -53,7 +53,7 @@ pub struct StartPolicy {
 
 /// Which cluster a node without data may found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum FoundingPermission {
+pub enum MayFound {
     /// That of [`StartConfig::founders`].
     #[default]
     Listed,
@@ -69,7 +69,7 @@ pub enum FoundingPermission {
     Invited,
 }
 
-impl FoundingPermission {
+impl MayFound {
     /// Whether the founders are collected, and not listed. Such a node waits for its cluster without a limit.
     pub(crate) const fn collects(self) -> bool {
         matches!(self, Self::Alone | Self::Expected(_) | Self::Invited)

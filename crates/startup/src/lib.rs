@@ -24,7 +24,7 @@ mod view;
 
 pub use action::{BootPlan, End, StartAction, StartProblem};
 pub use config::{
-    FoundingPermission, Lookup, RESTORED_FROM, Return, Seed, StartConfig, StartPolicy, server_name,
+    Lookup, MayFound, RESTORED_FROM, Return, Seed, StartConfig, StartPolicy, server_name,
 };
 pub use context::ProcessIdentity;
 pub use machine::Startup;

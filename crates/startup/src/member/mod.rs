@@ -5,7 +5,7 @@ mod newcomers;
 mod peers;
 
 use crate::action::{StartAction, StartProblem};
-use crate::config::{FoundingPermission, RESTORED_FROM, are_local, overlap};
+use crate::config::{MayFound, RESTORED_FROM, are_local, overlap};
 use crate::context::StartContext;
 use crate::message::{
     Announcement, Answer, AskOutcome, CopyCheck, Credential, Introduction, MemberAddress,
@@ -506,8 +506,8 @@ impl RunningMember {
     fn too_few_configured(&self, cx: &StartContext) -> Option<StartProblem> {
         let config = &cx.config;
         let configured = match config.policy.permission {
-            FoundingPermission::Alone => 1,
-            FoundingPermission::Expected(count) => count,
+            MayFound::Alone => 1,
+            MayFound::Expected(count) => count,
             _ => config.policy.listed.len(),
         };
         let voters = cx.record.voters().len();

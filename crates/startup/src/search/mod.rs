@@ -4,7 +4,7 @@ mod founders;
 mod place;
 
 use crate::action::{BootPlan, End, StartAction};
-use crate::config::{FoundingPermission, RESTORED_FROM, address_of, overlap};
+use crate::config::{MayFound, RESTORED_FROM, address_of, overlap};
 use crate::context::StartContext;
 use crate::message::{Answer, AskOutcome, ClusterListing, Introduction, Question, SeedOutcome};
 use crate::record::StartState;
@@ -86,7 +86,7 @@ impl Search {
                 own.founders = origin.members.iter().flat_map(|it| it.urls.clone()).collect();
             }
             // If servers that collect passed addresses on, several of them would make lists.
-            (Past::Nothing, FoundingPermission::Invited) => own.contacts = cx.met(),
+            (Past::Nothing, MayFound::Invited) => own.contacts = cx.met(),
             // Members that have moved may know only this address.
             _ if self.has_callers() => own.contacts = cx.met(),
             _ => {}
@@ -160,7 +160,7 @@ impl Search {
     /// The node's cluster exists.
     pub(crate) fn on_heard(&self, cx: &mut StartContext) {
         // A node that may found nothing leaves its directory empty: start scripts take any file there for a member.
-        let may_found = cx.config.policy.permission != FoundingPermission::Never;
+        let may_found = cx.config.policy.permission != MayFound::Never;
         let is_needed = matches!(self.past, Past::Founder(_))
             || matches!(self.past, Past::Nothing) && may_found;
         if mutant!(FoundsAfterHearing, is_needed, false) {
@@ -180,7 +180,7 @@ impl Search {
         let policy = &cx.config.policy;
         match &self.past {
             Past::Removed(origin) | Past::Founder(origin) => origin.cluster == cluster,
-            Past::Nothing if policy.permission == FoundingPermission::Never => false,
+            Past::Nothing if policy.permission == MayFound::Never => false,
             Past::Nothing => !cx.has_other_seeds() || own_cluster(cx) == Some(cluster),
         }
     }
@@ -259,7 +259,7 @@ impl Search {
             self.accepted_by = Some(hello.cluster);
         }
         if let Some(other) = answer.introduction.as_ref().filter(|_| !answer.has_begun)
-            && cx.config.policy.permission != FoundingPermission::Never
+            && cx.config.policy.permission != MayFound::Never
         {
             return self.on_new_node(cx, url, hello, other);
         }
@@ -279,8 +279,8 @@ impl Search {
         other: &Introduction,
     ) {
         let count = match cx.config.policy.permission {
-            FoundingPermission::Expected(count) => count,
-            FoundingPermission::Invited => other.founders.len(),
+            MayFound::Expected(count) => count,
+            MayFound::Invited => other.founders.len(),
             _ => return,
         };
         if !self.may_found(cx) {
@@ -324,12 +324,11 @@ impl Search {
             }
             // A quorum at a seed knows better than one peer.
             Past::Nothing if cx.has_other_seeds() => {
-                let has_heard =
-                    policy.permission == FoundingPermission::Never || !self.may_found(cx);
+                let has_heard = policy.permission == MayFound::Never || !self.may_found(cx);
                 has_heard && self.have_seeds_answered(cx) && self.listing().is_none()
             }
             Past::Nothing => {
-                policy.permission == FoundingPermission::Never
+                policy.permission == MayFound::Never
                     || own_cluster(cx) == Some(listing.cluster)
                     || continues(&cx.config.token)
             }
@@ -436,17 +435,11 @@ impl Search {
     fn maybe_give_up(&self, cx: &mut StartContext) {
         let policy = &cx.config.policy;
         let waited = cx.now.since(self.began);
-        if policy.permission == FoundingPermission::Never
-            && !policy.has_seeds
-            && cx.contacts().is_empty()
-        {
+        if policy.permission == MayFound::Never && !policy.has_seeds && cx.contacts().is_empty() {
             let why = "--initial-cluster names no other member\n  try: the --initial-cluster that `member add` has \
                        printed, or --join HOST:PORT with the client address of a member";
             fail(cx, why);
-        } else if matches!(
-            policy.permission,
-            FoundingPermission::Never | FoundingPermission::OnSignal
-        ) {
+        } else if matches!(policy.permission, MayFound::Never | MayFound::OnSignal) {
             if self.refused_for >= REFUSAL_TIMEOUT || waited >= JOIN_TIMEOUT {
                 fail(cx, &self.failure);
             }
@@ -469,10 +462,8 @@ impl Search {
         };
         let policy = &cx.config.policy;
         let is_alone = match policy.permission {
-            FoundingPermission::Listed | FoundingPermission::OnSignal => {
-                cx.config.founders.len() <= 1
-            }
-            other => matches!(other, FoundingPermission::Alone | FoundingPermission::Expected(1)),
+            MayFound::Listed | MayFound::OnSignal => cx.config.founders.len() <= 1,
+            other => matches!(other, MayFound::Alone | MayFound::Expected(1)),
         };
         // Several founders ask each other whether they are new. A single one would serve an empty store at once.
         let is_listening = policy.listens_first && cx.now.since(self.began) < LISTEN_TIME
@@ -482,13 +473,13 @@ impl Search {
             return;
         }
         match policy.permission {
-            FoundingPermission::Listed => boot(cx, BootPlan::AsConfigured),
-            FoundingPermission::OnSignal if lookup.is_signalled => {
+            MayFound::Listed => boot(cx, BootPlan::AsConfigured),
+            MayFound::OnSignal if lookup.is_signalled => {
                 cx.log("no cluster can be joined, and the bootstrap signal is given: starting as an initial member".into());
                 boot(cx, BootPlan::AsConfigured);
             }
-            FoundingPermission::Alone => found(cx, &cx.config.peer_urls.clone()),
-            FoundingPermission::Expected(count) => {
+            MayFound::Alone => found(cx, &cx.config.peer_urls.clone()),
+            MayFound::Expected(count) => {
                 let new = Vec::from_iter(self.new_servers.iter().cloned());
                 match founders::collect(&cx.config.peer_urls.concat(), count, lookup, &new) {
                     Founders::Known(urls) => found(cx, &urls),
@@ -496,9 +487,9 @@ impl Search {
                     Founders::Refuse(why) => cx.end(End::NoCluster(why)),
                 }
             }
-            FoundingPermission::Invited if !policy.has_seeds => cx.log(
+            MayFound::Invited if !policy.has_seeds => cx.log(
 "waiting for a server with bootstrap_expect to call; try: -retry-join HOST to join a cluster, or -bootstrap-expect N to start one".into()),
-            FoundingPermission::OnSignal | FoundingPermission::Never | FoundingPermission::Invited => {}
+            MayFound::OnSignal | MayFound::Never | MayFound::Invited => {}
         }
     }
 }

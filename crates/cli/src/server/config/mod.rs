@@ -26,7 +26,7 @@ use server::config::{
     ServerConfig, TXN_OPS_MAX, awaits_peers, has_node, name_in,
 };
 use settings::Settings;
-use startup::{FoundingPermission, Return, StartPolicy};
+use startup::{MayFound, Return, StartPolicy};
 use std::time::Duration;
 use tls::Options;
 
@@ -72,13 +72,13 @@ pub(crate) fn resolve(args: &ServerArgs, settings: &Settings<'_>) -> Result<Reso
     let is_existing =
         reads_members && begin(&mut config, listed.filter(|_| !is_later), args, settings)?;
     let permission = if is_existing || is_later {
-        FoundingPermission::Never
+        MayFound::Never
     } else if signal.is_some() {
-        FoundingPermission::OnSignal
+        MayFound::OnSignal
     } else if join.is_some() {
-        FoundingPermission::Never
+        MayFound::Never
     } else {
-        FoundingPermission::Listed
+        MayFound::Listed
     };
     let is_advertised =
         settings.of(&args.initial_advertise_peer_urls, "initial-advertise-peer-urls").is_some();

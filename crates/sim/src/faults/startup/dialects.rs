@@ -4,7 +4,7 @@ use crate::params::{Dialect, ProtocolKind, StartupParams};
 use crate::record::name;
 use metadata::bootstrap::MemberSpec;
 use model::servers::Server;
-use startup::{FoundingPermission, Return, Seed, StartConfig, server_name};
+use startup::{MayFound, Return, Seed, StartConfig, server_name};
 
 /// What a process has read at its start.
 #[derive(Debug, Default)]
@@ -65,16 +65,16 @@ pub(super) fn settings(
     policy.listens_first = true;
     policy.is_advertised = true;
     policy.permission = match dialect {
-        Dialect::Listed | Dialect::Signalled if !is_founder => FoundingPermission::Never,
-        Dialect::Listed | Dialect::Numbered => FoundingPermission::Listed,
-        Dialect::Signalled => FoundingPermission::OnSignal,
-        Dialect::Invited if position > 0 => FoundingPermission::Invited,
-        Dialect::Invited if founders == 1 => FoundingPermission::Alone,
-        Dialect::Invited | Dialect::Expected => FoundingPermission::Expected(founders),
+        Dialect::Listed | Dialect::Signalled if !is_founder => MayFound::Never,
+        Dialect::Listed | Dialect::Numbered => MayFound::Listed,
+        Dialect::Signalled => MayFound::OnSignal,
+        Dialect::Invited if position > 0 => MayFound::Invited,
+        Dialect::Invited if founders == 1 => MayFound::Alone,
+        Dialect::Invited | Dialect::Expected => MayFound::Expected(founders),
     };
     if is_consul {
         policy.after_removal = Return::AtStart;
-    } else if policy.permission == FoundingPermission::Never {
+    } else if policy.permission == MayFound::Never {
         config.founders = vec![own];
     } else {
         members.truncate(founders.max(servers.len()));

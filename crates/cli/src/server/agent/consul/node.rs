@@ -16,7 +16,7 @@ use crate::server::{banner, config, log, serve};
 use agent_config::{Config, Sources};
 use agent_runtime::Files;
 use server::config::{ServerConfig, check_data_dir, has_node};
-use startup::{FoundingPermission, Return, StartPolicy};
+use startup::{MayFound, Return, StartPolicy};
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -85,9 +85,9 @@ pub(super) fn run(sources: Sources, files: Config) -> Result<(), Failure> {
         listed: Vec::new(),
         has_seeds: !network.join.is_empty(),
         permission: if is_alone {
-            FoundingPermission::Alone
+            MayFound::Alone
         } else {
-            expected.map_or(FoundingPermission::Invited, FoundingPermission::Expected)
+            expected.map_or(MayFound::Invited, MayFound::Expected)
         },
         listens_first: !files.is_dev,
         is_advertised: true,

@@ -16,6 +16,8 @@ pub enum Dialect {
     Expected,
     /// The first has `-bootstrap-expect` or `-bootstrap`, and the others join it.
     Invited,
+    /// All have `-bootstrap-expect 3`, and the first two in `-retry-join`. Each further server makes its own list of founders.
+    TwoSeeds,
 }
 
 /// The cluster that is to form, and how much happens to it.

@@ -330,15 +330,19 @@ impl Params {
 
     /// No random faults. The timing is the server's default, because the times of a start are constants.
     fn draw_startup(&mut self, prng: &mut Prng) {
-        use Dialect::{Expected, Invited, Listed, Numbered, Signalled};
+        use Dialect::{Expected, Invited, Listed, Numbered, Signalled, TwoSeeds};
         self.heartbeat = ms(100);
         self.election = ms(1_000);
         self.request_timeout = ms(3_000);
         self.quiet();
         self.faults.notice = 0;
-        let members = one_of(prng, &[1, 2, 3, 3, 3, 3, 3, 3, 4, 5]);
-        let dialect = one_of(prng, &[Listed, Listed, Signalled, Numbered, Expected, Invited]);
+        let members = one_of(prng, &[1, 2, 3, 3, 3, 3, 3, 5, 4, 5]);
+        let mut dialect = one_of(prng, &[Listed, Listed, Signalled, Numbered, Expected, Invited]);
+        if dialect == Expected && members > 3 && prng.chance(2, 3) {
+            dialect = TwoSeeds;
+        }
         let founders = match dialect {
+            TwoSeeds => 3,
             Listed | Signalled => one_of(prng, &[1, 1, members.min(2), members, members]),
             Numbered => one_of(prng, &[members / 2 + 1, members]),
             Expected => members,

@@ -55,12 +55,17 @@ pub(super) fn check_fence(fleet: &mut Fleet<'_>, node: usize) {
     }
 }
 
+/// A disk must get frames from one cluster only, also before it has applied an identity.
 pub(super) fn on_frame(fleet: &mut Fleet<'_>, from: usize, to: usize) {
-    if fleet.identity(from).zip(fleet.identity(to)).is_some_and(|(one, other)| one != other) {
+    let Some(identity) = fleet.identity(from) else { return };
+    let Some(disk) = fleet.process(to).and_then(|it| Some(it.origin.as_ref()?.incarnation)) else {
+        return;
+    };
+    if *fleet.histories.disks.entry(disk).or_insert(identity) != identity {
         fleet.fail(
             "startup/mixed",
             to,
-            &format!("gets a frame from {}, whose cluster has another identity", name(from)),
+            &format!("gets a frame from {}, which is in another cluster", name(from)),
         );
     }
 }

@@ -120,7 +120,7 @@ pub(super) fn start_beside_originals(fleet: &mut Fleet<'_>) -> EpisodeResult {
     } else {
         let original = any(fleet, &homes);
         copies.push(take_copy(fleet, original));
-        // One of the two witnesses remains: the peers, or the original itself.
+        // The copy still reaches the original, or peers that hear it.
         match fleet.prng.below(3) {
             0 => cut(fleet, &copies, &[original]),
             1 => cut(fleet, &[original], &homes),
@@ -131,7 +131,15 @@ pub(super) fn start_beside_originals(fleet: &mut Fleet<'_>) -> EpisodeResult {
         pause(fleet)?;
     }
     copies.iter().for_each(|it| start(fleet, *it));
-    copies.iter().try_for_each(|it| await_refusal(fleet, *it))
+    copies.iter().try_for_each(|it| await_refusal(fleet, *it))?;
+    let processes = homes.iter().flat_map(|it| &fleet.at(*it).process);
+    let problems = Vec::from_iter(processes.flat_map(|it| it.startup.problems()));
+    for copy in copies {
+        if !problems.iter().any(|it| it.what.contains(&fleet.at(copy).url)) {
+            fleet.fail("startup/copy", copy, "was refused, and no member reports it");
+        }
+    }
+    Ok(())
 }
 
 /// Starts two equal directories of a stopped member. Exactly one must go on.

@@ -25,7 +25,7 @@ pub(super) fn settings(
 ) -> Settings {
     let StartupParams { dialect, founders, .. } = params;
     let is_founder = position < founders;
-    let is_consul = matches!(dialect, Dialect::Expected | Dialect::Invited);
+    let is_consul = matches!(dialect, Dialect::Expected | Dialect::Invited | Dialect::TwoSeeds);
     let mut members = Vec::new();
     let mut seeds = Vec::new();
     let mut servers = Vec::new();
@@ -37,6 +37,7 @@ pub(super) fn settings(
             Dialect::Listed => !is_founder && at != position,
             Dialect::Signalled | Dialect::Expected => true,
             Dialect::Numbered => false,
+            Dialect::TwoSeeds => at < 2,
             Dialect::Invited => at == 0 && position > 0,
         };
         if is_seed {
@@ -70,7 +71,7 @@ pub(super) fn settings(
         Dialect::Signalled => MayFound::OnSignal,
         Dialect::Invited if position > 0 => MayFound::Invited,
         Dialect::Invited if founders == 1 => MayFound::Alone,
-        Dialect::Invited | Dialect::Expected => MayFound::Expected(founders),
+        Dialect::Invited | Dialect::Expected | Dialect::TwoSeeds => MayFound::Expected(founders),
     };
     if is_consul {
         policy.after_removal = Return::AtStart;

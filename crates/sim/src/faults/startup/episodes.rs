@@ -129,9 +129,10 @@ pub(super) fn change_addresses(fleet: &mut Fleet<'_>) -> EpisodeResult {
             pause(fleet)?;
         }
     }
-    // These files name only the first member, which may be gone.
-    let has_no_list =
-        fleet.params.dialect == Dialect::Invited && !gone.is_empty() && moved == present;
+    // These files name only the first members, which may be gone.
+    let has_no_list = matches!(fleet.params.dialect, Dialect::Invited | Dialect::TwoSeeds)
+        && !gone.is_empty()
+        && moved == present;
     let swaps = moved.len() > 1 && (has_no_list || fleet.prng.chance(1, 2));
     let mut urls = Vec::from_iter(moved.iter().map(|it| fleet.at(*it).url.clone()));
     urls.rotate_left(1);

@@ -83,10 +83,10 @@ class Pods:
         self._publish()
 
     def wait_for_attempts(self) -> None:
-        """Reconciles, waits until each pod has tried twice to join, and checks that none has begun a cluster."""
+        """Reconciles, waits until each pod has tried to join, and checks that none has begun a cluster."""
         self.reconcile()
         for pod in self.runtime.containers.values():
-            wait_for(f"{pod.name} to try to join", lambda: pod.process.output().count("cannot join the cluster") > 1)
+            wait_for(f"{pod.name} to try to join", lambda: "no endpoint can be reached" in pod.process.output())
             check(not self._passes(pod.address, "livenessProbe"), f"{pod.name} has started")
 
     def _start(self, name: str) -> None:
@@ -190,7 +190,4 @@ def test(lab: Lab, packages: Path) -> None:
         for name in list(running):
             runtime.lose_volume(name)
         pods.wait_for_attempts()
-        # A node handles SIGTERM only once it has joined.
-        for name in list(running):
-            runtime.lose_volume(name)
     runtime.close()

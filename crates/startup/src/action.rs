@@ -30,6 +30,8 @@ pub enum StartAction {
     UpdateLane(StartStatus),
     /// Dial each peer where [`crate::Startup::locate`] says.
     Redial,
+    /// Close all links, so that new handshakes compare the identities.
+    Relink,
     /// Tell the operator.
     Log(String),
     /// Stop the lane if it runs, boot it by this plan, and call [`crate::Startup::on_booted`].

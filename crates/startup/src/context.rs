@@ -2,12 +2,13 @@
 
 use crate::action::{End, StartAction};
 use crate::config::{Lookup, StartConfig};
+use crate::message::Introduction;
 use crate::record::{StartRecord, StartState};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::Time;
 use base::limits::URL_BYTES_MAX;
+use base::{ClusterIdentity, Time};
 use core::time::Duration;
 
 /// How many addresses a node takes from other nodes, and for how long.
@@ -38,6 +39,8 @@ pub(crate) struct StartContext {
     pub(crate) record: StartRecord,
     /// Whether the record has changed in a way that must be stored at once.
     pub(crate) is_dirty: bool,
+    /// The identity of the cluster that the next boot joins.
+    pub(crate) joined_identity: Option<ClusterIdentity>,
     pub(crate) lookup: Option<Lookup>,
     /// The peer URLs that other nodes have named, and when they last did.
     learned: BTreeMap<String, Time>,
@@ -62,6 +65,7 @@ impl StartContext {
             now,
             record,
             is_dirty: false,
+            joined_identity: None,
             lookup: None,
             learned: BTreeMap::new(),
             met: BTreeMap::new(),
@@ -79,6 +83,12 @@ impl StartContext {
         }
         self.is_dirty |= self.record.state != state;
         self.record.state = state;
+    }
+
+    /// The part of an introduction that is the same in all states.
+    pub(crate) fn introduction(&self) -> Introduction {
+        let identity = self.record.identity.map_or(0, |it| it.0);
+        Introduction { process: self.process.nonce, identity, ..Introduction::default() }
     }
 
     pub(crate) fn end(&mut self, end: End) {

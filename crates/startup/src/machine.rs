@@ -146,6 +146,7 @@ impl Startup {
             cx.record = StartRecord {
                 incarnation: Some(origin.incarnation),
                 state,
+                identity: cx.joined_identity.take(),
                 ..StartRecord::default()
             };
         }
@@ -201,6 +202,7 @@ impl Startup {
 
     /// The lane has halted, because its node is to be this member.
     pub fn on_replaced(&mut self, joining: Joining) {
+        self.cx.joined_identity = self.cx.record.identity;
         self.cx.decision.get_or_insert(StartAction::Boot(BootPlan::Join { joining, token: None }));
     }
 
@@ -475,7 +477,7 @@ impl Startup {
             && node.start < record.start;
         let start_status = StartStatus {
             is_fenced: record.state.is_fenced() || is_unstored,
-            knows_of_cluster: record.state == StartState::Joining,
+            knows_of_cluster: record.state == StartState::Joining || record.identity.is_some(),
             start: node.start,
             new_peer_urls: record
                 .members

@@ -108,13 +108,15 @@ pub struct Introduction {
     /// Peer URLs at which it has met other nodes lately.
     #[prost(string, repeated, tag = "4")]
     pub(crate) contacts: Vec<String>,
+    /// The identity of its cluster; 0 if it knows none.
+    #[prost(uint64, tag = "5")]
+    pub(crate) identity: u64,
 }
 
 /// Which member a process is, and where.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Announcement {
     pub(crate) cluster: ClusterId,
-    pub(crate) identity: Option<ClusterIdentity>,
     pub(crate) node: NodeId,
     pub(crate) incarnation: Incarnation,
     pub(crate) progress: Progress,
@@ -172,7 +174,6 @@ pub(crate) enum CopyCheck {
 
 model::record!(Announcement {
     cluster,
-    identity,
     node,
     incarnation,
     progress,
@@ -230,6 +231,8 @@ pub enum SeedOutcome {
 pub struct ClusterListing {
     /// Its id.
     pub cluster: ClusterId,
+    /// Its identity, if the member that has answered knows one.
+    pub identity: Option<ClusterIdentity>,
     /// The protocol of its groups.
     pub protocol: ProtocolKind,
     /// Its version.
@@ -246,6 +249,7 @@ impl Answer {
             members.map(|it| Member::new(NodeId(it.id), it.name.clone(), it.peer_urls.clone()));
         Some(ClusterListing {
             cluster,
+            identity: self.introduction.as_ref().and_then(Introduction::identity),
             protocol: ProtocolKind::named(&self.protocol)?,
             version: Version(u16::try_from(self.cluster_version).unwrap_or(u16::MAX)),
             members: members.collect(),
@@ -254,6 +258,10 @@ impl Answer {
 }
 
 impl Introduction {
+    pub(crate) fn identity(&self) -> Option<ClusterIdentity> {
+        (self.identity > 0).then_some(ClusterIdentity(self.identity))
+    }
+
     /// `None` also if the metadata could not hold its address.
     pub(crate) fn announcement(&self) -> Option<Announcement> {
         unpack(&self.announcement).filter(|it: &Announcement| are_valid(&it.address.urls))

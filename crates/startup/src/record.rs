@@ -30,7 +30,7 @@ pub struct StartRecord {
     pub incarnation: Option<Incarnation>,
     /// The state of the machine.
     pub state: StartState,
-    /// The identity of its cluster, once the node has applied that.
+    /// The identity of its cluster, from its metadata, or before that from the member that it has joined through or first linked to.
     pub identity: Option<ClusterIdentity>,
     /// The number of the last admitted start, and its configured peer URLs.
     pub(crate) start: u64,

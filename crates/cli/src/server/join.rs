@@ -118,13 +118,14 @@ impl JoinClient {
         let failed = |why| self.outcome_of(&why, endpoint, known.clone());
         let client = self.client(endpoint, true)?;
         let list = client.send(MemberListRequest { linearizable: true }).await.map_err(failed)?;
-        let spoken = client.send(StatusRequest {}).await.map_err(failed)?.protocol;
-        let Some(protocol) = spoken.as_deref().and_then(ProtocolKind::named) else {
+        let status = client.send(StatusRequest {}).await.map_err(failed)?;
+        let Some(protocol) = status.protocol.as_deref().and_then(ProtocolKind::named) else {
             return Err(SeedOutcome::Denied("the endpoint is not a trimaran cluster".into()));
         };
         let version = client.send(UpgradeStatusRequest {}).await.map_err(failed)?.cluster_version;
         Ok(ClusterListing {
             cluster: base::ClusterId(list.header.map_or(0, |header| header.cluster_id)),
+            identity: status.identity.and_then(|it| base::ClusterIdentity::parse(it.as_bytes())),
             protocol,
             version: Version(u16::try_from(version).unwrap_or(u16::MAX)),
             members: to_nodes(list.members),

@@ -161,7 +161,7 @@ impl PeerAcceptor {
             why = receiving => why.map_or("replaced by a newer one".into(), |why| why.to_string()),
             () = revoked => "its certificate was revoked".into(),
             () = remote.replaced(hello.incarnation) => "another process answers at its peer URL".into(),
-            () = remote.retired() => "it was removed or its address changed".into(),
+            () = remote.retired() => "it was removed, has moved, or must show its identity again".into(),
         };
         remote.link.incoming_closed(hello.class);
         info!(

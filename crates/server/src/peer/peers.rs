@@ -227,6 +227,14 @@ impl PeerConnections {
         self.relocate();
     }
 
+    /// Closes all connections, and dials again.
+    pub(crate) fn relink(&self) {
+        for remote in self.remotes.read().unwrap_or_else(PoisonError::into_inner).values() {
+            remote.retired.send_replace(true);
+        }
+        self.relocate();
+    }
+
     /// Dials each peer where it is now.
     pub(crate) fn relocate(&self) {
         let of_lane = self.of_lane.lock().unwrap_or_else(PoisonError::into_inner);
@@ -239,6 +247,7 @@ impl PeerConnections {
         for peer in peers {
             let is_same = before.get(&peer.id).is_some_and(|remote| {
                 remote.urls.iter().map(Target::url).eq(&peer.urls)
+                    && !*remote.retired.borrow()
                     && remote.register(peer.registered)
             });
             // Any other stays behind, and is retired.

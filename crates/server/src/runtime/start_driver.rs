@@ -101,6 +101,7 @@ impl StartDriver {
             StartAction::Ask { url, question } => self.ask(url, question),
             StartAction::Log(line) if line.contains("try: ") => warn!("{line}"),
             StartAction::Log(line) => info!("{line}"),
+            StartAction::Relink => self.peers.as_ref()?.relink(),
             StartAction::Redial => self.peers.as_ref()?.relocate(),
             StartAction::UpdateLane(start_status) => self
                 .peers

@@ -146,7 +146,6 @@ impl RunningMember {
         let is_unstored = self.is_fenced && own.is_some_and(|it| it.since > self.start);
         let announcement = Announcement {
             cluster: self.origin.cluster,
-            identity: cx.record.identity,
             node: self.origin.node,
             incarnation: self.origin.incarnation,
             progress: if is_unstored { cx.record.arrived } else { self.progress(cx) },
@@ -156,16 +155,14 @@ impl RunningMember {
             applied: cx.record.applied,
             is_moving: cx.record.state.is_fenced() || is_unstored,
         };
-        Introduction {
-            process: cx.process.nonce,
-            announcement: pack(&announcement),
-            founders: Vec::new(),
-            contacts: cx.met(),
-        }
+        Introduction { announcement: pack(&announcement), contacts: cx.met(), ..cx.introduction() }
     }
 
     pub(crate) fn on_view(&mut self, cx: &mut StartContext, view: LaneView) {
         if view.identity.is_some() && cx.record.identity != view.identity {
+            if cx.record.identity.is_some() {
+                cx.out.push(StartAction::Relink);
+            }
             cx.record.identity = view.identity;
             cx.is_dirty = true;
         }
@@ -213,9 +210,9 @@ impl RunningMember {
         );
     }
 
-    fn is_of_cluster(&self, cx: &StartContext, announcement: &Announcement) -> bool {
-        announcement.cluster == self.origin.cluster
-            && announcement.identity.zip(cx.record.identity).is_none_or(|(one, other)| one == other)
+    fn is_of_cluster(&self, cx: &StartContext, other: &Introduction) -> bool {
+        other.announcement().is_none_or(|it| it.cluster == self.origin.cluster)
+            && other.identity().zip(cx.record.identity).is_none_or(|(one, other)| one == other)
     }
 
     /// Whether a certificate is that of some member, or of an address in the configuration.
@@ -248,9 +245,8 @@ impl RunningMember {
             }
             return change;
         };
-        if !self.is_of_cluster(cx, &announcement)
-            || caller.is_some_and(|it| it.process == cx.process.nonce)
-        {
+        let caller = caller?;
+        if !self.is_of_cluster(cx, caller) || caller.process == cx.process.nonce {
             return None;
         }
         answer.is_removed = self.view.removed.contains(&announcement.node);
@@ -265,7 +261,7 @@ impl RunningMember {
             return None;
         }
         let check =
-            self.peers.check(cx, &announcement, caller?.process, credential, self.view.is_current);
+            self.peers.check(cx, &announcement, caller.process, credential, self.view.is_current);
         let mut report = PeerReport { check, voters: Vec::new(), addresses: BTreeMap::new() };
         if check != CopyCheck::Untrusted && self.is_trusted(cx, credential) {
             cx.meet(&announcement.address.urls);
@@ -358,7 +354,7 @@ impl RunningMember {
             cx.record.members.get(&hello.node).is_some_and(|it| !it.has_disk(hello.incarnation));
         if hello.cluster != self.origin.cluster
             || has_other_disk
-            || announcement.as_ref().is_some_and(|it| !self.is_of_cluster(cx, it))
+            || answer.introduction.as_ref().is_some_and(|it| !self.is_of_cluster(cx, it))
         {
             return;
         }
@@ -469,14 +465,30 @@ impl RunningMember {
         other: &Introduction,
         is_dialled: bool,
     ) -> Result<(), LinkRefusal> {
-        let Some(announcement) = other.announcement() else { return Ok(()) };
-        if !self.is_of_cluster(cx, &announcement) {
+        if !self.is_of_cluster(cx, other) {
             return Err(LinkRefusal::OtherIdentity);
         }
-        if announcement.is_moving || announcement.node == self.origin.node {
-            return Err(LinkRefusal::Fenced);
+        let announcement = other.announcement();
+        let takes_identity = cx.record.identity.is_none() && other.identity().is_some();
+        let is_member = |it: &Announcement| {
+            cx.record.members.get(&it.node).is_none_or(|known| known.has_disk(it.incarnation))
+        };
+        // An emptied peer may have founded or joined another cluster than the one in which this node votes.
+        if takes_identity && self.view.may_vote && !announcement.as_ref().is_some_and(is_member) {
+            return Err(LinkRefusal::UnknownIdentity);
         }
-        self.peers.on_link(cx, &announcement, other.process, is_dialled)
+        if let Some(announcement) = announcement {
+            if announcement.is_moving || announcement.node == self.origin.node {
+                return Err(LinkRefusal::Fenced);
+            }
+            self.peers.on_link(cx, &announcement, other.process, is_dialled)?;
+        }
+        if takes_identity {
+            cx.record.identity = other.identity();
+            cx.is_dirty = true;
+            cx.out.push(StartAction::Relink);
+        }
+        Ok(())
     }
 
     fn leaderless_for(&self, cx: &StartContext) -> Duration {

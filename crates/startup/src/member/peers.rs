@@ -29,6 +29,8 @@ pub enum LinkRefusal {
     Fenced,
     /// Their clusters have the same id, and were founded apart.
     OtherIdentity,
+    /// This node has yet to learn its cluster's identity, and cannot take it from an emptied peer.
+    UnknownIdentity,
     /// The other one expects another disk here.
     EarlierCluster,
     /// The other one is not the process that this node takes for that member.
@@ -40,6 +42,7 @@ impl fmt::Display for LinkRefusal {
         f.write_str(match self {
             Self::Fenced => "one of the two nodes waits to be admitted",
             Self::OtherIdentity => "it belongs to another cluster with the same id",
+            Self::UnknownIdentity => "this node cannot tell yet whether it belongs to the same cluster",
             Self::EarlierCluster => "it expects another disk here, so it may belong to an earlier cluster with the same id",
             Self::OtherProcess => "another process runs as that member",
         })

@@ -78,7 +78,7 @@ impl Search {
     }
 
     pub(crate) fn introduction(&self, cx: &StartContext) -> Introduction {
-        let mut own = Introduction { process: cx.process.nonce, ..Introduction::default() };
+        let mut own = cx.introduction();
         match (&self.past, cx.config.policy.permission) {
             (Past::Founder(origin), it)
                 if it.collects() && cx.record.state == StartState::Founding =>
@@ -335,13 +335,23 @@ impl Search {
         };
         if is_own && !self.is_adding {
             self.on_heard(cx);
-            self.join(cx, joining, Some(token.clone()));
+            self.join(cx, listing, joining, Some(token.clone()));
         }
     }
 
     /// No log names the first voters. So a founder that its cluster has never seen boots with their list, or it would never
     /// vote. It has heard of that cluster, and so founds none.
-    fn join(&self, cx: &mut StartContext, joining: Joining, token: Option<String>) {
+    fn join(
+        &self,
+        cx: &mut StartContext,
+        listing: &ClusterListing,
+        joining: Joining,
+        token: Option<String>,
+    ) {
+        if cx.decision.is_some() {
+            return;
+        }
+        cx.joined_identity = listing.identity;
         let Joining { cluster, me, members, .. } = &joining;
         let is_unseen = matches!(self.past, Past::Nothing)
             && cx.record.state == StartState::Joining
@@ -411,7 +421,7 @@ impl Search {
             match place::find(&cx.config, listing, endpoint) {
                 Err(why) => return fail(cx, &why),
                 Ok(_) if self.accepted_by != Some(listing.cluster) => {}
-                Ok(Some(joining)) => return self.join(cx, joining, None),
+                Ok(Some(joining)) => return self.join(cx, listing, joining, None),
                 Ok(None) => {
                     cx.out.push(StartAction::Add(endpoint.clone()));
                     self.is_adding = true;

@@ -14,7 +14,7 @@ pub(super) fn find(
     listing: &ClusterListing,
     endpoint: &str,
 ) -> Result<Option<Joining>, String> {
-    let ClusterListing { cluster, protocol, version, members } = listing;
+    let ClusterListing { cluster, protocol, version, members, .. } = listing;
     Supported::BUILD.check(*version).map_err(|why| why.to_string())?;
     let is_here = |it: &Member| {
         overlap(&it.peer_urls, &config.peer_urls)

@@ -96,6 +96,7 @@ fn call_seed(fleet: &mut Fleet<'_>, from: Phase, url: String, adds: bool) {
     {
         let mut known = ClusterListing {
             cluster: fleet.world.hosts.at(to).cluster,
+            identity: metadata.identity(),
             protocol: fleet.world.params.protocol,
             version: metadata.version(),
             members: metadata.shown_members(),

@@ -126,6 +126,12 @@ fn perform(fleet: &mut Fleet<'_>, phase: Phase, action: StartAction) {
             fleet.world.set_timer(time, Timer::Stored(phase));
         }
         StartAction::UpdateLane(it) => fleet.world.deliver(node, Event::StartStatus(it.into())),
+        StartAction::Relink => {
+            for remote in fleet.process(node).expect("it runs").remotes.values_mut() {
+                remote.url = None;
+            }
+            relocate(fleet, node);
+        }
         StartAction::Redial => relocate(fleet, node),
         StartAction::Log(line) => fleet.log(node, &line),
         StartAction::Boot(plan) => boot(fleet, node, plan),

@@ -43,7 +43,7 @@ pub struct StartPolicy {
     pub has_seeds: bool,
     /// Whether the node may found a cluster.
     pub permission: MayFound,
-    /// Whether an earlier cluster may know this address, so that the node listens before it founds one alone.
+    /// Whether an earlier cluster may know this address, so that the node listens before it founds one.
     pub listens_first: bool,
     /// Whether its peer URLs are given as such, and not taken from its listeners. Only those replace URLs that still work.
     pub is_advertised: bool,

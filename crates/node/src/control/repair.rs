@@ -226,7 +226,7 @@ impl Repair {
             return;
         }
         let registered = replica.machine().incarnation(host.own.me);
-        let founds = !host.start_status.knows_of_cluster
+        let founds = !host.start_status.must_not_found
             && self.eligibility.may_found(host.own.me, &host.own.bootstrap.voters);
         if registered.is_none() && !founds {
             host.with_replica(now, out, GroupId::METADATA, Replica::register_disk);

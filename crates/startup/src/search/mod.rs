@@ -4,7 +4,7 @@ mod founders;
 mod place;
 
 use crate::action::{BootPlan, End, StartAction};
-use crate::config::{MayFound, RESTORED_FROM, address_of, overlap};
+use crate::config::{MayFound, RESTORED_FROM, address_of, are_local, overlap};
 use crate::context::StartContext;
 use crate::message::{Answer, AskOutcome, ClusterListing, Introduction, Question, SeedOutcome};
 use crate::record::StartState;
@@ -21,7 +21,7 @@ use node::event::{Joining, Member};
 use node::lane::boot::Origin;
 use node::peer::hello::Hello;
 
-/// How long a node listens for its earlier cluster before it founds one alone: three rounds of a member's questions.
+/// How long a node listens for its earlier cluster before it founds one: three rounds of a member's questions.
 const LISTEN_TIME: Duration = Duration::from_millis(1500);
 /// How long a node tries to join.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -140,7 +140,13 @@ impl Search {
         self.new_servers.retain(|url| urls.contains(url));
         self.seeds.retain(|endpoint, _| cx.endpoints().any(|it| it == endpoint));
         for url in urls.into_iter().filter(|url| !question.peer_urls.contains(url)) {
-            let question = Question { dialled_url: url.clone(), ..question.clone() };
+            let mut question = Question { dialled_url: url.clone(), ..question.clone() };
+            // An ensemble that has merely called must not add this node.
+            if !cx.config.policy.listed.iter().any(|it| it.peer_urls.contains(&url))
+                && self.callers.contains_key(&url)
+            {
+                question.number = None;
+            }
             cx.out.push(StartAction::Ask { url, question });
         }
     }
@@ -179,7 +185,8 @@ impl Search {
     fn may_belong_to(&self, cx: &StartContext, cluster: ClusterId) -> bool {
         let policy = &cx.config.policy;
         match &self.past {
-            Past::Removed(origin) | Past::Founder(origin) => origin.cluster == cluster,
+            Past::Removed(origin) => origin.cluster == cluster,
+            Past::Founder(origin) => !cx.has_other_seeds() || origin.cluster == cluster,
             Past::Nothing if policy.permission == MayFound::Never => false,
             Past::Nothing => !cx.has_other_seeds() || own_cluster(cx) == Some(cluster),
         }
@@ -466,6 +473,20 @@ impl Search {
         matches!(self.past, Past::Nothing) && cx.record.state == StartState::Probing
     }
 
+    /// Whether a member of an earlier cluster may still call, or has called and not answered yet.
+    fn is_listening(&self, cx: &StartContext) -> bool {
+        cx.config.policy.listens_first && cx.now.since(self.began) < LISTEN_TIME
+            || self.callers.values().any(|has_answered| !has_answered)
+    }
+
+    /// Whether the lane of one of several founders must wait although all of them are new. On loopback addresses
+    /// they are a cluster for development, which starts at once.
+    pub(crate) fn must_not_found(&self, cx: &StartContext) -> bool {
+        cx.record.state == StartState::Joining
+            || cx.record.identity.is_some()
+            || self.is_listening(cx) && !are_local(&cx.config.peer_urls)
+    }
+
     fn maybe_found(&self, cx: &mut StartContext) {
         let Some(lookup) = cx.lookup.as_ref().filter(|_| self.have_seeds_answered(cx)) else {
             return;
@@ -475,9 +496,8 @@ impl Search {
             MayFound::Listed | MayFound::OnSignal => cx.config.founders.len() <= 1,
             other => matches!(other, MayFound::Alone | MayFound::Expected(1)),
         };
-        // Several founders ask each other whether they are new. A single one would serve an empty store at once.
-        let is_listening = policy.listens_first && cx.now.since(self.began) < LISTEN_TIME
-            || self.callers.values().any(|has_answered| !has_answered)
+        // Several founders listen while their lanes run. A single one would serve an empty store at once.
+        let is_listening = self.is_listening(cx)
             || self.seeds.values().any(|it| !matches!(it, SeedOutcome::Unreachable(_)));
         if is_alone && is_listening {
             return;

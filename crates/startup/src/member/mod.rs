@@ -240,7 +240,9 @@ impl RunningMember {
                 return None;
             }
             let change = newcomers::answer(cx, &self.view, question, credential, answer);
-            if answer.id != 0 {
+            // A node that has joined may have only the default of its flag. Release 0.1 takes any token as it comes.
+            let knows_token = !self.origin.has_joined || self.origin.token.contains(RESTORED_FROM);
+            if answer.id != 0 && (knows_token || caller.is_none()) {
                 answer.token.clone_from(&self.origin.token);
             }
             return change;

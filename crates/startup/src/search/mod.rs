@@ -319,7 +319,7 @@ impl Search {
         let continues = |own: &String| {
             let has_run = |it: &Member| it.id == joining.me && !it.name.is_empty();
             token.starts_with(&format!("{own}{RESTORED_FROM}"))
-                || token == own && listing.members.iter().any(has_run)
+                || (token == own || token.is_empty()) && listing.members.iter().any(has_run)
         };
         let policy = &cx.config.policy;
         let is_own = match &self.past {
@@ -342,7 +342,7 @@ impl Search {
         };
         if is_own && !self.is_adding {
             self.on_heard(cx);
-            self.join(cx, listing, joining, Some(token.clone()));
+            self.join(cx, listing, joining, (!token.is_empty()).then(|| token.clone()));
         }
     }
 

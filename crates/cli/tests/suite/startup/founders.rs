@@ -128,3 +128,28 @@ fn consul_servers_form_a_cluster_if_only_the_first_has_bootstrap_expect() {
     fleet.kill(1);
     fleet.write();
 }
+
+/// The members that had joined answered with the default token, so it founded a second cluster beside them.
+#[test]
+#[ignore = "long"]
+fn an_emptied_founder_is_replaced_although_only_it_has_the_token_and_it_has_moved() {
+    let mut fleet = Fleet::new("founder-token", &trimaran::DIALECT);
+    let start_with_token = |fleet: &mut Fleet| {
+        let mut command = etcd::with_identity(etcd::own_server(fleet, 1), fleet, 1);
+        command.arg("--initial-cluster-token=own");
+        fleet.start_with(1, command);
+        fleet.wait_until_ready(1);
+    };
+    fleet.new_voter();
+    start_with_token(&mut fleet);
+    fleet.is_founded = true;
+    fleet::join(&mut fleet);
+    fleet::join(&mut fleet);
+    trimaran::call(&fleet, 1, &format!("put key {VALUE}"));
+    fleet.change_ip(1);
+    start_with_token(&mut fleet);
+    super::wait_until_recorded(&fleet);
+    fleet.empty(1);
+    start_with_token(&mut fleet);
+    assert_first_response_has_the_value(&fleet);
+}

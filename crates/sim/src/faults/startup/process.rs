@@ -45,6 +45,7 @@ pub(super) fn start(fleet: &mut Fleet<'_>, node: usize) {
     host.wiped = false;
     host.disk.reopen();
     host.options.name.clone_from(&settings.config.name);
+    host.options.token.clone_from(&settings.config.token);
     host.options.members.clone_from(&settings.config.founders);
     host.options.servers.clone_from(&settings.servers);
     host.options.listed_as = None;

@@ -54,6 +54,8 @@ pub(crate) struct Search {
     /// The cluster whose peer port has accepted this node's certificate.
     accepted_by: Option<ClusterId>,
     is_adding: bool,
+    /// Whether this node has collected founders, and its seeds have begun a cluster without it.
+    is_left_out: bool,
     /// Why the node has not joined, and since when a member refuses it.
     failure: String,
     refused_since: Option<Time>,
@@ -71,6 +73,7 @@ impl Search {
             callers: BTreeMap::new(),
             accepted_by: None,
             is_adding: false,
+            is_left_out: false,
             failure: "no member has answered".into(),
             refused_since: None,
             refused_for: Duration::ZERO,
@@ -84,6 +87,7 @@ impl Search {
                 if it.collects() && cx.record.state == StartState::Founding =>
             {
                 own.founders = origin.members.iter().flat_map(|it| it.urls.clone()).collect();
+                own.founders.sort();
             }
             // If servers that collect passed addresses on, several of them would make lists.
             (Past::Nothing, MayFound::Invited) => own.contacts = cx.met(),
@@ -104,7 +108,7 @@ impl Search {
         match self.past {
             Past::Nothing => true,
             Past::Removed(_) => now.since(self.began) >= READMISSION_TIME,
-            Past::Founder(_) => false,
+            Past::Founder(_) => self.is_left_out,
         }
     }
 
@@ -259,6 +263,14 @@ impl Search {
             }
             return;
         }
+        if let Past::Founder(origin) = &self.past
+            && cx.config.policy.permission.collects()
+            && !origin.token.contains(RESTORED_FROM)
+        {
+            self.is_left_out |= answer.has_begun
+                && hello.cluster != origin.cluster
+                && cx.seed_urls().any(|it| it == url);
+        }
         if answer.has_begun && self.uses_seeds(cx.now) && cx.endpoints().next().is_some() {
             self.on_heard(cx);
         }
@@ -290,7 +302,10 @@ impl Search {
             MayFound::Invited => other.founders.len(),
             _ => return,
         };
-        if !self.may_found(cx) {
+        // A server changes only to a lower list. So a list has founded nothing if one of its servers has a lower one.
+        let own = self.introduction(cx).founders;
+        let is_lower = own.contains(url) && !other.founders.is_empty() && other.founders < own;
+        if !self.may_found(cx) && !is_lower {
             return;
         }
         if overlap(&other.founders, &cx.config.peer_urls) && other.founders.len() == count {

@@ -77,7 +77,8 @@ pub const NON_VOTING_FILE: &str = identity::NON_VOTING_FILE;
 pub struct BootOptions {
     /// Its name; one of the members'.
     pub name: String,
-    /// Its name in `members`, if that is another one. DNS records give members no names.
+    /// Its name in `members`, if that is another one. DNS records and collected lists give members no names. With it a directory
+    /// begins again as with `servers`.
     pub listed_as: Option<String>,
     /// Distinguishes clusters with the same members. Ignored if the data directory has an identity.
     pub token: String,

@@ -50,11 +50,11 @@ fn wanted_identity(stored: &Identity, options: &BootOptions) -> Option<Identity>
     Some(new_identity(owner, &options.name, &bootstrap))
 }
 
-/// The identity of a founder whose file has changed before the cluster began.
+/// The identity of a founder whose file or collected list has changed before the cluster began.
 fn corrected_identity(stored: &Identity, options: &BootOptions) -> Option<Identity> {
     // A restored directory has another token.
     let is_of_file = !stored.bootstrap.joined && stored.bootstrap.token == options.token.as_bytes();
-    if options.servers.is_empty() || !is_of_file {
+    if options.servers.is_empty() && options.listed_as.is_none() || !is_of_file {
         return None;
     }
     let bootstrap = resolve::bootstrap(None, options).ok()?;

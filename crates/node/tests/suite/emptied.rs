@@ -296,3 +296,32 @@ fn a_directory_changes_its_id_as_a_whole_at_every_crash_point_and_only_if_it_has
         }
     }
 }
+
+/// The log of the crashed start had another cluster id, so the node never started again.
+#[test]
+fn a_first_start_that_crashes_leaves_a_directory_that_starts_with_other_flags() {
+    let first = options("c", 7);
+    let second = BootOptions { members: first.members[..1].into(), ..options("a", 8) };
+    for operations_left in 0.. {
+        let mut disk = MemoryDisk::default();
+        if boot(&mut Interrupted { disk: &mut disk, operations_left }, &first, base::Time::ZERO)
+            .is_ok()
+        {
+            break;
+        }
+        let has_identity = disk.content(node::lane::boot::IDENTITY_FILE).is_some();
+        let again = boot(&mut disk, &second, base::Time::ZERO).unwrap();
+        assert_eq!(again.lane.may_vote(), !has_identity, "after {operations_left} operations");
+    }
+}
+
+#[test]
+fn a_log_with_records_is_kept_if_its_identity_file_is_lost() {
+    let mut cluster = Cluster::started(options);
+    let mut disk = empty(&mut cluster, 2);
+    disk.perform(DiskOp::Remove { files: vec![node::lane::boot::IDENTITY_FILE.into()] });
+    let other = BootOptions { token: "other".into(), ..options("c", 8) };
+    for _ in 0..2 {
+        assert!(boot(&mut disk, &other, cluster.now).is_err());
+    }
+}

@@ -11,11 +11,11 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use base::{GroupId, Incarnation, Index, Lsn};
+use base::{GroupId, Index, Lsn};
 use consensus::contract::Stable;
 use consensus::entry::{Entry, EntryKind, Place};
 use consensus::kind::ProtocolKind;
-use journal::disk::Disk;
+use journal::disk::{Disk, DiskOp};
 use journal::history::GroupRecovered;
 use journal::keyring::Keyring;
 use journal::lost;
@@ -163,23 +163,41 @@ impl LogOpener<'_> {
     }
 
     /// Recovers the log. A log without an identity file comes from a first start that crashed before it participated
-    /// in any group; its incarnation is adopted.
+    /// in any group. Its incarnation is adopted; with other ids it is discarded if it has no records.
     fn recover(
         self,
         disk: &mut dyn Disk,
         owner: Owner,
         held: &BTreeMap<GroupId, Index>,
     ) -> Result<(Recovered, Owner), BootError> {
-        match recover(disk, &self.options(owner), held) {
-            Ok(recovered) => Ok((recovered, owner)),
-            Err(RecoverError::Foreign { what: "incarnation", got, .. }) if !self.must_exist => {
-                let owner = Owner { incarnation: Incarnation(got), ..owner };
-                let recovered =
-                    recover(disk, &self.options(owner), held).map_err(BootError::Recover)?;
-                Ok((recovered, owner))
+        let refusal = match recover(disk, &self.options(owner), held) {
+            Err(it @ RecoverError::Foreign { .. }) if !self.must_exist => it,
+            found => return Ok((found.map_err(BootError::Recover)?, owner)),
+        };
+        let mut former = owner;
+        // An error names only the first of the three fields that differs.
+        for _ in 0..=3 {
+            match recover(disk, &self.options(former), held) {
+                Err(RecoverError::Foreign { what: "cluster id", got, .. }) => {
+                    former.cluster.0 = got
+                }
+                Err(RecoverError::Foreign { what: "node id", got, .. }) => former.node.0 = got,
+                Err(RecoverError::Foreign { what: "incarnation", got, .. }) => {
+                    former.incarnation.0 = got
+                }
+                found if former.cluster == owner.cluster && former.node == owner.node => {
+                    return Ok((found.map_err(BootError::Recover)?, former));
+                }
+                Ok(it) if it.report.records == 0 => {
+                    let files = [super::NON_VOTING_FILE.into()].into();
+                    disk.sync(DiskOp::Remove { files }).map_err(BootError::Disk)?;
+                    journal::names::remove_data(disk).map_err(BootError::Disk)?;
+                    return self.recover(disk, owner, held);
+                }
+                _ => break,
             }
-            Err(error) => Err(BootError::Recover(error)),
         }
+        Err(BootError::Recover(refusal))
     }
 }
 
@@ -298,7 +316,7 @@ mod tests {
     use super::Continuity::{Broken, Continues, NeedsRestore};
     use super::*;
     use crate::state::FIRST_ERA;
-    use base::Ballot;
+    use base::{Ballot, Incarnation};
     use journal::history::RecoveredEntry;
 
     /// Judges a log that begins after `base` and has one entry, beside a checkpoint at index 5.

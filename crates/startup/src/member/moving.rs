@@ -218,7 +218,7 @@ impl PendingMove {
             format!("{peer} knows of another process of this member")
         } else if let Some(peer) = self.peer_reporting(cx, CopyCheck::Untrusted) {
             remedy = format!(
-                "restart the other members with {urls} for this one in their --initial-cluster, zoo.cfg or retry_join; or, if \
+                "give it a certificate for that address, and restart the other members with {urls} for this one in their --initial-cluster, zoo.cfg or retry_join; or, if \
                  they have a quorum, run there: trimaran member update {:x} --peer-urls {urls}",
                 self.me.0
             );

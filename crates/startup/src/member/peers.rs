@@ -135,7 +135,9 @@ impl PeerTracker {
         let urls = &announcement.address.urls;
         let configured = cx.configured_for(&known.name);
         let named = urls.iter().filter(|url| configured.contains(url));
-        if !known.urls().iter().chain(named).any(|url| credential(url)) {
+        let is_member = known.urls().iter().chain(named).any(|url| credential(url));
+        // No link could open at an address that the certificate does not cover.
+        if !is_member || !urls.iter().any(|url| credential(url)) {
             return CopyCheck::Untrusted;
         }
         let seen = self.members.entry(announcement.node).or_default();

@@ -58,3 +58,22 @@ fn two_servers_of_an_ensemble_swap_addresses_under_tls() {
     assert_serves(&fleet);
     wait_until_recorded(&fleet);
 }
+
+/// It was admitted where no link could open, and its certificate then counted at neither address.
+#[test]
+#[ignore = "long"]
+fn a_member_that_moves_with_its_old_certificate_waits_and_can_go_back() {
+    let mut fleet = with_tls("tls-old", &etcd::DIALECT, 3);
+    let old_ip = fleet.ip(3);
+    let old = fleet.certificate(3);
+    fleet.change_ip(3);
+    let new = fleet.certificate(3);
+    for kind in ["crt", "key"] {
+        std::fs::copy(format!("{old}.{kind}"), format!("{new}.{kind}")).unwrap();
+    }
+    fleet.start(3);
+    wait_until_logged(&fleet, 3, "give it a certificate for that address");
+    fleet.set_ip(3, &old_ip);
+    fleet.start(3);
+    assert_serves(&fleet);
+}

@@ -403,6 +403,12 @@ impl Startup {
         self.node.as_ref()?.waits_at()
     }
 
+    /// The peer URLs to which this member has moved, while no leader can record them.
+    #[must_use]
+    pub fn unrecorded_urls(&self) -> Option<&[String]> {
+        self.node.as_ref()?.unrecorded_urls(&self.cx)
+    }
+
     /// An administrator gives a member these URLs. Returns whether that confirms the move of this node.
     pub fn confirm_move(&mut self, member: NodeId, urls: &[String]) -> bool {
         self.node.as_mut().is_some_and(|it| it.confirm(member, urls))
@@ -512,7 +518,7 @@ impl Startup {
             }
             (None, Some(node)) if node.is_looking(cx) => {
                 node.ask(cx);
-                node.waits_at().is_some()
+                node.unrecorded_urls(cx).is_some()
             }
             _ => return,
         };

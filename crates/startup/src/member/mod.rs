@@ -132,6 +132,12 @@ impl RunningMember {
         self.moving.as_ref().map(|it| &it.urls[..])
     }
 
+    /// Its new address, while no leader can record that.
+    pub(crate) fn unrecorded_urls<'a>(&'a self, cx: &'a StartContext) -> Option<&'a [String]> {
+        let moved_to = &cx.record.members.get(&self.origin.node)?.moved_to;
+        self.waits_at().or((!self.view.is_current && !moved_to.is_empty()).then_some(moved_to))
+    }
+
     /// An administrator has given a member these URLs. Returns whether this node has waited for that.
     pub(crate) fn confirm(&mut self, node: NodeId, urls: &[String]) -> bool {
         let moving =
@@ -188,6 +194,8 @@ impl RunningMember {
                 .chain(self.waits_at().unwrap_or_default())
                 .cloned(),
         );
+        // Another member may have taken an address that one has left.
+        urls.extend(cx.record.members.values().flat_map(|it| it.recorded.clone()));
         for (id, known) in &cx.record.members {
             let is_found =
                 if *id == self.origin.node { self.led.is_some() } else { known.is_linked };

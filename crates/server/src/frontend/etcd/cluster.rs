@@ -163,10 +163,10 @@ fn for_listener(
 ) -> Vec<wire::Member> {
     let keyspace = call.listener();
     let me = dispatcher.header().member_id;
-    let waits_at = dispatcher.node_view().starter.machine().waits_at().map(<[_]>::to_vec);
+    let moved_to = dispatcher.node_view().starter.machine().unrecorded_urls().map(<[_]>::to_vec);
     let member = |mut member: event::Member| {
         // Other members that have moved find this one by its list, and so does `doctor`.
-        if let Some(urls) = waits_at.as_ref().filter(|_| member.id == me) {
+        if let Some(urls) = moved_to.as_ref().filter(|_| member.id == me) {
             member.peer_urls.clone_from(urls);
             member.client_urls = dispatcher.settings.published_urls.to_vec();
         }

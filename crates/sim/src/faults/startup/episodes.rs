@@ -2,8 +2,8 @@
 
 use super::fleet::{EpisodeResult, Fleet};
 use super::operator::{
-    any, await_service, cut, heal, isolate, readdress, shuffled, stop, until, update_file, wait,
-    wipe,
+    any, await_service, cut, heal, isolate, maybe_confirm, readdress, shuffled, stop, until,
+    update_file, wait, wipe,
 };
 use super::process::start;
 use crate::params::Dialect;
@@ -147,7 +147,23 @@ pub(super) fn change_addresses(fleet: &mut Fleet<'_>) -> EpisodeResult {
         pause(fleet)?;
         start_badly(fleet, node);
     }
+    if !gone.is_empty() && fleet.prng.chance(1, 3) {
+        confirm_one_by_one(fleet, &moved)?;
+    }
     await_service(fleet, &present)
+}
+
+/// Confirms the move of each of these members while the others are down.
+fn confirm_one_by_one(fleet: &mut Fleet<'_>, moved: &[usize]) -> EpisodeResult {
+    moved.iter().for_each(|it| stop(fleet, *it));
+    for &node in moved {
+        start(fleet, node);
+        wait(fleet, 3_500, 4_000)?;
+        maybe_confirm(fleet, node);
+        pause(fleet)?;
+        stop(fleet, node);
+    }
+    Ok(())
 }
 
 /// Moves members again and again, among crashes and cuts. They may get addresses that were given up.

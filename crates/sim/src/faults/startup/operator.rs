@@ -182,7 +182,7 @@ pub(super) fn await_service(fleet: &mut Fleet<'_>, nodes: &[usize]) -> EpisodeRe
 }
 
 /// Performs the `member update` that a waiting node prints.
-fn maybe_confirm(fleet: &mut Fleet<'_>, node: usize) {
+pub(super) fn maybe_confirm(fleet: &mut Fleet<'_>, node: usize) {
     let id = fleet.world.hosts.at(node).id;
     let url = fleet.at(node).url.clone();
     let command = format!("member update {:016x} --peer-urls {url}", id.0);

@@ -1,7 +1,7 @@
 //! Passes each input to the state that handles it, and orders the output: nothing is acted on before it is stored.
 
 use crate::action::{BootPlan, End, StartAction, StartProblem};
-use crate::config::{Lookup, Return, StartConfig};
+use crate::config::{Lookup, Return, StartConfig, overlap};
 use crate::context::{ProcessIdentity, StartContext};
 use crate::member::{LinkRefusal, RunningMember};
 use crate::message::{
@@ -397,10 +397,10 @@ impl Startup {
         located
     }
 
-    /// The peer URLs at which this member waits to be admitted.
+    /// Whether this member was admitted at one of these URLs, and has stored that.
     #[must_use]
-    pub fn waits_at(&self) -> Option<&[String]> {
-        self.node.as_ref()?.waits_at()
+    pub fn runs_at(&self, urls: &[String]) -> bool {
+        !self.is_fenced() && self.node.as_ref().is_some_and(|it| overlap(it.urls(&self.cx), urls))
     }
 
     /// The peer URLs to which this member has moved, while no leader can record them.
@@ -411,7 +411,7 @@ impl Startup {
 
     /// An administrator gives a member these URLs. Returns whether that confirms the move of this node.
     pub fn confirm_move(&mut self, member: NodeId, urls: &[String]) -> bool {
-        self.node.as_mut().is_some_and(|it| it.confirm(member, urls))
+        self.node.as_mut().is_some_and(|it| it.confirm(&self.cx, member, urls))
     }
 
     /// What an operator should mend.

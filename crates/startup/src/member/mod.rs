@@ -77,7 +77,7 @@ impl RunningMember {
     }
 
     /// Where the other members dial this one.
-    fn urls<'a>(&self, cx: &'a StartContext) -> &'a [String] {
+    pub(crate) fn urls<'a>(&self, cx: &'a StartContext) -> &'a [String] {
         cx.record.members.get(&self.origin.node).map_or(&[], |it| it.urls())
     }
 
@@ -138,11 +138,14 @@ impl RunningMember {
         self.waits_at().or((!self.view.is_current && !moved_to.is_empty()).then_some(moved_to))
     }
 
-    /// An administrator has given a member these URLs. Returns whether this node has waited for that.
-    pub(crate) fn confirm(&mut self, node: NodeId, urls: &[String]) -> bool {
-        let moving =
-            self.moving.as_mut().filter(|it| node == self.origin.node && overlap(&it.urls, urls));
-        moving.map(|it| it.is_confirmed = true).is_some()
+    /// An administrator has given a member these URLs. Returns whether this node has moved to them.
+    pub(crate) fn confirm(&mut self, cx: &StartContext, node: NodeId, urls: &[String]) -> bool {
+        let is_own = node == self.origin.node
+            && self.unrecorded_urls(cx).is_some_and(|it| overlap(it, urls));
+        if let Some(moving) = &mut self.moving {
+            moving.is_confirmed |= is_own;
+        }
+        is_own
     }
 
     pub(crate) fn introduction(&self, cx: &StartContext) -> Introduction {

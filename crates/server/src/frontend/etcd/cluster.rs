@@ -13,6 +13,11 @@ use metadata::member::{Presence, Role};
 use metadata::users::UsersQuery;
 use node::event::{self, Body, Consistency, MemberChange, StateQuery};
 use proto::etcdserverpb as wire;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// How long the confirmation of a move waits for its effect. It is below the usual deadline of a client.
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(4);
 
 pub(crate) async fn member_add(
     dispatcher: &Dispatcher,
@@ -53,7 +58,7 @@ pub(crate) async fn member_update(
     let peer_urls = etcd_api::peer_urls(peer_urls)?;
     let target = format!("{id:x} {}", peer_urls.join(","));
     let starter = &dispatcher.node_view().starter;
-    if starter.machine().waits_at().is_some() {
+    if starter.machine().unrecorded_urls().is_some() {
         let confirm = async { Ok(starter.input(|it, _| it.confirm_move(NodeId(id), &peer_urls))) };
         // A login needs a quorum, and the node's owner could change its files anyway.
         let is_confirmed = match call.is_owner() {
@@ -72,8 +77,19 @@ pub(crate) async fn member_update(
                 member = target,
                 "an administrator has confirmed the move of this member"
             );
+            let admitted = async {
+                while !starter.machine().runs_at(&peer_urls) {
+                    sleep(startup::LaneView::INTERVAL).await;
+                }
+            };
+            timeout(ADMISSION_TIMEOUT, admitted).await.map_err(|_| Status::CHANGE_UNDER_WAY)?;
+            // The node's owner may lack the right to list the members.
+            let list = member_list(dispatcher, call, wire::MemberListRequest::default()).await;
             let header = Some(etcd_api::header(dispatcher.header()));
-            return Ok(wire::MemberUpdateResponse { header, members: Vec::new() });
+            return Ok(wire::MemberUpdateResponse {
+                header,
+                members: list.unwrap_or_default().members,
+            });
         }
     }
     if dispatcher.settings.strict_reconfig_check {

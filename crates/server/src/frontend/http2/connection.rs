@@ -386,7 +386,7 @@ impl Connection {
         let dispatcher = &self.shared.dispatcher;
         let is_decisive = administers(request.uri().path())
             && (!dispatcher.gate.requires_users()
-                || dispatcher.node_view().starter.machine().waits_at().is_some());
+                || dispatcher.node_view().starter.machine().unrecorded_urls().is_some());
         let socket =
             is_decisive.then(|| self.client.origin.caller_socket(request.headers())).flatten();
         self.slow.push(Box::pin(unconstrained(async move {

@@ -48,6 +48,7 @@ pub struct Startup {
     stored: StartRecord,
     stored_at: Time,
     is_storing: bool,
+    has_store_failed: bool,
     /// What the lane was last told.
     start_status: StartStatus,
     /// Whether the driver has been told to boot or to end.
@@ -97,6 +98,7 @@ impl Startup {
             stored: cx.record.clone(),
             stored_at: now,
             is_storing: false,
+            has_store_failed: false,
             start_status: StartStatus::default(),
             has_decided: false,
             disputed_by: None,
@@ -224,6 +226,7 @@ impl Startup {
     /// The write of [`StartAction::Store`] has ended. A node with a full disk goes on with the record that it had, unless it has moved.
     pub fn on_stored(&mut self, is_durable: bool) {
         self.is_storing = false;
+        self.has_store_failed = !is_durable;
         if !is_durable {
             self.stored = StartRecord::default();
         } else if let Some(node) = &mut self.node {
@@ -417,7 +420,15 @@ impl Startup {
     /// What an operator should mend.
     #[must_use]
     pub fn problems(&self) -> Vec<StartProblem> {
-        self.node.as_ref().map(|it| it.problems(&self.cx)).unwrap_or_default()
+        let Some(node) = &self.node else { return Vec::new() };
+        let mut problems = node.problems(&self.cx);
+        if self.has_store_failed && self.is_fenced() {
+            problems.push(StartProblem {
+                what: "this member cannot store its move, and does not serve until it can".into(),
+                remedy: format!("free space in {}", self.cx.config.data_dir),
+            });
+        }
+        problems
     }
 
     /// When [`Self::poll`] is due at the latest.

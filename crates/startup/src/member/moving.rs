@@ -204,12 +204,6 @@ impl PendingMove {
         let why = if self.is_taken() {
             remedy = "correct the address that this member advertises".into();
             "another node answers there".into()
-        } else if !may_vote {
-            let name = &cx.config.name;
-            remedy = format!(
-                "at another member: trimaran member update {name} --peer-urls {urls}; then start this node with an empty directory"
-            );
-            "it has moved before it had got its vote".into()
         } else if let Some(peer) = self
             .peer_reporting(cx, CopyCheck::Running)
             .or_else(|| self.peer_reporting(cx, CopyCheck::Reserved))
@@ -229,6 +223,12 @@ impl PendingMove {
                 self.me.0
             );
             format!("{peer} runs release 0.1")
+        } else if !may_vote {
+            remedy = format!(
+                "at another member: trimaran member update {:x} --peer-urls {urls}; then start this node with an empty directory",
+                self.me.0
+            );
+            "it has moved before it had got its vote".into()
         } else {
             let missing =
                 Vec::from_iter(self.missing().into_iter().map(|id| name_of(cx, id))).join(", ");

@@ -321,7 +321,11 @@ impl RunningMember {
                 }
                 return;
             }
-            AskOutcome::Rejected(_) => probe = ProbeResult::Unverified,
+            AskOutcome::Rejected(_) => {
+                probe = ProbeResult::Unverified;
+                // A member may run there, so this node must not take itself for the last one.
+                cx.meet(core::slice::from_ref(url));
+            }
             AskOutcome::Vacant => {
                 probe = ProbeResult::Nothing;
                 if self.moving.is_none()
@@ -384,6 +388,7 @@ impl RunningMember {
         // A node on an empty disk may have the id of one that it is to replace.
         self.is_removed |=
             answer.is_removed && self.view.may_vote && self.leaderless_for(cx) >= NOTICE_TIME;
+        cx.meet(core::slice::from_ref(url));
         let mut check = CopyCheck::Unknown;
         if let Some((announcement, report)) = announcement.zip(unpack::<PeerReport>(&answer.report))
         {
@@ -392,7 +397,6 @@ impl RunningMember {
                 self.peers.check(cx, &announcement, process, credential, self.view.is_current);
             }
             check = report.check;
-            cx.meet(core::slice::from_ref(url));
             self.on_report(cx, url, report, answer);
         } else if answer.introduction.is_none() {
             // Release 0.1 says only that `member update` has given this member the new address.

@@ -129,6 +129,8 @@ pub(crate) struct Announcement {
     pub(crate) applied: Index,
     /// Whether it waits to be admitted there.
     pub(crate) is_moving: bool,
+    /// Whether it is about to be refused, because peers go on hearing another process of its member.
+    pub(crate) is_contested: bool,
 }
 
 /// Where a member is.
@@ -160,7 +162,7 @@ pub(crate) enum CopyCheck {
     Expected,
     /// The certificate does not count for the member.
     Untrusted,
-    /// It has reserved the member for another address.
+    /// It has reserved the member for another address, or cannot tell yet whether its last process has ended.
     Reserved,
     /// It hears another process of the member.
     Running,
@@ -181,7 +183,8 @@ model::record!(Announcement {
     arrived,
     is_recorded,
     applied,
-    is_moving
+    is_moving,
+    is_contested
 });
 model::record!(MemberAddress { urls, since });
 model::record!(PeerReport { check, voters, addresses });

@@ -34,6 +34,8 @@ pub struct LinkStatus {
     pub is_heard: bool,
     /// Whether they do, or the connections are open and no heartbeat is due.
     pub is_linked: bool,
+    /// When its last heartbeat has arrived.
+    pub heard_at: Option<base::Time>,
     /// What its last heartbeat has said.
     pub progress: Option<Progress>,
 }

@@ -163,6 +163,7 @@ impl RunningMember {
             is_recorded: own.is_none_or(|it| it.moved_to.is_empty()),
             applied: cx.record.applied,
             is_moving: cx.record.state.is_fenced() || is_unstored,
+            is_contested: self.moving.as_ref().is_some_and(|it| it.is_contested(cx.now)),
         };
         Introduction { announcement: pack(&announcement), contacts: cx.met(), ..cx.introduction() }
     }

@@ -97,6 +97,10 @@ impl PendingMove {
         urls.iter().any(|url| self.probes.get(url) == Some(&ProbeResult::ThisProcess))
     }
 
+    pub(super) fn is_contested(&self, now: Time) -> bool {
+        self.running_since.is_some_and(|at| now.since(at) >= RUNNING_MAX / 2)
+    }
+
     fn is_taken(&self) -> bool {
         self.urls.iter().any(|url| self.probes.get(url) == Some(&ProbeResult::OtherNode))
     }

@@ -19,6 +19,8 @@ use node::event::Progress;
 /// For how long a member is reserved for the address of a process that may be admitted. It is twice the time for which
 /// that process counts the answer.
 const RESERVATION: Duration = Duration::from_secs(6);
+/// For how long a heartbeat shows that its process runs.
+const HEARTBEAT_AGE_MAX: Duration = Duration::from_secs(3);
 /// For how long a copy is reported. It has ended, so it does not call again.
 const REPORT_TIME: Duration = Duration::from_secs(300);
 
@@ -62,6 +64,7 @@ struct TrackedPeer {
     /// The process that has last answered where the member is dialled.
     process: Option<u64>,
     is_heard: bool,
+    heard_at: Option<Time>,
     /// Whether another node was last found at its address.
     is_displaced: bool,
     reservation: Option<LastCall>,
@@ -89,6 +92,7 @@ impl PeerTracker {
             let seen = self.members.entry(*id).or_default();
             let was_heard =
                 core::mem::replace(&mut seen.is_heard, link.is_some_and(|it| it.is_heard));
+            seen.heard_at = link.and_then(|it| it.heard_at);
             if seen.is_heard {
                 seen.is_displaced = false;
             }
@@ -157,6 +161,13 @@ impl PeerTracker {
             return CopyCheck::NoObjection;
         }
         if mutant!(RunningOriginalIgnored, seen.is_heard, false) {
+            // With a long election timeout, or while this node's lane hangs, a process that has ended still counts as heard.
+            if seen.heard_at.is_none_or(|at| cx.now.since(at) > HEARTBEAT_AGE_MAX) {
+                return CopyCheck::Reserved;
+            }
+            if announcement.is_contested {
+                seen.copy = Some(call);
+            }
             return CopyCheck::Running;
         }
         if seen.is_reserved_against(urls, process, cx.now) {

@@ -123,6 +123,8 @@ pub(crate) struct Announcement {
     pub(crate) address: MemberAddress,
     /// The progress with which it came to that address.
     pub(crate) arrived: Progress,
+    /// The number of the last start during which its log was repaired.
+    pub(crate) repaired_at: u64,
     /// Whether its own metadata has that address.
     pub(crate) is_recorded: bool,
     /// How far that metadata is applied, at the least.
@@ -181,6 +183,7 @@ model::record!(Announcement {
     progress,
     address,
     arrived,
+    repaired_at,
     is_recorded,
     applied,
     is_moving,

@@ -37,6 +37,8 @@ pub struct StartRecord {
     pub(crate) configured: Vec<String>,
     /// The progress with which the directory came to its present address.
     pub(crate) arrived: Progress,
+    /// The number of the last start during which its log was repaired. The positions of that log began again.
+    pub(crate) repaired_at: u64,
     /// The members, with this node, and an index of the metadata at which they were so.
     pub(crate) members: BTreeMap<NodeId, KnownMember>,
     pub(crate) applied: Index,
@@ -88,6 +90,7 @@ model::record!(StartRecord {
     start,
     configured,
     arrived,
+    repaired_at,
     members,
     applied
 });

@@ -113,6 +113,9 @@ impl RunningMember {
     fn begin_run(&mut self, cx: &mut StartContext) {
         self.moving = None;
         cx.record.start = cx.process.wall_ms.max(cx.record.start + 1);
+        if self.view.is_healing {
+            cx.record.repaired_at = cx.record.start;
+        }
         cx.is_dirty = true;
         if matches!(cx.record.state, StartState::Moving(_)) {
             cx.enter(StartState::Member);
@@ -160,6 +163,7 @@ impl RunningMember {
             progress: if is_unstored { cx.record.arrived } else { self.progress(cx) },
             address: MemberAddress { urls, since: own.map_or(0, |it| it.since) },
             arrived: cx.record.arrived,
+            repaired_at: cx.record.repaired_at,
             is_recorded: own.is_none_or(|it| it.moved_to.is_empty()),
             applied: cx.record.applied,
             is_moving: cx.record.state.is_fenced() || is_unstored,

@@ -10,7 +10,7 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::{NodeId, Time, mutant};
+use base::{Lsn, NodeId, Time, mutant};
 use core::fmt;
 use core::time::Duration;
 use metadata::member::Role;
@@ -255,15 +255,19 @@ impl TrackedPeer {
 /// What shows that a process runs on a copy. One at the known address is judged by its groups instead.
 fn objection(known: &KnownMember, announcement: &Announcement) -> Option<CopyCheck> {
     let is_elsewhere = !overlap(known.urls(), &announcement.address.urls);
+    let mut remembered = known.progress;
+    if remembered.start < announcement.repaired_at {
+        remembered.lsn = Lsn::ZERO;
+    }
     if announcement.is_moving {
-        is_behind(announcement.progress, known.progress).then_some(CopyCheck::Stale)
+        is_behind(announcement.progress, remembered).then_some(CopyCheck::Stale)
     } else if is_elsewhere && announcement.address.since < known.since {
         Some(CopyCheck::Superseded)
     } else {
         // Other peers have admitted it. This node may have heard it since, if it is at its known address.
         let is_news =
             is_elsewhere && announcement.address.since > known.since.max(known.progress.start);
-        (is_news && is_behind(announcement.arrived, known.progress)).then_some(CopyCheck::Stale)
+        (is_news && is_behind(announcement.arrived, remembered)).then_some(CopyCheck::Stale)
     }
 }
 
@@ -323,5 +327,69 @@ fn follow_metadata(cx: &mut StartContext, view: &LaneView, me: NodeId) {
         cx.record.applied = view.applied;
         cx.is_dirty = true;
         cx.out.push(StartAction::Redial);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::StartConfig;
+    use crate::context::ProcessIdentity;
+    use crate::record::StartRecord;
+
+    const PEER: NodeId = NodeId(2);
+
+    /// Checks a directory at start 7 and position 10 that has moved, four seconds after time zero.
+    fn check(remembered: Progress, repaired_at: u64, tracked: TrackedPeer) -> CopyCheck {
+        let known = KnownMember {
+            recorded: vec!["http://old:1".into()],
+            progress: remembered,
+            ..KnownMember::default()
+        };
+        let record = StartRecord { members: [(PEER, known)].into(), ..StartRecord::default() };
+        let process = ProcessIdentity { nonce: 1, wall_ms: 1 };
+        let mut cx = StartContext::new(StartConfig::default(), process, record, at(4));
+        let announcement = Announcement {
+            cluster: base::ClusterId(1),
+            node: PEER,
+            incarnation: base::Incarnation(1),
+            progress: Progress { start: 7, lsn: Lsn(10) },
+            address: MemberAddress { urls: vec!["http://new:1".into()], since: 0 },
+            arrived: Progress::default(),
+            repaired_at,
+            is_recorded: true,
+            applied: base::Index(1),
+            is_moving: true,
+            is_contested: false,
+        };
+        PeerTracker { members: [(PEER, tracked)].into() }.check(
+            &mut cx,
+            &announcement,
+            2,
+            &|_| true,
+            true,
+        )
+    }
+
+    fn at(seconds: u64) -> Time {
+        Time::ZERO + Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn a_position_from_before_the_repair_of_a_log_shows_no_copy() {
+        let remembered = Progress { start: 5, lsn: Lsn(99) };
+        assert_eq!(check(remembered, 6, TrackedPeer::default()), CopyCheck::NoObjection);
+        assert_eq!(check(remembered, 5, TrackedPeer::default()), CopyCheck::Stale);
+    }
+
+    #[test]
+    fn an_old_heartbeat_delays_a_move_and_does_not_refuse_it() {
+        let heard = |seconds| TrackedPeer {
+            is_heard: true,
+            heard_at: Some(at(seconds)),
+            ..TrackedPeer::default()
+        };
+        assert_eq!(check(Progress::default(), 0, heard(3)), CopyCheck::Running);
+        assert_eq!(check(Progress::default(), 0, heard(0)), CopyCheck::Reserved);
     }
 }

@@ -3,7 +3,9 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::ClusterId;
+use core::net::IpAddr;
 use metadata::bootstrap::{Bootstrap, MemberSpec};
+use model::servers::address_of;
 use node::lane::boot::ProtocolKind;
 
 /// Joins the token of a restored cluster to what identifies its backup.
@@ -127,18 +129,23 @@ pub(crate) fn overlap(one: &[String], other: &[String]) -> bool {
     one.iter().any(|url| other.contains(url))
 }
 
-/// The host and port of a URL.
-pub(crate) fn address_of(url: &str) -> &str {
-    url.split_once("://").map_or(url, |(_, address)| address)
+fn host_of(url: &str) -> &str {
+    address_of(url).rsplit_once(':').map_or("", |(host, _)| host).trim_matches(['[', ']'])
 }
 
 /// Whether no other machine can use any of these URLs.
 pub(crate) fn are_local(urls: &[String]) -> bool {
     urls.iter().all(|url| {
-        let host = address_of(url).rsplit_once(':').map_or("", |(host, _)| host);
-        let ip = host.trim_matches(['[', ']']).parse::<core::net::IpAddr>();
-        url.starts_with("unix") || host == "localhost" || ip.is_ok_and(|it| it.is_loopback())
+        let host = host_of(url);
+        url.starts_with("unix")
+            || host == "localhost"
+            || host.parse().is_ok_and(|it: IpAddr| it.is_loopback())
     })
+}
+
+/// Whether other machines look one of these URLs up by a name.
+pub(crate) fn have_host_name(urls: &[String]) -> bool {
+    !are_local(urls) && urls.iter().any(|url| host_of(url).parse::<IpAddr>().is_err())
 }
 
 /// The name of the member with this number in a `zoo.cfg`.

@@ -522,7 +522,7 @@ impl Startup {
         }
         let cx = &mut self.cx;
         cx.expire();
-        let uses_seeds = match (&mut self.search, &self.node) {
+        let uses_seeds = match (&mut self.search, &mut self.node) {
             (Some(search), _) => {
                 search.ask(cx);
                 search.uses_seeds(cx.now)

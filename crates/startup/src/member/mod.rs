@@ -194,7 +194,7 @@ impl RunningMember {
     }
 
     /// Asks wherever a member without a link may be.
-    pub(crate) fn ask(&self, cx: &mut StartContext) {
+    pub(crate) fn ask(&mut self, cx: &mut StartContext) {
         let mut urls: BTreeSet<String> = cx.contacts();
         urls.extend(
             cx.seed_urls()
@@ -212,6 +212,9 @@ impl RunningMember {
             } else {
                 urls.extend(known.urls().iter().cloned());
             }
+        }
+        if let Some(moving) = &mut self.moving {
+            moving.probes.retain(|url, _| urls.contains(url));
         }
         let question = Question {
             peer_urls: self.waits_at().unwrap_or(self.urls(cx)).to_vec(),
@@ -461,7 +464,7 @@ impl RunningMember {
             MoveDecision::Refuse(why) => cx.enter(StartState::Refused(why)),
             MoveDecision::Stay => {
                 cx.log(format!(
-                    "this member keeps its peer URLs, which still lead to it; `trimaran member update` changes them to {}",
+                    "this member keeps its peer URLs; `trimaran member update` changes them to {}",
                     urls.join(",")
                 ));
                 self.begin_run(cx);

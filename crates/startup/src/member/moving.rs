@@ -1,7 +1,7 @@
 //! Decides whether a node may be its member at a new address: the state `Moving`.
 
 use crate::action::StartProblem;
-use crate::config::address_of;
+use crate::config::have_host_name;
 use crate::context::StartContext;
 use crate::message::CopyCheck;
 use alloc::collections::BTreeMap;
@@ -10,6 +10,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::{NodeId, Time, mutant};
 use core::time::Duration;
+use model::servers::address_of;
 
 /// For how long an answer counts, from the time of its question.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(3);
@@ -41,7 +42,7 @@ pub(super) struct PeerResponse {
 pub(super) enum MoveDecision {
     Wait,
     Admit,
-    /// The stored address leads to this process, and it keeps that.
+    /// The node keeps its stored address.
     Stay,
     Refuse(String),
 }
@@ -110,7 +111,7 @@ impl PendingMove {
         let are_tried =
             |urls: &[String]| is_late || urls.iter().all(|url| self.probes.contains_key(url));
         let stored = cx.record.members.get(&self.me).map_or(&[][..], |it| it.urls());
-        // It proves no move: on a cloned machine the member's name leads to the clone.
+        // This permits a restart, but no move: on a cloned machine the member's name leads to the clone.
         let may_stay = self.leads_here(stored);
         if may_stay
             && (!cx.config.policy.is_advertised
@@ -148,7 +149,10 @@ impl PendingMove {
             && self.peer_reporting(cx, CopyCheck::Reserved).is_none()
             && (is_proven || self.is_confirmed)
         {
-            return MoveDecision::Admit;
+            // A name may fail for a moment, and nobody has asked for the address of the listener in its place.
+            let keeps_name =
+                !cx.config.policy.is_advertised && !self.is_confirmed && have_host_name(stored);
+            return if keeps_name { MoveDecision::Stay } else { MoveDecision::Admit };
         }
         if may_stay && is_late && self.proven_since.is_none() {
             MoveDecision::Stay
@@ -169,7 +173,7 @@ impl PendingMove {
         })
     }
 
-    /// The other voters that have not said that they know nothing against this node.
+    /// The other voters that have not agreed to the move.
     fn missing(&self) -> Vec<NodeId> {
         let agrees =
             |it: &PeerResponse| matches!(it.check, CopyCheck::NoObjection | CopyCheck::Expected);

@@ -3,13 +3,14 @@
 //! All founders need the same list. A cluster begins only once all of its founders have agreed, so lists that overlap but
 //! differ never give two clusters.
 
-use crate::config::{Lookup, address_of};
+use crate::config::Lookup;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::limits::VOTERS_MAX;
 use metadata::bootstrap::MemberSpec;
+use model::servers::address_of;
 
 /// A server that keeps `-bootstrap` may start a second cluster after the loss of its disk.
 const ONE_BY_ONE: &str = "start one with -bootstrap, and the others with only -retry-join; then give the first one \

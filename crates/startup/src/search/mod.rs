@@ -4,7 +4,7 @@ mod founders;
 mod place;
 
 use crate::action::{BootPlan, End, StartAction};
-use crate::config::{MayFound, RESTORED_FROM, address_of, are_local, overlap};
+use crate::config::{MayFound, RESTORED_FROM, are_local, overlap};
 use crate::context::StartContext;
 use crate::message::{Answer, AskOutcome, ClusterListing, Introduction, Question, SeedOutcome};
 use crate::record::StartState;
@@ -16,7 +16,7 @@ use base::{ClusterId, Time, mutant};
 use core::time::Duration;
 use founders::Founders;
 use metadata::bootstrap::Bootstrap;
-use model::servers::is_wildcard;
+use model::servers::{address_of, is_wildcard};
 use node::event::{Joining, Member};
 use node::lane::boot::Origin;
 use node::peer::hello::Hello;

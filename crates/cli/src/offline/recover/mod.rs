@@ -24,7 +24,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     write(&mut stdout(), print::survivors(format, &chosen))?;
     warn(&survivors, &chosen);
     let in_place = args.directories.first().filter(|_| args.in_place);
-    let kept = in_place.map(|it| it.join("before-recovery"));
+    let kept = in_place.map(|it| folder_for_old_data(it));
     let Some(into) = args.into.as_ref().or(kept.as_ref()) else {
         note!("Nothing was changed. To create a cluster from this data, add --into NEW-DIR");
         return Ok(());
@@ -54,6 +54,17 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
         &mut stdout(),
         format!("{losses}\nCreated cluster {} in {dir}. Start it:\n  {steps}\n", made.cluster),
     )
+}
+
+/// Each recovery in place keeps the data that it has found.
+fn folder_for_old_data(directory: &Path) -> std::path::PathBuf {
+    let mut folder = directory.join("before-recovery");
+    let mut number = 1;
+    while folder.exists() {
+        number += 1;
+        folder = directory.join(format!("before-recovery-{number}"));
+    }
+    folder
 }
 
 fn describe_losses(LostValues { keyspace, keys, skipped_writes }: &LostValues) -> String {

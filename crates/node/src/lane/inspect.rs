@@ -132,7 +132,7 @@ impl Lane {
         LinkStatus {
             is_heard,
             is_linked: is_heard || is_open,
-            heard_at: links.heard_at(peer),
+            heard_at: links.heard(peer),
             progress: links.progress.get(&peer).copied(),
         }
     }

@@ -14,11 +14,11 @@ fn large_value() -> String {
     "0123456789".repeat(200)
 }
 
-fn fixture(name: &str) -> PathBuf {
+pub(crate) fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/0.1/program").join(name)
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     Output::from(Command::new("cp").arg("-r").args([from, to]).output().expect("cp runs")).ok();
 }
 

@@ -1,11 +1,13 @@
 //! Agents, proxies and `status` tell apart clusters that have the same ids.
 
 use crate::as_etcd::words;
+use crate::golden;
 use crate::harness::agent::Agent;
 use crate::harness::http::page;
 use crate::harness::{Running, command, directory, ports, run, send, text, wait_until};
 use crate::proxy::proxy;
 use rustix::process::Signal;
+use std::path::Path;
 use std::process::Stdio;
 
 /// Founds a cluster of one node, which has `name` under the key `k` of both APIs. All that advertise `peer` have the same ids.
@@ -61,4 +63,42 @@ fn a_second_founding_is_reported_and_gets_calls_only_after_the_first_has_ended()
     send(first.pid(), Signal::KILL);
     first.wait();
     wait_until("they follow the second", || are_served_by(&agent, "identity-second"));
+}
+
+/// The proxy took the server for one of a cluster at version 1, forgot the identity, and sent it calls.
+#[test]
+#[ignore = "long"]
+fn a_server_without_an_identity_gets_calls_only_if_it_serves() {
+    let [client, peer, absent] = ports();
+    let at = format!("127.0.0.1:{client}");
+    let first = found("identity-kept", client, peer);
+    let (_proxy, url) = proxy(&[format!("--endpoints={at}")]);
+    let responds = |at: &str| {
+        run(&["--endpoints", at, "--command-timeout=2s", "endpoint", "status"]).code == Some(0)
+    };
+    wait_until("the proxy serves", || responds(&url));
+    drop(first);
+
+    let start = |dir: &Path, flags: &str| {
+        let mut server = command();
+        server.args(["server", "--data-dir", text(dir)]).stderr(Stdio::null());
+        server.args(words(&format!("--listen-client-urls http://{at} {flags}")));
+        let server = Running::start(server);
+        wait_until("it responds", || responds(&at));
+        assert!(!page(&at, "/version").contains("trimaran-identity"));
+        server
+    };
+    let own = format!("http://127.0.0.1:{peer}");
+    let flags = format!(
+        "--name n --listen-peer-urls {own} --initial-advertise-peer-urls {own} \
+         --initial-cluster n={own},m=http://127.0.0.1:{absent}"
+    );
+    let emptied = start(&directory("identity-emptied"), &flags);
+    assert!(!responds(&url));
+    drop(emptied);
+
+    let dir = directory("identity-version-1");
+    golden::copy(&golden::fixture("data"), &dir);
+    let _old = start(&dir, &format!("--encryption-key-file={}", text(&golden::fixture("key"))));
+    wait_until("the proxy follows a cluster at version 1", || responds(&url));
 }

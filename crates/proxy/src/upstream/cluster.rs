@@ -8,7 +8,7 @@ use crate::config::{Config, ConfigError};
 use crate::metrics::Metrics;
 use client::Policy;
 use client::balance::{Balancer, ShardMap};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, ready};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use http::HeaderValue;
 use std::collections::HashMap;
@@ -297,6 +297,13 @@ async fn survey(cluster: &Cluster) {
         }
     }
     let next = shown.successor_of(former);
+    if next.is_none() {
+        let asked = cluster.configured.iter().map(|it| it.serves_without_identity());
+        let serves = FuturesUnordered::from_iter(asked).any(ready);
+        if timeout(DIAL_TIMEOUT, serves).await != Ok(true) {
+            return;
+        }
+    }
     if next != Some(former) {
         warn!(%former, ?next, "another cluster has taken the place of the servers; following it");
         cluster.followed.identity.set(next);

@@ -9,7 +9,7 @@ use client::balance::Load;
 use h2::client::SendRequest;
 use h2::{Ping, PingPong};
 use http::uri::PathAndQuery;
-use http::{Request, Uri};
+use http::{Request, StatusCode, Uri};
 use ingress::task;
 use proto::metadata::IDENTITY;
 use std::error::Error;
@@ -175,6 +175,15 @@ impl Member {
         Err("it belongs to another cluster".into())
     }
 
+    /// Whether its cluster is at version 1. An emptied server shows no identity either, but it is not ready.
+    pub(super) async fn serves_without_identity(&self) -> bool {
+        let Ok(connection) = self.pooled(Traffic::Own).await else { return false };
+        let status = connection.fetch(self.uri(PathAndQuery::from_static("/readyz"))).await;
+        status.is_some_and(|it| !it.is_server_error())
+            && connection.ask_identity().await
+            && connection.identity.get().is_none()
+    }
+
     /// A connection with room for a call, to whichever server has the address.
     pub(super) async fn pooled(&self, traffic: Traffic) -> Result<Arc<Connection>, String> {
         let (pool, window) = match traffic {
@@ -237,23 +246,28 @@ impl Member {
 impl Connection {
     /// Updates [`Self::identity`], and returns whether the server has responded.
     pub(super) async fn ask_identity(&self) -> bool {
+        self.fetch(self.version_page.clone()).await.is_some()
+    }
+
+    /// Returns the status of a page, and notes the identity that it shows.
+    async fn fetch(&self, page: Uri) -> Option<StatusCode> {
         let mut request = Request::new(());
-        *request.uri_mut() = self.version_page.clone();
+        *request.uri_mut() = page;
         let Ok((response, _)) = self.sender.clone().send_request(request, true) else {
             self.is_closed.store(true, Relaxed);
-            return false;
+            return None;
         };
         let mut response = match response.await {
             Ok(response) => response,
             // A server that speaks only gRPC may reset the stream.
-            Err(why) => return why.is_reset(),
+            Err(why) => return why.is_reset().then_some(StatusCode::NOT_FOUND),
         };
         if let Some(shown) = response.headers().get(IDENTITY) {
             self.identity.set(ClusterIdentity::parse(shown.as_bytes()));
         }
         // An unread response would reset the stream, and servers limit resets.
         while let Some(Ok(_)) = response.body_mut().data().await {}
-        true
+        Some(response.status())
     }
 }
 

@@ -96,7 +96,7 @@ impl ControlPlane {
         self.repair.check_eligibility(host, now, out);
         self.membership.reconcile(host, now, out);
         move_leaders_off_full_disk(host, now, out);
-        self.shards.reconcile(host, watches, out);
+        self.shards.reconcile(host, watches, self.repair.damage().is_some(), out);
         for duty in DUTIES {
             self.plan(host, now, out, duty);
         }

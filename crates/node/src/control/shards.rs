@@ -99,6 +99,7 @@ impl ShardReconciler {
         &mut self,
         host: &mut ReplicaHost,
         watches: &mut WatchTable,
+        is_damaged: bool,
         out: &mut Vec<Action>,
     ) {
         let applied = host.metadata().map_or(Index::ZERO, Metadata::applied);
@@ -112,7 +113,7 @@ impl ShardReconciler {
             self.forget_deleted(host);
             host.forget_deleted();
             if is_current {
-                self.create_missing(host);
+                self.create_missing(host, is_damaged);
             }
             restore_incarnations(host);
             if is_current && obsolete.is_empty() && self.in_transition().next().is_none() {
@@ -160,14 +161,14 @@ impl ShardReconciler {
 
     /// Begins to create the assigned replicas that are missing. That includes a shard which is already moving
     /// away: only its first members can start it.
-    fn create_missing(&mut self, host: &mut ReplicaHost) {
+    fn create_missing(&mut self, host: &mut ReplicaHost, is_damaged: bool) {
         let Some(keyspaces) = host.metadata().map(Metadata::keyspaces) else { return };
         let exists = |group| {
             host.groups.has(group) || self.is_creating(group) || self.clearing.contains(&group)
         };
         let missing = |shard: &Shard| {
             let since = shard.since(host.own.me).filter(|_| !exists(shard.group))?;
-            let founds = since == shard.made && !was_founded_by_all(shard);
+            let founds = since == shard.made && !may_have_founded(shard, is_damaged);
             let founders = if founds { shard.founders.clone() } else { Vec::new() };
             let keyspace = keyspaces.of_shard(shard.group)?;
             Some((shard.group, keyspace.service, keyspace.protocol, founders, Incarnation(since.0)))
@@ -298,10 +299,12 @@ impl ShardReconciler {
     }
 }
 
-/// Whether the shard has completed a move for which it needed each of its founders. A founder without a replica has
-/// then lost it, and would found a second, empty shard.
-fn was_founded_by_all(shard: &Shard) -> bool {
-    shard.founders.len() <= 2 && shard.settled > shard.made
+/// Whether a founder without a replica must assume that it has lost one, and would found a second, empty shard.
+fn may_have_founded(shard: &Shard, is_damaged: bool) -> bool {
+    let has_moved_with_all = shard.founders.len() <= 2 && shard.settled > shard.made;
+    // Other nodes get the data before the metadata confirms the move, and a lone founder would ask none of them.
+    let may_have_shared = shard.founders.len() == 1 && shard.assigned > shard.made;
+    has_moved_with_all || is_damaged && may_have_shared
 }
 
 /// The next local replicas of shards that have moved away or were deleted.

@@ -3,13 +3,15 @@
 use super::driver::KEY;
 use super::{Client, History, Keyspace, Site, WayIn, rows};
 use crate::emptied::is_ready;
-use crate::harness::Cluster;
+use crate::harness::{Cluster, about, get, plain, put, result, revision};
 use crate::healing::damage_log;
-use crate::scaling::{cluster_of, id, is_settled, lane, metadata, wait};
+use crate::scaling::{cluster_of, create, id, is_settled, lane, metadata, wait};
 use base::{GroupId, NodeId};
+use etcd::OpResult;
 use journal::disk::{Disk, DiskOp};
+use metadata::keyspace::KeyspaceChange;
 use metadata::member::Role;
-use node::event::Consistency;
+use node::event::{Body, Consistency, Response};
 use std::time::Duration;
 
 rows!(members_that_are_damaged_in_turn_are_repaired_in_every_keyspace);
@@ -78,23 +80,66 @@ fn a_former_voter_follows_default_only_for_its_repair_even_if_the_leader_changes
     }
 }
 
-/// The node created the shards again with itself as their only voter, and answered linearizable reads from them.
-#[test]
-#[ignore = "long"]
-fn a_founder_that_has_lost_its_checkpoints_too_founds_no_shard_again() {
-    let site = &mut Site::new(History::Grown);
-    site.cluster.kill(0);
-    let disk = &mut site.cluster.disks[0];
+/// Restarts a node with a damaged log, and with no checkpoints but those of the metadata.
+fn lose_log_and_shards(cluster: &mut Cluster, at: usize) {
+    cluster.kill(at);
+    let disk = &mut cluster.disks[at];
     damage_log(disk);
     for (file, _) in disk.list().unwrap() {
         if file.starts_with("state-") && !file.starts_with("state-0-") {
             disk.sync(DiskOp::remove(file)).unwrap();
         }
     }
-    site.cluster.start(0);
+    cluster.start(at);
+}
+
+/// The node created the shards again with itself as their only voter, and answered linearizable reads from them.
+#[test]
+#[ignore = "long"]
+fn a_founder_that_has_lost_its_checkpoints_too_founds_no_shard_again() {
+    let site = &mut Site::new(History::Grown);
+    lose_log_and_shards(&mut site.cluster, 0);
     site.cluster.run(|it| !lane(it, 0).is_healing());
     for keyspace in Keyspace::ALL {
         let read = Client { keyspace, at: 0 }.read(site, KEY, Consistency::LINEARIZABLE);
         assert_eq!(read, Ok(Some("first".into())), "{keyspace:?}");
+    }
+}
+
+/// The same happened before the metadata had confirmed the shard's first move.
+#[test]
+fn a_lone_founder_that_loses_its_files_during_the_first_move_serves_no_empty_shard() {
+    for has_copied in [true, false] {
+        let mut cluster = Cluster::new();
+        cluster.run(Cluster::led);
+        create(&mut cluster, 0, 1, 1);
+        let group = GroupId::DEFAULT.next();
+        let holder = |it: &Cluster| (0..3).find(|at| lane(it, *at).leads(group));
+        cluster.run(|it| holder(it).is_some());
+        let founder = holder(&cluster).unwrap();
+        let other = (founder + 1) % 3;
+        let keyspace = metadata(&cluster).keyspaces().of_shard(group).unwrap().id;
+        revision(&cluster.answer(founder, about(keyspace, put(KEY, "first").body)));
+
+        let target = id(&cluster, other);
+        let place = KeyspaceChange::Place { group, nodes: vec![target] };
+        cluster.ask(other, plain(Body::ChangeKeyspaces(place)));
+        cluster.run(|it| {
+            lane(it, other).members(group).is_some_and(|all| !has_copied || all.votes(target))
+        });
+        assert!(metadata(&cluster).keyspaces().shard(group).unwrap().moving);
+        cluster.kill(other);
+        lose_log_and_shards(&mut cluster, founder);
+        cluster.start(other);
+
+        cluster.run(|it| !lane(it, founder).is_healing());
+        let read = about(keyspace, get(KEY, Consistency::LINEARIZABLE).body);
+        let response = cluster.answer(founder, read);
+        // If nobody has the data, the shard waits for an operator.
+        assert_eq!(matches!(response, Response::Service(_)), has_copied, "{response:?}");
+        if has_copied {
+            let OpResult::Range(found) = result(response) else { panic!("no range") };
+            assert_eq!(found.count, 1);
+        }
     }
 }

@@ -5,7 +5,8 @@ use super::settle::POLL_INTERVAL;
 use super::shards;
 use crate::args::ClusterStatusArgs;
 use crate::command::context::ClientContext;
-use crate::failure::Failure;
+use crate::command::doctor::page::page;
+use crate::failure::{Failure, FailureText};
 use crate::output::{Out, note, write};
 use crate::print;
 use client::Client;
@@ -121,7 +122,11 @@ async fn clusters(context: &ClientContext, members: &[Member]) -> Vec<Responder>
 /// A node knows no client URLs before the first election, or after it has lost its log. Missing ones are taken from the
 /// other endpoints: from their lists, and from which member answers at each.
 async fn members(context: &ClientContext) -> Result<(Vec<Member>, u64), Failure> {
-    let list = context.client.send(MemberListRequest { linearizable: false }).await?;
+    let list = match context.client.send(MemberListRequest { linearizable: false }).await {
+        Ok(list) => list,
+        Err(why @ client::Error::Unreachable { .. }) => return Err(why.into()),
+        Err(why) => return Err(with_start_problems(context, why.into()).await),
+    };
     let mut members = list.members;
     let source = list.header.map_or(0, |header| header.member_id);
     let lacks_url = |member: &Member| !member.name.is_empty() && member.client_urls.is_empty();
@@ -150,6 +155,23 @@ async fn members(context: &ClientContext) -> Result<(Vec<Member>, u64), Failure>
         }
     }
     Ok((members, source))
+}
+
+/// Adds what keeps the endpoints from serving. A node tells that to its owner without a login, which needs a quorum.
+async fn with_start_problems(context: &ClientContext, mut failure: Failure) -> Failure {
+    let security = context.security();
+    let ask = async |endpoint: &String| {
+        let url = context.url(endpoint);
+        let problems = page(security.as_deref(), &url, "POST /problems");
+        timeout(context.timeouts.dial, problems).await.ok()?
+    };
+    let pages = join_all(context.endpoints.iter().map(ask)).await;
+    for (endpoint, problems) in context.endpoints.iter().zip(pages) {
+        for problem in problems.unwrap_or_default().lines() {
+            failure.text = FailureText::Plain(format!("{}\n{endpoint}: {problem}", failure.text()));
+        }
+    }
+    failure
 }
 
 async fn upgrade(client: &Client, time_limit: Duration) -> Option<Upgrade> {

@@ -85,7 +85,7 @@ async fn metrics(context: &ClientContext, members: &[Member]) -> BTreeMap<u64, M
         let security = security.clone();
         async move {
             let asked = seconds();
-            let page = page(security.as_deref(), &it.url, "/metrics");
+            let page = page(security.as_deref(), &it.url, "GET /metrics");
             Some(MemberMetrics::read(&timeout(time_limit, page).await.ok()??, asked, seconds()))
         }
     };

@@ -10,15 +10,15 @@ use tokio::time::timeout;
 /// A metrics page has some tens of kilobytes.
 const PAGE_BYTES_MAX: u64 = 4 << 20;
 
-/// Uses HTTP/1.0, where the response ends with the connection.
+/// `line` is the method and the path. Uses HTTP/1.0, where the response ends with the connection.
 pub(in crate::command) async fn page(
     security: Option<&Security>,
     url: &str,
-    path: &str,
+    line: &str,
 ) -> Option<String> {
     let address = address_of(url);
     let mut socket = tls::dial(security, url).await.ok()?;
-    let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
+    let request = format!("{line} HTTP/1.0\r\nHost: {address}\r\n\r\n");
     socket.write_all(request.as_bytes()).await.ok()?;
     let mut response = Vec::new();
     // A TLS connection may close without `close_notify`; the response is still complete.

@@ -89,7 +89,8 @@ async fn datascale(
 async fn memory(context: &ClientContext) -> Result<f64, Failure> {
     let url = context.url(context.endpoints.first().map_or("", String::as_str));
     let security = context.security();
-    let metrics = timeout(context.timeouts.command, page(security.as_deref(), &url, "/metrics"));
+    let metrics =
+        timeout(context.timeouts.command, page(security.as_deref(), &url, "GET /metrics"));
     let metrics = metrics.await.ok().flatten().unwrap_or_default();
     let bytes =
         metrics.lines().find_map(|line| line.strip_prefix(MEMORY_METRIC)?.trim().parse().ok());

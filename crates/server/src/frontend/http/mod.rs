@@ -261,7 +261,10 @@ impl HttpRoutes {
                 parts.extensions.insert(call.clone());
                 (clients.clone(), call.ok())
             }
-            _ => (self.probes.clone(), None),
+            _ => {
+                parts.extensions.insert(origin.caller_socket(&parts.headers));
+                (self.probes.clone(), None)
+            }
         };
         let response = async move { router.call(Request::from_parts(parts, Body::empty())).await };
         (call, response.map(|Ok(response)| response))

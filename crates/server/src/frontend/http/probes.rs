@@ -1,30 +1,37 @@
-//! The routes that need no user: health, version and metrics.
+//! The routes that need no user: health, version, metrics, and the problems of the start.
 
 use super::health::{self, LIVE, READY};
 use crate::auth::probe::Probe;
 use crate::auth::service::zookeeper;
+use crate::os::peer_socket::PeerSocket;
 use api::etcd::error::Status;
 use api::etcd::{STORAGE_VERSION, VERSION};
 use axum::Router;
-use axum::extract::{RawQuery, State};
+use axum::extract::{Extension, RawQuery, State};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
 use base::KeyspaceId;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, StatusCode};
 use proto::metadata::{IDENTITY, KEYSPACE};
 use serde::Serialize;
 use serde_json::json;
+use std::sync::Arc;
 
 /// Whether only a probe can have this path.
 pub(super) fn has_path(path: &str) -> bool {
-    matches!(path.split('/').nth(1), Some("health" | "livez" | "readyz" | "version" | "metrics"))
+    matches!(
+        path.split('/').nth(1),
+        Some("health" | "livez" | "readyz" | "version" | "metrics" | "problems")
+    )
 }
 
 pub(super) fn routes() -> Router<Probe> {
     let mut routes = Router::new()
         .route("/health", get(health))
         .route("/version", get(version))
+        // A browser names its origin only with a POST, and then does not count as the owner.
+        .route("/problems", post(problems))
         .route("/metrics", get(metrics));
     for (kind, all) in [("livez", LIVE), ("readyz", READY)] {
         let path = format!("/{kind}");
@@ -76,6 +83,20 @@ async fn version(State(probe): State<Probe>) -> Response {
     let versions =
         Versions { etcdserver: VERSION, etcdcluster: &cluster, storage: STORAGE_VERSION };
     (identity, json(&versions)).into_response()
+}
+
+/// A login needs the quorum that these problems prevent. Only the node's owner gets them, who can read its files anyway.
+async fn problems(
+    State(probe): State<Probe>,
+    Extension(socket): Extension<Option<Arc<PeerSocket>>>,
+) -> String {
+    let problems = probe.dispatcher.node_view().starter.machine().problems();
+    match socket {
+        Some(socket) if !problems.is_empty() && socket.is_owner().await => {
+            Vec::from_iter(problems.iter().map(ToString::to_string)).join("\n")
+        }
+        _ => String::new(),
+    }
 }
 
 async fn metrics(State(probe): State<Probe>) -> Response {

@@ -14,20 +14,26 @@ fn member_ids(fleet: &Fleet) -> BTreeSet<String> {
     members(fleet).lines().map(|line| line.split(',').next().unwrap().to_owned()).collect()
 }
 
-/// There were no writes, and the advised `member update` needed the lost quorum.
-#[test]
-#[ignore = "long"]
-fn consul_servers_serve_after_two_of_them_have_swapped_addresses() {
-    let mut fleet = three_servers("swapped", &consul::DIALECT);
+/// Stops all servers, changes their addresses, and demands that the same members serve there.
+fn assert_serves_after(mut fleet: Fleet, change: fn(&mut Fleet)) {
     let ids = member_ids(&fleet);
     stop_all(&mut fleet);
-    let first = fleet.ip(1);
-    fleet.set_ip(1, &fleet.ip(2));
-    fleet.set_ip(2, &first);
+    change(&mut fleet);
     fleet.start_until_ready(&ALL);
     assert_serves(&fleet);
     wait_until_recorded(&fleet);
     assert_eq!(member_ids(&fleet), ids);
+}
+
+/// There were no writes, and the advised `member update` needed the lost quorum.
+#[test]
+#[ignore = "long"]
+fn consul_servers_serve_after_two_of_them_have_swapped_addresses() {
+    assert_serves_after(three_servers("swapped", &consul::DIALECT), |fleet| {
+        let first = fleet.ip(1);
+        fleet.set_ip(1, &fleet.ip(2));
+        fleet.set_ip(2, &first);
+    });
 }
 
 /// It refused to start.
@@ -49,16 +55,11 @@ fn one_of_three_servers_returns_at_a_new_address_and_votes() {
 #[test]
 #[ignore = "long"]
 fn an_ensemble_serves_after_all_hosts_have_changed_in_every_file() {
-    let mut fleet = three_servers("new-hosts", &zookeeper::DIALECT);
-    let ids = member_ids(&fleet);
-    stop_all(&mut fleet);
-    for server in ALL {
-        fleet.change_ip(server);
-    }
-    fleet.start_until_ready(&ALL);
-    assert_serves(&fleet);
-    wait_until_recorded(&fleet);
-    assert_eq!(member_ids(&fleet), ids);
+    assert_serves_after(three_servers("new-hosts", &zookeeper::DIALECT), |fleet| {
+        for server in ALL {
+            fleet.change_ip(server);
+        }
+    });
 }
 
 /// DNS gave the old address.

@@ -1,7 +1,7 @@
 //! Members change their addresses under TLS. Each certificate covers one address.
 
 use super::{assert_serves, members, wait_until_logged, wait_until_recorded};
-use crate::lifecycle::fleet::{self, Dialect, Fleet};
+use crate::lifecycle::fleet::{self, Dialect, Fleet, Step};
 use crate::lifecycle::{consul, etcd, moves, trimaran, zookeeper};
 use rustix::process::Signal;
 
@@ -10,6 +10,12 @@ fn with_tls(name: &str, dialect: &'static Dialect, founders: usize) -> Fleet {
     fleet.has_tls = true;
     fleet.found(founders);
     fleet
+}
+
+fn assert_moves(mut fleet: Fleet, step: &Step) {
+    (step.run)(&mut fleet);
+    assert_serves(&fleet);
+    wait_until_recorded(&fleet);
 }
 
 #[test]
@@ -36,9 +42,7 @@ fn a_certificate_with_an_allowed_name_is_accepted_at_a_new_address() {
     let mut fleet = with_tls("tls-allowed", &trimaran::DIALECT, 1);
     fleet::join(&mut fleet);
     fleet::join(&mut fleet);
-    (moves::ONE.run)(&mut fleet);
-    assert_serves(&fleet);
-    wait_until_recorded(&fleet);
+    assert_moves(fleet, &moves::ONE);
 }
 
 #[test]
@@ -53,10 +57,7 @@ fn all_consul_servers_move_at_once_under_tls() {
 #[test]
 #[ignore = "long"]
 fn two_servers_of_an_ensemble_swap_addresses_under_tls() {
-    let mut fleet = with_tls("tls-ensemble", &zookeeper::DIALECT, 3);
-    (moves::SWAP.run)(&mut fleet);
-    assert_serves(&fleet);
-    wait_until_recorded(&fleet);
+    assert_moves(with_tls("tls-ensemble", &zookeeper::DIALECT, 3), &moves::SWAP);
 }
 
 /// It was admitted where no link could open, and its certificate then counted at neither address.

@@ -1,13 +1,16 @@
 //! Copies of the members' disks start at other addresses.
 
 use super::{
-    ALL, assert_serves, members, stop_all, three_servers, wait_for_doctor, wait_until_recorded,
+    ALL, assert_serves, members, stop_all, three_in_network, three_servers, wait_for_doctor,
+    wait_until_recorded,
 };
+use crate::harness::network::{Network, Shape, in_namespaces};
 use crate::harness::{output, send, text};
-use crate::lifecycle::etcd;
 use crate::lifecycle::fleet::Fleet;
+use crate::lifecycle::{etcd, trimaran};
 use rustix::process::Signal;
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 /// Takes a snapshot of each running server's disk, for a fleet whose flags name only its own addresses.
@@ -15,21 +18,24 @@ fn copy_disks(fleet: &Fleet, name: &str) -> Fleet {
     let mut copies = Fleet::new(name, fleet.dialect);
     for server in ALL {
         copies.new_voter();
-        send(fleet.pid(server), Signal::STOP);
-        fleet.retry("all threads have stopped", || {
-            for task in fs::read_dir(format!("/proc/{}/task", fleet.pid(server))).unwrap() {
-                let stat =
-                    fs::read_to_string(task.unwrap().path().join("stat")).unwrap_or_default();
-                if !stat.contains(") T ") {
-                    return Err(stat);
-                }
-            }
-            Ok(())
-        });
-        output(Command::new("cp"), &["-a", text(&fleet.data_dir(server)), text(&copies.dir)]).ok();
-        send(fleet.pid(server), Signal::CONT);
+        copy_disk(fleet, server, &copies.data_dir(server));
     }
     copies
+}
+
+fn copy_disk(fleet: &Fleet, server: usize, to: &Path) {
+    send(fleet.pid(server), Signal::STOP);
+    fleet.retry("all threads have stopped", || {
+        for task in fs::read_dir(format!("/proc/{}/task", fleet.pid(server))).unwrap() {
+            let stat = fs::read_to_string(task.unwrap().path().join("stat")).unwrap_or_default();
+            if !stat.contains(") T ") {
+                return Err(stat);
+            }
+        }
+        Ok(())
+    });
+    output(Command::new("cp"), &["-a", text(&fleet.data_dir(server)), text(to)]).ok();
+    send(fleet.pid(server), Signal::CONT);
 }
 
 fn assert_refused(copies: &mut Fleet, server: usize) {
@@ -80,4 +86,25 @@ fn a_stale_copy_is_refused_at_every_start_and_its_member_can_still_move() {
     drop(fleet);
     copies.start(3);
     assert_refused(&mut copies, 3);
+}
+
+#[test]
+#[ignore = "needs network namespaces"]
+fn a_copy_that_reaches_only_the_peers_of_its_running_member_is_refused_and_reported() {
+    in_namespaces("", |_| {
+        let network = Network::new(4);
+        network.shape(vec![(3, 4), (4, 3)], Shape { cut: true, ..Shape::default() });
+        let mut fleet = three_in_network("hidden-original");
+        // The member then has nothing more to write, so the copy is usually not behind.
+        trimaran::call(&fleet, 3, "status --wait");
+        let copy = fleet.new_voter();
+        copy_disk(&fleet, 3, &fleet.data_dir(copy));
+        let mut command = etcd::with_identity(etcd::own_server(&fleet, copy), &fleet, copy);
+        command.arg("--name=n3");
+        fleet.start_with(copy, command);
+        assert_refused(&mut fleet, copy);
+        fleet.destroy(copy);
+        wait_for_doctor(&fleet, 1, "a copy of");
+        assert_serves(&fleet);
+    });
 }

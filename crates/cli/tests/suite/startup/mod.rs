@@ -7,6 +7,7 @@ mod copies;
 mod founders;
 mod joins;
 mod remedies;
+mod standbys;
 
 use crate::harness::{lives, run};
 use crate::lifecycle::fleet::{Dialect, Fleet};
@@ -22,6 +23,14 @@ fn three_servers(name: &str, dialect: &'static Dialect) -> Fleet {
     for server in ALL {
         fleet.wait_for_data(server);
     }
+    fleet
+}
+
+/// Three founders with etcd's flags, at the first members of the test's network.
+fn three_in_network(name: &str) -> Fleet {
+    let mut fleet = Fleet::new(name, &etcd::DIALECT);
+    fleet.is_in_network = true;
+    fleet.found(3);
     fleet
 }
 

@@ -1,13 +1,16 @@
 //! A node that cannot obey its configuration safely prints a command. These tests run that command as it is printed.
 
 use super::{
-    assert_serves, stop_all, three_servers, wait_for_doctor, wait_until_logged, wait_until_recorded,
+    assert_serves, stop_all, three_in_network, three_servers, wait_for_doctor, wait_until_logged,
+    wait_until_recorded,
 };
 use crate::harness::network::{Network, in_namespaces};
-use crate::harness::{Output, command, output, program, without_our_words};
+use crate::harness::{Output, command, output, program, text, without_our_words};
 use crate::lifecycle::fleet::{Dialect, Fleet};
 use crate::lifecycle::{consul, etcd, trimaran, zookeeper};
 use rustix::process::Signal;
+use std::fs::{self, File};
+use std::io;
 use std::process::Command;
 
 /// The command that contains `part`, which the first server's log and `doctor` must both advise.
@@ -62,19 +65,20 @@ fn a_moved_node_without_a_witness_waits_for_the_member_update_that_it_prints() {
     let remedy = wait_for_remedy(&fleet, "member update");
     assert_first_waits(&fleet);
     perform(command(), &remedy).ok();
+    // The reply says that the admission is stored.
+    fleet.kill(1);
+    fleet.start(1);
     assert_serves(&fleet);
     wait_until_recorded(&fleet);
 }
 
-/// A login needs a quorum, so `doctor` cannot help here.
+/// A login needs a quorum, so `doctor` printed only "no leader".
 #[test]
 #[ignore = "needs network namespaces"]
 fn with_authentication_the_printed_member_update_works_only_on_the_nodes_machine() {
     in_namespaces("", |_| {
         let _network = Network::new(3);
-        let mut fleet = Fleet::new("no-witness-users", &etcd::DIALECT);
-        fleet.is_in_network = true;
-        fleet.found(3);
+        let mut fleet = three_in_network("no-witness-users");
         let on_its_machine = || {
             let mut command = without_our_words(Network::at(1));
             command.arg(program());
@@ -90,12 +94,45 @@ fn with_authentication_the_printed_member_update_works_only_on_the_nodes_machine
         fleet.start_with(1, moved);
         wait_until_logged(&fleet, 1, "member update");
         let remedy = find_command(&fleet.log(1), "member update");
+        let at = format!("--endpoints {} --command-timeout=1s", fleet.client_url(1));
+        for line in ["doctor", "status", "--user=root:secret doctor"] {
+            let report = fleet.retry(line, || {
+                let report = perform(on_its_machine(), &format!("{at} {line}")).err;
+                if report.contains("member update") { Ok(report) } else { Err(report) }
+            });
+            assert_eq!(find_command(&report, "member update"), remedy);
+        }
+        let for_stranger = perform(command(), &format!("{at} doctor"));
+        assert!(!format!("{for_stranger:?}").contains("has moved"), "{for_stranger:?}");
 
         let refusal = perform(command(), &remedy);
         assert_eq!(refusal.code, Some(1), "{refusal:?}");
         assert_first_waits(&fleet);
         perform(on_its_machine(), &remedy).ok();
         trimaran::call(&fleet, 1, "--user=root:secret put key value");
+    });
+}
+
+#[test]
+#[ignore = "needs mount namespaces"]
+fn a_node_that_moves_with_a_full_disk_says_so_and_serves_once_it_has_space() {
+    in_namespaces("", |_| {
+        let _loopback = Network::new(0);
+        let mut fleet = Fleet::new("moved-full", &etcd::DIALECT);
+        let disk = fleet.data_dir(1);
+        fs::create_dir(&disk).unwrap();
+        output(Command::new("mount"), &["-t", "tmpfs", "-osize=24m", "tmpfs", text(&disk)]).ok();
+        fleet.found(3);
+        fleet.change_ip(1);
+        let filler = disk.join(".filler");
+        io::copy(&mut io::repeat(0), &mut File::create(&filler).unwrap()).unwrap_err();
+        fleet.start(1);
+        wait_until_logged(&fleet, 1, "No space left");
+        assert_first_waits(&fleet);
+        assert!(!trimaran::attempt(&fleet, 2, "member list").unwrap().contains(&fleet.ip(1)));
+        fs::remove_file(filler).unwrap();
+        assert_serves(&fleet);
+        wait_until_recorded(&fleet);
     });
 }
 

@@ -233,7 +233,7 @@ impl PendingMove {
             format!("{peer} runs release 0.1")
         } else if !may_vote {
             remedy = format!(
-                "at another member: trimaran member update {:x} --peer-urls {urls}; then start this node with an empty directory",
+                "start the other members; if it still waits, run at one of them: trimaran member update {:x} --peer-urls {urls}; then start this node with an empty directory",
                 self.me.0
             );
             "it has moved before it had got its vote".into()

@@ -1,5 +1,6 @@
 //! Members change their addresses under TLS. Each certificate covers one address.
 
+use super::remedies::find_command;
 use super::{assert_serves, members, wait_until_logged, wait_until_recorded};
 use crate::lifecycle::fleet::{self, Dialect, Fleet, Step};
 use crate::lifecycle::{consul, etcd, moves, trimaran, zookeeper};
@@ -76,5 +77,18 @@ fn a_member_that_moves_with_its_old_certificate_waits_and_can_go_back() {
     wait_until_logged(&fleet, 3, "give it a certificate for that address");
     fleet.set_ip(3, &old_ip);
     fleet.start(3);
+    assert_serves(&fleet);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_certificate_for_a_new_address_counts_after_the_member_update_that_its_node_prints() {
+    let mut fleet = with_tls("tls-updated", &etcd::DIALECT, 3);
+    fleet.change_ip(3);
+    fleet.start(3);
+    wait_until_logged(&fleet, 3, "does not accept the certificate");
+    let log = fleet.log(3);
+    let (_, advice) = log.split_once("does not accept the certificate").unwrap();
+    trimaran::call(&fleet, 1, &find_command(advice, "member update"));
     assert_serves(&fleet);
 }

@@ -1,11 +1,12 @@
 //! Copies of the members' disks start at other addresses.
 
+use super::remedies::perform;
 use super::{
     ALL, assert_serves, members, stop_all, three_in_network, three_servers, wait_for_doctor,
     wait_until_recorded,
 };
 use crate::harness::network::{Network, Shape, in_namespaces};
-use crate::harness::{output, send, text};
+use crate::harness::{command, output, send, text};
 use crate::lifecycle::fleet::Fleet;
 use crate::lifecycle::{etcd, trimaran};
 use rustix::process::Signal;
@@ -86,6 +87,15 @@ fn a_stale_copy_is_refused_at_every_start_and_its_member_can_still_move() {
     drop(fleet);
     copies.start(3);
     assert_refused(&mut copies, 3);
+
+    // The printed command makes it a cluster of its own, also a second time.
+    let log = copies.log(3);
+    let (_, advice) = log.rsplit_once("with this data: trimaran ").unwrap();
+    for _ in 0..2 {
+        perform(command(), advice.lines().next().unwrap()).ok();
+        copies.start_until_ready(&[3]);
+        copies.stop(3, Signal::TERM);
+    }
 }
 
 #[test]

@@ -22,7 +22,7 @@ fn wait_for_remedy(fleet: &Fleet, part: &str) -> String {
 }
 
 /// A command follows `try: `, and ends with its line, with its field of the log or at a semicolon. Returns its arguments.
-fn find_command(text: &str, part: &str) -> String {
+pub(super) fn find_command(text: &str, part: &str) -> String {
     for line in text.lines() {
         let Some((_, advice)) = line.split_once("try: ") else { continue };
         for clause in advice.split([';', '"']) {
@@ -36,7 +36,7 @@ fn find_command(text: &str, part: &str) -> String {
     panic!("no command with {part:?} is advised:\n{text}");
 }
 
-fn perform(program: Command, remedy: &str) -> Output {
+pub(super) fn perform(program: Command, remedy: &str) -> Output {
     let words = shlex::split(remedy).expect("a shell can read it");
     output(program, &Vec::from_iter(words.iter().map(String::as_str)))
 }
@@ -128,6 +128,7 @@ fn a_node_that_moves_with_a_full_disk_says_so_and_serves_once_it_has_space() {
         io::copy(&mut io::repeat(0), &mut File::create(&filler).unwrap()).unwrap_err();
         fleet.start(1);
         wait_until_logged(&fleet, 1, "No space left");
+        wait_for_doctor(&fleet, 1, "cannot store its move");
         assert_first_waits(&fleet);
         assert!(!trimaran::attempt(&fleet, 2, "member list").unwrap().contains(&fleet.ip(1)));
         fs::remove_file(filler).unwrap();
@@ -161,5 +162,29 @@ fn shrink_to_one(name: &str, dialect: &'static Dialect) {
     fleet.stop(1, Signal::INT);
     perform(command(), &remedy).ok();
     fleet.start(1);
+    assert_serves(&fleet);
+}
+
+/// The command had the node's name, which the cluster did not know yet.
+#[test]
+#[ignore = "long"]
+fn a_node_that_moves_before_it_has_a_vote_prints_how_to_start_again() {
+    let mut fleet = three_servers("moved-early", &etcd::DIALECT);
+    let new = fleet.new_voter();
+    etcd::add_member(&mut fleet, new, "--learner");
+    etcd::member_id(&fleet, 1, new);
+    fleet.kill(2);
+    fleet.kill(3);
+    fleet.start(new);
+    fleet.retry("it runs", || trimaran::attempt(&fleet, new, "endpoint status"));
+    fleet.change_ip(new);
+    fleet.start(new);
+    wait_until_logged(&fleet, new, "before it had got its vote");
+    let remedy = find_command(&fleet.log(new), "member update");
+    fleet.empty(new);
+    fleet.start_until_ready(&[2, 3]);
+    trimaran::call(&fleet, 1, &remedy);
+    fleet.start(new);
+    etcd::promote_member(&mut fleet, new);
     assert_serves(&fleet);
 }

@@ -17,6 +17,7 @@ use consensus::entry::{Entry, EntryKind, Place};
 use consensus::kind::ProtocolKind;
 use journal::disk::{Disk, DiskOp};
 use journal::history::GroupRecovered;
+use journal::identity::NON_VOTING_FILE;
 use journal::keyring::Keyring;
 use journal::lost;
 use journal::record::Owner;
@@ -189,8 +190,7 @@ impl LogOpener<'_> {
                     return Ok((found.map_err(BootError::Recover)?, former));
                 }
                 Ok(it) if it.report.records == 0 => {
-                    let files = [super::NON_VOTING_FILE.into()].into();
-                    disk.sync(DiskOp::Remove { files }).map_err(BootError::Disk)?;
+                    disk.sync(DiskOp::remove(NON_VOTING_FILE)).map_err(BootError::Disk)?;
                     journal::names::remove_data(disk).map_err(BootError::Disk)?;
                     return self.recover(disk, owner, held);
                 }

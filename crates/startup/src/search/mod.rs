@@ -205,6 +205,12 @@ impl Search {
     ) {
         if let Some(announcement) = caller.announcement() {
             if !self.may_belong_to(cx, announcement.cluster) {
+                if cx.has_other_seeds()
+                    && self.listing().is_none()
+                    && cx.now.since(self.began) >= REFUSAL_TIMEOUT
+                {
+                    cx.log(format!("the member at {} looks for a peer at this address; try: if that is this node's cluster, add that member to --join (retry_join)", urls.join(",").escape_debug()));
+                }
                 return;
             }
             cx.meet(urls);

@@ -105,6 +105,12 @@ pub(super) fn empty(fleet: &mut Fleet<'_>) -> EpisodeResult {
         if emptied.iter().any(is_given_up) {
             emptied.iter().for_each(|it| wipe(fleet, *it));
         }
+        let has_lost_seeds = fleet.params.dialect == Dialect::TwoSeeds
+            && fleet.homes.iter().take(2).all(|it| emptied.contains(it));
+        if has_lost_seeds && fleet.transcript.contains("add that member to --join") {
+            fleet.params.dialect = Dialect::Expected;
+            emptied.iter().for_each(|it| stop(fleet, *it));
+        }
         emptied.iter().for_each(|it| start(fleet, *it));
         emptied.iter().all(|it| fleet.identity(*it) == fleet.histories.identity)
     })

@@ -74,6 +74,16 @@ pub(super) fn empty(fleet: &mut Fleet<'_>) -> EpisodeResult {
         wipe(fleet, node);
     }
     pause(fleet)?;
+    if let [first, second] = emptied[..]
+        && fleet.prng.chance(1, 2)
+    {
+        // The first may found a cluster, and the second then reaches both.
+        cut(fleet, &[first], &kept);
+        start(fleet, first);
+        wait(fleet, 0, 3_000)?;
+        start(fleet, second);
+        wait(fleet, 1_500, 5_000)?;
+    }
     emptied.iter().for_each(|it| start_badly(fleet, *it));
     if fleet.prng.chance(2, 3) {
         // The cut comes before, between or after the first call and the first answer.

@@ -84,7 +84,8 @@ fn with_authentication_the_printed_member_update_works_only_on_the_nodes_machine
             command.arg(program());
             command
         };
-        for line in ["user add root:secret", "auth enable"] {
+        // A log records that an entry is committed only together with a later one.
+        for line in ["user add root:secret", "auth enable", "--user=root:secret role add later"] {
             perform(on_its_machine(), &format!("--endpoints {} {line}", fleet.client_url(1))).ok();
         }
         stop_without_a_witness(&mut fleet);

@@ -14,7 +14,7 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use base::{NodeId, Time};
+use base::{Index, NodeId, Time};
 use core::time::Duration;
 use model::servers::is_wildcard;
 use node::event::{Event, Joining, MemberChange, Peer, StartStatus};
@@ -142,7 +142,10 @@ impl Startup {
                 _ if origin.has_joined => StartState::Member,
                 // The call has come while the lane was booted.
                 StartState::Joining if self.found.is_none() => StartState::Joining,
-                _ if view.may_vote && self.found.is_some() => StartState::Member,
+                // It has run without a record, or has lost that.
+                _ if view.may_vote && self.found.is_some() && view.applied > Index::ZERO => {
+                    StartState::Member
+                }
                 _ => StartState::Founding,
             };
             cx.record = StartRecord {

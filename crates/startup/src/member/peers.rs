@@ -19,7 +19,7 @@ use node::event::Progress;
 /// For how long a member is reserved for the address of a process that may be admitted. It is twice the time for which
 /// that process counts the answer.
 const RESERVATION: Duration = Duration::from_secs(6);
-/// For how long a heartbeat shows that its process runs.
+/// For how long a heartbeat or a handshake shows that its process runs.
 const HEARTBEAT_AGE_MAX: Duration = Duration::from_secs(3);
 /// For how long a copy is reported. It has ended, so it does not call again.
 const REPORT_TIME: Duration = Duration::from_secs(300);
@@ -65,6 +65,8 @@ struct TrackedPeer {
     process: Option<u64>,
     is_heard: bool,
     heard_at: Option<Time>,
+    /// When a link with it was last opened.
+    linked_at: Option<Time>,
     /// Whether another node was last found at its address.
     is_displaced: bool,
     reservation: Option<LastCall>,
@@ -96,7 +98,9 @@ impl PeerTracker {
             if seen.is_heard {
                 seen.is_displaced = false;
             }
+            // A handshake may have shown a later start than the last heartbeat.
             if let Some(progress) = link.and_then(|it| it.progress)
+                && progress.start >= known.progress.start
                 && (seen.is_heard
                     || was_heard
                     || progress.start == known.progress.start && progress.lsn > known.progress.lsn)
@@ -170,7 +174,9 @@ impl PeerTracker {
             }
             return CopyCheck::Running;
         }
-        if seen.is_reserved_against(urls, process, cx.now) {
+        // A process that has just opened a link may vote before its first heartbeat is seen here.
+        let has_new_link = seen.linked_at.is_some_and(|at| cx.now.since(at) < HEARTBEAT_AGE_MAX);
+        if has_new_link || seen.is_reserved_against(urls, process, cx.now) {
             return CopyCheck::Reserved;
         }
         seen.reservation = Some(call);
@@ -210,6 +216,7 @@ impl PeerTracker {
         {
             return Err(LinkRefusal::OtherProcess);
         }
+        seen.linked_at = Some(cx.now);
         if is_dialled && seen.process.replace(process) != Some(process) {
             known.progress = announcement.progress;
             seen.reservation = None;
@@ -380,6 +387,13 @@ mod tests {
         let remembered = Progress { start: 5, lsn: Lsn(99) };
         assert_eq!(check(remembered, 6, TrackedPeer::default()), CopyCheck::NoObjection);
         assert_eq!(check(remembered, 5, TrackedPeer::default()), CopyCheck::Stale);
+    }
+
+    /// A copy was admitted in the moment in which its member came back.
+    #[test]
+    fn a_new_link_delays_a_move() {
+        let tracked = TrackedPeer { linked_at: Some(at(4)), ..TrackedPeer::default() };
+        assert_eq!(check(Progress::default(), 0, tracked), CopyCheck::Reserved);
     }
 
     #[test]

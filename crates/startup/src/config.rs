@@ -11,6 +11,9 @@ use node::lane::boot::ProtocolKind;
 /// Joins the token of a restored cluster to what identifies its backup.
 pub const RESTORED_FROM: &str = " from ";
 
+/// The token of a node whose flags give none.
+pub const DEFAULT_TOKEN: &str = "etcd-cluster";
+
 /// The configuration of a start.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StartConfig {

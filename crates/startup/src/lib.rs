@@ -24,7 +24,8 @@ mod view;
 
 pub use action::{BootPlan, End, StartAction, StartProblem};
 pub use config::{
-    Lookup, MayFound, RESTORED_FROM, Return, Seed, StartConfig, StartPolicy, server_name,
+    DEFAULT_TOKEN, Lookup, MayFound, RESTORED_FROM, Return, Seed, StartConfig, StartPolicy,
+    server_name,
 };
 pub use context::ProcessIdentity;
 pub use machine::Startup;

@@ -406,7 +406,7 @@ impl ServerConfig {
             policy: StartPolicy::default(),
             listed_as: None,
             joining: None,
-            token: "etcd-cluster".into(),
+            token: startup::DEFAULT_TOKEN.into(),
             protocol: None,
             quorums: None,
             heartbeat: Duration::from_millis(100),

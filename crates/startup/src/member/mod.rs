@@ -5,7 +5,7 @@ mod newcomers;
 mod peers;
 
 use crate::action::{StartAction, StartProblem};
-use crate::config::{MayFound, RESTORED_FROM, are_local, overlap};
+use crate::config::{DEFAULT_TOKEN, MayFound, RESTORED_FROM, are_local, overlap};
 use crate::context::StartContext;
 use crate::message::{
     Announcement, Answer, AskOutcome, CopyCheck, Credential, Introduction, MemberAddress,
@@ -260,7 +260,7 @@ impl RunningMember {
             }
             let change = newcomers::answer(cx, &self.view, question, credential, answer);
             // A node that has joined may have only the default of its flag. Release 0.1 takes any token as it comes.
-            let knows_token = !self.origin.has_joined || self.origin.token.contains(RESTORED_FROM);
+            let knows_token = !self.origin.has_joined || self.origin.token != DEFAULT_TOKEN;
             if answer.id != 0 && (knows_token || caller.is_none()) {
                 answer.token.clone_from(&self.origin.token);
             }

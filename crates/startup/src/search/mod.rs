@@ -240,6 +240,9 @@ impl Search {
         match self.past {
             Past::Nothing => cx.log(format!("cannot join the cluster yet: {address}: {why}")),
             Past::Removed(_) => cx.log(format!("cannot come back yet: {address}: {why}")),
+            Past::Founder(_) if self.callers.get(address) == Some(&false) => cx.log(format!(
+                "this node founds no cluster while the member at {address} calls it and cannot be asked: {why}; try: let it reach that member, or stop that"
+            )),
             // Its links say whom it cannot reach.
             Past::Founder(_) => {}
         }
@@ -347,7 +350,18 @@ impl Search {
             Past::Removed(origin) => origin.cluster == listing.cluster && origin.node != joining.me,
             Past::Founder(origin) if origin.cluster == listing.cluster => origin.node != joining.me,
             Past::Founder(origin) => {
-                !origin.token.contains(RESTORED_FROM)
+                // A cluster that shares only this node may have given its machine away.
+                let mut others = origin.members.iter().filter(|it| it.id != origin.node);
+                let is_related = !self.callers.contains_key(url)
+                    || others.any(|founder| {
+                        founder.urls.iter().any(|it| it == url)
+                            || listing
+                                .members
+                                .iter()
+                                .any(|it| overlap(&it.peer_urls, &founder.urls))
+                    });
+                is_related
+                    && !origin.token.contains(RESTORED_FROM)
                     && (cx.config.number.is_some() || continues(&origin.token))
             }
             // A quorum at a seed knows better than one peer.
@@ -364,6 +378,8 @@ impl Search {
         if is_own && !self.is_adding {
             self.on_heard(cx);
             self.join(cx, listing, joining, (!token.is_empty()).then(|| token.clone()));
+        } else if matches!(&self.past, Past::Founder(origin) if origin.cluster != listing.cluster) {
+            cx.log(format!("another cluster, at {url}, takes this node for one of its members; try: remove that member there"));
         }
     }
 

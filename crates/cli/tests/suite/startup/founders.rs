@@ -153,3 +153,19 @@ fn an_emptied_founder_is_replaced_although_only_it_has_the_token_and_it_has_move
     start_with_token(&mut fleet);
     assert_first_response_has_the_value(&fleet);
 }
+
+#[test]
+#[ignore = "long"]
+fn a_founder_is_not_drawn_into_the_cluster_that_has_given_its_machine_away() {
+    let mut old = grown_cluster("machine-given");
+    old.kill(3);
+    let mut new = Fleet::new("machine-taken", &etcd::DIALECT);
+    for _ in ALL {
+        new.new_voter();
+    }
+    new.set_ip(3, &old.ip(3));
+    new.start(3);
+    wait_until_logged(&new, 3, "takes this node for one of its members");
+    new.start_until_ready(&[1, 2]);
+    assert_eq!(trimaran::call(&new, 3, "get key"), "");
+}

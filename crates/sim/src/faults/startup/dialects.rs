@@ -77,7 +77,7 @@ pub(super) fn settings(
         policy.after_removal = Return::AtStart;
     } else if policy.permission == MayFound::Never {
         config.founders = vec![own];
-        config.token = "default".into();
+        config.token = startup::DEFAULT_TOKEN.into();
     } else {
         members.truncate(founders.max(servers.len()));
         policy.listed.clone_from(&members);

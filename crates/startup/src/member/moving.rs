@@ -102,6 +102,12 @@ impl PendingMove {
         self.running_since.is_some_and(|at| now.since(at) >= RUNNING_MAX / 2)
     }
 
+    /// A name may fail for a moment, and nobody has asked for the address of the listener in its place.
+    fn keeps_name(&self, cx: &StartContext) -> bool {
+        !cx.config.policy.is_advertised
+            && cx.record.members.get(&self.me).is_some_and(|it| have_host_name(it.urls()))
+    }
+
     fn is_taken(&self) -> bool {
         self.urls.iter().any(|url| self.probes.get(url) == Some(&ProbeResult::OtherNode))
     }
@@ -137,7 +143,9 @@ impl PendingMove {
             return MoveDecision::Wait;
         }
         self.running_since = None;
-        let is_proven = self.unverified(cx).is_none() && self.has_enough_responses(has_majorities);
+        let is_proven = !self.keeps_name(cx)
+            && self.unverified(cx).is_none()
+            && self.has_enough_responses(has_majorities);
         // When a partition ends, the voter that knows better may answer just after those that suffice.
         self.proven_since = is_proven.then(|| self.proven_since.unwrap_or(cx.now));
         let is_proven = self
@@ -149,10 +157,7 @@ impl PendingMove {
             && self.peer_reporting(cx, CopyCheck::Reserved).is_none()
             && (is_proven || self.is_confirmed)
         {
-            // A name may fail for a moment, and nobody has asked for the address of the listener in its place.
-            let keeps_name =
-                !cx.config.policy.is_advertised && !self.is_confirmed && have_host_name(stored);
-            return if keeps_name { MoveDecision::Stay } else { MoveDecision::Admit };
+            return MoveDecision::Admit;
         }
         if may_stay && is_late && self.proven_since.is_none() {
             MoveDecision::Stay
@@ -212,6 +217,15 @@ impl PendingMove {
         let why = if self.is_taken() {
             remedy = "correct the address that this member advertises".into();
             "another node answers there".into()
+        } else if self.keeps_name(cx) {
+            remedy = format!(
+                "make that name lead here, or restart it with --initial-advertise-peer-urls {urls}"
+            );
+            "the host name in its peer URL does not lead to it".into()
+        } else if self.urls.iter().all(|url| self.probes.get(url) == Some(&ProbeResult::Unverified))
+        {
+            remedy = "give it a certificate for that address".into();
+            "its own TLS handshake there fails".into()
         } else if let Some(peer) = self
             .peer_reporting(cx, CopyCheck::Running)
             .or_else(|| self.peer_reporting(cx, CopyCheck::Reserved))
@@ -220,7 +234,7 @@ impl PendingMove {
             format!("{peer} knows of another process of this member")
         } else if let Some(peer) = self.peer_reporting(cx, CopyCheck::Untrusted) {
             remedy = format!(
-                "give it a certificate for that address, and restart the other members with {urls} for this one in their --initial-cluster, zoo.cfg or retry_join; or, if \
+                "restart the other members with {urls} for this one in their --initial-cluster, zoo.cfg or retry_join; or, if \
                  they have a quorum, run there: trimaran member update {:x} --peer-urls {urls}",
                 self.me.0
             );

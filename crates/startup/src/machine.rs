@@ -497,7 +497,8 @@ impl Startup {
             && node.start < record.start;
         let start_status = StartStatus {
             is_fenced: record.state.is_fenced() || is_unstored,
-            must_not_found: self.search.as_ref().is_some_and(|it| it.must_not_found(&self.cx)),
+            knows_of_cluster: record.state == StartState::Joining || record.identity.is_some(),
+            is_listening: self.search.as_ref().is_some_and(|it| it.delays_founding(&self.cx)),
             start: node.start,
             new_peer_urls: record
                 .members

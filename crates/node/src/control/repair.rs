@@ -189,7 +189,8 @@ impl Repair {
     /// retired ids, so only a member gets an answer.
     pub(crate) fn on_who_am_i(&self, host: &mut ReplicaHost, from: NodeId, asked: Incarnation) {
         let replica = host.groups.get(GroupId::METADATA);
-        let Some(replica) = replica.filter(|_| self.damage.is_none()) else { return };
+        let may_answer = self.damage.is_none() && !host.start_status.is_listening;
+        let Some(replica) = replica.filter(|_| may_answer) else { return };
         if host.metadata().is_some_and(|it| it.all().next().is_some() && !it.has(from)) {
             return;
         }
@@ -226,7 +227,8 @@ impl Repair {
             return;
         }
         let registered = replica.machine().incarnation(host.own.me);
-        let founds = !host.start_status.must_not_found
+        let founds = !host.start_status.knows_of_cluster
+            && !host.start_status.is_listening
             && self.eligibility.may_found(host.own.me, &host.own.bootstrap.voters);
         if registered.is_none() && !founds {
             host.with_replica(now, out, GroupId::METADATA, Replica::register_disk);

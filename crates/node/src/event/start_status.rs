@@ -8,8 +8,10 @@ use alloc::vec::Vec;
 pub struct StartStatus {
     /// The directory may be a copy: the lane exchanges no frames, and serves only its status.
     pub is_fenced: bool,
-    /// The node has heard that its cluster exists, or still listens for it.
-    pub must_not_found: bool,
+    /// The node has heard that its cluster exists, and must not found it.
+    pub knows_of_cluster: bool,
+    /// It still listens for an earlier cluster. It founds none, and does not let the other founders begin without it.
+    pub is_listening: bool,
     /// [`Progress::start`]. With 0 the heartbeats carry no progress.
     pub start: u64,
     /// The peer URLs that the metadata is to record for this node; empty if it has not moved.

@@ -518,10 +518,8 @@ impl Search {
 
     /// Whether the lane of one of several founders must wait although all of them are new. On loopback addresses
     /// they are a cluster for development, which starts at once.
-    pub(crate) fn must_not_found(&self, cx: &StartContext) -> bool {
-        cx.record.state == StartState::Joining
-            || cx.record.identity.is_some()
-            || self.is_listening(cx) && !are_local(&cx.config.peer_urls)
+    pub(crate) fn delays_founding(&self, cx: &StartContext) -> bool {
+        cx.record.identity.is_none() && self.is_listening(cx) && !are_local(&cx.config.peer_urls)
     }
 
     fn maybe_found(&self, cx: &mut StartContext) {

@@ -144,7 +144,7 @@ impl RunningMember {
     /// An administrator has given a member these URLs. Returns whether this node has moved to them.
     pub(crate) fn confirm(&mut self, cx: &StartContext, node: NodeId, urls: &[String]) -> bool {
         let is_own = node == self.origin.node
-            && self.unrecorded_urls(cx).is_some_and(|it| overlap(it, urls));
+            && self.unrecorded_urls(cx).is_some_and(|own| urls.iter().all(|it| own.contains(it)));
         if let Some(moving) = &mut self.moving {
             moving.is_confirmed |= is_own;
         }

@@ -14,7 +14,7 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use base::{Index, NodeId, Time};
+use base::{GroupId, Index, NodeId, Time};
 use core::time::Duration;
 use model::servers::is_wildcard;
 use node::event::{Event, Joining, MemberChange, Peer, StartStatus};
@@ -138,14 +138,14 @@ impl Startup {
         lane.step(now, Event::StartStatus(self.start_status.clone().into()), out);
         let view = LaneView::of(lane, now);
         if cx.record.incarnation != Some(origin.incarnation) {
+            let has_data =
+                view.applied > Index::ZERO || lane.applied(GroupId::DEFAULT) > Some(Index::ZERO);
             let state = match cx.record.state {
                 _ if origin.has_joined => StartState::Member,
                 // The call has come while the lane was booted.
                 StartState::Joining if self.found.is_none() => StartState::Joining,
-                // It has run without a record, or has lost that.
-                _ if view.may_vote && self.found.is_some() && view.applied > Index::ZERO => {
-                    StartState::Member
-                }
+                // It was restored, has run without a record, or has lost that.
+                _ if view.may_vote && self.found.is_some() && has_data => StartState::Member,
                 _ => StartState::Founding,
             };
             cx.record = StartRecord {

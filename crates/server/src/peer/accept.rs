@@ -98,6 +98,8 @@ impl PeerAcceptor {
     ) -> Result<Option<(Stream, Hello, Arc<RemoteNode>)>, HandshakeError> {
         let PeerConnections { options, identity, starter, .. } = &*self.peers;
         socket::tune_peer(&socket, options.silence)?;
+        let cluster_identity = || starter.as_ref().and_then(|it| it.machine().record().identity);
+        let known_before = cluster_identity();
         let exchange = async {
             let security = options.tls.security.as_deref().filter(|_| secure);
             let accepted = timeout(HELLO_TIMEOUT, tls::accept(security, socket));
@@ -145,6 +147,10 @@ impl PeerAcceptor {
             self.handshakes.run(from.ip(), exchange).await.ok_or(HandshakeError::Busy)??;
         let Some((connection, hello)) = greeted else { return Ok(None) };
         let remote = self.peers.get_or_add_unknown(hello.node);
+        if cluster_identity() != known_before {
+            // The link was judged without it, and the peer dials again.
+            return Ok(None);
+        }
         Ok(Some((connection, hello, remote.ok_or(HandshakeError::UnknownNode(hello.node))?)))
     }
 

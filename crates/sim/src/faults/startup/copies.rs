@@ -135,7 +135,10 @@ pub(super) fn start_beside_originals(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let processes = homes.iter().flat_map(|it| &fleet.at(*it).process);
     let problems = Vec::from_iter(processes.flat_map(|it| it.startup.problems()));
     for copy in copies {
-        if !problems.iter().any(|it| it.what.contains(&fleet.at(copy).url)) {
+        if !problems
+            .iter()
+            .any(|it| it.what.starts_with("a copy of") && it.what.contains(&fleet.at(copy).url))
+        {
             fleet.fail("startup/copy", copy, "was refused, and no member reports it");
         }
     }

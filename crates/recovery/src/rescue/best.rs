@@ -14,7 +14,7 @@ use node::state::machine::GroupMachine;
 
 /// Reports the state with which each shard of the new cluster would start.
 pub fn choose(survivors: &[Survivor]) -> Result<Vec<Chosen>, RescueError> {
-    report(&BestCopies::of(survivors)?)
+    report(&BestCopies::of(survivors)?, survivors)
 }
 
 /// The most up-to-date state of the first shard of a keyspace. `None` if no survivor is a current holder of it.
@@ -23,22 +23,26 @@ pub fn state_of(
     keyspace: &str,
 ) -> Result<Option<GroupMachine>, RescueError> {
     let mut best = BestCopies::of(survivors)?;
-    let chosen = report(&best)?.into_iter().find(|it| it.keyspace == keyspace);
+    let chosen = report(&best, survivors)?.into_iter().find(|it| it.keyspace == keyspace);
     let current = chosen.filter(|it| it.held.is_some() && !it.is_outdated);
     Ok(current.and_then(|it| best.groups.remove(&it.group)).map(|(_, copy)| copy.to_state().0))
 }
 
-fn report(best: &BestCopies) -> Result<Vec<Chosen>, RescueError> {
+fn report(best: &BestCopies, survivors: &[Survivor]) -> Result<Vec<Chosen>, RescueError> {
     let metadata = best.metadata()?;
+    // A directory keeps its first name, and its member may have another.
+    let is_named = |member: &Member, name: &str| {
+        survivors.iter().any(|it| it.node == member.id && it.name == name)
+    };
     let chosen = |keyspace: &str, shard, group| {
         let held = best.groups.get(&group).and_then(|(node, copy)| copy.held(node));
         let is_current = |it: &Member| match metadata.keyspaces().shard(group) {
             Some(shard) => shard.since(it.id).is_some(),
             None => it.role != Role::Standby,
         };
-        let is_outdated = held
-            .as_ref()
-            .is_some_and(|held| !metadata.all().any(|it| it.name == held.node && is_current(it)));
+        let is_outdated = held.as_ref().is_some_and(|held| {
+            !metadata.all().any(|it| is_named(it, &held.node) && is_current(it))
+        });
         // A standby that never voted has an empty replica of `default`, which is no copy.
         let held = held.filter(|it| !is_outdated || it.index > Index::ZERO);
         Chosen {

@@ -9,7 +9,7 @@ use alloc::format;
 use alloc::rc::Rc;
 use alloc::string::String;
 use base::cipher::MasterKeys;
-use base::{ClusterId, GroupId};
+use base::{ClusterId, GroupId, NodeId};
 use consensus::kind::ProtocolKind;
 use core::cell::RefCell;
 use journal::disk::Disk;
@@ -21,6 +21,7 @@ use node::lane::boot::{BootError, StoredGroups, read_groups};
 #[derive(Debug)]
 pub struct Survivor {
     pub(super) name: String,
+    pub(super) node: NodeId,
     pub(super) cluster: ClusterId,
     pub(super) protocol: ProtocolKind,
     pub(super) copies: BTreeMap<GroupId, GroupCopy>,
@@ -72,5 +73,5 @@ pub fn look(
     };
     let cluster = known.owner.cluster;
     let copies = groups.into_iter().map(copy).collect();
-    Ok(Survivor { name: known.name, cluster, protocol, copies, damage })
+    Ok(Survivor { node: known.owner.node, name: known.name, cluster, protocol, copies, damage })
 }

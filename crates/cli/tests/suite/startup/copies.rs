@@ -92,7 +92,9 @@ fn a_stale_copy_is_refused_at_every_start_and_its_member_can_still_move() {
     let log = copies.log(3);
     let (_, advice) = log.rsplit_once("with this data: trimaran ").unwrap();
     for _ in 0..2 {
-        perform(command(), advice.lines().next().unwrap()).ok();
+        let recovery = perform(command(), advice.lines().next().unwrap());
+        assert!(!recovery.err.contains("very old"), "{recovery:?}");
+        recovery.ok();
         copies.start_until_ready(&[3]);
         copies.stop(3, Signal::TERM);
     }

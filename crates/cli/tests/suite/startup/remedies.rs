@@ -210,3 +210,21 @@ fn a_member_keeps_a_host_name_that_does_not_resolve_until_it_advertises_an_addre
     assert_serves(&fleet);
     wait_until_recorded(&fleet);
 }
+
+/// `doctor` only advised to start the members, which all ran.
+#[test]
+#[ignore = "long"]
+fn a_cluster_whose_majority_was_emptied_says_how_to_begin_again() {
+    let mut fleet = three_servers("reset", &etcd::DIALECT);
+    fleet.is_founded = false;
+    fleet.empty(1);
+    fleet.empty(2);
+    fleet.start(1);
+    fleet.start(2);
+    wait_for_doctor(&fleet, 1, "empty them all, and only then start them");
+    for server in super::ALL {
+        fleet.empty(server);
+    }
+    fleet.start_until_ready(&super::ALL);
+    fleet.write();
+}

@@ -193,6 +193,11 @@ pub(super) fn errors(cluster: &ClusterFacts) -> Found {
                 let impact =
                     "open connections between nodes go on, but new ones may fail: restart no node";
                 (impact, "its log says why; while a CA is replaced, trust both".to_owned())
+            } else if error.starts_with(NO_VOTE) && !enough {
+                let remedy = "start all other members. If most were emptied, waiting does not help: recover from a remaining \
+                              directory or a backup (docs/guides/lost-majority.md); or, for a new and empty cluster, stop \
+                              all members, empty them all, and only then start them";
+                ("only a leader that the others elect can give it one", remedy.to_owned())
             } else if error.starts_with(NO_VOTE) {
                 let remedy = "start all other members: they replace a member that has lost its disk. If this \
                               persists, its log and `trimaran events` at that member say why";

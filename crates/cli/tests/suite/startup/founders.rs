@@ -167,5 +167,5 @@ fn a_founder_is_not_drawn_into_the_cluster_that_has_given_its_machine_away() {
     new.start(3);
     wait_until_logged(&new, 3, "takes this node for one of its members");
     new.start_until_ready(&[1, 2]);
-    assert_eq!(trimaran::call(&new, 3, "get key"), "");
+    assert_eq!(new.retry("read", || trimaran::attempt(&new, 3, "get key")), "");
 }

@@ -192,23 +192,30 @@ fn a_node_that_moves_before_it_has_a_vote_prints_how_to_start_again() {
 
 /// A short failure of DNS replaced the name by the address of the listener.
 #[test]
-#[ignore = "long"]
+#[ignore = "needs network namespaces"]
 fn a_member_keeps_a_host_name_that_does_not_resolve_until_it_advertises_an_address() {
-    let mut fleet = Fleet::new("unresolved", &etcd::DIALECT);
-    fleet.found(1);
-    trimaran::call(&fleet, 1, "member update n1 --peer-urls http://n1.invalid:8300");
-    fleet.stop(1, Signal::TERM);
-    fleet.change_ip(1);
-    let mut listening = etcd::own_server(&fleet, 1);
-    listening.args(["--name=n1", "--data-dir", text(&fleet.data_dir(1))]);
-    listening.args(["--listen-client-urls", &fleet.client_url(1)]);
-    listening.args(["--listen-peer-urls", &etcd::peer_url(&fleet, 1)]);
-    fleet.start_with(1, listening);
-    wait_for_doctor(&fleet, 1, "restart it with --initial-advertise-peer-urls");
-    fleet.kill(1);
-    fleet.start(1);
-    assert_serves(&fleet);
-    wait_until_recorded(&fleet);
+    in_namespaces("", |_| {
+        let _network = Network::new(1);
+        let mut fleet = Fleet::new("unresolved", &etcd::DIALECT);
+        fleet.is_in_network = true;
+        fleet.new_voter();
+        let restart = |fleet: &mut Fleet, flags: &[&str]| {
+            fleet.kill(1);
+            let mut server = etcd::own_server(fleet, 1);
+            server.args(["--name=n1", "--data-dir", text(&fleet.data_dir(1))]);
+            server.args(["--listen-client-urls", &fleet.client_url(1)]);
+            server.args(["--listen-peer-urls", &etcd::peer_url(fleet, 1)]).args(flags);
+            fleet.start_with(1, server);
+        };
+        restart(&mut fleet, &["--initial-advertise-peer-urls=http://n1.invalid:8300"]);
+        trimaran::call(&fleet, 1, "put key value");
+        restart(&mut fleet, &[]);
+        let url = etcd::peer_url(&fleet, 1);
+        wait_for_doctor(&fleet, 1, &format!("restart it with --initial-advertise-peer-urls {url}"));
+        restart(&mut fleet, &["--initial-advertise-peer-urls", &url]);
+        trimaran::call(&fleet, 1, "put key value");
+        wait_until_recorded(&fleet);
+    });
 }
 
 /// `doctor` only advised to start the members, which all ran.

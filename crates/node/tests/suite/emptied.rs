@@ -318,6 +318,7 @@ fn a_first_start_that_crashes_leaves_a_directory_that_starts_with_other_flags() 
 #[test]
 fn a_log_with_records_is_kept_if_its_identity_file_is_lost() {
     let mut cluster = Cluster::started(options);
+    cluster.run(|it| is_ready(it, 2));
     let mut disk = empty(&mut cluster, 2);
     disk.perform(DiskOp::Remove { files: vec![node::lane::boot::IDENTITY_FILE.into()] });
     let other = BootOptions { token: "other".into(), ..options("c", 8) };

@@ -104,6 +104,8 @@ pub enum RecoverError {
         expected: u64,
         /// The value in the file.
         got: u64,
+        /// The owner in the file.
+        owner: Owner,
     },
     /// A newer build wrote this.
     #[error(
@@ -281,9 +283,13 @@ fn check_owner(
     let lanes = (options.lane != lane).then_some(("lane", options.lane.into(), lane.into()));
     match options.owner.differs(owner).or(lanes) {
         None => Ok(()),
-        Some((what, expected, got)) => {
-            Err(RecoverError::Foreign { file: String::from(file), what, expected, got })
-        }
+        Some((what, expected, got)) => Err(RecoverError::Foreign {
+            file: String::from(file),
+            what,
+            expected,
+            got,
+            owner: *owner,
+        }),
     }
 }
 

@@ -171,33 +171,21 @@ impl LogOpener<'_> {
         owner: Owner,
         held: &BTreeMap<GroupId, Index>,
     ) -> Result<(Recovered, Owner), BootError> {
-        let refusal = match recover(disk, &self.options(owner), held) {
-            Err(it @ RecoverError::Foreign { .. }) if !self.must_exist => it,
-            found => return Ok((found.map_err(BootError::Recover)?, owner)),
-        };
-        let mut former = owner;
-        // An error names only the first of the three fields that differs.
-        for _ in 0..=3 {
-            match recover(disk, &self.options(former), held) {
-                Err(RecoverError::Foreign { what: "cluster id", got, .. }) => {
-                    former.cluster.0 = got
-                }
-                Err(RecoverError::Foreign { what: "node id", got, .. }) => former.node.0 = got,
-                Err(RecoverError::Foreign { what: "incarnation", got, .. }) => {
-                    former.incarnation.0 = got
-                }
-                found if former.cluster == owner.cluster && former.node == owner.node => {
-                    return Ok((found.map_err(BootError::Recover)?, former));
-                }
-                Ok(it) if it.report.records == 0 => {
-                    disk.sync(DiskOp::remove(NON_VOTING_FILE)).map_err(BootError::Disk)?;
-                    journal::names::remove_data(disk).map_err(BootError::Disk)?;
-                    return self.recover(disk, owner, held);
-                }
-                _ => break,
+        let mut found = recover(disk, &self.options(owner), held);
+        if !self.must_exist
+            && let Err(RecoverError::Foreign { owner: former, .. }) = found
+        {
+            let as_former = recover(disk, &self.options(former), held);
+            if former.cluster == owner.cluster && former.node == owner.node {
+                return Ok((as_former.map_err(BootError::Recover)?, former));
+            }
+            if as_former.is_ok_and(|it| it.report.records == 0) {
+                disk.sync(DiskOp::remove(NON_VOTING_FILE)).map_err(BootError::Disk)?;
+                journal::names::remove_data(disk).map_err(BootError::Disk)?;
+                found = recover(disk, &self.options(owner), held);
             }
         }
-        Err(BootError::Recover(refusal))
+        Ok((found.map_err(BootError::Recover)?, owner))
     }
 }
 

@@ -58,7 +58,7 @@ pub enum BootPlan {
     Join {
         /// The cluster and the member.
         joining: Joining,
-        /// The cluster's token, if a member has told it.
+        /// The token to record; `None` if the directory has that of this cluster already.
         token: Option<String>,
     },
 }

@@ -38,7 +38,7 @@ pub struct Question {
     /// The URL at which it asks.
     #[prost(string, tag = "4")]
     pub dialled_url: String,
-    /// It wants only [`Answer::has_begun`], and so learns whether its certificate is accepted.
+    /// It wants only [`Answer::has_begun`] and the token, and so learns whether its certificate is accepted.
     #[prost(bool, tag = "5")]
     pub asks_for_cluster: bool,
     /// It has this id, and wants [`Answer::is_removed`].

@@ -259,9 +259,9 @@ impl RunningMember {
                 return None;
             }
             let change = newcomers::answer(cx, &self.view, question, credential, answer);
-            // A node that has joined may have only the default of its flag. Release 0.1 takes any token as it comes.
+            // A node that has joined has the default if it was told no token. Release 0.1 takes any token as it comes.
             let knows_token = !self.origin.has_joined || self.origin.token != DEFAULT_TOKEN;
-            if answer.id != 0 && (knows_token || caller.is_none()) {
+            if (answer.id != 0 || question.asks_for_cluster) && (knows_token || caller.is_none()) {
                 answer.token.clone_from(&self.origin.token);
             }
             return change;

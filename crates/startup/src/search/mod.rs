@@ -4,7 +4,7 @@ mod founders;
 mod place;
 
 use crate::action::{BootPlan, End, StartAction};
-use crate::config::{MayFound, RESTORED_FROM, are_local, overlap};
+use crate::config::{DEFAULT_TOKEN, MayFound, RESTORED_FROM, are_local, overlap};
 use crate::context::StartContext;
 use crate::message::{Answer, AskOutcome, ClusterListing, Introduction, Question, SeedOutcome};
 use crate::record::StartState;
@@ -53,6 +53,8 @@ pub(crate) struct Search {
     callers: BTreeMap<String, bool>,
     /// The cluster whose peer port has accepted this node's certificate.
     accepted_by: Option<ClusterId>,
+    /// The token of that cluster, if a member has told it.
+    token: String,
     is_adding: bool,
     /// Whether this node has collected founders, and its seeds have begun a cluster without it.
     is_left_out: bool,
@@ -72,6 +74,7 @@ impl Search {
             new_servers: BTreeSet::new(),
             callers: BTreeMap::new(),
             accepted_by: None,
+            token: String::new(),
             is_adding: false,
             is_left_out: false,
             failure: "no member has answered".into(),
@@ -284,6 +287,9 @@ impl Search {
             self.on_heard(cx);
         }
         if answer.has_begun && answer.refusal.is_empty() {
+            if self.accepted_by != Some(hello.cluster) || !answer.token.is_empty() {
+                self.token.clone_from(&answer.token);
+            }
             self.accepted_by = Some(hello.cluster);
         }
         if let Some(other) = answer.introduction.as_ref().filter(|_| !answer.has_begun)
@@ -377,7 +383,7 @@ impl Search {
         };
         if is_own && !self.is_adding {
             self.on_heard(cx);
-            self.join(cx, listing, joining, (!token.is_empty()).then(|| token.clone()));
+            self.join(cx, listing, joining, token);
         } else if matches!(&self.past, Past::Founder(origin) if origin.cluster != listing.cluster) {
             cx.log(format!("another cluster, at {url}, takes this node for one of its members; try: remove that member there"));
         }
@@ -385,13 +391,7 @@ impl Search {
 
     /// No log names the first voters. So a founder that its cluster has never seen boots with their list, or it would never
     /// vote. It has heard of that cluster, and so founds none.
-    fn join(
-        &self,
-        cx: &mut StartContext,
-        listing: &ClusterListing,
-        joining: Joining,
-        token: Option<String>,
-    ) {
+    fn join(&self, cx: &mut StartContext, listing: &ClusterListing, joining: Joining, token: &str) {
         if cx.decision.is_some() {
             return;
         }
@@ -408,7 +408,9 @@ impl Search {
                 first.cluster() == *cluster && members.iter().all(|it| first.voters.contains(it.id))
             });
         if !is_unseen || !are_founders || list.len() == 1 {
-            boot(cx, BootPlan::Join { joining, token });
+            // Nothing checks the flag of a node that joins. A wrong token would hide the cluster from an emptied founder.
+            let token = if token.is_empty() { DEFAULT_TOKEN } else { token };
+            boot(cx, BootPlan::Join { joining, token: Some(token.into()) });
         } else if collects {
             found(cx, &urls);
         } else {
@@ -465,7 +467,7 @@ impl Search {
             match place::find(&cx.config, listing, endpoint) {
                 Err(why) => return fail(cx, &why),
                 Ok(_) if self.accepted_by != Some(listing.cluster) => {}
-                Ok(Some(joining)) => return self.join(cx, listing, joining, None),
+                Ok(Some(joining)) => return self.join(cx, listing, joining, &self.token),
                 Ok(None) => {
                     cx.out.push(StartAction::Add(endpoint.clone()));
                     self.is_adding = true;

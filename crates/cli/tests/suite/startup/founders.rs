@@ -129,7 +129,7 @@ fn consul_servers_form_a_cluster_if_only_the_first_has_bootstrap_expect() {
     fleet.write();
 }
 
-/// The members that had joined answered with the default token, so it founded a second cluster beside them.
+/// The members that had joined answered with the token of their own flags, so it founded a second cluster beside them.
 #[test]
 #[ignore = "long"]
 fn an_emptied_founder_is_replaced_although_only_it_has_the_token_and_it_has_moved() {
@@ -143,8 +143,13 @@ fn an_emptied_founder_is_replaced_although_only_it_has_the_token_and_it_has_move
     fleet.new_voter();
     start_with_token(&mut fleet);
     fleet.is_founded = true;
-    fleet::join(&mut fleet);
-    fleet::join(&mut fleet);
+    for _ in 0..2 {
+        let server = fleet.new_voter();
+        let mut command = trimaran::command(&fleet, server);
+        command.arg("--initial-cluster-token=other");
+        fleet.start_with(server, command);
+        fleet.wait_until_ready(server);
+    }
     trimaran::call(&fleet, 1, &format!("put key {VALUE}"));
     fleet.change_ip(1);
     start_with_token(&mut fleet);

@@ -183,7 +183,12 @@ fn boot(fleet: &mut Fleet<'_>, node: usize, plan: BootPlan) {
             options.members = members;
             options.listed_as = Some(listed_as);
         }
-        BootPlan::Join { joining, .. } => options.joining = Some(joining),
+        BootPlan::Join { joining, token } => {
+            options.joining = Some(joining);
+            if let Some(token) = token {
+                options.token = token;
+            }
+        }
     }
     fleet.world.start(node, limit);
     match fleet.origin(node).filter(|_| fleet.lane(node).is_some()) {

@@ -385,7 +385,10 @@ impl Search {
             self.on_heard(cx);
             self.join(cx, listing, joining, token);
         } else if matches!(&self.past, Past::Founder(origin) if origin.cluster != listing.cluster) {
-            cx.log(format!("another cluster, at {url}, takes this node for one of its members; try: remove that member there"));
+            cx.log(format!(
+                "the cluster at {url} takes this node for one of its members, but has other peers or another token; try: if it is \
+                 this node's cluster, stop this node, empty {}, and start it with that cluster's token and present members in \
+                 --initial-cluster or zoo.cfg; otherwise remove the member there", cx.config.data_dir));
         }
     }
 

@@ -174,3 +174,25 @@ fn a_founder_is_not_drawn_into_the_cluster_that_has_given_its_machine_away() {
     new.start_until_ready(&[1, 2]);
     assert_eq!(new.retry("read", || trimaran::attempt(&new, 3, "get key")), "");
 }
+
+/// It called its own cluster another one, and advised only its own removal.
+#[test]
+#[ignore = "long"]
+fn an_emptied_founder_whose_peers_have_all_moved_follows_its_advice() {
+    let mut fleet = super::three_servers("founder-outdated", &etcd::DIALECT);
+    fleet.is_founded = false;
+    fleet.change_ip(3);
+    let outdated = (fleet.dialect.command)(&fleet, 3);
+    fleet.start_until_ready(&[3]);
+    for server in [1, 2] {
+        fleet.change_ip(server);
+        fleet.start_until_ready(&[server]);
+    }
+    super::wait_until_recorded(&fleet);
+    fleet.empty(3);
+    fleet.start_with(3, outdated);
+    wait_until_logged(&fleet, 3, "present members in --initial-cluster");
+    fleet.empty(3);
+    fleet.start(3);
+    assert_serves(&fleet);
+}

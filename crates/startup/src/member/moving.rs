@@ -108,6 +108,11 @@ impl PendingMove {
             && cx.record.members.get(&self.me).is_some_and(|it| have_host_name(it.urls()))
     }
 
+    /// Whether the node's own TLS handshake fails at its new address. No link could open there.
+    fn lacks_certificate(&self) -> bool {
+        self.urls.iter().all(|url| self.probes.get(url) == Some(&ProbeResult::Unverified))
+    }
+
     fn is_taken(&self) -> bool {
         self.urls.iter().any(|url| self.probes.get(url) == Some(&ProbeResult::OtherNode))
     }
@@ -155,7 +160,7 @@ impl PendingMove {
             && !self.is_taken()
             && (!may_stay || self.leads_here(&self.urls))
             && self.peer_reporting(cx, CopyCheck::Reserved).is_none()
-            && (is_proven || self.is_confirmed)
+            && (is_proven || self.is_confirmed && !self.lacks_certificate())
         {
             return MoveDecision::Admit;
         }
@@ -222,8 +227,7 @@ impl PendingMove {
                 "make that name lead here, or restart it with --initial-advertise-peer-urls {urls}"
             );
             "the host name in its peer URL does not lead to it".into()
-        } else if self.urls.iter().all(|url| self.probes.get(url) == Some(&ProbeResult::Unverified))
-        {
+        } else if self.lacks_certificate() {
             remedy = "give it a certificate for that address".into();
             "its own TLS handshake there fails".into()
         } else if let Some(peer) = self

@@ -66,6 +66,8 @@ fn two_servers_of_an_ensemble_swap_addresses_under_tls() {
 #[ignore = "long"]
 fn a_member_that_moves_with_its_old_certificate_waits_and_can_go_back() {
     let mut fleet = with_tls("tls-old", &etcd::DIALECT, 3);
+    let list = members(&fleet);
+    let (id, _) = list.lines().find(|it| it.contains(", n3, ")).unwrap().split_once(',').unwrap();
     let old_ip = fleet.ip(3);
     let old = fleet.certificate(3);
     fleet.change_ip(3);
@@ -75,6 +77,9 @@ fn a_member_that_moves_with_its_old_certificate_waits_and_can_go_back() {
     }
     fleet.start(3);
     wait_until_logged(&fleet, 3, "give it a certificate for that address");
+    let confirmation = format!("member update {id} --peer-urls {}", etcd::peer_url(&fleet, 3));
+    trimaran::attempt(&fleet, 3, &confirmation).unwrap_err();
+    wait_until_logged(&fleet, 3, "has confirmed the move");
     fleet.set_ip(3, &old_ip);
     fleet.start(3);
     assert_serves(&fleet);

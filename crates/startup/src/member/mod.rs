@@ -566,3 +566,6 @@ impl RunningMember {
         })
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -21,7 +21,7 @@ pub enum RescueFault {
     #[error("{} does not exist", .0.display())]
     Missing(PathBuf),
     /// No node has run in this directory.
-    #[error("{} is not the data directory of a node: it has no member/snap/db/node.id", .0.display())]
+    #[error("{} is not the data directory of a node: it has no member/snap/db/node.id\n  try: for a zoo.cfg's dataDir or a Consul data_dir, its folder `trimaran`", .0.display())]
     NoNode(PathBuf),
     /// A directory cannot be opened, perhaps because its node runs.
     #[error("{0}")]

@@ -130,6 +130,7 @@ class Process:
     def __init__(self, log: Path, command: Command, env: Variables | None = None, **options: Any) -> None:
         self.log = log
         with log.open("ab") as output:
+            self._log_start = output.tell()
             self.child = subprocess.Popen(
                 [str(word) for word in command],
                 env={**os.environ, **(env or {})},
@@ -145,6 +146,10 @@ class Process:
 
     def output(self) -> str:
         return self.log.read_text(errors="replace")
+
+    def own_output(self) -> str:
+        """The output without that of earlier processes of the same name."""
+        return self.log.read_bytes()[self._log_start :].decode(errors="replace")
 
     def signal(self, number: int) -> None:
         """Sends a signal to the process and all its descendants, including those that have left its group."""

@@ -86,7 +86,7 @@ class Pods:
         """Reconciles, waits until each pod has tried to join, and checks that none has begun a cluster."""
         self.reconcile()
         for pod in self.runtime.containers.values():
-            wait_for(f"{pod.name} to try to join", lambda: "no endpoint can be reached" in pod.process.output())
+            wait_for(f"{pod.name} to try to join", lambda: "no endpoint can be reached" in pod.process.own_output())
             check(not self._passes(pod.address, "livenessProbe"), f"{pod.name} has started")
 
     def _start(self, name: str) -> None:

@@ -11,6 +11,9 @@ use consensus::kind::ProtocolKind;
 use consensus::quorum::{Quorum, QuorumError, Voters};
 use core::fmt;
 
+/// How the token of a cluster begins that was made from the survivors of another.
+pub const RECOVERED_TOKEN: &str = "what was left of cluster";
+
 /// A member as listed in the initial cluster configuration.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct MemberSpec {

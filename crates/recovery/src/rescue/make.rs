@@ -81,7 +81,7 @@ pub fn make(
     directory.begin_log(disk, options.segment_bytes, &groups)?;
     let old = survivors.first().map(Survivor::cluster).unwrap_or_default();
     let bootstrap = Bootstrap {
-        token: format!("what was left of cluster {old}"),
+        token: format!("{} {old}", metadata::bootstrap::RECOVERED_TOKEN),
         protocol,
         members: Vec::from([me]),
         voters: Voters::majority([]),

@@ -19,6 +19,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::{Lsn, NodeId, Time, mutant};
 use core::time::Duration;
+use metadata::bootstrap::RECOVERED_TOKEN;
 use model::servers::is_wildcard;
 use moving::{MoveDecision, PeerResponse, PendingMove, ProbeResult};
 use node::event::{MemberChange, Progress};
@@ -259,9 +260,10 @@ impl RunningMember {
                 return None;
             }
             let change = newcomers::answer(cx, &self.view, question, credential, answer);
-            // A node that has joined has the default if it was told no token. Release 0.1 takes any token as it comes.
-            let knows_token = !self.origin.has_joined || self.origin.token != DEFAULT_TOKEN;
-            if (answer.id != 0 || question.asks_for_cluster) && (knows_token || caller.is_none()) {
+            // Release 0.1 takes any token as it comes.
+            if (answer.id != 0 || question.asks_for_cluster)
+                && (self.knows_token() || caller.is_none())
+            {
                 answer.token.clone_from(&self.origin.token);
             }
             return change;
@@ -304,6 +306,14 @@ impl RunningMember {
         }
         answer.report = pack(&report);
         None
+    }
+
+    /// Whether its token is one that the flags of a founder can have. A node that has joined has the default if it was told
+    /// none, and the command of a restore need not have had the servers' flags.
+    fn knows_token(&self) -> bool {
+        let Origin { token, has_joined, .. } = &self.origin;
+        !(*has_joined && (token == DEFAULT_TOKEN || token.contains(RESTORED_FROM))
+            || token.starts_with(RECOVERED_TOKEN))
     }
 
     /// The URL of the server with this number, for one whose own file has a wildcard.

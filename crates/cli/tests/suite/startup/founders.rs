@@ -196,3 +196,25 @@ fn an_emptied_founder_whose_peers_have_all_moved_follows_its_advice() {
     fleet.start(3);
     assert_serves(&fleet);
 }
+
+/// The members that had joined told it the token of the recovery, which no flags give, so it founded a second cluster.
+#[test]
+#[ignore = "long"]
+fn an_emptied_founder_of_a_recovered_cluster_is_replaced() {
+    let mut fleet = Fleet::new("founder-recovered", &trimaran::DIALECT);
+    fleet.found(1);
+    trimaran::call(&fleet, 1, &format!("put key {VALUE}"));
+    stop_all(&mut fleet);
+    let recover = format!(
+        "unsafe-recover {} --in-place --name n1 --initial-advertise-peer-urls {}",
+        fleet.data_dir(1).display(),
+        etcd::peer_url(&fleet, 1)
+    );
+    fleet::run_tool(crate::harness::command(), &recover).unwrap();
+    fleet.start_until_ready(&[1]);
+    fleet::join(&mut fleet);
+    fleet::join(&mut fleet);
+    fleet.empty(1);
+    start_founder(&mut fleet);
+    assert_first_response_has_the_value(&fleet);
+}

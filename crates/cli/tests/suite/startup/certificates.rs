@@ -78,8 +78,10 @@ fn a_member_that_moves_with_its_old_certificate_waits_and_can_go_back() {
     fleet.start(3);
     wait_until_logged(&fleet, 3, "give it a certificate for that address");
     let confirmation = format!("member update {id} --peer-urls {}", etcd::peer_url(&fleet, 3));
-    trimaran::attempt(&fleet, 3, &confirmation).unwrap_err();
-    wait_until_logged(&fleet, 3, "has confirmed the move");
+    fleet.retry("the confirmation names its obstacle", || {
+        let error = trimaran::attempt(&fleet, 3, &confirmation).unwrap_err();
+        if error.contains("give it a certificate") { Ok(()) } else { Err(error) }
+    });
     fleet.set_ip(3, &old_ip);
     fleet.start(3);
     assert_serves(&fleet);

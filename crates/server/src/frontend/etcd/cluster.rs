@@ -82,7 +82,15 @@ pub(crate) async fn member_update(
                     sleep(startup::LaneView::INTERVAL).await;
                 }
             };
-            timeout(ADMISSION_TIMEOUT, admitted).await.map_err(|_| Status::CHANGE_UNDER_WAY)?;
+            if timeout(ADMISSION_TIMEOUT, admitted).await.is_err() {
+                let mut status = Status::CHANGE_UNDER_WAY;
+                if let Some(problem) = starter.machine().problems().last() {
+                    status.text =
+                        format!("the move stays confirmed while this node runs, but {problem}")
+                            .into();
+                }
+                return Err(status);
+            }
             // The node's owner may lack the right to list the members.
             let list = member_list(dispatcher, call, wire::MemberListRequest::default()).await;
             let header = Some(etcd_api::header(dispatcher.header()));

@@ -192,7 +192,8 @@ fn one_keyspace_is_restored_into_the_running_cluster() {
 #[test]
 #[ignore = "long"]
 fn shards_without_a_quorum_are_recovered_from_a_survivor_or_a_backup() {
-    let cluster = Cluster::up("recover-shards", 5);
+    // The command logs in at all members at once, and gives each only the dial timeout.
+    let cluster = Cluster::up_with("recover-shards", 5, &["--with", "bcrypt-cost=4"]);
     let at = cluster.node("n1").endpoint;
     let [file, directory] = ["backup", "backups"].map(|it| cluster.dir.join(it));
     cli(&at, "keyspace create orders --shards 10").ok();

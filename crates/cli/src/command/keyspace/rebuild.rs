@@ -22,6 +22,8 @@ pub(super) const STAGING: &str = "+new";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a plan waits for a shard that has no leader.
+const ELECTION_WAIT: Duration = Duration::from_secs(3);
 /// How long a call is repeated, as during an election, before the command gives up.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -99,7 +101,24 @@ pub(super) fn describe_loss(name: &str, plan: &RebuildPlan) -> Vec<String> {
     lines
 }
 
-/// Refuses to seal a keyspace that cannot be.
+/// The status, once all shards of this keyspace have leaders or [`ELECTION_WAIT`] has passed. A sound shard has none for a
+/// moment whenever its leadership moves, as it does after each rebuild.
+pub(super) async fn status_after_elections(
+    name: &str,
+    context: &ClientContext,
+) -> Result<ClusterStatus, Failure> {
+    let began = Instant::now();
+    loop {
+        let status = super::cluster_status(context).await?;
+        let is_led = status.keyspace(name).is_none_or(|it| check_led(&status, it).is_ok());
+        if is_led || began.elapsed() >= ELECTION_WAIT {
+            return Ok(status);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Fails if a shard has no leader: a rebuild must first stop the writes of every shard.
 pub(super) fn check_led(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(), Failure> {
     let name = &keyspace.name;
     match keyspace.shards.len() - status.led(keyspace) {

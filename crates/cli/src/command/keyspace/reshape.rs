@@ -2,9 +2,9 @@
 
 use super::rebuild::{
     RebuildOrder, STAGING, carry_out, check_led, check_no_other, consent_to, counted, first_group,
-    shape_of,
+    shape_of, status_after_elections,
 };
-use super::{cluster_status, partition, set_quota, unknown};
+use super::{partition, set_quota, unknown};
 use crate::args::KeyspaceSetArgs;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
@@ -33,7 +33,7 @@ pub(super) async fn run(
                 "default has one shard, and the protocol of the cluster\n  try: trimaran keyspace restore default --from FILE --as NEW",
             ));
         }
-        let status = cluster_status(context).await?;
+        let status = status_after_elections(name, context).await?;
         let old = status.keyspace(name).ok_or_else(|| unknown(name))?;
         if let Some(order) = order(args, &status, old)? {
             let risk = risk(old, &order.shape);

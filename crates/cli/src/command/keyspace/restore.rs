@@ -1,9 +1,8 @@
 //! `keyspace restore`.
 
-use super::cluster_status;
 use super::rebuild::{
     RebuildOrder, carry_out, check_led, check_no_other, consent_to, counted, describe_loss,
-    first_group, shape_of, unchanged,
+    first_group, shape_of, status_after_elections, unchanged,
 };
 use crate::args::{IdentityArgs, KeyspaceRestoreArgs, LossArgs};
 use crate::command::context::ClientContext;
@@ -39,7 +38,7 @@ pub(super) async fn run(
         )));
     }
     let scope = UploadScope { past: past(args, &saved)?, only: None };
-    let status = cluster_status(context).await?;
+    let status = status_after_elections(name, context).await?;
     let old = status.keyspace(name);
     old.map(|it| check_led(&status, it)).transpose()?;
     let mut shape = shape_of(old.unwrap_or(&saved.shape));

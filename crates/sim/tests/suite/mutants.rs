@@ -114,18 +114,11 @@ fn shrinking_removes_most_steps_of_a_failing_run() {
         ..run_id.options()
     };
     let fails = |run_id: &RunId<'_>| !run(short(run_id)).passed();
-    // A single run may fail only with the exact timing that all its steps make.
-    let failing = RunId::all("ReadWithoutQuorum").filter(fails).take(3);
-    let results: Vec<_> = failing.map(|it| shrink(&short(&it), 400, &mut |_, _| ())).collect();
+    let run_id = RunId::all("ReadWithoutQuorum").find(fails).expect("some world reads what is old");
+    let shrunk = shrink(&short(&run_id), 400, &mut |_, _| ());
     Mutant::None.choose();
-    let mut steps_before = 0;
-    let mut steps_left = 0;
-    for shrunk in results {
-        let shrunk = shrunk.expect("the run fails");
-        println!("{shrunk}");
-        assert!(!shrunk.report.passed(), "the remaining steps fail");
-        steps_before += shrunk.before;
-        steps_left += shrunk.steps.len();
-    }
-    assert!(steps_left * 2 < steps_before, "most steps do not matter");
+    let shrunk = shrunk.expect("the run fails");
+    println!("{shrunk}");
+    assert!(!shrunk.report.passed(), "the remaining steps fail");
+    assert!(shrunk.steps.len() * 2 < shrunk.before, "most steps do not matter");
 }

@@ -11,7 +11,7 @@ use consensus::kind::ProtocolKind;
 use consensus::quorum::{Quorum, QuorumError, Voters};
 use core::fmt;
 
-/// How the token of a cluster begins that was made from the survivors of another.
+/// The prefix of the token that `unsafe-recover` gives its new cluster.
 pub const RECOVERED_TOKEN: &str = "what was left of cluster";
 
 /// A member as listed in the initial cluster configuration.

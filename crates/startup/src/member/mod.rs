@@ -308,8 +308,8 @@ impl RunningMember {
         None
     }
 
-    /// Whether its token is one that the flags of a founder can have. A node that has joined has the default if it was told
-    /// none, and the command of a restore need not have had the servers' flags.
+    /// Whether an emptied founder can compare this node's token with its own flag. A node that has joined stores the default
+    /// if it received no token. A restore and `unsafe-recover` generate tokens that need not match any flag.
     fn knows_token(&self) -> bool {
         let Origin { token, has_joined, .. } = &self.origin;
         !(*has_joined && (token == DEFAULT_TOKEN || token.contains(RESTORED_FROM))

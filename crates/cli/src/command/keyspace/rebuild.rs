@@ -101,8 +101,8 @@ pub(super) fn describe_loss(name: &str, plan: &RebuildPlan) -> Vec<String> {
     lines
 }
 
-/// The status, once all shards of this keyspace have leaders or [`ELECTION_WAIT`] has passed. A sound shard has none for a
-/// moment whenever its leadership moves, as it does after each rebuild.
+/// The status, once all shards of this keyspace have leaders or [`ELECTION_WAIT`] has passed. A healthy shard has none for a
+/// moment whenever its leadership moves.
 pub(super) async fn status_after_elections(
     name: &str,
     context: &ClientContext,

@@ -278,6 +278,7 @@ fn options(at: usize) -> BootOptions {
         checkpoint_bytes: u64::MAX,
         large_value_bytes: base::limits::LARGE_VALUE_BYTES,
         cache_bytes: base::limits::CACHE_BYTES,
+        reserve_bytes: 0,
         held_bytes: base::limits::HELD_BYTES,
         sweep_per_turn: base::limits::SWEEP_PER_TURN,
         work_per_turn: base::limits::WORK_PER_TURN,

@@ -128,6 +128,12 @@ marks! {
     CheckpointNoSpace,
     /// The disk had no space for a fetched checkpoint.
     FetchNoSpace,
+    /// The reserve was removed for work that frees space.
+    ReserveReleased,
+    /// A replica gave up its older checkpoint to make room for a smaller one.
+    FallbackGivenUp,
+    /// A node refused a copy that would not fit on its disk.
+    CopyRefused,
     /// A full disk has free space again.
     DiskSpaceFreed,
     /// An idle lane wrote its durable watermark.

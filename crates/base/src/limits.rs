@@ -147,6 +147,9 @@ pub const WATERMARK_DELAY: Duration = Duration::from_millis(100);
 /// Bytes of one segment of a lane's log, unless the options say otherwise.
 pub const SEGMENT_BYTES: u64 = 64 << 20;
 
+/// The size of the reserve on a node's disk, in segments: one for deletions, and one for the checkpoint after them.
+pub const RESERVE_SEGMENTS: u64 = 2;
+
 /// The target size of a checkpoint chunk, in plain bytes. A new chunk begins before this is exceeded. A larger item
 /// gets its own chunk.
 pub const CHUNK_BYTES_AIM: usize = 1 << 20;

@@ -208,6 +208,12 @@ mutants! {
     UnreadValueCached,
     /// A checkpoint removes the chunks of values that only the other checkpoint lists.
     OlderValuesRemoved,
+    /// Copies and rebuilds take as much of the disk as they find.
+    BackgroundUsesClientsShare,
+    /// Work that would free a full disk does not get the reserve.
+    ReserveNeverReleased,
+    /// A disk stops counting as full although no space was seen.
+    FullEndsUnseen,
     /// An old shard goes on serving reads when new ones may have taken its place.
     RetiredShardServesReads,
     /// An old shard takes writes again after it was copied.

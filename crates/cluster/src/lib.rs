@@ -18,3 +18,4 @@ pub mod place;
 pub mod plan;
 pub mod ring;
 pub mod risk;
+pub mod sizing;

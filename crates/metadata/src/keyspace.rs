@@ -1,6 +1,6 @@
 //! Describes keyspaces: their partitioning, their shard placement, and changes to them.
 
-use crate::rebuild::{RebuildPlan, RebuildUpdate};
+use crate::rebuild::{RebuildPlan, RebuildUpdate, Shortfall, SpaceCheck};
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -105,7 +105,7 @@ pub enum KeyspaceChange {
     /// Create a keyspace.
     Create(NewKeyspace),
     /// Begin to rebuild a keyspace into shards like those of a new one. An existing keyspace keeps its number of replicas.
-    BeginRebuild(NewKeyspace, Box<RebuildPlan>),
+    BeginRebuild(NewKeyspace, Box<RebuildPlan>, SpaceCheck),
     /// Change the rebuild that this metadata entry began.
     UpdateRebuild(Index, RebuildUpdate),
     /// Delete a keyspace and its data.
@@ -202,6 +202,8 @@ pub enum KeyspaceError {
     OtherService,
     /// A shard that is to be recovered could still have a quorum.
     NotLost,
+    /// The new shards of a rebuild would not fit on a member that must hold some.
+    NoRoom(Shortfall),
     /// The membership changed concurrently. Nothing was done, and the request can be retried.
     Changed,
 }
@@ -260,6 +262,7 @@ impl fmt::Display for KeyspaceError {
             Self::Replaced => f.write_str("the keyspace got other shards meanwhile: try again"),
             Self::OtherService => f.write_str("the keyspace is of another API than the backup"),
             Self::NotLost => f.write_str("a shard has a leader, or its remaining holders are a quorum, so it is not lost"),
+            Self::NoRoom(shortfall) => shortfall.fmt(f),
             Self::Changed => f.write_str("members came or went meanwhile: try again"),
         }
     }

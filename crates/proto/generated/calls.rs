@@ -63,6 +63,7 @@
     ("trimaranpb.Keyspaces", "SetQuota", "unary"),
     ("trimaranpb.Keyspaces", "Place", "unary"),
     ("trimaranpb.Keyspaces", "BeginRebuild", "unary"),
+    ("trimaranpb.Keyspaces", "CheckRebuild", "unary"),
     ("trimaranpb.Keyspaces", "Upload", "unary"),
     ("trimaranpb.Keyspaces", "EndUpload", "unary"),
     ("trimaranpb.Keyspaces", "CancelRebuild", "unary"),

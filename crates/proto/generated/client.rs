@@ -87,6 +87,7 @@ stub!(KeyspacesClient {
     unary set_quota("/trimaranpb.Keyspaces/SetQuota", crate::trimaranpb::SetQuotaRequest) -> crate::trimaranpb::KeyspacesResponse;
     unary place("/trimaranpb.Keyspaces/Place", crate::trimaranpb::PlaceRequest) -> crate::trimaranpb::KeyspacesResponse;
     unary begin_rebuild("/trimaranpb.Keyspaces/BeginRebuild", crate::trimaranpb::BeginRebuildRequest) -> crate::trimaranpb::KeyspacesResponse;
+    unary check_rebuild("/trimaranpb.Keyspaces/CheckRebuild", crate::trimaranpb::CheckRebuildRequest) -> crate::trimaranpb::KeyspacesResponse;
     unary upload("/trimaranpb.Keyspaces/Upload", crate::trimaranpb::UploadRequest) -> crate::trimaranpb::UploadResponse;
     unary end_upload("/trimaranpb.Keyspaces/EndUpload", crate::trimaranpb::EndUploadRequest) -> crate::trimaranpb::KeyspacesResponse;
     unary cancel_rebuild("/trimaranpb.Keyspaces/CancelRebuild", crate::trimaranpb::CancelRebuildRequest) -> crate::trimaranpb::KeyspacesResponse;

@@ -108,6 +108,8 @@ calls! {
     write KeyspacesClient::place(own::PlaceRequest) -> own::KeyspacesResponse;
     /// Begins to give a keyspace new shards. The response has the rebuild.
     write KeyspacesClient::begin_rebuild(own::BeginRebuildRequest) -> own::KeyspacesResponse;
+    /// Places those shards without beginning anything. It fails if they would not fit on the members.
+    read KeyspacesClient::check_rebuild(own::CheckRebuildRequest) -> own::KeyspacesResponse;
     /// Gives those shards a part of a backup.
     read KeyspacesClient::upload(own::UploadRequest) -> own::UploadResponse;
     /// Says that they have all parts.

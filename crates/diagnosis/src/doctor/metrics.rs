@@ -23,6 +23,8 @@ pub struct MemberMetrics {
     pub memory: Option<f64>,
     /// The free and the total bytes of its disk.
     pub disk: Option<(f64, f64)>,
+    /// The free bytes that its disk should have by the rule of the sizing guide.
+    pub disk_needed: Option<f64>,
     /// How many damaged checkpoints it has found at or since its start.
     pub damaged_checkpoints: Option<f64>,
     /// Bytes of its data that are large values, and so take no memory.
@@ -70,6 +72,7 @@ impl MemberMetrics {
             memory_limit: number("trimaran_memory_limit_bytes").filter(|bytes| *bytes > 0.0),
             memory: number("process_resident_memory_bytes"),
             disk: number("trimaran_disk_free_bytes").zip(number("trimaran_disk_bytes")),
+            disk_needed: number("trimaran_disk_needed_bytes"),
             damaged_checkpoints: number("trimaran_damaged_checkpoints_total"),
             on_disk: number("trimaran_value_stored_bytes"),
             unreadable_values: number("trimaran_values_unreadable"),

@@ -15,11 +15,16 @@ pub const BOOTSTRAPPED_FILE: &str = "node.bootstrapped";
 /// Says how far the files of a ZooKeeper went when they were imported into this directory.
 pub const IMPORTED_FILE: &str = "node.imported";
 
+/// Holds space for the work that frees a full disk, and has no content. It is hidden, because release 0.1 refuses a directory
+/// with any other file that it does not know.
+pub const RESERVE_FILE: &str = ".reserve";
+
 /// Whether a node makes files of exactly this name.
 #[must_use]
 pub fn is_own(name: &str) -> bool {
     IDENTITY_FILES.contains(&name)
         || [lost::MARK_FILE, lost::DIVERGED_FILE, BOOTSTRAPPED_FILE, IMPORTED_FILE].contains(&name)
+        || name == RESERVE_FILE
         || has_data(name)
 }
 

@@ -19,6 +19,8 @@ pub enum DiskOp {
         /// The prefix; empty for all files.
         begins: String,
     },
+    /// Asks the file system how much space it has.
+    Measure,
     /// Reads `length` bytes at `offset`: fewer at the end of the file, none if the file does not exist.
     Read {
         /// The file.
@@ -94,11 +96,24 @@ pub enum DiskDone {
     Listed(Vec<(String, u64)>),
     /// What `Read` found.
     Read(Bytes),
+    /// What `Measure` found; `None` if the file system does not report its size.
+    Measured(Option<DiskUsage>),
     /// Any other operation is done and survives a power loss.
     Synced,
     /// The operation failed. Unless the disk was full ([`DiskError::full`]), the state on disk is unknown: the
     /// operation is never retried on the same descriptor, and the lane stops.
     Failed(DiskError),
+}
+
+/// The space of the file system that has the data directory, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DiskUsage {
+    /// Its size.
+    pub size: u64,
+    /// What this process may still use.
+    pub free: u64,
+    /// The size of the node's reserve ([`crate::names::RESERVE_FILE`]); 0 if there is none.
+    pub reserve: u64,
 }
 
 /// A failed disk operation.

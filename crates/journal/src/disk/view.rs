@@ -42,6 +42,7 @@ impl<'a> DiskView<'a> {
                 files.retain(|name, _| name.starts_with(&begins));
                 return Ok(DiskDone::Listed(files.into_iter().collect()));
             }
+            DiskOp::Measure => return Ok(DiskDone::Measured(None)),
             DiskOp::Read { file, offset, length } => {
                 let Some(now) = self.changed.get(&file) else {
                     return Ok(self.below.perform(DiskOp::Read { file, offset, length }));

@@ -40,7 +40,7 @@ pub(super) fn keep(files: &mut FileMap, op: &DiskOp) {
 /// Applies `op` sector by sector, as `fate` decides.
 pub(super) fn apply(files: &mut FileMap, op: &DiskOp, fate: &mut dyn FnMut(u64) -> SectorFate) {
     match op {
-        DiskOp::List { .. } | DiskOp::Read { .. } => {}
+        DiskOp::List { .. } | DiskOp::Measure | DiskOp::Read { .. } => {}
         DiskOp::Create { file, size, .. } => match fate(0) {
             SectorFate::Lost => {}
             SectorFate::Kept => drop(files.insert(file.clone(), FileContent::zeros(*size))),
@@ -100,7 +100,9 @@ fn write(file: &mut FileContent, offset: u64, new: &[u8], fate: &mut dyn FnMut(u
 /// The names of the files that `op` changes.
 pub(super) fn names(op: &DiskOp) -> impl Iterator<Item = &String> {
     let (some, other): (&[String], _) = match op {
-        DiskOp::List { .. } | DiskOp::Read { .. } | DiskOp::CreateAll { .. } => (&[], None),
+        DiskOp::List { .. } | DiskOp::Measure | DiskOp::Read { .. } | DiskOp::CreateAll { .. } => {
+            (&[], None)
+        }
         DiskOp::Create { file, .. } | DiskOp::Write { file, .. } | DiskOp::Replace { file, .. } => {
             (slice::from_ref(file), None)
         }

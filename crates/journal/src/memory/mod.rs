@@ -14,7 +14,8 @@ mod torn_write;
 
 use crate::checkpoint;
 use crate::checkpoint::{Contents, Manifest, Slot, SlotFiles};
-use crate::disk::{Disk, DiskDone, DiskError, DiskOp};
+use crate::directory::names::RESERVE_FILE;
+use crate::disk::{Disk, DiskDone, DiskError, DiskOp, DiskUsage};
 use crate::format::keyring::{self, Keyring};
 use crate::wal::durable_position;
 use alloc::collections::BTreeSet;
@@ -99,6 +100,14 @@ impl MemoryDisk {
         self.seen.values().map(|content| content.bytes().len() as u64).sum()
     }
 
+    /// Its space, if that is limited.
+    #[must_use]
+    pub fn usage(&self) -> Option<DiskUsage> {
+        let size = self.capacity?;
+        let reserve = self.content(RESERVE_FILE).map_or(0, |it| it.len() as u64);
+        Some(DiskUsage { size, free: size.saturating_sub(self.used()), reserve })
+    }
+
     /// How many files there are.
     #[must_use]
     pub fn files(&self) -> usize {
@@ -126,6 +135,7 @@ impl MemoryDisk {
         let Some(op) = self.take(op_id) else { return lost_op_id() };
         match &op {
             DiskOp::List { begins } => DiskDone::Listed(self.sizes(begins)),
+            DiskOp::Measure => DiskDone::Measured(self.usage()),
             DiskOp::Read { file, offset, length } => self.read_at(file, *offset, *length),
             // A write goes to the open file, even if that was renamed meanwhile.
             DiskOp::Write { file, .. } => {
@@ -347,6 +357,7 @@ impl Disk for MemoryDisk {
 fn describe(op: &DiskOp) -> String {
     let (verb, file) = match op {
         DiskOp::List { begins } => ("list", begins.as_str()),
+        DiskOp::Measure => ("measure", "the disk"),
         DiskOp::Read { file, .. } => ("read", file.as_str()),
         DiskOp::Create { file, .. } => ("create", file.as_str()),
         DiskOp::Write { file, .. } => ("write", file.as_str()),

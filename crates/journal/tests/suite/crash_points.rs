@@ -502,7 +502,7 @@ fn images(moment: &Moment, prng: &mut Prng) -> Vec<MemoryDisk> {
 
 fn sectors_of(op: &DiskOp) -> u64 {
     match op {
-        DiskOp::List { .. } | DiskOp::Read { .. } => 0,
+        DiskOp::List { .. } | DiskOp::Measure | DiskOp::Read { .. } => 0,
         DiskOp::Create { .. } | DiskOp::Replace { .. } | DiskOp::Rename { .. } => 1,
         // A crash may leave any of them.
         DiskOp::Remove { files } => files.len() as u64,
@@ -676,6 +676,7 @@ fn go_on(
 const fn name(op: &DiskOp) -> &'static str {
     match op {
         DiskOp::List { .. } => "list",
+        DiskOp::Measure => "measure",
         DiskOp::Read { .. } => "read",
         DiskOp::Create { .. } | DiskOp::CreateAll { .. } => "create",
         DiskOp::Write { .. } => "write",

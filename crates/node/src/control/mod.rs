@@ -37,10 +37,9 @@ use alloc::vec::Vec;
 use base::{GroupId, NodeId, RequestId, Time};
 use bytes::Bytes;
 use cluster::place::Placed;
-use cluster::plan::PlanError;
 use membership::replies::Replies;
 use membership::{MembershipReconciler, promotion};
-use metadata::keyspace::KeyspaceChange;
+use metadata::keyspace::{KeyspaceChange, KeyspaceError};
 use metadata::member::{Listing, ListingState, Role};
 use metadata::state::Metadata;
 use metadata::state::change::Change;
@@ -211,11 +210,11 @@ impl ControlPlane {
                 Change::UpdateRebuild(rebuild, update)
             }
             KeyspaceChange::Create(keyspace) => {
-                let wanted = Unplanned { keyspace, rebuild: None };
+                let wanted = Unplanned { keyspace, rebuild: None, check: Default::default() };
                 return self.place(host, now, id, request, wanted, out);
             }
-            KeyspaceChange::BeginRebuild(keyspace, plan) => {
-                let wanted = Unplanned { keyspace, rebuild: Some(plan) };
+            KeyspaceChange::BeginRebuild(keyspace, plan, check) => {
+                let wanted = Unplanned { keyspace, rebuild: Some(plan), check };
                 return self.place(host, now, id, request, wanted, out);
             }
         };
@@ -246,7 +245,7 @@ impl ControlPlane {
         now: Time,
         id: RequestId,
         new: Unplanned,
-        placed: Result<Vec<Placed>, PlanError>,
+        placed: Result<Vec<Placed>, KeyspaceError>,
         out: &mut Vec<Action>,
     ) {
         let step = planner::keyspaces::planned(id, new, placed, host.factory.protocol);

@@ -98,7 +98,7 @@ impl KeyRotation {
     fn refusal(&self, host: &ReplicaHost, rotation: &Rotation) -> Option<String> {
         let checkpoints = host.groups.iter().filter_map(|(_, it)| it.checkpoints.stored.newest());
         let largest = checkpoints.map(|it| it.contents.bytes()).max().unwrap_or(0);
-        let needed = largest + 2 * host.wal.segment_bytes();
+        let needed = largest + host.wal.segment_bytes();
         if self.keys.master().is_none() {
             Some("the node has started without a key".into())
         } else if !rotation.renews_data_key {
@@ -106,8 +106,8 @@ impl KeyRotation {
         } else if self.keys.former().len() + 1 >= KEYS_MAX {
             Some("too many rotations are under way".into())
         } else {
-            let free = rotation.free_bytes.filter(|it| *it < needed)?;
-            Some(format!("a new data key needs {needed} free bytes, and the disk has {free}"))
+            let free = host.space.account.headroom().filter(|it| *it < needed)?;
+            Some(format!("a new data key needs {needed} free bytes, and the disk can spare {free}"))
         }
     }
 

@@ -7,14 +7,16 @@ use crate::control::failure_detector::send_heartbeats;
 use crate::disk::fetch::Fetch;
 use crate::event::{Action, Class, Note};
 use crate::host::ReplicaHost;
-use crate::job::{FailedWrite, Job, Outcome, Verification};
+use crate::host::space::{garbage_bytes, unsaved_file_bytes};
+use crate::job::{FailedWrite, Job, Measurement, Outcome, Verification};
 use crate::peer::wire::PeerMessage;
 use crate::replica::Replica;
 use alloc::collections::VecDeque;
+use alloc::format;
 use alloc::vec::Vec;
 use base::{GroupId, Time};
 use journal::checkpoint::Slot;
-use journal::disk::DiskError;
+use journal::disk::{DiskError, DiskOp, DiskUsage};
 use journal::keyring::Keyring;
 use journal::survey::Findings;
 
@@ -30,6 +32,8 @@ pub(crate) struct JobScheduler {
     /// The groups whose checkpoints come next, one at a time. When one is due all are written, so that no group
     /// keeps the shared log from being trimmed.
     round: VecDeque<GroupId>,
+    /// A full disk begins no round before this time, unless a checkpoint is due.
+    cleanup_at: Time,
 }
 
 impl JobScheduler {
@@ -40,6 +44,7 @@ impl JobScheduler {
             verification_started: false,
             checkpoint_wanted: false,
             round: VecDeque::new(),
+            cleanup_at: Time::ZERO,
         }
     }
 
@@ -60,16 +65,22 @@ impl JobScheduler {
         if host.space.may_log(now)
             && let Some(ops) = host.wal.next_maintenance()
         {
-            out.push(Action::Job(Job::maintenance(ops)));
+            start_maintenance(host, now, ops, out);
         }
         self.checkpoint_wanted |= (host.groups.touched()).any(|it| {
             it.checkpoints.is_due(it.machine()) || it.checkpoints.stored.lacks_fallback()
         });
-        if (self.checkpoint_wanted || !self.round.is_empty() || host.space.is_short())
+        // A round goes on after a failure, because another group may free the space.
+        let is_wanted = self.checkpoint_wanted || host.space.is_short() && self.cleanup_at <= now;
+        if (host.space.may_checkpoint(now) && is_wanted || !self.round.is_empty())
             && !host.groups.awake().any(|it| it.checkpoints.stored.is_writing())
-            && host.space.may_checkpoint(now)
         {
             self.start_checkpoint(host, now, out);
+        }
+        if host.space.account.is_measurement_due(now) {
+            let is_idle = host.groups.awake().all(|it| it.checkpoints.is_idle());
+            let change = host.space.account.begin_measurement(now, is_idle);
+            out.push(Action::Job(Job::measure(Measurement::after(change))));
         }
         self.scrub.advance(host, now, out);
         self.rotation.advance(host, now, out);
@@ -82,7 +93,7 @@ impl JobScheduler {
             let is_wanted = |it: &Replica| match is_due {
                 true => belongs_in_round(host, it),
                 false => {
-                    (it.checkpoints.stored.lacks_fallback() || can_free_log(host, it))
+                    (it.checkpoints.stored.lacks_fallback() || can_free_space(host, it))
                         && it.checkpoints.is_idle()
                 }
             };
@@ -90,8 +101,11 @@ impl JobScheduler {
                 let wanted = host.groups.iter().filter(|(_, replica)| is_wanted(replica));
                 self.round.extend(wanted.map(|(group, _)| group));
             }
-            self.checkpoint_wanted = is_due || !self.round.is_empty();
-            if !self.checkpoint_wanted && host.space.is_short() {
+            let has_work = is_due || !self.round.is_empty();
+            // Small writes go on while the disk is full, and must not cause one round after another.
+            self.checkpoint_wanted = is_due || has_work && !host.space.is_short();
+            self.cleanup_at = now + host.election_timeout();
+            if !has_work && host.space.is_short() {
                 host.space.no_checkpoint_needed();
                 report_free_space(host, out);
             }
@@ -99,6 +113,11 @@ impl JobScheduler {
         while let Some(group) = self.round.pop_front() {
             let begun = host.with_replica(now, out, group, |replica, turn| {
                 if replica.checkpoints.is_idle() {
+                    if turn.space.has_failed(group)
+                        && fits_only_in_place(turn.space.account.usage(), replica)
+                    {
+                        replica.checkpoints.stored.give_up_older();
+                    }
                     replica.log.move_uncommitted(turn, replica.checkpoints.stored.released());
                 }
                 replica.checkpoints.maybe_begin(turn, &replica.log, &replica.state)
@@ -128,6 +147,7 @@ impl JobScheduler {
             Outcome::DiskFull { wanted, why } => {
                 self.on_disk_full(host, control, now, wanted, why, out)
             }
+            Outcome::Measured(usage) => on_measured(host, now, usage, out),
             Outcome::ValuesRead { job, values } => {
                 host.values.on_read(now, host.election_timeout(), job, values)
             }
@@ -162,6 +182,9 @@ impl JobScheduler {
                 });
             }
             Outcome::MissingChunks { group, lacking } => {
+                host.with_replica(now, out, group, |it, turn| {
+                    it.checkpoints.reserve_fetch(turn, group, it.machine().applied(), &lacking);
+                });
                 update_fetch(host, now, out, group, |fetch| fetch.on_lacking(lacking));
             }
             Outcome::Saved { group, chunk, good } => {
@@ -234,21 +257,27 @@ impl JobScheduler {
     ) {
         let was_full = host.space.is_short();
         let timeout = host.election_timeout();
+        // Everything else is small, and the node cannot go on without it.
+        let frees_space = match wanted {
+            FailedWrite::Checkpoint(_) => host.has_garbage() || host.is_log_exhausted(),
+            FailedWrite::ValueCopy => false,
+            _ => true,
+        };
+        host.space.account.on_no_space(frees_space);
         match wanted {
             FailedWrite::Maintenance => {
                 host.wal.on_maintenance(Err(why.clone()));
                 host.space.on_log_full(now, timeout);
             }
-            FailedWrite::Keys => return self.rotation.on_stored(host, Err(why), out),
-            FailedWrite::ValueCopy => return self.scrub.on_done(host, now, None, out),
-            FailedWrite::Marker => return control.repair.on_marked(false),
+            FailedWrite::Keys => self.rotation.on_stored(host, Err(why.clone()), out),
+            FailedWrite::ValueCopy => self.scrub.on_done(host, now, None, out),
+            FailedWrite::Marker => control.repair.on_marked(false),
             FailedWrite::Checkpoint(group) => {
                 base::sometimes!(CheckpointNoSpace);
                 if was_full {
                     // It may say that copies of values were removed.
                     out.push(Action::Note(Note::DiskFull { why: why.clone() }));
                 }
-                self.round.clear();
                 host.space.on_checkpoint_full(group, now, timeout);
                 control.shards.cancel_creation(group);
                 host.with_replica(now, out, group, |it, _| it.checkpoints.stored.abandon());
@@ -259,17 +288,63 @@ impl JobScheduler {
                     turn.space.on_fetch_full(now, timeout);
                     replica.checkpoints.on_disk_full(replica.machine().applied(), installing);
                 });
-                return out.push(Action::Note(Note::DiskFull { why }));
+                if was_full || !host.space.is_short() {
+                    out.push(Action::Note(Note::DiskFull { why: why.clone() }));
+                }
             }
         }
-        if !was_full {
-            out.push(Action::Note(Note::DiskFull { why }));
-            // The rest of the log is reserved for commands that free space. The other nodes must know at once.
-            send_heartbeats(host, now, out);
-            host.space.should_hand_over(now, timeout);
-            host.for_all_replicas(now, out, |it, turn| it.transfer_leadership(turn, None));
+        if !was_full && host.space.is_short() {
+            report_full_disk(host, now, why, out);
         }
     }
+}
+
+/// Starts work on the files of the log, unless it would create one that the account has no room for.
+fn start_maintenance(host: &mut ReplicaHost, now: Time, ops: Vec<DiskOp>, out: &mut Vec<Action>) {
+    if let [DiskOp::Create { file, size, .. }] = ops.as_slice()
+        && !host.space.account.admits_segment(*size, host.is_log_exhausted())
+    {
+        let what = format!("create {file} of {size} bytes");
+        let why = DiskError { what, why: "the space that is left is reserved".into(), full: true };
+        let was_full = host.space.is_short();
+        host.wal.on_maintenance(Err(why.clone()));
+        host.space.on_log_full(now, host.election_timeout());
+        if !was_full {
+            report_full_disk(host, now, why, out);
+        }
+        return;
+    }
+    out.push(Action::Job(Job::maintenance(ops)));
+}
+
+fn on_measured(host: &mut ReplicaHost, now: Time, usage: Option<DiskUsage>, out: &mut Vec<Action>) {
+    let was_full = host.space.is_short();
+    let pending = host.pending_writes();
+    if host.space.account.on_measured(now, usage, pending) {
+        host.space.on_reserve_removed();
+    }
+    if !was_full && host.space.is_short() {
+        let what = format!("{} bytes are free", usage.map_or(0, |it| it.free));
+        let why = "the next checkpoint and the reserve need more".into();
+        report_full_disk(host, now, DiskError { what, why, full: true }, out);
+    }
+}
+
+/// The rest of the log is reserved for commands that free space. The other nodes must know at once, and should lead.
+fn report_full_disk(host: &mut ReplicaHost, now: Time, why: DiskError, out: &mut Vec<Action>) {
+    out.push(Action::Note(Note::DiskFull { why }));
+    send_heartbeats(host, now, out);
+    host.space.should_hand_over(now, host.election_timeout());
+    host.for_all_replicas(now, out, |it, turn| it.transfer_leadership(turn, None));
+}
+
+/// Whether a state has shrunk, and its checkpoint fits only in the place of the older one, even with the reserve removed.
+fn fits_only_in_place(usage: Option<DiskUsage>, replica: &Replica) -> bool {
+    let Some(usage) = usage.filter(|it| it.reserve == 0) else { return false };
+    let older = replica.checkpoints.stored.older().map_or(0, |it| it.contents.bytes());
+    let size = replica.machine().size();
+    let needed = size.small + unsaved_file_bytes(replica).min(2 * size.large);
+    size.small < older && usage.free < needed && needed <= usage.free + older
 }
 
 /// A checkpoint reads all of the one that it replaces. So a large group that is not due waits until the log that it holds
@@ -286,13 +361,12 @@ fn belongs_in_round(host: &ReplicaHost, replica: &Replica) -> bool {
         && (checkpoints.is_due(replica.machine()) || host.space.is_short() || is_worth_its_cost())
 }
 
-/// Whether the disk is full, and this group holds back log because it has skipped rounds. Without writes no further round
-/// would begin.
-fn can_free_log(host: &ReplicaHost, replica: &Replica) -> bool {
+/// Whether the disk is full, and a checkpoint of this group would remove garbage or release the log. Without writes it would
+/// never be due.
+fn can_free_space(host: &ReplicaHost, replica: &Replica) -> bool {
     host.space.is_short()
         && replica.checkpoints.is_outdated(replica.machine())
-        && replica.checkpoints.cost(replica.machine()) > host.wal.segment_bytes()
-        && host.wal.is_held_back_by(replica.log.sender.group)
+        && (garbage_bytes(replica) > 0 || host.wal.is_held_back_by(replica.log.sender.group))
 }
 
 /// Reports that a disk which was full has space again, if it has.

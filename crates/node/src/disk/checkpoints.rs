@@ -252,6 +252,20 @@ impl StoredCheckpoints {
             .unwrap_or(0)
     }
 
+    /// The size of the kept checkpoint that is larger, without its values.
+    pub(crate) fn key_bytes(&self) -> u64 {
+        let kept = [&self.newest, &self.older].into_iter().flatten();
+        kept.map(|it| it.contents.bytes()).max().unwrap_or(0)
+    }
+
+    /// Stops keeping the older checkpoint, so that the next one may take its space.
+    pub(crate) fn give_up_older(&mut self) {
+        if self.newest_intact().is_some() && self.older.take().is_some() {
+            base::sometimes!(FallbackGivenUp);
+            self.lacks_fallback = true;
+        }
+    }
+
     /// The table of contents with this id.
     pub(crate) fn contents(&self, id: ChunkId) -> Option<&Contents> {
         let kept = [&self.newest, &self.older].into_iter().flatten();

@@ -105,6 +105,12 @@ impl Fetch {
         }
     }
 
+    /// Bytes of the chunks that are known to be missing.
+    pub(crate) fn missing_bytes(&self) -> u64 {
+        let FetchStage::Chunks { lacking, requested, .. } = &self.stage else { return 0 };
+        lacking.iter().chain(requested.values()).map(|it| u64::from(it.bytes)).sum()
+    }
+
     /// The source node.
     pub(crate) const fn from(&self) -> NodeId {
         self.from

@@ -1,6 +1,7 @@
 //! What a node knows about its disk: which checkpoints it holds, sends and fetches, and whether the disk is full or has
 //! stalled. It may use `job` and `state`.
 
+pub(crate) mod account;
 mod cache;
 pub(crate) mod checkpoints;
 pub(crate) mod fetch;

@@ -136,7 +136,7 @@ fn read_chunk(disk: &mut dyn Disk, file: &ChunkFile) -> Result<Result<Bytes, Str
     let content = match disk.perform(file.read()) {
         DiskDone::Read(file) => file,
         DiskDone::Failed(error) => return Err(error),
-        DiskDone::Listed(_) | DiskDone::Synced => Bytes::new(),
+        DiskDone::Listed(_) | DiskDone::Measured(_) | DiskDone::Synced => Bytes::new(),
     };
     Ok(file.open(&content).map_err(|why| format!("{}: {why}", file.name())))
 }

@@ -1,10 +1,12 @@
 //! Tracks full disks and schedules retries of operations that ran out of space. While the local disk is full, other
 //! nodes lead and serve this node's clients. Writes are rejected if too few disks have space.
 
-use alloc::collections::BTreeSet;
+use super::account::DiskAccount;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::time::earliest;
 use base::{GroupId, NodeId, Time};
+use cluster::sizing::Headroom;
 use consensus::members::Members;
 use consensus::quorum::Quorum;
 use core::time::Duration;
@@ -16,8 +18,9 @@ const RESERVE_BYTES: u64 = 4 << 10;
 const BACKOFF_MAX: u32 = 8;
 
 /// The operations that ran out of disk space, and the peers whose disks are full.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct DiskSpace {
+    pub(crate) account: DiskAccount,
     /// A log file could not be created.
     log: bool,
     log_due: Option<Time>,
@@ -34,12 +37,42 @@ pub(crate) struct DiskSpace {
     reachable: BTreeSet<NodeId>,
     /// The reachable peers that report a full disk.
     full: BTreeSet<NodeId>,
+    /// What the reachable peers report of their room.
+    headrooms: BTreeMap<NodeId, Headroom>,
 }
 
 impl DiskSpace {
-    /// Whether the log or a checkpoint is out of space.
+    pub(crate) fn new(reserve_bytes: u64, election_timeout: Duration) -> Self {
+        Self {
+            account: DiskAccount::new(reserve_bytes, election_timeout),
+            log: false,
+            log_due: None,
+            checkpoints: BTreeSet::new(),
+            checkpoint_due: None,
+            tries: 0,
+            fetch_due: None,
+            lead_due: None,
+            reachable: BTreeSet::new(),
+            full: BTreeSet::new(),
+            headrooms: BTreeMap::new(),
+        }
+    }
+
+    /// Whether the clients' share is used up, or the log or a checkpoint is out of space.
     pub(crate) fn is_short(&self) -> bool {
-        self.log || !self.checkpoints.is_empty()
+        self.account.is_full() || self.log || !self.checkpoints.is_empty()
+    }
+
+    /// Whether the last checkpoint of a group ran out of space.
+    pub(crate) fn has_failed(&self, group: GroupId) -> bool {
+        self.checkpoints.contains(&group)
+    }
+
+    /// The reserve was removed, so the failed operations are tried again at once.
+    pub(crate) const fn on_reserve_removed(&mut self) {
+        self.log_due = None;
+        self.checkpoint_due = None;
+        self.fetch_due = None;
     }
 
     /// Whether to admit a command that leaves `left` bytes of log space. A command that frees space may use
@@ -84,9 +117,19 @@ impl DiskSpace {
         }
     }
 
+    /// The room that a peer has reported.
+    pub(crate) fn headroom_of(&self, peer: NodeId) -> Option<Headroom> {
+        self.headrooms.get(&peer).copied()
+    }
+
+    pub(crate) fn on_headroom(&mut self, from: NodeId, headroom: Headroom) {
+        self.headrooms.insert(from, headroom);
+    }
+
     /// Updates the set of reachable peers.
     pub(crate) fn on_tick(&mut self, reachable: BTreeSet<NodeId>) {
         self.full.retain(|node| reachable.contains(node));
+        self.headrooms.retain(|node, _| reachable.contains(node));
         self.reachable = reachable;
     }
 
@@ -142,14 +185,14 @@ impl DiskSpace {
         is_due(&mut self.log_due, now)
     }
 
-    /// Whether a checkpoint may be begun now.
+    /// Whether a round of checkpoints may be begun now.
     pub(crate) fn may_checkpoint(&mut self, now: Time) -> bool {
         is_due(&mut self.checkpoint_due, now)
     }
 
     /// Whether a checkpoint may be fetched now.
-    pub(crate) fn may_fetch(&mut self, now: Time) -> bool {
-        is_due(&mut self.fetch_due, now)
+    pub(crate) fn may_fetch(&mut self, now: Time, group: GroupId) -> bool {
+        is_due(&mut self.fetch_due, now) && self.account.may_fetch(now, group)
     }
 
     /// The time of the next retry. Fetches need no timer, because peers repeat their offers.
@@ -175,7 +218,7 @@ mod tests {
 
     #[test]
     fn a_full_log_retries_later_and_is_short_of_space_until_a_retry_succeeds() {
-        let mut space = DiskSpace::default();
+        let mut space = DiskSpace::new(0, SECOND);
         assert!(space.may_log(Time(5)) && !space.is_short());
         space.on_log_full(Time(5), SECOND);
         assert!(space.is_short() && !space.may_log(Time(6)));
@@ -193,7 +236,7 @@ mod tests {
         let me = NodeId(1);
         let others = [NodeId(2), NodeId(3)];
         let members = Members::new(Voters::majority([1, 2, 3].map(NodeId)));
-        let mut space = DiskSpace::default();
+        let mut space = DiskSpace::new(0, SECOND);
         assert!(space.is_enough(me, &members), "before anybody was heard");
         space.on_tick(others.into());
         space.on_log_full(Time(0), SECOND);
@@ -210,7 +253,7 @@ mod tests {
 
     #[test]
     fn checkpoint_retries_on_a_full_disk_back_off_per_group_up_to_a_limit() {
-        let mut space = DiskSpace::default();
+        let mut space = DiskSpace::new(0, SECOND);
         let one = GroupId(1);
         let two = GroupId(2);
         space.on_checkpoint_full(one, Time(0), SECOND);

@@ -390,8 +390,6 @@ pub struct Rotation {
     pub master: Key,
     /// Whether all files are written again under a new data key.
     pub renews_data_key: bool,
-    /// The free space of its disk, if that is known.
-    pub free_bytes: Option<u64>,
 }
 
 /// The keys of a node's log and checkpoints.
@@ -598,6 +596,15 @@ pub enum Note {
         /// The failed operation.
         why: DiskError,
     },
+    /// The copy of a shard does not fit on the disk, so the local replica cannot catch up.
+    CopyRefused {
+        /// Its group.
+        group: GroupId,
+        /// The bytes that it needs.
+        bytes: u64,
+        /// The bytes that the disk can spare.
+        spare: u64,
+    },
     /// A local shard has an alarm, and refuses writes.
     Alarm {
         /// Its group.
@@ -682,6 +689,11 @@ pub enum Reason {
     },
     /// A node that held it is drained.
     Drained {
+        /// The node.
+        node: NodeId,
+    },
+    /// The disk of a node that held it, or was to, has no room for it.
+    Full {
         /// The node.
         node: NodeId,
     },

@@ -7,6 +7,7 @@ pub(crate) mod groups;
 pub(crate) mod leaders;
 mod load;
 pub(crate) mod quota;
+pub(crate) mod space;
 mod status;
 
 use crate::disk::loads::Loads;
@@ -119,7 +120,7 @@ impl ReplicaHost {
             factory,
             durable: wal.durable(),
             wal,
-            space: DiskSpace::default(),
+            space: DiskSpace::new(factory.space.reserve_bytes, timing.election),
             quotas: Quotas::new(factory.space),
             stall: Stall::new(timing.election),
             loads: Loads::default(),
@@ -295,6 +296,10 @@ impl ReplicaHost {
         };
         // The stamp names this process, which the peer must know as soon as it hears it.
         self.send(to, PeerMessage::Stamp(self.round_trips.stamp(now, to)));
+        // A peer that hears the heartbeat must know the headroom, or it would take this node for one that reports none.
+        if let Some(headroom) = self.headroom(self.own.me) {
+            self.send(to, PeerMessage::Headroom(headroom));
+        }
         self.send(to, PeerMessage::Heartbeat { node, groups });
         if self.start_status.start > 0 {
             let progress = Progress { start: self.start_status.start, lsn: self.durable };
@@ -429,15 +434,6 @@ impl ReplicaHost {
                 || replica.unapplied_entries().any(|it| is_conclusion(&it.body))
         };
         (replica.log.leader().is_none() && has_all_items()).then(|| replica.log_end())
-    }
-
-    /// Whether a member has a working disk and the room for another replica, as far as this node knows.
-    pub(crate) fn has_room(&self, node: NodeId) -> bool {
-        let is_full = match node == self.own.me {
-            true => self.space.is_short() || self.quotas.memory().is_full,
-            false => self.space.is_full(node) || self.quotas.is_full(node),
-        };
-        !is_full && !self.stall.has(self.own.me, node)
     }
 
     /// Whether `node` is this one, or messages get through in both directions.

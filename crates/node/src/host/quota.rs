@@ -19,6 +19,8 @@ pub(crate) struct SpaceLimits {
     pub(crate) quota: Option<u64>,
     /// Bytes that all replicas of the node may hold together.
     pub(crate) data_bytes: Option<u64>,
+    /// The size of the reserve on its disk.
+    pub(crate) reserve_bytes: u64,
     /// Whether history is kept for a period, which ends early if space is short.
     pub(crate) has_retention: bool,
 }
@@ -52,6 +54,11 @@ impl Quotas {
     pub(crate) fn memory(&self) -> MemoryHealth {
         let is_full = self.limits.data_bytes.is_some_and(|most| self.used >= most);
         MemoryHealth { is_full, history_max: self.history_max }
+    }
+
+    /// The memory that background work may fill. The last eighth is the clients' share.
+    pub(crate) fn headroom(&self) -> u64 {
+        self.limits.data_bytes.map_or(u64::MAX, |most| (most - most / 8).saturating_sub(self.used))
     }
 
     /// Whether a peer says that it has reached its memory limit.

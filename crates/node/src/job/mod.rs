@@ -10,6 +10,7 @@
 
 mod checkpoint;
 mod install;
+mod measure;
 mod outcome;
 mod plan;
 mod transfer;
@@ -18,10 +19,11 @@ mod verify;
 
 pub(crate) use checkpoint::{Checkpoint, CheckpointControl};
 pub(crate) use install::{Install, InstallSteps};
+pub(crate) use measure::Measurement;
 pub(crate) use outcome::{
     BuiltState, FailedWrite, InstallError, Outcome, StoredCheckpoint, Unplanned,
 };
-pub(crate) use plan::{PlanScope, Planning};
+pub(crate) use plan::{MemberRoom, PlanScope, Planning};
 pub(crate) use transfer::{ChunkSearch, Load, Save};
 pub use values::read_values;
 use values::{ChunkCheck, ValueReads};
@@ -85,6 +87,8 @@ enum JobKind {
     StoreKeys(Option<DiskOp>),
     /// Looks for files under former data keys.
     Survey(Survey),
+    /// Measures the disk.
+    Measure(Measurement),
     /// Computes shard placement.
     Plan(Box<Planning>),
 }
@@ -114,6 +118,10 @@ impl Job {
 
     pub(crate) const fn store_keys(op: Option<DiskOp>) -> Self {
         Self::new(JobKind::StoreKeys(op))
+    }
+
+    pub(crate) const fn measure(job: Measurement) -> Self {
+        Self::new(JobKind::Measure(job))
     }
 
     pub(crate) const fn survey(job: Survey) -> Self {
@@ -209,6 +217,7 @@ impl Job {
             | JobKind::Mark(op)
             | JobKind::StoreKeys(op) => op.take(),
             JobKind::Survey(job) => job.next_op(),
+            JobKind::Measure(job) => job.next(),
             JobKind::Healed(None) => Some(DiskOp::LIST),
             JobKind::Clear(_, None) => Some(kept::list_all()),
             JobKind::Discard(group, None) => Some(kept::list(*group)),
@@ -227,6 +236,7 @@ impl Job {
     pub fn on_done(&mut self, done: DiskDone) {
         match (done, &mut self.kind) {
             (DiskDone::Failed(error), kind) => self.failed = kind.on_failed(error),
+            (DiskDone::Measured(usage), JobKind::Measure(job)) => job.usage = usage,
             (DiskDone::Listed(files), JobKind::Checkpoint(job)) => job.on_listed(&files),
             (DiskDone::Listed(files), JobKind::ChunkSearch(job)) => job.on_listed(&files),
             (DiskDone::Listed(files), JobKind::Survey(job)) => job.on_listed(files),
@@ -279,6 +289,7 @@ impl Job {
             JobKind::Drop(_) => Outcome::Nothing,
             JobKind::Clear(groups, _) => Outcome::Cleared(groups),
             JobKind::Discard(group, _) => Outcome::Discarded(group),
+            JobKind::Measure(job) => job.finish(),
             JobKind::Plan(job) => job.finish(),
         }))
     }
@@ -309,6 +320,8 @@ impl JobKind {
                 job.on_read(&[]);
                 None
             }
+            // The measurement shows that there is no reserve.
+            Self::Measure(_) if error.full => None,
             Self::Install(job) => job.on_failed(error),
             Self::Checkpoint(job) => job.on_failed(error),
             _ => Some(error),

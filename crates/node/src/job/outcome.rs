@@ -10,14 +10,13 @@ use alloc::vec::Vec;
 use base::{ChunkId, GroupId, Index, NodeId, RequestId};
 use bytes::Bytes;
 use cluster::place::Placed;
-use cluster::plan::PlanError;
 use journal::checkpoint::{Chunk, Contents, Slot, SlotFiles};
-use journal::disk::DiskError;
+use journal::disk::{DiskError, DiskUsage};
 use journal::keyring::DataKey;
 use journal::record::Owner;
 use journal::survey::Findings;
-use metadata::keyspace::NewKeyspace;
-use metadata::rebuild::RebuildPlan;
+use metadata::keyspace::{KeyspaceError, NewKeyspace};
+use metadata::rebuild::{RebuildPlan, SpaceCheck};
 
 /// The result of a job.
 #[derive(Clone, Debug)]
@@ -48,6 +47,8 @@ pub(crate) enum Outcome {
     Installed { group: GroupId, result: Result<BuiltState, InstallError> },
     /// The disk is full. No retained data has changed.
     DiskFull { wanted: FailedWrite, why: DiskError },
+    /// The disk was measured.
+    Measured(Option<DiskUsage>),
     /// This node may vote again.
     VoteRegained,
     /// A marker file is on disk.
@@ -59,7 +60,7 @@ pub(crate) enum Outcome {
     /// The fetched chunks of this group are deleted.
     Discarded(GroupId),
     /// The placement of a new keyspace's shards, or why there is none.
-    Planned { id: RequestId, new: Unplanned, placed: Result<Vec<Placed>, PlanError> },
+    Planned { id: RequestId, new: Unplanned, placed: Result<Vec<Placed>, KeyspaceError> },
     /// These shards should move or change their leader.
     Balanced(Vec<(GroupId, Placed)>),
     /// The key file is on disk.
@@ -160,4 +161,5 @@ pub(crate) struct Unplanned {
     pub(crate) keyspace: NewKeyspace,
     /// Set if they are the new shards of a rebuild.
     pub(crate) rebuild: Option<Box<RebuildPlan>>,
+    pub(crate) check: SpaceCheck,
 }

@@ -1,11 +1,14 @@
 //! The job that computes shard placement. It runs in the background because it is slow with many nodes and shards.
 
 use super::outcome::{Outcome, Unplanned};
-
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use base::{GroupId, RequestId};
+use base::{GroupId, NodeId, RequestId};
 use cluster::place::{Node, Placed};
 use cluster::plan::{PlanError, plan};
+use cluster::sizing::{DataSize, Headroom};
+use metadata::keyspace::KeyspaceError;
+use metadata::rebuild::Shortfall;
 
 /// The input of a placement job.
 #[derive(Clone, Debug)]
@@ -26,17 +29,60 @@ pub(crate) enum PlanScope {
         /// The existing shards.
         there: Vec<Placed>,
         replicas: usize,
+        room: MemberRoom,
     },
     /// The existing shards, grouped by replication factor.
     Existing(Vec<(usize, Vec<(GroupId, Placed)>)>),
+}
+
+/// What the members can spare for new shards, and what those cost.
+#[derive(Clone, Debug)]
+pub(crate) struct MemberRoom {
+    /// A member that reports none is not checked.
+    pub(crate) headrooms: BTreeMap<NodeId, Headroom>,
+    /// How many copies of each large value a member stores.
+    pub(crate) copies: u64,
+    /// By how much the log of a member may grow while the shards are filled.
+    pub(crate) log_bytes: u64,
+}
+
+impl MemberRoom {
+    /// The members on which these shards do not fit, if the data is spread evenly.
+    fn shortfalls(&self, placed: &[Placed], size: DataSize) -> Vec<Shortfall> {
+        let shard = size.divided(placed.len());
+        let mut shortfalls = Vec::new();
+        for (&node, headroom) in &self.headrooms {
+            let count = placed.iter().filter(|it| it.replicas.contains(&node)).count() as u64;
+            let memory = shard.small.saturating_mul(count);
+            let files = shard.file_bytes(self.copies).saturating_mul(count);
+            // One shard at a time has a third checkpoint.
+            let disk = files.saturating_add(files.min(self.log_bytes.saturating_add(shard.small)));
+            if memory > headroom.memory {
+                shortfalls.push(Shortfall {
+                    node,
+                    is_memory: true,
+                    needed: memory,
+                    spare: headroom.memory,
+                });
+            } else if disk > headroom.disk {
+                shortfalls.push(Shortfall {
+                    node,
+                    is_memory: false,
+                    needed: disk,
+                    spare: headroom.disk,
+                });
+            }
+        }
+        shortfalls
+    }
 }
 
 impl Planning {
     pub(super) fn finish(self) -> Outcome {
         let nodes = self.nodes;
         match self.wanted {
-            PlanScope::New { id, new, there, replicas } => {
-                let placed = place(&nodes, there, replicas, new.keyspace.shards);
+            PlanScope::New { id, new, there, replicas, room } => {
+                let placed = place_within(nodes, &there, replicas, &new, &room);
                 Outcome::Planned { id, new, placed }
             }
             PlanScope::Existing(all) => {
@@ -50,15 +96,42 @@ impl Planning {
     }
 }
 
+/// Places the shards, and leaves out members without the room for their part while enough others remain.
+fn place_within(
+    mut nodes: Vec<Node>,
+    there: &[Placed],
+    replicas: usize,
+    new: &Unplanned,
+    room: &MemberRoom,
+) -> Result<Vec<Placed>, KeyspaceError> {
+    let mut first_shortfall = None;
+    loop {
+        let placed =
+            place(&nodes, there, replicas, new.keyspace.shards).map_err(KeyspaceError::Plan)?;
+        let shortfalls = room.shortfalls(&placed, new.check.size);
+        let Some(worst) = shortfalls.into_iter().min_by_key(|it| it.spare) else {
+            return Ok(placed);
+        };
+        // Later figures are for fewer members than the operator has.
+        let reported = *first_shortfall.get_or_insert(worst);
+        for node in &mut nodes {
+            node.stays &= node.id != worst.node;
+        }
+        if nodes.iter().filter(|it| it.stays).count() < replicas {
+            return Err(KeyspaceError::NoRoom(reported));
+        }
+    }
+}
+
 fn place(
     nodes: &[Node],
-    there: Vec<Placed>,
+    there: &[Placed],
     replicas: usize,
     count: usize,
 ) -> Result<Vec<Placed>, PlanError> {
     let old = there.len();
     let new = core::iter::repeat_n(Placed::default(), count);
-    let all: Vec<Placed> = there.into_iter().chain(new).collect();
+    let all: Vec<Placed> = there.iter().cloned().chain(new).collect();
     let mut planned = plan(nodes, &all, replicas)?.shards;
     // Existing shards do not move.
     Ok(planned.split_off(old.min(planned.len())))

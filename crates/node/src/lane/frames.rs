@@ -82,6 +82,7 @@ impl Lane {
                     host.connectivity.progress.insert(from, progress);
                 }
             }
+            PeerMessage::Headroom(headroom) => host.space.on_headroom(from, headroom),
             PeerMessage::Stamp(stamp) => detector.on_stamp(host, now, from, stamp),
             PeerMessage::MemberAddress { node, urls } => {
                 if node != host.own.me && !host.peers.has(node) {

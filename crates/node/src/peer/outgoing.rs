@@ -82,6 +82,7 @@ impl Outgoing {
             | PeerMessage::LivenessQuery { .. }
             | PeerMessage::LivenessResponse { .. }
             | PeerMessage::Stamp(_)
+            | PeerMessage::Headroom(_)
             | PeerMessage::Progress(_) => Class::Urgent,
             PeerMessage::PositionQuery { .. }
             | PeerMessage::PositionAnswer(_)

@@ -126,6 +126,7 @@ fn what(message: PeerMessage) -> What {
         }
         PeerMessage::Heartbeat { .. }
         | PeerMessage::Stamp(_)
+        | PeerMessage::Headroom(_)
         | PeerMessage::Progress(_)
         | PeerMessage::LeadersQuery { .. }
         | PeerMessage::LeadersResponse { .. }

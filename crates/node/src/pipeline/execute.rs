@@ -26,7 +26,7 @@ use metadata::state::Metadata;
 use metadata::state::change::Change;
 use model::contract::Command as _;
 use model::machine::entry::{encode_fence, encode_rebuild, encode_refusal};
-use model::machine::rebuild::RebuildStep;
+use model::machine::rebuild::{RebuildAction, RebuildStep};
 use model::quota::{Admission, AlarmEffect};
 use model::{BadRequest, Consistency, RequestError, Summary, Unavailable};
 use service::{Command, Query, State};
@@ -135,7 +135,13 @@ pub(crate) fn rebuild(
     let growth = body.len() as u64;
     let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
     let space = host.quotas.space_of(&host.groups, replica);
-    if replica.machine().service().is_some_and(|it| !it.has_space_for(growth, &space)) {
+    let has_no_headroom =
+        replica.log.members().voters().into_iter().any(|it| host.lacks_headroom(it));
+    // An empty page only tests the shard, and the last steps store nothing.
+    let stores_items = matches!(&step.action, RebuildAction::Fill(page) if !page.items.is_empty());
+    if stores_items && has_no_headroom
+        || replica.machine().service().is_some_and(|it| !it.has_space_for(growth, &space))
+    {
         return Err(Unavailable::NoSpace.into());
     }
     host.quotas.on_admitted(growth);
@@ -433,6 +439,10 @@ pub(crate) fn status(
         version: VersionStatus { cluster: host.version, supported, members_behind },
         quota: Some(host.quotas.quota_of(&host.groups, group)),
         disk_full: host.space.is_short(),
+        disk_needed: host.space.account.needed_bytes(),
+        disk_missing: host.space.account.missing_bytes(now),
+        disk_headroom: host.space.account.headroom().unwrap_or_default(),
+        disk_reserve: host.space.account.usage().map_or(0, |it| it.reserve),
         full_disks: host.blocking_full_disks(replica),
         disk_wait: host.stall.wait(now),
         lagging: host.connectivity.lagging.len(),
@@ -495,6 +505,7 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
             non_voting: replica.log.protocol().status().non_voting,
             read_only: host.alarm(replica).is_some(),
             quota: host.quotas.quota_of(&host.groups, group),
+            live: replica.machine().live_size(),
             stored: replica.machine().service().map_or(bytes, State::stored_bytes),
             out_of_memory: out_of_memory(replica),
             protection: replica.protection(),

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use consensus::coordinator::ElectionCoordinator;
 use consensus::entry::Place;
 use core::time::Duration;
-use journal::checkpoint::{Contents, Slot, SlotFiles};
+use journal::checkpoint::{Chunk, Contents, Slot, SlotFiles};
 use model::Version;
 use model::value::{ValueHandle, ValueNeeds};
 
@@ -393,8 +393,9 @@ impl Checkpointer {
         let machine = &state.machine;
         let applied = machine.applied();
         // A replica must have persisted a term, epoch or ballot before it can install a checkpoint.
-        let useful =
-            offer.index > applied && log.lead.ballot.round > 0 && turn.space.may_fetch(turn.now);
+        let useful = offer.index > applied
+            && log.lead.ballot.round > 0
+            && turn.space.may_fetch(turn.now, log.sender.group);
         // A running fetch is completed even if a newer checkpoint exists: the log continues from either.
         let free = self.fetch.as_ref().is_none_or(|fetch| {
             let source = fetch.from();
@@ -419,6 +420,39 @@ impl Checkpointer {
         self.is_for_stuck_state = state.is_stuck;
         self.state_bytes = machine.summary().bytes;
         self.continue_fetch(turn, log, applied);
+    }
+
+    /// Bytes that the running fetch has yet to write.
+    pub(crate) fn unfetched_bytes(&self) -> u64 {
+        self.fetch.as_ref().map_or(0, Fetch::missing_bytes)
+    }
+
+    /// Reserves the space for the chunks that the fetch lacks, or ends it. The state stays until the copy is complete.
+    pub(crate) fn reserve_fetch(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        group: GroupId,
+        applied: Index,
+        lacking: &[Chunk],
+    ) {
+        let bytes = lacking.iter().map(|it| u64::from(it.bytes)).sum();
+        let replaced = self.stored.key_bytes() + self.stored.value_bytes();
+        let account = &mut turn.space.account;
+        if self.fetch.is_none() || account.reserve_copy(group, bytes, replaced) {
+            return;
+        }
+        self.fetch = None;
+        let is_needed = applied > Index::ZERO || group <= GroupId::DEFAULT;
+        if account.on_refused(turn.now, group, bytes, is_needed) {
+            let spare = account.headroom().unwrap_or_default();
+            turn.out.push(Action::Note(Note::CopyRefused { group, bytes, spare }));
+            // The chunks of earlier attempts may be what is in the way. A checkpoint removes them.
+            self.fetched = None;
+            match self.maybe_discard(group, applied) {
+                Some(job) => turn.out.push(Action::Job(job)),
+                None => self.stored.request(),
+            }
+        }
     }
 
     /// The running fetch, if `source` serves it.

@@ -120,6 +120,7 @@ impl Replica {
             | PeerMessage::IncarnationResponse { .. }
             | PeerMessage::Heartbeat { .. }
             | PeerMessage::Stamp(_)
+            | PeerMessage::Headroom(_)
             | PeerMessage::Progress(_)
             | PeerMessage::MemberAddress { .. }
             | PeerMessage::Lost { .. }

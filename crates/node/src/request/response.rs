@@ -164,6 +164,14 @@ pub struct Status {
     pub learner: bool,
     /// This node's disk is full.
     pub disk_full: bool,
+    /// The free bytes that its disk should have, by the rule of [`cluster::sizing`].
+    pub disk_needed: u64,
+    /// Bytes that its disk lacks for the copy with which a replica must catch up; 0 if no copy was refused.
+    pub disk_missing: u64,
+    /// Bytes of its disk that copies and rebuilds may use.
+    pub disk_headroom: u64,
+    /// The present size of its reserve.
+    pub disk_reserve: u64,
     /// Members whose disks are full, if they are so many that writes which need space are refused.
     pub full_disks: Vec<NodeId>,
     /// How long the operation of the log that is under way has lasted.
@@ -251,6 +259,8 @@ pub struct ShardStatus {
     pub quota: u64,
     /// The part of `bytes` that counts towards that.
     pub stored: u64,
+    /// Its data without the history.
+    pub live: cluster::sizing::DataSize,
     /// The node whose memory limit has raised an alarm.
     pub out_of_memory: Option<NodeId>,
     /// What the ACLs of its data model protect; `None` if the replica cannot tell yet.

@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use base::codec::CodecError;
 use base::{GroupId, Incarnation, Index, KeyspaceId, NodeId, Revision, mutant};
 use bytes::Bytes;
+use cluster::sizing::DataSize;
 use consensus::entry::{Entry, EntryKind};
 use metadata::state::change::Change;
 use metadata::state::{LocalNode, Metadata};
@@ -148,6 +149,20 @@ impl GroupMachine {
             Self::Unloaded(unloaded) => unloaded.large_values,
             _ => self.service().map(State::large_values).unwrap_or_default(),
         }
+    }
+
+    /// The size of its data, with the history.
+    pub(crate) fn size(&self) -> DataSize {
+        let large = self.large_values().bytes;
+        DataSize { small: self.summary().bytes.saturating_sub(large), large }
+    }
+
+    /// The size without the history, which is what a rebuild copies.
+    pub(crate) fn live_size(&self) -> DataSize {
+        let summary = self.summary();
+        let values = self.large_values();
+        let large = values.bytes.saturating_sub(values.history);
+        DataSize { small: summary.bytes.saturating_sub(summary.history + large), large }
     }
 
     /// The large values that the next entry needs. It can be applied once none is missing, while they are held.

@@ -36,7 +36,7 @@ fn with_second_key(name: &str, seed: u64) -> BootOptions {
 }
 
 pub(crate) fn rotate(cluster: &mut Cluster, at: usize, master: u8) {
-    let rotation = Rotation { master: key(master), renews_data_key: true, free_bytes: None };
+    let rotation = Rotation { master: key(master), renews_data_key: true };
     let before = lane(cluster, at).encryption().handled;
     cluster.step(at, Event::RotateKeys(rotation.into()));
     cluster.run(|it| lane(it, at).encryption().handled > before);
@@ -111,7 +111,7 @@ fn a_crash_at_any_step_of_a_rotation_loses_nothing() {
                 fails
             }));
             if !is_plain {
-                let rotation = Rotation { master: key(2), renews_data_key: true, free_bytes: None };
+                let rotation = Rotation { master: key(2), renews_data_key: true };
                 cluster.step(0, Event::RotateKeys(rotation.into()));
             }
             let is_done = |it: &Cluster| {
@@ -214,8 +214,12 @@ fn the_chunks_of_an_abandoned_first_fetch_do_not_block_a_rotation() {
 
 #[test]
 fn a_new_data_key_is_refused_if_the_disk_has_no_room_for_the_copies() {
-    let mut cluster = filled(with_first_key);
-    let rotation = Rotation { master: key(2), renews_data_key: true, free_bytes: Some(1 << 16) };
+    let mut cluster =
+        filled(|name, seed| BootOptions { reserve_bytes: 1 << 16, ..with_first_key(name, seed) });
+    let used = cluster.disks[0].used();
+    cluster.disks[0].limit(Some(used + (1 << 16)));
+    wait(&mut cluster, Duration::from_secs(2));
+    let rotation = Rotation { master: key(2), renews_data_key: true };
     cluster.step(0, Event::RotateKeys(rotation.into()));
     let state = lane(&cluster, 0).encryption();
     assert!(state.failure.is_some_and(|it| it.contains("free")) && !state.is_rotating);

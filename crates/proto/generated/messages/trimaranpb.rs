@@ -148,6 +148,29 @@ pub struct BeginRebuildRequest {
     pub keyspace: ::core::option::Option<CreateKeyspaceRequest>,
     #[prost(message, optional, tag = "2")]
     pub plan: ::core::option::Option<RebuildPlan>,
+    /// The data that the new shards will hold together. Without it, the rebuild is cancelled only when room runs out.
+    #[prost(message, optional, tag = "3")]
+    pub size: ::core::option::Option<DataSize>,
+}
+/// Its fields are those of BeginRebuildRequest.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckRebuildRequest {
+    #[prost(message, optional, tag = "1")]
+    pub keyspace: ::core::option::Option<CreateKeyspaceRequest>,
+    #[prost(message, optional, tag = "2")]
+    pub plan: ::core::option::Option<RebuildPlan>,
+    #[prost(message, optional, tag = "3")]
+    pub size: ::core::option::Option<DataSize>,
+}
+/// Bytes of data.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DataSize {
+    /// Keys and small values, which are in memory.
+    #[prost(uint64, tag = "1")]
+    pub small: u64,
+    /// Large values, which are only on disk.
+    #[prost(uint64, tag = "2")]
+    pub large: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RebuildPlan {
@@ -460,6 +483,9 @@ pub struct Held {
     /// The voters in `reached` can elect and commit. During a joint change, their number does not show that.
     #[prost(bool, tag = "28")]
     pub reaches_quorum: bool,
+    /// Its data without the history.
+    #[prost(message, optional, tag = "31")]
+    pub live: ::core::option::Option<DataSize>,
 }
 /// The last entry of a replica's log. The best survivor of a lost quorum has the highest one, compared in this order.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -126,7 +126,7 @@ pub(crate) fn keyspace_status(why: KeyspaceError) -> Status {
         KeyspaceError::Unknown | KeyspaceError::NoShard | KeyspaceError::NoMember => {
             error::Code::NotFound
         }
-        KeyspaceError::TooMany => error::Code::ResourceExhausted,
+        KeyspaceError::TooMany | KeyspaceError::NoRoom(_) => error::Code::ResourceExhausted,
         KeyspaceError::Name
         | KeyspaceError::Shards { .. }
         | KeyspaceError::Nodes

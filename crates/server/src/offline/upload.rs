@@ -6,6 +6,7 @@ use super::messages::{from_wire, log_end, to_wire};
 use super::reading::{Backup, BackupFault, BackupPart, Progress, unfit};
 use crate::auth::service::service_named;
 use base::checksum::hash64;
+use base::limits::LARGE_VALUE_BYTES;
 use base::{GroupId, Revision};
 use bytes::Bytes;
 use metadata::keyspace::ServiceKind;
@@ -72,6 +73,8 @@ pub struct UploadPage {
     pub bytes: Bytes,
     /// How many keys and sessions it has.
     pub items: usize,
+    /// Their size.
+    pub size: wire::DataSize,
 }
 
 impl SavedKeyspace {
@@ -189,11 +192,27 @@ impl SavedKeyspace {
             let is_sent = upload.all(|page| {
                 let mut bytes = Vec::new();
                 page.put(&mut bytes);
-                send(UploadPage { bytes: bytes.into(), items: page.items.len() })
+                let mut size = wire::DataSize::default();
+                for length in page.items.iter().map(|it| it.body.len()) {
+                    let is_large = self.service == ServiceKind::Etcd && length >= LARGE_VALUE_BYTES;
+                    *if is_large { &mut size.large } else { &mut size.small } += length as u64;
+                }
+                send(UploadPage { bytes: bytes.into(), items: page.items.len(), size })
             });
             if is_sent { Ok(()) } else { Err(unfit(&self.path, "its upload has ended early")) }
         })?;
         Ok(fingerprint)
+    }
+
+    /// The size of what [`Self::upload`] sends. It reads the file again, whose size says little: the history is not uploaded.
+    pub fn size(&self, scope: &UploadScope) -> Result<wire::DataSize, BackupFault> {
+        let mut size = wire::DataSize::default();
+        self.upload(scope, |page| {
+            size.small += page.size.small;
+            size.large += page.size.large;
+            true
+        })?;
+        Ok(size)
     }
 
     /// Fails unless the backup has this revision. It reads the file again.

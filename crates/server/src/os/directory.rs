@@ -4,8 +4,10 @@
 use super::layout::{self, AGENT, MEMBER, RECORD, UNFINISHED, check, files_in, is_ignored};
 use crate::error::ServerError;
 use bytes::Bytes;
+use journal::disk::DiskUsage;
+use journal::names::RESERVE_FILE;
 use node::lane::boot::is_own_file;
-use rustix::fs::{FlockOperation, flock, syncfs};
+use rustix::fs::{FlockOperation, flock, fstatvfs, syncfs};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -231,6 +233,18 @@ impl Directory {
         Ok(files)
     }
 
+    /// The space of the file system; `None` if that does not report it.
+    pub(crate) fn usage(&self) -> Option<DiskUsage> {
+        let found = fstatvfs(&self.handle).ok().filter(|it| it.f_blocks > 0)?;
+        // Blocks are of no use without inodes. Some file systems have no limit on those, and report 0 of 0.
+        let has_inodes = found.f_favail > 0 || found.f_files == 0;
+        Some(DiskUsage {
+            size: found.f_blocks.saturating_mul(found.f_frsize),
+            free: if has_inodes { found.f_bavail.saturating_mul(found.f_frsize) } else { 0 },
+            reserve: fs::metadata(self.path.join(RESERVE_FILE)).map_or(0, |it| it.len()),
+        })
+    }
+
     /// Opens a file for reading and writing.
     pub(crate) fn open_file(&self, name: &str) -> io::Result<File> {
         File::options().read(true).write(true).open(self.path.join(validate_name(name)?))
@@ -333,7 +347,8 @@ fn new_file(path: &Path) -> io::Result<File> {
 
 /// Rejects paths outside the directory and this module's internal names.
 fn validate_name(name: &str) -> io::Result<&str> {
-    let bad = name.is_empty() || name.starts_with(HIDDEN) || name.contains(['/', '\0']);
+    let is_internal = name.starts_with(HIDDEN) && name != RESERVE_FILE;
+    let bad = name.is_empty() || is_internal || name.contains(['/', '\0']);
     if bad { Err(io::ErrorKind::InvalidFilename.into()) } else { Ok(name) }
 }
 

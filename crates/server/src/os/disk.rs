@@ -56,6 +56,7 @@ impl RealDisk {
     fn attempt(&mut self, op: &DiskOp) -> io::Result<DiskDone> {
         match op {
             DiskOp::List { begins } => self.directory.list(begins).map(DiskDone::Listed),
+            DiskOp::Measure => Ok(DiskDone::Measured(self.directory.usage())),
             DiskOp::Read { file, offset, length } => match self.directory.open_file(file) {
                 Ok(file) => read(&file, *offset, *length).map(DiskDone::Read),
                 Err(why) if why.kind() == io::ErrorKind::NotFound => {
@@ -217,6 +218,7 @@ fn write_zeros(mut file: &File, size: u64) -> io::Result<()> {
 fn describe(op: &DiskOp) -> String {
     match op {
         DiskOp::List { .. } => "list the data directory".into(),
+        DiskOp::Measure => "measure the disk".into(),
         DiskOp::Read { file, offset, .. } => format!("read {file} at {offset}"),
         DiskOp::Create { file, size, .. } => format!("create {file} of {size} bytes"),
         DiskOp::Write { file, offset, .. } => format!("write {file} at {offset}"),

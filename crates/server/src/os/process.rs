@@ -87,7 +87,7 @@ impl DiskSampler {
 }
 
 /// Zeros if it is not known. It blocks.
-pub(crate) fn disk_usage(path: &Path) -> DiskUsage {
+fn disk_usage(path: &Path) -> DiskUsage {
     statvfs(path).map_or_else(
         |_| DiskUsage::default(),
         |it| DiskUsage {

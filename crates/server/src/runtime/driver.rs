@@ -354,6 +354,9 @@ impl Driver {
                 warn!(%group, keyspace, why, "a shard refuses writes: `trimaran doctor` names the remedy");
             }
             Note::AlarmEnded { group } => info!(%group, "a shard takes writes again"),
+            Note::CopyRefused { group, bytes, spare } => {
+                warn!(%group, bytes, spare, "the copy of a shard does not fit on the disk: free space, or enlarge it");
+            }
             Note::DiskHasSpace => info!("the disk has free space again"),
             Note::DiskStalled { silent_for } => {
                 warn!(

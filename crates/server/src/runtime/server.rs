@@ -528,6 +528,7 @@ fn boot_options(config: &ServerConfig, master_keys: Option<MasterKeys>) -> BootO
         },
         segment_bytes: config.segment_bytes,
         checkpoint_bytes: config.checkpoint_bytes,
+        reserve_bytes: base::limits::RESERVE_SEGMENTS * config.segment_bytes,
         held_bytes: base::limits::HELD_BYTES,
         large_value_bytes: base::limits::LARGE_VALUE_BYTES,
         cache_bytes: config.cache_bytes.unwrap_or(diagnosis::memory::cache_for(

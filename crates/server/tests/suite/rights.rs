@@ -274,6 +274,11 @@ fn table() -> Vec<(&'static str, For, Bytes)> {
             frame(&own::BeginRebuildRequest::default()),
         ),
         (
+            "trimaranpb.Keyspaces/CheckRebuild",
+            For::Root,
+            frame(&own::CheckRebuildRequest::default()),
+        ),
+        (
             "trimaranpb.Keyspaces/Upload",
             For::Root,
             frame(&own::UploadRequest { rebuild: 0, page: vec![0; 4].into() }),

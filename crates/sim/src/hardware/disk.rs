@@ -170,7 +170,7 @@ impl SimDisk {
         let is_slow = self.disk_fault.is_some_and(|(_, until)| now < until);
         let slow = if is_slow || prng.chance(self.params.slow, 10_000) { SLOW } else { 1 };
         let usual = prng.span(self.params.min, self.params.max);
-        let reads = matches!(op, DiskOp::Read { .. } | DiskOp::List { .. });
+        let reads = matches!(op, DiskOp::Read { .. } | DiskOp::List { .. } | DiskOp::Measure);
         let usual = if reads { usual.min(READ_MAX) } else { usual };
         let answered = (usual * slow).min(usual + SLOW_MAX);
         let lie = (self.params.lies && matches!(op, DiskOp::Write { .. })).then(|| answered * 100);

@@ -188,9 +188,9 @@ impl Host {
     pub(crate) fn rotate_keys(&mut self, renews_data_key: bool) {
         self.renew_master_key();
         let master = self.options.master_keys.as_ref().map(|it| it.current.clone());
-        self.inbox.extend(master.map(|master| {
-            Event::RotateKeys(Rotation { master, renews_data_key, free_bytes: None }.into())
-        }));
+        self.inbox.extend(
+            master.map(|master| Event::RotateKeys(Rotation { master, renews_data_key }.into())),
+        );
     }
 
     /// The status of its node while that rotates its data key.
@@ -390,6 +390,10 @@ fn options(params: &Params, node: usize) -> BootOptions {
         repair: params.repair,
         segment_bytes: params.segment_bytes,
         checkpoint_bytes: params.checkpoint_bytes,
+        // The other themes fill disks without notice, as a file system does that reports no size.
+        reserve_bytes: params
+            .space
+            .map_or(0, |_| base::limits::RESERVE_SEGMENTS * params.segment_bytes),
         held_bytes: base::limits::HELD_BYTES,
         large_value_bytes: params.large_value_bytes,
         cache_bytes: params.cache_bytes,

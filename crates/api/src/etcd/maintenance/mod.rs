@@ -19,6 +19,7 @@ use proto::etcdserverpb as wire;
 
 /// What `Status` says of a disk that is full.
 const DISK_FULL: &str = "the disk of this member is full";
+const DISK_TOO_SMALL: &str = "the disk of this member has no room to catch up";
 
 const DISK_STALLED: &str = "the disk has not answered for";
 
@@ -64,6 +65,8 @@ pub struct NodeStatus {
     /// The disk is full. This is not an alarm while other members have space: it affects only this member, and clears
     /// when space is freed.
     pub disk_full: bool,
+    /// Bytes that the disk lacks for the copy with which this member must catch up.
+    pub disk_missing: u64,
     /// How long the disk has been stalled, if it is.
     pub disk_stalled: Option<Duration>,
     /// Whether one of its replicas cannot go on, because an entry needs a large value that it cannot read.
@@ -162,6 +165,9 @@ fn errors(status: &NodeStatus) -> Vec<String> {
     }
     let leaderless = status.leader.is_none().then(|| Status::NO_LEADER.text.to_string());
     let disk_full = status.disk_full.then(|| DISK_FULL.to_string());
+    let megabytes = status.disk_missing.div_ceil(1_000_000);
+    let too_small =
+        (megabytes > 0).then(|| format!("{DISK_TOO_SMALL}: {megabytes} MB are missing"));
     let stalled = status.disk_stalled.map(|it| format!("{DISK_STALLED} {} s", it.as_secs()));
     let alarms = status.alarms.iter().map(alarm::text);
     let healing = status.healing.as_ref().map(|what| format!("{HEALING}: {what}"));
@@ -173,6 +179,7 @@ fn errors(status: &NodeStatus) -> Vec<String> {
     leaderless
         .into_iter()
         .chain(disk_full)
+        .chain(too_small)
         .chain(stalled)
         .chain(lacks_value)
         .chain(healing)
@@ -204,6 +211,7 @@ mod tests {
             bytes_quota: 2000,
             alarms: Vec::new(),
             disk_full: false,
+            disk_missing: 0,
             disk_stalled: None,
             lacks_value: false,
             has_unreadable_values: false,

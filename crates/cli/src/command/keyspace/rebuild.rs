@@ -8,8 +8,9 @@ use crate::output::{Out, note, write};
 use client::Error;
 use client::own::rebuild::Stage;
 use client::own::{
-    BeginRebuildRequest, CancelRebuildRequest, CreateKeyspaceRequest, EndUploadRequest, Keyspace,
-    KeyspacesResponse, ListKeyspacesRequest, Rebuild, RebuildPlan, UploadRequest,
+    BeginRebuildRequest, CancelRebuildRequest, CheckRebuildRequest, CreateKeyspaceRequest,
+    DataSize, EndUploadRequest, Keyspace, KeyspacesResponse, ListKeyspacesRequest, Rebuild,
+    RebuildPlan, UploadRequest,
 };
 use diagnosis::cluster_status::ClusterStatus;
 use server::upload::{SavedKeyspace, UploadScope};
@@ -31,6 +32,8 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) struct RebuildOrder {
     pub(super) shape: CreateKeyspaceRequest,
     pub(super) plan: RebuildPlan,
+    /// What the new shards will hold. The cluster refuses a rebuild that does not fit.
+    pub(super) size: DataSize,
     /// The data that is uploaded, if any.
     pub(super) upload: Option<(SavedKeyspace, UploadScope)>,
 }
@@ -45,6 +48,51 @@ pub(super) fn shape_of(keyspace: &Keyspace) -> CreateKeyspaceRequest {
         partition,
         protocol,
     }
+}
+
+/// What is `uploaded`, and the data of the old shards that are copied, without its history.
+pub(super) fn size_to_copy(
+    status: &ClusterStatus,
+    keyspace: &Keyspace,
+    plan: &RebuildPlan,
+    uploaded: DataSize,
+) -> DataSize {
+    let mut size = uploaded;
+    for shard in &keyspace.shards {
+        let held = match plan.lost.iter().find(|it| it.group == shard.group) {
+            Some(lost) if lost.uploaded => None,
+            Some(_) => status.best_survivor(shard.group).map(|(_, held)| held),
+            None => status.of(shard.group),
+        };
+        let live = held.and_then(|it| it.live).unwrap_or_default();
+        size.small += live.small;
+        size.large += live.large;
+    }
+    size
+}
+
+/// For `--dry-run`: fails if the cluster would refuse the rebuild, above all for lack of room.
+pub(super) async fn check_room(
+    order: &RebuildOrder,
+    status: &ClusterStatus,
+    context: &ClientContext,
+) -> Result<(), Failure> {
+    if running(status).is_some_and(|it| is_begun(order, it, status)) {
+        return Ok(());
+    }
+    let keyspace = Some(order.shape.clone());
+    let request =
+        CheckRebuildRequest { keyspace, plan: Some(order.plan.clone()), size: Some(order.size) };
+    match context.client.send(request).await {
+        Ok(_) => {}
+        Err(Error::Rejected { code: client::Code::Unimplemented, .. }) => {
+            note!(
+                "Warning: it is not known whether the new shards fit: this member has an older release."
+            );
+        }
+        Err(why) => return Err(unchanged(&why.into())),
+    }
+    Ok(())
 }
 
 pub(super) fn first_group(keyspace: &Keyspace) -> u64 {
@@ -214,8 +262,11 @@ async fn begin(
     context: &ClientContext,
 ) -> Result<Rebuild, Failure> {
     let name = &order.shape.name;
-    let request =
-        BeginRebuildRequest { keyspace: Some(order.shape.clone()), plan: Some(order.plan.clone()) };
+    let request = BeginRebuildRequest {
+        keyspace: Some(order.shape.clone()),
+        plan: Some(order.plan.clone()),
+        size: Some(order.size),
+    };
     let listed = match context.client.send(request).await {
         Err(Error::UnknownOutcome { .. }) => list(name, context).await?,
         Err(why) => return Err(unchanged(&why.into())),

@@ -1,13 +1,14 @@
 //! `shard recover`.
 
 use super::rebuild::{
-    RebuildOrder, carry_out, check_no_other, consent_to, counted, describe_loss, first_group,
-    shape_of,
+    RebuildOrder, carry_out, check_no_other, check_room, consent_to, counted, describe_loss,
+    first_group, shape_of, size_to_copy,
 };
 use super::restore::{find, plan_of, warnings, with_backup};
 use super::unknown;
 use crate::args::ShardRecoverArgs;
 use crate::command::context::ClientContext;
+use crate::command::snapshot::failure;
 use crate::failure::Failure;
 use crate::output::{Out, note};
 use client::own::rebuild_plan::Kind;
@@ -90,14 +91,16 @@ pub(super) async fn run(
         lines.push("The backup is not used: it has no newer copy of these shards.".into());
     }
     lines.extend(describe_loss(name, &plan));
-    let order = RebuildOrder { shape: shape_of(old), plan, upload };
+    let uploaded = upload.as_ref().map(|(saved, scope)| saved.size(scope)).transpose();
+    let data = size_to_copy(status, old, &plan, uploaded.map_err(failure)?.unwrap_or_default());
+    let order = RebuildOrder { shape: shape_of(old), plan, size: data, upload };
     check_no_other(status, Some(&order))?;
     let obstacle =
         over_quota(status, old).or_else(|| obstacle(args, status, &lost, &missing, &names));
     let risk = obstacle.is_none().then_some("acknowledged writes may be lost");
     if !consent_to(&lines, risk, &args.consent, out)? {
         obstacle.iter().for_each(|it| note!("{it}"));
-        return Ok(());
+        return check_room(&order, status, context).await;
     }
     if let Some(obstacle) = obstacle {
         return Err(Failure::error(format!("nothing was changed: {obstacle}")));

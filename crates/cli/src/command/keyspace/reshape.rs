@@ -1,8 +1,8 @@
 //! `keyspace set --shards`, `--partition` and `--protocol`.
 
 use super::rebuild::{
-    RebuildOrder, STAGING, carry_out, check_led, check_no_other, consent_to, counted, first_group,
-    shape_of, status_after_elections,
+    RebuildOrder, STAGING, carry_out, check_led, check_no_other, check_room, consent_to, counted,
+    first_group, shape_of, size_to_copy, status_after_elections,
 };
 use super::{partition, set_quota, unknown};
 use crate::args::KeyspaceSetArgs;
@@ -38,7 +38,7 @@ pub(super) async fn run(
         if let Some(order) = order(args, &status, old)? {
             let risk = risk(old, &order.shape);
             if !consent_to(&describe(&status, old, &order.shape, risk), risk, consent, out)? {
-                return Ok(());
+                return check_room(&order, &status, context).await;
             }
             if let Some(higher) = quota.take_if(|it| *it == 0 || Some(*it) > status.quota(old)) {
                 set_quota(name, higher, context, out).await?;
@@ -74,7 +74,8 @@ fn order(
         )));
     }
     let plan = RebuildPlan { replaces: first_group(old), ..RebuildPlan::default() };
-    let order = RebuildOrder { shape, plan, upload: None };
+    let size = size_to_copy(status, old, &plan, Default::default());
+    let order = RebuildOrder { shape, plan, size, upload: None };
     check_no_other(status, Some(&order))?;
     check_led(status, old)?;
     let others = status.keyspaces.iter().filter(|it| !it.name.ends_with(STAGING));

@@ -1,8 +1,8 @@
 //! `keyspace restore`.
 
 use super::rebuild::{
-    RebuildOrder, carry_out, check_led, check_no_other, consent_to, counted, describe_loss,
-    first_group, shape_of, status_after_elections, unchanged,
+    RebuildOrder, carry_out, check_led, check_no_other, check_room, consent_to, counted,
+    describe_loss, first_group, shape_of, status_after_elections, unchanged,
 };
 use crate::args::{IdentityArgs, KeyspaceRestoreArgs, LossArgs};
 use crate::command::context::ClientContext;
@@ -82,10 +82,11 @@ pub(super) async fn run(
         old.is_none()
             .then(|| "No permissions are restored: if there are users, grant them again.".into()),
     );
-    let order = RebuildOrder { shape, plan, upload: Some((saved, scope)) };
+    let size = saved.size(&scope).map_err(failure)?;
+    let order = RebuildOrder { shape, plan, size, upload: Some((saved, scope)) };
     check_no_other(&status, Some(&order))?;
     if !consent_to(&lines, risk.as_deref(), &args.consent, out)? {
-        return Ok(());
+        return check_room(&order, &status, context).await;
     }
     carry_out(order, &status, context, out).await
 }

@@ -138,12 +138,14 @@ impl Drop for Directories {
     }
 }
 
-/// Removes the segments of write-ahead logs: those of all tests take over 10 GB. The other files help after a failure.
+/// Removes the segments of write-ahead logs, and the reserves: those of all tests take over 10 GB. The other files help after a failure.
 fn remove_segments(dir: &Path) {
     for entry in dir.read_dir().into_iter().flatten().flatten() {
         if entry.file_type().is_ok_and(|it| it.is_dir()) {
             remove_segments(&entry.path());
-        } else if entry.file_name().to_string_lossy().starts_with("wal-") {
+        } else if entry.file_name().to_string_lossy().starts_with("wal-")
+            || entry.file_name() == ".reserve"
+        {
             let _ = std::fs::remove_file(entry.path());
         }
     }

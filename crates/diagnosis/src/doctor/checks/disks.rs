@@ -22,8 +22,6 @@ const FILES_SHARE: f64 = 0.8;
 const FREE_SHARE: f64 = 0.1;
 /// A small share of a large disk is no problem while this much is free beyond what the member needs.
 const AMPLE_BYTES: f64 = 10e9;
-/// The space that a member needs beside its data.
-const SPARE_BYTES: f64 = 256.0 * 1024.0 * 1024.0;
 
 /// Members whose p99 sync latency since their start is high.
 pub(super) fn syncs(cluster: &ClusterFacts) -> Found {
@@ -88,24 +86,21 @@ pub(super) fn files(cluster: &ClusterFacts) -> Found {
     Some(findings.collect())
 }
 
-/// Members whose disks will soon be full.
+/// Members whose disks are smaller than the sizing guide asks for, or will soon be full.
 pub(super) fn space(cluster: &ClusterFacts) -> Found {
-    let known = cluster.responding().filter_map(|(node, status)| {
-        let metrics = cluster.metrics.get(&node.member.id)?;
-        let (free, all) = metrics.disk.filter(|(_, all)| *all > 0.0)?;
-        // A checkpoint does not write large values again.
-        let data = status.db_size_in_use as f64 - metrics.on_disk.unwrap_or_default();
-        Some((node.name(), free, all, data.max(0.0)))
-    });
-    let mut known = known.peekable();
+    let mut known = cluster
+        .with_metrics()
+        .filter_map(|(node, metrics)| {
+            let (free, all) = metrics.disk.filter(|(_, all)| *all > 0.0)?;
+            Some((node.name(), free, all, metrics.disk_needed.unwrap_or_default()))
+        })
+        .peekable();
     known.peek()?;
-    let findings = known.filter_map(|(name, free, all, data)| {
-        // A new checkpoint is written beside the old one, and the log has files of its own.
-        let needs = data + SPARE_BYTES;
+    let findings = known.filter_map(|(name, free, all, needs)| {
         let severity = if free < needs { Severity::Warning } else { Severity::Notice };
         let problem = format!("{name}'s disk has {} of {} left", size(free as u64), size(all as u64));
         let impact = format!(
-            "it needs {} free for a checkpoint and the log; writes stop when a majority of disks is full",
+            "it needs {} free to catch up after any absence; writes stop when a majority of disks is full",
             size(needs as u64)
         );
         let remedy = "free space there, or move the data directory to a larger disk";
@@ -172,6 +167,7 @@ mod tests {
         assert_eq!(space(&cluster), None);
         let mut reported = |free, all| {
             cluster.metrics.get_mut(&1).unwrap().disk = Some((free, all));
+            cluster.metrics.get_mut(&1).unwrap().disk_needed = Some(0.7e9);
             space(&cluster).unwrap().first().map(|it| (it.severity, it.problem.clone()))
         };
         assert_eq!(reported(20e9, 100e9), None);

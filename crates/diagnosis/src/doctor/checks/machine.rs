@@ -4,6 +4,7 @@ use super::disks::{HALTING_SECONDS, SLOW_SECONDS};
 use crate::doctor::finding::{Finding, Found, Severity};
 use crate::memory::{needed_for, quota_for};
 use crate::size::size;
+use cluster::sizing::DataSize;
 use std::time::Duration;
 
 /// A node writes its log while it serves clients and peers.
@@ -12,8 +13,6 @@ const CPUS: usize = 2;
 const FILES: u64 = 4096;
 /// The log has a current and a preallocated segment, and keeps those that no checkpoint covers.
 const SEGMENTS: u64 = 4;
-/// Two complete checkpoints exist while the next one is written.
-const CHECKPOINTS: u64 = 3;
 
 /// The input of the machine checks. `None` or an empty list means unknown.
 #[derive(Clone, Default, Debug)]
@@ -142,11 +141,18 @@ pub(super) fn space(machine: &MachineFacts) -> Found {
         let remedy = "free some space, or start the node with a smaller --segment-bytes";
         return one(Some(Finding::new(Severity::Critical, problem, impact, remedy)));
     }
-    let wanted = CHECKPOINTS * quota + SEGMENTS * segment;
+    // Large values on a single node need most.
+    let needed = |bytes| DataSize { small: 0, large: bytes }.disk_bytes(2, *segment);
+    let wanted = needed(*quota);
     one((space < wanted).then(|| {
-        let impact = format!("a full quota needs {}", size(wanted));
-        let most = (space - SEGMENTS * segment) / CHECKPOINTS;
-        let remedy = format!("start every member with --quota-backend-bytes {}", round(most));
+        let impact = format!("a full quota needs up to {}", size(wanted));
+        let remedy = match space.checked_sub(needed(0)) {
+            Some(rest) => {
+                let most = rest / (needed(1) - needed(0));
+                format!("start every member with --quota-backend-bytes {}", round(most))
+            }
+            None => "free some space, or start the node with a smaller --segment-bytes".into(),
+        };
         Finding::new(Severity::Notice, problem, impact, remedy)
     }))
 }

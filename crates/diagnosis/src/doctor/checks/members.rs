@@ -130,6 +130,8 @@ pub(super) fn unconnected(cluster: &ClusterFacts) -> Found {
 /// The prefix of the error of a member that awaits a repair.
 const DAMAGED: &str = "this member lost part of its log";
 
+/// The prefix of the errors of a member whose disk is full or too small.
+const NO_SPACE: &str = "the disk of this member";
 /// The prefix of the error of a member whose disk has stalled.
 const STALLED: &str = "the disk has not answered";
 
@@ -179,6 +181,10 @@ pub(super) fn errors(cluster: &ClusterFacts) -> Found {
             } else if error.starts_with(STALLED) {
                 let impact = "it acknowledges no writes, so they depend on the other disks";
                 (impact, format!("{LOOK}{}", if enough { STOP } else { "" }))
+            } else if error.starts_with(NO_SPACE) {
+                let remedy = "free space on its disk, or enlarge it. If all disks are full: delete keys, then \
+                              trimaran compaction and trimaran defrag";
+                ("it acknowledges no writes, so they depend on the other disks", remedy.to_owned())
             } else if node.has_diverged() {
                 let impact = "other members have voted with older data or on empty disks, so the cluster \
                               has lost acknowledged writes; this member may have the only copy";

@@ -541,7 +541,12 @@ fn obstacle_to(
         Some(ChangeError::Behind(node)) if !turn.connectivity.reaches(turn.now, node) => {
             MoveObstacle::Unreachable(node)
         }
-        Some(ChangeError::Behind(node)) if turn.space.is_full(node) => MoveObstacle::DiskFull(node),
+        Some(ChangeError::Behind(node))
+            if turn.space.is_full(node)
+                || turn.space.headroom_of(node).is_some_and(|it| it.has_refused) =>
+        {
+            MoveObstacle::DiskFull(node)
+        }
         Some(ChangeError::Behind(node)) => MoveObstacle::CatchingUp(node),
         Some(ChangeError::Quorum) => MoveObstacle::NoQuorum,
         _ => MoveObstacle::Uncommitted,

@@ -3,18 +3,17 @@
 use super::placement::holders;
 use super::{Planner, PlannerStep, PlannerView};
 use crate::event::Response;
-use crate::job::{PlanScope, Planning, Unplanned};
+use crate::job::{MemberRoom, PlanScope, Planning, Unplanned};
 use crate::replica::Replica;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::limits::VOTERS_MAX;
 use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
 use cluster::place::{Node, Placed};
-use cluster::plan::PlanError;
 use consensus::kind::ProtocolKind;
 use metadata::keyspace::{Keyspace, KeyspaceError, NewKeyspace, Shard};
 use metadata::member::{Member, Presence};
-use metadata::rebuild::{RebuildKind, RebuildPlan};
+use metadata::rebuild::{DataSize, RebuildKind, RebuildPlan};
 use metadata::state::change::Change;
 
 /// A requested keyspace whose shards are not placed yet.
@@ -87,6 +86,11 @@ impl Planner {
         unplaced: Unplaced,
         steps: &mut Vec<PlannerStep>,
     ) {
+        let unheard = unheard_members(view, &unplaced);
+        if !unheard.is_empty() {
+            steps.push(PlannerStep::Monitor(unheard));
+            return self.unplaced.push(unplaced);
+        }
         match Self::planning(view, &unplaced) {
             Ok(Some(planning)) => steps.push(PlannerStep::Plan(planning)),
             Ok(None) => self.unplaced.push(unplaced),
@@ -99,7 +103,7 @@ impl Planner {
     /// The input of the placement job. `None` while required members have yet to start, or while members may still
     /// serve a deleted keyspace of the same name.
     fn planning(view: &PlannerView<'_>, it: &Unplaced) -> Result<Option<Planning>, KeyspaceError> {
-        let Unplaced { id, new: Unplanned { keyspace, rebuild }, until } = it;
+        let Unplaced { id, new: Unplanned { keyspace, rebuild, check }, until } = it;
         let mut new = keyspace.clone();
         let removed = rebuild.as_ref().map_or(&[][..], |it| &it.removed);
         if let Some(old) = view
@@ -161,11 +165,35 @@ impl Planner {
         let there = keyspaces.shards().map(placed).collect();
         let wanted = PlanScope::New {
             id: *id,
-            new: Unplanned { keyspace: new, rebuild: rebuild.clone() },
+            new: Unplanned { keyspace: new, rebuild: rebuild.clone(), check: *check },
             there,
             replicas,
+            room: member_room(view, &nodes, replicas),
         };
         Ok(Some(Planning { nodes, wanted }))
+    }
+}
+
+/// The members whose headroom a rebuild still waits for. A node hears only the members that it monitors.
+fn unheard_members(view: &PlannerView<'_>, unplaced: &Unplaced) -> Vec<NodeId> {
+    if unplaced.new.check.size == DataSize::default() || unplaced.until <= view.now {
+        return Vec::new();
+    }
+    let is_awaited = |it: &&Member| {
+        it.may_hold()
+            && it.presence == Presence::Up
+            && !view.host.reaches(view.now, it.id)
+            && !view.host.connectivity.is_silent(view.now, it.id)
+    };
+    view.metadata.all().filter(is_awaited).map(|it| it.id).collect()
+}
+
+fn member_room(view: &PlannerView<'_>, nodes: &[Node], replicas: usize) -> MemberRoom {
+    let host = view.host;
+    MemberRoom {
+        headrooms: nodes.iter().filter_map(|it| Some((it.id, host.headroom(it.id)?))).collect(),
+        copies: 2,
+        log_bytes: 2 * host.factory.limits.checkpoint_bytes,
     }
 }
 
@@ -174,6 +202,7 @@ impl Planner {
 enum Availability {
     Up,
     Undecided,
+    Full,
     Silent,
     Offline,
     Emptied,
@@ -188,6 +217,7 @@ fn candidates(view: &PlannerView<'_>, rebuild: Option<&RebuildPlan>, replicas: u
         Some(Member { presence: Presence::Offline, .. }) => Availability::Offline,
         // A rebuild pauses writes until all its shards have a quorum. Other keyspaces rather keep their zones.
         Some(it) if it.is_silent && rebuild.is_some() => Availability::Silent,
+        Some(_) if view.host.is_disk_full(node.id) => Availability::Full,
         Some(_) if view.undecided.contains(&node.id) => Availability::Undecided,
         Some(_) => Availability::Up,
     };
@@ -208,16 +238,17 @@ fn candidates(view: &PlannerView<'_>, rebuild: Option<&RebuildPlan>, replicas: u
 pub(crate) fn planned(
     id: RequestId,
     new: Unplanned,
-    placed: Result<Vec<Placed>, PlanError>,
+    placed: Result<Vec<Placed>, KeyspaceError>,
     protocol: ProtocolKind,
 ) -> PlannerStep {
+    let Unplanned { keyspace: new, rebuild, check } = new;
     let placed = match placed {
-        Ok(placed) => placed,
-        Err(why) => {
-            return PlannerStep::Respond(id, Response::KeyspaceUnchanged(KeyspaceError::Plan(why)));
+        Ok(_) if check.is_dry_run => {
+            return PlannerStep::Respond(id, Response::Keyspaces(Vec::new()));
         }
+        Ok(placed) => placed,
+        Err(why) => return PlannerStep::Respond(id, Response::KeyspaceUnchanged(why)),
     };
-    let Unplanned { keyspace: new, rebuild } = new;
     let has_automatic_replicas = new.replicas.is_none();
     let NewKeyspace { name, service, partition, protocol: wanted, .. } = new;
     let protocol = wanted.unwrap_or(protocol);

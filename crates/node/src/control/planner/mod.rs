@@ -23,6 +23,7 @@ use alloc::vec::Vec;
 use base::limits::REPLICAS_USUAL;
 use base::{GroupId, NodeId, RequestId, Time};
 use core::time::Duration;
+use metadata::keyspace::Shard;
 use metadata::state::Metadata;
 use metadata::state::change::Change;
 use model::Version;
@@ -98,6 +99,8 @@ pub(crate) struct Planner {
     quorum_checks: Vec<quorum_check::QuorumCheck>,
     /// Pending requests to remove members.
     removals: Vec<removal::Removal>,
+    /// Since when the disk of some voter has been full.
+    full_since: Option<Time>,
 }
 
 /// The duties of the planner, in their order.
@@ -127,6 +130,7 @@ impl Planner {
             unplaced: Default::default(),
             quorum_checks: Default::default(),
             removals: Default::default(),
+            full_since: None,
         }
     }
 }
@@ -152,6 +156,13 @@ impl PlannerView<'_> {
     /// Whether a member answers, and has its role, a working disk and the room for another replica.
     fn can_take_replica(&self, node: NodeId) -> bool {
         self.is_reachable(node) && self.host.has_room(node) && !self.undecided.contains(&node)
+    }
+
+    /// Whether a shard is moving to a member that has no room for it.
+    fn is_move_blocked_by(&self, shard: &Shard, node: NodeId) -> bool {
+        shard.moving
+            && shard.complete_holders().all(|it| it != node)
+            && (self.host.is_disk_full(node) || self.host.has_refused_copy(node))
     }
 
     fn has_presence(&self, node: NodeId, presence: metadata::member::Presence) -> bool {

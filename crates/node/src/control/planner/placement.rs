@@ -59,7 +59,13 @@ impl Planner {
         }
         let nodes = holders(view.metadata, |presence| presence == Presence::Up);
         let state = (view.metadata.applied(), nodes);
-        let again = self.placement.plan_again.is_some_and(|at| at <= view.now);
+        let is_blocked =
+            |it: &Shard| it.nodes.iter().any(|node| view.is_move_blocked_by(it, *node));
+        // A lack of room changes nothing in the metadata.
+        let again = match self.placement.plan_again {
+            Some(at) => at <= view.now,
+            None => keyspaces.shards().any(is_blocked),
+        };
         if self.placement.planned_for.as_ref() == Some(&state) && !again {
             return;
         }
@@ -91,20 +97,20 @@ impl Planner {
         let explain = |(group, Placed { replicas: mut to, leader }): (GroupId, Placed)| {
             to.sort_unstable();
             let shard = keyspaces.shard(group)?;
-            Some((reason(view.metadata, shard, &to), shard, to, leader))
+            Some((reason(view, shard, &to), shard, to, leader))
         };
         let mut changes: Vec<_> = changes.into_iter().filter_map(explain).collect();
         // A shard that lacks a replica must not wait for those that are only better off elsewhere.
         changes.sort_by_key(|(why, ..)| match why {
             Reason::Dead { .. } | Reason::Missing => 0,
-            Reason::Drained { .. } => 1,
+            Reason::Drained { .. } | Reason::Full { .. } => 1,
             Reason::Zones => 2,
             Reason::Balance => 3,
         });
         for (why, shard, to, leader) in changes {
             let group = shard.group;
             let moves = shard.nodes != to;
-            if moves && move_can_finish(shard, nodes) {
+            if moves && move_can_finish(shard, nodes) && !matches!(why, Reason::Full { .. }) {
                 continue;
             }
             // The plan leaves out the members that are offline, so following it would take their shards away.
@@ -268,7 +274,8 @@ pub(super) fn holders(metadata: &Metadata, counts: impl Fn(Presence) -> bool) ->
 }
 
 /// Why a shard is to be held by these nodes.
-fn reason(metadata: &Metadata, shard: &Shard, nodes: &[NodeId]) -> Reason {
+fn reason(view: &PlannerView<'_>, shard: &Shard, nodes: &[NodeId]) -> Reason {
+    let metadata = view.metadata;
     let leaving = || shard.nodes.iter().copied().filter(|node| !nodes.contains(node));
     let is_dead =
         |node: &NodeId| metadata.member(*node).is_some_and(|it| it.presence == Presence::Dead);
@@ -281,6 +288,8 @@ fn reason(metadata: &Metadata, shard: &Shard, nodes: &[NodeId]) -> Reason {
         Reason::Dead { node }
     } else if let Some(node) = leaving().find(|node| metadata.keyspaces().is_drained(*node)) {
         Reason::Drained { node }
+    } else if let Some(node) = leaving().find(|node| view.is_move_blocked_by(shard, *node)) {
+        Reason::Full { node }
     } else if nodes.len() > shard.nodes.len() {
         Reason::Missing
     } else if spread(nodes) > spread(&shard.nodes) {

@@ -27,9 +27,9 @@ impl<'a> Substitutes<'a> {
         Self { view, load }
     }
 
-    /// Whether the shard has a holder that is dead or drained, or not as many as it should.
+    /// Whether the shard has a holder that is dead, drained or without room for it, or not as many as it should.
     pub(super) fn is_needed(&self, shard: &Shard, replicas: usize) -> bool {
-        shard.nodes.len() != replicas || !shard.nodes.iter().all(|node| self.may_keep(*node))
+        shard.nodes.len() != replicas || !shard.nodes.iter().all(|node| self.may_stay(shard, *node))
     }
 
     /// Whether a planned placement leaves the offline holders their replicas, and adds only nodes that can take one.
@@ -39,13 +39,14 @@ impl<'a> Substitutes<'a> {
         let mut leaving = shard.nodes.iter().filter(|node| !planned.replicas.contains(node));
         let mut arriving = planned.replicas.iter().filter(|node| !shard.nodes.contains(node));
         !leaving.any(|node| is_offline(*node))
+            && !planned.replicas.iter().any(|node| self.view.is_move_blocked_by(shard, *node))
             && arriving.all(|node| self.view.can_take_replica(*node))
     }
 
     /// The shard's placement with as many substitutes as there are.
     pub(super) fn place(&mut self, shard: &Shard, replicas: usize) -> Placed {
         let (mut nodes, mut lost): (Vec<NodeId>, Vec<NodeId>) =
-            shard.nodes.iter().partition(|node| self.may_keep(**node));
+            shard.nodes.iter().partition(|node| self.may_stay(shard, **node));
         while nodes.len() > replicas
             && let Some(surplus) = self.most_crowded(&nodes)
         {
@@ -69,6 +70,10 @@ impl<'a> Substitutes<'a> {
         nodes.extend(lost);
         nodes.sort_unstable();
         Placed { replicas: nodes, leader }
+    }
+
+    fn may_stay(&self, shard: &Shard, node: NodeId) -> bool {
+        self.may_keep(node) && !self.view.is_move_blocked_by(shard, node)
     }
 
     fn may_keep(&self, node: NodeId) -> bool {

@@ -1,7 +1,7 @@
 //! Chooses the voters of the metadata group and of `default`, and moves one vote at a time.
 //!
 //! In this order: a dead voter hands its vote to a standby, a free vote is given away, one that vacates or a surplus one is taken, a
-//! drained voter hands over, and a zone with two voters more than another hands one to it. The next vote moves when
+//! voter that is drained or has a full disk hands over, and a zone with two voters more than another hands one to it. The next vote moves when
 //! both groups have followed ([`crate::control::membership`]).
 
 use super::{Planner, PlannerStep, PlannerView};
@@ -16,6 +16,9 @@ use metadata::state::change::Change;
 
 /// The voter that loses a vote, the standby that gets it, and the reason.
 type VoteMove = (Option<NodeId>, Option<NodeId>, Reason);
+
+/// After so many election timeouts with a full disk, a voter hands its vote to a standby that has the room.
+const FULL_ELECTIONS: u32 = 10;
 
 impl Planner {
     pub(super) fn assign_votes(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
@@ -35,7 +38,12 @@ impl Planner {
         let has_missing_voter = self.has_missing_voter(view);
         let has_surplus = voters.len() > view.metadata.voters_max()
             || self.policy.has_surplus(voters.len(), view.metadata);
-        let selection = VoterSelection { view, log, voters, has_missing_voter, has_surplus };
+        let full = voters.iter().copied().find(|it| view.host.is_disk_full(it.id));
+        self.full_since = full.and(self.full_since.or(Some(view.now)));
+        let patience = view.host.election_timeout() * FULL_ELECTIONS;
+        let full =
+            full.filter(|_| self.full_since.is_some_and(|it| view.now.since(it) >= patience));
+        let selection = VoterSelection { view, log, voters, full, has_missing_voter, has_surplus };
         if let Some((from, to, why)) = selection.next(moving, self.liveness.may_act()) {
             steps.push(PlannerStep::Note(Note::Repair(RepairStep::Vote { from, to, why })));
             let after = view.metadata.roles_changed();
@@ -49,6 +57,8 @@ struct VoterSelection<'a> {
     view: &'a PlannerView<'a>,
     log: &'a ReplicatedLog,
     voters: Vec<&'a Member>,
+    /// A voter whose disk stays full.
+    full: Option<&'a Member>,
     /// Newcomers are kept for the place of a voter that does not answer.
     has_missing_voter: bool,
     /// A dead voter needs no successor.
@@ -83,6 +93,9 @@ impl VoterSelection<'_> {
             return to.or_else(|| self.of_vacating());
         }
         if let Some(next) = self.of_vacating() {
+            return Some(next);
+        }
+        if let Some(next) = self.of_full().filter(|_| may_act) {
             return Some(next);
         }
         // The remaining moves are not urgent, and wait until they cost no fault tolerance.
@@ -123,8 +136,27 @@ impl VoterSelection<'_> {
         is_safe.then_some((Some(from.id), to, Reason::Drained { node: from.id }))
     }
 
-    /// The best standby for a vote: one that can use it at once, in the zone with the fewest voters.
+    /// Takes the vote of a member with a full disk, which acknowledges no writes. The standby must have reported the room for
+    /// `default`, or it would only be full next.
+    fn of_full(&self) -> Option<VoteMove> {
+        let from = self.full?;
+        let host = self.view.host;
+        let needed = host.groups.get(base::GroupId::DEFAULT)?.machine().size().file_bytes(2);
+        let has_room = |it: &Member| host.headroom(it.id).is_some_and(|it| it.disk > needed);
+        let to = self.successor_among(Some(from), has_room)?;
+        Some((Some(from.id), Some(to.id), Reason::Full { node: from.id }))
+    }
+
     fn successor(&self, from: Option<&Member>) -> Option<&Member> {
+        self.successor_among(from, |_| true)
+    }
+
+    /// The best standby for a vote: one that can use it at once, in the zone with the fewest voters.
+    fn successor_among(
+        &self,
+        from: Option<&Member>,
+        is_eligible: impl Fn(&Member) -> bool,
+    ) -> Option<&Member> {
         let PlannerView { host, metadata, .. } = self.view;
         // `from` may have died before the group gave it the vote, which its predecessor then still has.
         let is_leaving = |node: &NodeId| {
@@ -137,11 +169,13 @@ impl VoterSelection<'_> {
                 .map_or(members::Change::Promote(new), |old| members::Change::Replace { old, new });
             let is_kept = from.is_none() && self.has_missing_voter && metadata.is_newcomer(new);
             it.presence == Presence::Up
+                && is_eligible(it)
                 && !is_kept
                 && it.has_started()
                 && !it.is_vacating()
                 && self.view.is_reachable(new)
                 && !host.space.is_full(new)
+                && !host.has_refused_copy(new)
                 && !host.stall.has(host.own.me, new)
                 && (old == Some(new) || self.is_possible(change))
         };

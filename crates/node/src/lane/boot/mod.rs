@@ -122,6 +122,9 @@ pub struct BootOptions {
     /// The log growth since a group's newest checkpoint that triggers the next one, if it also exceeds half the size
     /// of that checkpoint.
     pub checkpoint_bytes: u64,
+    /// The size of the reserve on disk: see [`base::limits::RESERVE_SEGMENTS`]. With 0 the node keeps no account of its disk,
+    /// and learns that it is full only when a write fails.
+    pub reserve_bytes: u64,
     /// Bytes of the log after that checkpoint that stay in memory once all replicas have them.
     pub held_bytes: usize,
     /// See [`base::limits::LARGE_VALUE_BYTES`]. It must be the same on all nodes.
@@ -395,6 +398,7 @@ fn assemble(
         space: SpaceLimits {
             quota: options.quota,
             data_bytes: options.data_bytes_max,
+            reserve_bytes: options.reserve_bytes,
             has_retention: options.keep_history.is_some(),
         },
         limits: Limits {

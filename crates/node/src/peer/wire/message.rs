@@ -12,6 +12,7 @@ use alloc::vec::Vec;
 use base::codec::CodecError;
 use base::{Ballot, ChunkId, Era, GroupId, Incarnation, Index, NodeId};
 use bytes::Bytes;
+use cluster::sizing::Headroom;
 use consensus::entry::Place;
 use consensus::message::ProtocolMessage;
 use consensus::repair::LogReport;
@@ -177,6 +178,8 @@ pub(crate) enum PeerMessage {
     Stamp(Stamp),
     /// The progress of the sender's directory, sent with each heartbeat.
     Progress(Progress),
+    /// The sender's room for background work, sent with each heartbeat.
+    Headroom(Headroom),
     /// Asks for the receiver's log position, while the sender repairs its log.
     PositionQuery {
         /// Identifies the response.

@@ -15,6 +15,7 @@ use base::codec::{CodecError, Reader, Writer};
 use base::limits::{ENTRY_BYTES_MAX, FRAME_BYTES_MAX};
 use base::{Ballot, ChunkId, Era, GroupId, Incarnation, Index, NodeId, Time};
 use bytes::Bytes;
+use cluster::sizing::Headroom;
 use consensus::entry::Place;
 use consensus::message::ProtocolMessage;
 use consensus::repair::LogReport;
@@ -68,6 +69,7 @@ const KIND_SUCCESSOR: u8 = 46;
 const KIND_VALUE_REQUEST: u8 = 47;
 const KIND_VALUE_RESPONSE: u8 = 48;
 const KIND_PROGRESS: u8 = 49;
+const KIND_HEADROOM: u8 = 50;
 
 /// In nanoseconds.
 const MICROSECOND: u64 = 1000;
@@ -177,6 +179,7 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
         PeerMessage::Acknowledged(acknowledged) => put_acknowledged(frame, acknowledged),
         PeerMessage::RolledBack { ballot } => put_rolled_back(frame, *ballot),
         PeerMessage::Progress(progress) => put_progress(frame, progress),
+        PeerMessage::Headroom(headroom) => put_headroom(frame, headroom),
         PeerMessage::Timeline(timeline) => put_timeline(frame, timeline),
         PeerMessage::MemberAddress { node, urls } => {
             frame.put_u64(node.0);
@@ -377,6 +380,17 @@ fn put_progress(frame: &mut Vec<u8>, progress: &crate::event::Progress) -> u8 {
     KIND_PROGRESS
 }
 
+fn put_headroom(frame: &mut Vec<u8>, headroom: &Headroom) -> u8 {
+    frame.put_varint(headroom.disk);
+    frame.put_varint(headroom.memory);
+    frame.put_u8(headroom.has_refused.into());
+    KIND_HEADROOM
+}
+
+fn take_headroom(body: &mut Reader) -> Result<Headroom, CodecError> {
+    Ok(Headroom { disk: body.varint()?, memory: body.varint()?, has_refused: body.u8()? != 0 })
+}
+
 fn put_rolled_back(frame: &mut Vec<u8>, ballot: Ballot) -> u8 {
     put_ballot(frame, ballot);
     KIND_ROLLED_BACK
@@ -527,6 +541,7 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
         KIND_ACKNOWLEDGED => PeerMessage::Acknowledged(take_acknowledged(body)?),
         KIND_ROLLED_BACK => PeerMessage::RolledBack { ballot: take_ballot(body)? },
         KIND_PROGRESS => PeerMessage::Progress(model::codec::Codec::take(body)?),
+        KIND_HEADROOM => PeerMessage::Headroom(take_headroom(body)?),
         KIND_TIMELINE => PeerMessage::Timeline(Timeline::decode(body)?),
         KIND_MEMBER_ADDRESS => {
             PeerMessage::MemberAddress { node: NodeId(body.u64()?), urls: take_strings(body)? }

@@ -75,6 +75,7 @@ pub(crate) fn options(name: &str, seed: u64) -> BootOptions {
         checkpoint_bytes: 1 << 15,
         large_value_bytes: base::limits::LARGE_VALUE_BYTES,
         cache_bytes: base::limits::CACHE_BYTES,
+        reserve_bytes: 0,
         held_bytes: base::limits::HELD_BYTES,
         sweep_per_turn: base::limits::SWEEP_PER_TURN,
         work_per_turn: base::limits::WORK_PER_TURN,

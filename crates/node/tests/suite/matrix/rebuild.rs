@@ -70,7 +70,7 @@ fn try_begin(site: &mut Site, keyspace: Keyspace, plan: RebuildPlan) -> Result<I
         _ => 3,
     };
     let new = NewKeyspace { shards, protocol, ..keyspace.definition().unwrap() };
-    change(site, KeyspaceChange::BeginRebuild(new, plan.into()))?;
+    change(site, KeyspaceChange::BeginRebuild(new, plan.into(), Default::default()))?;
     Ok(metadata(&site.cluster).rebuild().unwrap().id)
 }
 
@@ -269,6 +269,7 @@ fn new_shards_avoid_a_member_on_an_empty_disk() {
     let begin = KeyspaceChange::BeginRebuild(
         keyspace.definition().unwrap(),
         restore_plan(site, keyspace).into(),
+        Default::default(),
     );
     site.cluster.answer(at, plain(Body::ChangeKeyspaces(begin)));
     let created = NewKeyspace { name: "created".into(), ..keyspace.definition().unwrap() };
@@ -382,6 +383,7 @@ fn new_shards_refuse_what_was_authorized_before_the_last_revocation() {
     let rebuild = KeyspaceChange::BeginRebuild(
         keyspace.definition().unwrap(),
         plan(site, keyspace, RebuildKind::Reshape).into(),
+        Default::default(),
     );
     assert!(matches!(as_root(site, plain(Body::ChangeKeyspaces(rebuild))), Response::Keyspaces(_)));
     site.cluster.run(|it| metadata(it).rebuild().is_some_and(|it| it.stage == RebuildStage::Done));

@@ -493,7 +493,10 @@ fn describe_keyspace_change(change: &KeyspaceChange) -> String {
             let id = format_keyspace(KeyspaceId::named(&new.name));
             format!("CreateKeyspace {id} {}", truncate(new.name.as_bytes()))
         }
-        KeyspaceChange::BeginRebuild(new, plan) => {
+        KeyspaceChange::BeginRebuild(new, _, check) if check.is_dry_run => {
+            format!("CheckRebuild {}", truncate(new.name.as_bytes()))
+        }
+        KeyspaceChange::BeginRebuild(new, plan, _) => {
             let removed: Vec<String> =
                 plan.removed.iter().map(|node| format!(" RemoveMember {:x}", node.0)).collect();
             format!(

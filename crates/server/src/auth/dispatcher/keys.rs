@@ -4,7 +4,6 @@ use super::{Dispatcher, NodeKeys};
 use crate::auth::call::Call;
 use crate::config::ServerConfig;
 use crate::lane::item::InboxItem;
-use crate::os::process::disk_usage;
 use agent_runtime::Store;
 use api::etcd::error::{Code, Status};
 use encryption::MasterKeys;
@@ -33,8 +32,7 @@ fn to_wire(status: &EncryptionStatus) -> EncryptionState {
 impl Dispatcher {
     /// Lets it rotate the node's keys, if there are any.
     pub(crate) fn with_keys(mut self, config: &ServerConfig, agent_files: Store) -> Self {
-        let data_dir = config.data_dir.clone();
-        let keys = |source| NodeKeys { source, data_dir, agent_files, turn: Arc::default() }.into();
+        let keys = |source| NodeKeys { source, agent_files, turn: Arc::default() }.into();
         self.keys = config.key_source.clone().map(keys);
         self
     }
@@ -87,9 +85,7 @@ impl Dispatcher {
                 )));
             }
             keys.agent_files.seal_under(&master).map_err(refusal)?;
-            let free_bytes =
-                Some(disk_usage(&keys.data_dir)).filter(|it| it.size > 0).map(|it| it.free);
-            Ok(Rotation { master: master.current, renews_data_key, free_bytes })
+            Ok(Rotation { master: master.current, renews_data_key })
         };
         let rotation = spawn_blocking(prepare).await.map_err(refusal)??;
         let mut status = self.node_view.encryption.subscribe();

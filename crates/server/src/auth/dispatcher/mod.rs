@@ -68,7 +68,6 @@ pub(crate) struct Dispatcher {
 #[derive(Debug)]
 struct NodeKeys {
     source: KeySource,
-    data_dir: std::path::PathBuf,
     agent_files: Store,
     /// Held during a rotation.
     turn: Arc<tokio::sync::Mutex<()>>,

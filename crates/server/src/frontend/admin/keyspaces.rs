@@ -210,6 +210,7 @@ fn held_to_wire(held: ShardStatus) -> wire::Held {
         read_only,
         quota: held.quota,
         stored: held.stored,
+        live: Some(wire::DataSize { small: held.live.small, large: held.live.large }),
         out_of_memory: held.out_of_memory.map_or(0, |node| node.0),
         has_acls: held.protection.is_some_and(|it| it.has_acls),
         anonymous_reads: held.protection.is_some_and(|it| it.anonymous.read),

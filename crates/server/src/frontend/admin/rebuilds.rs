@@ -8,7 +8,7 @@ use crate::auth::status::keyspace_status;
 use api::etcd::error::Status;
 use base::Index;
 use metadata::keyspace::KeyspaceChange;
-use metadata::rebuild::{CancelReason, RebuildUpdate};
+use metadata::rebuild::{CancelReason, DataSize, RebuildUpdate, SpaceCheck};
 use model::transfer::Fingerprint;
 use node::event::{Body, Response};
 use node::request::export::Upload;
@@ -19,9 +19,28 @@ pub(crate) async fn begin_rebuild(
     call: &Call,
     request: wire::BeginRebuildRequest,
 ) -> KeyspacesResult {
+    apply(dispatcher, call, rebuild_change(request, false)?).await
+}
+
+pub(crate) async fn check_rebuild(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::CheckRebuildRequest,
+) -> KeyspacesResult {
+    let wire::CheckRebuildRequest { keyspace, plan, size } = request;
+    let request = wire::BeginRebuildRequest { keyspace, plan, size };
+    apply(dispatcher, call, rebuild_change(request, true)?).await
+}
+
+fn rebuild_change(
+    request: wire::BeginRebuildRequest,
+    is_dry_run: bool,
+) -> Result<KeyspaceChange, Status> {
     let new = new_keyspace(request.keyspace.unwrap_or_default())?;
     let plan = plan_from_wire(request.plan.unwrap_or_default())?;
-    apply(dispatcher, call, KeyspaceChange::BeginRebuild(new, Box::new(plan))).await
+    let wire::DataSize { small, large } = request.size.unwrap_or_default();
+    let check = SpaceCheck { size: DataSize { small, large }, is_dry_run };
+    Ok(KeyspaceChange::BeginRebuild(new, Box::new(plan), check))
 }
 
 pub(crate) async fn upload(

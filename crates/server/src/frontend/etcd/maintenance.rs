@@ -202,6 +202,7 @@ fn to_api(status: &event::Status) -> NodeStatus {
         bytes_quota: status.quota.unwrap_or(0),
         alarms: status.state.alarms_with_disks(&status.full_disks),
         disk_full: status.disk_full,
+        disk_missing: status.disk_missing,
         disk_stalled: status.disk_stalled,
         lacks_value: status.queues.values.stuck_shards > 0,
         has_unreadable_values: status.queues.values.unreadable > 0,

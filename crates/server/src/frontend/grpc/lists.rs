@@ -33,7 +33,9 @@ pub(crate) fn check(path: &str, message: &[u8]) -> Result<(), Status> {
         "/etcdserverpb.Cluster/MemberAdd" => Layout::Strings(1),
         "/etcdserverpb.Cluster/MemberUpdate" => Layout::Strings(2),
         "/trimaranpb.Keyspaces/Place" => Layout::Numbers(2),
-        "/trimaranpb.Keyspaces/BeginRebuild" => Layout::Rebuild,
+        "/trimaranpb.Keyspaces/BeginRebuild" | "/trimaranpb.Keyspaces/CheckRebuild" => {
+            Layout::Rebuild
+        }
         _ => return Ok(()),
     };
     if count(message, layout, DEPTH_MAX).ok_or_else(malformed)? <= LIST_ENTRIES_MAX {

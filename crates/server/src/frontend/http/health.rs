@@ -92,10 +92,7 @@ impl HealthCheck {
                 false => Ok(()),
             },
             Self::Voting => check_vote(&probe.keyspace_status().await?),
-            Self::DiskSpace => match probe.status().await?.full_disks.len() {
-                0 => Ok(()),
-                full => Err(format!("the disks of {full} members are full: writes are refused")),
-            },
+            Self::DiskSpace => check_disk_space(&probe.status().await?),
             Self::DiskStall => check_disk_stall(&probe.status().await?),
             // Do not read a key: after a restart, a read waits until the state has caught up with earlier responses,
             // which may need a leader. A kubelet would kill the process meanwhile.
@@ -216,6 +213,17 @@ async fn check_corruption(probe: &Probe) -> Result<(), String> {
     match probe.keyspace_status().await?.alarm == Some(AlarmKind::Corrupt) {
         true => Err(format!("alarm activated: {}", word(AlarmKind::Corrupt))),
         false => Ok(()),
+    }
+}
+
+/// Checks that enough disks have space for a write, and that this member's has the room to catch up.
+fn check_disk_space(status: &Status) -> Result<(), String> {
+    if status.disk_missing > 0 {
+        return Err(format!("the disk lacks {} bytes to catch up", status.disk_missing));
+    }
+    match status.full_disks.len() {
+        0 => Ok(()),
+        full => Err(format!("the disks of {full} members are full: writes are refused")),
     }
 }
 

@@ -124,6 +124,7 @@ routes! {
     }
     rebuilds = "trimaranpb.Keyspaces" {
         BeginRebuild => unary begin_rebuild,
+        CheckRebuild => unary check_rebuild,
         Upload => unary upload,
         EndUpload => unary end_upload,
         CancelRebuild => unary cancel_rebuild,

@@ -243,7 +243,11 @@ impl RebuildOperator {
                         ..plan
                     };
                 }
-                change(KeyspaceChange::BeginRebuild(self.shape(name, world), plan.into()))
+                change(KeyspaceChange::BeginRebuild(
+                    self.shape(name, world),
+                    plan.into(),
+                    Default::default(),
+                ))
             }
         }
     }

@@ -1,0 +1,61 @@
+//! How much disk a node needs for its data. The sizing guide, `doctor`, the planner and the tests use this one rule.
+
+/// The log, the reserve and the room for the next checkpoint together take so many segments: 1 GiB by default.
+pub const FIXED_SEGMENTS: u64 = 16;
+
+/// Bytes of data, by where a node keeps them.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct DataSize {
+    /// Keys and small values. They are in memory, and in each checkpoint.
+    pub small: u64,
+    /// Large values. They are only on disk, and the checkpoints share them.
+    pub large: u64,
+}
+
+/// What a node can spare for background work, beside the share of its clients.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Headroom {
+    /// Bytes of disk.
+    pub disk: u64,
+    /// Bytes of memory; `u64::MAX` without a limit.
+    pub memory: u64,
+    /// Whether it has lately refused the copy of a shard, which still would not fit.
+    pub has_refused: bool,
+}
+
+impl DataSize {
+    /// One of `parts` equal parts, rounded up.
+    #[must_use]
+    pub fn divided(self, parts: usize) -> Self {
+        let parts = parts.max(1) as u64;
+        Self { small: self.small.div_ceil(parts), large: self.large.div_ceil(parts) }
+    }
+
+    /// Bytes of the files when this data was just written: two checkpoints, and `copies` of each large value.
+    #[must_use]
+    pub const fn file_bytes(self, copies: u64) -> u64 {
+        self.small.saturating_mul(2).saturating_add(self.large.saturating_mul(copies))
+    }
+
+    /// Bytes of disk with which a node can always catch up. Beside its own files it then has room for their garbage, and for a
+    /// third checkpoint or the whole copy of another node.
+    #[must_use]
+    pub const fn disk_bytes(self, copies: u64, segment_bytes: u64) -> u64 {
+        let beside = self.small.saturating_add(self.large.saturating_mul(3));
+        self.file_bytes(copies)
+            .saturating_add(beside)
+            .saturating_add(FIXED_SEGMENTS * segment_bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rule_is_that_of_the_sizing_guide() {
+        let size = DataSize { small: 1 << 30, large: 10 << 30 };
+        assert_eq!(size.disk_bytes(1, 64 << 20) >> 30, 3 + 4 * 10 + 1);
+        assert_eq!(size.disk_bytes(2, 64 << 20) >> 30, 3 + 5 * 10 + 1);
+    }
+}

@@ -1,0 +1,317 @@
+//! The account of a node's disk: who may use the free space that the file system reports
+//! (docs/decisions/0093-space.md).
+//!
+//! Freeing space needs space: a deletion goes into the log, and only a checkpoint removes the files. So the uses are ranked,
+//! and each stops short of what the next one needs:
+//!
+//! ```text
+//!   files | headroom            | clients' share | next checkpoints | reserve
+//!           copies and rebuilds   new writes       what the log has   deleting and compacting
+//! ```
+//!
+//! The reserve is a file, because other programs would take space that is only counted. It is removed while work that frees
+//! space needs it, and created again afterwards.
+
+use alloc::collections::BTreeMap;
+use base::{GroupId, Time};
+use core::time::Duration;
+use journal::disk::{DiskOp, DiskUsage};
+use journal::names::RESERVE_FILE;
+
+/// The reserve takes at most one part in so many of the file system.
+const RESERVE_PARTS: u64 = 8;
+
+/// With more headroom than so many reserves, the disk is measured once per election timeout instead of at each tick.
+const AMPLE_RESERVES: u64 = 16;
+
+/// Election timeouts until a copy that did not fit is tried again without more headroom. The shard may have shrunk.
+const RETRY_TIMEOUTS: u32 = 10;
+
+/// Election timeouts for which a node takes no shards after one did not fit, unless it gets the room. Otherwise the planner
+/// would send the same shard again at once.
+const REFUSAL_TIMEOUTS: u32 = 3_600;
+
+/// The bytes that a node has yet to write.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct PendingWrites {
+    /// What its next checkpoints add, because only the log has it so far.
+    pub(crate) checkpoints: u64,
+    /// What its running fetches lack.
+    pub(crate) fetches: u64,
+    /// What its files may grow by at worst, without more data: the sizing guide's rule, less what they take now.
+    pub(crate) worst_case: u64,
+}
+
+/// The copy of a shard that did not fit.
+#[derive(Clone, Copy, Debug)]
+struct RefusedCopy {
+    bytes: u64,
+    at: Time,
+    /// The local replica has fallen behind, and is not one that the shard is moving to.
+    is_needed: bool,
+}
+
+/// The account of one disk. It refuses nothing until the disk is measured, and a file system may not report its size.
+#[derive(Debug)]
+pub(crate) struct DiskAccount {
+    /// The size of the reserve on a large disk. With 0 the disk is never measured.
+    reserve_max: u64,
+    election_timeout: Duration,
+    usage: Option<DiskUsage>,
+    pending: PendingWrites,
+    is_full: bool,
+    refused: BTreeMap<GroupId, RefusedCopy>,
+    /// When the disk is measured next; `None` while that job runs.
+    measure_at: Option<Time>,
+    /// Work that frees space has failed for lack of it.
+    needs_reserve: bool,
+    /// The reserve is not created again before this time.
+    refill_at: Time,
+}
+
+impl DiskAccount {
+    pub(crate) fn new(reserve_max: u64, election_timeout: Duration) -> Self {
+        Self {
+            reserve_max,
+            election_timeout,
+            usage: None,
+            pending: PendingWrites::default(),
+            is_full: false,
+            refused: BTreeMap::new(),
+            measure_at: (reserve_max > 0).then_some(Time::ZERO),
+            needs_reserve: false,
+            refill_at: Time::ZERO,
+        }
+    }
+
+    /// The last measurement.
+    pub(crate) const fn usage(&self) -> Option<DiskUsage> {
+        self.usage
+    }
+
+    /// Whether the clients' share is used up.
+    pub(crate) const fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    /// The size that the reserve should have. The other shares are measured in it.
+    fn reserve_bytes(&self) -> u64 {
+        self.usage.map_or(0, |it| self.reserve_max.min(it.size / RESERVE_PARTS))
+    }
+
+    /// What stays free for small files, such as manifests.
+    pub(crate) fn slack_bytes(&self) -> u64 {
+        self.reserve_bytes() / 8
+    }
+
+    /// The free space if the reserve were removed.
+    fn free_with_reserve(&self) -> u64 {
+        self.usage.map_or(0, |it| it.free.saturating_add(it.reserve))
+    }
+
+    /// The free space that clients may fill.
+    fn client_bytes(&self) -> u64 {
+        // The estimate is far too high for a large shard with a few busy keys, which must not make the disk full.
+        let checkpoints = self.pending.checkpoints.min(2 * self.reserve_bytes());
+        self.free_with_reserve()
+            .saturating_sub(self.reserve_bytes() + checkpoints + self.slack_bytes())
+    }
+
+    /// The free space that background work may fill; `None` if the disk is not measured.
+    pub(crate) fn headroom(&self) -> Option<u64> {
+        self.usage?;
+        let share =
+            base::mutant!(BackgroundUsesClientsShare, self.reserve_bytes(), return Some(u64::MAX));
+        let PendingWrites { checkpoints, fetches, .. } = self.pending;
+        let kept = self.reserve_bytes() + checkpoints + share + fetches;
+        Some(if self.is_full { 0 } else { self.free_with_reserve().saturating_sub(kept) })
+    }
+
+    /// The free space with which this node can always catch up.
+    pub(crate) fn needed_bytes(&self) -> u64 {
+        self.pending.worst_case.saturating_sub(self.usage.map_or(0, |it| it.reserve))
+    }
+
+    pub(crate) fn is_measurement_due(&self, now: Time) -> bool {
+        self.measure_at.is_some_and(|due| due <= now)
+    }
+
+    /// Begins a measurement, and returns the change of the reserve that comes before it. `is_idle` says that no work is
+    /// under way for which the reserve may have been removed.
+    pub(crate) fn begin_measurement(&mut self, now: Time, is_idle: bool) -> Option<DiskOp> {
+        self.measure_at = None;
+        let usage = self.usage?;
+        if core::mem::take(&mut self.needs_reserve) && usage.reserve > 0 {
+            base::sometimes!(ReserveReleased);
+            self.refill_at = now + self.election_timeout;
+            return Some(DiskOp::remove(RESERVE_FILE));
+        }
+        // A part of the reserve is better than none. The new file is complete before it replaces a smaller one.
+        let size = self.reserve_bytes().min(usage.free.saturating_sub(self.slack_bytes() / 2));
+        let is_larger = size > usage.reserve + self.slack_bytes();
+        let is_spare = is_idle || self.client_bytes() > self.reserve_bytes() / 2;
+        if !is_larger || !is_spare || now < self.refill_at {
+            return None;
+        }
+        self.refill_at = now + self.election_timeout;
+        Some(DiskOp::Create { file: RESERVE_FILE.into(), size, prewritten: false })
+    }
+
+    /// Takes a measurement. Returns whether the reserve was removed since the last one, so that failed work may succeed.
+    pub(crate) fn on_measured(
+        &mut self,
+        now: Time,
+        usage: Option<DiskUsage>,
+        pending: PendingWrites,
+    ) -> bool {
+        let had_reserve = self.usage.is_some_and(|it| it.reserve > 0);
+        self.usage = usage;
+        self.pending = pending;
+        let Some(usage) = usage else {
+            self.is_full = false;
+            self.measure_at = Some(now + self.election_timeout);
+            return false;
+        };
+        // A quota can refuse space that is reported as free. The reserve shows that some can be had.
+        let has_seen_space = usage.reserve > 0 && self.client_bytes() > self.reserve_bytes() / 2;
+        let stays_full = self.is_full && base::mutant!(FullEndsUnseen, !has_seen_space, false);
+        self.is_full = stays_full || !self.is_full && self.client_bytes() == 0;
+
+        let headroom = self.headroom().unwrap_or_default();
+        let memory = self.election_timeout * REFUSAL_TIMEOUTS;
+        self.refused.retain(|_, it| it.bytes > headroom && now.since(it.at) < memory);
+        let is_ample = headroom > AMPLE_RESERVES * self.reserve_bytes() && usage.reserve > 0;
+        let pause = self.election_timeout / if is_ample { 1 } else { 10 };
+        self.measure_at = Some(now + pause);
+        had_reserve && usage.reserve == 0
+    }
+
+    /// A write has failed for lack of space. If it `frees_space`, it gets the reserve.
+    pub(crate) fn on_no_space(&mut self, frees_space: bool) {
+        self.is_full = self.usage.is_some();
+        self.needs_reserve |= base::mutant!(ReserveNeverReleased, frees_space, false);
+    }
+
+    /// Whether the log may have another file of this size. One that `is_last_resort`, because soon not even a deletion could be
+    /// written, may take a part of the reserve. The rest is for the checkpoint that follows the deletion.
+    pub(crate) fn admits_segment(&self, bytes: u64, is_last_resort: bool) -> bool {
+        let fits_in_reserve = bytes + 2 * self.slack_bytes() <= self.free_with_reserve();
+        self.usage.is_none() || bytes <= self.client_bytes() || is_last_resort && fits_in_reserve
+    }
+
+    /// Reserves the space for a fetched checkpoint, of which `bytes` are missing. It replaces files of `replaced` bytes, but
+    /// only once it is complete.
+    pub(crate) fn reserve_copy(&mut self, group: GroupId, bytes: u64, replaced: u64) -> bool {
+        // Only such a copy frees a full disk whose log has missed the deletions.
+        let frees_space = bytes <= replaced / 2
+            && bytes + self.pending.fetches + self.slack_bytes() <= self.free_with_reserve();
+        let is_small = bytes <= self.slack_bytes();
+        let fits = self.headroom().is_none_or(|it| bytes <= it) || frees_space || is_small;
+        if fits {
+            self.pending.fetches += bytes;
+            self.refused.remove(&group);
+        }
+        fits
+    }
+
+    /// Records that a copy does not fit, and returns whether that is news.
+    pub(crate) fn on_refused(
+        &mut self,
+        now: Time,
+        group: GroupId,
+        bytes: u64,
+        is_needed: bool,
+    ) -> bool {
+        base::sometimes!(CopyRefused);
+        self.refused.insert(group, RefusedCopy { bytes, at: now, is_needed }).is_none()
+    }
+
+    /// Whether it is worth asking for the list of a checkpoint's chunks.
+    pub(crate) fn may_fetch(&self, now: Time, group: GroupId) -> bool {
+        let pause = self.election_timeout * RETRY_TIMEOUTS;
+        self.refused.get(&group).is_none_or(|it| now.since(it.at) >= pause)
+    }
+
+    pub(crate) fn has_refused(&self) -> bool {
+        !self.refused.is_empty()
+    }
+
+    /// The bytes that are missing for a local replica to catch up. A replica that still needs its copy is offered it again and
+    /// again, so an old refusal does not count.
+    pub(crate) fn missing_bytes(&self, now: Time) -> u64 {
+        let recent = self.election_timeout * RETRY_TIMEOUTS * 3;
+        let waiting = self.refused.values().filter(|it| it.is_needed && now.since(it.at) < recent);
+        let bytes: u64 = waiting.map(|it| it.bytes).sum();
+        bytes.saturating_sub(self.headroom().unwrap_or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RESERVE: u64 = 800;
+    const SECOND: Duration = Duration::from_secs(1);
+    const GROUP: GroupId = GroupId::DEFAULT;
+
+    fn measure(account: &mut DiskAccount, free: u64, reserve: u64) -> bool {
+        let usage = DiskUsage { size: 100_000, free, reserve };
+        account.on_measured(Time::ZERO, Some(usage), PendingWrites::default())
+    }
+
+    fn measured(free: u64, reserve: u64) -> DiskAccount {
+        let mut account = DiskAccount::new(RESERVE, SECOND);
+        measure(&mut account, free, reserve);
+        account
+    }
+
+    #[test]
+    fn a_disk_is_full_until_space_is_seen_beside_the_reserve() {
+        let mut account = measured(0, RESERVE);
+        assert!(account.is_full());
+        measure(&mut account, RESERVE, 0);
+        assert!(account.is_full(), "the removed reserve is no free space");
+        measure(&mut account, 200, RESERVE);
+        assert!(account.is_full(), "the next writes would fill it again");
+        measure(&mut account, 5_000, 0);
+        assert!(account.is_full(), "a quota may refuse that space");
+        measure(&mut account, 5_000, RESERVE);
+        assert!(!account.is_full());
+    }
+
+    #[test]
+    fn only_work_that_frees_space_gets_the_reserve_and_it_returns_afterwards() {
+        let mut account = measured(0, RESERVE);
+        account.on_no_space(false);
+        assert_eq!(account.begin_measurement(Time::ZERO, true), None);
+        account.on_no_space(true);
+        assert_eq!(account.begin_measurement(Time::ZERO, true), Some(DiskOp::remove(RESERVE_FILE)));
+        assert!(measure(&mut account, 500, 0));
+        let later = Time::ZERO + SECOND;
+        assert_eq!(account.begin_measurement(later, false), None);
+        let part = DiskOp::Create { file: RESERVE_FILE.into(), size: 450, prewritten: false };
+        assert_eq!(account.begin_measurement(later, true), Some(part));
+    }
+
+    #[test]
+    fn copies_share_the_headroom_and_leave_the_clients_their_share() {
+        let mut account = measured(3_800, RESERVE);
+        assert_eq!(account.headroom(), Some(3_000));
+        assert!(account.reserve_copy(GROUP, 2_000, 0));
+        assert!(!account.reserve_copy(GroupId(2), 2_000, 2_000));
+        assert!(account.on_refused(Time::ZERO, GroupId(2), 2_000, true));
+        assert_eq!(account.missing_bytes(Time::ZERO), 1_000);
+        assert!(!account.may_fetch(Time::ZERO, GroupId(2)) && account.may_fetch(Time::ZERO, GROUP));
+        measure(&mut account, 3_800, RESERVE);
+        assert!(account.may_fetch(Time::ZERO, GroupId(2)) && !account.has_refused());
+    }
+
+    #[test]
+    fn a_full_disk_takes_a_copy_that_frees_space_and_one_last_segment() {
+        let mut account = measured(0, RESERVE);
+        assert!(!account.admits_segment(400, false) && account.admits_segment(400, true));
+        assert!(!measured(400, 0).admits_segment(400, true), "the rest is for a checkpoint");
+        assert!(!account.reserve_copy(GROUP, 500, 600));
+        assert!(account.reserve_copy(GROUP, 500, 50_000));
+    }
+}

@@ -1,5 +1,5 @@
 //! Workloads that decide which faults happen and when: at random, or as a scenario or a recorded script says. The
-//! scripts `impatient` and `startup` cause their own. Uses `workload` and the folders below it.
+//! scripts `impatient`, `space` and `startup` cause their own. Uses `workload` and the folders below it.
 
 mod figure8;
 pub(crate) mod impatient;
@@ -7,4 +7,5 @@ pub(crate) mod playback;
 pub(crate) mod random;
 pub mod scenario;
 pub(crate) mod scenario_runner;
+pub(crate) mod space;
 pub(crate) mod startup;

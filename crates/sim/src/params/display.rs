@@ -92,6 +92,9 @@ impl fmt::Display for Params {
         if let Some(startup) = &self.startup {
             return startup.fmt(f);
         }
+        if let Some(space) = &self.space {
+            return space.fmt(f);
+        }
         self.load.fmt(f)?;
         let FaultParams { corruption, double_corruption, log_corruption, losses, operator, .. } =
             self.faults;

@@ -5,6 +5,7 @@ mod far;
 mod impatient;
 pub(crate) mod network;
 pub(crate) mod quorums;
+mod space;
 mod startup;
 mod theme;
 
@@ -15,6 +16,7 @@ use core::time::Duration;
 pub use impatient::ImpatientParams;
 pub use network::{Network, ProgressDeadlines, TcpParams};
 use node::lane::boot::RepairPolicy;
+pub use space::SpaceParams;
 pub use startup::{Dialect, StartupParams};
 
 /// Selects the random stream that decides on pipelining. It was chosen so that the seeds that were stored or
@@ -64,6 +66,8 @@ pub enum Theme {
     Impatient,
     /// Nodes begin on empty disks and find each other by address. They are emptied, moved and copied.
     Startup,
+    /// Disks are finite. They fill, and only the printed remedy frees them.
+    Space,
 }
 
 impl Theme {
@@ -87,6 +91,7 @@ impl Theme {
         Self::Installs,
         Self::Impatient,
         Self::Startup,
+        Self::Space,
     ];
 
     /// Its display name.
@@ -111,6 +116,7 @@ impl Theme {
             Self::Installs => "installs",
             Self::Impatient => "impatient",
             Self::Startup => "startup",
+            Self::Space => "space",
         }
     }
 }
@@ -191,6 +197,8 @@ pub struct Params {
     pub impatient: Option<ImpatientParams>,
     /// Set if the script of the theme `startup` does, which also carries the frames.
     pub startup: Option<StartupParams>,
+    /// Set if the script of the theme `space` does.
+    pub space: Option<SpaceParams>,
 }
 
 /// What a network does to frames.
@@ -373,6 +381,7 @@ impl Params {
             faults: FaultParams::new(prng, election),
             impatient: None,
             startup: None,
+            space: None,
         };
         params.faults.moment = (params.net.delay_max + params.disk.max) * 6;
         params.shape(prng);
@@ -428,7 +437,7 @@ impl Params {
 
     /// Whether a script takes the place of all workloads and faults.
     pub(crate) const fn is_scripted(&self) -> bool {
-        self.impatient.is_some() || self.startup.is_some()
+        self.impatient.is_some() || self.startup.is_some() || self.space.is_some()
     }
 
     /// Whether members are replaced.
@@ -461,6 +470,7 @@ impl Params {
         self.churn = 0;
         self.impatient = None;
         self.startup = None;
+        self.space = None;
         self.load.large = 0;
         self.load.compactions = 0;
         self.faults = FaultParams { election: self.election, ..FaultParams::none() };

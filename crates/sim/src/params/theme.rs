@@ -1,7 +1,7 @@
 //! Adapts the drawn parameters to a theme.
 
 use super::impatient::{self, ImpatientParams};
-use super::{Dialect, Params, StartupParams, TcpParams, Theme, ms, one_of, some};
+use super::{Dialect, Params, SpaceParams, StartupParams, TcpParams, Theme, ms, one_of, some};
 use base::prng::Prng;
 use core::time::Duration;
 use node::lane::boot::RepairPolicy;
@@ -31,6 +31,7 @@ impl Params {
             Theme::Rebuilds => return self.prepare_for_rebuilds(prng),
             Theme::Impatient => return self.draw_impatient(prng),
             Theme::Startup => return self.draw_startup(prng),
+            Theme::Space => return self.draw_space(prng),
             Theme::Installs => self.stress_installs(prng),
             Theme::Checkpoints => {
                 self.stress_checkpoints(prng);
@@ -306,6 +307,29 @@ impl Params {
             has_shards: prng.chance(1, 4),
             is_idle: prng.chance(1, 3),
             procedures: prng.between(4, 7),
+        });
+    }
+
+    /// No random faults, and everything about a thousand times smaller than by default.
+    fn draw_space(&mut self, prng: &mut Prng) {
+        self.heartbeat = ms(200);
+        self.election = ms(1_000);
+        self.request_timeout = ms(3_000);
+        self.quiet();
+        self.faults.notice = one_of(prng, &[0, 10_000]);
+        self.nodes = one_of(prng, &[1, 3, 3, 3, 4, 5]);
+        // The fourth node is a standby.
+        self.repair.voters = (self.nodes == 4).then_some(3);
+        self.segment_bytes = 64 << 10;
+        self.checkpoint_bytes = 64 << 10;
+        self.sweep_per_turn = base::limits::SWEEP_PER_TURN;
+        // The data must be large beside the fixed part of the guide's rule.
+        let value_bytes = one_of(prng, &[1_000, 4_000, 8_000]);
+        self.space = Some(SpaceParams {
+            disk_percent: one_of(prng, &[100, 100, 70, 50, 35]),
+            keys: prng.between(300_000, 600_000) / value_bytes as u64,
+            value_bytes,
+            episodes: prng.between(1, 3),
         });
     }
 

@@ -7,7 +7,7 @@ mod workloads;
 
 use crate::check::live::{self, RecoveryTimes};
 use crate::faults::scenario::Scenario;
-use crate::faults::{impatient, startup};
+use crate::faults::{impatient, space, startup};
 use crate::params::{Network, Params, ProtocolKind, Theme};
 use crate::record::Violation;
 use crate::record::counts::OPERATIONS_MIN;
@@ -161,6 +161,9 @@ fn play(seed: u64, mut params: Params, mut prng: Prng, plan: RunPlan) -> Report 
         }
         if let Some(own) = params.startup {
             return startup::run(&mut driver.world, own, prng);
+        }
+        if let Some(own) = params.space {
+            return space::run(&mut driver.world, own, prng);
         }
         params.fault_time = inject_faults(&mut driver, plan.extend);
         finish(&mut driver);

@@ -12,6 +12,7 @@ mod run_id;
 mod seeds;
 mod shards;
 mod size;
+mod space;
 mod startup;
 mod swarm;
 mod zab;

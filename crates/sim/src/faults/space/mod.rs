@@ -1,0 +1,45 @@
+//! Finite disks. Clients and other programs fill them, members fall behind, and keyspaces are rebuilt and recovered.
+//!
+//! The world never frees a disk by itself. The script applies only the remedy that the product prints, and the cluster must
+//! then serve. On disks of the size that the guide asks for, no remedy may be needed unless something has filled them.
+//!
+//! `episodes` and `rebuilds` say what happens and what must follow. They act through an `operator`.
+
+mod episodes;
+mod operator;
+mod rebuilds;
+
+use crate::params::SpaceParams;
+use crate::world::World;
+use base::prng::Prng;
+use operator::{Operator, Outcome};
+
+/// Runs the script in a world whose nodes have not started. A violation lists what the operator has done.
+pub(crate) fn run(world: &mut World, params: SpaceParams, prng: Prng) {
+    let mut operator = Operator::new(world, params, prng);
+    if let Err(mut violation) = script(&mut operator) {
+        operator.log("the run ends");
+        violation.what += &operator.transcript;
+        violation.what += &world.hosts.shards();
+        world.violations.insert(0, violation);
+    }
+    world.hosts.validate();
+}
+
+fn script(operator: &mut Operator<'_>) -> Outcome {
+    episodes::found(operator)?;
+    for _ in 0..operator.params.episodes {
+        match operator.prng.below(5) {
+            0 => episodes::clients_fill_the_disks(operator)?,
+            1 => episodes::other_files_fill_the_disks(operator)?,
+            2 if operator.world.size() > 1 => episodes::other_files_fill_one_disk(operator)?,
+            3 if operator.world.size() > 1 => episodes::a_member_is_absent(operator)?,
+            _ => rebuilds::reshape(operator)?,
+        }
+        episodes::settle(operator)?;
+    }
+    if operator.world.size() == 5 {
+        rebuilds::recover(operator)?;
+    }
+    operator.read_back()
+}

@@ -1,0 +1,306 @@
+//! The script's means: one request at a time, a record of what was acknowledged, and the disks.
+
+use crate::faults::impatient::stores::{Store, is_acknowledgement};
+use crate::hardware::disk::{Crash, Moment};
+use crate::params::SpaceParams;
+use crate::record::history::etcd_result;
+use crate::record::{Violation, name};
+use crate::workload::generate;
+use crate::world::{Observed, World};
+use base::prng::Prng;
+use base::{GroupId, NodeId, RequestId, Time};
+use bytes::Bytes;
+use etcd::{Command, Compact, DeleteRange, KeyRange, OpResult, Query, RangeQuery};
+use journal::disk::{Disk, DiskOp, DiskUsage};
+use metadata::rebuild::DataSize;
+use model::{RequestError, Unavailable};
+use node::event::{Body, Request, Response, ServiceResponse, Status};
+use std::collections::BTreeMap;
+
+/// The keyspaces that the script fills.
+pub(super) const STORES: [Store; 2] = [Store::Default, Store::Sharded];
+
+/// Within so many election timeouts everything must happen that is to happen.
+pub(super) const PATIENCE: u32 = 120;
+
+/// The file of another program.
+const OTHER_FILE: &str = "other";
+
+/// The first violation ends the script.
+pub(super) type Outcome<T = ()> = Result<T, Violation>;
+
+/// The state of the script.
+pub(super) struct Operator<'a> {
+    pub(super) world: &'a mut World,
+    pub(super) params: SpaceParams,
+    pub(super) prng: Prng,
+    /// What the operator has done and seen, a line each.
+    pub(super) transcript: String,
+    /// A disk was filled to its last byte. Its log may then have missed the deletions, and no size guarantees that it catches up.
+    pub(super) was_overfilled: bool,
+    /// The last acknowledged version of each key that must exist, by the name of its keyspace.
+    acknowledged: BTreeMap<&'static str, BTreeMap<u64, u64>>,
+    /// Each put has a version of its own.
+    last_version: u64,
+}
+
+impl<'a> Operator<'a> {
+    pub(super) const fn new(world: &'a mut World, params: SpaceParams, prng: Prng) -> Self {
+        let transcript = String::new();
+        Self {
+            world,
+            params,
+            prng,
+            transcript,
+            was_overfilled: false,
+            acknowledged: BTreeMap::new(),
+            last_version: 0,
+        }
+    }
+
+    /// Adds a line to the transcript, with the free space and the reserve of each disk in kB.
+    pub(super) fn log(&mut self, what: &str) {
+        self.transcript += &format!("\n  {} {what};", self.world.now());
+        for node in 0..self.world.size() {
+            let DiskUsage { size, free, reserve } = self.usage(node);
+            self.transcript += &format!(" {}+{}/{}", free / 1000, reserve / 1000, size / 1000);
+        }
+    }
+
+    /// The size of so many of its values.
+    pub(super) fn size_of(&self, keys: u64) -> DataSize {
+        // What the state counts for a key beside its value.
+        let overhead = keys * 150;
+        let values = keys * self.params.value_bytes as u64;
+        if self.params.value_bytes < self.world.params.large_value_bytes {
+            DataSize { small: values + overhead, large: 0 }
+        } else {
+            DataSize { small: overhead, large: values }
+        }
+    }
+
+    pub(super) fn usage(&mut self, node: usize) -> DiskUsage {
+        self.world.hosts.at_mut(node).disk.memory().usage().expect("every disk is finite")
+    }
+
+    pub(super) fn resize(&mut self, node: usize, bytes: u64) {
+        self.world.hosts.at_mut(node).disk.memory().limit(Some(bytes));
+    }
+
+    /// The printed remedy for a disk that is too small.
+    pub(super) fn enlarge(&mut self, node: usize, bytes: u64) {
+        let size = self.usage(node).size;
+        self.resize(node, size + bytes);
+        self.log(&format!("enlarge the disk of {}", name(node)));
+    }
+
+    /// Another program takes every free byte.
+    pub(super) fn fill(&mut self, node: usize) {
+        let bytes = self.usage(node).free as usize;
+        let disk = self.world.hosts.at_mut(node).disk.memory();
+        let before = disk.content(OTHER_FILE).map_or(0, <[u8]>::len);
+        disk.put(OTHER_FILE, &vec![0; before + bytes]);
+        self.world.counts.fills += 1;
+        self.log(&format!("another program fills the disk of {}", name(node)));
+    }
+
+    pub(super) fn remove_other_files(&mut self) {
+        for node in 0..self.world.size() {
+            self.world.hosts.at_mut(node).disk.memory().perform(DiskOp::remove(OTHER_FILE));
+        }
+        self.log("remove the other files");
+    }
+
+    pub(super) fn stop(&mut self, node: usize) {
+        self.log(&format!("stop {}", name(node)));
+        let crash = if self.prng.chance(1, 2) { Crash::Kill } else { Crash::Power };
+        self.world.faults().crash(node, crash, Moment::Now);
+    }
+
+    /// A node must start however full its disk is.
+    pub(super) fn start(&mut self, node: usize) -> Outcome {
+        self.log(&format!("start {}", name(node)));
+        self.world.counts.restarts += 1;
+        self.world.start(node, None);
+        require(self.world.up().contains(&node), "start", "a node does not start")
+    }
+
+    /// Sometimes restarts a node after a moment.
+    pub(super) fn maybe_restart(&mut self) -> Outcome {
+        if self.prng.chance(2, 3) {
+            return Ok(());
+        }
+        let pause = self.prng.span(Default::default(), self.world.params.election * 3);
+        self.run_until(self.world.now() + pause, None)?;
+        let node = self.any_node();
+        self.stop(node);
+        self.start(node)
+    }
+
+    pub(super) fn any_node(&mut self) -> usize {
+        self.prng.pick(&self.world.up()).copied().unwrap_or_default()
+    }
+
+    /// The time after so many election timeouts.
+    pub(super) fn after(&self, elections: u32) -> Time {
+        self.world.now() + self.world.params.election * elections
+    }
+
+    pub(super) fn wait(&mut self, elections: u32) -> Outcome {
+        self.run_until(self.after(elections), None).map(drop)
+    }
+
+    /// Steps the world until `end`, or until the response to a request has come.
+    fn run_until(&mut self, end: Time, awaited: Option<RequestId>) -> Outcome<Option<Response>> {
+        while self.world.step(end) {
+            if !self.world.violations.is_empty() {
+                return Err(self.world.violations.remove(0));
+            }
+            for observed in core::mem::take(&mut self.world.observed) {
+                if let Observed::Response { id, response, .. } = observed
+                    && Some(id) == awaited
+                {
+                    return Ok(Some(response));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Sends a request once.
+    fn call(&mut self, node: usize, request: Request) -> Outcome<Option<Response>> {
+        let id = self.world.request(node, request);
+        self.run_until(self.world.now() + self.world.params.request_timeout * 2, id)
+    }
+
+    /// Repeats a request at any node until it gets a response that `is_final`.
+    pub(super) fn repeat(
+        &mut self,
+        request: &Request,
+        is_final: impl Fn(&Response) -> bool,
+    ) -> Outcome<Response> {
+        let end = self.after(PATIENCE);
+        loop {
+            let node = self.any_node();
+            match self.call(node, request.clone())? {
+                Some(response) if is_final(&response) => return Ok(response),
+                last if self.world.now() > end => {
+                    let asked: String = format!("{:?}", request.body).chars().take(100).collect();
+                    let what = format!("{} has last answered {asked} with {last:?}", name(node));
+                    return Err(Violation::new("space/serves", what));
+                }
+                _ => self.wait(1)?,
+            }
+        }
+    }
+
+    pub(super) fn status(&mut self, node: usize) -> Outcome<Box<Status>> {
+        let end = self.after(PATIENCE);
+        while self.world.now() < end {
+            if let Some(Response::Status(status)) =
+                self.call(node, generate::of_cluster(Body::Status))?
+            {
+                return Ok(status);
+            }
+            self.wait(1)?;
+        }
+        Err(Violation::new("space/status", format!("{} gives no status", name(node))))
+    }
+
+    /// Whether `holds` comes true within so many election timeouts.
+    pub(super) fn within(
+        &mut self,
+        elections: u32,
+        mut holds: impl FnMut(&mut Self) -> Outcome<bool>,
+    ) -> Outcome<bool> {
+        let end = self.after(elections);
+        while !holds(self)? {
+            if self.world.now() > end {
+                return Ok(false);
+            }
+            self.wait(1)?;
+        }
+        Ok(true)
+    }
+
+    /// Puts a new value. Returns `false` if that is refused for lack of space.
+    pub(super) fn put(&mut self, store: Store, key: u64) -> Outcome<bool> {
+        self.last_version += 1;
+        let version = self.last_version;
+        let value = version.to_le_bytes().repeat(self.params.value_bytes / size_of::<u64>());
+        let request = store.write(NodeId::ZERO, key, value.into());
+        let is_full =
+            |it: &Response| *it == Response::Error(RequestError::Unavailable(Unavailable::NoSpace));
+        let response = self.repeat(&request, |it| is_acknowledgement(it) || is_full(it))?;
+        if !is_full(&response) {
+            self.acknowledged.entry(store.name()).or_default().insert(key, version);
+        }
+        Ok(!is_full(&response))
+    }
+
+    pub(super) fn keys_of(&self, store: Store) -> Vec<u64> {
+        self.acknowledged.get(store.name()).into_iter().flatten().map(|(key, _)| *key).collect()
+    }
+
+    pub(super) fn delete(&mut self, store: Store, key: u64) -> Outcome {
+        self.acknowledged.entry(store.name()).or_default().remove(&key);
+        let range = KeyRange::One(key.to_string().into());
+        let delete = Command::DeleteRange(DeleteRange { range, want_previous: false });
+        self.repeat(
+            &generate::request(store.keyspace(), Body::Write(delete.into())),
+            is_acknowledgement,
+        )
+        .map(drop)
+    }
+
+    /// Deletes a range in each shard, and compacts it.
+    pub(super) fn delete_and_compact(&mut self, store: Store, range: &KeyRange) -> Outcome {
+        let keys = self.acknowledged.entry(store.name()).or_default();
+        keys.retain(|key, _| !range.contains(key.to_string().as_bytes()));
+        let keyspace = self.world.hosts.keyspaces().find(|it| it.name == store.name());
+        let shards = keyspace.map(|it| it.shards.iter().map(|shard| Some(shard.group)).collect());
+        for shard in shards.unwrap_or(vec![None::<GroupId>]) {
+            let write = |command: Command| Request {
+                shard,
+                ..generate::request(store.keyspace(), Body::Write(command.into()))
+            };
+            let delete = DeleteRange { range: range.clone(), want_previous: false };
+            let response = self.repeat(&write(Command::DeleteRange(delete)), is_acknowledgement)?;
+            let Response::Service(ServiceResponse::Etcd(deleted)) = response else { continue };
+            let compact = Compact { revision: deleted.revision, physical: false };
+            // A repeated compaction is answered with an error.
+            self.repeat(&write(Command::Compact(compact)), |it| {
+                matches!(it, Response::Service(_))
+            })?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn compact(&mut self, store: Store) -> Outcome {
+        self.delete_and_compact(store, &KeyRange::One(Bytes::from_static(b"none")))
+    }
+
+    /// Requires every acknowledged value, or a later one whose outcome was unknown.
+    pub(super) fn read_back(&mut self) -> Outcome {
+        for store in STORES {
+            let query = Query::Range(RangeQuery::of(generate::everything()));
+            let request = generate::request(store.keyspace(), Body::Read(query.into()));
+            let response = self.repeat(&request, is_acknowledgement)?;
+            let etcd_result!(Ok(OpResult::Range(found))) = &response else { continue };
+            for (key, version) in self.acknowledged.get(store.name()).into_iter().flatten() {
+                let pair = found.kvs.iter().find(|it| it.key == key.to_string());
+                let found =
+                    pair.and_then(|it| it.value.first_chunk()).map(|it| u64::from_le_bytes(*it));
+                let what =
+                    format!("key {key} of {} has version {found:?}, not {version}", store.name());
+                require(found >= Some(*version), "lost", &what)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A violation of the checker `space` unless `holds`.
+pub(super) fn require(holds: bool, rule: &str, what: &str) -> Outcome {
+    if holds { Ok(()) } else { Err(Violation::new("space", format!("{rule}: {what}"))) }
+}

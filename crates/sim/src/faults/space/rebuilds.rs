@@ -1,0 +1,129 @@
+//! Rebuilds on finite disks. One that does not fit is refused or cancelled, and never takes the clients' space.
+
+use super::episodes::sharded;
+use super::operator::{Operator, Outcome, PATIENCE, require};
+use crate::faults::impatient::stores::Store;
+use crate::workload::generate;
+use base::{Index, NodeId};
+use metadata::keyspace::{Keyspace, KeyspaceChange, KeyspaceError};
+use metadata::rebuild::{
+    CancelReason, LostShard, RebuildKind, RebuildPlan, RebuildStage, SpaceCheck,
+};
+use node::event::{Body, Response};
+
+fn keyspace(operator: &Operator<'_>) -> Keyspace {
+    let found = operator.world.hosts.keyspaces().find(|it| it.name == Store::Sharded.name());
+    found.expect("it was created").clone()
+}
+
+fn last_rebuild(operator: &Operator<'_>) -> Option<(Index, RebuildStage)> {
+    operator.world.hosts.metadata()?.rebuild().map(|it| (it.id, it.stage))
+}
+
+/// Begins a rebuild. If it is refused with figures, the member gets what they say, and nothing may have changed.
+fn begin(operator: &mut Operator<'_>, plan: &RebuildPlan, check: SpaceCheck) -> Outcome {
+    let shards = operator.prng.between(1, 4) as usize;
+    let change =
+        KeyspaceChange::BeginRebuild(sharded(operator, shards), plan.clone().into(), check);
+    let request = generate::of_cluster(Body::ChangeKeyspaces(change));
+    let before = last_rebuild(operator);
+    operator.log(&format!("begin {:?} into {shards} shards with {check:?}", plan.kind));
+    for _ in 0..PATIENCE {
+        let response = operator.repeat(&request, |it| !matches!(it, Response::Error(_)))?;
+        if last_rebuild(operator).map(|it| it.0) != before.map(|it| it.0) {
+            return Ok(());
+        }
+        if let Response::KeyspaceUnchanged(KeyspaceError::NoRoom(shortfall)) = response {
+            let hosts = &operator.world.hosts;
+            let are_members =
+                plan.removed.iter().all(|id| hosts.metadata().is_some_and(|it| it.has(*id)));
+            require(are_members, "refusal", "a refused recovery has removed members")?;
+            let node = hosts.iter().position(|it| it.id == shortfall.node).expect("a member");
+            operator.enlarge(node, shortfall.needed - shortfall.spare);
+        }
+        operator.wait(2)?;
+    }
+    require(false, "remedy", "the rebuild does not begin")
+}
+
+/// Waits for the end of the rebuild. No disk may become full meanwhile.
+fn follow(operator: &mut Operator<'_>) -> Outcome<Option<RebuildStage>> {
+    let mut roomy = Vec::new();
+    for node in operator.world.up() {
+        if operator.status(node)?.disk_headroom > 0 {
+            roomy.push(node);
+        }
+    }
+    let end = operator.after(PATIENCE);
+    while operator
+        .world
+        .hosts
+        .metadata()
+        .and_then(|it| it.rebuild())
+        .is_some_and(|it| it.is_running())
+    {
+        require(operator.world.now() < end, "rebuild", "it does not end")?;
+        for &node in &roomy {
+            let is_full = operator.status(node)?.disk_full;
+            require(!is_full, "share", &format!("the rebuild has filled the disk of node {node}"))?;
+        }
+        operator.wait(1)?;
+    }
+    let stage = last_rebuild(operator).map(|it| it.1);
+    operator.log(&format!("the rebuild has ended as {stage:?}"));
+    Ok(stage)
+}
+
+fn true_size(operator: &Operator<'_>) -> SpaceCheck {
+    SpaceCheck { size: operator.size_of(operator.params.keys), is_dry_run: false }
+}
+
+/// Gives the keyspace other shards. Some operators have a command of release 0.1, which names no size.
+pub(super) fn reshape(operator: &mut Operator<'_>) -> Outcome {
+    let knows_size = operator.prng.chance(1, 2);
+    let check = if knows_size { true_size(operator) } else { SpaceCheck::default() };
+    begin(operator, &RebuildPlan::new(RebuildKind::Reshape, keyspace(operator).group(0)), check)?;
+    let stage = follow(operator)?;
+    let may_not_fit = !knows_size && stage == Some(RebuildStage::Cancelled(CancelReason::NoSpace));
+    require(
+        stage == Some(RebuildStage::Done) || may_not_fit,
+        "rebuild",
+        "it was accepted, and has failed",
+    )
+}
+
+/// Two holders of a shard are lost for good. A recovery that has removed them must succeed.
+pub(super) fn recover(operator: &mut Operator<'_>) -> Outcome {
+    let is_settled = |it: &mut Operator<'_>| Ok(!keyspace(it).shards.iter().any(|it| it.moving));
+    if !operator.within(20, is_settled)? {
+        return Ok(());
+    }
+    let old = keyspace(operator);
+    let removed: Vec<NodeId> =
+        old.shards.iter().flat_map(|it| &it.nodes).copied().take(2).collect();
+    for node in operator.world.up() {
+        if removed.contains(&operator.world.hosts.at(node).id) {
+            operator.stop(node);
+        }
+    }
+    operator.wait(5)?;
+    let mut plan = RebuildPlan::new(RebuildKind::Recover, old.group(0));
+    for shard in &old.shards {
+        let left: Vec<NodeId> =
+            shard.nodes.iter().copied().filter(|it| !removed.contains(it)).collect();
+        if let [survivor] = left[..] {
+            plan.lost.push(LostShard {
+                group: shard.group,
+                survivor: Some(survivor),
+                is_uploaded: false,
+            });
+        }
+    }
+    let plan = RebuildPlan { removed, margin: 1_000, lock_delay_ms: Some(0), ..plan };
+    begin(operator, &plan, true_size(operator))?;
+    require(
+        follow(operator)? == Some(RebuildStage::Done),
+        "recovery",
+        "it has removed members, and then failed",
+    )
+}

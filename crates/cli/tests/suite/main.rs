@@ -72,6 +72,7 @@ mod secure;
 mod shards;
 mod sim;
 mod soak;
+mod space;
 mod stall;
 mod startup;
 mod status;

@@ -1,0 +1,302 @@
+//! Real processes on small file systems: a node can catch up, get free, and say so.
+//!
+//! Segments and checkpoints are a thirty-second of their usual size, and so is the data.
+
+use crate::harness::{Cluster, Output, PATIENCE, http, output, run, text, wait_until};
+use ::cluster::sizing::DataSize;
+use client::Client;
+use client::wire::PutRequest;
+use std::fs::{self, File};
+use std::io;
+use std::path::PathBuf;
+use std::process::Command;
+use tokio::runtime::Runtime;
+
+const MIB: u64 = 1 << 20;
+const SEGMENT_BYTES: u64 = 2 * MIB;
+const VALUE_BYTES: u64 = 100_000;
+const FULL: &str = "the disk of this member is full";
+
+/// A dev cluster whose nodes each have a file system of their own.
+struct SmallDisks {
+    cluster: Cluster,
+    names: Vec<String>,
+    endpoints: Vec<String>,
+}
+
+impl SmallDisks {
+    fn up(name: &str, nodes: usize, mib: u64, flags: &[&str]) -> Self {
+        let sizes = ["segment-bytes", "checkpoint-bytes"].map(|it| format!("{it}={SEGMENT_BYTES}"));
+        let flags = sizes.iter().map(String::as_str).chain(flags.iter().copied());
+        let words: Vec<&str> = flags.flat_map(|it| ["--with", it]).collect();
+        let cluster = Cluster::up_with(name, nodes, &words);
+        let names: Vec<String> = cluster.ps().into_iter().map(|it| it.name).collect();
+        let disks = Self { endpoints: cluster.endpoints(), cluster, names };
+        disks.cluster.dev(&["stop"]).ok();
+        for name in &disks.names {
+            let script = r#"mv "$1" "$1.old" && mkdir "$1" && mount -t tmpfs -o "size=$2m" tmpfs "$1" && cp -a "$1.old/." "$1" && rm -r "$1.old""#;
+            output(
+                Command::new("sh"),
+                &["-c", script, "sh", text(&disks.dir(name)), &mib.to_string()],
+            )
+            .ok();
+        }
+        disks.cluster.dev(&[&["-d", "--direct"], &words[..]].concat()).ok();
+        disks
+    }
+
+    fn dir(&self, name: &str) -> PathBuf {
+        self.cluster.dir.join(name)
+    }
+
+    fn used(&self, name: &str) -> u64 {
+        let found = rustix::fs::statvfs(self.dir(name)).unwrap();
+        (found.f_blocks - found.f_bfree) * found.f_frsize
+    }
+
+    fn resize(&self, name: &str, bytes: u64) {
+        let option = format!("remount,size={bytes}");
+        output(Command::new("mount"), &["-o", &option, text(&self.dir(name))]).ok();
+    }
+
+    /// Another program takes every free byte.
+    fn fill(&self, name: &str) {
+        let mut file =
+            File::options().create(true).append(true).open(self.dir(name).join(".other")).unwrap();
+        io::copy(&mut io::repeat(0), &mut file).unwrap_err();
+    }
+
+    fn cli(&self, line: &str) -> Output {
+        Self::cli_at(&self.endpoints.join(","), line)
+    }
+
+    fn cli_at(endpoints: &str, line: &str) -> Output {
+        let words: Vec<&str> = line.split(' ').collect();
+        run(&[&["--endpoints", endpoints, "--command-timeout=60s"], &words[..]].concat())
+    }
+
+    fn status_of(&self, name: &str) -> String {
+        Self::cli_at(&self.cluster.node(name).endpoint, "endpoint status").out
+    }
+
+    fn log(&self, name: &str) -> String {
+        fs::read_to_string(self.cluster.dir.join(format!("{name}.log"))).unwrap()
+    }
+
+    /// Puts these keys until one is refused as full, and returns whether none was.
+    fn put(&self, keyspace: &str, keys: impl Iterator<Item = u64>) -> bool {
+        Runtime::new().unwrap().block_on(async {
+            let client = Client::builder(&self.endpoints)
+                .keyspace(keyspace)
+                .timeout(PATIENCE)
+                .build()
+                .unwrap();
+            for (count, key) in keys.enumerate() {
+                let value =
+                    format!("{key:010}{count:010}").repeat(VALUE_BYTES as usize / 20).into();
+                match client
+                    .send(PutRequest { key: format!("k{key}").into(), value, ..Default::default() })
+                    .await
+                {
+                    Ok(_) => {}
+                    Err(why) if why.to_string().contains("space exceeded") => return false,
+                    Err(why) => panic!("{why}"),
+                }
+            }
+            true
+        })
+    }
+
+    fn compact(&self, keyspace: &str) {
+        let found = self.cli(&format!("--keyspace {keyspace} get none -w json")).ok();
+        let found: serde_json::Value = serde_json::from_str(&found).unwrap();
+        self.cli(&format!("--keyspace {keyspace} compaction {}", found["header"]["revision"])).ok();
+    }
+
+    fn delete_and_compact(&self, keyspace: &str) {
+        wait_until("it is deleted", || {
+            self.cli(&format!("--keyspace {keyspace} del k --prefix")).code == Some(0)
+        });
+        self.compact(keyspace);
+    }
+
+    fn await_health(&self) {
+        wait_until("it is healthy", || self.cli("status").code == Some(0));
+    }
+}
+
+impl Drop for SmallDisks {
+    fn drop(&mut self) {
+        let _ = self.cluster.dev(&["stop"]);
+        for name in &self.names {
+            let _ = Command::new("umount").arg("--lazy").arg(self.dir(name)).output();
+        }
+    }
+}
+
+/// It fetched the store, ran out of space, and began again for ever, while `/readyz` said `disk_space ok`.
+#[test]
+#[ignore = "needs the right to mount"]
+fn a_follower_says_that_a_copy_does_not_fit_and_catches_up_on_the_disk_of_the_guide() {
+    let disks = SmallDisks::up("space-copy", 3, 400, &[]);
+    let keys = 300;
+    assert!(disks.put("default", 0..keys));
+    disks.cluster.dev(&["kill", "n3"]).ok();
+    // More than the log keeps for an absent follower.
+    for round in 0..24 {
+        assert!(disks.put("default", (0..30).map(|it| (it * 7 + round * 31) % keys)));
+        disks.compact("default");
+    }
+    disks.resize("n3", disks.used("n3") + 20 * MIB);
+    disks.cluster.dev(&["start", "n3"]);
+    wait_until("it says so", || disks.status_of("n3").contains("has no room to catch up"));
+    let readiness =
+        http::page(&disks.cluster.node("n3").endpoint, "/readyz?verbose&exclude=linearizable_read");
+    assert!(readiness.contains("[-]disk_space failed: the disk lacks"), "{readiness}");
+    assert!(disks.cli("doctor").out.contains("free space on its disk, or enlarge it"));
+    assert!(!disks.log("n3").contains("No space left"), "it has not begun the copy");
+
+    let size = DataSize { small: keys * 300, large: keys * VALUE_BYTES };
+    disks.resize("n3", size.disk_bytes(1, SEGMENT_BYTES));
+    disks.await_health();
+    assert!(disks.log("n3").contains("installed"), "{}", disks.log("n3"));
+}
+
+/// The round of checkpoints ended at the first one that failed.
+#[test]
+#[ignore = "needs the right to mount"]
+fn deleting_one_keyspace_frees_a_disk_that_another_has_filled() {
+    let disks = SmallDisks::up("space-keyspaces", 1, 80, &[]);
+    disks.cli("keyspace create o --shards 1").ok();
+    assert!(disks.put("o", 0..100));
+    assert!(!disks.put("default", 0..));
+    disks.delete_and_compact("o");
+    wait_until("it takes writes", || disks.put("default", 1_000..1_030));
+}
+
+/// No checkpoint fitted, so no file could be removed.
+#[test]
+#[ignore = "needs the right to mount"]
+fn deleting_keys_frees_disks_that_other_files_have_filled() {
+    let disks = SmallDisks::up("space-other-files", 3, 100, &[]);
+    assert!(disks.put("default", 0..200));
+    disks.names.iter().for_each(|it| disks.fill(it));
+    assert!(!disks.put("default", 200..));
+    disks.cluster.dev(&["kill", "n2"]).ok();
+    disks.names.iter().for_each(|it| disks.fill(it));
+    disks.cluster.dev(&["start", "n2"]).ok();
+    assert!(disks.cli("doctor").out.contains("delete keys, then trimaran compaction"));
+    disks.delete_and_compact("default");
+    wait_until("all are free", || disks.names.iter().all(|it| disks.used(it) < 90 * MIB));
+    disks.await_health();
+    assert!(disks.put("default", 0..20));
+}
+
+/// Every six seconds it reported free space, and health.
+#[test]
+#[ignore = "needs the right to mount"]
+fn a_disk_without_a_free_byte_is_full_until_space_is_seen() {
+    let disks = SmallDisks::up("space-no-byte", 3, 60, &[]);
+    assert!(disks.put("default", 0..10));
+    disks.await_health();
+    disks.names.iter().for_each(|it| disks.fill(it));
+    wait_until("all say so", || disks.names.iter().all(|it| disks.status_of(it).contains(FULL)));
+    for _ in 0..100 {
+        assert_ne!(disks.cli("status").code, Some(0));
+    }
+    assert!(!disks.put("default", 0..1));
+    for name in &disks.names {
+        assert!(!disks.log(name).contains("free space again"));
+        fs::remove_file(disks.dir(name).join(".other")).unwrap();
+    }
+    disks.await_health();
+}
+
+fn assert_refused_with_figures(output: &Output, resource: &str) {
+    let has_figures = output.err.contains("nothing was changed")
+        && output.err.contains(&format!("MB of {resource}"));
+    assert!(output.code != Some(0) && has_figures, "{output:?}");
+}
+
+/// For ten seconds every keyspace refused writes as full.
+#[test]
+#[ignore = "needs the right to mount"]
+fn a_rebuild_that_does_not_fit_is_refused_with_figures() {
+    let disks = SmallDisks::up("space-reshape", 1, 200, &[]);
+    disks.cli("keyspace create o --shards 1").ok();
+    assert!(disks.put("o", 0..200));
+    let backup = disks.cluster.dir.join("backup");
+    disks.cli(&format!("--keyspace o snapshot save {}", text(&backup))).ok();
+    disks.resize("n1", disks.used("n1") + 25 * MIB);
+    wait_until("it has measured", || {
+        disks.cli("keyspace set o --shards 4 --dry-run").code != Some(0)
+    });
+    let restore = format!("keyspace restore o --as copy --from {}", text(&backup));
+    for line in ["keyspace set o --shards 4", &restore] {
+        assert_refused_with_figures(&disks.cli(&format!("{line} --dry-run")), "disk");
+        assert_refused_with_figures(&disks.cli(&format!("{line} --yes")), "disk");
+    }
+    assert!(!disks.log("n1").contains("the disk is full"));
+
+    disks.resize("n1", 200 * MIB);
+    wait_until("it fits", || disks.cli("keyspace set o --shards 4 --dry-run").code == Some(0));
+    assert!(!disks.cli("keyspace ls").ok().contains("+new"));
+    disks.cli("keyspace set o --shards 4 --yes").ok();
+}
+
+/// The holders of the first shard of a keyspace.
+fn holders(disks: &SmallDisks, keyspace: &str) -> Vec<String> {
+    let shards = disks.cli(&format!("shard ls {keyspace}")).ok();
+    let words = shards.lines().nth(1).unwrap().split_whitespace();
+    words.skip(4).take(3).map(String::from).collect()
+}
+
+/// It removed two members for good, and then failed.
+#[test]
+#[ignore = "needs the right to mount"]
+fn a_recovery_that_does_not_fit_removes_no_member() {
+    let disks = SmallDisks::up("space-recover", 5, 200, &[]);
+    disks.cli("keyspace create o --shards 1 --replicas 3").ok();
+    assert!(disks.put("o", 0..200));
+    let holders = holders(&disks, "o");
+    disks.resize(&holders[2], disks.used(&holders[2]) + 20 * MIB);
+    holders[..2].iter().for_each(|it| drop(disks.cluster.dev(&["kill", it]).ok()));
+    let recover = format!("shard recover o --stopped {} --yes", holders[..2].join(","));
+    wait_until("the loss is seen", || {
+        disks.cli("shard recover o --dry-run").out.contains("To be removed")
+    });
+    assert_refused_with_figures(&disks.cli(&recover), "disk");
+    assert_eq!(disks.cli("member list").ok().lines().count(), 5);
+
+    disks.resize(&holders[2], 200 * MIB);
+    wait_until("it fits", || disks.cli("shard recover o --dry-run").code == Some(0));
+    disks.cli(&recover).ok();
+    assert_eq!(disks.cli("--keyspace o get k --prefix --keys-only").ok().matches('k').count(), 200);
+}
+
+/// A rebuild placed shards there, and it kept its vote beside an idle standby.
+#[test]
+#[ignore = "needs the right to mount"]
+fn a_member_with_a_full_disk_gets_no_new_shards_and_hands_over_its_vote() {
+    let disks = SmallDisks::up("space-one-full", 4, 100, &["voters=3"]);
+    let row = |name: &str| {
+        let status = disks.cli("status").out;
+        status
+            .lines()
+            .find(|it| it.split_whitespace().next() == Some(name))
+            .unwrap_or_default()
+            .to_owned()
+    };
+    wait_until("one is a standby", || disks.names.iter().any(|it| row(it).contains("standby")));
+    let full = disks.names.iter().find(|it| !row(it).contains("standby")).unwrap();
+    disks.cli("keyspace create o --shards 1 --replicas 3").ok();
+    assert!(disks.put("o", 0..10));
+    disks.fill(full);
+    assert!(disks.put("default", 0..60));
+    wait_until("it says so", || disks.status_of(full).contains(FULL));
+
+    disks.cli("keyspace set o --shards 4 --yes").ok();
+    let shards = disks.cli("shard ls o").ok();
+    assert!(!shards.split_whitespace().any(|it| it == full), "{shards}");
+    wait_until("it has no vote", || row(full).contains("standby"));
+}

@@ -280,6 +280,7 @@ fn options(at: usize) -> BootOptions {
         cache_bytes: base::limits::CACHE_BYTES,
         reserve_bytes: 0,
         held_bytes: base::limits::HELD_BYTES,
+        backlog_bytes: base::limits::BACKLOG_BYTES,
         sweep_per_turn: base::limits::SWEEP_PER_TURN,
         work_per_turn: base::limits::WORK_PER_TURN,
         pending_bytes: base::limits::LOG_PENDING_BYTES_MAX,

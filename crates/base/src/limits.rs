@@ -187,6 +187,9 @@ pub const TAIL_BYTES: usize = 4 << 20;
 /// new leader can serve slow followers.
 pub const HELD_BYTES: usize = 32 << 20;
 
+/// The bytes of writes that all logs of a node also keep for members that are absent or lag. Their entries may take a sixteenth more.
+pub const BACKLOG_BYTES: usize = 64 << 20;
+
 /// Additional bytes that a leader keeps while a follower receives a checkpoint.
 pub const PINNED_BYTES_MAX: usize = 128 << 20;
 

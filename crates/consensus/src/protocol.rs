@@ -137,6 +137,18 @@ impl Protocol {
         dispatch!(self, it => it.core_mut().opening_body = body);
     }
 
+    /// Keeps the entries that a member needs whose log ends at `after`, although they could be evicted. They are the *backlog*,
+    /// and the caller must bound it. With `None`, the next tick evicts them.
+    pub fn keep_backlog(&mut self, after: Option<Index>) {
+        dispatch!(self, it => it.core_mut().trim.backlog_after = after);
+    }
+
+    /// The memory of the backlog.
+    #[must_use]
+    pub fn backlog_bytes(&self) -> usize {
+        dispatch!(self, it => it.core().log.backlog_bytes())
+    }
+
     /// If this replica leads: the position up to which `peer` has acknowledged the log as durable in this leadership.
     /// It is comparable with the peer's [`Self::last`]; its ballot is zero if unknown.
     #[must_use]

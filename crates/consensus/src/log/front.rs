@@ -42,13 +42,15 @@ impl Log {
         end
     }
 
-    /// The index up to which to evict so that at most `most` bytes remain. Never above the commit or durable index.
+    /// The index up to which to evict so that at most `most` bytes remain beside the backlog. Never above the commit
+    /// or durable index.
     #[must_use]
     pub fn evictable_over(&self, most: usize) -> Index {
         let end = self.commit.min(self.durable);
-        let mut upto = self.base.index;
-        let mut held = self.held_bytes;
-        for entry in self.entries.iter().take_while(|entry| entry.index <= end) {
+        let mut upto = self.backlog_end();
+        let mut held = self.held_bytes - self.backlog_bytes;
+        let entries = self.entries.iter().skip(self.backlog_entries);
+        for entry in entries.take_while(|entry| entry.index <= end) {
             if held <= most {
                 break;
             }
@@ -56,6 +58,25 @@ impl Log {
             upto = entry.index;
         }
         upto
+    }
+
+    /// The memory of the entries that stay only for members that lack them.
+    #[must_use]
+    pub const fn backlog_bytes(&self) -> usize {
+        self.backlog_bytes
+    }
+
+    /// Counts the committed entries up to `upto` as the backlog.
+    pub fn extend_backlog(&mut self, upto: Index) {
+        let entries = self.entries.iter().skip(self.backlog_entries);
+        for entry in entries.take_while(|entry| entry.index <= upto.min(self.commit)) {
+            self.backlog_entries += 1;
+            self.backlog_bytes += entry.cost();
+        }
+    }
+
+    const fn backlog_end(&self) -> Index {
+        Index(self.base.index.0 + self.backlog_entries as u64)
     }
 
     /// Evicts the entries up to `upto` and returns whether there were any.
@@ -134,7 +155,10 @@ impl Log {
     /// Moves the base to `place` and keeps the entries after it.
     fn advance_base(&mut self, place: Place, log_time: u64) {
         let gone = self.offset(place.index.next()).unwrap_or(0).min(self.entries.len());
-        self.held_bytes -= self.entries.drain(..gone).map(|entry| entry.cost()).sum::<usize>();
+        let gone_bytes: usize = self.entries.drain(..gone).map(|entry| entry.cost()).sum();
+        self.held_bytes -= gone_bytes;
+        self.backlog_entries = self.backlog_entries.saturating_sub(gone);
+        self.backlog_bytes = self.backlog_bytes.saturating_sub(gone_bytes);
         // After a restart or a follower's long absence, most of the capacity is unused.
         if self.entries.capacity() / 4 > self.entries.len() {
             self.entries.shrink_to(self.entries.len() * 2);
@@ -159,6 +183,8 @@ impl Log {
         self.writes.clear();
         self.uncommitted_bytes = 0;
         self.held_bytes = 0;
+        self.backlog_entries = 0;
+        self.backlog_bytes = 0;
         self.durable = self.durable.min(place.index);
         self.base = place;
         self.base_log_time = log_time;

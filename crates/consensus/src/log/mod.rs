@@ -42,6 +42,9 @@ pub struct Log {
     uncommitted_bytes: usize,
     /// The memory used by all entries.
     held_bytes: usize,
+    /// How many of the first entries stay only for members that lack them, and their part of `held_bytes`.
+    backlog_entries: usize,
+    backlog_bytes: usize,
     /// The stored entries are discarded, but the record for that is still to be written.
     restore_unwritten: bool,
     /// The commit index recovered from disk, until the first step reports it.

@@ -14,12 +14,14 @@ pub(crate) struct Trim {
     checkpoint: Index,
     /// Entries up to here may be evicted unless a follower needs them.
     evictable: Index,
+    /// See [`crate::protocol::Protocol::keep_backlog`].
+    pub(crate) backlog_after: Option<Index>,
 }
 
 impl Trim {
     /// `base` is the index of the checkpoint at which the log starts.
     pub(crate) const fn new(limits: Retention, base: Index) -> Self {
-        Self { limits, checkpoint: base, evictable: base }
+        Self { limits, checkpoint: base, evictable: base, backlog_after: None }
     }
 
     /// The index of the newest checkpoint on this disk.
@@ -66,7 +68,13 @@ impl Trim {
         let had = followers.map_or(log.commit(), PeerMap::min_matched);
         let evictable = self.evictable.max(log.evictable_over(self.limits.held_bytes).min(had));
         let pin = followers.and_then(|all| all.pin(now, timing));
-        if log.forget(pin.map_or(evictable, |pin| pin.min(evictable))) {
+        let mut upto = pin.map_or(evictable, |pin| pin.min(evictable));
+        if let Some(end) = self.backlog_after.filter(|_| upto >= log.first()) {
+            log.extend_backlog(upto);
+            // The tail below `end` stays too: a crash may have cost the member its last entries, or a new leader replaces them.
+            upto = upto.min(log.evictable(end, self.limits));
+        }
+        if log.forget(upto) {
             sometimes!(LogTrimmed);
         }
     }

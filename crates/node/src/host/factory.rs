@@ -24,6 +24,8 @@ pub(crate) struct Factory {
     pub(crate) protocol: ProtocolKind,
     pub(crate) timing: Timing,
     pub(crate) retention: Retention,
+    /// What all logs together may keep for absent or lagging members.
+    pub(crate) backlog_bytes: usize,
     pub(crate) limits: Limits,
     pub(crate) space: SpaceLimits,
 }

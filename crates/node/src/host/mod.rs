@@ -2,6 +2,7 @@
 //!
 //! It may use `replica` and the folders below it.
 
+mod backlog;
 pub(crate) mod factory;
 pub(crate) mod groups;
 pub(crate) mod leaders;

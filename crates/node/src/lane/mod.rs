@@ -235,6 +235,7 @@ impl Lane {
         let is_tick = self.host.connectivity.tick(now);
         if is_tick {
             self.host.measure_space(now, out);
+            self.host.share_backlog(now);
             self.detector.tick(&mut self.host, now, out);
             self.control.tick(&mut self.host, &mut self.watches, now, out);
             self.watches.tick(&mut self.host, now, out);

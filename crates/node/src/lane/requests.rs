@@ -61,6 +61,7 @@ impl Lane {
                     .filter(|(_, it)| it.lacks_value(&self.host.values))
                     .count();
                 status.queues.values = self.host.values.counts(stored.sum(), stuck);
+                status.queues.backlog_bytes = self.host.backlog_bytes();
                 status.queues.part_bytes = self.router.remote.part_bytes();
                 Response::Status(status)
             }

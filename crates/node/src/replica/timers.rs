@@ -133,6 +133,7 @@ impl Replica {
             self.unlisted_peers.retain(|(node, _)| *node != from);
             self.unlisted_peers.push((from, turn.now));
         }
+        self.log.on_peer_end(from, heartbeat.last.index);
         self.remind_follower(turn, from, heartbeat.last);
         let position = (heartbeat.ballot, heartbeat.last);
         self.quiescence.on_activity(turn.group_time, from, activity, position);

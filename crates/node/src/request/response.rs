@@ -435,6 +435,8 @@ pub struct Queues {
     pub writes_placed: usize,
     /// Record bytes that are not durable yet.
     pub log_bytes: usize,
+    /// Bytes of entries that stay in memory only for absent or lagging members, of about [`base::limits::BACKLOG_BYTES`].
+    pub backlog_bytes: usize,
     /// Messages that wait for their writes.
     pub messages: usize,
     /// Watches that are open.

@@ -7,6 +7,7 @@
 )]
 
 mod alike;
+mod backlog;
 mod backup;
 mod backup_all;
 mod checkpoints;

@@ -198,6 +198,8 @@ fn writes_go_on_when_a_follower_needs_a_checkpoint_from_a_disk_that_hangs() {
     for _ in 0..40 {
         cluster.answer(leader, put("a", &"v".repeat(10_000)));
     }
+    // The backlog is dropped at a tick.
+    wait(&mut cluster, Duration::from_millis(200));
     // Neither its log is written nor its chunks are read.
     cluster.stalled.insert(leader);
     cluster.start(behind);

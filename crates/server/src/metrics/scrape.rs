@@ -170,6 +170,7 @@ impl Scrape {
             ("trimaran_writes_forwarded", "Writes sent to the leader", lane.writes_forwarded),
             ("etcd_server_proposals_pending", "Writes without a response", pending),
             ("trimaran_log_pending_bytes", "Bytes not durable yet", lane.log_bytes),
+            ("trimaran_log_backlog_bytes", "Entries kept for absent members", lane.backlog_bytes),
             ("trimaran_messages_waiting", "Messages that wait for the disk", lane.messages),
             ("etcd_debugging_mvcc_watcher_total", "Open watches", lane.watches),
             ("trimaran_watches_relayed", "Watches of shards on other nodes", lane.watches_relayed),

@@ -530,6 +530,7 @@ fn boot_options(config: &ServerConfig, master_keys: Option<MasterKeys>) -> BootO
         checkpoint_bytes: config.checkpoint_bytes,
         reserve_bytes: base::limits::RESERVE_SEGMENTS * config.segment_bytes,
         held_bytes: base::limits::HELD_BYTES,
+        backlog_bytes: base::limits::BACKLOG_BYTES,
         large_value_bytes: base::limits::LARGE_VALUE_BYTES,
         cache_bytes: config.cache_bytes.unwrap_or(diagnosis::memory::cache_for(
             config.memory_limit,

@@ -395,6 +395,7 @@ fn options(params: &Params, node: usize) -> BootOptions {
             .space
             .map_or(0, |_| base::limits::RESERVE_SEGMENTS * params.segment_bytes),
         held_bytes: base::limits::HELD_BYTES,
+        backlog_bytes: params.backlog_bytes,
         large_value_bytes: params.large_value_bytes,
         cache_bytes: params.cache_bytes,
         sweep_per_turn: params.sweep_per_turn,

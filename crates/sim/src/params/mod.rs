@@ -159,6 +159,8 @@ pub struct Params {
     pub segment_bytes: u64,
     /// Bytes of the log that make a checkpoint due.
     pub checkpoint_bytes: u64,
+    /// Bytes of entries that a node keeps for absent members, if `checkpoint_bytes` is not less.
+    pub backlog_bytes: usize,
     /// From this size on, a value stays on disk.
     pub large_value_bytes: usize,
     /// The size of the cache of such values.
@@ -362,6 +364,7 @@ impl Params {
             request_timeout: election * some(prng.between(2, 6)),
             segment_bytes: one_of(prng, &[16 << 10, 32 << 10, 64 << 10]),
             checkpoint_bytes: one_of(prng, &[4 << 10, 16 << 10, 1 << 30]),
+            backlog_bytes: 0,
             large_value_bytes: base::limits::LARGE_VALUE_BYTES,
             cache_bytes: base::limits::CACHE_BYTES,
             sweep_per_turn: one_of(prng, &[1, 10, 2_048]),
@@ -427,6 +430,13 @@ impl Params {
             self.large_value_bytes = if seed.is_multiple_of(5) { 16 } else { 2 };
             self.cache_bytes = if seed.is_multiple_of(7) { 0 } else { 1 << 10 };
             self.disk.bad_value_reads = if seed % 3 == 1 { 1_500 } else { 0 };
+        }
+    }
+
+    /// With two seeds of seven from 100 on, nodes keep a backlog. Without one, a short absence already needs a checkpoint.
+    pub(crate) const fn choose_backlog(&mut self, seed: u64) {
+        if seed >= 100 && seed % 7 >= 5 {
+            self.backlog_bytes = base::limits::BACKLOG_BYTES;
         }
     }
 

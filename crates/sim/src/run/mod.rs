@@ -100,6 +100,7 @@ impl Options {
             params.choose_turn_budget(self.seed);
             params.choose_encryption(self.seed);
             params.choose_values_on_disk(self.seed);
+            params.choose_backlog(self.seed);
         }
         params.count_equally();
         if self.flexible && params.protocol.takes_any_quorums() && !params.is_scripted() {

@@ -127,6 +127,8 @@ pub struct BootOptions {
     pub reserve_bytes: u64,
     /// Bytes of the log after that checkpoint that stay in memory once all replicas have them.
     pub held_bytes: usize,
+    /// See [`base::limits::BACKLOG_BYTES`]. It is less with small checkpoints or little memory.
+    pub backlog_bytes: usize,
     /// See [`base::limits::LARGE_VALUE_BYTES`]. It must be the same on all nodes.
     pub large_value_bytes: usize,
     /// The size of the cache of large values.
@@ -395,6 +397,7 @@ fn assemble(
         protocol: bootstrap.protocol,
         timing: options.timing,
         retention: retention(options),
+        backlog_bytes: backlog_bytes(options),
         space: SpaceLimits {
             quota: options.quota,
             data_bytes: options.data_bytes_max,
@@ -459,6 +462,14 @@ fn retention(options: &BootOptions) -> Retention {
     let usual = Retention::default();
     let half = usize::try_from(options.checkpoint_bytes / 2).unwrap_or(usize::MAX);
     Retention { bytes: usual.bytes.min(half), held_bytes: options.held_bytes, ..usual }
+}
+
+/// The budget of the backlogs. Like the tail it shrinks with the checkpoint threshold, and it must leave memory for the data.
+fn backlog_bytes(options: &BootOptions) -> usize {
+    let most = options.checkpoint_bytes.min(options.data_bytes_max.unwrap_or(u64::MAX) / 2);
+    let written = options.backlog_bytes.min(usize::try_from(most).unwrap_or(usize::MAX));
+    // An entry takes more memory than the value that was written with it.
+    written + written / 16
 }
 
 /// The minimum TTL of a session: 1.5 election timeouts (etcd's rule), so that a leader change alone expires none.

@@ -1,5 +1,6 @@
 //! The replicated log of one group: its consensus protocol, connected to the write-ahead log and the network.
 
+mod backlog;
 pub(crate) mod failover;
 pub(crate) mod leadership;
 pub(crate) mod pending_changes;
@@ -13,6 +14,7 @@ use crate::peer::wire::PeerMessage;
 use crate::replica::log::retained_vote::RetainedVote;
 use crate::replica::log::unapplied::Unapplied;
 use crate::replica::turn::TurnContext;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::consistency::Freshness;
 use base::{Ballot, Incarnation, Index, Lsn, NodeId, RequestId, Time};
@@ -55,6 +57,8 @@ pub(crate) struct ReplicatedLog {
     pending_bytes_max: usize,
     /// When a proposal was first rejected for that reason, and what was durable then.
     queue_full: Option<(Time, Lsn)>,
+    /// Where the logs of other members ended when they were last heard.
+    peer_ends: BTreeMap<NodeId, Index>,
     /// The group has work to do at the end of the turn.
     pub(crate) dirty: bool,
 }
@@ -93,6 +97,7 @@ impl ReplicatedLog {
             proposals: 0,
             pending_bytes_max,
             queue_full: None,
+            peer_ends: BTreeMap::new(),
             dirty: true,
         }
     }

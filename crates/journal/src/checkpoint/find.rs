@@ -67,7 +67,7 @@ pub enum FileDefect {
     #[error("it is not there")]
     Missing,
     /// The manifest lists a chunk of values that has no file of the right length.
-    #[error("both copies of a chunk of its large values are missing")]
+    #[error("a chunk of its large values is missing")]
     ValuesMissing,
     /// The chunk file has the wrong length.
     #[error("it has {got} bytes, not {expected}")]

@@ -1,4 +1,4 @@
-//! The files of chunks of large values. They outlive checkpoints, so they belong to neither slot: each has two copies, and
+//! The files of chunks of large values. They outlive checkpoints, so they belong to neither slot: each has one or two copies, and
 //! both manifests list it. A copy has the format of any other chunk, and a part of it can be read alone.
 
 use super::chunk::{CHUNK_HEAD_BYTES, ChunkError};
@@ -36,7 +36,7 @@ impl ValueFiles {
         Self { owner, keys: keys.for_reading().collect() }
     }
 
-    /// The two files that a chunk should have.
+    /// The two files that a chunk may have under the current key. A single copy is in the first.
     pub fn current(&self, group: GroupId, chunk: Chunk) -> impl Iterator<Item = ChunkFile> {
         self.all(group, chunk).take(Slot::ALL.len())
     }

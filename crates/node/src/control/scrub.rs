@@ -1,5 +1,5 @@
 //! Decides which chunk of large values is checked next: one that lacks a copy or has failed a read at once, and all others
-//! slowly, so that damage is found while the second copy is still good.
+//! slowly, so that damage is found while another copy, here or at a peer, is still good.
 
 use crate::event::{Action, Note};
 use crate::host::ReplicaHost;
@@ -67,11 +67,13 @@ impl Scrub {
                     return;
                 }
                 replica.checkpoints.is_being_scrubbed = true;
+                let copies = replica.checkpoints.copies;
                 self.running = Some(chunk.group);
                 self.next_chunk = now + timeout * CHUNK_TIMEOUTS;
                 out.push(Action::Job(Job::check(ChunkCheck::new(
                     &host.values.files,
                     chunk,
+                    copies,
                     is_urgent,
                 ))));
             }

@@ -298,7 +298,8 @@ mod tests {
             in_use: Default::default(),
             of_others: Vec::new(),
             is_disk_short: false,
-            has_fetched: false,
+            copies: crate::job::values::Copies::Two,
+            had_one_copy: false,
         }
     }
 

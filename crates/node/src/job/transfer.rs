@@ -88,7 +88,7 @@ impl Save {
         let plain = self.plain.take()?;
         let Self { files, chunk, .. } = self;
         self.good = plain.len() == chunk.bytes as usize && content_id(&plain) == chunk.id;
-        // A chunk of values gets its second copy after the next checkpoint.
+        // A chunk of values gets its second copy, if it needs one, after the next checkpoint.
         let of_values =
             self.value_files.current(files.group, *chunk).next().filter(|_| holds_values(&plain));
         self.good.then(|| of_values.unwrap_or_else(|| files.file(*chunk)).write(&plain))

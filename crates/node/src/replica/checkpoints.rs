@@ -7,7 +7,7 @@ use crate::disk::checkpoints::StoredCheckpoints;
 use crate::disk::fetch::{Fetch, FetchStep, FetchedPart, Offer};
 use crate::disk::values::{LoadWaiter, ValueLoad};
 use crate::event::{Action, Note};
-use crate::job::values::{StoredValues, ValueChunks, ValueContext};
+use crate::job::values::{Copies, StoredValues, ValueChunks, ValueContext};
 use crate::job::{self, InstallError, InstallSteps, Job, StoredCheckpoint};
 use crate::peer::wire::PeerMessage;
 use crate::replica::turn::TurnContext;
@@ -19,6 +19,7 @@ use base::{ChunkId, Index, NodeId, Time};
 use bytes::Bytes;
 use consensus::coordinator::ElectionCoordinator;
 use consensus::entry::Place;
+use consensus::members::Members;
 use core::time::Duration;
 use journal::checkpoint::{Chunk, Contents, Slot, SlotFiles};
 use model::Version;
@@ -51,8 +52,10 @@ pub(crate) struct Checkpointer {
     held: Option<ValueChunks>,
     /// The checkpoint that was last being fetched. Its chunks of values stay for the next attempt, until the state is as far.
     fetched: Option<Contents>,
-    /// See [`ValueContext::has_fetched`].
-    pub(super) has_fetched: bool,
+    /// How many files each chunk of values should have.
+    pub(crate) copies: Copies,
+    /// See [`ValueContext::had_one_copy`].
+    pub(super) had_one_copy: bool,
     /// The scrub has a job for one of its chunks.
     pub(crate) is_being_scrubbed: bool,
     /// A job is removing the chunks of an abandoned fetch. No new fetch may start, because it would reuse them.
@@ -68,7 +71,7 @@ struct UnreadableValues {
 }
 
 impl Checkpointer {
-    pub(super) const fn new(stored: StoredCheckpoints, interval_bytes: u64) -> Self {
+    pub(super) fn new(stored: StoredCheckpoints, interval_bytes: u64, members: &Members) -> Self {
         Self {
             stored,
             needed_by_follower: false,
@@ -79,9 +82,23 @@ impl Checkpointer {
             unreadable: None,
             held: None,
             fetched: None,
-            has_fetched: false,
+            copies: Copies::for_voters(if members.is_joint() { 0 } else { members.voters().len() }),
+            had_one_copy: false,
             is_being_scrubbed: false,
             is_discarding: false,
+        }
+    }
+
+    /// Adapts the copies to the voters. The next checkpoint finds the chunks that have too few or too many, and gives them to the
+    /// scrub. A joint configuration changes nothing, because it also counts voters that are leaving.
+    pub(super) fn follow_voters(&mut self, members: &Members) {
+        let copies = Copies::for_voters(members.voters().len());
+        if copies != self.copies && !members.is_joint() {
+            self.copies = copies;
+            self.had_one_copy = copies == Copies::Two;
+            if self.stored.value_bytes() > 0 || self.stored.is_writing() {
+                self.stored.request();
+            }
         }
     }
 
@@ -204,6 +221,7 @@ impl Checkpointer {
             return false;
         }
         self.needed_by_follower = false;
+        self.follow_voters(log.members());
         if !self.is_idle() || index == Index::ZERO || !self.is_outdated(&state.machine) {
             return false;
         }
@@ -231,9 +249,10 @@ impl Checkpointer {
             in_use: self.stored.value_chunks.clone(),
             of_others: others.flat_map(|it| it.values.iter().copied()).collect(),
             is_disk_short: turn.space.is_short(),
-            has_fetched: self.has_fetched,
+            copies: self.copies,
+            had_one_copy: self.had_one_copy,
         };
-        self.has_fetched &= !values.is_disk_short;
+        self.had_one_copy &= !values.is_disk_short;
         let job = job::Checkpoint::new(files, older, contents, state.machine.freeze(), values);
         let control = self.stored.begin(turn.wal.key().id());
         turn.out.push(Action::Job(Job::checkpoint(job.controlled_by(control))));

@@ -145,7 +145,7 @@ impl Replica {
             writes: WritePath::new(process, limits.sweep_per_turn),
             reads: ReadPath::new(process, log.lead_since, log.election_timeout),
             watches: Watches::default(),
-            checkpoints: Checkpointer::new(state.stored, limits.checkpoint_bytes),
+            checkpoints: Checkpointer::new(state.stored, limits.checkpoint_bytes, log.members()),
             leadership: LeadershipPolicy::new(setup),
             failover: FailoverTimer::default(),
             quiescence: Quiescence::default(),
@@ -613,7 +613,7 @@ impl Replica {
             Err(why) => return *turn.halt = Some(Halt::Disk(why.of_disk(log.sender.group))),
         };
         checkpoints.fetch = None;
-        checkpoints.has_fetched = true;
+        checkpoints.had_one_copy = true;
         let Contents { group, index, ballot, log_time, .. } = kept.contents;
         let place = Place { ballot, index };
         let bytes = kept.contents.bytes() + kept.value_bytes;

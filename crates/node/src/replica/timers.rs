@@ -57,6 +57,7 @@ impl Replica {
     /// Runs once per heartbeat interval. Returns this replica's part of the node's heartbeat.
     pub(crate) fn tick(&mut self, turn: &mut TurnContext<'_>) -> (Activity, Heartbeat) {
         self.unlisted_peers.retain(|(_, heard)| turn.now.since(*heard) < self.log.election_timeout);
+        self.checkpoints.follow_voters(self.log.members());
         let activity = self.update_activity(turn);
         if activity != Activity::Quiescent {
             self.step(turn, Input::Tick);
@@ -108,6 +109,7 @@ impl Replica {
         let is_idle = !self.log.leads()
             && !self.log.waits_for_disk()
             && self.checkpoints.is_idle()
+            && !self.checkpoints.stored.is_requested()
             && self.healing.is_none()
             && self.reads.is_idle()
             && self.writes.is_idle();
@@ -169,8 +171,9 @@ impl Replica {
         let led = log.leader().is_some() && transfer.is_none() && (serves || !log.leads());
         let no_requests =
             self.reads.is_idle() && self.writes.is_idle() && self.leadership.transfers.is_empty();
-        let no_jobs =
-            self.healing.is_none() && checkpoints.is_idle() && !checkpoints.needed_by_follower;
+        let no_jobs = self.healing.is_none() && checkpoints.is_idle() && !checkpoints.needed_by_follower
+            // The scheduler looks only at replicas that are awake.
+            && !checkpoints.stored.is_requested();
         let idle = settled
             && led
             && no_requests

@@ -2,7 +2,7 @@
 
 use crate::encryption::{file_with, is_encrypted, master, rotate};
 use crate::harness::{Cluster, KEYSPACE, options, pair, plain, put, result, revision};
-use crate::scaling::{create, lane, wait};
+use crate::scaling::{create, grow, id, is_settled, lane, wait};
 use base::{GroupId, KeyspaceId, Revision, WatchKey};
 use bytes::Bytes;
 use etcd::{
@@ -17,8 +17,8 @@ use model::contract::Response as _;
 use model::machine::snapshot::Restore;
 use model::{BadRequest, Unavailable, UnknownOutcome};
 use node::event::{
-    Body, Caller, Consistency, Event, Events, Note, Request, Response, StateQuery, WatchEvent,
-    WatchOpen,
+    Body, Caller, Consistency, Event, Events, MemberChange, Note, Request, Response, StateQuery,
+    WatchEvent, WatchOpen,
 };
 use node::lane::boot::BootOptions;
 use recovery::rescue::{self, LostValues, RescueError, RescueOptions};
@@ -321,7 +321,7 @@ fn a_leader_that_cannot_read_hands_over_and_catches_up_later() {
     cluster.step(
         leader,
         Event::Capacity {
-            peer: crate::scaling::id(&cluster, follower),
+            peer: id(&cluster, follower),
             class: node::event::Class::Checkpoints,
             free: false,
         },
@@ -329,7 +329,7 @@ fn a_leader_that_cannot_read_hands_over_and_catches_up_later() {
     cluster.step(
         leader,
         Event::Capacity {
-            peer: crate::scaling::id(&cluster, (leader + 2) % 3),
+            peer: id(&cluster, (leader + 2) % 3),
             class: node::event::Class::Checkpoints,
             free: false,
         },
@@ -394,8 +394,45 @@ fn an_idle_group_frees_the_disk_after_most_values_are_deleted() {
     assert_reads(&mut cluster, 0, (0..KEYS).step_by(10));
 }
 
+/// The number of files that each chunk of values has at a node. It must be the same for all.
+fn copies(cluster: &Cluster, at: usize) -> Option<usize> {
+    let files = value_files(cluster, at);
+    let (first, second): (Vec<_>, Vec<_>) = files.iter().partition(|it| it.contains("-values-a-"));
+    let twins: Vec<_> = first.iter().map(|it| it.replace("-values-a-", "-values-b-")).collect();
+    if first.is_empty() {
+        None
+    } else if second.is_empty() {
+        Some(1)
+    } else {
+        twins.iter().eq(second).then_some(2)
+    }
+}
+
+fn assert_reads_without_first_copies(cluster: &mut Cluster, at: usize) {
+    cluster.kill(at);
+    let files =
+        value_files(cluster, at).into_iter().filter(|it| it.contains("-values-a-")).collect();
+    cluster.disks[at].sync(DiskOp::Remove { files }).unwrap();
+    cluster.start(at);
+    assert!(!lane(cluster, at).is_healing());
+    assert_reads(cluster, at, 0..KEYS);
+    assert_eq!(cluster.status(at).queues.values.repaired, 0);
+}
+
 #[test]
-fn a_follower_that_fetches_a_checkpoint_gets_two_copies_of_each_chunk() {
+fn a_value_has_one_copy_from_three_voters_on_and_otherwise_two() {
+    for (nodes, expected) in [(1, 2), (2, 2), (3, 1), (5, 1)] {
+        let mut cluster = filled(nodes, small_cache);
+        // The scrub passes over all chunks meanwhile.
+        wait(&mut cluster, Duration::from_secs(20));
+        assert!((0..nodes).all(|at| copies(&cluster, at) == Some(expected)), "{nodes} nodes");
+    }
+    let shard = SingleReplica::new();
+    assert_eq!(copies(&shard.cluster, shard.holder), Some(2), "its own voters count");
+}
+
+#[test]
+fn a_follower_that_fetches_a_checkpoint_keeps_one_copy_of_each_chunk() {
     let mut cluster = Cluster::founded(3, encrypted);
     cluster.run(Cluster::led);
     cluster.kill(2);
@@ -407,14 +444,47 @@ fn a_follower_that_fetches_a_checkpoint_gets_two_copies_of_each_chunk() {
         it.notes.iter().any(|(at, note)| *at == 2 && matches!(note, Note::Installed { .. }))
     });
     wait(&mut cluster, Duration::from_secs(1));
-    cluster.kill(2);
-    let files =
-        value_files(&cluster, 2).into_iter().filter(|it| it.contains("-values-a-")).collect();
-    cluster.disks[2].sync(DiskOp::Remove { files }).unwrap();
-    cluster.start(2);
-    assert!(!lane(&cluster, 2).is_healing());
+    assert_eq!(copies(&cluster, 2), Some(1));
     assert_reads(&mut cluster, 2, 0..KEYS);
-    assert_eq!(cluster.status(2).queues.values.repaired, 0);
+}
+
+#[test]
+fn the_copies_follow_the_voters_without_any_write() {
+    let mut cluster = filled(1, small_cache);
+    grow(&mut cluster, 2, false);
+    cluster.run(is_settled);
+    wait(&mut cluster, Duration::from_secs(1));
+    assert_eq!([0, 1].map(|at| copies(&cluster, at)), [Some(2); 2]);
+
+    // The second copy goes only after the first was verified.
+    damage(&mut cluster, 0, 5, &["a"]);
+    grow(&mut cluster, 3, false);
+    cluster.run(is_settled);
+    wait(&mut cluster, Duration::from_secs(1));
+    assert_eq!([0, 1, 2].map(|at| copies(&cluster, at)), [Some(1); 3]);
+    let is_repair = |it: &Note| matches!(it, Note::ValuesDamaged { is_repaired: true, .. });
+    assert!(cluster.notes.iter().any(|(_, it)| is_repair(it)));
+
+    let remove = MemberChange::Remove(id(&cluster, 2));
+    cluster.answer(0, plain(Body::ChangeMembers(remove)));
+    wait(&mut cluster, Duration::from_secs(1));
+    assert_eq!([0, 1].map(|at| copies(&cluster, at)), [Some(2); 2]);
+    assert_reads_without_first_copies(&mut cluster, 1);
+}
+
+#[test]
+fn a_node_that_stops_before_it_has_its_second_copies_writes_them_after_its_start() {
+    let mut cluster = filled(3, small_cache);
+    let intact = value_bytes(&cluster, 0);
+    cluster.answer(0, plain(Body::ChangeMembers(MemberChange::Remove(id(&cluster, 2)))));
+    wait(&mut cluster, Duration::from_secs(1));
+    cluster.kill(0);
+    let files =
+        value_files(&cluster, 0).into_iter().filter(|it| it.contains("-values-b-")).collect();
+    cluster.disks[0].sync(DiskOp::Remove { files }).unwrap();
+    cluster.start(0);
+    cluster.run(|it| copies(it, 0) == Some(2));
+    assert!(value_bytes(&cluster, 0) >= 2 * intact);
 }
 
 #[test]
@@ -534,7 +604,7 @@ fn a_follower_that_waits_for_a_value_which_its_peers_have_compacted_fetches_thei
     answer(&mut cluster, 0, put(&key(5), ""));
     compact(&mut cluster);
     cluster.start(stuck);
-    let peer = crate::scaling::id(&cluster, stuck);
+    let peer = id(&cluster, stuck);
     let send_checkpoints = |cluster: &mut Cluster, free| {
         for at in (0..3).filter(|it| *it != stuck) {
             cluster
@@ -605,7 +675,7 @@ impl SingleReplica {
 
     /// Moves the shard, and waits until the former holder has deleted its values.
     fn move_to(&mut self, node: usize) {
-        let nodes = vec![crate::scaling::id(&self.cluster, node)];
+        let nodes = vec![id(&self.cluster, node)];
         let place = KeyspaceChange::Place { group: self.group, nodes };
         self.cluster.answer(self.relay, plain(Body::ChangeKeyspaces(place)));
         self.cluster.run(|it| value_files(it, self.holder).is_empty());
@@ -766,7 +836,7 @@ fn a_rescue_can_drop_a_lost_value_that_has_stopped_its_shard() {
 
 #[test]
 fn a_rescue_reads_each_value_from_the_copy_or_the_directory_that_has_it() {
-    let mut cluster = filled(3, small_cache);
+    let mut cluster = filled(2, small_cache);
     answer(&mut cluster, 0, compare_and_put(5));
     wait(&mut cluster, Duration::from_secs(1));
     for at in 0..2 {

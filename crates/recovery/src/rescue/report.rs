@@ -124,7 +124,7 @@ impl fmt::Display for RescueError {
             Self::Unreadable(why) => f.write_str(why),
             Self::LostValue { node } => write!(
                 f,
-                "both copies of a large value are damaged in the directory of {node}, and no other directory has it\n  \
+                "a large value is damaged in the directory of {node}, and no other directory has it\n  \
                  try: another member's directory, a backup, or --drop-lost-values, which deletes its key"
             ),
             Self::NoMetadata => f.write_str(

@@ -193,7 +193,8 @@ impl SimDisk {
         PendingDiskOp { op_id, answered, lie, fails, switches }
     }
 
-    /// Damages the first copy of a chunk of values for good, if the second is known to be whole.
+    /// Damages the first copy of a chunk of values for good, if the second is known to be whole. A single copy only has reads
+    /// that fail: other faults may take the disks or the votes of the peers that would have to repair it.
     fn rot_one_copy(&mut self, file: &str, at: u64) {
         let other = file.replace("-values-a-", "-values-b-");
         if other != file

@@ -1,7 +1,7 @@
-//! The job that gives a chunk of values two good copies under the current key, from any good one. It is the scrub, the
-//! repair, the rotation of the key, and the second copy of a fetched chunk.
+//! The job that gives a chunk of values as many good copies as it should have under the current key, from any good one, and removes
+//! its other files. It is the scrub, the repair, the rotation of the key, and what follows a fetch or a change of the voters.
 
-use super::chunks::listed;
+use super::chunks::{Copies, listed};
 use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -17,13 +17,15 @@ pub(crate) struct ChunkCheck {
     result: CheckedChunk,
     /// The files under the current key, and then those under former ones.
     unread: VecDeque<ChunkFile>,
-    /// How many of these are under the current key.
-    current: usize,
+    /// How many of these should exist.
+    wanted: usize,
+    /// How many others are under the current key.
+    spare: usize,
     plain: Option<Bytes>,
     unwritten: Vec<ChunkFile>,
     /// Whether a copy that does not exist is written.
     writes_missing: bool,
-    /// Files under former keys.
+    /// Files under former keys, and a copy too many.
     obsolete: Vec<String>,
 }
 
@@ -42,11 +44,17 @@ pub(crate) struct CheckedChunk {
 }
 
 impl ChunkCheck {
-    pub(crate) fn new(files: &ValueFiles, chunk: Arc<ValueChunk>, writes_missing: bool) -> Self {
+    pub(crate) fn new(
+        files: &ValueFiles,
+        chunk: Arc<ValueChunk>,
+        copies: Copies,
+        writes_missing: bool,
+    ) -> Self {
         Self {
             writes_missing,
             unread: files.all(chunk.group, listed(&chunk)).collect(),
-            current: files.current(chunk.group, listed(&chunk)).count(),
+            wanted: copies.count(),
+            spare: Copies::Two.count() - copies.count(),
             plain: None,
             unwritten: Vec::new(),
             obsolete: Vec::new(),
@@ -83,16 +91,19 @@ impl ChunkCheck {
     pub(crate) fn on_read(&mut self, content: Option<&Bytes>) {
         let Some(file) = self.unread.pop_front() else { return };
         let plain = content.and_then(|it| file.open(it).ok());
-        if plain.is_none() && content.is_none_or(|it| !it.is_empty()) {
+        let is_missing = content.is_some_and(Bytes::is_empty);
+        if plain.is_none() && !is_missing {
             self.result.damaged.push(file.name().into());
         }
-        match self.current.checked_sub(1) {
-            Some(left) => {
-                self.current = left;
-                self.result.missing += usize::from(content.is_some_and(Bytes::is_empty));
-                self.unwritten.extend(plain.is_none().then_some(file));
-            }
-            None => self.obsolete.push(file.name().into()),
+        if self.wanted > 0 {
+            self.wanted -= 1;
+            self.result.missing += usize::from(is_missing);
+            self.unwritten.extend(plain.is_none().then_some(file));
+        } else if self.spare > 0 {
+            self.spare -= 1;
+            self.obsolete.extend((!is_missing).then(|| file.name().into()));
+        } else {
+            self.obsolete.push(file.name().into());
         }
         self.plain = self.plain.take().or(plain);
     }

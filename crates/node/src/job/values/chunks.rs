@@ -1,10 +1,31 @@
-//! Knows which chunks of values are in use.
+//! Knows which chunks of values are in use, and how many copies they need.
 
 use alloc::sync::{Arc, Weak};
 use alloc::vec::Vec;
 use base::GroupId;
 use journal::checkpoint::Chunk;
 use model::value::ValueChunk;
+
+/// With so many voters, peers can repair a value even while one of them is away.
+const ONE_COPY_VOTERS_MIN: usize = 3;
+
+/// How many files each chunk of a group should have on one node (docs/decisions/0094-one-copy.md).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Copies {
+    One = 1,
+    Two = 2,
+}
+
+impl Copies {
+    /// The copies in a group with so many voters.
+    pub(crate) const fn for_voters(voters: usize) -> Self {
+        if voters >= ONE_COPY_VOTERS_MIN { Self::One } else { Self::Two }
+    }
+
+    pub(crate) const fn count(self) -> usize {
+        self as usize
+    }
+}
 
 /// The chunks of one replica that some value may still be in. A backup or a watch can hold one that no checkpoint lists.
 #[derive(Clone, Default, Debug)]

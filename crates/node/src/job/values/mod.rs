@@ -1,4 +1,4 @@
-//! The jobs that read large values and keep two good copies of their chunks (docs/decisions/0085-values-on-disk.md).
+//! The jobs that read large values and keep good copies of their chunks (docs/decisions/0085-values-on-disk.md).
 
 mod check;
 mod chunks;
@@ -9,7 +9,7 @@ mod write;
 pub(crate) use thin::Thinning;
 
 pub(crate) use check::{CheckedChunk, ChunkCheck};
-pub(crate) use chunks::ValueChunks;
+pub(crate) use chunks::{Copies, ValueChunks};
 pub use read::read_values;
 pub(crate) use read::{ReadValue, ValueReads};
 pub(crate) use write::{StoredValues, ValueContext, ValueWriter};

@@ -1,7 +1,7 @@
-//! The part of a checkpoint that stores large values: it reads those that it moves, writes both copies of the new chunks, and
+//! The part of a checkpoint that stores large values: it reads those that it moves, writes the copies of the new chunks, and
 //! afterwards finds the files that nobody needs.
 
-use super::chunks::{ValueChunks, listed};
+use super::chunks::{Copies, ValueChunks, listed};
 use super::read::ValueReads;
 use super::thin::Thinning;
 use alloc::boxed::Box;
@@ -25,8 +25,9 @@ pub(crate) struct ValueContext {
     /// The chunks that the checkpoint in the other slot lists, or one that was partly fetched.
     pub(crate) of_others: Vec<Chunk>,
     pub(crate) is_disk_short: bool,
-    /// Whether the replica has fetched a checkpoint, whose chunks come with one copy, and its disk has not been short since.
-    pub(crate) has_fetched: bool,
+    pub(crate) copies: Copies,
+    /// Whether chunks lack their second copy because they were fetched or the group has shrunk, and the disk has not been short since.
+    pub(crate) had_one_copy: bool,
 }
 
 /// What a checkpoint has done with large values.
@@ -38,7 +39,7 @@ pub(crate) struct StoredValues {
     pub(crate) saved: Vec<LoadedValue>,
     /// The values that were to be moved, and could not be read.
     pub(crate) unreadable: Vec<ValueHandle>,
-    /// The chunks that lack a copy, or have one under a former key.
+    /// The chunks that lack a copy, or have one too many or one under a former key.
     pub(crate) incomplete: Vec<Arc<ValueChunk>>,
     /// The chunks that no checkpoint lists, and that a backup or a watch still holds.
     pub(crate) held: ValueChunks,
@@ -134,6 +135,7 @@ impl ValueWriter {
             let (plain, values) = layout.next_values()?;
             let chunk = Chunk::of(&plain);
             let files = self.context.files.current(self.context.group, chunk);
+            let files = files.take(self.context.copies.count());
             self.unwritten.extend(files.map(|file| (file, plain.clone())));
             self.written.push((chunk, values));
         }
@@ -191,7 +193,8 @@ impl ValueWriter {
         listing: &[(String, u64)],
         of_own_slot: &[Chunk],
     ) -> Vec<String> {
-        let ValueContext { group, files, in_use, of_others, has_fetched, .. } = &self.context;
+        let ValueContext { group, files, in_use, of_others, copies, had_one_copy, .. } =
+            &self.context;
         let of_others = base::mutant!(OlderValuesRemoved, &of_others[..], &[]);
         let mut chunks: BTreeSet<Chunk> = of_own_slot.iter().chain(of_others).copied().collect();
 
@@ -206,11 +209,13 @@ impl ValueWriter {
                 listing.binary_search_by(|(name, _)| name.as_str().cmp(file.name())).is_ok()
             };
             let is_rotating = files.former(*group, id).any(exists);
-            let is_complete = !is_rotating && files.current(*group, id).all(|it| it.is_in(listing));
-            if !is_complete && !is_rotating && !has_fetched && sparse.contains(&chunk.id) {
+            let mut current = files.current(*group, id);
+            let lacks_copy = !current.by_ref().take(copies.count()).all(|it| it.is_in(listing));
+            let has_spare = current.any(|it| it.is_in(listing));
+            if lacks_copy && !is_rotating && !had_one_copy && sparse.contains(&chunk.id) {
                 // A full disk may have removed its second copy, which would fill that disk again.
                 self.result.has_more_to_move |= chunk.request_move();
-            } else if !is_complete && !chunk.must_move() {
+            } else if (lacks_copy || has_spare || is_rotating) && !chunk.must_move() {
                 self.result.incomplete.push(chunk);
             }
         }

@@ -36,7 +36,7 @@ async fn member_list_status_hash_and_alarms_work_with_etcd_client() {
         hashes.push((hash.hash(), hash.hash_revision(), hash.compact_version()));
         let alarms = one.alarm(AlarmAction::Get, AlarmType::None, None).await.expect("alarms");
         assert!(alarms.alarms().is_empty());
-        one.defragment().await.expect("there is nothing to do");
+        one.defragment().await.expect("it frees the garbage");
     }
     assert!(leaders.iter().all(|leader| *leader != 0 && Some(leader) == leaders.first()));
     assert!(hashes.iter().all(|hash| Some(hash) == hashes.first()), "{hashes:?}");

@@ -215,7 +215,7 @@ pub(crate) enum EtcdutlCommand {
     /// Inspect and restore backups
     #[command(subcommand)]
     Snapshot(BackupFileCommand),
-    /// Check that a data directory is not in use; it never needs defragmentation
+    /// Check that a data directory is not in use; only a running node defragments
     Defrag {
         /// Data directory of a stopped node
         #[arg(long, value_name = "DIR")]

@@ -1,4 +1,4 @@
-//! `etcdutl defrag`: checks a stopped node's data directory, which has no free space to give back.
+//! `etcdutl defrag`: checks a stopped node's data directory, and changes nothing. Only a running node moves values.
 
 use crate::failure::Failure;
 use crate::output::note;
@@ -15,6 +15,8 @@ pub(crate) fn run(data_dir: &Path) -> Result<(), Failure> {
     // Opening would create files in any other directory.
     name_in(data_dir).ok_or_else(|| failed("it is not a data directory of Trimaran".to_owned()))?;
     RealDisk::open(data_dir).map_err(|why| failed(why.to_string()))?;
-    note!("Nothing to defragment: checkpoints hold no free space.");
+    note!(
+        "Nothing to defragment while the node is stopped: run `trimaran defrag` after its start."
+    );
     Ok(())
 }

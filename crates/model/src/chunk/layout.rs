@@ -99,6 +99,13 @@ pub fn sparse_chunks(values: &[ValueHandle]) -> Vec<Arc<ValueChunk>> {
     chunks.into_iter().map(|it| it.chunk).collect()
 }
 
+/// Has checkpoints move these values out of every chunk that holds garbage.
+pub fn request_defragmentation(values: &[ValueHandle]) {
+    for used in chunks_of(values).iter().filter(|it| it.garbage_bytes() > 0) {
+        used.chunk.request_move();
+    }
+}
+
 /// The chunks whose values a checkpoint should move: those that [must move](ValueChunk::must_move), those that are three
 /// quarters garbage, the emptiest others while garbage is more than half the size of the values, and small ones. With
 /// `is_disk_short`, only one that must move and one other.

@@ -47,7 +47,8 @@ impl ValueChunk {
         }
     }
 
-    /// Whether checkpoints must move its values first: no copy is whole, or one was removed to free a full disk.
+    /// Whether checkpoints must move its values first: no copy is whole, one was removed to free a full disk, or an operator
+    /// wants its garbage removed.
     pub fn must_move(&self) -> bool {
         self.must_move.load(Ordering::Relaxed)
     }

@@ -3,6 +3,7 @@
 //! It may use `replica` and the folders below it.
 
 mod backlog;
+mod defrag;
 pub(crate) mod factory;
 pub(crate) mod groups;
 pub(crate) mod leaders;
@@ -37,7 +38,7 @@ use alloc::vec::Vec;
 use base::Index;
 use base::consistency::Freshness;
 use base::prng::Prng;
-use base::{GroupId, KeyspaceId, Lsn, NodeId, Time};
+use base::{GroupId, KeyspaceId, Lsn, NodeId, RequestId, Time};
 use consensus::coordinator::lately;
 use consensus::entry::Place;
 use core::time::Duration;
@@ -88,6 +89,8 @@ pub(crate) struct ReplicaHost {
     pub(crate) ready_as: Option<Role>,
     pub(crate) leaders: leaders::Leaders,
     status: status::StatusTracker,
+    /// The admitted requests that wait for the end of a defragmentation.
+    defrag_requests: Vec<RequestId>,
     /// For each group, the highest index that this process has shown to clients other than from a present replica.
     shown: BTreeMap<GroupId, Index>,
     pub(crate) prng: Prng,
@@ -137,6 +140,7 @@ impl ReplicaHost {
             ready_as: None,
             leaders: leaders::Leaders::default(),
             status: status::StatusTracker::default(),
+            defrag_requests: Vec::new(),
             shown: BTreeMap::new(),
             prng,
             halt: None,

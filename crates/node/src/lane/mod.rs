@@ -235,6 +235,7 @@ impl Lane {
         let is_tick = self.host.connectivity.tick(now);
         if is_tick {
             self.host.measure_space(now, out);
+            self.host.complete_defragmentation();
             self.host.share_backlog(now);
             self.detector.tick(&mut self.host, now, out);
             self.control.tick(&mut self.host, &mut self.watches, now, out);
@@ -255,6 +256,7 @@ impl Lane {
         }
         for (group, mut ids) in expired {
             self.router.remote.extend_polls(&mut self.host, now, &mut ids);
+            self.host.extend_defragmentation(now, &mut ids);
             self.expire(now, group, &ids, out);
         }
     }

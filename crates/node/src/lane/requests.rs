@@ -124,6 +124,7 @@ impl Lane {
                 Ok(Some(Response::Watches(self.clients.report(request.keyspace, bytes_max))))
             }
             Body::MoveLeader(to) => execute::move_leader(host, now, id, request, to, out),
+            Body::Defragment => host.defragment(now, id, request).map(|()| None),
             Body::ChangeKeyspaces(change) => {
                 control.change_keyspaces(host, now, id, request, change, out)
             }

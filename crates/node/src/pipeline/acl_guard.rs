@@ -68,6 +68,7 @@ fn reach(host: &ReplicaHost, request: &Request) -> Reach {
         | Body::Rebuild(_)
         | Body::Poll(_)
         | Body::MoveLeader(_)
+        | Body::Defragment
         | Body::Status
         | Body::KeyspaceStatus
         | Body::Shards

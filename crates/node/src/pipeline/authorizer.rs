@@ -375,7 +375,8 @@ fn required_confirmation(host: &ReplicaHost, now: Time, request: &Request) -> Op
         | Body::Read(
             Members | Keyspaces | Drained | Rebuild | Users(UsersQuery::Right(Need::User)),
         ) => None,
-        // It takes effect without a log entry, so nothing checks it again.
+        // These take effect without a log entry, so nothing checks them again.
+        Body::Defragment if host.users().is_none_or(|it| it.enabled()) => Some(now),
         Body::MoveLeader(_)
             if host.groups.get(GroupId::DEFAULT).is_some_and(|it| it.log.leads()) =>
         {

@@ -48,7 +48,7 @@ pub(crate) struct Checkpointer {
     state_bytes: u64,
     /// The large values that the last checkpoint could not move, while they are tried again and peers are asked.
     unreadable: Option<UnreadableValues>,
-    /// The chunks that the last checkpoint could not remove because they were held, if they are many.
+    /// The chunks that the last checkpoint could not remove because they were held, if they are many or a defragmentation waits.
     held: Option<ValueChunks>,
     /// The checkpoint that was last being fetched. Its chunks of values stay for the next attempt, until the state is as far.
     fetched: Option<Contents>,
@@ -56,10 +56,21 @@ pub(crate) struct Checkpointer {
     pub(crate) copies: Copies,
     /// See [`ValueContext::had_one_copy`].
     pub(super) had_one_copy: bool,
+    defragmentation: Option<DefragStage>,
     /// The scrub has a job for one of its chunks.
     pub(crate) is_being_scrubbed: bool,
     /// A job is removing the chunks of an abandoned fetch. No new fetch may start, because it would reuse them.
     is_discarding: bool,
+}
+
+/// How far a defragmentation is. It moves only what is garbage at its beginning, so it ends although writes go on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum DefragStage {
+    Requested,
+    /// A checkpoint chooses the chunks to give up.
+    Choosing,
+    /// Further checkpoints move their values, until no file is left of them or of the older checkpoint.
+    Moving,
 }
 
 #[derive(Debug)]
@@ -84,6 +95,7 @@ impl Checkpointer {
             fetched: None,
             copies: Copies::for_voters(if members.is_joint() { 0 } else { members.voters().len() }),
             had_one_copy: false,
+            defragmentation: None,
             is_being_scrubbed: false,
             is_discarding: false,
         }
@@ -100,6 +112,20 @@ impl Checkpointer {
                 self.stored.request();
             }
         }
+    }
+
+    /// Begins to remove all garbage from the checkpoints of a state that is at `applied`, if they may hold any.
+    pub(crate) fn defragment(&mut self, applied: Index) {
+        let is_stored = applied > Index::ZERO && self.stored.newest().is_some();
+        let has_values = self.stored.value_bytes() > 0 || self.held.is_some();
+        if is_stored && (has_values || !self.stored.is_settled(applied)) {
+            self.defragmentation = Some(DefragStage::Requested);
+            self.stored.request();
+        }
+    }
+
+    pub(crate) const fn is_defragmenting(&self) -> bool {
+        self.defragmentation.is_some()
     }
 
     /// Whether the fetched checkpoint at `index` takes the place of a stuck state. The log must be durable that far, or a start
@@ -242,6 +268,9 @@ impl Checkpointer {
         let files = self.next_files(turn, log);
         let older = self.stored.next_in_place_of();
         self.fetched.take_if(|it| it.index <= index || turn.space.is_short());
+        if self.defragmentation == Some(DefragStage::Requested) {
+            self.defragmentation = Some(DefragStage::Choosing);
+        }
         let others = self.stored.newest().map(|it| &it.contents).into_iter().chain(&self.fetched);
         let values = ValueContext {
             group: contents.group,
@@ -249,6 +278,7 @@ impl Checkpointer {
             in_use: self.stored.value_chunks.clone(),
             of_others: others.flat_map(|it| it.values.iter().copied()).collect(),
             is_disk_short: turn.space.is_short(),
+            defragments: self.defragmentation == Some(DefragStage::Choosing),
             copies: self.copies,
             had_one_copy: self.had_one_copy,
         };
@@ -298,7 +328,18 @@ impl Checkpointer {
     ) {
         let StoredValues { chunks, saved, unreadable, incomplete, held, has_more_to_move } = values;
         let held_bytes: u64 = held.in_use().map(|it| u64::from(it.bytes)).sum();
-        self.held = Some(held).filter(|_| held_bytes > self.interval_bytes);
+        let is_awaited = self.is_defragmenting() && !held.is_empty();
+        self.held = Some(held).filter(|_| held_bytes > self.interval_bytes || is_awaited);
+        match self.defragmentation {
+            Some(DefragStage::Choosing) => {
+                self.defragmentation = Some(DefragStage::Moving);
+                self.stored.request();
+            }
+            Some(DefragStage::Moving) if !has_more_to_move && !is_awaited => {
+                self.defragmentation = None;
+            }
+            _ => {}
+        }
         self.stored.value_chunks.extend(chunks);
         turn.values.cache(saved);
         turn.values.suspects.extend(incomplete);

@@ -90,6 +90,9 @@ pub enum Body {
     ChangeUsers(UsersChange),
     /// Hand the leadership over to another node. Only the leader does it.
     MoveLeader(NodeId),
+    /// Remove the garbage from this node's checkpoints. The response comes when the space is free, which may take longer than
+    /// the request timeout.
+    Defragment,
     /// Report the status of this node and its replica of the keyspace, from local state.
     Status,
     /// Report the health of the keyspace, as this node knows it. That may take an election timeout if the node has no

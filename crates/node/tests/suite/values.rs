@@ -892,6 +892,90 @@ fn with_scattered_garbage() -> Cluster {
     cluster
 }
 
+/// Deletes one value in so many, which is too little garbage for checkpoints to remove it by themselves.
+fn delete_scattered(cluster: &mut Cluster, one_in: usize) {
+    for number in (1..KEYS).step_by(one_in) {
+        let delete = DeleteRange { range: one(number).range, want_previous: false };
+        revision(&answer(cluster, 0, write(Command::DeleteRange(delete))));
+    }
+    compact(cluster);
+    wait(cluster, Duration::from_secs(2));
+}
+
+/// Whether the files of values hold nothing but so many values.
+fn holds_only(cluster: &Cluster, at: usize, values: usize) -> bool {
+    value_bytes(cluster, at) / VALUE_BYTES == values
+}
+
+/// It replied at once, and did nothing.
+#[test]
+fn defragmentation_replies_when_the_garbage_of_scattered_deletions_is_gone() {
+    for (nodes, copies) in [(1, 2), (3, 1)] {
+        let mut cluster = filled(nodes, small_cache);
+        delete_scattered(&mut cluster, 4);
+        for at in 0..nodes {
+            assert!(value_bytes(&cluster, at) >= copies * (KEYS - 2) * VALUE_BYTES);
+            assert_eq!(answer(&mut cluster, at, plain(Body::Defragment)), Response::Done);
+            assert!(holds_only(&cluster, at, copies * KEYS * 3 / 4));
+            restart(&mut cluster, at);
+            assert_reads(&mut cluster, at, (0..KEYS).filter(|it| it % 4 != 1));
+        }
+    }
+}
+
+#[test]
+fn defragmentation_needs_far_less_free_space_than_the_values_that_it_moves() {
+    let mut cluster = filled(3, small_cache);
+    delete_scattered(&mut cluster, 4);
+    let used = cluster.disks[2].used();
+    cluster.disks[2].limit(Some(used + (KEYS * VALUE_BYTES / 3) as u64));
+    assert_eq!(answer(&mut cluster, 2, plain(Body::Defragment)), Response::Done);
+    assert!(holds_only(&cluster, 2, KEYS * 3 / 4));
+}
+
+#[test]
+fn defragmentation_outlasts_the_request_timeout_while_a_backup_holds_the_garbage() {
+    let mut cluster = filled(3, small_cache);
+    let backup =
+        answer(&mut cluster, 0, plain(Body::Read(StateQuery::Snapshot { partial: false })));
+    delete_scattered(&mut cluster, 4);
+    let asked = cluster.ask(0, plain(Body::Defragment));
+    wait(&mut cluster, Duration::from_secs(12));
+    assert_eq!(cluster.responses.get(&asked), None);
+    drop(backup);
+    cluster.run(|it| it.responses.contains_key(&asked));
+    assert_eq!(cluster.responses[&asked], Response::Done);
+    assert!(holds_only(&cluster, 0, KEYS * 3 / 4));
+}
+
+#[test]
+fn defragmentation_covers_quiescent_shards_and_a_node_without_data() {
+    let SingleReplica { mut cluster, keyspace, holder, relay, .. } = SingleReplica::new();
+    let mut last = Revision(0);
+    for number in (1..KEYS).step_by(4) {
+        let delete = DeleteRange { range: one(number).range, want_previous: false };
+        let delete = Request { keyspace, ..write(Command::DeleteRange(delete)) };
+        last = revision(&answer(&mut cluster, 0, delete));
+    }
+    let compact = Command::Compact(Compact { revision: last, physical: true });
+    result(answer(&mut cluster, 0, Request { keyspace, ..write(compact) }));
+    wait(&mut cluster, Duration::from_secs(5));
+    for at in [relay, holder] {
+        assert_eq!(answer(&mut cluster, at, plain(Body::Defragment)), Response::Done);
+    }
+    assert!(holds_only(&cluster, holder, 2 * KEYS * 3 / 4));
+}
+
+#[test]
+fn defragmentation_reports_a_value_that_it_cannot_move() {
+    let mut cluster = filled(1, small_cache);
+    delete_scattered(&mut cluster, 4);
+    damage(&mut cluster, 0, 4, &["a", "b"]);
+    restart(&mut cluster, 0);
+    let refusal = Response::Error(Unavailable::ValueUnreadable.into());
+    assert_eq!(answer(&mut cluster, 0, plain(Body::Defragment)), refusal);
+}
+
 #[test]
 fn a_read_of_a_value_that_hangs_is_a_stall_of_the_disk() {
     let mut cluster = filled(1, small_cache);

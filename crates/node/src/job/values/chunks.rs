@@ -50,6 +50,11 @@ impl ValueChunks {
         self.0.push(Arc::downgrade(chunk));
     }
 
+    /// Whether it has no chunk, not even one that was in use until a moment ago.
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(crate) fn in_use(&self) -> impl Iterator<Item = Arc<ValueChunk>> {
         self.0.iter().filter_map(Weak::upgrade)
     }

@@ -13,7 +13,9 @@ use base::GroupId;
 use bytes::Bytes;
 use journal::checkpoint::{Chunk, ChunkFile, ValueFiles, group_of_values};
 use journal::disk::DiskOp;
-use model::chunk::layout::{ChunkUse, PlacedValue, ValueLayout, chunks_to_move, sparse_chunks};
+use model::chunk::layout::{
+    ChunkUse, PlacedValue, ValueLayout, chunks_to_move, request_defragmentation, sparse_chunks,
+};
 use model::value::{LoadedBytes, LoadedValue, ValueChunk, ValueHandle, ValueLocation};
 
 /// What a checkpoint must know of its replica's large values.
@@ -25,6 +27,8 @@ pub(crate) struct ValueContext {
     /// The chunks that the checkpoint in the other slot lists, or one that was partly fetched.
     pub(crate) of_others: Vec<Chunk>,
     pub(crate) is_disk_short: bool,
+    /// Whether this and the next checkpoints must give up all chunks that hold garbage now.
+    pub(crate) defragments: bool,
     pub(crate) copies: Copies,
     /// Whether chunks lack their second copy because they were fetched or the group has shrunk, and the disk has not been short since.
     pub(crate) had_one_copy: bool,
@@ -82,6 +86,9 @@ impl ValueWriter {
     /// Takes all large values of the state, and chooses those to move.
     pub(crate) fn begin(&mut self, values: Vec<ValueHandle>) {
         self.sparse = Some(sparse_chunks(&values));
+        if self.context.defragments {
+            request_defragmentation(&values);
+        }
         let moved = chunks_to_move(&values, self.context.is_disk_short);
         let wanted = moved.iter().flat_map(|it| &it.values).cloned();
         let reads = ValueReads::new(self.context.files.clone(), LoadedBytes::default(), wanted);

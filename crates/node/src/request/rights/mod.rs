@@ -96,6 +96,7 @@ impl Rights {
             | Body::ChangeKeyspaces(_)
             | Body::ChangeUsers(_)
             | Body::Upload(..)
+            | Body::Defragment
             | Body::MoveLeader(_) => need(Need::Root),
         })
     }

@@ -425,6 +425,7 @@ fn operation(body: &Body) -> (String, OperationKind) {
         Body::ChangeKeyspaces(change) => {
             (describe_keyspace_change(change), OperationKind::Administration)
         }
+        Body::Defragment => ("Defragment".to_owned(), OperationKind::Administration),
         Body::MoveLeader(node) => {
             (format!("MoveLeader {:x}", node.0), OperationKind::Administration)
         }

@@ -20,7 +20,6 @@ use proto::metadata::{IDENTITY, PROTOCOL};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Response;
 use tonic::metadata::MetadataValue;
-use tracing::info;
 
 pub(crate) async fn status(
     dispatcher: &Dispatcher,
@@ -63,11 +62,10 @@ pub(crate) async fn defragment(
     call: &Call,
     _: wire::DefragmentRequest,
 ) -> Result<wire::DefragmentResponse, Status> {
-    let work = async {
-        info!("defragment: nothing to do, the storage does not fragment");
-        Ok(etcd_api::defragment())
-    };
-    dispatcher.administer(call, UsersQuery::Right(Need::Root), "Defragment", "", work).await
+    match dispatcher.request(call.request(Body::Defragment)).await? {
+        (event::Response::Done, _) => Ok(etcd_api::defragment()),
+        _ => Err(Status::WRONG_RESPONSE),
+    }
 }
 
 pub(crate) async fn hash(

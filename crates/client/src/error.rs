@@ -126,6 +126,18 @@ impl Error {
             || matches!(self, Self::Rejected { text, .. } if text.contains("change of members is under way"))
     }
 
+    /// Whether a read has failed because neither the disk of a member nor its peers give a large value.
+    #[must_use]
+    pub fn is_value_unreadable(&self) -> bool {
+        matches!(self, Self::Unavailable { text } if text.contains("a value cannot be read"))
+    }
+
+    /// Whether the keyspace does not exist, or belongs to another API.
+    #[must_use]
+    pub fn is_keyspace_missing(&self) -> bool {
+        matches!(self, Self::Rejected { text, .. } if text.contains("requested keyspace not found"))
+    }
+
     /// Maps a cross-shard error on a queue to [`Error::Scattered`].
     pub(crate) fn of_queue(self) -> Self {
         match self {

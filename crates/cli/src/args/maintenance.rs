@@ -47,6 +47,9 @@ pub(crate) struct DoctorArgs {
     /// Check whether this machine and directory suit a node, instead of checking a cluster
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
+    /// Read all values, and list the keyspace and key of each that no member can read
+    #[arg(long, conflicts_with_all = ["data_dir", "start_line"])]
+    pub(crate) lost_keys: bool,
     /// Check the flags and certificates of this start line of etcd or of a node, instead of checking a cluster
     #[arg(last = true, value_name = "START_LINE", conflicts_with = "data_dir")]
     pub(crate) start_line: Vec<std::ffi::OsString>,

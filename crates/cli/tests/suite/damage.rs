@@ -1,7 +1,7 @@
 //! A real node whose log lost something to its disk starts, is healed from the
-//! others without anybody's help, and has what they have.
+//! others without anybody's help, and has what they have. One that lost large values says so.
 
-use crate::harness::{Cluster, command, send, text, wait_until};
+use crate::harness::{Cluster, Output, command, run, send, text, wait_until};
 use rustix::process::Signal;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -73,4 +73,148 @@ fn corrupt_log_is_repaired_from_peers() {
     let other = cluster.ps().into_iter().find(|node| node.name != hurt.name).expect("another");
     send(other.pid.expect("it runs"), Signal::KILL);
     wait_until("it takes writes", || at(&hurt.endpoint, &["put", "after", "wards"]).is_some());
+}
+
+/// What `status` says of a member that lacks values.
+const UNREADABLE: &str = "this member cannot read some large values";
+
+const SMALL_CHECKPOINTS: [&str; 2] = ["--with", "checkpoint-bytes=65536"];
+
+fn ask(cluster: &Cluster, node: &str, words: &[&str]) -> Output {
+    run(&[&["--endpoints", &cluster.node(node).endpoint], words].concat())
+}
+
+fn large(key: &str) -> String {
+    key.repeat(2_000 / key.len())
+}
+
+/// Writes large values, and then small ones until both checkpoints of each node have them all.
+fn store(cluster: &Cluster, keyspace: &str, keys: &[String]) {
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let _entered = runtime.enter();
+    let client = client::Client::builder(cluster.endpoints()).keyspace(keyspace);
+    let client = client.timeout(crate::harness::PATIENCE).build().expect("valid endpoints");
+    let put = |key: String, value: String| {
+        let put =
+            client::wire::PutRequest { key: key.into(), value: value.into(), ..Default::default() };
+        runtime.block_on(client.send(put)).expect("it is written");
+    };
+    keys.iter().for_each(|key| put(key.clone(), large(key)));
+    for node in cluster.ps() {
+        let manifests = || {
+            let all = files(&cluster.dir.join(&node.name), ".manifest").into_iter();
+            let of_data = all.filter(|it| !text(it).contains("/state-0-"));
+            Vec::from_iter(of_data.map(|it| fs::read(it).unwrap_or_default()))
+        };
+        // The first of these checkpoints may have begun before the last value came.
+        for _ in 0..6 {
+            let before = manifests();
+            wait_until("it writes a checkpoint", || {
+                keys.iter().take(8).for_each(|key| put(format!("{key}/small"), "f".repeat(900)));
+                manifests() != before
+            });
+        }
+    }
+}
+
+fn lose_values(cluster: &Cluster, node: &str) {
+    let lost = files(&cluster.dir.join(node), "-values-");
+    assert!(!lost.is_empty());
+    lost.iter().for_each(|file| fs::remove_file(file).expect("it is removed"));
+}
+
+fn wait_until_reported(cluster: &Cluster, node: &str, in_log: &str, in_events: &str) {
+    let log = cluster.dir.join(format!("{node}.log"));
+    wait_until(in_log, || fs::read_to_string(&log).unwrap_or_default().contains(in_log));
+    wait_until(in_events, || ask(cluster, node, &["events"]).out.contains(in_events));
+}
+
+fn wait_until_complete(cluster: &Cluster, node: &str) {
+    let in_log = "no large values are missing any more";
+    wait_until_reported(cluster, node, in_log, "are missing any more");
+    wait_until("it is healthy", || ask(cluster, node, &["status"]).out.starts_with("healthy"));
+    let doctor = ask(cluster, node, &["doctor"]).out;
+    assert!(!doctor.contains("--lost-keys"), "{doctor}");
+    assert!(doctor.contains(&format!("{node} has found a damaged checkpoint")), "{doctor}");
+    assert_eq!(ask(cluster, node, &["doctor", "--lost-keys"]).ok(), "");
+}
+
+/// The member repaired its values without a word, and was healthy meanwhile.
+#[test]
+#[ignore = "long"]
+fn a_member_that_lost_its_values_reports_the_damage_and_the_repair() {
+    let cluster = Cluster::up_with("lost-values", 3, &SMALL_CHECKPOINTS);
+    let keys = Vec::from_iter((0..140).map(|it| format!("key{it:03}")));
+    store(&cluster, "default", &keys);
+    for node in ["n1", "n2", "n3"] {
+        cluster.dev(&["kill", node]).ok();
+    }
+    lose_values(&cluster, "n1");
+
+    // Its peers are down, so the repair cannot end before the test has looked.
+    cluster.dev(&["start", "n1"]).ok();
+    let mut status = String::new();
+    wait_until("it answers", || {
+        status = ask(&cluster, "n1", &["endpoint", "status"]).out;
+        !status.is_empty()
+    });
+    assert!(status.contains(UNREADABLE), "{status}");
+    let in_log = "large values are missing from the disk";
+    wait_until_reported(&cluster, "n1", in_log, "are missing from the disk");
+
+    for node in ["n2", "n3"] {
+        cluster.dev(&["start", node]).ok();
+    }
+    wait_until_complete(&cluster, "n1");
+    for key in [&keys[0], &keys[139]] {
+        let get = ["get", key, "--consistency", "s", "--print-value-only"];
+        assert_eq!(ask(&cluster, "n1", &get).ok().trim(), large(key));
+    }
+}
+
+/// The only node loses the values of so many keys. It lists them all, and they are deleted.
+fn lose_list_and_delete(cluster: &Cluster, keyspace: &str, count: usize) {
+    let endpoint = cluster.node("n1").endpoint;
+    let ask = |words: &[&str]| run(&[&["--endpoints", &endpoint], words].concat());
+    let keys = Vec::from_iter((0..count).map(|it| format!("key{it:03}")));
+    store(cluster, keyspace, &keys);
+    cluster.dev(&["kill", "n1"]).ok();
+    lose_values(cluster, "n1");
+    cluster.dev(&["start", "n1"]).ok();
+    let intact = ["--keyspace", keyspace, "put", "intact", &large("intact")];
+    wait_until("it serves", || ask(&intact).code == Some(0));
+
+    let status = ask(&["status"]).out;
+    assert!(!status.starts_with("healthy") && status.contains(UNREADABLE), "{status}");
+    let doctor = ask(&["doctor"]);
+    assert!(doctor.code == Some(5) && doctor.out.contains("--lost-keys"), "{doctor:?}");
+    let listed = ask(&["doctor", "--lost-keys", "--command-timeout", "10s"]);
+    assert_eq!(listed.code, Some(5), "{listed:?}");
+    assert_eq!(listed.out, String::from_iter(keys.iter().map(|it| format!("{keyspace} {it}\n"))));
+    for (keyspace, key) in listed.out.lines().filter_map(|it| it.split_once(' ')) {
+        ask(&["--keyspace", keyspace, "del", key]).ok();
+    }
+}
+
+/// The log named 16 of 140 keys, and nothing named the others.
+#[test]
+#[ignore = "long"]
+fn all_lost_keys_are_listed_and_the_remedy_makes_a_lone_node_healthy() {
+    let cluster = Cluster::up_with("lost-keys", 1, &SMALL_CHECKPOINTS);
+    // These are two pages.
+    lose_list_and_delete(&cluster, "default", 600);
+    let get = ask(&cluster, "n1", &["get", "intact", "-w", "json"]).ok();
+    let get: serde_json::Value = serde_json::from_str(&get).expect("it is JSON");
+    ask(&cluster, "n1", &["compaction", &get["header"]["revision"].to_string()]).ok();
+    wait_until_complete(&cluster, "n1");
+}
+
+#[test]
+#[ignore = "long"]
+fn lost_keys_of_several_shards_are_listed_and_leave_with_automatic_compaction() {
+    let flags = [SMALL_CHECKPOINTS, ["--with", "auto-compaction-retention=1s"]].concat();
+    let cluster = Cluster::up_with("lost-keys-of-shards", 1, &flags);
+    ask(&cluster, "n1", &["keyspace", "create", "orders", "--shards", "2"]).ok();
+    lose_list_and_delete(&cluster, "orders", 140);
+    wait_until_complete(&cluster, "n1");
 }

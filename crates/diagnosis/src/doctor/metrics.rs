@@ -31,6 +31,8 @@ pub struct MemberMetrics {
     pub on_disk: Option<f64>,
     /// How many awaited values it cannot read.
     pub unreadable_values: Option<f64>,
+    /// How many of its chunks of values have no whole copy.
+    pub damaged_chunks: Option<f64>,
     /// Seconds since the last complete backup, if it has heard of one since its start.
     pub backup_age: Option<f64>,
     /// The days until its client or peer certificate expires, whichever is first.
@@ -76,6 +78,7 @@ impl MemberMetrics {
             damaged_checkpoints: number("trimaran_damaged_checkpoints_total"),
             on_disk: number("trimaran_value_stored_bytes"),
             unreadable_values: number("trimaran_values_unreadable"),
+            damaged_chunks: number("trimaran_value_chunks_damaged"),
             backup_age: now
                 .zip(number("trimaran_last_backup_seconds").filter(|it| *it > 0.0))
                 .map(|(now, stored)| now - stored),

@@ -99,6 +99,11 @@ impl Scrub {
                 .into_iter()
                 .map(|file| Action::Note(Note::ValuesDamaged { file, is_repaired: is_intact })),
         );
+        if is_intact {
+            host.values.damaged.remove(&chunk);
+        } else {
+            host.values.damaged.insert(&chunk);
+        }
         self.written += if is_intact && !is_incomplete { missing } else { 0 };
         if self.written > 0 && self.urgent.is_empty() {
             out.push(Action::Note(Note::ValueCopiesWritten {

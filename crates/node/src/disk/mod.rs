@@ -4,6 +4,7 @@
 pub(crate) mod account;
 mod cache;
 pub(crate) mod checkpoints;
+mod damage;
 pub(crate) mod fetch;
 pub(crate) mod loads;
 pub mod restore;

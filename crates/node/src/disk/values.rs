@@ -4,6 +4,7 @@
 //! other, so that none takes the memory of all. A value that cannot be read is tried again for as long as somebody waits.
 
 use super::cache::ValueCache;
+use super::damage::DamagedChunks;
 use crate::event::Action;
 use crate::job::Job;
 use crate::job::values::{ReadValue, ValueReads};
@@ -136,6 +137,7 @@ pub(crate) struct ValueLoader {
     pub(crate) questions: Vec<PeerQuestion>,
     /// The chunks of which a copy has failed.
     pub(crate) suspects: Vec<Arc<ValueChunk>>,
+    pub(crate) damaged: DamagedChunks,
     reads: u64,
     repaired: u64,
 }
@@ -165,6 +167,7 @@ impl ValueLoader {
             completed: Vec::new(),
             questions: Vec::new(),
             suspects: Vec::new(),
+            damaged: DamagedChunks::default(),
             reads: 0,
             repaired: 0,
         }
@@ -340,6 +343,9 @@ impl ValueLoader {
         for ReadValue { number, loaded, suspect } in values {
             let Some(wanted) = wanted.get_mut(number).and_then(Option::take) else { continue };
             self.reads += 1;
+            if let (None, Some(chunk)) = (&loaded, &suspect) {
+                self.damaged.insert(chunk);
+            }
             let waiter = self.loads.get(&wanted.load).map(|it| it.waiter);
             match (loaded, &suspect) {
                 (None, Some(chunk)) if waiter.is_some_and(|it| it != LoadWaiter::Peer) => {
@@ -463,7 +469,7 @@ impl ValueLoader {
         ValueCounts {
             stored_bytes,
             stuck_shards,
-
+            damaged_chunks: self.damaged.count(),
             cache_bytes: self.cache.bytes(),
             loaded_bytes: self.loaded_bytes.get(),
             waiting: self.small.len() + self.large.len(),

@@ -573,6 +573,16 @@ pub enum Note {
         /// How many copies were written.
         files: usize,
     },
+    /// A replica has large values without a readable copy on this node. It asks its peers for them.
+    ValuesMissing {
+        /// Its shard.
+        group: GroupId,
+    },
+    /// That has ended: each of those values was supplied by a peer, read after all, or compacted.
+    ValuesComplete {
+        /// The shard.
+        group: GroupId,
+    },
     /// Neither the disk nor a peer gives a large value that somebody waits for.
     ValueUnreadable {
         /// Its shard.

@@ -241,6 +241,7 @@ impl Lane {
             self.control.tick(&mut self.host, &mut self.watches, now, out);
             self.watches.tick(&mut self.host, now, out);
             self.values.tick(&mut self.host, now);
+            self.host.values.damaged.report(out);
             self.retry_requests(now, out);
             confirm_rights(&mut self.host, now);
             self.with_clients(now, out, Clients::tick);

@@ -472,6 +472,8 @@ pub struct ValueCounts {
     pub reads: u64,
     /// Values that somebody waits for, and that neither copy and no peer has given so far.
     pub unreadable: usize,
+    /// Chunks that have no whole copy, and still hold values.
+    pub damaged_chunks: usize,
     /// Values that peers have supplied since the lane started.
     pub repaired: u64,
 }

@@ -306,6 +306,44 @@ fn a_value_that_is_lost_everywhere_fails_its_reads_and_no_others() {
     assert_eq!(cluster.status(0).queues.values.unreadable, 0);
 }
 
+/// What a node has reported about missing values.
+fn damage_reports(cluster: &Cluster, node: usize) -> Vec<&Note> {
+    let notes = cluster.notes.iter().filter(|(at, _)| *at == node).map(|(_, note)| note);
+    notes
+        .filter(|it| matches!(it, Note::ValuesMissing { .. } | Note::ValuesComplete { .. }))
+        .collect()
+}
+
+#[test]
+fn damage_and_its_end_are_reported_whether_the_start_a_read_or_the_scrub_finds_it() {
+    let group = GroupId::DEFAULT;
+    for (finder, is_stopped) in [("start", true), ("read", false), ("scrub", false)] {
+        let mut cluster = filled(3, small_cache);
+        if is_stopped {
+            cluster.kill(2);
+        }
+        let files = value_files(&cluster, 2);
+        cluster.disks[2].sync(DiskOp::Remove { files }).unwrap();
+        if is_stopped {
+            cluster.start(2);
+            assert!(cluster.status(2).queues.values.damaged_chunks > 0);
+        } else if finder == "read" {
+            assert_reads(&mut cluster, 2, 0..KEYS);
+        }
+        cluster.run(|it| damage_reports(it, 2).len() >= 2);
+        let expected = [&Note::ValuesMissing { group }, &Note::ValuesComplete { group }];
+        assert_eq!(damage_reports(&cluster, 2)[..2], expected, "{finder}");
+        assert!(damage_reports(&cluster, 0).is_empty());
+        if finder != "scrub" {
+            wait(&mut cluster, Duration::from_secs(1));
+            assert_eq!(cluster.status(2).queues.values.damaged_chunks, 0, "{finder}");
+            (0..3).for_each(|at| cluster.kill(at));
+            cluster.start(2);
+            assert_reads(&mut cluster, 2, 0..KEYS);
+        }
+    }
+}
+
 #[test]
 fn a_leader_that_cannot_read_hands_over_and_catches_up_later() {
     let mut cluster = filled(3, small_cache);
@@ -793,6 +831,7 @@ fn a_backup_that_outlives_its_replica_reports_no_damage_to_the_next_replica() {
     wait(&mut cluster, Duration::from_secs(2));
     let is_damage =
         |it: &&Note| matches!(it, Note::ValuesDamaged { .. } | Note::ValueUnreadable { .. });
+    assert!(damage_reports(&cluster, holder).is_empty());
     assert_eq!(cluster.notes.iter().map(|(_, it)| it).find(is_damage), None);
     assert_eq!(response, Response::Error(UnknownOutcome::LeaderChanged.into()));
 }

@@ -193,6 +193,12 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         Note::CheckpointDamaged { file } | Note::ValuesDamaged { file, .. } => {
             ("damaged", format!("{file} cannot be read"))
         }
+        Note::ValuesMissing { group } => {
+            ("damaged", format!("large values of {group} are missing from the disk"))
+        }
+        Note::ValuesComplete { group } => {
+            ("healed", format!("no large values of {group} are missing any more"))
+        }
         Note::ValueUnreadable { group, .. } => {
             ("damaged", format!("a large value of {group} cannot be read"))
         }

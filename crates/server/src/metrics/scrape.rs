@@ -214,6 +214,11 @@ impl Scrape {
                 "Awaited values that neither the disk nor a peer gives",
                 values.unreadable as u64,
             ),
+            (
+                "trimaran_value_chunks_damaged",
+                "Chunks of large values that have no whole copy",
+                values.damaged_chunks as u64,
+            ),
         ]);
         let counters = [
             ("trimaran_value_reads", "Large values that were read from the disk", values.reads),

@@ -242,9 +242,9 @@ impl Driver {
             Note::Failover(failover) => self.node_view.failovers.record(failover),
             Note::Dropped { why, .. } => self.metrics.counted.dropped(why),
             Note::FalseAlarm { peer, .. } => self.metrics.counted.false_alarm(*peer),
-            Note::CheckpointDamaged { .. } | Note::ValuesDamaged { .. } => {
-                _ = self.metrics.counted.damaged_checkpoints.inc()
-            }
+            Note::CheckpointDamaged { .. }
+            | Note::ValuesDamaged { .. }
+            | Note::ValuesMissing { .. } => _ = self.metrics.counted.damaged_checkpoints.inc(),
             Note::Encryption(status) => self.on_encryption(status),
             Note::Left => self.left.send_modify(|left| *left = true),
             Note::Ready => {
@@ -387,8 +387,14 @@ impl Driver {
             Note::CheckpointDamaged { file } => {
                 warn!(file, "a checkpoint is damaged: writing a new one")
             }
+            Note::ValuesMissing { group } => {
+                error!(%group, "large values are missing from the disk: asking peers for them")
+            }
+            Note::ValuesComplete { group } => {
+                warn!(%group, "no large values are missing any more; check the disk")
+            }
             Note::ValueUnreadable { group, value } => {
-                error!(%group, value, "neither the disk nor a peer gives a large value")
+                error!(%group, value, "neither the disk nor a peer gives a large value; `trimaran doctor --lost-keys` lists all")
             }
             Note::ValuesDamaged { file, is_repaired: true } => {
                 warn!(file, "a chunk of values was damaged: written again from its other copy")

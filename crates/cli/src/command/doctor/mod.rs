@@ -1,6 +1,7 @@
 //! `doctor`: reports current and future problems, with a remedy for each.
 
 mod cluster;
+mod lost_keys;
 mod machine;
 pub(super) mod page;
 
@@ -22,6 +23,9 @@ pub(super) async fn run(
     context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
+    if args.lost_keys {
+        return lost_keys::run(context, out).await;
+    }
     let report = match &args.data_dir {
         Some(dir) => checks::machine(&machine::collect_facts(dir)),
         None if !args.start_line.is_empty() => {

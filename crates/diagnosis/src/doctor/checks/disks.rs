@@ -59,13 +59,16 @@ pub(super) fn checkpoints(cluster: &ClusterFacts) -> Found {
     let findings = known.filter(|(_, count)| *count > 0.0).map(|(node, _)| {
         let problem = format!("{} has found a damaged checkpoint since it started", node.name());
         let impact = "it writes a new one, but its disk may lose more data";
-        let remedy = "check or replace that disk; the node's log names the file, and a restart clears this finding";
+        let remedy = "check or replace that disk; the node's log names the file or the shard, and a restart clears this finding";
         Finding::new(Severity::Warning, problem, impact, remedy)
     });
-    let unreadable = cluster.with_metrics().filter(|(_, it)| it.unreadable_values > Some(0.0)).map(|(node, _)| {
-        let problem = format!("{} has values that neither its disk nor a peer can give", node.name());
-        let impact = "requests for them fail there, and a write that compares one stops the shard on that member";
-        let remedy = "start the members that are down. If another member reads the keys that this one's log names, replace this one. Otherwise overwrite them and compact; if the shard has stopped on all members, see trimaran unsafe-recover --drop-lost-values";
+    let damaged = cluster
+        .with_metrics()
+        .filter(|(_, it)| it.unreadable_values > Some(0.0) || it.damaged_chunks > Some(0.0));
+    let unreadable = damaged.map(|(node, _)| {
+        let problem = format!("{} has large values that its disk cannot give", node.name());
+        let impact = "it asks its peers for them. If none has one, requests for it fail, and a write that compares it stops the shard";
+        let remedy = "start the members that are down, and wait. If this stays, run trimaran doctor --lost-keys, delete or overwrite the keys that it lists, and compact (several shards need --auto-compaction-retention for that). If a shard has stopped on all members, see trimaran unsafe-recover --drop-lost-values";
         Finding::new(Severity::Critical, problem, impact, remedy)
     });
     Some(unreadable.chain(findings).collect())

@@ -9,7 +9,7 @@ mod write;
 pub(crate) use thin::Thinning;
 
 pub(crate) use check::{CheckedChunk, ChunkCheck};
-pub(crate) use chunks::{Copies, ValueChunks};
+pub(crate) use chunks::{Copies, ValueChunks, listed};
 pub use read::read_values;
 pub(crate) use read::{ReadValue, ValueReads};
 pub(crate) use write::{StoredValues, ValueContext, ValueWriter};

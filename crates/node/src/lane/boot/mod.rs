@@ -19,6 +19,7 @@ use crate::host::factory::{Factory, NewReplica};
 use crate::host::groups::Groups;
 use crate::host::quota::SpaceLimits;
 use crate::host::{HostDisk, ReplicaHost};
+use crate::job::values::listed;
 use crate::lane::Lane;
 use crate::peer::addresses::{self, Peers};
 use crate::replica::Limits;
@@ -239,6 +240,7 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
         retained_votes,
     };
     let mut lane = assemble(parts, &mut states, bootstrap, options, now)?;
+    find_missing_values(disk, &mut lane.host)?;
     lane.host.peers = Peers::new(peers.clone());
     lane.host.peers.remembered = last_peers;
     let incarnation = owner.incarnation;
@@ -260,6 +262,23 @@ fn restore_all(
         states.insert(group, restore(disk, owner, group, found)?);
     }
     Ok(states)
+}
+
+/// Finds the chunks of values that have no file, so that the node is never taken for healthy, and repairs them at once.
+fn find_missing_values(disk: &mut dyn Disk, host: &mut ReplicaHost) -> Result<(), BootError> {
+    let chunks = host.groups.iter().flat_map(|(_, it)| it.checkpoints.stored.value_chunks.in_use());
+    let chunks: Vec<_> = chunks.collect();
+    if chunks.is_empty() {
+        return Ok(());
+    }
+    let listing = disk.list().map_err(BootError::Disk)?;
+    for chunk in chunks {
+        if !host.values.files.has(&listing, chunk.group, listed(&chunk)) {
+            host.values.damaged.insert(&chunk);
+            host.values.suspects.push(chunk);
+        }
+    }
+    Ok(())
 }
 
 /// Formats a one-line recovery report for operators.

@@ -203,7 +203,8 @@ fn to_api(status: &event::Status) -> NodeStatus {
         disk_missing: status.disk_missing,
         disk_stalled: status.disk_stalled,
         lacks_value: status.queues.values.stuck_shards > 0,
-        has_unreadable_values: status.queues.values.unreadable > 0,
+        has_unreadable_values: status.queues.values.unreadable > 0
+            || status.queues.values.damaged_chunks > 0,
         healing: status.healing.as_deref().map(String::from),
         diverged: status.diverged.as_deref().map(String::from),
     }

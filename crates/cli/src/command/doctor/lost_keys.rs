@@ -1,0 +1,85 @@
+//! `doctor --lost-keys`: reads every key, and lists those whose value no member can read.
+//!
+//! The scrub of a node may not have come to a damaged value yet, and another member may have it intact, so only a read at each
+//! member shows what is lost.
+
+use crate::command::cluster::fan_out::{Reached, query_members};
+use crate::command::cluster::status;
+use crate::command::context::ClientContext;
+use crate::failure::Failure;
+use crate::output::{Out, note, write};
+use bytes::Bytes;
+use client::Client;
+use client::wire::{Member, RangeRequest};
+use diagnosis::cluster_status::ClusterStatus;
+use futures_util::future::try_join_all;
+
+/// The keys that are read at one time. A page with a lost value takes the command's timeout at each member.
+const PAGE_KEYS: i64 = 512;
+
+pub(super) async fn run(context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+    let health = status::collect_facts(context).await?;
+    let Some(ClusterStatus { keyspaces, .. }) = &health.cluster_status else {
+        return Err(Failure::error("no member lists the keyspaces\n  try: trimaran status"));
+    };
+    let members: Vec<Member> = health.nodes.iter().map(|it| it.member.clone()).collect();
+    let reached = query_members(context, &members, |it: Reached| async { Some(it.client) }).await;
+    let mut lost = 0;
+    for keyspace in ["default"].into_iter().chain(keyspaces.iter().map(|it| it.name.as_str())) {
+        let readers = reached.iter().flatten().map(|it| it.in_keyspace(keyspace));
+        let readers = readers.collect::<Result<Vec<_>, _>>()?;
+        lost += list(&context.client.in_keyspace(keyspace)?, &readers, keyspace, out).await?;
+    }
+    if lost == 0 {
+        return Ok(());
+    }
+    for (node, _) in health.nodes.iter().zip(&reached).filter(|(_, it)| it.is_none()) {
+        note!("{} does not answer, and may have these values: start it first", node.name());
+    }
+    Err(Failure::unhealthy())
+}
+
+/// Prints the lost keys of one keyspace, and returns their number.
+async fn list(
+    client: &Client,
+    readers: &[Client],
+    keyspace: &str,
+    out: Out<'_>,
+) -> Result<usize, Failure> {
+    let mut lost = 0;
+    let mut from = Some(Bytes::from_static(&[0]));
+    while let Some(key) = from.take() {
+        let range_end = Bytes::from_static(&[0]);
+        let request = RangeRequest { range_end, limit: PAGE_KEYS, keys_only: true, ..get(key) };
+        let page = match client.send(request).await {
+            // It was deleted meanwhile, or belongs to another API, whose values stay in memory.
+            Err(error) if error.is_keyspace_missing() => break,
+            page => page?,
+        };
+        from = page.kvs.last().filter(|_| page.more).map(|it| [&it.key[..], &[0]].concat().into());
+        let mut keys: Vec<Bytes> = page.kvs.into_iter().map(|it| it.key).collect();
+        for reader in readers {
+            let reads = keys.into_iter().map(|key| unreadable(reader, key));
+            keys = try_join_all(reads).await?.into_iter().flatten().collect();
+        }
+        lost += keys.len();
+        for key in keys {
+            write(out, format!("{keyspace} {}\n", key.escape_ascii()))?;
+        }
+    }
+    Ok(lost)
+}
+
+/// Returns the key if this member cannot read its value.
+async fn unreadable(reader: &Client, key: Bytes) -> Result<Option<Bytes>, client::Error> {
+    match reader.send(get(key.clone())).await {
+        Ok(_) => Ok(None),
+        Err(error) if error.is_value_unreadable() => Ok(Some(key)),
+        Err(error) => Err(error),
+    }
+}
+
+/// A member serves this read from its own replica.
+fn get(key: Bytes) -> RangeRequest {
+    RangeRequest { key, serializable: true, ..RangeRequest::default() }
+}

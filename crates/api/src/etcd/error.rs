@@ -271,6 +271,11 @@ impl Status {
         Code::Unavailable,
         "trimaran: a value cannot be read from a replica's disk or from its peers; see `trimaran doctor`",
     );
+    /// A read has lost its replica while it waited for the disk.
+    pub const MOVED: Self = Self::new(
+        Code::Unavailable,
+        "trimaran: not done: the shard has left this member; try again",
+    );
 }
 
 /// Errors of a keyspace that gets new shards, which etcd does not have (docs/guides/rebuilds.md).
@@ -459,6 +464,7 @@ impl From<RequestError> for Status {
                 Unavailable::RightsUnconfirmed => Self::RIGHTS_UNCONFIRMED,
                 Unavailable::ConsistencyNotMet => Self::CONSISTENCY_NOT_MET,
                 Unavailable::ValueUnreadable => Self::VALUE_UNREADABLE,
+                Unavailable::Moved => Self::MOVED,
                 Unavailable::Rebuilding => Self::REBUILDING,
                 Unavailable::LocksDelayed => Self::LOCKS_DELAYED,
             },

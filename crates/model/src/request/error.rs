@@ -141,6 +141,8 @@ errors! {
         Rebuilding = 75,
         /// The request may take a lock, and the holders from before a restore may not have noticed that they have lost theirs.
         LocksDelayed = 76,
+        /// The shard has left this node while the read waited for its large values. No node sends it to another.
+        Moved = 77,
     }
 }
 

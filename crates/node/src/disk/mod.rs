@@ -1,5 +1,5 @@
 //! What a node knows about its disk: which checkpoints it holds, sends and fetches, and whether the disk is full or has
-//! stalled. It may use `job` and `state`.
+//! stalled. It may use `job`, `state`, `request` and the messages of `peer`.
 
 pub(crate) mod account;
 mod cache;

@@ -1,23 +1,28 @@
-//! Brings large values into memory for those who wait for them: from the disk, and from a peer if no copy has them.
+//! The table of all work that waits for large values. It reads them from the disk, or from a peer if no copy has them, and
+//! resumes the work with them or with a [`LoadFailure`].
 //!
 //! A few jobs read at a time. Small and large loads take turns. Entries go before other small ones, and large ones run one after the
 //! other, so that none takes the memory of all. A value that cannot be read is tried again for as long as somebody waits.
 
 use super::cache::ValueCache;
 use super::damage::DamagedChunks;
-use crate::event::Action;
+use crate::event::{Action, Response};
 use crate::job::Job;
 use crate::job::values::{ReadValue, ValueReads};
+use crate::peer::wire::{PartId, PeerCall};
+use crate::request::admission::QueuedResponse;
 use crate::request::response::ValueCounts;
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::{Arc, Weak};
 use alloc::vec::Vec;
-use base::limits::LOADED_VALUES_BYTES_MAX;
-use base::{GroupId, RequestId, Time};
+use base::limits::{LOADED_VALUES_BYTES_MAX, REQUESTS_MAX};
+use base::{GroupId, NodeId, RequestId, Time};
 use bytes::Bytes;
 use core::time::Duration;
 use journal::checkpoint::ValueFiles;
 use model::value::{LoadedBytes, LoadedValue, ValueChunk, ValueHandle, ValueNeeds};
+use model::{BadRequest, RequestError, Unavailable, UnknownOutcome};
 
 /// The jobs that read at one time.
 const JOBS_MAX: usize = 8;
@@ -32,25 +37,48 @@ const SMALL_BYTES_MAX: u64 = 1 << 20;
 /// However small the memory is, loads may have so many bytes.
 const LOADED_BYTES_MIN: u64 = 16 << 20;
 
+/// The values that are read for peers at one time. A peer asks again.
+const PEER_VALUES_MAX: usize = 256;
+
 /// The pause before an unreadable value is tried again doubles so often, from an eighth of an election timeout.
 const PAUSE_DOUBLINGS_MAX: u32 = 4;
 
 /// After so many further attempts, which take about two election timeouts, the requests and watches that need a value fail.
 const FAILURES_MAX: u32 = 4;
 
-/// Who waits for a load.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum LoadWaiter {
-    /// The next entry of a replica.
+/// Work that is suspended until its values are in memory.
+#[derive(Clone, Debug)]
+pub(crate) enum Suspended {
+    /// The next entry of a replica. It has no deadline, and does not wait for memory.
     Entry(GroupId),
     /// A watch or a checkpoint of a replica.
     Replica(GroupId),
-    /// The response to a read.
-    Read(RequestId),
-    /// A piece of a list or a backup, with its request unless it is for another node. Its values are not cached.
-    Stream(Option<RequestId>),
-    /// A peer that cannot read the value. It is tried once, or two nodes would ask each other for ever.
-    Peer,
+    /// A response that lacks values, and its deadline.
+    Response(Box<QueuedResponse>, Time),
+    /// A part of a backup for another node.
+    Part(PeerCall, PartId),
+    /// The answer to a peer that cannot read a value. It is tried once, or two nodes would ask each other for ever.
+    Peer { to: NodeId, group: GroupId, value: ValueHandle },
+}
+
+impl Suspended {
+    /// Whether it reads a piece of a list or a backup, or reads for a peer. Those values are not cached.
+    fn is_stream(&self) -> bool {
+        match self {
+            Self::Response(queued, _) => matches!(queued.response, Response::Values(_)),
+            Self::Part(..) | Self::Peer { .. } => true,
+            Self::Entry(_) | Self::Replica(_) => false,
+        }
+    }
+}
+
+/// Work whose wait has an outcome.
+#[derive(Debug)]
+pub(crate) struct Resumed {
+    pub(crate) work: Suspended,
+    pub(crate) outcome: Result<(), LoadFailure>,
+    /// Its values, unless a [`ValueLoad`] holds them.
+    pub(crate) held: Vec<LoadedValue>,
 }
 
 /// Values that are being loaded. Dropping it cancels that, or lets them leave the memory in the next turn.
@@ -59,8 +87,9 @@ pub(crate) struct ValueLoad(Arc<u64>);
 
 #[derive(Debug)]
 struct LoadState {
-    owner: Weak<u64>,
-    waiter: LoadWaiter,
+    /// `None` if the work is nowhere but in this table, which it leaves when it is resumed.
+    owner: Option<Weak<u64>>,
+    work: Suspended,
     /// The values that no job has yet, the last one first.
     unread: Vec<ValueHandle>,
     /// How many values are not in `held`.
@@ -74,13 +103,41 @@ struct LoadState {
     failure: Option<LoadFailure>,
 }
 
-/// Why the waiter of a load should give up.
+impl LoadState {
+    fn is_wanted(&self) -> bool {
+        self.owner.as_ref().is_none_or(|it| it.strong_count() > 0)
+    }
+
+    fn outcome(&self) -> Option<Result<(), LoadFailure>> {
+        if self.missing == 0 { Some(Ok(())) } else { self.failure.map(Err) }
+    }
+}
+
+/// Why work does not get its values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum LoadFailure {
-    /// A value could not be read in many attempts.
-    Unreadable,
+    /// A value could not be read in many attempts. They go on while a [`ValueLoad`] is held.
+    Lost,
     /// A value was deleted with its replica.
-    Deleted,
+    Moved,
+    /// The values exceed the memory for reads.
+    TooLarge,
+    /// Other responses have that memory.
+    Busy,
+    /// The disk has not given them by the deadline.
+    TimedOut,
+}
+
+impl From<LoadFailure> for RequestError {
+    fn from(failure: LoadFailure) -> Self {
+        match failure {
+            LoadFailure::Lost => Unavailable::ValueUnreadable.into(),
+            LoadFailure::Moved => Unavailable::Moved.into(),
+            LoadFailure::TooLarge => BadRequest::TooLarge.into(),
+            LoadFailure::Busy => Unavailable::TooManyRequests.into(),
+            LoadFailure::TimedOut => UnknownOutcome::TimedOut.into(),
+        }
+    }
 }
 
 /// A value of a load.
@@ -128,12 +185,12 @@ pub(crate) struct ValueLoader {
     last_job: u64,
     /// The loads that have ended, and that somebody may still hold.
     ended: Vec<u64>,
-    /// Whether one has ended since the lane last looked.
-    pub(crate) has_news: bool,
-    /// The replicas among their waiters.
-    pub(crate) woken: BTreeSet<GroupId>,
-    /// The requests among them.
-    pub(crate) completed: Vec<RequestId>,
+    /// The loads whose work is to be resumed.
+    resumed: BTreeSet<u64>,
+    /// The load of each suspended response.
+    responses: BTreeMap<RequestId, u64>,
+    /// How many loads are for peers.
+    for_peers: usize,
     pub(crate) questions: Vec<PeerQuestion>,
     /// The chunks of which a copy has failed.
     pub(crate) suspects: Vec<Arc<ValueChunk>>,
@@ -162,9 +219,9 @@ impl ValueLoader {
             last_load: 0,
             last_job: 0,
             ended: Vec::new(),
-            has_news: false,
-            woken: BTreeSet::new(),
-            completed: Vec::new(),
+            resumed: BTreeSet::new(),
+            responses: BTreeMap::new(),
+            for_peers: 0,
             questions: Vec::new(),
             suspects: Vec::new(),
             damaged: DamagedChunks::default(),
@@ -174,36 +231,88 @@ impl ValueLoader {
     }
 
     /// Begins to load the missing values, of which there must be one. All of `needs` stay in memory while the result exists.
-    pub(crate) fn load(&mut self, needs: ValueNeeds, waiter: LoadWaiter) -> ValueLoad {
+    pub(crate) fn load(&mut self, needs: ValueNeeds, work: Suspended) -> ValueLoad {
+        let load = ValueLoad(Arc::new(self.last_load + 1));
+        self.insert(needs, work, Some(Arc::downgrade(&load.0)));
+        load
+    }
+
+    /// Keeps a response until its values are in memory, or it fails.
+    pub(crate) fn suspend_response(
+        &mut self,
+        needs: ValueNeeds,
+        queued: QueuedResponse,
+        deadline: Time,
+    ) -> Result<(), LoadFailure> {
+        if needs.missing_bytes() > self.loaded_bytes_max {
+            return Err(LoadFailure::TooLarge);
+        }
+        if self.responses.len() >= REQUESTS_MAX {
+            return Err(LoadFailure::Busy);
+        }
+        base::sometimes!(ResponseAwaitedValues);
+        self.responses.insert(queued.id, self.last_load + 1);
+        self.insert(needs, Suspended::Response(Box::new(queued), deadline), None);
+        Ok(())
+    }
+
+    /// Reads a value for a peer, unless too many are being read for peers.
+    pub(crate) fn load_for_peer(&mut self, needs: ValueNeeds, work: Suspended) {
+        if self.for_peers < PEER_VALUES_MAX {
+            self.for_peers += 1;
+            self.insert(needs, work, None);
+        }
+    }
+
+    fn insert(&mut self, needs: ValueNeeds, work: Suspended, owner: Option<Weak<u64>>) {
         self.last_load += 1;
-        let load = ValueLoad(Arc::new(self.last_load));
+        let load = self.last_load;
         let ValueNeeds { missing: mut unread, held, .. } = needs;
         unread.reverse();
         let bytes = unread.iter().map(ValueHandle::bytes).sum();
-        let is_large = bytes > SMALL_BYTES_MAX
-            && matches!(waiter, LoadWaiter::Read(_) | LoadWaiter::Replica(_));
-        match waiter {
-            LoadWaiter::Entry(_) => self.small.push_front(*load.0),
-            _ => self.queue(is_large).push_back(*load.0),
+        let is_entry = matches!(work, Suspended::Entry(_));
+        let is_large = bytes > SMALL_BYTES_MAX && !is_entry && !work.is_stream();
+        if is_entry {
+            self.small.push_front(load);
+        } else {
+            self.queue(is_large).push_back(load);
         }
-        let is_cached =
-            unread.len() == 1 && !matches!(waiter, LoadWaiter::Stream(_) | LoadWaiter::Peer);
-        let owner = Arc::downgrade(&load.0);
-        self.loads.insert(
-            self.last_load,
-            LoadState {
-                owner,
-                waiter,
-                missing: unread.len(),
-                unread,
-                held,
-                bytes,
-                is_large,
-                is_cached,
-                failure: None,
-            },
-        );
-        load
+        let missing = unread.len();
+        let is_cached = missing == 1 && !work.is_stream();
+        let failure = None;
+        let state =
+            LoadState { owner, work, unread, missing, held, bytes, is_large, is_cached, failure };
+        self.loads.insert(load, state);
+    }
+
+    /// The next work that can go on.
+    pub(crate) fn next_resumed(&mut self) -> Option<Resumed> {
+        loop {
+            let load = self.resumed.pop_first()?;
+            let Some(state) = self.loads.get(&load).filter(|it| it.is_wanted()) else { continue };
+            let Some(outcome) = state.outcome() else { continue };
+            if state.owner.is_some() {
+                return Some(Resumed { work: state.work.clone(), outcome, held: Vec::new() });
+            }
+            let LoadState { work, held, .. } = self.loads.remove(&load)?;
+            match &work {
+                Suspended::Response(queued, _) => _ = self.responses.remove(&queued.id),
+                _ => self.for_peers -= 1,
+            }
+            return Some(Resumed { work, outcome, held });
+        }
+    }
+
+    /// Drops the response of a client that has gone.
+    pub(crate) fn forget(&mut self, id: RequestId) {
+        if let Some(load) = self.responses.remove(&id) {
+            self.loads.remove(&load);
+        }
+    }
+
+    /// The requests whose responses are suspended.
+    pub(crate) fn requests(&self) -> impl Iterator<Item = RequestId> {
+        self.responses.keys().copied()
     }
 
     /// Whether the values for the response to a write may be read. An entry cannot wait for memory, and its client may never read
@@ -228,19 +337,14 @@ impl ValueLoader {
         self.last_load > 0
     }
 
-    /// Whether a load has ended. Its values are then in memory, unless it was for a peer.
+    /// `None` while a load goes on.
+    pub(crate) fn outcome(&self, load: &ValueLoad) -> Option<Result<(), LoadFailure>> {
+        self.loads.get(&*load.0).map_or(Some(Ok(())), LoadState::outcome)
+    }
+
+    /// Whether the values of a load are in memory.
     pub(crate) fn has_ended(&self, load: &ValueLoad) -> bool {
-        self.loads.get(&*load.0).is_none_or(|it| it.missing == 0)
-    }
-
-    /// Whether a job has taken the first value of a load.
-    pub(crate) fn has_begun(&self, load: &ValueLoad) -> bool {
-        self.loads.get(&*load.0).is_none_or(|it| it.bytes == 0)
-    }
-
-    /// Whether a load has not begun, because other responses have the memory that it needs.
-    pub(crate) fn waits_for_memory(&self, load: &ValueLoad) -> bool {
-        self.loads.get(&*load.0).is_some_and(|it| it.bytes > 0 && !self.has_room(it))
+        self.outcome(load) == Some(Ok(()))
     }
 
     /// A client may keep a large response unread. Single gets, lists and backups have a higher limit, so that they go on.
@@ -249,16 +353,6 @@ impl ValueLoader {
             if load.is_large { self.loaded_bytes_max } else { self.loaded_bytes_max * 7 / 4 };
         self.loaded_bytes.get() + load.bytes.min(self.loaded_bytes_max / 2)
             <= self.cache.bytes() + bytes_max
-    }
-
-    /// The failure of an unfinished load. Unreadable values are still retried.
-    pub(crate) fn failure(&self, load: &ValueLoad) -> Option<LoadFailure> {
-        self.loads.get(&*load.0).filter(|it| it.missing > 0)?.failure
-    }
-
-    /// Whether one of the values of a load could not be read in many attempts.
-    pub(crate) fn is_failing(&self, load: &ValueLoad) -> bool {
-        self.failure(load) == Some(LoadFailure::Unreadable)
     }
 
     /// Caches values that a checkpoint has stored.
@@ -274,7 +368,7 @@ impl ValueLoader {
     pub(crate) fn end_turn(&mut self, out: &mut Vec<Action>) {
         let Self { loads, ended, .. } = self;
         ended.retain(|load| {
-            let is_held = loads.get(load).is_some_and(|it| it.owner.strong_count() > 0);
+            let is_held = loads.get(load).is_some_and(LoadState::is_wanted);
             if !is_held {
                 loads.remove(load);
             }
@@ -310,14 +404,14 @@ impl ValueLoader {
     fn next_value(&mut self, is_large: bool) -> Option<WantedValue> {
         loop {
             let load = *self.queue(is_large).front()?;
-            let is_wanted = |it: &&LoadState| it.owner.strong_count() > 0 && !it.unread.is_empty();
+            let is_wanted = |it: &&LoadState| it.is_wanted() && !it.unread.is_empty();
             let Some(state) = self.loads.get(&load).filter(is_wanted) else {
                 self.queue(is_large).pop_front();
                 continue;
             };
             if state.bytes > 0
                 && !self.has_room(state)
-                && !matches!(state.waiter, LoadWaiter::Entry(_))
+                && !matches!(state.work, Suspended::Entry(_))
             {
                 return None;
             }
@@ -346,15 +440,15 @@ impl ValueLoader {
             if let (None, Some(chunk)) = (&loaded, &suspect) {
                 self.damaged.insert(chunk);
             }
-            let waiter = self.loads.get(&wanted.load).map(|it| it.waiter);
+            let work = self.loads.get(&wanted.load).map(|it| &it.work);
             match (loaded, &suspect) {
-                (None, Some(chunk)) if waiter.is_some_and(|it| it != LoadWaiter::Peer) => {
+                (None, Some(chunk)) if !matches!(work, None | Some(Suspended::Peer { .. })) => {
                     if chunk.is_deleted() {
-                        self.on_failure(wanted.load, LoadFailure::Deleted);
+                        self.on_failure(wanted.load, LoadFailure::Moved);
                         continue;
                     }
                     if wanted.failures >= FAILURES_MAX {
-                        self.on_failure(wanted.load, LoadFailure::Unreadable);
+                        self.on_failure(wanted.load, LoadFailure::Lost);
                     }
                     let name = Bytes::copy_from_slice(wanted.value.name());
                     self.questions.push(PeerQuestion {
@@ -375,13 +469,10 @@ impl ValueLoader {
         }
     }
 
-    /// Lets the waiter of a load decide whether to go on waiting.
     fn on_failure(&mut self, load: u64, failure: LoadFailure) {
         let Some(state) = self.loads.get_mut(&load) else { return };
         state.failure = Some(failure);
-        if let LoadWaiter::Replica(group) = state.waiter {
-            self.woken.insert(group);
-        }
+        self.resumed.insert(load);
     }
 
     fn on_value(&mut self, load: u64, loaded: Option<LoadedValue>) {
@@ -391,14 +482,7 @@ impl ValueLoader {
         state.missing -= 1;
         if state.missing == 0 {
             self.ended.push(load);
-            self.has_news = true;
-            match state.waiter {
-                LoadWaiter::Entry(group) | LoadWaiter::Replica(group) => {
-                    _ = self.woken.insert(group)
-                }
-                LoadWaiter::Read(id) | LoadWaiter::Stream(Some(id)) => self.completed.push(id),
-                LoadWaiter::Stream(None) | LoadWaiter::Peer => {}
-            }
+            self.resumed.insert(load);
         }
     }
 
@@ -425,10 +509,30 @@ impl ValueLoader {
         is_repaired
     }
 
+    /// Fails the responses that have waited too long. Each had `timeout` at first.
+    fn expire(&mut self, now: Time, timeout: Duration, is_disk_stalled: bool) {
+        let overdue = |load: &u64| {
+            let state = self.loads.get(load).filter(|it| it.failure.is_none())?;
+            let Suspended::Response(queued, deadline) = &state.work else { return None };
+            let has_begun = state.bytes == 0;
+            if !has_begun && !self.has_room(state) && deadline.since(now) < timeout / 2 {
+                return Some((*load, LoadFailure::Busy));
+            }
+            // A poll outlasts its deadline while the disk reads its values: a retry would start the same reads from the beginning.
+            let is_advancing_poll =
+                matches!(queued.response, Response::Changes(_)) && has_begun && !is_disk_stalled;
+            (*deadline <= now && !is_advancing_poll).then_some((*load, LoadFailure::TimedOut))
+        };
+        for (load, failure) in self.responses.values().filter_map(overdue).collect::<Vec<_>>() {
+            self.on_failure(load, failure);
+        }
+    }
+
     /// Forgets the loads that were dropped before their end, and tries unreadable values again. Runs once per heartbeat interval.
-    pub(crate) fn tick(&mut self, now: Time) {
+    pub(crate) fn tick(&mut self, now: Time, timeout: Duration, is_disk_stalled: bool) {
+        self.expire(now, timeout, is_disk_stalled);
         let Self { loads, unreadable, retried, .. } = self;
-        loads.retain(|_, it| it.owner.strong_count() > 0);
+        loads.retain(|_, it| it.is_wanted());
         retried.retain(|it| loads.contains_key(&it.load));
         unreadable.retain(|_, all| {
             all.retain(|it| loads.contains_key(&it.wanted.load));

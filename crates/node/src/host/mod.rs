@@ -224,11 +224,8 @@ impl ReplicaHost {
         self.groups.wake_if(now, |node| self.connectivity.heard(node), matches);
     }
 
-    /// Goes on with the work that has waited for large values, or for this turn.
+    /// Goes on with the work that has waited for this turn.
     pub(crate) fn resume_replicas(&mut self, now: Time, out: &mut Vec<Action>) {
-        for group in core::mem::take(&mut self.values.woken) {
-            self.with_replica(now, out, group, Replica::on_values_loaded);
-        }
         while self.halt.is_none()
             && let Some((group, kind)) = self.budget.next_waiting()
         {

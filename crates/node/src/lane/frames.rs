@@ -9,7 +9,7 @@ use crate::peer::wire;
 use crate::peer::wire::{GroupMessage, PeerCall, PeerMessage};
 use crate::pipeline::router::quiescent;
 use crate::pipeline::router::remote::IncomingCall;
-use crate::pipeline::values::on_peer_value;
+use crate::pipeline::values;
 use crate::replica::rollback::Rollback;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
@@ -112,14 +112,14 @@ impl Lane {
                 router.remote.on_part_request(host, call(call_id), group, part);
             }
             PeerMessage::ValueRequest { name, stuck_at } => {
-                if !self.values.on_request(host, from, group, name) && stuck_at.0 > 0 {
+                if !values::on_request(host, from, group, &name) && stuck_at.0 > 0 {
                     host.with_replica(now, out, group, |it, turn| {
                         it.offer_state_after(turn, from, stuck_at)
                     });
                 }
             }
             PeerMessage::ValueResponse { name, value } => {
-                on_peer_value(host, now, group, name, &value)
+                values::on_peer_value(host, now, group, name, &value)
             }
             PeerMessage::QuiescenceQuery { call_id, groups } => {
                 quiescent::on_query(host, from, call_id, &groups);

@@ -31,7 +31,7 @@ use crate::pipeline::connection::{Clients, Context};
 use crate::pipeline::revocations::Revocations;
 use crate::pipeline::router::Router;
 use crate::pipeline::subrequests::Subrequests;
-use crate::pipeline::values::{self, ValueWaits};
+use crate::pipeline::values;
 use crate::pipeline::watch_table::WatchTable;
 use crate::replica::Replica;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -53,7 +53,6 @@ pub struct Lane {
     revocations: Revocations,
     subrequests: Subrequests,
     watches: WatchTable,
-    values: ValueWaits,
     clients: Clients,
     detector: FailureDetector,
     scheduler: JobScheduler,
@@ -85,7 +84,6 @@ impl Lane {
             revocations: Revocations::default(),
             subrequests: Subrequests::default(),
             watches: WatchTable::default(),
-            values: ValueWaits::default(),
             clients: Clients::default(),
             detector: FailureDetector::new(host.factory.timing),
             scheduler: JobScheduler::new(keys),
@@ -150,7 +148,7 @@ impl Lane {
             ),
             Event::Forget { id } => {
                 host.requests.abandon(id);
-                self.values.forget(id);
+                host.values.forget(id);
             }
             Event::Frame { from, frame } => self.on_frame(now, from, frame, out),
             Event::Disk(done) => host.on_disk(now, done, out),
@@ -240,8 +238,9 @@ impl Lane {
             self.detector.tick(&mut self.host, now, out);
             self.control.tick(&mut self.host, &mut self.watches, now, out);
             self.watches.tick(&mut self.host, now, out);
-            self.values.tick(&mut self.host, now);
-            self.host.values.damaged.report(out);
+            let host = &mut self.host;
+            host.values.tick(now, host.requests.timeout(), host.stall.is_stalled());
+            host.values.damaged.report(out);
             self.retry_requests(now, out);
             confirm_rights(&mut self.host, now);
             self.with_clients(now, out, Clients::tick);
@@ -298,10 +297,7 @@ impl Lane {
             out.push(Action::Note(Note::VersionRaised(self.host.version)));
         }
         self.clients.begin_turn_end();
-        if core::mem::take(&mut self.host.values.has_news) {
-            self.values.resume(&mut self.host);
-            self.router.remote.resume_parts(&mut self.host);
-        }
+        values::resume(&mut self.host, &mut self.router.remote, now, out);
         values::ask_peers(&mut self.host, now, out);
         self.host.resume_replicas(now, out);
         self.host.for_replicas(Selection::Touched, now, out, Replica::end_turn);
@@ -369,7 +365,7 @@ impl Lane {
             .requests
             .drain()
             .into_iter()
-            .chain(self.values.drain())
+            .chain(self.host.values.requests())
             .filter(|id| !Subrequests::is_subrequest(*id))
         {
             out.push(Action::Respond {

@@ -10,6 +10,7 @@ use crate::pipeline::router;
 use crate::pipeline::router::references;
 use crate::pipeline::subrequests::ChangeOfUsers;
 use crate::pipeline::subrequests::{Continuation, QueuedRequest, Subrequests};
+use crate::pipeline::values;
 use crate::request::admission::QueuedResponse;
 use crate::request::{Body, MemberChange, Request, StateQuery};
 use alloc::boxed::Box;
@@ -223,7 +224,7 @@ impl Lane {
     pub(super) fn deliver_responses(&mut self, now: Time, out: &mut Vec<Action>) {
         while let Some(queued) = self.host.requests.next_response() {
             let Some(QueuedResponse { id, served, response }) =
-                self.values.complete(&mut self.host, now, queued)
+                values::complete(&mut self.host, now, queued)
             else {
                 continue;
             };

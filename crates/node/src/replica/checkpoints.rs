@@ -5,7 +5,7 @@ use super::log::ReplicatedLog;
 use super::state::AppliedState;
 use crate::disk::checkpoints::StoredCheckpoints;
 use crate::disk::fetch::{Fetch, FetchStep, FetchedPart, Offer};
-use crate::disk::values::{LoadWaiter, ValueLoad};
+use crate::disk::values::{Suspended, ValueLoad};
 use crate::event::{Action, Note};
 use crate::job::values::{Copies, StoredValues, ValueChunks, ValueContext};
 use crate::job::{self, InstallError, InstallSteps, Job, StoredCheckpoint};
@@ -353,7 +353,7 @@ impl Checkpointer {
             places.map(|it| (it.chunk.id, u64::from(it.chunk.bytes))).collect();
         let first_name = needs.missing.first().map(|it| Bytes::copy_from_slice(it.name()));
         self.unreadable = first_name.map(|first_name| UnreadableValues {
-            load: turn.values.load(needs, LoadWaiter::Replica(group)),
+            load: turn.values.load(needs, Suspended::Replica(group)),
             first_name,
             chunk_bytes: sizes.values().sum(),
         });

@@ -22,7 +22,7 @@ pub(crate) mod write;
 
 use crate::disk::fetch::Fetch;
 use crate::disk::restore::Restored;
-use crate::disk::values::{LoadWaiter, ValueLoader};
+use crate::disk::values::{LoadFailure, Suspended, ValueLoader};
 use crate::event::{
     Action, Class, Halt, Note, Queues, RequestError, Response, Status, VersionStatus,
 };
@@ -326,7 +326,7 @@ impl Replica {
             let needs = if may_respond { needs } else { needs_if(false) };
             if !needs.is_met() {
                 base::sometimes!(EntryAwaitedValues);
-                state.awaited = Some((turn.values.load(needs, LoadWaiter::Entry(group)), turn.now));
+                state.awaited = Some((turn.values.load(needs, Suspended::Entry(group)), turn.now));
                 continue;
             }
             state.awaited = None;
@@ -668,7 +668,11 @@ impl Replica {
     /// Whether it has long waited for the large values of an entry, and not just for a slow disk.
     pub(crate) fn lacks_value(&self, values: &ValueLoader) -> bool {
         self.state.is_stuck
-            && self.state.awaited.as_ref().is_some_and(|(load, _)| values.is_failing(load))
+            && self
+                .state
+                .awaited
+                .as_ref()
+                .is_some_and(|(load, _)| values.outcome(load) == Some(Err(LoadFailure::Lost)))
     }
 
     /// The entry that has long waited for its large values, if any.

@@ -12,7 +12,7 @@ use metadata::users::Caller;
 use model::{RequestError, Unavailable, UnknownOutcome};
 
 /// A response that is ready to send.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct QueuedResponse {
     pub(crate) id: RequestId,
     pub(crate) served: Option<Served>,

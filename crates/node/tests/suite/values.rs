@@ -3,7 +3,7 @@
 use crate::encryption::{file_with, is_encrypted, master, rotate};
 use crate::harness::{Cluster, KEYSPACE, options, pair, plain, put, result, revision};
 use crate::scaling::{create, grow, id, is_settled, lane, wait};
-use base::{GroupId, KeyspaceId, Revision, WatchKey};
+use base::{GroupId, KeyspaceId, RequestId, Revision, WatchKey};
 use bytes::Bytes;
 use etcd::{
     Command, Compact, Compare, CompareHow, CompareWith, DeleteRange, KeyRange, OpResult, Put,
@@ -15,7 +15,7 @@ use metadata::bootstrap::MemberSpec;
 use metadata::keyspace::KeyspaceChange;
 use model::contract::Response as _;
 use model::machine::snapshot::Restore;
-use model::{BadRequest, Unavailable, UnknownOutcome};
+use model::{BadRequest, RequestError, Unavailable, UnknownOutcome};
 use node::event::{
     Body, Caller, Consistency, Event, Events, MemberChange, Note, Request, Response, StateQuery,
     WatchEvent, WatchOpen,
@@ -32,6 +32,15 @@ const CACHED: u64 = 4;
 
 fn small_cache(name: &str, seed: u64) -> BootOptions {
     BootOptions { cache_bytes: CACHED * (VALUE_BYTES as u64 + 200), ..options(name, seed) }
+}
+
+/// A node may have 16 MiB of values in memory for reads.
+fn little_memory(name: &str, seed: u64) -> BootOptions {
+    BootOptions {
+        data_bytes_max: Some(16 << 20),
+        segment_bytes: 16 << 20,
+        ..small_cache(name, seed)
+    }
 }
 
 fn encrypted(name: &str, seed: u64) -> BootOptions {
@@ -692,7 +701,11 @@ struct SingleReplica {
 
 impl SingleReplica {
     fn new() -> Self {
-        let mut cluster = Cluster::founded(3, small_cache);
+        Self::with(small_cache)
+    }
+
+    fn with(options: fn(&str, u64) -> BootOptions) -> Self {
+        let mut cluster = Cluster::founded(3, options);
         cluster.run(Cluster::led);
         let Response::Keyspaces(created) = create(&mut cluster, 0, 1, 1) else { panic!() };
         let group = created[0].shards[0].group;
@@ -770,34 +783,159 @@ fn only_the_relayed_watch_that_needs_a_lost_value_ends_and_not_as_compacted() {
     }
 }
 
-#[test]
-fn a_read_whose_shard_moves_while_it_waits_for_the_disk_reports_no_damage() {
-    for is_forwarded in [false, true] {
-        let mut shard = SingleReplica::new();
-        let at = if is_forwarded { shard.relay } else { shard.holder };
-        let request = Request { keyspace: shard.keyspace, ..read(one(0)) };
-        shard.pause_next_read();
-        let id = shard.cluster.ask(at, request.clone());
-        shard.move_during_paused_read();
-        shard.cluster.run(|it| it.responses.contains_key(&id));
-        let retry = Response::Error(UnknownOutcome::LeaderChanged.into());
-        assert_eq!(shard.cluster.responses[&id], retry);
-        result(answer(&mut shard.cluster, at, request));
+/// Work that needs large values.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Reader {
+    Read,
+    Backup,
+    Watch,
+    Entry,
+}
+
+/// What stands between that work and its values.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Obstacle {
+    Nothing,
+    Lost,
+    Moved,
+    TooLarge,
+    Busy,
+    HungDisk,
+}
+
+impl SingleReplica {
+    /// Has the reader meet the obstacle, and returns the error that its client gets. A hung disk answers after the request timeout.
+    fn outcome(mut self, reader: Reader, obstacle: Obstacle, at: usize) -> Option<RequestError> {
+        let keyspace = self.keyspace;
+        let list = |start, end| {
+            let range = KeyRange::Span { start: key(start).into(), end: key(end).into() };
+            Request { keyspace, ..read(RangeQuery::of(range)) }
+        };
+        let mut wanted = list(5, 6);
+        let mut _unread = None;
+        match obstacle {
+            Obstacle::Nothing => {}
+            Obstacle::Lost => damage(&mut self.cluster, self.holder, 5, &["a", "b"]),
+            Obstacle::Moved | Obstacle::HungDisk => self.pause_next_read(),
+            Obstacle::TooLarge => wanted = list(100, 130),
+            Obstacle::Busy => {
+                _unread = Some(result(answer(&mut self.cluster, self.holder, list(100, 115))));
+                wanted = list(115, 125);
+            }
+        }
+        let asked = match reader {
+            Reader::Read => Some(self.cluster.ask(at, wanted)),
+            Reader::Backup if at == self.holder => Some(self.load_for_backup()),
+            Reader::Backup => Some(self.cluster.ask(at, self.backup())),
+            Reader::Entry => Some(self.cluster.ask(at, Request { keyspace, ..compare_and_put(5) })),
+            Reader::Watch => {
+                let open = WatchOpen { keyspace, ..watch_of(Some(Revision(1)), false) };
+                self.cluster.step(at, Event::Watch { key: WatchKey(1), open });
+                None
+            }
+        };
+        if obstacle == Obstacle::Moved {
+            self.move_during_paused_read();
+        } else if obstacle == Obstacle::HungDisk {
+            wait(&mut self.cluster, Duration::from_secs(15));
+            self.cluster.resume_job();
+        }
+        let Self { mut cluster, .. } = self;
+        let Some(id) = asked else {
+            cluster.run(|it| changes(it).len() >= KEYS || ended_watch(it).is_some());
+            return ended_watch(&cluster).map(|(_, it)| match it {
+                WatchEvent::Error(why) => *why,
+                other => panic!("{other:?}"),
+            });
+        };
+        cluster.run(|it| it.responses.contains_key(&id));
+        if reader == Reader::Entry && obstacle == Obstacle::HungDisk {
+            let equal = RangeQuery::of(KeyRange::One("equal".into()));
+            let get = Request { keyspace, ..plain(Body::Read(Query::Range(equal).into())) };
+            let found = result(cluster.answer(at, get));
+            assert!(matches!(found, OpResult::Range(it) if it.count == 1), "the entry has waited");
+        }
+        if let Response::Error(why) = cluster.responses[&id] { Some(why) } else { None }
+    }
+
+    /// Asks for the first values of a backup, as the holder's server does.
+    fn load_for_backup(&mut self) -> RequestId {
+        let backup = self.backup();
+        let Response::Snapshot(mut snapshot) = answer(&mut self.cluster, self.holder, backup)
+        else {
+            panic!()
+        };
+        while snapshot.needs().is_met() {
+            snapshot.next_chunk().unwrap();
+        }
+        let id = RequestId(1 << 20);
+        self.cluster.step(self.holder, Event::LoadValues { id, needs: snapshot.needs().into() });
+        id
+    }
+
+    /// Adds 30 values of 1 MB, with which the holder has more than its memory for reads.
+    fn with_more_values_than_memory() -> Self {
+        let mut shard = Self::with(little_memory);
+        for number in 100..130 {
+            let put = put(&key(number), &value(number).repeat(250));
+            let put = Request { keyspace: shard.keyspace, ..put };
+            revision(&answer(&mut shard.cluster, shard.holder, put));
+            wait(&mut shard.cluster, Duration::from_millis(200));
+        }
+        shard
+    }
+}
+
+/// Each row has the error for a client of the holder, and that for a client of another node.
+fn assert_outcomes(
+    new: fn() -> SingleReplica,
+    rows: &[(Reader, Obstacle, [Option<RequestError>; 2])],
+) {
+    for (reader, obstacle, expected) in rows {
+        let outcomes = [false, true].map(|is_forwarded| {
+            let shard = new();
+            let at = if is_forwarded { shard.relay } else { shard.holder };
+            shard.outcome(*reader, *obstacle, at)
+        });
+        assert_eq!(outcomes, *expected, "{reader:?}, {obstacle:?}");
     }
 }
 
 #[test]
-fn a_forwarded_backup_follows_its_shard() {
-    let mut shard = SingleReplica::new();
-    shard.pause_next_read();
-    let id = shard.cluster.ask(shard.relay, shard.backup());
-    shard.move_during_paused_read();
-    shard.cluster.run(|it| it.responses.contains_key(&id));
-    assert!(matches!(shard.cluster.responses[&id], Response::Snapshot(_)));
+#[ignore = "long"]
+fn each_reader_gets_its_values_or_the_true_cause_here_and_through_another_node() {
+    let lost = Some(Unavailable::ValueUnreadable.into());
+    let moved = Some(Unavailable::Moved.into());
+    let late = Some(UnknownOutcome::TimedOut.into());
+    let rows = [
+        (Reader::Read, Obstacle::Nothing, [None; 2]),
+        (Reader::Read, Obstacle::Lost, [lost; 2]),
+        (Reader::Read, Obstacle::Moved, [moved, None]),
+        (Reader::Read, Obstacle::HungDisk, [late; 2]),
+        (Reader::Backup, Obstacle::Nothing, [None; 2]),
+        (Reader::Backup, Obstacle::Lost, [lost; 2]),
+        (Reader::Backup, Obstacle::Moved, [moved, None]),
+        (Reader::Backup, Obstacle::HungDisk, [late; 2]),
+        (Reader::Watch, Obstacle::Nothing, [None; 2]),
+        (Reader::Watch, Obstacle::Lost, [lost; 2]),
+        (Reader::Watch, Obstacle::Moved, [None; 2]),
+        (Reader::Watch, Obstacle::HungDisk, [None; 2]),
+        // The client of an entry stops waiting, and the entry does not.
+        (Reader::Entry, Obstacle::Nothing, [None; 2]),
+        (Reader::Entry, Obstacle::Lost, [late; 2]),
+        (Reader::Entry, Obstacle::HungDisk, [late; 2]),
+    ];
+    assert_outcomes(SingleReplica::new, &rows);
+    let rows = [
+        (Reader::Read, Obstacle::TooLarge, [Some(BadRequest::TooLarge.into()); 2]),
+        (Reader::Read, Obstacle::Busy, [Some(Unavailable::TooManyRequests.into()); 2]),
+        (Reader::Entry, Obstacle::Busy, [None; 2]),
+    ];
+    assert_outcomes(SingleReplica::with_more_values_than_memory, &rows);
 }
 
 #[test]
-fn a_forwarded_backup_reports_a_lost_value() {
+fn a_forwarded_backup_that_meets_a_lost_value_leaves_nothing_behind() {
     let mut shard = SingleReplica::new();
     damage(&mut shard.cluster, shard.holder, 5, &["a", "b"]);
     let response = shard.cluster.answer(shard.relay, shard.backup());
@@ -833,7 +971,7 @@ fn a_backup_that_outlives_its_replica_reports_no_damage_to_the_next_replica() {
         |it: &&Note| matches!(it, Note::ValuesDamaged { .. } | Note::ValueUnreadable { .. });
     assert!(damage_reports(&cluster, holder).is_empty());
     assert_eq!(cluster.notes.iter().map(|(_, it)| it).find(is_damage), None);
-    assert_eq!(response, Response::Error(UnknownOutcome::LeaderChanged.into()));
+    assert_eq!(response, Response::Error(Unavailable::Moved.into()));
 }
 
 fn rescue_options() -> RescueOptions {
@@ -1054,11 +1192,7 @@ fn deleting_every_second_value_frees_a_full_disk() {
 
 /// A node that may have 16 MiB of values in memory for reads, with 40 values of 1 MB in this keyspace.
 fn with_more_values_than_memory(shards: usize) -> (Cluster, KeyspaceId) {
-    let mut cluster = Cluster::founded(1, |name, seed| BootOptions {
-        data_bytes_max: Some(16 << 20),
-        segment_bytes: 16 << 20,
-        ..small_cache(name, seed)
-    });
+    let mut cluster = Cluster::founded(1, little_memory);
     cluster.run(Cluster::led);
     create(&mut cluster, 0, shards, 1);
     let keyspace = KeyspaceId::named("orders");

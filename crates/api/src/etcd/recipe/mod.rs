@@ -75,7 +75,7 @@ impl LastRequest {
             why,
             RequestError::Unavailable(Unavailable::NoLeader)
                 | RequestError::Unavailable(
-                    Unavailable::RightsUnconfirmed | Unavailable::Rebuilding
+                    Unavailable::RightsUnconfirmed | Unavailable::Rebuilding | Unavailable::Moved
                 )
                 | RequestError::Unknown(UnknownOutcome::LeaderChanged)
                 | RequestError::Unknown(UnknownOutcome::TimedOut)

@@ -1,7 +1,7 @@
 //! Reads what this node has of a shard that has lost its quorum: the state after all entries of its log, which that quorum may
 //! have committed.
 
-use crate::disk::values::{LoadWaiter, ValueLoad};
+use crate::disk::values::{Suspended, ValueLoad};
 use crate::host::ReplicaHost;
 use crate::pipeline::execute::ExecuteResult;
 use crate::request::StateQuery;
@@ -57,13 +57,9 @@ impl Salvages {
             if !needs.is_met() {
                 load.take_if(|it| host.values.has_ended(it));
                 let load =
-                    load.get_or_insert_with(|| host.values.load(needs, LoadWaiter::Replica(group)));
-                return Err(if host.values.is_failing(load) {
-                    Unavailable::ValueUnreadable
-                } else {
-                    Unavailable::Elsewhere
-                }
-                .into());
+                    load.get_or_insert_with(|| host.values.load(needs, Suspended::Replica(group)));
+                host.values.outcome(load).transpose()?;
+                return Err(Unavailable::Elsewhere.into());
             }
             machine.apply(entry, &|| false).map_err(|_| Unavailable::Elsewhere)?;
         }

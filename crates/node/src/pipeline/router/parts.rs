@@ -3,7 +3,7 @@
 //! The receiver requests each part when it has the one before, so a large response does not fill the connection that
 //! it shares with the entries of the logs.
 
-use crate::disk::values::{LoadFailure, LoadWaiter, ValueLoad, ValueLoader};
+use crate::disk::values::{Suspended, ValueLoad, ValueLoader};
 use crate::peer::wire::{CallId, PartId, PeerCall, PeerMessage};
 use crate::request::snapshot::Snapshot;
 use alloc::collections::BTreeMap;
@@ -127,7 +127,7 @@ impl Parts {
         self.sending.contains_key(&call)
     }
 
-    /// Whether the wanted part must wait for large values. [`Self::loaded`] names it when they have come.
+    /// Whether the wanted part must wait for large values.
     pub(super) fn must_wait(
         &mut self,
         call: PeerCall,
@@ -147,28 +147,14 @@ impl Parts {
         *load = None;
         match next {
             Ok(chunks) => *rest = chunks,
-            Err(needs) => *load = Some(values.load(needs, LoadWaiter::Stream(None))),
+            Err(needs) => *load = Some(values.load(needs, Suspended::Part(call, wanted))),
         }
         load.is_some()
     }
 
-    /// The parts whose values have come.
-    pub(super) fn loaded(&self, values: &ValueLoader) -> Vec<(PeerCall, PartId)> {
-        let loaded = self
-            .sending
-            .iter()
-            .filter(|(_, it)| it.load.as_ref().is_some_and(|it| values.has_ended(it)));
-        loaded.map(|(call, it)| (*call, it.next_part())).collect()
-    }
-
-    /// Drops the responses whose values cannot be loaded, and returns their calls.
-    pub(super) fn take_failed(&mut self, values: &ValueLoader) -> BTreeMap<PeerCall, LoadFailure> {
-        let sending = self.sending.iter();
-        let failed: BTreeMap<_, _> = sending
-            .filter_map(|(call, it)| Some((*call, values.failure(it.load.as_ref()?)?)))
-            .collect();
-        self.sending.retain(|call, _| !failed.contains_key(call));
-        failed
+    /// Drops a response whose values cannot be loaded.
+    pub(super) fn abandon(&mut self, call: PeerCall) {
+        self.sending.remove(&call);
     }
 
     /// The part that is wanted if it is the next one, and otherwise the newest again. `None` if the response is gone.

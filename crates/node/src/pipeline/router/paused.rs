@@ -71,7 +71,9 @@ impl PausedRequests {
     ) {
         let SupervisedRequest { id, request, until } = &supervised;
         let is_repeated = match response {
-            Response::Error(RequestError::Unavailable(Unavailable::Rebuilding)) => true,
+            Response::Error(RequestError::Unavailable(
+                Unavailable::Rebuilding | Unavailable::Moved,
+            )) => true,
             // Its replica was removed.
             Response::Error(RequestError::Unknown(UnknownOutcome::LeaderChanged)) => {
                 matches!(request.body, Body::Read(_))

@@ -247,14 +247,6 @@ impl RemoteCalls {
         subrequests: &mut Subrequests,
         now: Time,
     ) {
-        for (call, failure) in self.parts.take_failed(&host.values) {
-            let why = match failure {
-                LoadFailure::Unreadable => Unavailable::ValueUnreadable,
-                LoadFailure::Deleted => Unavailable::Elsewhere,
-            };
-            let message = error_message(call.id, why.into());
-            host.outgoing.send(host.factory.sender(GroupId::METADATA), call.peer, message);
-        }
         self.parts.expire(now, |call_id| self.sent.contains_key(&call_id));
         self.sent.retain(|call_id, call| {
             if host.metadata().is_some_and(|it| it.keyspaces().is_gone(call.group))
@@ -369,12 +361,20 @@ impl RemoteCalls {
         host.outgoing.send(host.factory.sender(group), call.peer, message.unwrap_or_else(lost));
     }
 
-    /// Sends the parts that have waited for large values.
-    pub(crate) fn resume_parts(&mut self, host: &mut ReplicaHost) {
-        for (call, part) in self.parts.loaded(&host.values) {
-            // The receiver finds the call by its id alone.
-            self.on_part_request(host, call, GroupId::METADATA, part);
-        }
+    /// Sends a part that has waited for large values, or the reason why there is none.
+    pub(crate) fn resume_part(
+        &mut self,
+        host: &mut ReplicaHost,
+        call: PeerCall,
+        part: PartId,
+        outcome: Result<(), LoadFailure>,
+    ) {
+        // The receiver finds the call by its id alone.
+        let group = GroupId::METADATA;
+        let Err(failure) = outcome else { return self.on_part_request(host, call, group, part) };
+        self.parts.abandon(call);
+        let message = error_message(call.id, failure.into());
+        host.outgoing.send(host.factory.sender(group), call.peer, message);
     }
 
     /// The link to a peer is down. Idempotent calls go to another node; the outcome of the others is unknown.
@@ -484,6 +484,11 @@ impl RemoteCalls {
             let message = error_message(call.id, no_room(is_write, bytes > PARTED_BYTES_MAX));
             return host.outgoing.send(host.factory.sender(group), call.peer, message);
         }
+        let response = if let Response::Error(why) = response {
+            Response::Error(for_peer(why))
+        } else {
+            response
+        };
         let body = encode_response(served, &response);
         let timeouts = if matches!(response, Response::Changes(_)) { POLL_TIMEOUTS_MAX } else { 1 };
         let snapshot = if let Response::Snapshot(it) = response { Some(it) } else { None };
@@ -505,7 +510,15 @@ fn request_part(host: &mut ReplicaHost, call: PeerCall, group: GroupId, part: Pa
 }
 
 fn error_message(call_id: CallId, why: RequestError) -> PeerMessage {
-    PeerMessage::RemoteResponse { call_id, body: encode_response(None, &Response::Error(why)) }
+    PeerMessage::RemoteResponse {
+        call_id,
+        body: encode_response(None, &Response::Error(for_peer(why))),
+    }
+}
+
+/// A peer whose read has lost its replica asks another holder. Release 0.1 knows only `Elsewhere` for that.
+fn for_peer(why: RequestError) -> RequestError {
+    if why == Unavailable::Moved.into() { Unavailable::Elsewhere.into() } else { why }
 }
 
 /// The error for a response that is too large to be passed on, `is_alone` or beside others. A write has had its

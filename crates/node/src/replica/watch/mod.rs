@@ -15,7 +15,7 @@ mod limiter;
 pub(crate) mod polls;
 pub(crate) mod relay;
 
-use crate::disk::values::{LoadWaiter, ValueLoad};
+use crate::disk::values::{Suspended, ValueLoad};
 use crate::event::{Action, Queues, WatchEvent, WatchOpen};
 use crate::replica::turn::TurnContext;
 use crate::request::poll::Poll;
@@ -27,9 +27,9 @@ use base::{RequestId, Revision, Time, WatchKey, sometimes};
 use cohorts::{CohortBatch, CohortId, Cohorts, WatchCursor};
 use feeds::{FeedId, Feeds};
 use limiter::{RateLimiter, WORK_PER_TURN};
+use model::RequestError;
 use model::contract::{Change as _, Filter as _, NotRetained, Page};
 use model::value::ValueNeeds;
-use model::{RequestError, Unavailable};
 use polls::{Answer, Polls};
 use service::{Change, Events, Filter, State};
 
@@ -290,7 +290,7 @@ impl Watches {
             self.loading.push(WaitingPage {
                 cohort,
                 page,
-                values: turn.values.load(values, LoadWaiter::Replica(group)),
+                values: turn.values.load(values, Suspended::Replica(group)),
             });
         }
         ended.append(&mut self.ended);
@@ -301,19 +301,14 @@ impl Watches {
     fn resume_pages(&mut self, state: &State, term: u64, turn: &mut TurnContext<'_>) {
         let mut work = WORK_PER_TURN;
         for waiting in core::mem::take(&mut self.loading) {
-            if turn.values.has_ended(&waiting.values) {
-                self.on_page(
-                    waiting.cohort,
-                    Ok(waiting.page),
-                    state.revision(),
-                    term,
-                    &mut work,
-                    turn.out,
-                );
-            } else if turn.values.is_failing(&waiting.values) {
-                self.fail(waiting.cohort, Unavailable::ValueUnreadable.into(), term, turn.out);
-            } else {
-                self.loading.push(waiting);
+            let cohort = waiting.cohort;
+            match turn.values.outcome(&waiting.values) {
+                Some(Ok(())) => {
+                    let page = Ok(waiting.page);
+                    self.on_page(cohort, page, state.revision(), term, &mut work, turn.out);
+                }
+                Some(Err(failure)) => self.fail(cohort, failure.into(), term, turn.out),
+                None => self.loading.push(waiting),
             }
         }
     }

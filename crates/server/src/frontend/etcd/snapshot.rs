@@ -14,7 +14,7 @@ use metadata::keyspace::{Keyspace, ServiceKind};
 use metadata::state::Metadata;
 use metadata::users::Users;
 use metadata::users::UsersQuery;
-use model::{Need, Unavailable, UnknownOutcome};
+use model::{Need, Unavailable};
 use node::event::{RequestError, Response, StateQuery};
 use node::request::snapshot::Snapshot;
 use proto::etcdserverpb::SnapshotResponse;
@@ -241,7 +241,7 @@ async fn send_blobs(
 
 /// etcd's client would retry some errors for ever.
 fn load_error(why: RequestError) -> Status {
-    let text = if why == UnknownOutcome::LeaderChanged.into() {
+    let text = if why == Unavailable::Moved.into() {
         "etcdserver: a shard has left this member meanwhile; save the snapshot again".to_owned()
     } else {
         format!(

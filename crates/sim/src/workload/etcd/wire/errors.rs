@@ -90,6 +90,9 @@ pub(super) fn read(status: &Status, lane_error: LaneError) -> Read<Outcome> {
     if *status == Status::VALUE_UNREADABLE {
         return Ok(Outcome::Failed(Unavailable::ValueUnreadable.into()));
     }
+    if *status == Status::MOVED {
+        return Ok(Outcome::Failed(Unavailable::Moved.into()));
+    }
     let text = status.text.strip_prefix("etcdserver: ");
     let known = TEXTS.iter().find(|(known, _)| text == Some(known));
     let Some((_, meaning)) = known else {

@@ -257,6 +257,9 @@ pub const GROUPS_MAX: usize = 4096;
 /// The name of a keyspace, in bytes.
 pub const KEYSPACE_NAME_BYTES_MAX: usize = 64;
 
+/// A lost or deleted shard may have had sessions that no replica knows. They are assumed to last at most this long.
+pub const UNKNOWN_LOCK_LIFETIME_MS: u64 = 60_000;
+
 /// Removed members that the cluster remembers, so that it can notify them.
 pub const GONE_MAX: usize = 256;
 

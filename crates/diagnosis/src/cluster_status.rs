@@ -12,6 +12,9 @@ pub(crate) const METADATA: u64 = 0;
 /// The group of the keyspace `default`, which every voter holds.
 pub(crate) const DEFAULT: u64 = 1;
 
+/// Until the switch, the new shards of a rebuild are listed under the name of their keyspace with this ending.
+pub const STAGING: &str = "+new";
+
 /// What the members that answer know of another one. That the caller cannot reach a member says nothing about it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Liveness {
@@ -267,6 +270,12 @@ impl ClusterStatus {
     /// The status of those shards of a keyspace that were reported.
     pub fn shards_of(&self, keyspace: &Keyspace) -> impl Iterator<Item = &Held> {
         keyspace.shards.iter().filter_map(|shard| self.of(shard.group))
+    }
+
+    /// For how many more milliseconds a keyspace grants no locks. The new shards of a rebuild have no clients that could wait.
+    pub fn lock_delay_ms(&self, keyspace: &Keyspace) -> u64 {
+        let longest = self.shards_of(keyspace).map(|held| held.lock_delay_ms).max();
+        longest.filter(|_| !keyspace.name.ends_with(STAGING)).unwrap_or(0)
     }
 
     /// The quota of a keyspace: its own, or the one that its shards report. `None` if that is unknown.

@@ -1,4 +1,4 @@
-//! Formats byte counts for people, exactly as etcdctl does.
+//! Formats byte counts for people, exactly as etcdctl does, and spans of time.
 
 /// `20 kB`, `1.5 MB`: at least two significant digits, in decimal units.
 pub fn size(bytes: u64) -> String {
@@ -18,6 +18,17 @@ pub fn size(bytes: u64) -> String {
         ("B", _) => format!("{bytes} B"),
         (_, ..100) => format!("{}.{} {unit}", tenths / 10, tenths % 10),
         _ => format!("{} {unit}", half_to_even(tenths)),
+    }
+}
+
+/// `720h`, `1m30s`: rounded up to seconds, as a flag takes it.
+pub fn span(ms: u64) -> String {
+    let seconds = ms.div_ceil(1_000);
+    let part = |count: u64, unit| if count > 0 { format!("{count}{unit}") } else { String::new() };
+    match seconds {
+        0 => "0s".into(),
+        _ => [part(seconds / 3_600, 'h'), part(seconds / 60 % 60, 'm'), part(seconds % 60, 's')]
+            .concat(),
     }
 }
 

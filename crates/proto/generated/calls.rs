@@ -67,6 +67,7 @@
     ("trimaranpb.Keyspaces", "Upload", "unary"),
     ("trimaranpb.Keyspaces", "EndUpload", "unary"),
     ("trimaranpb.Keyspaces", "CancelRebuild", "unary"),
+    ("trimaranpb.Keyspaces", "AllowLocks", "unary"),
     ("trimaranpb.Upgrades", "Status", "unary"),
     ("trimaranpb.Upgrades", "Finish", "unary"),
 ]

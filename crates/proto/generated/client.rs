@@ -91,6 +91,7 @@ stub!(KeyspacesClient {
     unary upload("/trimaranpb.Keyspaces/Upload", crate::trimaranpb::UploadRequest) -> crate::trimaranpb::UploadResponse;
     unary end_upload("/trimaranpb.Keyspaces/EndUpload", crate::trimaranpb::EndUploadRequest) -> crate::trimaranpb::KeyspacesResponse;
     unary cancel_rebuild("/trimaranpb.Keyspaces/CancelRebuild", crate::trimaranpb::CancelRebuildRequest) -> crate::trimaranpb::KeyspacesResponse;
+    unary allow_locks("/trimaranpb.Keyspaces/AllowLocks", crate::trimaranpb::AllowLocksRequest) -> crate::trimaranpb::AllowLocksResponse;
 });
 stub!(UpgradesClient {
     unary status("/trimaranpb.Upgrades/Status", crate::trimaranpb::UpgradeStatusRequest) -> crate::trimaranpb::UpgradeStatusResponse;

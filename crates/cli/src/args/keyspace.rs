@@ -34,6 +34,13 @@ pub(crate) enum KeyspaceCommand {
         /// Name of the keyspace
         name: String,
     },
+    /// End the delay of locks that follows `keyspace restore` or `shard recover`
+    ///
+    /// First stop all clients that held a lock before. Otherwise two clients can hold the same lock.
+    AllowLocks {
+        /// Name of the keyspace
+        name: String,
+    },
     /// Delete a keyspace
     Rm(KeyspaceRmArgs),
 }
@@ -102,7 +109,7 @@ pub(crate) struct LossArgs {
     /// Continue the revisions this much above the highest known one, so that they exceed all that clients have seen [default: 1000000000, and none under a new name]
     #[arg(long, value_name = "REVISIONS", value_parser = value_parser!(u64).range(1..1 << 50))]
     pub(crate) margin: Option<u64>,
-    /// Time for which no lock is granted [default: the longest TTL of a lease or session, and at least 60s if some are unknown]
+    /// Time for which no lock is granted; required if the default exceeds 10m [default: the longest TTL of a lease or session, and at least 60s if some are unknown]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     pub(crate) lock_delay: Option<Duration>,
 }

@@ -189,6 +189,47 @@ fn one_keyspace_is_restored_into_the_running_cluster() {
     assert_eq!(cli(&at, "--keyspace copy get k").ok(), "k\nfirst\n");
 }
 
+/// One lease of 30 days stopped all locks for 30 days. The plan gave no figure, and `status` said "healthy".
+#[test]
+#[ignore = "long"]
+fn a_long_lock_delay_needs_consent_shows_in_the_health_and_can_be_lifted() {
+    let cluster = Cluster::up("lock-delay", 1);
+    let at = cluster.endpoints().remove(0);
+    let [short, long] = ["short", "long"].map(|it| text(&cluster.dir.join(it)).to_owned());
+    let restore = |file: &str, words: &str| {
+        cli(&at, &format!("keyspace restore orders --from {file} {words}"))
+    };
+    let grant = |seconds: u64| {
+        let granted = cli(&at, &format!("--keyspace orders lease grant {seconds}")).ok();
+        granted.split(' ').nth(1).unwrap().to_owned()
+    };
+    cli(&at, "keyspace create orders --shards 3").ok();
+    grant(600);
+    cli(&at, &format!("snapshot save {short}")).ok();
+    let plan = restore(&short, "--dry-run");
+
+    // The long lease is first only in the keyspace, and then only in the backup.
+    let lease = grant(30 * 24 * 3_600);
+    cli(&at, &format!("snapshot save {long}")).ok();
+    fails(restore(&short, "--yes"), "--lock-delay 720h");
+    assert!(plan.out.contains("for 10m.") && !plan.err.contains("--lock-delay"), "{plan:?}");
+    cli(&at, &format!("--keyspace orders lease revoke {lease}")).ok();
+    fails(restore(&long, "--yes"), "--lock-delay 720h");
+    assert!(restore(&long, "--dry-run").ok().contains("for 720h."));
+
+    restore(&long, "--yes --lock-delay 720h").ok();
+    let put = format!("--keyspace orders put k v --lease {}", grant(600));
+    fails(cli(&at, &put), "not done");
+    let status = cli(&at, "status").ok();
+    assert!(status.contains("degraded") && status.contains("orders: no lock"), "{status}");
+    assert!(cli(&at, "doctor").out.contains("trimaran keyspace allow-locks orders"));
+
+    fails(cli(&at, "keyspace allow-locks carts"), "keyspace");
+    cli(&at, "keyspace allow-locks orders").ok();
+    cli(&at, &put).ok();
+    assert!(cli(&at, "status").ok().contains("healthy"));
+}
+
 #[test]
 #[ignore = "long"]
 fn shards_without_a_quorum_are_recovered_from_a_survivor_or_a_backup() {
@@ -247,6 +288,9 @@ fn shards_without_a_quorum_are_recovered_from_a_survivor_or_a_backup() {
     wait_until("the lost majority has stopped again", || {
         holders[..2].iter().all(|it| cluster.node(it).pid.is_none())
     });
+    for name in ["orders", "single"] {
+        cli(&at, &format!("keyspace allow-locks {name}")).ok();
+    }
     wait_until("it is healthy", || cli(&at, "status").out.contains("healthy"));
 }
 

@@ -116,6 +116,8 @@ calls! {
     read KeyspacesClient::end_upload(own::EndUploadRequest) -> own::KeyspacesResponse;
     /// Cancels a rebuild, unless the keyspace has switched to its new shards.
     read KeyspacesClient::cancel_rebuild(own::CancelRebuildRequest) -> own::KeyspacesResponse;
+    /// Ends the delay of locks that follows a restore or a recovery of a keyspace.
+    read KeyspacesClient::allow_locks(own::AllowLocksRequest) -> own::AllowLocksResponse;
     /// Tells the responding member that a complete backup was stored.
     read BackupsClient::confirm(own::ConfirmBackupRequest) -> own::ConfirmBackupResponse;
     /// Returns the cluster version, and the versions that each member supports.

@@ -3,6 +3,7 @@
 use super::node::{NodeHealth, leader};
 use super::quorum::{FLEXIBLE_PROTOCOL, majorities, tolerated_losses, weight};
 use crate::cluster_status::{ClusterStatus, DEFAULT, METADATA};
+use crate::size::span;
 use proto::trimaranpb::{Keyspace, Shard};
 use std::collections::BTreeSet;
 
@@ -11,11 +12,11 @@ use std::collections::BTreeSet;
 pub enum HealthState {
     /// No problem is known.
     Healthy,
-    /// All shards are writable, but there is a problem.
+    /// All shards are writable, but there is a problem, such as a delay of locks.
     Degraded,
     /// It is unknown whether all shards are writable.
     Unknown,
-    /// Some shard refuses writes that need space.
+    /// Some shard refuses writes that need space, or all writes while it is copied.
     ReadOnly,
     /// Some shard has no leader: writes wait for one.
     NoLeader,
@@ -54,6 +55,10 @@ pub struct KeyspaceHealth {
     pub divided: usize,
     /// Shards that refuse writes that need space.
     pub read_only: usize,
+    /// Shards that take no writes, because the keyspace is copied.
+    pub paused: usize,
+    /// For how many more milliseconds some shard grants no locks.
+    pub lock_delay_ms: u64,
     /// How many arbitrary nodes can fail with all shards still writable.
     pub spare: usize,
     /// The data size, as reported by the shard leaders.
@@ -225,6 +230,8 @@ impl KeyspaceHealth {
             of(self.stalled, "too many disks are stalled or unreadable to complete a write"),
             of(self.leaderless(), "no leader").map(|it| self.with_awaited(it)),
             of(self.read_only, "writes that need space are refused"),
+            of(self.paused, "writes are paused for a copy into new shards"),
+            (self.lock_delay_ms > 0).then(|| lock_delay(&self.name, self.lock_delay_ms)),
             of(self.unknown, "it is unknown whether a quorum is reachable"),
             of(
                 self.under_replicated.saturating_sub(self.lost - self.stalled),
@@ -242,7 +249,7 @@ impl KeyspaceHealth {
         match self {
             Self { lost: 1.., .. } => HealthState::NoQuorum,
             _ if self.leaderless() > 0 => HealthState::NoLeader,
-            Self { read_only: 1.., .. } => HealthState::ReadOnly,
+            Self { read_only: 1.., .. } | Self { paused: 1.., .. } => HealthState::ReadOnly,
             Self { unknown: 1.., .. } => HealthState::Unknown,
             _ => HealthState::Healthy,
         }
@@ -296,5 +303,12 @@ pub(super) fn sharded(
         health.bytes += cluster_status.of(*group).map_or(0, |held| held.bytes);
         health.moving += usize::from(*moving);
     }
+    health.paused = cluster_status.shards_of(keyspace).filter(|held| held.paused).count();
+    health.lock_delay_ms = cluster_status.lock_delay_ms(keyspace);
     health
+}
+
+/// Says that a keyspace grants no locks for so many more milliseconds.
+pub fn lock_delay(name: &str, ms: u64) -> String {
+    format!("{name}: no lock is granted for up to {} more, after a restore or recovery", span(ms))
 }

@@ -10,7 +10,7 @@ use crate::address::is_loopback;
 use crate::cluster_status::{ClusterStatus, DEFAULT, METADATA};
 use crate::upgrade::Upgrade;
 pub use clusters::Responder;
-pub use keyspace::{HealthState, KeyspaceHealth};
+pub use keyspace::{HealthState, KeyspaceHealth, lock_delay};
 use keyspace::{default, leaderless_metadata, sharded};
 use node::leader;
 pub use node::{NO_VOTE, NodeHealth};
@@ -603,6 +603,27 @@ mod tests {
         let (state, _, problems) = judged(nodes(3, 3), Some(cluster_status));
         let expected = vec!["orders: writes that need space are refused".to_owned()];
         assert_eq!((state, problems), (HealthState::ReadOnly, expected));
+    }
+
+    #[test]
+    fn a_sealed_shard_is_read_only_and_a_lock_delay_is_a_problem() {
+        let with = |change: fn(Held) -> Held| {
+            let mut status = planned(&[1, 2, 3]);
+            let group = status.keyspaces[0].shards[0].group;
+            status.add(vec![change(led(group, &[1, 2, 3], &[1, 2, 3]))], Some(1));
+            judged(nodes(3, 3), Some(status))
+        };
+        let paused = "orders: writes are paused for a copy into new shards";
+        assert_eq!(
+            with(|it| Held { paused: true, ..it }),
+            (HealthState::ReadOnly, 1, vec![paused.into()])
+        );
+        let delayed =
+            "orders: no lock is granted for up to 1m30s more, after a restore or recovery";
+        assert_eq!(
+            with(|it| Held { lock_delay_ms: 89_001, ..it }),
+            (HealthState::Degraded, 1, vec![delayed.into()])
+        );
     }
 
     #[test]

@@ -311,9 +311,8 @@ impl<M: DataModel> Machine<M> {
     #[must_use]
     pub fn since(&self, body: &Bytes) -> Option<Version> {
         self.decode(body).ok().map(|(_, payload)| match payload {
-            Payload::Fence(_) | Payload::Refusal(_) | Payload::ClearAlarm | Payload::Rebuild(_) => {
-                Version::V1
-            }
+            Payload::Fence(_) | Payload::Refusal(_) | Payload::ClearAlarm => Version::V1,
+            Payload::Rebuild(step) => step.since(),
             Payload::Command(command) => command.since(),
         })
     }

@@ -7,6 +7,7 @@
 
 use crate::codec::{record, variants};
 use crate::request::transfer::{Fingerprint, TransferPage};
+use crate::request::version::Version;
 use base::{Index, Revision, mutant};
 
 /// What a shard accepts. Within one rebuild it only moves forward in this order.
@@ -49,7 +50,7 @@ pub struct RebuildState {
     pub rebuild: Index,
     /// Its phase in that rebuild.
     pub phase: ShardPhase,
-    /// It grants no locks until it has been open for so many milliseconds.
+    /// It grants no locks until it has been open for so many more milliseconds.
     pub lock_delay_ms: u64,
     /// Whether its sessions end when it is opened.
     pub(super) ends_sessions: bool,
@@ -81,11 +82,19 @@ pub enum RebuildAction {
     Conclude(Conclusion),
     /// The shard enters this phase.
     Enter(ShardPhase),
-    /// The delay of locks has passed.
+    /// The delay of locks has passed, or an operator has lifted it.
     AllowLocks,
+    /// At most so many milliseconds of that delay are left. A replica that restarts waits only for those.
+    ShortenLockDelay(u64),
 }
 
-variants!(RebuildAction { 1 => Fill(page), 2 => Conclude(conclusion), 3 => Enter(phase), 4 => AllowLocks });
+variants! { RebuildAction {
+    1 => Fill(page),
+    2 => Conclude(conclusion),
+    3 => Enter(phase),
+    4 => AllowLocks,
+    5 => ShortenLockDelay(left_ms),
+} }
 
 /// What the new shards take over from all old ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -120,6 +129,18 @@ pub struct ShardReport {
 record!(ShardReport { revision, fingerprint, lock_delay_ms, lock_lifetime_ms, has_evicted });
 
 impl RebuildStep {
+    /// The version that introduced it.
+    #[must_use]
+    pub const fn since(&self) -> Version {
+        match self.action {
+            RebuildAction::Fill(_)
+            | RebuildAction::Conclude(_)
+            | RebuildAction::Enter(_)
+            | RebuildAction::AllowLocks => Version::V1,
+            RebuildAction::ShortenLockDelay(_) => Version::V2,
+        }
+    }
+
     /// Whether it stores nothing.
     #[must_use]
     pub const fn needs_no_space(&self) -> bool {

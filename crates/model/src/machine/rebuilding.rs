@@ -66,6 +66,9 @@ impl<M: DataModel> Machine<M> {
                 self.enter(*rebuild, *phase)
             }
             RebuildAction::AllowLocks => self.rebuild.lock_delay_ms = 0,
+            RebuildAction::ShortenLockDelay(left_ms) => {
+                self.rebuild.lock_delay_ms = self.rebuild.lock_delay_ms.min(*left_ms);
+            }
             RebuildAction::Fill(_) | RebuildAction::Conclude(_) | RebuildAction::Enter(_) => {}
         }
         Ok(())

@@ -100,6 +100,9 @@ impl Lane {
             Body::Upload(upload) => {
                 router.uploads.start(host, subrequests, now, id, request, *upload)
             }
+            Body::AllowLocks(keyspace) => {
+                router.uploads.allow_locks(host, subrequests, now, id, request, keyspace)
+            }
             Body::Read(StateQuery::Export(query)) if query.survivor.is_some() => {
                 control.rebuilds.salvages.read(host, group, query)
             }
@@ -110,16 +113,11 @@ impl Lane {
             Body::Read(query) => execute::read(host, now, id, request, group, query, out),
             Body::Status => {
                 let group = router::first_local_shard(host, request.keyspace)?;
-                execute::status(
-                    host,
-                    now,
-                    group,
-                    control.repair.damage(),
-                    control.repair.divergence(),
-                )
+                let repair = &control.repair;
+                execute::status(host, now, group, repair.damage(), repair.divergence())
             }
             Body::KeyspaceStatus => execute::keyspace_status(host, now, id, request),
-            Body::Shards => Ok(Some(execute::shards(host, now))),
+            Body::Shards => Ok(Some(execute::shards(host, now, &request.caller))),
             Body::Load => Ok(Some(Response::Load(host.keyspace_loads(now)))),
             Body::Watches { bytes_max } => {
                 Ok(Some(Response::Watches(self.clients.report(request.keyspace, bytes_max))))

@@ -47,6 +47,7 @@ fn reach(host: &ReplicaHost, request: &Request) -> Reach {
             | KeyspaceChange::Drain { .. }
             | KeyspaceChange::Offline { .. } => Reach::All,
         },
+        Body::AllowLocks(keyspace) => Reach::One(*keyspace),
         Body::ChangeMembers(_)
         | Body::ChangeUsers(_)
         | Body::Upload(..)

@@ -382,6 +382,8 @@ fn required_confirmation(host: &ReplicaHost, now: Time, request: &Request) -> Op
         {
             Some(now)
         }
+        // Nothing checks this one again either, and it must reach the shards that the keyspace has now.
+        Body::AllowLocks(_) => Some(now),
         _ if acl_guard::needs_current_metadata(host, now, request) => Some(now),
         _ => (!users_are_trusted(host)).then_some(Time::ZERO),
     }

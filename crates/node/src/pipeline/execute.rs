@@ -12,6 +12,7 @@ use crate::replica::read::weak::{ReadStart, WeakRead, is_refresh_due};
 use crate::replica::turn::TurnContext;
 use crate::replica::write::pending::WriteOrigin;
 
+use crate::request::rights::check_change;
 use crate::request::{Body, Request, StateQuery};
 use crate::state::budget::{TurnBudget, WorkKind};
 use alloc::boxed::Box;
@@ -24,9 +25,10 @@ use consensus::members::quorum::Quorum;
 use metadata::member::Role;
 use metadata::state::Metadata;
 use metadata::state::change::Change;
+use metadata::users::Caller;
 use model::contract::Command as _;
 use model::machine::entry::{encode_fence, encode_rebuild, encode_refusal};
-use model::machine::rebuild::{RebuildAction, RebuildStep};
+use model::machine::rebuild::{RebuildAction, RebuildState, RebuildStep, ShardPhase};
 use model::quota::{Admission, AlarmEffect};
 use model::{BadRequest, Consistency, RequestError, Summary, Unavailable};
 use service::{Command, Query, State};
@@ -477,57 +479,72 @@ pub(crate) fn keyspace_status(
 }
 
 /// The status of every replica on this node, in the order of the groups: the metadata comes first.
-pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
-    let status = |(group, replica): (GroupId, &Replica)| {
-        let Status { leader, term, state, .. } = replica.status();
-        let Summary { revision, keys, bytes, .. } = state;
-        let members = replica.log.members();
-        let voters = members.quorums();
-        let mut reached = members.voters();
-        if group == GroupId::METADATA {
-            reached.extend(host.peers.ids().filter(|id| !members.votes(*id)));
-        }
-        reached.retain(|id| host.reaches(now, *id));
-        let reaches = |quorum| members.are_enough(quorum, |id| reached.contains(&id));
-        let reaches_quorum = reaches(Quorum::Claim) && reaches(Quorum::Commit);
-        ShardStatus {
-            group,
-            leader,
-            term,
-            last: host.end_of_survivor(replica).unwrap_or_default(),
-            lock_delay_ms: replica.machine().rebuild_state().lock_delay_ms,
-            revision,
-            keys,
-            bytes,
-            voters: members.voters(),
-            reached,
-            reaches_quorum,
-            non_voting: replica.log.protocol().status().non_voting,
-            read_only: host.alarm(replica).is_some(),
-            quota: host.quotas.quota_of(&host.groups, group),
-            live: replica.machine().live_size(),
-            stored: replica.machine().service().map_or(bytes, State::stored_bytes),
-            out_of_memory: out_of_memory(replica),
-            protection: replica.protection(),
-            stalled: host
-                .stall
-                .of(host.own.me, members)
-                .into_iter()
-                .chain(
-                    (replica.lacks_value(&host.values) && !host.stall.is_stalled())
-                        .then_some(host.own.me),
-                )
-                .collect(),
-            behind: replica.lagging_voters(now),
-            full: host.space.full_of(host.own.me, members),
-            weights: if voters.is_majority() { Vec::new() } else { voters.votes().to_vec() },
-            quorums: (voters.least(Quorum::Claim), voters.least(Quorum::Commit)),
-            load: host.meter.per_second(now, group),
-            stalled_move: replica
-                .move_wait
-                .filter(|it| it.is_stalled)
-                .map(|it| StalledMove { waited: now.since(it.since), obstacle: it.obstacle }),
-        }
-    };
-    Response::Shards(host.groups.iter().filter(|it| host.holds(it.0)).map(status).collect())
+pub(crate) fn shards(host: &ReplicaHost, now: Time, caller: &Caller) -> Response {
+    // Only a caller that may restore a keyspace needs the lifetime of its locks, which takes a scan of all sessions.
+    let scans_sessions =
+        *caller != Caller::Node && host.users().is_some_and(|it| check_change(it, caller).is_ok());
+    let held = host.groups.iter().filter(|it| host.holds(it.0));
+    Response::Shards(held.map(|(_, it)| shard_status(host, now, it, scans_sessions)).collect())
+}
+
+fn shard_status(
+    host: &ReplicaHost,
+    now: Time,
+    replica: &Replica,
+    scans_sessions: bool,
+) -> ShardStatus {
+    let group = replica.log.sender.group;
+    let Status { leader, term, state, .. } = replica.status();
+    let Summary { revision, keys, bytes, .. } = state;
+    let members = replica.log.members();
+    let voters = members.quorums();
+    let mut reached = members.voters();
+    if group == GroupId::METADATA {
+        reached.extend(host.peers.ids().filter(|id| !members.votes(*id)));
+    }
+    reached.retain(|id| host.reaches(now, *id));
+    let reaches = |quorum| members.are_enough(quorum, |id| reached.contains(&id));
+    let reaches_quorum = reaches(Quorum::Claim) && reaches(Quorum::Commit);
+    let RebuildState { phase, lock_delay_ms, .. } = replica.machine().rebuild_state();
+    let scanned = replica.machine().service().filter(|_| scans_sessions);
+    ShardStatus {
+        group,
+        leader,
+        term,
+        last: host.end_of_survivor(replica).unwrap_or_default(),
+        lock_delay_ms,
+        lock_lifetime_ms: scanned.map_or(0, |it| it.report().lock_lifetime_ms),
+        is_paused: matches!(phase, ShardPhase::Sealed | ShardPhase::Retired),
+        revision,
+        keys,
+        bytes,
+        voters: members.voters(),
+        reached,
+        reaches_quorum,
+        non_voting: replica.log.protocol().status().non_voting,
+        read_only: host.alarm(replica).is_some(),
+        quota: host.quotas.quota_of(&host.groups, group),
+        live: replica.machine().live_size(),
+        stored: replica.machine().service().map_or(bytes, State::stored_bytes),
+        out_of_memory: out_of_memory(replica),
+        protection: replica.protection(),
+        stalled: host
+            .stall
+            .of(host.own.me, members)
+            .into_iter()
+            .chain(
+                (replica.lacks_value(&host.values) && !host.stall.is_stalled())
+                    .then_some(host.own.me),
+            )
+            .collect(),
+        behind: replica.lagging_voters(now),
+        full: host.space.full_of(host.own.me, members),
+        weights: if voters.is_majority() { Vec::new() } else { voters.votes().to_vec() },
+        quorums: (voters.least(Quorum::Claim), voters.least(Quorum::Commit)),
+        load: host.meter.per_second(now, group),
+        stalled_move: replica
+            .move_wait
+            .filter(|it| it.is_stalled)
+            .map(|it| StalledMove { waited: now.since(it.since), obstacle: it.obstacle }),
+    }
 }

@@ -63,7 +63,7 @@ pub(crate) enum Continuation {
     Feed(KeyspaceId, u64),
     /// It ends one attempt of a request to a keyspace that is being rebuilt.
     Attempt(SupervisedRequest),
-    /// A new shard has its part of this upload.
+    /// A shard has its part of this upload, or has allowed its locks for this request.
     Upload(RequestId),
     /// It answers this call of the running rebuild.
     Rebuild(u64),

@@ -78,6 +78,8 @@ pub enum Body {
     Rebuild(Box<RebuildStep>),
     /// Divide items among the new shards of a rebuild.
     Upload(Box<Upload>),
+    /// End the delay of locks in all shards of this keyspace.
+    AllowLocks(KeyspaceId),
     /// Get the changes of a shard for the watches of another node. Only nodes send it.
     Poll(Box<Poll>),
     /// Read the state of the keyspace, or of the metadata group.
@@ -287,6 +289,7 @@ impl Request {
         match &self.body {
             Body::ChangeMembers(MemberChange::Retire { .. }) => Version::V2,
             Body::Write(command) => command.since(),
+            Body::Rebuild(step) => step.since(),
             Body::Read(StateQuery::Service(query)) => query.since(),
             _ => Version::V1,
         }

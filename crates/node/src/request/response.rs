@@ -237,8 +237,12 @@ pub struct ShardStatus {
     pub term: u64,
     /// The end of its log if it could stand for a lost quorum, and otherwise zero. The best survivor has the highest one.
     pub last: Place,
-    /// For how many milliseconds after it was opened it grants no locks; 0 once it does.
+    /// For how many more milliseconds it grants no locks, as its log has recorded last; 0 once it does.
     pub lock_delay_ms: u64,
+    /// [`model::contract::Transfer::lock_lifetime_ms`]; 0 unless the caller may restore keyspaces.
+    pub lock_lifetime_ms: u64,
+    /// Whether it takes no writes, because its keyspace is copied.
+    pub is_paused: bool,
     /// The revision of its state.
     pub revision: Revision,
     /// How many keys it has.

@@ -13,6 +13,7 @@ use metadata::users::{Caller, UsersChange};
 use metadata::version::{Supported, Version};
 use model::contract::DataModel;
 use model::machine::entry::{self, Payload};
+use model::machine::rebuild::{RebuildAction, RebuildStep, ShardPhase};
 use model::quota::{AlarmEffect, Refusal, Shortage};
 use model::servers::{Leaving, Reconfiguration, Server};
 use model::{Alarm, AlarmKind, Envelope, KeyRange};
@@ -41,6 +42,22 @@ fn assert_commands<M: DataModel<Command: PartialEq>>(name: &str, commands: Vec<M
         ));
     }
     assert_unchanged(name, &bodies);
+}
+
+#[test]
+fn steps_of_rebuilds_keep_their_bytes_and_their_versions() {
+    let samples: Vec<(RebuildAction, &[u8], Version)> = vec![
+        (RebuildAction::Enter(ShardPhase::Sealed), &[3, 3], Version::V1),
+        (RebuildAction::AllowLocks, &[4], Version::V1),
+        (RebuildAction::ShortenLockDelay(9), &[5, 9], Version::V2),
+    ];
+    let state = service::State::new(ServiceKind::Etcd, KeyspaceId::default());
+    for (action, bytes, version) in samples {
+        let step = RebuildStep { rebuild: Index(7), action };
+        let body = entry::encode_rebuild(&Envelope::default(), &step);
+        assert!(body.ends_with(bytes), "{step:?}: {body:?}");
+        assert_eq!(state.since(&body), Some(version));
+    }
 }
 
 #[test]

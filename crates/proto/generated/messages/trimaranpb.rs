@@ -272,6 +272,14 @@ pub struct CancelRebuildRequest {
     #[prost(uint64, tag = "1")]
     pub rebuild: u64,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AllowLocksRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AllowLocksResponse {
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Rebuild {
     #[prost(uint64, tag = "1")]
@@ -477,9 +485,15 @@ pub struct Held {
     /// Set while the replica knows no leader.
     #[prost(message, optional, tag = "26")]
     pub log_end: ::core::option::Option<LogEnd>,
-    /// It grants no locks until it has been open for this long; 0 once it does.
+    /// It grants no locks for about this long; 0 once it does. At cluster version 1 this is the whole delay.
     #[prost(uint64, tag = "27")]
     pub lock_delay_ms: u64,
+    /// For how long a client that is cut off may believe that it holds one of its locks. With users, only root learns this.
+    #[prost(uint64, tag = "40")]
+    pub lock_lifetime_ms: u64,
+    /// It takes no writes, because its keyspace is copied.
+    #[prost(bool, tag = "41")]
+    pub paused: bool,
     /// The voters in `reached` can elect and commit. During a joint change, their number does not show that.
     #[prost(bool, tag = "28")]
     pub reaches_quorum: bool,

@@ -57,6 +57,12 @@ impl ShardUpload {
     pub fn fingerprint(&self) -> Fingerprint {
         self.state.report().fingerprint
     }
+
+    /// [`model::contract::Transfer::lock_lifetime_ms`] of its sessions.
+    #[must_use]
+    pub fn lock_lifetime_ms(&self) -> u64 {
+        self.state.report().lock_lifetime_ms
+    }
 }
 
 fn fill(state: &mut State, page: TransferPage) {

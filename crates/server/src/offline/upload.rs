@@ -73,8 +73,15 @@ pub struct UploadPage {
     pub bytes: Bytes,
     /// How many keys and sessions it has.
     pub items: usize,
-    /// Their size.
+}
+
+/// What the plan of a rebuild must know of an upload.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct UploadSurvey {
+    /// The size of its keys and sessions.
     pub size: wire::DataSize,
+    /// For how many milliseconds a client may count on a lock of those sessions.
+    pub lock_lifetime_ms: u64,
 }
 
 impl SavedKeyspace {
@@ -181,38 +188,51 @@ impl SavedKeyspace {
         mut send: impl FnMut(UploadPage) -> bool,
     ) -> Result<Fingerprint, BackupFault> {
         let mut fingerprint = Fingerprint::default();
-        self.each_shard(|number, mut upload| {
-            if let Some(past) = scope.past.filter(|it| it.number == number) {
-                upload = self.as_of(upload, past)?;
-            }
-            if let Some(ShardSubset { keyspace, numbers }) = &scope.only {
-                upload = upload.only(&spread(keyspace), numbers);
-            }
+        self.each_shard(|number, upload| {
+            let mut upload = self.select(scope, number, upload)?;
             fingerprint = fingerprint.and(upload.fingerprint());
             let is_sent = upload.all(|page| {
                 let mut bytes = Vec::new();
                 page.put(&mut bytes);
-                let mut size = wire::DataSize::default();
-                for length in page.items.iter().map(|it| it.body.len()) {
-                    let is_large = self.service == ServiceKind::Etcd && length >= LARGE_VALUE_BYTES;
-                    *if is_large { &mut size.large } else { &mut size.small } += length as u64;
-                }
-                send(UploadPage { bytes: bytes.into(), items: page.items.len(), size })
+                send(UploadPage { bytes: bytes.into(), items: page.items.len() })
             });
             if is_sent { Ok(()) } else { Err(unfit(&self.path, "its upload has ended early")) }
         })?;
         Ok(fingerprint)
     }
 
-    /// The size of what [`Self::upload`] sends. It reads the file again, whose size says little: the history is not uploaded.
-    pub fn size(&self, scope: &UploadScope) -> Result<wire::DataSize, BackupFault> {
-        let mut size = wire::DataSize::default();
-        self.upload(scope, |page| {
-            size.small += page.size.small;
-            size.large += page.size.large;
-            true
+    /// Reads the file again to measure what [`Self::upload`] would send. The file's size says little: it has the history too.
+    pub fn survey(&self, scope: &UploadScope) -> Result<UploadSurvey, BackupFault> {
+        let mut survey = UploadSurvey::default();
+        self.each_shard(|number, upload| {
+            let upload = self.select(scope, number, upload)?;
+            survey.lock_lifetime_ms = survey.lock_lifetime_ms.max(upload.lock_lifetime_ms());
+            for bytes in upload.flat_map(|page| page.items).map(|it| it.body.len()) {
+                if self.service == ServiceKind::Etcd && bytes >= LARGE_VALUE_BYTES {
+                    survey.size.large += bytes as u64;
+                } else {
+                    survey.size.small += bytes as u64;
+                }
+            }
+            Ok(())
         })?;
-        Ok(size)
+        Ok(survey)
+    }
+
+    /// The part of the shard `number` that is in this scope.
+    fn select(
+        &self,
+        scope: &UploadScope,
+        number: usize,
+        mut upload: ShardUpload,
+    ) -> Result<ShardUpload, BackupFault> {
+        if let Some(past) = scope.past.filter(|it| it.number == number) {
+            upload = self.as_of(upload, past)?;
+        }
+        if let Some(ShardSubset { keyspace, numbers }) = &scope.only {
+            upload = upload.only(&spread(keyspace), numbers);
+        }
+        Ok(upload)
     }
 
     /// Fails unless the backup has this revision. It reads the file again.

@@ -42,6 +42,7 @@ pub(super) async fn run(
         }
         KeyspaceCommand::Restore(args) => restore::run(args, context, out).await,
         KeyspaceCommand::Cancel { name } => rebuild::cancel(name, context, out).await,
+        KeyspaceCommand::AllowLocks { name } => rebuild::allow_locks(name, context, out).await,
         KeyspaceCommand::Rm(args) => remove(args, context, out).await,
         KeyspaceCommand::Show { name } => {
             let cluster_status = only(cluster_status(context).await?, name)?;

@@ -5,21 +5,25 @@ use crate::command::context::ClientContext;
 use crate::command::snapshot::failure;
 use crate::failure::Failure;
 use crate::output::{Out, note, write};
+use base::limits::UNKNOWN_LOCK_LIFETIME_MS;
 use client::Error;
 use client::own::rebuild::Stage;
+use client::own::rebuild_plan::Kind;
 use client::own::{
-    BeginRebuildRequest, CancelRebuildRequest, CheckRebuildRequest, CreateKeyspaceRequest,
-    DataSize, EndUploadRequest, Keyspace, KeyspacesResponse, ListKeyspacesRequest, Rebuild,
-    RebuildPlan, UploadRequest,
+    AllowLocksRequest, BeginRebuildRequest, CancelRebuildRequest, CheckRebuildRequest,
+    CreateKeyspaceRequest, DataSize, EndUploadRequest, Keyspace, KeyspacesResponse,
+    ListKeyspacesRequest, Rebuild, RebuildPlan, UploadRequest,
 };
-use diagnosis::cluster_status::ClusterStatus;
+use diagnosis::cluster_status::{ClusterStatus, STAGING};
+use diagnosis::health::lock_delay;
+use diagnosis::size::span;
 use server::upload::{SavedKeyspace, UploadScope};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-/// Until the switch, the new shards are listed under the name of their keyspace with this ending.
-pub(super) const STAGING: &str = "+new";
+/// An operator must name a delay of locks that is longer than this.
+const IMPLICIT_LOCK_DELAY_MS_MAX: u64 = 600_000;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -128,25 +132,54 @@ pub(super) fn consent_to(
     }
 }
 
-/// What clients notice if acknowledged writes may be lost.
-pub(super) fn describe_loss(name: &str, plan: &RebuildPlan) -> Vec<String> {
-    let delay = plan.lock_delay_ms.map_or_else(
-        || "until the longest of them has run out".into(),
-        |ms| format!("for {} s", ms.div_ceil(1_000)),
-    );
+/// For how many milliseconds no lock will be granted. The cluster computes that again when it has stopped the writes, so a
+/// session that begins meanwhile can extend it.
+fn planned_lock_delay_ms(order: &RebuildOrder, status: &ClusterStatus, uploaded_ms: u64) -> u64 {
+    if let Some(chosen) = order.plan.lock_delay_ms {
+        return chosen;
+    }
+    let old = status.keyspace(&order.shape.name);
+    let is_unknown = order.plan.kind() == Kind::Recover || old.is_none();
+    let mut longest = if is_unknown { UNKNOWN_LOCK_LIFETIME_MS } else { 0 };
+    for held in old.into_iter().flat_map(|it| status.shards_of(it)) {
+        longest = longest.max(held.lock_lifetime_ms).max(held.lock_delay_ms);
+    }
+    longest.max(uploaded_ms)
+}
+
+/// What clients notice if acknowledged writes may be lost. Fails if it needs `--lock-delay`, unless this is a
+/// dry run. `uploaded_ms` is the longest lifetime of a lock in the backup.
+pub(super) fn describe_loss(
+    order: &RebuildOrder,
+    uploaded_ms: u64,
+    status: &ClusterStatus,
+    consent: &ConsentArgs,
+) -> Result<Vec<String>, Failure> {
+    let RebuildOrder { shape: CreateKeyspaceRequest { name, .. }, plan, .. } = order;
+    let delay_ms = planned_lock_delay_ms(order, status, uploaded_ms);
+    let delay = span(delay_ms);
     let mut lines = vec![
         format!(
             "Revisions continue {} higher, without history: watchers are told to read again.",
             plan.margin
         ),
         "All its leases and sessions end, and their keys and ephemeral znodes are deleted.".into(),
-        format!("No lock is granted, and no key gets a lease, {delay}."),
+        format!("No lock is granted, and no key gets a lease, for {delay}."),
     ];
     if !server::is_sharded(name) {
         lines.push("Warning: tokens and ACLs that were revoked in it may return.".into());
         lines.push("Warning: sequence numbers, versions and lock indexes may repeat. Only zxids and modify indexes keep rising.".into());
     }
-    lines
+    if plan.lock_delay_ms.is_none() && delay_ms > IMPLICIT_LOCK_DELAY_MS_MAX {
+        let obstacle = format!(
+            "{name} would grant no lock for {delay}, because a holder may count on its lock for so long\n  try: --lock-delay {delay}, or the longest TTL of the leases and sessions that guard locks"
+        );
+        if !consent.dry_run {
+            return Err(Failure::error(format!("nothing was changed: {obstacle}")));
+        }
+        note!("{obstacle}");
+    }
+    Ok(lines)
 }
 
 /// The status, once all shards of this keyspace have leaders or [`ELECTION_WAIT`] has passed. A healthy shard has none for a
@@ -416,18 +449,23 @@ fn describe(rebuild: &Rebuild) -> String {
 /// Reports the running rebuild, and the keyspaces that grant no locks.
 pub(super) fn note_state(status: &ClusterStatus) {
     running(status).iter().for_each(|it| note!("{}", describe(it)));
-    status
-        .keyspaces
-        .iter()
-        .filter(|it| !it.name.ends_with(STAGING))
-        .for_each(|it| note_lock_delay(status, it));
+    status.keyspaces.iter().for_each(|it| note_lock_delay(status, it));
 }
 
 fn note_lock_delay(status: &ClusterStatus, keyspace: &Keyspace) {
-    let delays = status.shards_of(keyspace).map(|it| it.lock_delay_ms.div_ceil(1_000));
-    if let Some(seconds @ 1..) = delays.max() {
-        note!("{}: grants no locks until {seconds} s after its restore or recovery", keyspace.name);
+    if let ms @ 1.. = status.lock_delay_ms(keyspace) {
+        note!("{}", lock_delay(&keyspace.name, ms));
     }
+}
+
+/// `keyspace allow-locks`.
+pub(super) async fn allow_locks(
+    name: &str,
+    context: &ClientContext,
+    out: Out<'_>,
+) -> Result<(), Failure> {
+    context.client.send(AllowLocksRequest { name: name.into() }).await?;
+    write(out, format!("{name} grants locks\n"))
 }
 
 /// `keyspace cancel`.

@@ -90,11 +90,12 @@ pub(super) async fn run(
     } else if args.from.is_some() {
         lines.push("The backup is not used: it has no newer copy of these shards.".into());
     }
-    lines.extend(describe_loss(name, &plan));
-    let uploaded = upload.as_ref().map(|(saved, scope)| saved.size(scope)).transpose();
-    let data = size_to_copy(status, old, &plan, uploaded.map_err(failure)?.unwrap_or_default());
+    let survey = upload.as_ref().map(|(saved, scope)| saved.survey(scope)).transpose();
+    let survey = survey.map_err(failure)?.unwrap_or_default();
+    let data = size_to_copy(status, old, &plan, survey.size);
     let order = RebuildOrder { shape: shape_of(old), plan, size: data, upload };
     check_no_other(status, Some(&order))?;
+    lines.extend(describe_loss(&order, survey.lock_lifetime_ms, status, &args.consent)?);
     let obstacle =
         over_quota(status, old).or_else(|| obstacle(args, status, &lost, &missing, &names));
     let risk = obstacle.is_none().then_some("acknowledged writes may be lost");

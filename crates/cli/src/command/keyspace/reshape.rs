@@ -1,7 +1,7 @@
 //! `keyspace set --shards`, `--partition` and `--protocol`.
 
 use super::rebuild::{
-    RebuildOrder, STAGING, carry_out, check_led, check_no_other, check_room, consent_to, counted,
+    RebuildOrder, carry_out, check_led, check_no_other, check_room, consent_to, counted,
     first_group, shape_of, size_to_copy, status_after_elections,
 };
 use super::{partition, set_quota, unknown};
@@ -12,7 +12,7 @@ use crate::output::{Out, write};
 use crate::print;
 use base::limits::GROUPS_MAX;
 use client::own::{CreateKeyspaceRequest, Keyspace, RebuildPlan};
-use diagnosis::cluster_status::ClusterStatus;
+use diagnosis::cluster_status::{ClusterStatus, STAGING};
 use diagnosis::size::size;
 
 /// What a copy manages in a second on a small machine (docs/guides/rebuilds.md).

@@ -72,8 +72,11 @@ pub(super) async fn run(
         risk.iter()
             .map(|it| format!("Warning: {it}. It serves them until the upload is complete.")),
     );
-    if plan.margin > 0 {
-        lines.extend(describe_loss(name, &plan));
+    let survey = saved.survey(&scope).map_err(failure)?;
+    let order = RebuildOrder { shape, plan, size: survey.size, upload: Some((saved, scope)) };
+    check_no_other(&status, Some(&order))?;
+    if order.plan.margin > 0 {
+        lines.extend(describe_loss(&order, survey.lock_lifetime_ms, &status, &args.consent)?);
         lines.extend(old.is_none().then(|| "If it was deleted, --margin must exceed the writes since the backup, and any --bump-revision.".into()));
     } else {
         lines.push(format!("It goes on with the revisions and leases of the backup. If clients have used a deleted keyspace named {name}, add --margin {DEFAULT_MARGIN}."));
@@ -82,9 +85,6 @@ pub(super) async fn run(
         old.is_none()
             .then(|| "No permissions are restored: if there are users, grant them again.".into()),
     );
-    let size = saved.size(&scope).map_err(failure)?;
-    let order = RebuildOrder { shape, plan, size, upload: Some((saved, scope)) };
-    check_no_other(&status, Some(&order))?;
     if !consent_to(&lines, risk.as_deref(), &args.consent, out)? {
         return check_room(&order, &status, context).await;
     }

@@ -2,7 +2,7 @@
 
 use crate::doctor::facts::{ClusterFacts, host};
 use crate::doctor::finding::{Finding, Found, Severity};
-use crate::health::{KeyspaceHealth, NodeHealth};
+use crate::health::{KeyspaceHealth, NodeHealth, lock_delay};
 use cluster::risk::{KeyspaceId, Layout, Risk};
 use proto::trimaranpb::{Keyspace, Rebuild, Shard, rebuild::Stage};
 use std::collections::BTreeSet;
@@ -79,7 +79,7 @@ pub(super) fn moves(cluster: &ClusterFacts) -> Found {
     Some(cluster.health.cluster_status.as_ref()?.stalled_moves().into_iter().map(finding).collect())
 }
 
-/// A restore whose upload may have been abandoned.
+/// Keyspaces that refuse work because of a rebuild, and a restore whose upload may have been abandoned.
 pub(super) fn rebuild(cluster: &ClusterFacts) -> Found {
     let finding = |it: &Rebuild| {
         let name = &it.name;
@@ -96,7 +96,24 @@ pub(super) fn rebuild(cluster: &ClusterFacts) -> Found {
         )
     };
     let rebuild = &cluster.health.cluster_status.as_ref()?.rebuild;
-    Some(rebuild.iter().filter(|it| it.stage() == Stage::Uploading).map(finding).collect())
+    let mut found: Vec<Finding> =
+        rebuild.iter().filter(|it| it.stage() == Stage::Uploading).map(finding).collect();
+    for KeyspaceHealth { name, paused, lock_delay_ms, .. } in &cluster.health.keyspaces {
+        if *paused > 0 {
+            let problem = format!("{name} is being copied into new shards");
+            let remedy = format!("wait for the copy, or: trimaran keyspace cancel {name}");
+            found.push(Finding::new(Severity::Critical, problem, "its writes are paused", remedy));
+        }
+        if *lock_delay_ms > 0 {
+            let problem = lock_delay(name, *lock_delay_ms);
+            let impact = "puts with a lease, ephemeral znodes and Consul's acquire are refused";
+            let remedy = format!(
+                "wait; or stop all clients that held a lock before, then: trimaran keyspace allow-locks {name}"
+            );
+            found.push(Finding::new(Severity::Critical, problem, impact, remedy));
+        }
+    }
+    Some(found)
 }
 
 /// Members that can hold shards.

@@ -13,6 +13,7 @@ use crate::request::{Body, Request, StateQuery};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use base::limits::UNKNOWN_LOCK_LIFETIME_MS;
 use base::{GroupId, Index, NodeId, Revision, Time, sometimes};
 use metadata::keyspace::KeyspaceChange;
 use metadata::rebuild::{CancelReason, Rebuild, RebuildKind, RebuildStage, RebuildUpdate};
@@ -27,8 +28,6 @@ const PAGE_BYTES_MAX: u64 = 256 << 10;
 const STALLED_TIMEOUTS: u32 = 60;
 /// The same while a new shard has no space. A checkpoint may free some.
 const FULL_TIMEOUTS: u32 = 10;
-/// A lost or deleted shard may have had sessions that no replica knows. They are assumed to last at most this long.
-const UNKNOWN_LOCK_LIFETIME_MS: u64 = 60_000;
 
 /// What the calls of a coordinator do.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -18,7 +18,11 @@ use coordinator::{Coordinator, step_request};
 use core::time::Duration;
 use metadata::rebuild::{Rebuild, RebuildStage};
 use metadata::state::Metadata;
+use model::Version;
 use model::machine::rebuild::{RebuildAction, RebuildState, ShardPhase};
+
+/// The log records what is left of a delay of locks after so many election timeouts. A restart repeats no more than that.
+const LOCK_DELAY_LOG_TIMEOUTS: u32 = 10;
 
 /// What one node does for rebuilds.
 #[derive(Default, Debug)]
@@ -27,8 +31,8 @@ pub(crate) struct RebuildControl {
     pub(crate) salvages: salvage::Salvages,
     /// The number of the last call of any coordinator.
     last_call: u64,
-    /// When the local replicas that delay locks were first seen open.
-    opened_at: BTreeMap<GroupId, Time>,
+    /// When the delay of locks ends in each open replica that has one.
+    lock_delay_ends: BTreeMap<GroupId, Time>,
     /// No step for a local replica is repeated before this time.
     next_steps_at: Time,
     /// The rebuild and stage that operators were told of last.
@@ -95,7 +99,7 @@ impl RebuildControl {
         if now < self.next_steps_at {
             return;
         }
-        let opened_at = core::mem::take(&mut self.opened_at);
+        let known_ends = core::mem::take(&mut self.lock_delay_ends);
         for replica in host.groups.awake() {
             let group = replica.log.sender.group;
             let RebuildState { rebuild, phase, lock_delay_ms, .. } =
@@ -104,12 +108,11 @@ impl RebuildControl {
                 has_ended(metadata, group, rebuild)
                     .then_some(RebuildAction::Enter(ShardPhase::Open))
             } else if lock_delay_ms > 0 {
-                let since = *self
-                    .opened_at
-                    .entry(group)
-                    .or_insert(opened_at.get(&group).copied().unwrap_or(now));
-                (now.since(since) >= Duration::from_millis(lock_delay_ms))
-                    .then_some(RebuildAction::AllowLocks)
+                // The logged delay was true before this replica saw it, so no end that follows from it is too early.
+                let logged = Duration::from_millis(lock_delay_ms);
+                let end = known_ends.get(&group).map_or(now + logged, |it| (now + logged).min(*it));
+                self.lock_delay_ends.insert(group, end);
+                lock_delay_step(host, logged, end.since(now))
             } else {
                 None
             };
@@ -123,6 +126,16 @@ impl RebuildControl {
             }
         }
     }
+}
+
+/// The step that is due in a shard whose log has a delay of `logged`, of which `left` remains.
+fn lock_delay_step(host: &ReplicaHost, logged: Duration, left: Duration) -> Option<RebuildAction> {
+    if left.is_zero() {
+        return Some(RebuildAction::AllowLocks);
+    }
+    let is_due = logged.saturating_sub(left) >= host.election_timeout() * LOCK_DELAY_LOG_TIMEOUTS;
+    let left_ms = u64::try_from(left.as_millis() + 1).unwrap_or(u64::MAX);
+    (is_due && host.version >= Version::V2).then_some(RebuildAction::ShortenLockDelay(left_ms))
 }
 
 /// Whether a rebuild has ended, and has left this group in a keyspace: it is new and was switched to, or it is old and the

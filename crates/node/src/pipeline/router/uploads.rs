@@ -1,4 +1,4 @@
-//! Divides a page of items among the new shards of a rebuild.
+//! Turns one request into steps of several shards: the upload of a page, or the end of a delay of locks.
 
 use crate::event::Response;
 use crate::host::ReplicaHost;
@@ -9,15 +9,15 @@ use crate::request::{Body, Request};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use base::{GroupId, RequestId, Time};
+use base::{GroupId, Index, KeyspaceId, RequestId, Time};
 use metadata::keyspace::KeyspaceError;
 use metadata::rebuild::{Rebuild, RebuildStage};
 use metadata::users::Caller;
-use model::Unavailable;
 use model::machine::rebuild::{RebuildAction, RebuildStep};
 use model::transfer::TransferPage;
+use model::{BadRequest, Unavailable};
 
-/// The uploads that wait for their shards, and for how many. Each is an admitted request.
+/// The requests that wait for their shards, and for how many. Each is an admitted request.
 #[derive(Default, Debug)]
 pub(crate) struct Uploads(BTreeMap<RequestId, usize>);
 
@@ -58,17 +58,47 @@ impl Uploads {
             return Ok(Some(Response::Done));
         }
         host.requests.admit(now, id, request, GroupId::METADATA, bytes)?;
-        self.0.insert(id, parts.len());
         for (group, items) in parts {
             let action = RebuildAction::Fill(TransferPage { items, next: None, ..page });
-            let fill =
-                Request::of_node(group, Body::Rebuild(Box::new(RebuildStep { rebuild, action })));
-            subrequests.submit_to(group, fill, Continuation::Upload(id));
+            self.send(subrequests, id, group, RebuildStep { rebuild, action });
         }
         Ok(None)
     }
 
-    /// One shard has answered. The last one, or the first error, completes the upload.
+    /// Ends the delay of locks in each shard of a keyspace. After an error the request can be sent again.
+    pub(crate) fn allow_locks(
+        &mut self,
+        host: &mut ReplicaHost,
+        subrequests: &mut Subrequests,
+        now: Time,
+        id: RequestId,
+        request: &Request,
+        keyspace: KeyspaceId,
+    ) -> ExecuteResult {
+        let shards = &host.keyspace(keyspace).ok_or(BadRequest::NoSuchKeyspace)?.shards;
+        let groups: Vec<GroupId> = shards.iter().map(|it| it.group).collect();
+        host.requests.admit(now, id, request, GroupId::METADATA, size_of::<Request>())?;
+        for group in groups {
+            // A group gets one delay at most, so the step need not name its rebuild.
+            let step = RebuildStep { rebuild: Index::ZERO, action: RebuildAction::AllowLocks };
+            self.send(subrequests, id, group, step);
+        }
+        Ok(None)
+    }
+
+    fn send(
+        &mut self,
+        subrequests: &mut Subrequests,
+        id: RequestId,
+        group: GroupId,
+        step: RebuildStep,
+    ) {
+        *self.0.entry(id).or_default() += 1;
+        let request = Request::of_node(group, Body::Rebuild(Box::new(step)));
+        subrequests.submit_to(group, request, Continuation::Upload(id));
+    }
+
+    /// One shard has answered. The last one, or the first error, completes the request.
     pub(crate) fn on_response(
         &mut self,
         host: &mut ReplicaHost,

@@ -97,6 +97,7 @@ impl Rights {
             | Body::ChangeUsers(_)
             | Body::Upload(..)
             | Body::Defragment
+            | Body::AllowLocks(_)
             | Body::MoveLeader(_) => need(Need::Root),
         })
     }

@@ -192,6 +192,44 @@ fn a_restore_replaces_the_data_and_delays_locks(site: &mut Site) {
     }
 }
 
+fn restore_with_delay(site: &mut Site, keyspace: Keyspace, delay: Duration) {
+    let shards = saved(site, keyspace);
+    let lock_delay_ms = Some(delay.as_millis() as u64);
+    let plan = RebuildPlan { lock_delay_ms, ..restore_plan(site, keyspace) };
+    let rebuild = try_begin(site, keyspace, plan).unwrap();
+    upload(site, rebuild, shards, 0);
+    assert_eq!(await_end(site), RebuildStage::Done, "{keyspace:?}");
+}
+
+/// Only the memory of the replicas knew how long they had waited.
+#[test]
+fn a_restart_neither_repeats_nor_shortens_the_lock_delay() {
+    let site = &mut Site::founded(3);
+    let client = Client { keyspace: Keyspace::OneShard, at: 0 };
+    restore_with_delay(site, client.keyspace, Duration::from_secs(20));
+    site.wait(Duration::from_secs(12));
+    (0..3).for_each(|at| site.cluster.kill(at));
+    (0..3).for_each(|at| site.cluster.start(at));
+    site.wait(Duration::from_secs(6));
+    assert_eq!(client.lock(site, "/lock").err(), Some(LOCKS_DELAYED));
+    site.wait(Duration::from_secs(7));
+    client.lock(site, "/lock").unwrap();
+}
+
+#[test]
+fn the_lock_delay_can_be_lifted_at_any_member() {
+    let site = &mut Site::new(History::Founded);
+    for keyspace in NAMED {
+        restore_with_delay(site, keyspace, Duration::MAX);
+        let at = site.client(keyspace, WayIn::WithoutReplica).map_or(0, |it| it.at);
+        let client = Client { keyspace, at };
+        assert_eq!(client.lock(site, "/lock").err(), Some(LOCKS_DELAYED));
+        assert_eq!(site.cluster.answer(at, plain(Body::AllowLocks(keyspace.id()))), Response::Done);
+        // Some of them are in each shard.
+        (0..8).for_each(|it| drop(client.lock(site, &format!("/lock-{it}")).unwrap()));
+    }
+}
+
 fn step(site: &mut Site, group: GroupId, rebuild: Index, phase: ShardPhase) {
     let step = RebuildStep { rebuild, action: RebuildAction::Enter(phase) };
     let at = site

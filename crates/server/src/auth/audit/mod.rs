@@ -397,6 +397,9 @@ fn operation(body: &Body) -> (String, OperationKind) {
         Body::Fence(_) => ("Fence".to_owned(), OperationKind::Administration),
         Body::Rebuild(_) => ("Rebuild".to_owned(), OperationKind::Administration),
         Body::Upload(upload) => (format!("Upload {}", upload.rebuild.0), OperationKind::Write),
+        Body::AllowLocks(keyspace) => {
+            (format!("AllowLocks {}", format_keyspace(*keyspace)), OperationKind::Administration)
+        }
         Body::Poll(_) => ("Poll".to_owned(), OperationKind::Administration),
         Body::Read(StateQuery::Service(_)) => ("Read".to_owned(), OperationKind::Read),
         Body::Read(StateQuery::Snapshot { .. }) => {

@@ -217,6 +217,8 @@ fn held_to_wire(held: ShardStatus) -> wire::Held {
         anonymous_writes: held.protection.is_some_and(|it| it.anonymous.write),
         log_end: leader.is_none().then_some(log_end(held.last.ballot, held.last.index)),
         lock_delay_ms: held.lock_delay_ms,
+        lock_lifetime_ms: held.lock_lifetime_ms,
+        paused: held.is_paused,
         stalled: ids(held.stalled),
         behind: ids(held.behind),
         full: ids(held.full),

@@ -6,7 +6,7 @@ use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::keyspace_status;
 use api::etcd::error::Status;
-use base::Index;
+use base::{Index, KeyspaceId};
 use metadata::keyspace::KeyspaceChange;
 use metadata::rebuild::{CancelReason, DataSize, RebuildUpdate, SpaceCheck};
 use model::transfer::Fingerprint;
@@ -76,4 +76,16 @@ pub(crate) async fn cancel_rebuild(
 ) -> KeyspacesResult {
     let update = RebuildUpdate::Cancel(CancelReason::Operator);
     apply(dispatcher, call, KeyspaceChange::UpdateRebuild(Index(request.rebuild), update)).await
+}
+
+pub(crate) async fn allow_locks(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    request: wire::AllowLocksRequest,
+) -> Result<wire::AllowLocksResponse, Status> {
+    let allow = call.request(Body::AllowLocks(KeyspaceId::named(&request.name)));
+    match dispatcher.request(allow).await?.0 {
+        Response::Done => Ok(wire::AllowLocksResponse {}),
+        _ => Err(Status::WRONG_RESPONSE),
+    }
 }

@@ -128,6 +128,7 @@ routes! {
         Upload => unary upload,
         EndUpload => unary end_upload,
         CancelRebuild => unary cancel_rebuild,
+        AllowLocks => unary allow_locks,
     }
     upgrades = "trimaranpb.Upgrades" {
         Status => unary status,

@@ -70,8 +70,13 @@ pub trait Command: Operation {
     /// Fills in what the client left open and all replicas must agree on, such as the id of a new session.
     fn complete(&mut self, _prng: &mut Prng, _session_ttl_min: Duration) {}
 
-    /// Fills in what decides its shard, in a keyspace with more than one.
-    fn complete_for_shards(&mut self, _prng: &mut Prng) -> Result<(), BadRequest> {
+    /// Fills in what decides its shard, in a keyspace with more than one. The id of a new session gets the mark of `rights`
+    /// ([`crate::session::marked_id`]).
+    fn complete_for_shards(
+        &mut self,
+        _prng: &mut Prng,
+        _rights: Option<u64>,
+    ) -> Result<(), BadRequest> {
         Ok(())
     }
 

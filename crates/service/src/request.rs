@@ -138,8 +138,12 @@ impl contract::Command for Command {
         each!(Command(it) = self => it.complete(prng, session_ttl_min))
     }
 
-    fn complete_for_shards(&mut self, prng: &mut Prng) -> Result<(), BadRequest> {
-        each!(Command(it) = self => it.complete_for_shards(prng))
+    fn complete_for_shards(
+        &mut self,
+        prng: &mut Prng,
+        rights: Option<u64>,
+    ) -> Result<(), BadRequest> {
+        each!(Command(it) = self => it.complete_for_shards(prng, rights))
     }
 
     fn ended_session(&self) -> Option<i64> {

@@ -12,7 +12,7 @@ use base::prng::Prng;
 use core::ops::ControlFlow;
 use core::time::Duration;
 use model::contract::{self, Operation};
-use model::session::{ALL_SESSIONS, SessionStatus};
+use model::session::{ALL_SESSIONS, SessionStatus, marked_id};
 use model::{Access, BadRequest, Need, Route, SeveralShards, Shards, Version};
 
 impl Operation for Command {
@@ -122,12 +122,17 @@ impl contract::Command for Command {
     }
 
     /// The id of a lease determines its shard, so clients may not choose it.
-    fn complete_for_shards(&mut self, prng: &mut Prng) -> Result<(), BadRequest> {
+    fn complete_for_shards(
+        &mut self,
+        prng: &mut Prng,
+        rights: Option<u64>,
+    ) -> Result<(), BadRequest> {
         if let Self::LeaseGrant(LeaseGrant { id, .. }) = self {
             if *id != 0 {
                 return Err(BadRequest::SessionIdChosen);
             }
-            *id = new_lease(prng);
+            let random = new_lease(prng);
+            *id = rights.map_or(random, |rights| marked_id(random, rights));
         }
         Ok(())
     }

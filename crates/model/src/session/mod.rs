@@ -5,11 +5,13 @@
 //! follow from them (docs/decisions/0033-lease-time.md).
 
 mod leader;
+mod mark;
 mod table;
 mod time;
 mod timers;
 
 pub use leader::{SessionChange, SessionLeader, SessionOutcome};
+pub use mark::{has_mark, marked_id};
 pub use table::{Sessions, fingerprint_keys};
 pub use time::{ALL_SESSIONS, SessionQuery, SessionStatus, SessionTime};
 

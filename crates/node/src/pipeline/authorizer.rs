@@ -24,7 +24,7 @@ use base::{GroupId, KeyspaceId, RequestId, Time, mutant};
 use core::time::Duration;
 use metadata::state::change::Change;
 use metadata::users::{Caller, Identity, Need, Users, UsersChange, UsersQuery};
-use model::contract::{Command as _, Response as _};
+use model::contract::Response as _;
 use model::session::fingerprint_keys;
 use model::{Access, Forbidden, Unavailable};
 use service::Query;
@@ -119,7 +119,11 @@ impl Authorizer {
                 users.revision()
             }
             None => {
-                let granted = self.rights.of_request(users, &request)?;
+                let mut granted = self.rights.of_request(users, &request)?;
+                request.write_rights = granted.write_rights;
+                if !granted.sessions.is_empty() && is_sharded(host, request.keyspace) {
+                    granted.skip_own_sessions(&request.body);
+                }
                 if request.consistency.is_weak()
                     && request.target_keyspace().is_some()
                     && !users_are_fresh(host, now)
@@ -225,12 +229,8 @@ impl Authorizer {
                 host.requests.fail(check.id, Forbidden::Denied);
                 continue;
             }
-            let ends_session =
-                matches!(body, Body::Write(command) if command.ended_session().is_some());
             // With several shards, no single one has all keys of the session.
-            if ends_session
-                && host.keyspace(session.keyspace).is_none_or(|it| it.spread().count == 1)
-            {
+            if body.ends_session() && !is_sharded(host, session.keyspace) {
                 *session_keys = Some(*fingerprint.get_or_insert_with(|| fingerprint_keys(keys)));
             }
             let id = check.id;
@@ -321,6 +321,11 @@ impl Authorizer {
             out.push(Action::Identity(identity));
         }
     }
+}
+
+/// Whether a keyspace is known to have more than one shard.
+fn is_sharded(host: &ReplicaHost, keyspace: KeyspaceId) -> bool {
+    host.keyspace(keyspace).is_some_and(|it| it.spread().count > 1)
 }
 
 /// Whether this node's copy of the users was current a short time ago. Heartbeats of the leader do not prove

@@ -60,6 +60,9 @@ pub struct Request {
     pub user_since: u64,
     /// What the authorizer adds for the end of a session: [`Envelope::session_keys`].
     pub session_keys: Option<u64>,
+    /// What the authorizer adds for a user other than root: the fingerprint of its permissions to write in the keyspace. Only
+    /// the router of the same node reads it.
+    pub write_rights: Option<u64>,
     /// The node time at which the caller stops waiting, and gets [`model::UnknownOutcome::TimedOut`]. It can only shorten
     /// the node's request timeout, which bounds every request.
     pub deadline: Time,
@@ -109,6 +112,13 @@ pub enum Body {
         /// It lists those that take the first so many bytes of memory.
         bytes_max: usize,
     },
+}
+
+impl Body {
+    /// Whether it ends a session, together with that session's keys.
+    pub(crate) fn ends_session(&self) -> bool {
+        matches!(self, Self::Write(command) if command.ended_session().is_some())
+    }
 }
 
 /// What can be read from the state machine of a group.
@@ -251,6 +261,7 @@ impl Request {
             from: None,
             user_since: 0,
             session_keys: None,
+            write_rights: None,
             deadline: Time(u64::MAX),
             body,
         }

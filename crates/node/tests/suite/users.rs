@@ -317,6 +317,123 @@ fn using_or_revoking_a_lease_needs_permission_on_all_its_keys() {
     }
 }
 
+/// A keyspace with one replica of each shard, in which `ann` may use what begins with an a, and `bob` with a b.
+struct Orders {
+    cluster: Cluster,
+}
+
+impl Orders {
+    fn new(shards: usize) -> Self {
+        let mut cluster = secured();
+        let new = NewKeyspace {
+            name: "orders".into(),
+            service: ServiceKind::Etcd,
+            shards,
+            replicas: Some(1),
+            partition: Partition::default(),
+            protocol: None,
+        };
+        let create = about(KEYSPACE, Body::ChangeKeyspaces(KeyspaceChange::Create(new)));
+        assert!(matches!(cluster.answer(0, of(&user("root"), create)), Response::Keyspaces(_)));
+        let of_ann = permission(KeyspaceId::named("orders"));
+        let scope = Scope { key: "b".into(), range_end: "c".into(), ..of_ann.scope.clone() };
+        let of_bob = Permission { scope, access: Access::ReadWrite };
+        for made in [
+            UsersChange::GrantPermission { role: "a".into(), permission: of_ann },
+            UsersChange::AddUser { name: "bob".into(), password: None },
+            UsersChange::AddRole("b".into()),
+            UsersChange::GrantPermission { role: "b".into(), permission: of_bob },
+            UsersChange::GrantRole { user: "bob".into(), role: "b".into() },
+        ] {
+            change(&mut cluster, 0, made);
+        }
+        live(&mut cluster, Duration::from_secs(2));
+        Self { cluster }
+    }
+
+    fn request(name: &'static str, body: Body) -> Request {
+        of(&user(name), about(KeyspaceId::named("orders"), body))
+    }
+
+    fn answer(&mut self, name: &'static str, body: Body) -> Response {
+        self.cluster.answer(0, Self::request(name, body))
+    }
+
+    fn grant(&mut self, name: &'static str) -> i64 {
+        let grant = Command::LeaseGrant(LeaseGrant { id: 0, ttl_s: 600 });
+        match crate::harness::result(self.answer(name, Body::Write(grant.into()))) {
+            etcd::OpResult::LeaseGrant { id, .. } => id,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Sends one request for each lease at once, and returns which have succeeded.
+    fn each(&mut self, name: &'static str, ids: &[i64], body: impl Fn(i64) -> Body) -> Vec<bool> {
+        let ask = |id: &i64| self.cluster.ask(0, Self::request(name, body(*id)));
+        let asked: Vec<_> = ids.iter().map(ask).collect();
+        self.cluster.run(|it| asked.iter().all(|id| it.responses.contains_key(id)));
+        asked.iter().map(|id| is_done(&self.cluster.responses[id])).collect()
+    }
+}
+
+fn renewal(id: i64) -> Body {
+    Body::Read(etcd::Query::Lease(etcd::LeaseQuery { id, renew: true }).into())
+}
+
+fn attachment(prefix: &str, id: i64) -> Body {
+    let put = Put { lease: Some(id), ..pair(&format!("{prefix}{id}"), "v") };
+    Body::Write(Command::Put(put).into())
+}
+
+fn revocation(id: i64) -> Body {
+    Body::Write(Command::LeaseRevoke { id }.into())
+}
+
+/// The check of a user's rights read the keys of the lease in all shards.
+#[test]
+fn the_lease_of_a_user_needs_no_more_shards_than_that_of_root() {
+    let mut orders = Orders::new(6);
+    let ids: Vec<i64> = (0..20).map(|_| orders.grant("ann")).collect();
+    assert!(!orders.each("ann", &ids, |id| attachment("a", id)).contains(&false));
+    orders.cluster.kill(2);
+    live(&mut orders.cluster, Duration::from_secs(2));
+
+    // The keys that would refuse him may be in a shard that does not answer.
+    assert!(!orders.each("bob", &ids, |id| attachment("b", id)).contains(&true));
+    assert!(!orders.each("bob", &ids, renewal).contains(&true));
+    assert!(!orders.each("ann", &ids, revocation).contains(&true));
+    for body in [renewal, |id| attachment("a-second", id)] {
+        let of_ann = orders.each("ann", &ids, body);
+        let of_root = orders.each("root", &ids, body);
+        assert!(of_root.contains(&true) && of_root.contains(&false), "{of_root:?}");
+        assert_eq!(of_ann, of_root);
+    }
+}
+
+#[test]
+fn the_keys_of_a_lease_decide_unless_it_is_sharded_and_was_granted_with_the_same_rights() {
+    let denied = Response::Error(Forbidden::Denied.into());
+    for shards in [1, 6] {
+        let mut orders = Orders::new(shards);
+        let [own, shared, of_root] = ["ann", "ann", "root"].map(|it| orders.grant(it));
+        for id in [own, shared, of_root] {
+            assert!(is_done(&orders.answer("ann", attachment("a", id))));
+            assert!(is_done(&orders.answer("ann", renewal(id))));
+            assert_eq!(orders.answer("bob", attachment("b", id)), denied);
+            assert_eq!(orders.answer("bob", renewal(id)), denied);
+        }
+
+        assert!(is_done(&orders.answer("root", attachment("b", shared))));
+        assert_eq!(is_done(&orders.answer("ann", renewal(shared))), shards > 1);
+        assert_eq!(orders.answer("ann", revocation(shared)), denied);
+        let list = etcd::Query::Lease(etcd::LeaseQuery { id: shared, renew: false });
+        assert_eq!(orders.answer("ann", Body::Read(list.into())), denied);
+
+        change(&mut orders.cluster, 0, revoke());
+        assert_eq!(orders.answer("ann", renewal(own)), denied);
+    }
+}
+
 /// Each request had its own list of the keys, so that a user without rights could take any amount of memory.
 #[test]
 fn concurrent_lease_requests_share_one_key_lookup_but_are_authorized_separately() {

@@ -136,7 +136,7 @@ impl Router {
             }
             (_, Some(_)) => return Err(BadRequest::ShardChosen.into()),
             (Body::Write(command), None) => {
-                command.complete_for_shards(&mut host.prng)?;
+                command.complete_for_shards(&mut host.prng, request.write_rights)?;
                 command.route(&spread)?
             }
             (Body::Read(StateQuery::Service(query)), None) => query.route(&spread)?,

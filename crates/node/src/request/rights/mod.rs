@@ -6,9 +6,12 @@ use alloc::collections::BTreeMap;
 use alloc::collections::btree_map::Entry;
 use alloc::vec::Vec;
 use base::KeyspaceId;
+use base::checksum::hash64;
 use bytes::Bytes;
 use metadata::users::{Access as Allowed, Caller, ROOT, Scope, User, Users, UsersQuery};
 use model::contract::{Command as _, Filter, Operation};
+use model::digest::digest;
+use model::session::has_mark;
 use model::{Access, Forbidden, KeyRange, Need, RequestError};
 use service::ServiceKind;
 
@@ -22,6 +25,17 @@ pub(crate) struct Granted {
     pub(crate) revision: u64,
     /// Remaining checks, which depend on the keys of these sessions.
     pub(crate) sessions: Vec<(i64, Access)>,
+    /// [`Request::write_rights`].
+    pub(crate) write_rights: Option<u64>,
+}
+
+impl Granted {
+    /// In a keyspace with several shards, drops the checks for renewing a session and for attaching keys to it, if it was begun
+    /// with the caller's present rights. Those checks would need all shards, and the request itself needs one or two.
+    pub(crate) fn skip_own_sessions(&mut self, body: &Body) {
+        let Some(rights) = self.write_rights.filter(|_| !body.ends_session()) else { return };
+        self.sessions.retain(|(id, access)| access.read || !has_mark(*id, rights));
+    }
 }
 
 /// The permitted key ranges in one keyspace.
@@ -49,6 +63,8 @@ struct UserRights {
     is_root: bool,
     read: PermittedSpans,
     write: PermittedSpans,
+    /// That of `write`.
+    write_fingerprint: u64,
 }
 
 /// A cache of effective permissions, computed from roles on first use.
@@ -136,9 +152,12 @@ impl Rights {
         keyspace: KeyspaceId,
         each: impl FnOnce(&mut dyn FnMut(Need)),
     ) -> Result<Granted, RequestError> {
-        let mut granted = Granted { revision: users.revision(), sessions: Vec::new() };
         let mut who =
             if users.enabled() { self.who(users, caller, keyspace)? } else { Principal::Root };
+        let write_rights =
+            if let Principal::User(it) = &who { Some(it.write_fingerprint) } else { None };
+        let mut granted =
+            Granted { revision: users.revision(), sessions: Vec::new(), write_rights };
         let mut refused = None;
         each(&mut |need| {
             let allowed = match (need, &mut who) {
@@ -297,11 +316,13 @@ impl UserRights {
             let allowed = all.iter().filter(|(_, access)| *access != without);
             PermittedSpans::merged(allowed.map(|(scope, _)| span_of(scope)).collect())
         };
+        let write = spans(Allowed::Read);
         Self {
             since: user.since,
             is_root: user.roles.contains(ROOT),
             read: spans(Allowed::Write),
-            write: spans(Allowed::Read),
+            write_fingerprint: write.fingerprint(),
+            write,
         }
     }
 
@@ -335,6 +356,14 @@ impl PermittedSpans {
             }
         }
         Self { all: merged, last: 0 }
+    }
+
+    /// It depends only on the permitted keys, and not on the roles that permit them.
+    fn fingerprint(&self) -> u64 {
+        self.all.iter().fold(0, |sum, (start, end)| match end {
+            SpanEnd::Before(end) => digest(&[sum, hash64(start), hash64(end)]),
+            SpanEnd::Never => digest(&[sum, hash64(start)]),
+        })
     }
 
     /// Whether one span covers the range. Spans are merged, so no range needs several.

@@ -302,6 +302,12 @@ pub trait DataModel: Checkpoint + Transfer + Default + Clone + Debug {
     /// The response to a command that needs no log entry, because no state would accept it.
     fn rejection(&self, command: &Self::Command) -> Option<Self::Response>;
 
+    /// The response to a command that a sealed shard answers without a change; `None` if the command must wait. No rights are
+    /// checked again.
+    fn respond_while_sealed(&self, _: &Self::Command) -> Option<Self::Response> {
+        None
+    }
+
     /// The bytes that count towards the quota. Clients must be able to free them; what they cannot needs a bound of its own.
     fn stored_bytes(&self) -> u64;
 
@@ -450,6 +456,10 @@ pub trait Transfer {
 
     /// Starts the time of all sessions again, because renewals were not recorded.
     fn restart_sessions(&mut self, log_time: u64);
+
+    /// Takes from every connection the right to write, if connections hold sessions. A sealed shard cannot record that a
+    /// session moves, so it assumes that all do. Their clients must connect again when the shard or its successor is open.
+    fn detach_sessions(&mut self) {}
 
     /// Ends all sessions, because their clients may count on locks that this state does not know.
     fn end_sessions(&mut self, log_time: u64);

@@ -49,6 +49,11 @@ impl DataModel for Data {
         None
     }
 
+    fn respond_while_sealed(&self, command: &Command) -> Option<Response> {
+        let Command::Connect { id, secret, seen, .. } = command else { return None };
+        Some(Response::of(self.zxid, Vec::from([self.connect_detached(*id, secret, *seen)?])))
+    }
+
     fn stored_bytes(&self) -> u64 {
         self.statistics().bytes
     }

@@ -146,6 +146,11 @@ impl<M: DataModel> Machine<M> {
             Payload::Refusal(_) => self.check_writable(None),
             Payload::Fence(_) | Payload::ClearAlarm | Payload::Rebuild(_) => Ok(()),
         };
+        if let (ShardPhase::Sealed, Payload::Command(command)) = (self.rebuild.phase, &payload)
+            && let Some(response) = self.data.respond_while_sealed(command)
+        {
+            return Ok(Ok(Some(response)));
+        }
         if let Err(why) = writable {
             return Ok(Err(why.into()));
         }

@@ -86,6 +86,8 @@ pub enum RebuildAction {
     AllowLocks,
     /// At most so many milliseconds of that delay are left. A replica that restarts waits only for those.
     ShortenLockDelay(u64),
+    /// The shard enters [`ShardPhase::Sealed`], and calls [`crate::contract::Transfer::detach_sessions`].
+    SealAndDetach,
 }
 
 variants! { RebuildAction {
@@ -94,6 +96,7 @@ variants! { RebuildAction {
     3 => Enter(phase),
     4 => AllowLocks,
     5 => ShortenLockDelay(left_ms),
+    6 => SealAndDetach,
 } }
 
 /// What the new shards take over from all old ones.
@@ -137,7 +140,7 @@ impl RebuildStep {
             | RebuildAction::Conclude(_)
             | RebuildAction::Enter(_)
             | RebuildAction::AllowLocks => Version::V1,
-            RebuildAction::ShortenLockDelay(_) => Version::V2,
+            RebuildAction::ShortenLockDelay(_) | RebuildAction::SealAndDetach => Version::V2,
         }
     }
 

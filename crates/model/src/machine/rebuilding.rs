@@ -65,11 +65,20 @@ impl<M: DataModel> Machine<M> {
             RebuildAction::Enter(phase) if reached < (*rebuild, *phase) => {
                 self.enter(*rebuild, *phase)
             }
+            // A repeated step must not change the data, which may be partly copied by then.
+            RebuildAction::SealAndDetach if reached < (*rebuild, ShardPhase::Sealed) => {
+                self.enter(*rebuild, ShardPhase::Sealed);
+                self.data.detach_sessions();
+                self.last_work += self.sessions().map_or(0, |it| it.work_of_scan());
+            }
             RebuildAction::AllowLocks => self.rebuild.lock_delay_ms = 0,
             RebuildAction::ShortenLockDelay(left_ms) => {
                 self.rebuild.lock_delay_ms = self.rebuild.lock_delay_ms.min(*left_ms);
             }
-            RebuildAction::Fill(_) | RebuildAction::Conclude(_) | RebuildAction::Enter(_) => {}
+            RebuildAction::Fill(_)
+            | RebuildAction::Conclude(_)
+            | RebuildAction::Enter(_)
+            | RebuildAction::SealAndDetach => {}
         }
         Ok(())
     }

@@ -1,10 +1,12 @@
 //! Ordered connections, with ZooKeeper's data model.
 
 use crate::harness::{Cluster, about, plain};
+use crate::scaling::metadata;
 use crate::users::{change, revoke, secure, user};
 use base::{GroupId, KeyspaceId};
 use bytes::Bytes;
 use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use metadata::rebuild::{CancelReason, RebuildKind, RebuildPlan, RebuildStage, RebuildUpdate};
 use metadata::users::{Access, Permission, Scope, UsersChange};
 use model::Consistency;
 use node::event::{
@@ -525,4 +527,78 @@ fn watchers_are_closed_when_their_events_are_far_behind() {
         [None, None, None, None, Some(CloseReason::EventsLost)]
     );
     assert_eq!(scene.reply(writer).outcomes.len(), 2000);
+}
+
+impl Scene {
+    fn change_keyspaces(&mut self, change: KeyspaceChange) {
+        let changed = self.cluster.answer(0, plain(Body::ChangeKeyspaces(change)));
+        assert!(matches!(changed, Response::Keyspaces(_)), "{changed:?}");
+    }
+
+    /// Begins a rebuild that stays in its copy for some seconds, because the new shard has no space.
+    fn begin_slow_copy(&mut self, replicas: usize) {
+        self.change_keyspaces(KeyspaceChange::SetQuota { keyspace: keyspace(), quota: Some(1) });
+        let new = NewKeyspace {
+            name: "tree".into(),
+            service: ServiceKind::ZooKeeper,
+            shards: 1,
+            replicas: Some(replicas),
+            partition: Partition::default(),
+            protocol: None,
+        };
+        let plan = RebuildPlan::new(RebuildKind::Reshape, Some(self.group));
+        self.change_keyspaces(KeyspaceChange::BeginRebuild(new, plan.into()));
+        self.pass(Duration::from_secs(2));
+    }
+
+    fn stage(&self) -> RebuildStage {
+        metadata(&self.cluster).rebuild().unwrap().stage
+    }
+}
+
+/// To take up a session was a write, so a client that had lost its member could not even read until the copy was complete.
+#[test]
+fn a_session_moves_during_a_copy_and_its_old_connection_never_writes_again() {
+    let cancelled = RebuildStage::Cancelled(CancelReason::Operator);
+    let cases = [3, 1].into_iter().flat_map(|it| [(it, RebuildStage::Done), (it, cancelled)]);
+    for (replicas, end) in cases {
+        let mut scene = Scene::new(replicas);
+        let old = scene.connect(scene.node(true), 0);
+        scene.write(old, create("/lock", Mode::Ephemeral, false));
+        scene.reply(old);
+        scene.begin_slow_copy(replicas);
+        let lock = || Read::Exists { path: "/lock".into(), watch: false };
+        scene.read(old, lock());
+        assert!(matches!(scene.outcome(old), Outcome::Stat { .. }));
+        scene.write(old, create("/late", Mode::Persistent, false));
+
+        let moved = scene.connect(scene.node(false), old.session.id);
+        scene.read(moved, lock());
+        assert!(matches!(scene.outcome(moved), Outcome::Stat { .. }));
+        assert_eq!(scene.stage(), RebuildStage::Copying);
+
+        let rebuild = metadata(&scene.cluster).rebuild().unwrap().clone();
+        scene.change_keyspaces(if end == cancelled {
+            KeyspaceChange::UpdateRebuild(rebuild.id, RebuildUpdate::Cancel(CancelReason::Operator))
+        } else {
+            KeyspaceChange::SetQuota { keyspace: rebuild.target(), quota: None }
+        });
+        scene.change_keyspaces(KeyspaceChange::SetQuota { keyspace: keyspace(), quota: None });
+        for client in [old, moved] {
+            assert_eq!(scene.next(client), ClientOutput::Closed(CloseReason::Detached));
+        }
+        scene.pass(Duration::from_secs(1));
+        assert_eq!(scene.stage(), end);
+
+        // The network may have delayed a write, and the client has not taken up its session yet.
+        let delayed = Command::Close { session: old.session };
+        let refused = scene.cluster.answer(0, about(keyspace(), Body::Write(delayed.into())));
+        let Response::Service(ServiceResponse::ZooKeeper(refused)) = refused else { panic!() };
+        assert_eq!(refused.replies[0].outcomes, [Outcome::Failed { code: Code::SessionMoved }]);
+        let last = scene.connect(0, old.session.id);
+        scene.write(last, create("/late", Mode::Persistent, false));
+        assert!(matches!(scene.outcome(last), Outcome::Created { .. }));
+        scene.read(last, lock());
+        assert!(matches!(scene.outcome(last), Outcome::Stat { .. }));
+    }
 }

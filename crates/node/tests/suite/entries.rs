@@ -50,6 +50,7 @@ fn steps_of_rebuilds_keep_their_bytes_and_their_versions() {
         (RebuildAction::Enter(ShardPhase::Sealed), &[3, 3], Version::V1),
         (RebuildAction::AllowLocks, &[4], Version::V1),
         (RebuildAction::ShortenLockDelay(9), &[5, 9], Version::V2),
+        (RebuildAction::SealAndDetach, &[6], Version::V2),
     ];
     let state = service::State::new(ServiceKind::Etcd, KeyspaceId::default());
     for (action, bytes, version) in samples {

@@ -51,10 +51,14 @@ const CHANGE_COST: usize = 80;
 /// The most that a session outlives its timeout, to allow for the time that a response needs to reach its client.
 const GRACE_MS_MAX: u64 = 1000;
 
+/// The owner of a session that no connection may write with. No connection has it, because a session begins at a higher zxid.
+const NO_OWNER: Revision = Revision::ZERO;
+
 /// What a session has beside its timer.
 #[derive(Clone, Debug)]
 struct Session {
     id: i64,
+    /// The zxid at which a connection last took it up, or [`NO_OWNER`] if its shard was sealed since.
     owner: Revision,
     timeout_ms: u64,
     secret: Bytes,
@@ -238,6 +242,15 @@ impl Data {
         self.set_session(id, Some(session));
         self.record(Event::Detached { id }, &"/".into());
         Ok(Outcome::Connected { id, timeout_ms })
+    }
+
+    /// Lets another connection read with a session that has no owner. That changes nothing: no earlier connection can write, and
+    /// this one cannot either.
+    pub(crate) fn connect_detached(&self, id: i64, secret: &Bytes, seen: i64) -> Option<Outcome> {
+        let session = self.sessions.get(&id)?;
+        let is_allowed =
+            session.owner == NO_OWNER && session.secret == secret && seen < self.next_zxid();
+        is_allowed.then_some(Outcome::Connected { id, timeout_ms: session.timeout_ms })
     }
 
     fn set_session(&mut self, id: i64, new: Option<Session>) {

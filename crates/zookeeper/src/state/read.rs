@@ -1,8 +1,8 @@
 //! Answers queries.
 
-use super::Data;
 use super::write::permitted;
 use super::znodes::Znode;
+use super::{Data, NO_OWNER};
 use crate::acl::permission::{ADMIN, READ, WRITE};
 use crate::acl::{self, Acl, Identity, Scheme};
 use crate::request::{Attachment, Query, Read, WatchKind};
@@ -50,7 +50,9 @@ impl Data {
         reads: &[Read],
         meter: &mut Meter,
     ) -> Vec<Outcome> {
-        if let Some(Err(code)) = session.map(|it| self.check_session(it)) {
+        let has_owner =
+            |it: &Attachment| self.sessions.get(&it.id).is_none_or(|it| it.owner != NO_OWNER);
+        if let Some(Err(code)) = session.filter(has_owner).map(|it| self.check_session(it)) {
             return Vec::from([code.into()]);
         }
         let session = session.map_or(0, |it| it.id);

@@ -2,10 +2,11 @@
 //! before its children. A rebuild copies them in the same order.
 
 use super::znodes::{Znode, own_acls};
-use super::{Data, FIXED, Session};
+use super::{Data, FIXED, NO_OWNER, Session};
 use crate::acl::Acls;
 use crate::path::Path;
 use crate::request::Mode;
+use crate::response::Event;
 use alloc::vec::Vec;
 use base::Revision;
 use base::checksum::hash64;
@@ -152,6 +153,18 @@ impl Transfer for Data {
 
     fn restart_sessions(&mut self, log_time: u64) {
         self.timers.renew_all(log_time);
+        // The nodes close these connections, so that their clients take the sessions up again and can write.
+        let detached = self.sessions.iter().filter(|it| it.owner == NO_OWNER);
+        for id in detached.map(|it| it.id).collect::<Vec<_>>() {
+            self.record(Event::Detached { id }, &"/".into());
+        }
+        self.commit();
+    }
+
+    fn detach_sessions(&mut self) {
+        for session in self.sessions.clone().iter() {
+            self.set_session(session.id, Some(Session { owner: NO_OWNER, ..session.clone() }));
+        }
     }
 
     fn end_sessions(&mut self, _: u64) {

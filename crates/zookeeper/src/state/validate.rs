@@ -1,7 +1,7 @@
 //! Checks the invariants of the whole state.
 
 use super::znodes::Znode;
-use super::{Data, FIXED, Session};
+use super::{Data, FIXED, NO_OWNER, Session};
 use crate::request::Mode;
 use alloc::collections::BTreeSet;
 use base::invariant;
@@ -45,7 +45,9 @@ impl Data {
 
     /// Whether a session was created, and last taken up, in the past.
     fn is_in_past(&self, session: &Session) -> bool {
-        (session.id..self.next_zxid()).contains(&session.owner.0.cast_signed())
+        let last =
+            if session.owner == NO_OWNER { session.id } else { session.owner.0.cast_signed() };
+        (session.id..self.next_zxid()).contains(&last)
     }
 
     fn validate_sessions(&self) {

@@ -20,7 +20,7 @@ use metadata::rebuild::{CancelReason, Rebuild, RebuildKind, RebuildStage, Rebuil
 use metadata::users::Users;
 use model::machine::rebuild::{Conclusion, RebuildAction, RebuildStep, ShardPhase, ShardReport};
 use model::transfer::{Fingerprint, TransferCursor, TransferPage};
-use model::{BadRequest, RequestError, Unavailable};
+use model::{BadRequest, RequestError, Unavailable, Version};
 
 /// The most bytes of a page. A page is read and written in one turn each, which other keyspaces wait for.
 const PAGE_BYTES_MAX: u64 = 256 << 10;
@@ -193,7 +193,7 @@ impl Coordinator {
                     Prepare
                 }
                 Prepare => {
-                    self.step_old(ShardPhase::Sealed);
+                    self.step_old(&seal_action(host));
                     Seal
                 }
                 Seal => {
@@ -223,7 +223,7 @@ impl Coordinator {
                     return self.cancel(CancelReason::Mismatch);
                 }
                 Verify => {
-                    self.step_old(ShardPhase::Retired);
+                    self.step_old(&RebuildAction::Enter(ShardPhase::Retired));
                     // A survivor does not answer if its shard has a leader again.
                     let survivors = self.old.iter().filter(|it| it.survivor.is_some());
                     self.unsent.extend(survivors.map(|it| export(it.group, it.survivor, None, 0)));
@@ -321,10 +321,10 @@ impl Coordinator {
         self.unsent.extend(self.new.iter().map(call));
     }
 
-    fn step_old(&mut self, phase: ShardPhase) {
+    fn step_old(&mut self, action: &RebuildAction) {
         let call = |it: &OldShard| CoordinatorCall {
             shard: Some(it.group),
-            request: step_request(it.group, self.rebuild.id, RebuildAction::Enter(phase)),
+            request: step_request(it.group, self.rebuild.id, action.clone()),
         };
         self.unsent.extend(self.old.iter().filter(|it| !it.is_lost).map(call));
     }
@@ -333,6 +333,14 @@ impl Coordinator {
         let change = KeyspaceChange::UpdateRebuild(self.rebuild.id, update);
         let request = Request::of_node(GroupId::METADATA, Body::ChangeKeyspaces(change));
         self.unsent.push(CoordinatorCall { shard: None, request });
+    }
+}
+
+fn seal_action(host: &ReplicaHost) -> RebuildAction {
+    if host.version >= Version::V2 {
+        RebuildAction::SealAndDetach
+    } else {
+        RebuildAction::Enter(ShardPhase::Sealed)
     }
 }
 

@@ -210,9 +210,14 @@ impl Client {
 
     /// Opens a session of ZooKeeper's.
     pub(super) fn connect(self, site: &mut Site) -> Result<Attachment, Response> {
+        self.resume(site, 0)
+    }
+
+    /// Takes up the session with this id, or opens one if that is 0.
+    pub(super) fn resume(self, site: &mut Site, id: i64) -> Result<Attachment, Response> {
         let secret = "secret".into();
         let connect =
-            zookeeper::Command::Connect { id: 0, secret, timeout_ms: 10_000, seen: 0, source: 0 };
+            zookeeper::Command::Connect { id, secret, timeout_ms: 10_000, seen: 0, source: 0 };
         let response = self.send(site, self.request(Body::Write(connect.into())))?;
         let ServiceResponse::ZooKeeper(response) = response else { panic!("{response:?}") };
         let reply = &response.replies[0];

@@ -122,7 +122,14 @@ fn a_reshape_keeps_keys_locks_and_numbered_writes(site: &mut Site) {
         }
         let ended = (watch, WatchEvent::Error(Unavailable::Rebuilding.into()));
         site.cluster.run(|it| it.watched.contains(&ended));
-        release.into_iter().for_each(|it| drop(client.run(site, it).unwrap()));
+        for mut command in release {
+            // Its client connects again after a rebuild.
+            if let service::Command::ZooKeeper(zookeeper::Command::Close { session }) = &mut command
+            {
+                *session = client.resume(site, session.id).unwrap();
+            }
+            client.run(site, command).unwrap();
+        }
         site.wait(Duration::from_secs(2));
         assert_eq!(
             read(site, client, "/lock").is_some(),

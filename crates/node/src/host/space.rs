@@ -13,7 +13,7 @@ impl ReplicaHost {
         let mut used = self.wal.stored_bytes();
         for (_, replica) in self.groups.iter() {
             let stored = &replica.checkpoints.stored;
-            let copies = 2;
+            let copies = replica.checkpoints.copies.count() as u64;
             allowed += replica.machine().size().disk_bytes(copies, 0);
             used += DataSize { small: stored.key_bytes(), large: stored.value_bytes() }
                 .file_bytes(copies);

@@ -547,7 +547,7 @@ impl Scene {
             protocol: None,
         };
         let plan = RebuildPlan::new(RebuildKind::Reshape, Some(self.group));
-        self.change_keyspaces(KeyspaceChange::BeginRebuild(new, plan.into()));
+        self.change_keyspaces(KeyspaceChange::BeginRebuild(new, plan.into(), Default::default()));
         self.pass(Duration::from_secs(2));
     }
 

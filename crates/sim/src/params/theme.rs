@@ -323,6 +323,7 @@ impl Params {
         self.segment_bytes = 64 << 10;
         self.checkpoint_bytes = 64 << 10;
         self.sweep_per_turn = base::limits::SWEEP_PER_TURN;
+        self.backlog_bytes = base::limits::BACKLOG_BYTES;
         // The data must be large beside the fixed part of the guide's rule.
         let value_bytes = one_of(prng, &[1_000, 4_000, 8_000]);
         self.space = Some(SpaceParams {

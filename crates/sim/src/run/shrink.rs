@@ -75,7 +75,8 @@ pub fn shrink(
     }
     loop {
         let count = left.len();
-        for calls in [true, false] {
+        // Faults come first: there are few, and each one that goes makes the requests less dependent on their timing.
+        for calls in [false, true] {
             let (tried, kept): (Vec<Unit>, Vec<Unit>) =
                 left.into_iter().partition(|unit| is_call(unit) == calls);
             let mut fails = |some: &[Unit]| {

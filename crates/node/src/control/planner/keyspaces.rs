@@ -3,6 +3,7 @@
 use super::placement::holders;
 use super::{Planner, PlannerStep, PlannerView};
 use crate::event::Response;
+use crate::job::values::Copies;
 use crate::job::{MemberRoom, PlanScope, Planning, Unplanned};
 use crate::replica::Replica;
 use alloc::collections::BTreeSet;
@@ -192,7 +193,7 @@ fn member_room(view: &PlannerView<'_>, nodes: &[Node], replicas: usize) -> Membe
     let host = view.host;
     MemberRoom {
         headrooms: nodes.iter().filter_map(|it| Some((it.id, host.headroom(it.id)?))).collect(),
-        copies: 2,
+        copies: Copies::for_voters(replicas).count() as u64,
         log_bytes: 2 * host.factory.limits.checkpoint_bytes,
     }
 }

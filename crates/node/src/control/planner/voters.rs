@@ -10,6 +10,7 @@ use crate::replica::log::ReplicatedLog;
 use crate::replica::log::pending_changes::{holds_up_votes, pending_changes};
 use alloc::vec::Vec;
 use base::NodeId;
+use cluster::sizing::DataSize;
 use consensus::members;
 use metadata::member::{Presence, Role};
 use metadata::state::change::Change;
@@ -141,7 +142,11 @@ impl VoterSelection<'_> {
     fn of_full(&self) -> Option<VoteMove> {
         let from = self.full?;
         let host = self.view.host;
-        let needed = host.groups.get(base::GroupId::DEFAULT)?.machine().size().file_bytes(2);
+        let default = host.groups.get(base::GroupId::DEFAULT)?;
+        // Its files also hold garbage, and the standby gets all of them.
+        let stored = &default.checkpoints.stored;
+        let size = DataSize { small: stored.key_bytes(), large: stored.value_bytes() };
+        let needed = size.file_bytes(default.checkpoints.copies.count() as u64);
         let has_room = |it: &Member| host.headroom(it.id).is_some_and(|it| it.disk > needed);
         let to = self.successor_among(Some(from), has_room)?;
         Some((Some(from.id), Some(to.id), Reason::Full { node: from.id }))

@@ -26,7 +26,8 @@ pub(super) fn sharded(operator: &Operator<'_>, shards: usize) -> NewKeyspace {
 /// Gives the nodes their disks, starts them, and fills both keyspaces.
 pub(super) fn found(operator: &mut Operator<'_>) -> Outcome {
     let size = operator.size_of(2 * operator.params.keys + HISTORY_KEYS);
-    let bytes = size.disk_bytes(2, operator.world.params.segment_bytes);
+    let copies = if operator.world.size() < 3 { 2 } else { 1 };
+    let bytes = size.disk_bytes(copies, operator.world.params.segment_bytes);
     for node in 0..operator.world.size() {
         operator.resize(node, bytes * operator.params.disk_percent / 100);
         operator.world.start(node, None);

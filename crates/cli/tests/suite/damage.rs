@@ -2,6 +2,7 @@
 //! others without anybody's help, and has what they have. One that lost large values says so.
 
 use crate::harness::{Cluster, Output, command, run, send, text, wait_until};
+use client::wire::{DeleteRangeRequest, PutRequest};
 use rustix::process::Signal;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -88,18 +89,24 @@ fn large(key: &str) -> String {
     key.repeat(2_000 / key.len())
 }
 
-/// Writes large values, and then small ones until both checkpoints of each node have them all.
+/// Writes large values, and then log entries until both checkpoints of each node have them all.
 fn store(cluster: &Cluster, keyspace: &str, keys: &[String]) {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let _entered = runtime.enter();
     let client = client::Client::builder(cluster.endpoints()).keyspace(keyspace);
     let client = client.timeout(crate::harness::PATIENCE).build().expect("valid endpoints");
-    let put = |key: String, value: String| {
-        let put =
-            client::wire::PutRequest { key: key.into(), value: value.into(), ..Default::default() };
+    for key in keys {
+        let value = large(key).into();
+        let put = PutRequest { key: key.clone().into(), value, ..Default::default() };
         runtime.block_on(client.send(put)).expect("it is written");
+    }
+    // Deleting long keys that do not exist fills the log, and leaves the state as it is.
+    let fill_log = || {
+        for key in keys.iter().take(8) {
+            let delete = DeleteRangeRequest { key: key.repeat(2_000).into(), ..Default::default() };
+            runtime.block_on(client.send(delete)).expect("it is logged");
+        }
     };
-    keys.iter().for_each(|key| put(key.clone(), large(key)));
     for node in cluster.ps() {
         let manifests = || {
             let all = files(&cluster.dir.join(&node.name), ".manifest").into_iter();
@@ -110,7 +117,7 @@ fn store(cluster: &Cluster, keyspace: &str, keys: &[String]) {
         for _ in 0..6 {
             let before = manifests();
             wait_until("it writes a checkpoint", || {
-                keys.iter().take(8).for_each(|key| put(format!("{key}/small"), "f".repeat(900)));
+                fill_log();
                 manifests() != before
             });
         }

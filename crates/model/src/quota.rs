@@ -27,6 +27,8 @@ pub struct Space {
     pub history_max: Option<u64>,
     /// A node with a replica of the shard that has reached its memory limit.
     pub out_of_memory: Option<NodeId>,
+    /// Whether full disks need the space of its history.
+    pub is_disk_full: bool,
 }
 
 /// Why a shard refuses to grow. It is reported as an alarm, which the leader clears once there is free space.
@@ -93,6 +95,12 @@ impl Space {
             Shortage::Memory(_) => self.out_of_memory.is_some(),
         }
     }
+}
+
+/// Whether a full disk gains enough from a compaction of a shard that holds `held` bytes, of which `history` are history.
+#[must_use]
+pub const fn is_history_worth_freeing(held: u64, history: u64) -> bool {
+    history > held / 16
 }
 
 /// Whether history uses too much of a quota or of a node's memory: more than half of what the data leaves free. `held` is

@@ -9,7 +9,7 @@ use base::{Revision, Time};
 use compactor::Compactor;
 use core::time::Duration;
 use model::Limits;
-use model::quota::{Shortage, Space, is_history_too_large};
+use model::quota::{Shortage, Space, is_history_too_large, is_history_worth_freeing};
 
 type Machine = model::machine::Machine<Data>;
 
@@ -55,6 +55,9 @@ impl Policy {
         }
         let history = machine.store.bytes_of_history();
         let held = machine.bytes_held();
+        if space.is_disk_full && is_history_worth_freeing(held, history) {
+            return Some(machine.store.revision());
+        }
         let is_in_the_way = match machine.shortage() {
             Some(Shortage::Quota { needed, .. }) => {
                 held + needed > space.quota && held - history + needed <= space.quota

@@ -21,6 +21,8 @@ const BACKOFF_MAX: u32 = 8;
 #[derive(Debug)]
 pub(crate) struct DiskSpace {
     pub(crate) account: DiskAccount,
+    /// What rebuilds have written through this node in the present heartbeat interval.
+    pub(crate) background_bytes: u64,
     /// A log file could not be created.
     log: bool,
     log_due: Option<Time>,
@@ -45,6 +47,7 @@ impl DiskSpace {
     pub(crate) fn new(reserve_bytes: u64, election_timeout: Duration) -> Self {
         Self {
             account: DiskAccount::new(reserve_bytes, election_timeout),
+            background_bytes: 0,
             log: false,
             log_due: None,
             checkpoints: BTreeSet::new(),
@@ -61,6 +64,11 @@ impl DiskSpace {
     /// Whether the clients' share is used up, or the log or a checkpoint is out of space.
     pub(crate) fn is_short(&self) -> bool {
         self.account.is_full() || self.log || !self.checkpoints.is_empty()
+    }
+
+    /// Whether this disk is full, or that of a peer.
+    pub(crate) fn is_any_full(&self) -> bool {
+        self.is_short() || !self.full.is_empty()
     }
 
     /// Whether the last checkpoint of a group ran out of space.
@@ -84,7 +92,7 @@ impl DiskSpace {
     /// Whether a group can accept writes: no member's disk is full, or a quorum has space. Otherwise a write would
     /// wait indefinitely for a full disk.
     pub(crate) fn is_enough(&self, me: NodeId, members: &Members) -> bool {
-        if !self.is_short() && self.full.is_empty() {
+        if !self.is_any_full() {
             return true;
         }
         let has_space = |id| if id == me { !self.is_short() } else { self.has_space(id) };

@@ -353,8 +353,12 @@ impl ReplicaHost {
 
     /// Measures what the replicas hold. Runs once per heartbeat interval.
     pub(crate) fn measure_space(&mut self, now: Time, out: &mut Vec<Action>) {
+        self.space.background_bytes = 0;
+        self.quotas.on_full_disks = self.with_history_on_full_disks();
+        let mut compacting = self.quotas.with_too_much_history(&self.groups);
+        compacting.extend(&self.quotas.on_full_disks);
         // A quiescent leader would not compact.
-        for group in self.quotas.with_too_much_history(&self.groups) {
+        for group in compacting {
             self.with_replica(now, out, group, |_, _| ());
         }
         let released = self

@@ -37,6 +37,8 @@ pub(crate) struct Quotas {
     short_peers: BTreeMap<NodeId, MemoryHealth>,
     /// The groups that had an alarm at the last tick.
     alarmed: BTreeSet<GroupId>,
+    /// The groups that this node leads, and must compact because disks are full.
+    pub(super) on_full_disks: BTreeSet<GroupId>,
 }
 
 impl Quotas {
@@ -47,6 +49,7 @@ impl Quotas {
             history_max: None,
             short_peers: BTreeMap::new(),
             alarmed: BTreeSet::new(),
+            on_full_disks: BTreeSet::new(),
         }
     }
 
@@ -91,6 +94,7 @@ impl Quotas {
                 .min(STATE_BYTES_MAX + replica.machine().large_values().bytes),
             is_sharded: is_sharded(groups, group),
             history_max: holders.clone().filter_map(|(_, it)| it.history_max).min(),
+            is_disk_full: self.on_full_disks.contains(&group),
             out_of_memory: holders.find(|(_, it)| it.is_full).map(|(node, _)| node),
         }
     }
@@ -110,7 +114,7 @@ impl Quotas {
     }
 
     /// Whether the leader of a group compacts its history when space is short. Otherwise only clients do.
-    fn compacts(&self, groups: &Groups, group: GroupId) -> bool {
+    pub(super) fn compacts(&self, groups: &Groups, group: GroupId) -> bool {
         self.limits.has_retention || is_sharded(groups, group)
     }
 
@@ -191,7 +195,7 @@ fn unsaved_bytes(replica: &Replica) -> u64 {
 
 /// Whether a group's keyspace has other shards. Without the metadata it may, and its alarm must not wait for a command
 /// that cannot reach it.
-fn is_sharded(groups: &Groups, group: GroupId) -> bool {
+pub(super) fn is_sharded(groups: &Groups, group: GroupId) -> bool {
     let keyspace = groups.metadata().and_then(|it| it.keyspaces().of_shard(group));
     keyspace.map_or(group != GroupId::DEFAULT, |it| it.shards.len() > 1)
 }

@@ -1,10 +1,17 @@
 //! Tells the account of the disk what the replicas hold, and what they have yet to write.
 
 use super::ReplicaHost;
+use super::quota::is_sharded;
 use crate::disk::account::PendingWrites;
 use crate::replica::Replica;
-use base::NodeId;
+use alloc::collections::BTreeSet;
+use base::{GroupId, NodeId};
 use cluster::sizing::{DataSize, FIXED_SEGMENTS, Headroom};
+use model::quota::is_history_worth_freeing;
+use model::{Summary, Unavailable};
+
+/// A rebuild may write one part in so many of the headroom per heartbeat interval.
+const HEADROOM_PARTS: u64 = 16;
 
 impl ReplicaHost {
     pub(crate) fn pending_writes(&self) -> PendingWrites {
@@ -45,9 +52,49 @@ impl ReplicaHost {
         Some(Headroom { disk, memory: self.quotas.headroom(), has_refused: account.has_refused() })
     }
 
-    /// Whether a member has said that it has only the clients' share left.
-    pub(crate) fn lacks_headroom(&self, node: NodeId) -> bool {
-        self.headroom(node).is_some_and(|it| it.disk == 0 || it.memory == 0)
+    /// Admits `bytes` of a rebuild for a shard with these voters, if all have headroom.
+    ///
+    /// What they report is some heartbeats old, and other leaders fill their disks too. So only a small part of it may be used
+    /// in each interval, and a copy slows down before it reaches the clients' share.
+    pub(crate) fn admit_background(
+        &mut self,
+        voters: &[NodeId],
+        bytes: u64,
+    ) -> Result<(), Unavailable> {
+        let headrooms = voters.iter().filter_map(|it| self.headroom(*it));
+        let least = headrooms.map(|it| it.disk.min(it.memory)).min().unwrap_or(u64::MAX);
+        if least == 0 {
+            return Err(Unavailable::NoSpace);
+        }
+        if self.space.background_bytes > least / HEADROOM_PARTS {
+            return Err(Unavailable::TooManyRequests);
+        }
+        self.space.background_bytes += bytes;
+        Ok(())
+    }
+
+    /// The groups that this node leads and compacts, whose history is in the way on a full disk. A deletion frees nothing before that.
+    ///
+    /// A period of retention ends early only if writes have stopped. No client can compact a keyspace with several shards.
+    pub(super) fn with_history_on_full_disks(&self) -> BTreeSet<GroupId> {
+        let mut groups = BTreeSet::new();
+        if self.space.account.usage().is_none() || !self.space.is_any_full() {
+            return groups;
+        }
+        for (group, replica) in self.groups.range(GroupId::DEFAULT..) {
+            let Summary { bytes, history, .. } = replica.machine().summary();
+            let members = replica.log.members();
+            let is_needed = if is_sharded(&self.groups, group) {
+                !self.space.full_of(self.own.me, members).is_empty()
+            } else {
+                self.quotas.compacts(&self.groups, group)
+                    && !self.space.is_enough(self.own.me, members)
+            };
+            if is_needed && replica.log.leads() && is_history_worth_freeing(bytes, history) {
+                groups.insert(group);
+            }
+        }
+        groups
     }
 
     /// Whether a member has found that the copy of a shard does not fit.
@@ -74,9 +121,12 @@ impl ReplicaHost {
     }
 }
 
-/// At most the bytes of a replica's data that only the log has. Each goes into two checkpoints, or two copies of a value.
+/// At most the bytes of files that a replica's data will take which only the log has so far.
 pub(crate) fn unsaved_file_bytes(replica: &Replica) -> u64 {
-    2 * replica.checkpoints.stored.since().min(replica.machine().summary().bytes)
+    let since = replica.checkpoints.stored.since();
+    let size = replica.machine().size();
+    let unsaved = DataSize { small: size.small.min(since), large: size.large.min(since) };
+    unsaved.file_bytes(replica.checkpoints.copies.count() as u64)
 }
 
 /// At least the bytes in a replica's checkpoints that its state no longer has.

@@ -42,11 +42,26 @@ pub(crate) struct MemberRoom {
     pub(crate) headrooms: BTreeMap<NodeId, Headroom>,
     /// How many copies of each large value a member stores.
     pub(crate) copies: u64,
-    /// By how much the log of a member may grow while the shards are filled.
-    pub(crate) log_bytes: u64,
+    /// The bytes of log that make a checkpoint due.
+    pub(crate) checkpoint_bytes: u64,
+    pub(crate) segment_bytes: u64,
 }
 
 impl MemberRoom {
+    /// The disk that a member needs while `count` shards of this size are filled.
+    fn disk_bytes(&self, shard: DataSize, count: u64) -> u64 {
+        let data = shard.small.saturating_add(shard.large).saturating_mul(count);
+        if data == 0 {
+            return 0;
+        }
+        // The log goes back to the older checkpoint of each shard, and grows by whole segments.
+        let log = data.min(self.checkpoint_bytes.saturating_mul(2 * count + 1));
+        // One shard at a time writes a checkpoint beside its two.
+        let third = shard.small.saturating_add(shard.large.min(self.checkpoint_bytes));
+        let files = shard.file_bytes(self.copies).saturating_mul(count);
+        files.saturating_add(log).saturating_add(third).saturating_add(self.segment_bytes)
+    }
+
     /// The members on which these shards do not fit, if the data is spread evenly.
     fn shortfalls(&self, placed: &[Placed], size: DataSize) -> Vec<Shortfall> {
         let shard = size.divided(placed.len());
@@ -54,9 +69,7 @@ impl MemberRoom {
         for (&node, headroom) in &self.headrooms {
             let count = placed.iter().filter(|it| it.replicas.contains(&node)).count() as u64;
             let memory = shard.small.saturating_mul(count);
-            let files = shard.file_bytes(self.copies).saturating_mul(count);
-            // One shard at a time has a third checkpoint.
-            let disk = files.saturating_add(files.min(self.log_bytes.saturating_add(shard.small)));
+            let disk = self.disk_bytes(shard, count);
             if memory > headroom.memory {
                 shortfalls.push(Shortfall {
                     node,

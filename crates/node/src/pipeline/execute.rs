@@ -137,14 +137,12 @@ pub(crate) fn rebuild(
     let growth = body.len() as u64;
     let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
     let space = host.quotas.space_of(&host.groups, replica);
-    let has_no_headroom =
-        replica.log.members().voters().into_iter().any(|it| host.lacks_headroom(it));
-    // An empty page only tests the shard, and the last steps store nothing.
-    let stores_items = matches!(&step.action, RebuildAction::Fill(page) if !page.items.is_empty());
-    if stores_items && has_no_headroom
-        || replica.machine().service().is_some_and(|it| !it.has_space_for(growth, &space))
-    {
+    if replica.machine().service().is_some_and(|it| !it.has_space_for(growth, &space)) {
         return Err(Unavailable::NoSpace.into());
+    }
+    // An empty page only tests the shard, and the last steps store nothing.
+    if matches!(&step.action, RebuildAction::Fill(page) if !page.items.is_empty()) {
+        host.admit_background(&replica.log.members().voters(), growth)?;
     }
     host.quotas.on_admitted(growth);
     let started = host.with_replica(now, out, group, |replica, turn| {

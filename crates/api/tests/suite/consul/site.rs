@@ -324,6 +324,7 @@ impl Site {
             quota: self.quota,
             is_sharded: false,
             history_max: None,
+            is_disk_full: false,
             out_of_memory: None,
         };
         match self.machine.admit(command, &space, 0) {

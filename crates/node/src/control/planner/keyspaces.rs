@@ -194,7 +194,8 @@ fn member_room(view: &PlannerView<'_>, nodes: &[Node], replicas: usize) -> Membe
     MemberRoom {
         headrooms: nodes.iter().filter_map(|it| Some((it.id, host.headroom(it.id)?))).collect(),
         copies: Copies::for_voters(replicas).count() as u64,
-        log_bytes: 2 * host.factory.limits.checkpoint_bytes,
+        checkpoint_bytes: host.factory.limits.checkpoint_bytes,
+        segment_bytes: host.wal.segment_bytes(),
     }
 }
 

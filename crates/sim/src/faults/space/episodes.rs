@@ -62,7 +62,7 @@ pub(super) fn settle(operator: &mut Operator<'_>) -> Outcome {
 /// Puts a value. Only disks below the guide's size may be too small for it.
 fn put_or_enlarge(operator: &mut Operator<'_>, store: Store, key: u64) -> Outcome {
     while !operator.put(store, key)? {
-        require(operator.params.disk_percent < 100, "guide", "a write was refused as full")?;
+        require(!operator.has_guide_size, "guide", "a write was refused as full")?;
         for node in operator.world.up() {
             if operator.status(node)?.disk_full {
                 enlarge_somewhat(operator, node)?;
@@ -95,8 +95,7 @@ fn catch_up(operator: &mut Operator<'_>, node: usize) -> Outcome {
     while !operator.within(20, is_well)? {
         let status = operator.status(node)?;
         if status.disk_full || status.disk_missing > 0 {
-            let may_lack =
-                operator.params.disk_percent < 100 || status.disk_full && operator.was_overfilled;
+            let may_lack = !operator.has_guide_size || status.disk_full && operator.was_overfilled;
             require(may_lack, "guide", &format!("node {node} has no room to catch up"))?;
             operator.enlarge(node, status.disk_missing);
             enlarge_somewhat(operator, node)?;
@@ -113,6 +112,7 @@ fn catch_up(operator: &mut Operator<'_>, node: usize) -> Outcome {
 }
 
 fn update(operator: &mut Operator<'_>, store: Store, count: u64) -> Outcome {
+    let store = if operator.can_compact(store) { store } else { Store::Default };
     for number in 1..=count {
         let key = operator.prng.below(operator.params.keys);
         put_or_enlarge(operator, store, key)?;
@@ -225,7 +225,7 @@ pub(super) fn other_files_fill_one_disk(operator: &mut Operator<'_>) -> Outcome 
     update(operator, store, count)?;
     let has_standby =
         operator.world.up().into_iter().any(|it| has_role(operator, it, Role::Standby));
-    if has_standby && operator.params.disk_percent >= 100 {
+    if has_standby && operator.has_guide_size {
         let has_handed_over = |it: &mut Operator<'_>| {
             Ok(!has_role(it, node, Role::Voter) || !it.status(node)?.disk_full)
         };

@@ -36,6 +36,8 @@ pub(super) struct Operator<'a> {
     pub(super) prng: Prng,
     /// What the operator has done and seen, a line each.
     pub(super) transcript: String,
+    /// Whether the disks are as large as the guide asks for.
+    pub(super) has_guide_size: bool,
     /// A disk was filled to its last byte. Its log may then have missed the deletions, and no size guarantees that it catches up.
     pub(super) was_overfilled: bool,
     /// The last acknowledged version of each key that must exist, by the name of its keyspace.
@@ -52,6 +54,7 @@ impl<'a> Operator<'a> {
             params,
             prng,
             transcript,
+            has_guide_size: params.disk_percent >= 100,
             was_overfilled: false,
             acknowledged: BTreeMap::new(),
             last_version: 0,
@@ -253,6 +256,11 @@ impl<'a> Operator<'a> {
         .map(drop)
     }
 
+    /// Whether a client may compact a keyspace: only the cluster compacts one with several shards.
+    pub(super) fn can_compact(&self, store: Store) -> bool {
+        !self.world.hosts.keyspaces().any(|it| it.name == store.name() && it.shards.len() > 1)
+    }
+
     /// Deletes a range in each shard, and compacts it.
     pub(super) fn delete_and_compact(&mut self, store: Store, range: &KeyRange) -> Outcome {
         let keys = self.acknowledged.entry(store.name()).or_default();
@@ -267,6 +275,11 @@ impl<'a> Operator<'a> {
             let delete = DeleteRange { range: range.clone(), want_previous: false };
             let response = self.repeat(&write(Command::DeleteRange(delete)), is_acknowledgement)?;
             let Response::Service(ServiceResponse::Etcd(deleted)) = response else { continue };
+            if !self.can_compact(store) {
+                // Its history stays until a disk is full, and the guide counts history as data.
+                self.has_guide_size = false;
+                continue;
+            }
             let compact = Compact { revision: deleted.revision, physical: false };
             // A repeated compaction is answered with an error.
             self.repeat(&write(Command::Compact(compact)), |it| {

@@ -1,5 +1,5 @@
 //! Derives a cluster's health and remaining fault tolerance from the status of its members. Uses `address`,
-//! `cluster_status` and `upgrade`.
+//! `cluster_status`, `size` and `upgrade`.
 
 mod clusters;
 mod keyspace;

@@ -17,8 +17,8 @@ use std::time::{Duration, Instant};
 const PARTS_MAX: usize = 1024;
 
 /// The size of one write of zeros. The kernel caches a file in pieces as large as its writes, and every later append and
-/// sync takes time in proportion to the piece that it touches.
-const ZEROS_BYTES: usize = 32 << 10;
+/// sync takes time in proportion to the piece that it touches. `write_bytes` of proc(5) also counts that whole piece.
+const ZEROS_BYTES: usize = 16 << 10;
 
 /// Zeros are synced after so many bytes, because a sync of the log waits for all that the disk was given before it. Where that
 /// takes longer than [`SLOW_SYNC`], they are synced less often, or a segment would take minutes.

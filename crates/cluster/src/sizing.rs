@@ -1,5 +1,11 @@
 //! How much disk a node needs for its data. The sizing guide, `doctor`, the planner and the tests use this one rule.
 
+use alloc::vec::Vec;
+use base::GroupId;
+
+/// The most refused copies that a node reports.
+pub const REFUSED_MAX: usize = 64;
+
 /// The log, the reserve and the room for the next checkpoint together take so many segments: 1 GiB by default.
 pub const FIXED_SEGMENTS: u64 = 16;
 
@@ -13,14 +19,14 @@ pub struct DataSize {
 }
 
 /// What a node can spare for background work, beside the share of its clients.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Headroom {
     /// Bytes of disk.
     pub disk: u64,
     /// Bytes of memory; `u64::MAX` without a limit.
     pub memory: u64,
-    /// Whether it has lately refused the copy of a shard, which still would not fit.
-    pub has_refused: bool,
+    /// The groups whose copies it has lately refused, and which still would not fit. There are at most [`REFUSED_MAX`].
+    pub refused: Vec<GroupId>,
 }
 
 impl DataSize {

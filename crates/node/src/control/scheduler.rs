@@ -182,8 +182,10 @@ impl JobScheduler {
                 });
             }
             Outcome::MissingChunks { group, lacking } => {
+                let shard = host.metadata().and_then(|it| it.keyspaces().shard(group));
+                let is_needed = shard.is_none_or(|it| it.complete_holders().any(|it| it == host.own.me));
                 host.with_replica(now, out, group, |it, turn| {
-                    it.checkpoints.reserve_fetch(turn, group, it.machine().applied(), &lacking);
+                    it.checkpoints.reserve_fetch(turn, group, it.machine().applied(), &lacking, is_needed);
                 });
                 update_fetch(host, now, out, group, |fetch| fetch.on_lacking(lacking));
             }

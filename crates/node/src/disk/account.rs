@@ -13,7 +13,9 @@
 //! space needs it, and created again afterwards.
 
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 use base::{GroupId, Time};
+use cluster::sizing::REFUSED_MAX;
 use core::time::Duration;
 use journal::disk::{DiskOp, DiskUsage};
 use journal::names::RESERVE_FILE;
@@ -27,8 +29,8 @@ const AMPLE_RESERVES: u64 = 16;
 /// Election timeouts until a copy that did not fit is tried again without more headroom. The shard may have shrunk.
 const RETRY_TIMEOUTS: u32 = 10;
 
-/// Election timeouts for which a node takes no shards after one did not fit, unless it gets the room. Otherwise the planner
-/// would send the same shard again at once.
+/// Election timeouts for which a node is not given a shard again that did not fit, unless it gets the room. Otherwise the planner
+/// would send it back at once.
 const REFUSAL_TIMEOUTS: u32 = 3_600;
 
 /// The bytes that a node has yet to write.
@@ -205,7 +207,9 @@ impl DiskAccount {
         // Only such a copy frees a full disk whose log has missed the deletions.
         let frees_space = bytes <= replaced / 2
             && bytes + self.pending.fetches + self.slack_bytes() <= self.free_with_reserve();
-        let is_small = bytes <= self.slack_bytes();
+        // A node that cannot follow the metadata cannot even give up its shards.
+        let is_small = bytes + self.pending.fetches <= self.slack_bytes()
+            && (!self.is_full || group == GroupId::METADATA);
         let fits = self.headroom().is_none_or(|it| bytes <= it) || frees_space || is_small;
         if fits {
             self.pending.fetches += bytes;
@@ -232,8 +236,14 @@ impl DiskAccount {
         self.refused.get(&group).is_none_or(|it| now.since(it.at) >= pause)
     }
 
-    pub(crate) fn has_refused(&self) -> bool {
-        !self.refused.is_empty()
+    /// Whether the last copy of this group did not fit.
+    pub(crate) fn has_refused(&self, group: GroupId) -> bool {
+        self.refused.contains_key(&group)
+    }
+
+    /// Those groups, as many as a heartbeat carries.
+    pub(crate) fn refused_groups(&self) -> Vec<GroupId> {
+        self.refused.keys().copied().take(REFUSED_MAX).collect()
     }
 
     /// The bytes that are missing for a local replica to catch up. A replica that still needs its copy is offered it again and
@@ -303,7 +313,7 @@ mod tests {
         assert_eq!(account.missing_bytes(Time::ZERO), 1_000);
         assert!(!account.may_fetch(Time::ZERO, GroupId(2)) && account.may_fetch(Time::ZERO, GROUP));
         measure(&mut account, 3_800, RESERVE);
-        assert!(account.may_fetch(Time::ZERO, GroupId(2)) && !account.has_refused());
+        assert!(account.may_fetch(Time::ZERO, GroupId(2)) && !account.has_refused(GroupId(2)));
     }
 
     #[test]

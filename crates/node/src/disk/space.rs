@@ -126,8 +126,8 @@ impl DiskSpace {
     }
 
     /// The room that a peer has reported.
-    pub(crate) fn headroom_of(&self, peer: NodeId) -> Option<Headroom> {
-        self.headrooms.get(&peer).copied()
+    pub(crate) fn headroom_of(&self, peer: NodeId) -> Option<&Headroom> {
+        self.headrooms.get(&peer)
     }
 
     pub(crate) fn on_headroom(&mut self, from: NodeId, headroom: Headroom) {

@@ -44,12 +44,12 @@ impl ReplicaHost {
     /// The room of a member for background work; `None` if it has not reported any, like a node of release 0.1.
     pub(crate) fn headroom(&self, node: NodeId) -> Option<Headroom> {
         if node != self.own.me {
-            return self.space.headroom_of(node);
+            return self.space.headroom_of(node).cloned();
         }
         let account = &self.space.account;
         let disk = account.headroom()?;
         let disk = if self.space.is_short() { 0 } else { disk };
-        Some(Headroom { disk, memory: self.quotas.headroom(), has_refused: account.has_refused() })
+        Some(Headroom { disk, memory: self.quotas.headroom(), refused: account.refused_groups() })
     }
 
     /// Admits `bytes` of a rebuild for a shard with these voters, if all have headroom.
@@ -98,8 +98,8 @@ impl ReplicaHost {
     }
 
     /// Whether a member has found that the copy of a shard does not fit.
-    pub(crate) fn has_refused_copy(&self, node: NodeId) -> bool {
-        self.headroom(node).is_some_and(|it| it.has_refused)
+    pub(crate) fn has_refused_copy(&self, node: NodeId, group: GroupId) -> bool {
+        self.headroom(node).is_some_and(|it| it.refused.contains(&group))
     }
 
     /// Whether the disk of a member is full, as far as this node knows.
@@ -116,7 +116,6 @@ impl ReplicaHost {
         };
         !self.is_disk_full(node)
             && !is_memory_full
-            && !self.has_refused_copy(node)
             && !self.stall.has(self.own.me, node)
     }
 }

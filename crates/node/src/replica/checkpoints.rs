@@ -151,7 +151,7 @@ impl Checkpointer {
         let since = self.stored.since();
         self.needed_by_follower
             || self.stored.is_damaged()
-            || self.stored.is_requested()
+            || self.stored.is_requested() && self.fetch.is_none()
             || self.is_wasteful(machine)
             || since > self.interval_bytes
                 && since > self.cost(machine)
@@ -467,7 +467,9 @@ impl Checkpointer {
             let stays = source == from || heard && sends;
             fetch.is_over(applied) || !stays && !fetch.is_busy()
         });
-        if !useful || !free || self.is_discarding {
+        // This copy will probably be refused again, and the running checkpoint may be what makes room for it.
+        let makes_room = self.stored.is_writing() && turn.space.account.has_refused(log.sender.group);
+        if !useful || !free || self.is_discarding || makes_room {
             return;
         }
         base::sometimes!(CheckpointOffered);
@@ -488,12 +490,14 @@ impl Checkpointer {
     }
 
     /// Reserves the space for the chunks that the fetch lacks, or ends it. The state stays until the copy is complete.
+    /// The copy `is_needed` unless the shard is only moving here, and so could go elsewhere.
     pub(crate) fn reserve_fetch(
         &mut self,
         turn: &mut TurnContext<'_>,
         group: GroupId,
         applied: Index,
         lacking: &[Chunk],
+        is_needed: bool,
     ) {
         let bytes = lacking.iter().map(|it| u64::from(it.bytes)).sum();
         let replaced = self.stored.key_bytes() + self.stored.value_bytes();
@@ -502,7 +506,6 @@ impl Checkpointer {
             return;
         }
         self.fetch = None;
-        let is_needed = applied > Index::ZERO || group <= GroupId::DEFAULT;
         if account.on_refused(turn.now, group, bytes, is_needed) {
             let spare = account.headroom().unwrap_or_default();
             turn.out.push(Action::Note(Note::CopyRefused { group, bytes, spare }));
@@ -510,7 +513,8 @@ impl Checkpointer {
             self.fetched = None;
             match self.maybe_discard(group, applied) {
                 Some(job) => turn.out.push(Action::Job(job)),
-                None => self.stored.request(),
+                None if applied > Index::ZERO => self.stored.request(),
+                None => {}
             }
         }
     }

@@ -158,11 +158,16 @@ impl PlannerView<'_> {
         self.is_reachable(node) && self.host.has_room(node) && !self.undecided.contains(&node)
     }
 
+    /// The same for a replica of this shard, which may have been too large for it before.
+    fn can_take(&self, shard: &Shard, node: NodeId) -> bool {
+        self.can_take_replica(node) && !self.host.has_refused_copy(node, shard.group)
+    }
+
     /// Whether a shard is moving to a member that has no room for it.
     fn is_move_blocked_by(&self, shard: &Shard, node: NodeId) -> bool {
         shard.moving
             && shard.complete_holders().all(|it| it != node)
-            && (self.host.is_disk_full(node) || self.host.has_refused_copy(node))
+            && (self.host.is_disk_full(node) || self.host.has_refused_copy(node, shard.group))
     }
 
     fn has_presence(&self, node: NodeId, presence: metadata::member::Presence) -> bool {

@@ -85,7 +85,7 @@ fn is_obstructed(view: &PlannerView<'_>, shard: &Shard) -> bool {
         .holders
         .iter()
         .any(|it| view.has_presence(it.node, Presence::Up) && !view.is_reachable(it.node))
-        || !arriving(shard).all(|node| view.can_take_replica(node))
+        || !arriving(shard).all(|node| view.can_take(shard, node))
 }
 
 fn small_shards(view: &PlannerView<'_>) -> BTreeSet<GroupId> {

@@ -123,7 +123,7 @@ impl Planner {
             // A move to a silent or full node, or of a shard without a majority, would hold up the others.
             let is_heard = |node: NodeId| view.is_reachable(node);
             let arrives =
-                to.iter().all(|node| shard.nodes.contains(node) || view.can_take_replica(*node));
+                to.iter().all(|node| shard.nodes.contains(node) || view.can_take(shard, *node));
             if !self.liveness.may_act()
                 || moves && !(arrives && (shard.moving || shard.has_majority(is_heard)))
             {
@@ -252,6 +252,7 @@ fn with_substitutes(
                 continue;
             }
             *is_waiting |= has_late_member;
+            *is_waiting |= shard.nodes.iter().any(|node| view.is_move_blocked_by(shard, *node));
             let placed = substitutes.place(shard, keyspace.replicas);
             if placed.replicas == shard.nodes {
                 changes.remove(&shard.group);

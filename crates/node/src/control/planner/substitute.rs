@@ -40,7 +40,7 @@ impl<'a> Substitutes<'a> {
         let mut arriving = planned.replicas.iter().filter(|node| !shard.nodes.contains(node));
         !leaving.any(|node| is_offline(*node))
             && !planned.replicas.iter().any(|node| self.view.is_move_blocked_by(shard, *node))
-            && arriving.all(|node| self.view.can_take_replica(*node))
+            && arriving.all(|node| self.view.can_take(shard, *node))
     }
 
     /// The shard's placement with as many substitutes as there are.
@@ -53,7 +53,7 @@ impl<'a> Substitutes<'a> {
             nodes.retain(|node| *node != surplus);
         }
         while nodes.len() < replicas
-            && let Some(substitute) = self.best_substitute(&nodes)
+            && let Some(substitute) = self.best_substitute(shard, &nodes)
         {
             *self.load.entry(substitute).or_default() += 1;
             nodes.push(substitute);
@@ -83,12 +83,12 @@ impl<'a> Substitutes<'a> {
     }
 
     /// The member in the zone with the fewest of these nodes, and there the one with the least load for its weight.
-    fn best_substitute(&self, nodes: &[NodeId]) -> Option<NodeId> {
+    fn best_substitute(&self, shard: &Shard, nodes: &[NodeId]) -> Option<NodeId> {
         let is_able = |it: &&Member| {
             it.may_hold()
                 && it.presence == Presence::Up
                 && self.may_keep(it.id)
-                && self.view.can_take_replica(it.id)
+                && self.view.can_take(shard, it.id)
                 && !nodes.contains(&it.id)
         };
         let able = self.view.metadata.all().filter(is_able);

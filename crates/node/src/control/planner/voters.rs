@@ -180,7 +180,7 @@ impl VoterSelection<'_> {
                 && !it.is_vacating()
                 && self.view.is_reachable(new)
                 && !host.space.is_full(new)
-                && !host.has_refused_copy(new)
+                && !host.has_refused_copy(new, base::GroupId::DEFAULT)
                 && !host.stall.has(host.own.me, new)
                 && (old == Some(new) || self.is_possible(change))
         };

@@ -383,12 +383,16 @@ fn put_progress(frame: &mut Vec<u8>, progress: &crate::event::Progress) -> u8 {
 fn put_headroom(frame: &mut Vec<u8>, headroom: &Headroom) -> u8 {
     frame.put_varint(headroom.disk);
     frame.put_varint(headroom.memory);
-    frame.put_u8(headroom.has_refused.into());
+    headroom.refused.iter().for_each(|group| frame.put_varint(group.0));
     KIND_HEADROOM
 }
 
 fn take_headroom(body: &mut Reader) -> Result<Headroom, CodecError> {
-    Ok(Headroom { disk: body.varint()?, memory: body.varint()?, has_refused: body.u8()? != 0 })
+    let disk = body.varint()?;
+    let memory = body.varint()?;
+    let mut refused = leaders::take_all(body, |it| it.varint().map(GroupId))?;
+    refused.truncate(cluster::sizing::REFUSED_MAX);
+    Ok(Headroom { disk, memory, refused })
 }
 
 fn put_rolled_back(frame: &mut Vec<u8>, ballot: Ballot) -> u8 {

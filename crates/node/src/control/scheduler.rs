@@ -155,6 +155,7 @@ impl JobScheduler {
             Outcome::Checkpoint(kept, values) => {
                 let group = kept.contents.group;
                 host.space.on_checkpoint(group);
+                self.cleanup_at = now + host.election_timeout();
                 host.with_replica(now, out, group, |it, turn| it.on_checkpoint(turn, kept, values));
             }
             Outcome::Created(all) => control.on_shards_created(host, now, all, out),
@@ -262,6 +263,11 @@ impl JobScheduler {
         // Everything else is small, and the node cannot go on without it.
         let frees_space = match wanted {
             FailedWrite::Checkpoint(_) => host.has_garbage() || host.is_log_exhausted(),
+            // A quota refuses a segment although the account has seen room for it.
+            FailedWrite::Maintenance => {
+                let account = &host.space.account;
+                host.is_log_exhausted() || account.usage().is_some_and(|it| it.free < account.slack_bytes())
+            }
             FailedWrite::ValueCopy => false,
             _ => true,
         };

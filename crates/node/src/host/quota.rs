@@ -195,7 +195,7 @@ fn unsaved_bytes(replica: &Replica) -> u64 {
 
 /// Whether a group's keyspace has other shards. Without the metadata it may, and its alarm must not wait for a command
 /// that cannot reach it.
-pub(super) fn is_sharded(groups: &Groups, group: GroupId) -> bool {
+fn is_sharded(groups: &Groups, group: GroupId) -> bool {
     let keyspace = groups.metadata().and_then(|it| it.keyspaces().of_shard(group));
     keyspace.map_or(group != GroupId::DEFAULT, |it| it.shards.len() > 1)
 }

@@ -1,7 +1,6 @@
 //! Tells the account of the disk what the replicas hold, and what they have yet to write.
 
 use super::ReplicaHost;
-use super::quota::is_sharded;
 use crate::disk::account::PendingWrites;
 use crate::replica::Replica;
 use alloc::collections::BTreeSet;
@@ -75,7 +74,7 @@ impl ReplicaHost {
 
     /// The groups that this node leads and compacts, whose history is in the way on a full disk. A deletion frees nothing before that.
     ///
-    /// A period of retention ends early only if writes have stopped. No client can compact a keyspace with several shards.
+    /// That is only when writes have stopped: one full member must not cost the others their history.
     pub(super) fn with_history_on_full_disks(&self) -> BTreeSet<GroupId> {
         let mut groups = BTreeSet::new();
         if self.space.account.usage().is_none() || !self.space.is_any_full() {
@@ -83,13 +82,8 @@ impl ReplicaHost {
         }
         for (group, replica) in self.groups.range(GroupId::DEFAULT..) {
             let Summary { bytes, history, .. } = replica.machine().summary();
-            let members = replica.log.members();
-            let is_needed = if is_sharded(&self.groups, group) {
-                !self.space.full_of(self.own.me, members).is_empty()
-            } else {
-                self.quotas.compacts(&self.groups, group)
-                    && !self.space.is_enough(self.own.me, members)
-            };
+            let is_needed = self.quotas.compacts(&self.groups, group)
+                && !self.space.is_enough(self.own.me, replica.log.members());
             if is_needed && replica.log.leads() && is_history_worth_freeing(bytes, history) {
                 groups.insert(group);
             }

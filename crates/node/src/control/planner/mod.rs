@@ -99,8 +99,8 @@ pub(crate) struct Planner {
     quorum_checks: Vec<quorum_check::QuorumCheck>,
     /// Pending requests to remove members.
     removals: Vec<removal::Removal>,
-    /// Since when the disk of some voter has been full.
-    full_since: Option<Time>,
+    /// A voter with a full disk, and since when this leader has seen that.
+    full_since: Option<(NodeId, Time)>,
 }
 
 /// The duties of the planner, in their order.

@@ -51,21 +51,18 @@ impl ReplicaHost {
         Some(Headroom { disk, memory: self.quotas.headroom(), refused: account.refused_groups() })
     }
 
-    /// Admits `bytes` of a rebuild for a shard with these voters, if all have headroom.
+    /// The least headroom of these members, on disk or in memory; `u64::MAX` if none has reported any.
+    pub(crate) fn least_headroom(&self, members: impl IntoIterator<Item = NodeId>) -> u64 {
+        let headrooms = members.into_iter().filter_map(|it| self.headroom(it));
+        headrooms.map(|it| it.disk.min(it.memory)).min().unwrap_or(u64::MAX)
+    }
+
+    /// Admits a page of a rebuild, whose holders have so much `headroom`.
     ///
-    /// What they report is some heartbeats old, and other leaders fill their disks too. So only a small part of it may be used
-    /// in each interval, and a copy slows down before it reaches the clients' share.
-    pub(crate) fn admit_background(
-        &mut self,
-        voters: &[NodeId],
-        bytes: u64,
-    ) -> Result<(), Unavailable> {
-        let headrooms = voters.iter().filter_map(|it| self.headroom(*it));
-        let least = headrooms.map(|it| it.disk.min(it.memory)).min().unwrap_or(u64::MAX);
-        if least == 0 {
-            return Err(Unavailable::NoSpace);
-        }
-        if self.space.background_bytes > least / HEADROOM_PARTS {
+    /// What they report is some heartbeats old. So only a small part of it may be used in each interval, and a copy slows down
+    /// before it reaches the clients' share.
+    pub(crate) const fn admit_page(&mut self, bytes: u64, headroom: u64) -> Result<(), Unavailable> {
+        if self.space.background_bytes > headroom / HEADROOM_PARTS {
             return Err(Unavailable::TooManyRequests);
         }
         self.space.background_bytes += bytes;

@@ -141,8 +141,9 @@ pub(crate) fn rebuild(
         return Err(Unavailable::NoSpace.into());
     }
     // An empty page only tests the shard, and the last steps store nothing.
-    if matches!(&step.action, RebuildAction::Fill(page) if !page.items.is_empty()) {
-        host.admit_background(&replica.log.members().voters(), growth)?;
+    let stores_items = matches!(&step.action, RebuildAction::Fill(page) if !page.items.is_empty());
+    if stores_items && host.least_headroom(replica.log.members().voters()) == 0 {
+        return Err(Unavailable::NoSpace.into());
     }
     host.quotas.on_admitted(growth);
     let started = host.with_replica(now, out, group, |replica, turn| {

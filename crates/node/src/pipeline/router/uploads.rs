@@ -7,9 +7,9 @@ use crate::pipeline::subrequests::{Continuation, Subrequests};
 use crate::request::export::Upload;
 use crate::request::{Body, Request};
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use base::{GroupId, Index, KeyspaceId, RequestId, Time};
+use base::{GroupId, Index, KeyspaceId, NodeId, RequestId, Time};
 use metadata::keyspace::KeyspaceError;
 use metadata::rebuild::{Rebuild, RebuildStage};
 use metadata::users::Caller;
@@ -57,6 +57,8 @@ impl Uploads {
         if parts.is_empty() {
             return Ok(Some(Response::Done));
         }
+        let holders: BTreeSet<NodeId> = keyspace.shards.iter().flat_map(|it| &it.nodes).copied().collect();
+        host.admit_page(bytes as u64, host.least_headroom(holders))?;
         host.requests.admit(now, id, request, GroupId::METADATA, bytes)?;
         for (group, items) in parts {
             let action = RebuildAction::Fill(TransferPage { items, next: None, ..page });

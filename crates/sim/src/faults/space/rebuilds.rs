@@ -27,6 +27,8 @@ fn begin(operator: &mut Operator<'_>, plan: &RebuildPlan, check: SpaceCheck) -> 
         KeyspaceChange::BeginRebuild(sharded(operator, shards), plan.clone().into(), check);
     let request = generate::of_cluster(Body::ChangeKeyspaces(change));
     let before = last_rebuild(operator);
+    // This script fills a disk within one heartbeat interval, which no real client could.
+    operator.wait(2)?;
     operator.log(&format!("begin {:?} into {shards} shards with {check:?}", plan.kind));
     for _ in 0..PATIENCE {
         let response = operator.repeat(&request, |it| !matches!(it, Response::Error(_)))?;

@@ -107,17 +107,17 @@ pub fn request_defragmentation(values: &[ValueHandle]) {
 }
 
 /// The chunks whose values a checkpoint should move: those that [must move](ValueChunk::must_move), those that are three
-/// quarters garbage, the emptiest others while garbage is more than half the size of the values, and small ones. With
-/// `is_disk_short`, only one that must move and one other.
+/// quarters garbage, the emptiest others while garbage is more than half the size of the values, and small ones. They
+/// have at most `bytes_max` together, except that one which must move and one with garbage are always taken.
 #[must_use]
-pub fn chunks_to_move(values: &[ValueHandle], is_disk_short: bool) -> Vec<ChunkUse> {
+pub fn chunks_to_move(values: &[ValueHandle], bytes_max: u64) -> Vec<ChunkUse> {
     let mut chunks = chunks_of(values);
     let unsaved_bytes: u64 =
         values.iter().filter(|it| it.place().is_none()).map(ValueHandle::bytes).sum();
     let garbage_max = values.iter().map(ValueHandle::bytes).sum::<u64>() / 2;
     let mut garbage: u64 = chunks.iter().map(ChunkUse::garbage_bytes).sum();
     let merges = chunks.iter().filter(|it| it.is_small()).count() > SMALL_CHUNKS_MAX;
-    let budget = if is_disk_short { 0 } else { MOVED_BYTES + unsaved_bytes };
+    let budget = bytes_max.min(MOVED_BYTES + unsaved_bytes);
     let mut moved = 0;
     let mut last_was_forced = None;
     chunks.sort_by_cached_key(|it| (!it.chunk.must_move(), it.density()));
@@ -125,7 +125,7 @@ pub fn chunks_to_move(values: &[ValueHandle], is_disk_short: bool) -> Vec<ChunkU
         let is_wasteful = 4 * it.live_bytes < it.all_bytes() || garbage > garbage_max;
         let must_move = it.chunk.must_move();
         let is_wanted = must_move || is_wasteful || merges && it.is_small();
-        let is_first = last_was_forced != Some(must_move);
+        let is_first = last_was_forced != Some(must_move) && (must_move || is_wasteful);
         let moves = is_wanted && (is_first || moved + it.live_bytes <= budget);
         if moves {
             last_was_forced = Some(must_move);
@@ -373,7 +373,7 @@ mod tests {
 
     /// Writes a checkpoint. Returns the bytes of its new chunks, and the sizes of all.
     fn checkpoint(values: &[ValueHandle]) -> (u64, Vec<u64>) {
-        let moved = chunks_to_move(values, false);
+        let moved = chunks_to_move(values, u64::MAX);
         let read = |it: &ValueHandle| {
             it.load(&vec![it.name()[0]; it.bytes() as usize], &LoadedBytes::default()).unwrap()
         };
@@ -429,7 +429,7 @@ mod tests {
         let values = [value(1, 100), value(2, 100)];
         checkpoint(&values);
         values[0].place().unwrap().chunk.request_move();
-        let moved = chunks_to_move(&values, true);
+        let moved = chunks_to_move(&values, 0);
         let _held = values[1].load(&[2; 100], &LoadedBytes::default());
         let mut layout = ValueLayout::incremental(values.to_vec(), &moved);
         assert_eq!(layout.kept().len(), 1);

@@ -4,7 +4,7 @@
 use crate::event::{Action, Note};
 use crate::host::ReplicaHost;
 use crate::job::Job;
-use crate::job::values::{CheckedChunk, ChunkCheck};
+use crate::job::values::{CheckedChunk, ChunkCheck, Copies};
 use alloc::collections::BTreeMap;
 use alloc::sync::{Arc, Weak};
 use alloc::vec::Vec;
@@ -53,7 +53,9 @@ impl Scrub {
             let first = (now.0 as usize).checked_rem(self.pass.len()).unwrap_or(0);
             self.pass.rotate_left(first);
         }
-        while self.running.is_none() && !host.space.is_short() {
+        let is_short = host.space.is_short();
+        let lacks_headroom = is_short || host.space.account.headroom() == Some(0);
+        while self.running.is_none() && (!is_short || !self.urgent.is_empty()) {
             let urgent = self.urgent.pop_first().map(|(_, chunk)| chunk);
             let is_urgent = urgent.is_some();
             let Some(next) = urgent.or_else(|| self.pass.pop_if(|_| self.next_chunk <= now)) else {
@@ -62,7 +64,9 @@ impl Scrub {
             if let Some(chunk) = next.upgrade().filter(|it| !it.is_deleted())
                 && let Some(replica) = host.groups.get_mut(chunk.group)
             {
-                if replica.checkpoints.stored.is_writing_without(host.wal.key().id()) {
+                // Second copies must leave the clients their space. With one copy, a check rather removes a file.
+                let must_wait = is_urgent && lacks_headroom && replica.checkpoints.copies == Copies::Two;
+                if must_wait || replica.checkpoints.stored.is_writing_without(host.wal.key().id()) {
                     self.urgent.insert((chunk.group, chunk.id), next);
                     return;
                 }

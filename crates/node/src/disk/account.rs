@@ -112,7 +112,7 @@ impl DiskAccount {
     }
 
     /// The free space that clients may fill.
-    fn client_bytes(&self) -> u64 {
+    pub(super) fn client_bytes(&self) -> u64 {
         // The estimate is far too high for a large shard with a few busy keys, which must not make the disk full.
         let checkpoints = self.pending.checkpoints.min(2 * self.reserve_bytes());
         self.free_with_reserve()

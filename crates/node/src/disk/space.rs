@@ -66,6 +66,15 @@ impl DiskSpace {
         self.account.is_full() || self.log || !self.checkpoints.is_empty()
     }
 
+    /// The bytes that a checkpoint may write to move values. The old files stay until the checkpoint after it, which moves more.
+    pub(crate) fn move_bytes(&self) -> u64 {
+        match self.account.usage() {
+            _ if self.is_short() => 0,
+            Some(_) => self.account.client_bytes() / 4,
+            None => u64::MAX,
+        }
+    }
+
     /// Whether this disk is full, or that of a peer.
     pub(crate) fn is_any_full(&self) -> bool {
         self.is_short() || !self.full.is_empty()

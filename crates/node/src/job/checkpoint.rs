@@ -298,6 +298,7 @@ mod tests {
             in_use: Default::default(),
             of_others: Vec::new(),
             is_disk_short: false,
+            move_bytes_max: u64::MAX,
             defragments: false,
             copies: crate::job::values::Copies::Two,
             had_one_copy: false,

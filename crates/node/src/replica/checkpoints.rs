@@ -278,6 +278,7 @@ impl Checkpointer {
             in_use: self.stored.value_chunks.clone(),
             of_others: others.flat_map(|it| it.values.iter().copied()).collect(),
             is_disk_short: turn.space.is_short(),
+            move_bytes_max: turn.space.move_bytes() / self.copies.count() as u64,
             defragments: self.defragmentation == Some(DefragStage::Choosing),
             copies: self.copies,
             had_one_copy: self.had_one_copy,

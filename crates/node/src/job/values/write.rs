@@ -27,6 +27,8 @@ pub(crate) struct ValueContext {
     /// The chunks that the checkpoint in the other slot lists, or one that was partly fetched.
     pub(crate) of_others: Vec<Chunk>,
     pub(crate) is_disk_short: bool,
+    /// The most bytes of old values that the disk has room to move.
+    pub(crate) move_bytes_max: u64,
     /// Whether this and the next checkpoints must give up all chunks that hold garbage now.
     pub(crate) defragments: bool,
     pub(crate) copies: Copies,
@@ -89,7 +91,7 @@ impl ValueWriter {
         if self.context.defragments {
             request_defragmentation(&values);
         }
-        let moved = chunks_to_move(&values, self.context.is_disk_short);
+        let moved = chunks_to_move(&values, self.context.move_bytes_max);
         let wanted = moved.iter().flat_map(|it| &it.values).cloned();
         let reads = ValueReads::new(self.context.files.clone(), LoadedBytes::default(), wanted);
         self.stage = WriterStage::Reading { values, moved, reads: Box::new(reads) };

@@ -43,11 +43,11 @@ impl DataSize {
         self.small.saturating_mul(2).saturating_add(self.large.saturating_mul(copies))
     }
 
-    /// Bytes of disk with which a node can always catch up. Beside its own files it then has room for their garbage, and for a
-    /// third checkpoint or the whole copy of another node.
+    /// Bytes of disk with which a node can always catch up. Beside its own files it then has room for their garbage, for a
+    /// log that grows with the checkpoints, and for a third checkpoint or the whole copy of another node.
     #[must_use]
     pub const fn disk_bytes(self, copies: u64, segment_bytes: u64) -> u64 {
-        let beside = self.small.saturating_add(self.large.saturating_mul(3));
+        let beside = self.small.saturating_add(self.large).saturating_mul(3);
         self.file_bytes(copies)
             .saturating_add(beside)
             .saturating_add(FIXED_SEGMENTS * segment_bytes)
@@ -61,7 +61,7 @@ mod tests {
     #[test]
     fn the_rule_is_that_of_the_sizing_guide() {
         let size = DataSize { small: 1 << 30, large: 10 << 30 };
-        assert_eq!(size.disk_bytes(1, 64 << 20) >> 30, 3 + 4 * 10 + 1);
-        assert_eq!(size.disk_bytes(2, 64 << 20) >> 30, 3 + 5 * 10 + 1);
+        assert_eq!(size.disk_bytes(1, 64 << 20) >> 30, 5 + 4 * 10 + 1);
+        assert_eq!(size.disk_bytes(2, 64 << 20) >> 30, 5 + 5 * 10 + 1);
     }
 }

@@ -44,6 +44,8 @@ record!(LostShard { group, survivor, is_uploaded });
 pub struct SpaceCheck {
     /// The data of all new shards, counted once. Nothing is checked if it is zero.
     pub size: DataSize,
+    /// The data of the largest one, if that is known. Otherwise they are taken to be equal.
+    pub largest: DataSize,
     /// Whether the check is all, and no rebuild begins.
     pub is_dry_run: bool,
 }

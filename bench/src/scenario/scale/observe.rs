@@ -66,7 +66,9 @@ pub(super) fn settle(cluster: &Cluster) -> Result {
 pub(super) fn shards(cluster: &Cluster) -> Result<Vec<Shard>> {
     let node = first_node(cluster)?;
     let all = block_on(async {
-        Ok(client_of(node)?.send(ListKeyspacesRequest { serializable: false }).await?)
+        Ok(client_of(node)?
+            .send(ListKeyspacesRequest { serializable: false, lock_lifetimes: false })
+            .await?)
     })?
     .keyspaces;
     Ok(all.into_iter().filter(|it| it.name != "default").flat_map(|it| it.shards).collect())
@@ -77,8 +79,10 @@ fn leaders(cluster: &Cluster) -> Result<BTreeMap<u64, u64>> {
     block_on(async {
         let mut leaders = BTreeMap::new();
         for node in &cluster.nodes {
-            let held =
-                client_of(node)?.send(ListKeyspacesRequest { serializable: true }).await?.held;
+            let held = client_of(node)?
+                .send(ListKeyspacesRequest { serializable: true, lock_lifetimes: false })
+                .await?
+                .held;
             leaders.extend(held.iter().filter(|it| it.leader != 0).map(|it| (it.group, it.leader)));
         }
         Ok(leaders)

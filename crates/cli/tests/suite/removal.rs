@@ -34,7 +34,9 @@ fn copies(runtime: &Runtime, endpoints: &[String]) -> BTreeMap<u64, usize> {
         let client = Client::new([endpoint]).expect("an endpoint");
         // One that was removed has ended.
         let held = runtime
-            .block_on(client.send(ListKeyspacesRequest { serializable: false }))
+            .block_on(
+                client.send(ListKeyspacesRequest { serializable: false, lock_lifetimes: false }),
+            )
             .map(|it| it.held)
             .unwrap_or_default();
         let shards = held.iter().filter(|held| held.group > 1);

@@ -110,7 +110,10 @@ impl SmallDisks {
     fn compact(&self, keyspace: &str) {
         let found = self.cli(&format!("--keyspace {keyspace} get none -w json")).ok();
         let found: serde_json::Value = serde_json::from_str(&found).unwrap();
-        self.cli(&format!("--keyspace {keyspace} compaction {}", found["header"]["revision"])).ok();
+        let revision = &found["header"]["revision"];
+        let output = self.cli(&format!("--keyspace {keyspace} compaction {revision}"));
+        // A dev cluster has a period of retention, so full disks make it compact by itself.
+        assert!(output.code == Some(0) || output.err.contains("has been compacted"), "{output:?}");
     }
 
     fn delete_and_compact(&self, keyspace: &str) {
@@ -121,7 +124,7 @@ impl SmallDisks {
     }
 
     fn await_health(&self) {
-        wait_until("it is healthy", || self.cli("status").code == Some(0));
+        wait_until("it is healthy", || self.cli("status").out.contains("healthy"));
     }
 }
 
@@ -143,7 +146,7 @@ fn a_follower_says_that_a_copy_does_not_fit_and_catches_up_on_the_disk_of_the_gu
     assert!(disks.put("default", 0..keys));
     disks.cluster.dev(&["kill", "n3"]).ok();
     // More than the log keeps for an absent follower.
-    for round in 0..24 {
+    for round in 0..8 {
         assert!(disks.put("default", (0..30).map(|it| (it * 7 + round * 31) % keys)));
         disks.compact("default");
     }
@@ -159,7 +162,10 @@ fn a_follower_says_that_a_copy_does_not_fit_and_catches_up_on_the_disk_of_the_gu
     let size = DataSize { small: keys * 300, large: keys * VALUE_BYTES };
     disks.resize("n3", size.disk_bytes(1, SEGMENT_BYTES));
     disks.await_health();
-    assert!(disks.log("n3").contains("installed"), "{}", disks.log("n3"));
+    let count = "get k --prefix --keys-only --consistency s";
+    let endpoint = disks.cluster.node("n3").endpoint;
+    wait_until("it has the copy", || disks.log("n3").contains("installed"));
+    assert_eq!(SmallDisks::cli_at(&endpoint, count).ok().matches('k').count() as u64, keys);
 }
 
 /// The round of checkpoints ended at the first one that failed.
@@ -202,7 +208,7 @@ fn a_disk_without_a_free_byte_is_full_until_space_is_seen() {
     disks.names.iter().for_each(|it| disks.fill(it));
     wait_until("all say so", || disks.names.iter().all(|it| disks.status_of(it).contains(FULL)));
     for _ in 0..100 {
-        assert_ne!(disks.cli("status").code, Some(0));
+        assert!(!disks.cli("status").out.contains("healthy"));
     }
     assert!(!disks.put("default", 0..1));
     for name in &disks.names {

@@ -181,7 +181,8 @@ impl Client {
         // A shard works without a leader of the metadata. Only that knows for sure that a keyspace does not exist.
         let mut found = None;
         for serializable in [true, false] {
-            let listed = self.send(ListKeyspacesRequest { serializable }).await?;
+            let listed =
+                self.send(ListKeyspacesRequest { serializable, lock_lifetimes: false }).await?;
             found = listed.keyspaces.into_iter().find(|it| it.name == *name);
             if found.is_some() {
                 break;

@@ -68,8 +68,10 @@ impl Log {
 
     /// Counts the committed entries up to `upto` as the backlog.
     pub fn extend_backlog(&mut self, upto: Index) {
-        let entries = self.entries.iter().skip(self.backlog_entries);
+        let entries = self.entries.iter_mut().skip(self.backlog_entries);
         for entry in entries.take_while(|entry| entry.index <= upto.min(self.commit)) {
+            // The body may be a slice of a frame or a segment with the entries of other groups, which it would keep in memory.
+            entry.body = bytes::Bytes::copy_from_slice(&entry.body);
             self.backlog_entries += 1;
             self.backlog_bytes += entry.cost();
         }

@@ -2,14 +2,14 @@
 //! (docs/decisions/0030-leases-in-other-shards.md).
 //!
 //! ```text
-//! id   0 | 39 random bits | 24 bits of the hash of those and the fingerprint of the rights
+//! id   0 | 47 random bits | 16 bits of the hash of those and the fingerprint of the rights
 //! ```
 //!
 //! The hash covers the random bits, so a chance match concerns one session, and not all those of two users.
 
 use crate::digest::digest;
 
-const MARK_MASK: u64 = (1 << 24) - 1;
+const MARK_MASK: u64 = (1 << 16) - 1;
 
 /// The id that keeps the high bits of a random, positive `id`, and has the mark of these rights. It is not 0.
 #[must_use]

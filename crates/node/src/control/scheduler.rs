@@ -184,9 +184,16 @@ impl JobScheduler {
             }
             Outcome::MissingChunks { group, lacking } => {
                 let shard = host.metadata().and_then(|it| it.keyspaces().shard(group));
-                let is_needed = shard.is_none_or(|it| it.complete_holders().any(|it| it == host.own.me));
+                let is_needed =
+                    shard.is_none_or(|it| it.complete_holders().any(|it| it == host.own.me));
                 host.with_replica(now, out, group, |it, turn| {
-                    it.checkpoints.reserve_fetch(turn, group, it.machine().applied(), &lacking, is_needed);
+                    it.checkpoints.reserve_fetch(
+                        turn,
+                        group,
+                        it.machine().applied(),
+                        &lacking,
+                        is_needed,
+                    );
                 });
                 update_fetch(host, now, out, group, |fetch| fetch.on_lacking(lacking));
             }
@@ -266,7 +273,8 @@ impl JobScheduler {
             // A quota refuses a segment although the account has seen room for it.
             FailedWrite::Maintenance => {
                 let account = &host.space.account;
-                host.is_log_exhausted() || account.usage().is_some_and(|it| it.free < account.slack_bytes())
+                host.is_log_exhausted()
+                    || account.usage().is_some_and(|it| it.free < account.slack_bytes())
             }
             FailedWrite::ValueCopy => false,
             _ => true,

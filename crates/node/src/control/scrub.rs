@@ -65,7 +65,8 @@ impl Scrub {
                 && let Some(replica) = host.groups.get_mut(chunk.group)
             {
                 // Second copies must leave the clients their space. With one copy, a check rather removes a file.
-                let must_wait = is_urgent && lacks_headroom && replica.checkpoints.copies == Copies::Two;
+                let must_wait =
+                    is_urgent && lacks_headroom && replica.checkpoints.copies == Copies::Two;
                 if must_wait || replica.checkpoints.stored.is_writing_without(host.wal.key().id()) {
                     self.urgent.insert((chunk.group, chunk.id), next);
                     return;

@@ -22,6 +22,11 @@ impl ReplicaHost {
         let budget = self.factory.backlog_bytes;
         let mut total = self.backlog_bytes();
         for group in groups {
+            // The backlog of a quiescent group does not grow.
+            if total < budget && self.groups.get(group).is_some_and(|it| it.quiescence.has_begun())
+            {
+                continue;
+            }
             let Some(replica) = self.wake(now, group) else { continue };
             if total < budget {
                 replica.log.keep_backlog();

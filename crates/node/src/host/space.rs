@@ -61,7 +61,11 @@ impl ReplicaHost {
     ///
     /// What they report is some heartbeats old. So only a small part of it may be used in each interval, and a copy slows down
     /// before it reaches the clients' share.
-    pub(crate) const fn admit_page(&mut self, bytes: u64, headroom: u64) -> Result<(), Unavailable> {
+    pub(crate) const fn admit_page(
+        &mut self,
+        bytes: u64,
+        headroom: u64,
+    ) -> Result<(), Unavailable> {
         if self.space.background_bytes > headroom / HEADROOM_PARTS {
             return Err(Unavailable::TooManyRequests);
         }
@@ -105,9 +109,7 @@ impl ReplicaHost {
         } else {
             self.quotas.is_full(node)
         };
-        !self.is_disk_full(node)
-            && !is_memory_full
-            && !self.stall.has(self.own.me, node)
+        !self.is_disk_full(node) && !is_memory_full && !self.stall.has(self.own.me, node)
     }
 }
 

@@ -8,7 +8,7 @@ use cluster::place::{Node, Placed};
 use cluster::plan::{PlanError, plan};
 use cluster::sizing::{DataSize, Headroom};
 use metadata::keyspace::KeyspaceError;
-use metadata::rebuild::Shortfall;
+use metadata::rebuild::{Shortfall, SpaceCheck};
 
 /// The input of a placement job.
 #[derive(Clone, Debug)]
@@ -48,28 +48,35 @@ pub(crate) struct MemberRoom {
 }
 
 impl MemberRoom {
-    /// The disk that a member needs while `count` shards of this size are filled.
-    fn disk_bytes(&self, shard: DataSize, count: u64) -> u64 {
-        let data = shard.small.saturating_add(shard.large).saturating_mul(count);
-        if data == 0 {
+    /// The disk that a member needs while `count` shards are filled with `data`. None has more than `shard`.
+    fn disk_bytes(&self, data: DataSize, shard: DataSize, count: u64) -> u64 {
+        let bytes = data.small.saturating_add(data.large);
+        if bytes == 0 {
             return 0;
         }
         // The log goes back to the older checkpoint of each shard, and grows by whole segments.
-        let log = data.min(self.checkpoint_bytes.saturating_mul(2 * count + 1));
+        let log = bytes.min(self.checkpoint_bytes.saturating_mul(2 * count + 1));
         // One shard at a time writes a checkpoint beside its two.
         let third = shard.small.saturating_add(shard.large.min(self.checkpoint_bytes));
-        let files = shard.file_bytes(self.copies).saturating_mul(count);
+        let files = data.file_bytes(self.copies);
         files.saturating_add(log).saturating_add(third).saturating_add(self.segment_bytes)
     }
 
-    /// The members on which these shards do not fit, if the data is spread evenly.
-    fn shortfalls(&self, placed: &[Placed], size: DataSize) -> Vec<Shortfall> {
-        let shard = size.divided(placed.len());
+    /// The members on which these shards may not fit. Any member may get the largest ones.
+    fn shortfalls(&self, placed: &[Placed], check: SpaceCheck) -> Vec<Shortfall> {
+        let SpaceCheck { size, largest, .. } = check;
+        let mean = size.divided(placed.len());
+        let shard =
+            DataSize { small: mean.small.max(largest.small), large: mean.large.max(largest.large) };
         let mut shortfalls = Vec::new();
         for (&node, headroom) in &self.headrooms {
             let count = placed.iter().filter(|it| it.replicas.contains(&node)).count() as u64;
-            let memory = shard.small.saturating_mul(count);
-            let disk = self.disk_bytes(shard, count);
+            let memory = shard.small.saturating_mul(count).min(size.small);
+            let data = DataSize {
+                small: memory,
+                large: shard.large.saturating_mul(count).min(size.large),
+            };
+            let disk = self.disk_bytes(data, shard, count);
             if memory > headroom.memory {
                 shortfalls.push(Shortfall {
                     node,
@@ -121,7 +128,7 @@ fn place_within(
     loop {
         let placed =
             place(&nodes, there, replicas, new.keyspace.shards).map_err(KeyspaceError::Plan)?;
-        let shortfalls = room.shortfalls(&placed, new.check.size);
+        let shortfalls = room.shortfalls(&placed, new.check);
         let Some(worst) = shortfalls.into_iter().min_by_key(|it| it.spare) else {
             return Ok(placed);
         };

@@ -53,7 +53,7 @@ pub(super) fn ignores(event: &Event, out: &mut Vec<Action>) -> bool {
 /// Whether such a node serves this request: it does what an operator needs to log in and see its status.
 pub(super) fn serves(request: &Request) -> bool {
     match &request.body {
-        Body::Status | Body::Shards | Body::Load => true,
+        Body::Status | Body::Shards { .. } | Body::Load => true,
         Body::Read(StateQuery::Service(_) | StateQuery::Snapshot { .. }) => false,
         Body::Read(_) => request.consistency == Consistency::EVENTUAL,
         _ => false,

@@ -117,7 +117,9 @@ impl Lane {
                 execute::status(host, now, group, repair.damage(), repair.divergence())
             }
             Body::KeyspaceStatus => execute::keyspace_status(host, now, id, request),
-            Body::Shards => Ok(Some(execute::shards(host, now, &request.caller))),
+            Body::Shards { scans_sessions } => {
+                Ok(Some(execute::shards(host, now, &request.caller, scans_sessions)))
+            }
             Body::Load => Ok(Some(Response::Load(host.keyspace_loads(now)))),
             Body::Watches { bytes_max } => {
                 Ok(Some(Response::Watches(self.clients.report(request.keyspace, bytes_max))))

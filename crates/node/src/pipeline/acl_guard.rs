@@ -72,7 +72,7 @@ fn reach(host: &ReplicaHost, request: &Request) -> Reach {
         | Body::Defragment
         | Body::Status
         | Body::KeyspaceStatus
-        | Body::Shards
+        | Body::Shards { .. }
         | Body::Load
         | Body::Watches { .. } => Reach::Nothing,
     }

@@ -374,7 +374,7 @@ fn required_confirmation(host: &ReplicaHost, now: Time, request: &Request) -> Op
         // Operators need these to find out why a node has no leader. They hold no keys and no users.
         Body::Status
         | Body::KeyspaceStatus
-        | Body::Shards
+        | Body::Shards { .. }
         | Body::Load
         | Body::Watches { .. }
         | Body::Read(

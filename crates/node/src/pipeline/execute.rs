@@ -478,10 +478,15 @@ pub(crate) fn keyspace_status(
 }
 
 /// The status of every replica on this node, in the order of the groups: the metadata comes first.
-pub(crate) fn shards(host: &ReplicaHost, now: Time, caller: &Caller) -> Response {
+pub(crate) fn shards(
+    host: &ReplicaHost,
+    now: Time,
+    caller: &Caller,
+    scans_sessions: bool,
+) -> Response {
     // Only a caller that may restore a keyspace needs the lifetime of its locks, which takes a scan of all sessions.
     let scans_sessions =
-        *caller != Caller::Node && host.users().is_some_and(|it| check_change(it, caller).is_ok());
+        scans_sessions && host.users().is_some_and(|it| check_change(it, caller).is_ok());
     let held = host.groups.iter().filter(|it| host.holds(it.0));
     Response::Shards(held.map(|(_, it)| shard_status(host, now, it, scans_sessions)).collect())
 }

@@ -469,7 +469,8 @@ impl Checkpointer {
             fetch.is_over(applied) || !stays && !fetch.is_busy()
         });
         // This copy will probably be refused again, and the running checkpoint may be what makes room for it.
-        let makes_room = self.stored.is_writing() && turn.space.account.has_refused(log.sender.group);
+        let makes_room =
+            self.stored.is_writing() && turn.space.account.has_refused(log.sender.group);
         if !useful || !free || self.is_discarding || makes_room {
             return;
         }

@@ -104,7 +104,10 @@ pub enum Body {
     /// replica of some shard.
     KeyspaceStatus,
     /// List this node's replicas of the metadata and of shards, from local state.
-    Shards,
+    Shards {
+        /// Whether to find [`response::ShardStatus::lock_lifetime_ms`].
+        scans_sessions: bool,
+    },
     /// Report what this node has served of each keyspace, from local state.
     Load,
     /// Report the watches of this node's ordered connections to the keyspace. Only the node asks.
@@ -331,7 +334,7 @@ impl Request {
                 None,
                 Body::Status
                 | Body::KeyspaceStatus
-                | Body::Shards
+                | Body::Shards { .. }
                 | Body::Load
                 | Body::Watches { .. },
             )

@@ -140,7 +140,9 @@ fn move_to_a_node_that_the_leader_does_not_reach_is_reported_with_its_reason() {
             false => (follower, MoveObstacle::LeaderUninformed(id(&cluster, leader))),
         };
         cluster.run(|it| it.notes.contains(&(reporter, Note::MoveStalled { group, obstacle })));
-        let Response::Shards(held) = cluster.answer(reporter, plain(Body::Shards)) else {
+        let Response::Shards(held) =
+            cluster.answer(reporter, plain(Body::Shards { scans_sessions: false }))
+        else {
             panic!("no shards")
         };
         let stalled = held.iter().find(|it| it.group == group).unwrap().stalled_move;

@@ -41,7 +41,9 @@ fn disks(cluster: &Cluster) -> Vec<(usize, bool, u64)> {
 
 /// What the leader says of the keyspace `default`.
 fn shard(cluster: &mut Cluster, at: usize) -> ShardStatus {
-    let Response::Shards(shards) = cluster.answer(at, plain(Body::Shards)) else {
+    let Response::Shards(shards) =
+        cluster.answer(at, plain(Body::Shards { scans_sessions: false }))
+    else {
         panic!("no shards")
     };
     shards.into_iter().find(|it| it.group == GroupId::DEFAULT).unwrap()

@@ -101,6 +101,9 @@ pub struct ListKeyspacesRequest {
     /// Answer from the member's own copy of the metadata, which may be stale but needs no leader.
     #[prost(bool, tag = "1")]
     pub serializable: bool,
+    /// Also report how long the locks of each replica may last. That reads all its sessions, and needs root.
+    #[prost(bool, tag = "2")]
+    pub lock_lifetimes: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DrainRequest {
@@ -151,6 +154,9 @@ pub struct BeginRebuildRequest {
     /// The data that the new shards will hold together. Without it, the rebuild is cancelled only when room runs out.
     #[prost(message, optional, tag = "3")]
     pub size: ::core::option::Option<DataSize>,
+    /// The data of the largest one, if that is known.
+    #[prost(message, optional, tag = "4")]
+    pub largest: ::core::option::Option<DataSize>,
 }
 /// Its fields are those of BeginRebuildRequest.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -161,6 +167,9 @@ pub struct CheckRebuildRequest {
     pub plan: ::core::option::Option<RebuildPlan>,
     #[prost(message, optional, tag = "3")]
     pub size: ::core::option::Option<DataSize>,
+    /// The data of the largest one, if that is known.
+    #[prost(message, optional, tag = "4")]
+    pub largest: ::core::option::Option<DataSize>,
 }
 /// Bytes of data.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

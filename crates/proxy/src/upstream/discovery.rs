@@ -114,7 +114,7 @@ impl Cluster {
             }
             return Ok(());
         };
-        let request = ListKeyspacesRequest { serializable: true };
+        let request = ListKeyspacesRequest { serializable: true, lock_lifetimes: false };
         let list: KeyspacesResponse =
             self.ask(&head.sibling("/trimaranpb.Keyspaces/List"), request).await?;
         match list.keyspaces.iter().find(|it| *name == it.name) {

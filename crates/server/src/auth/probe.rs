@@ -142,7 +142,9 @@ impl Probe {
     pub(crate) async fn replicas(&self) -> Vec<ShardStatus> {
         match self
             .dispatcher
-            .request(Call::of_node(KeyspaceId::DEFAULT).request(Body::Shards))
+            .request(
+                Call::of_node(KeyspaceId::DEFAULT).request(Body::Shards { scans_sessions: false }),
+            )
             .await
         {
             Ok((Response::Shards(all), _)) => all,

@@ -104,7 +104,11 @@ async fn members(context: &ClientContext) -> Result<Vec<Member>, Failure> {
 }
 
 async fn state_at(client: &Client) -> Option<EncryptionState> {
-    client.send(ListKeyspacesRequest { serializable: true }).await.ok()?.encryption
+    client
+        .send(ListKeyspacesRequest { serializable: true, lock_lifetimes: false })
+        .await
+        .ok()?
+        .encryption
 }
 
 async fn status(context: &ClientContext, members: &[Member], out: Out<'_>) -> Result<(), Failure> {

@@ -43,7 +43,11 @@ pub(crate) async fn alarm(
 /// Names the other keyspaces that refuse writes. They go to standard error, because scripts expect etcdctl's output.
 async fn name_other_alarms(context: &ClientContext) {
     // etcd has no keyspaces.
-    let Ok(listed) = context.client.send(ListKeyspacesRequest { serializable: true }).await else {
+    let Ok(listed) = context
+        .client
+        .send(ListKeyspacesRequest { serializable: true, lock_lifetimes: false })
+        .await
+    else {
         return;
     };
     if listed.keyspaces.is_empty() {

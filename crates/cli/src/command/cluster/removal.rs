@@ -25,7 +25,11 @@ pub(crate) async fn remove(
     context: &ClientContext,
     out: Out<'_>,
 ) -> Result<ChangedMembers, Failure> {
-    let before = match context.client.send(ListKeyspacesRequest { serializable: false }).await {
+    let before = match context
+        .client
+        .send(ListKeyspacesRequest { serializable: false, lock_lifetimes: false })
+        .await
+    {
         // etcd has no keyspaces.
         Err(error) if error.unimplemented() => BTreeMap::new(),
         listed => holders(listed?.keyspaces),
@@ -44,7 +48,7 @@ pub(crate) async fn remove(
         without = ask_until_gone(id, context) => without,
         never = progress => never,
     };
-    let list = ListKeyspacesRequest { serializable: without.is_err() };
+    let list = ListKeyspacesRequest { serializable: without.is_err(), lock_lifetimes: false };
     let Ok(after) = context.client.send(list).await else { return without };
     if without.is_err() && after.drained.contains(&id) {
         write(out, format!("{name} stays drained; to undo that: trimaran node undrain {name}\n"))?;
@@ -81,7 +85,7 @@ async fn report_progress(
 ) -> Result<(), Failure> {
     while !context
         .client
-        .send(ListKeyspacesRequest { serializable: false })
+        .send(ListKeyspacesRequest { serializable: false, lock_lifetimes: false })
         .await?
         .drained
         .contains(&id)

@@ -24,7 +24,12 @@ pub(crate) async fn cluster_status(context: &ClientContext) -> Result<ClusterSta
     let reports = query_members(context, &members, query).await;
     let listed = match reports.iter().flatten().find(|it| it.is_current) {
         Some(report) => report.response.clone(),
-        None => context.client.send(ListKeyspacesRequest { serializable: false }).await?,
+        None => {
+            context
+                .client
+                .send(ListKeyspacesRequest { serializable: false, lock_lifetimes: false })
+                .await?
+        }
     };
     Ok(merge(listed, members, reports))
 }
@@ -32,7 +37,9 @@ pub(crate) async fn cluster_status(context: &ClientContext) -> Result<ClusterSta
 /// Asks one member. If it gets no current list of keyspaces in time, it still reports its own replicas.
 pub(super) async fn report(member: &Reached, time_limit: Duration) -> Option<ShardReport> {
     for is_current in [true, false] {
-        let request = member.client.send(ListKeyspacesRequest { serializable: !is_current });
+        let request = member
+            .client
+            .send(ListKeyspacesRequest { serializable: !is_current, lock_lifetimes: true });
         if let Ok(Ok(response)) = timeout(time_limit, request).await {
             return Some(ShardReport { is_current, response });
         }

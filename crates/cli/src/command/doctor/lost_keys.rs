@@ -7,11 +7,11 @@ use crate::command::cluster::fan_out::{Reached, query_members};
 use crate::command::cluster::status;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::output::{Out, note, write};
+use crate::output::{Out, write};
 use bytes::Bytes;
 use client::Client;
-use client::wire::{Member, RangeRequest};
-use diagnosis::cluster_status::ClusterStatus;
+use client::wire::{KeyValue, Member, RangeRequest};
+use diagnosis::cluster_status::{ClusterStatus, STAGING};
 use futures_util::future::try_join_all;
 
 /// The keys that are read at one time. A page with a lost value takes the command's timeout at each member.
@@ -24,19 +24,21 @@ pub(super) async fn run(context: &ClientContext, out: Out<'_>) -> Result<(), Fai
     };
     let members: Vec<Member> = health.nodes.iter().map(|it| it.member.clone()).collect();
     let reached = query_members(context, &members, |it: Reached| async { Some(it.client) }).await;
+    // The remedy is to delete the listed keys, so none may be listed that a member still has.
+    if let Some((node, _)) = health.nodes.iter().zip(&reached).find(|(_, it)| it.is_none()) {
+        return Err(Failure::error(format!(
+            "{} does not answer, and may have the values\n  try: start it, or remove it if it is gone for good",
+            node.name()
+        )));
+    }
+    let names = keyspaces.iter().map(|it| it.name.as_str()).filter(|it| !it.ends_with(STAGING));
     let mut lost = 0;
-    for keyspace in ["default"].into_iter().chain(keyspaces.iter().map(|it| it.name.as_str())) {
+    for keyspace in ["default"].into_iter().chain(names) {
         let readers = reached.iter().flatten().map(|it| it.in_keyspace(keyspace));
         let readers = readers.collect::<Result<Vec<_>, _>>()?;
         lost += list(&context.client.in_keyspace(keyspace)?, &readers, keyspace, out).await?;
     }
-    if lost == 0 {
-        return Ok(());
-    }
-    for (node, _) in health.nodes.iter().zip(&reached).filter(|(_, it)| it.is_none()) {
-        note!("{} does not answer, and may have these values: start it first", node.name());
-    }
-    Err(Failure::unhealthy())
+    if lost == 0 { Ok(()) } else { Err(Failure::unhealthy()) }
 }
 
 /// Prints the lost keys of one keyspace, and returns their number.
@@ -57,24 +59,27 @@ async fn list(
             page => page?,
         };
         from = page.kvs.last().filter(|_| page.more).map(|it| [&it.key[..], &[0]].concat().into());
-        let mut keys: Vec<Bytes> = page.kvs.into_iter().map(|it| it.key).collect();
+        let mut keys = page.kvs;
         for reader in readers {
             let reads = keys.into_iter().map(|key| unreadable(reader, key));
             keys = try_join_all(reads).await?.into_iter().flatten().collect();
         }
         lost += keys.len();
-        for key in keys {
+        for KeyValue { key, .. } in keys {
             write(out, format!("{keyspace} {}\n", key.escape_ascii()))?;
         }
     }
     Ok(lost)
 }
 
-/// Returns the key if this member cannot read its value.
-async fn unreadable(reader: &Client, key: Bytes) -> Result<Option<Bytes>, client::Error> {
-    match reader.send(get(key.clone())).await {
+/// Returns the listed key if this member cannot read its value, or has yet to apply the write of it.
+async fn unreadable(reader: &Client, listed: KeyValue) -> Result<Option<KeyValue>, client::Error> {
+    match reader.send(get(listed.key.clone())).await {
+        Ok(found) if found.header.is_some_and(|it| it.revision < listed.mod_revision) => {
+            Ok(Some(listed))
+        }
         Ok(_) => Ok(None),
-        Err(error) if error.is_value_unreadable() => Ok(Some(key)),
+        Err(error) if error.is_value_unreadable() => Ok(Some(listed)),
         Err(error) => Err(error),
     }
 }

@@ -37,9 +37,17 @@ pub(super) struct RebuildOrder {
     pub(super) shape: CreateKeyspaceRequest,
     pub(super) plan: RebuildPlan,
     /// What the new shards will hold. The cluster refuses a rebuild that does not fit.
-    pub(super) size: DataSize,
+    pub(super) size: RebuildSize,
     /// The data that is uploaded, if any.
     pub(super) upload: Option<(SavedKeyspace, UploadScope)>,
+}
+
+/// The data of the new shards.
+#[derive(Clone, Copy, Default)]
+pub(super) struct RebuildSize {
+    pub(super) all: DataSize,
+    /// That of the largest shard, if the keys stay in their shards.
+    pub(super) largest: DataSize,
 }
 
 /// New shards like those of a keyspace.
@@ -60,17 +68,25 @@ pub(super) fn size_to_copy(
     keyspace: &Keyspace,
     plan: &RebuildPlan,
     uploaded: DataSize,
-) -> DataSize {
-    let mut size = uploaded;
+) -> RebuildSize {
+    let mut size = RebuildSize { all: uploaded, ..RebuildSize::default() };
     for shard in &keyspace.shards {
         let held = match plan.lost.iter().find(|it| it.group == shard.group) {
             Some(lost) if lost.uploaded => None,
             Some(_) => status.best_survivor(shard.group).map(|(_, held)| held),
             None => status.of(shard.group),
         };
+        if held.is_some_and(|it| it.live.is_none()) {
+            note!(
+                "Warning: it is not known whether shard g{} fits: its member has an older release.",
+                shard.group
+            );
+        }
         let live = held.and_then(|it| it.live).unwrap_or_default();
-        size.small += live.small;
-        size.large += live.large;
+        size.all.small += live.small;
+        size.all.large += live.large;
+        size.largest.small = size.largest.small.max(live.small);
+        size.largest.large = size.largest.large.max(live.large);
     }
     size
 }
@@ -85,8 +101,12 @@ pub(super) async fn check_room(
         return Ok(());
     }
     let keyspace = Some(order.shape.clone());
-    let request =
-        CheckRebuildRequest { keyspace, plan: Some(order.plan.clone()), size: Some(order.size) };
+    let request = CheckRebuildRequest {
+        keyspace,
+        plan: Some(order.plan.clone()),
+        size: Some(order.size.all),
+        largest: Some(order.size.largest),
+    };
     match context.client.send(request).await {
         Ok(_) => {}
         Err(Error::Rejected { code: client::Code::Unimplemented, .. }) => {
@@ -298,7 +318,8 @@ async fn begin(
     let request = BeginRebuildRequest {
         keyspace: Some(order.shape.clone()),
         plan: Some(order.plan.clone()),
-        size: Some(order.size),
+        size: Some(order.size.all),
+        largest: Some(order.size.largest),
     };
     let listed = match context.client.send(request).await {
         Err(Error::UnknownOutcome { .. }) => list(name, context).await?,
@@ -340,8 +361,10 @@ async fn with_retries<T, F: Future<Output = Result<T, Error>>>(
 }
 
 async fn list(name: &str, context: &ClientContext) -> Result<KeyspacesResponse, Failure> {
-    let listed =
-        with_retries(|| context.client.send(ListKeyspacesRequest { serializable: false })).await;
+    let listed = with_retries(|| {
+        context.client.send(ListKeyspacesRequest { serializable: false, lock_lifetimes: false })
+    })
+    .await;
     listed.map_err(|why| Failure::error(format!("it is not known whether {name} has its old or its new shards: {why}\n  try: trimaran keyspace ls")))
 }
 
@@ -474,7 +497,10 @@ pub(super) async fn cancel(
     context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    let listed = context.client.send(ListKeyspacesRequest { serializable: false }).await?;
+    let listed = context
+        .client
+        .send(ListKeyspacesRequest { serializable: false, lock_lifetimes: false })
+        .await?;
     let Some(rebuild) = listed.rebuild.filter(|it| it.name == name && it.stage() < Stage::Done)
     else {
         return Err(Failure::error(format!("{name} is not being rebuilt")));

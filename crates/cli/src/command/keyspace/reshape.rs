@@ -74,7 +74,10 @@ fn order(
         )));
     }
     let plan = RebuildPlan { replaces: first_group(old), ..RebuildPlan::default() };
-    let size = size_to_copy(status, old, &plan, Default::default());
+    let mut size = size_to_copy(status, old, &plan, Default::default());
+    if shape.shards as usize != old.shards.len() || shape.partition != old.partition {
+        size.largest = Default::default();
+    }
     let order = RebuildOrder { shape, plan, size, upload: None };
     check_no_other(status, Some(&order))?;
     check_led(status, old)?;

@@ -1,8 +1,8 @@
 //! `keyspace restore`.
 
 use super::rebuild::{
-    RebuildOrder, carry_out, check_led, check_no_other, check_room, consent_to, counted,
-    describe_loss, first_group, shape_of, status_after_elections, unchanged,
+    RebuildOrder, RebuildSize, carry_out, check_led, check_no_other, check_room, consent_to,
+    counted, describe_loss, first_group, shape_of, status_after_elections, unchanged,
 };
 use crate::args::{IdentityArgs, KeyspaceRestoreArgs, LossArgs};
 use crate::command::context::ClientContext;
@@ -73,7 +73,12 @@ pub(super) async fn run(
             .map(|it| format!("Warning: {it}. It serves them until the upload is complete.")),
     );
     let survey = saved.survey(&scope).map_err(failure)?;
-    let order = RebuildOrder { shape, plan, size: survey.size, upload: Some((saved, scope)) };
+    let order = RebuildOrder {
+        shape,
+        plan,
+        size: RebuildSize { all: survey.size, ..RebuildSize::default() },
+        upload: Some((saved, scope)),
+    };
     check_no_other(&status, Some(&order))?;
     if order.plan.margin > 0 {
         lines.extend(describe_loss(&order, survey.lock_lifetime_ms, &status, &args.consent)?);

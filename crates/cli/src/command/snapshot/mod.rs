@@ -75,7 +75,7 @@ async fn warn_if_plain(context: &ClientContext, recipients: &RecipientArgs) {
     }
     let listed = timeout(
         context.timeouts.dial,
-        context.client.send(ListKeyspacesRequest { serializable: true }),
+        context.client.send(ListKeyspacesRequest { serializable: true, lock_lifetimes: false }),
     )
     .await;
     let is_encrypted =
@@ -90,8 +90,11 @@ async fn warn_if_plain(context: &ClientContext, recipients: &RecipientArgs) {
 /// Tells the members of a stored backup, if it has all keyspaces. One that does not answer reports an earlier backup.
 async fn confirm(context: &ClientContext, format: FileFormat) {
     let time_limit = context.timeouts.dial;
-    let Ok(Ok(listed)) =
-        timeout(time_limit, context.client.send(ListKeyspacesRequest { serializable: true })).await
+    let Ok(Ok(listed)) = timeout(
+        time_limit,
+        context.client.send(ListKeyspacesRequest { serializable: true, lock_lifetimes: false }),
+    )
+    .await
     else {
         return;
     };

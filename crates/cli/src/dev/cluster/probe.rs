@@ -58,7 +58,7 @@ impl Probe {
     pub(crate) async fn has_joined(&self) -> bool {
         let Some(client) = &self.client else { return false };
         client
-            .send(ListKeyspacesRequest { serializable: true })
+            .send(ListKeyspacesRequest { serializable: true, lock_lifetimes: false })
             .await
             .is_ok_and(|report| !report.joining)
     }

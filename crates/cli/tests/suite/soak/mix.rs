@@ -196,7 +196,11 @@ async fn keyspace(client: &Client, number: u64) -> Result<(), Error> {
         Ok(_) => client.in_keyspace(&name)?.send(put(number, 0)).await.map(drop),
         Err(_) => Ok(()),
     };
-    for keyspace in client.send(ListKeyspacesRequest { serializable: false }).await?.keyspaces {
+    for keyspace in client
+        .send(ListKeyspacesRequest { serializable: false, lock_lifetimes: false })
+        .await?
+        .keyspaces
+    {
         if keyspace.name.starts_with(PASSING) {
             client.send(RemoveKeyspaceRequest { name: keyspace.name.clone() }).await?;
         }

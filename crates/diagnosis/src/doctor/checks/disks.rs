@@ -22,6 +22,8 @@ const FILES_SHARE: f64 = 0.8;
 const FREE_SHARE: f64 = 0.1;
 /// A small share of a large disk is no problem while this much is free beyond what the member needs.
 const AMPLE_BYTES: f64 = 10e9;
+/// The least that a member of release 0.1 needs, which does not report its need.
+const SPARE_BYTES: f64 = 256.0 * 1024.0 * 1024.0;
 
 /// Members whose p99 sync latency since their start is high.
 pub(super) fn syncs(cluster: &ClusterFacts) -> Found {
@@ -95,7 +97,7 @@ pub(super) fn space(cluster: &ClusterFacts) -> Found {
         .with_metrics()
         .filter_map(|(node, metrics)| {
             let (free, all) = metrics.disk.filter(|(_, all)| *all > 0.0)?;
-            Some((node.name(), free, all, metrics.disk_needed.unwrap_or_default()))
+            Some((node.name(), free, all, metrics.disk_needed.unwrap_or(SPARE_BYTES)))
         })
         .peekable();
     known.peek()?;

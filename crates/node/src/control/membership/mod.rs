@@ -543,7 +543,10 @@ fn obstacle_to(
         }
         Some(ChangeError::Behind(node))
             if turn.space.is_full(node)
-                || turn.space.headroom_of(node).is_some_and(|it| it.refused.contains(&replica.log.sender.group)) =>
+                || turn
+                    .space
+                    .headroom_of(node)
+                    .is_some_and(|it| it.refused.contains(&replica.log.sender.group)) =>
         {
             MoveObstacle::DiskFull(node)
         }

@@ -23,7 +23,9 @@ const FULL_ELECTIONS: u32 = 10;
 
 impl Planner {
     pub(super) fn assign_votes(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
-        let Some(log) = view.led_log().filter(|_| !view.leaving) else { return self.full_since = None };
+        let Some(log) = view.led_log().filter(|_| !view.leaving) else {
+            return self.full_since = None;
+        };
         if let Some(count) =
             self.policy.voters.filter(|it| usize::from(*it) != view.metadata.voters_limit())
         {
@@ -43,7 +45,8 @@ impl Planner {
         let since = |id| self.full_since.filter(|it| it.0 == id).unwrap_or((id, view.now));
         self.full_since = full.map(|it| since(it.id));
         let patience = view.host.election_timeout() * FULL_ELECTIONS;
-        let full = full.filter(|_| self.full_since.is_some_and(|it| view.now.since(it.1) >= patience));
+        let full =
+            full.filter(|_| self.full_since.is_some_and(|it| view.now.since(it.1) >= patience));
         let selection = VoterSelection { view, log, voters, full, has_missing_voter, has_surplus };
         if let Some((from, to, why)) = selection.next(moving, self.liveness.may_act()) {
             steps.push(PlannerStep::Note(Note::Repair(RepairStep::Vote { from, to, why })));

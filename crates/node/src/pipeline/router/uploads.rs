@@ -57,7 +57,8 @@ impl Uploads {
         if parts.is_empty() {
             return Ok(Some(Response::Done));
         }
-        let holders: BTreeSet<NodeId> = keyspace.shards.iter().flat_map(|it| &it.nodes).copied().collect();
+        let holders: BTreeSet<NodeId> =
+            keyspace.shards.iter().flat_map(|it| &it.nodes).copied().collect();
         host.admit_page(bytes as u64, host.least_headroom(holders))?;
         host.requests.admit(now, id, request, GroupId::METADATA, bytes)?;
         for (group, items) in parts {

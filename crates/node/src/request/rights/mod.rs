@@ -107,7 +107,9 @@ impl Rights {
                 need(Need::Node)
             }
             Body::Read(query) => each_need_of_read(users, caller, query, need),
-            Body::Status | Body::KeyspaceStatus | Body::Shards | Body::Load => need(Need::User),
+            Body::Status | Body::KeyspaceStatus | Body::Shards { .. } | Body::Load => {
+                need(Need::User)
+            }
             Body::ChangeMembers(_)
             | Body::ChangeKeyspaces(_)
             | Body::ChangeUsers(_)

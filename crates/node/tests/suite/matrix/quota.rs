@@ -119,7 +119,9 @@ impl Client {
         };
         let mut led = Vec::new();
         for at in site.running() {
-            let Response::Shards(all) = site.cluster.answer(at, plain(Body::Shards)) else {
+            let Response::Shards(all) =
+                site.cluster.answer(at, plain(Body::Shards { scans_sessions: false }))
+            else {
                 panic!()
             };
             let me = Some(id(&site.cluster, at));

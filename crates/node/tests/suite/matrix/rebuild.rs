@@ -475,7 +475,9 @@ fn a_replica_that_lacks_some_items_is_no_survivor() {
     holders.retain(|at| crate::scaling::lane(&site.cluster, *at).holds(new));
     holders[1..].iter().for_each(|at| site.cluster.kill(*at));
     site.wait(Duration::from_secs(3));
-    let Response::Shards(held) = site.cluster.answer(holders[0], plain(Body::Shards)) else {
+    let Response::Shards(held) =
+        site.cluster.answer(holders[0], plain(Body::Shards { scans_sessions: false }))
+    else {
         panic!("no status")
     };
     assert_eq!(held.iter().find(|it| it.group == new).unwrap().last.index, Index::ZERO);

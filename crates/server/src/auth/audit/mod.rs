@@ -418,7 +418,7 @@ fn operation(body: &Body) -> (String, OperationKind) {
         Body::Read(_)
         | Body::Status
         | Body::KeyspaceStatus
-        | Body::Shards
+        | Body::Shards { .. }
         | Body::Load
         | Body::Watches { .. } => ("Status".to_owned(), OperationKind::Read),
         Body::ChangeUsers(change) => (describe_users_change(change), OperationKind::Administration),

@@ -56,7 +56,8 @@ pub(crate) async fn drain(
     if let Some(why) = failure(&dispatcher.request(drain).await?.0) {
         return Err(why);
     }
-    list(dispatcher, call, wire::ListKeyspacesRequest { serializable: true }).await
+    list(dispatcher, call, wire::ListKeyspacesRequest { serializable: true, lock_lifetimes: false })
+        .await
 }
 
 pub(crate) async fn offline(
@@ -109,7 +110,8 @@ pub(crate) async fn list(
 ) -> KeyspacesResult {
     let level =
         if request.serializable { Consistency::EVENTUAL } else { Consistency::LINEARIZABLE };
-    respond(dispatcher, call, call.read(StateQuery::Keyspaces).with(level)).await
+    respond(dispatcher, call, call.read(StateQuery::Keyspaces).with(level), request.lock_lifetimes)
+        .await
 }
 
 pub(super) async fn apply(
@@ -117,7 +119,7 @@ pub(super) async fn apply(
     call: &Call,
     change: KeyspaceChange,
 ) -> KeyspacesResult {
-    respond(dispatcher, call, call.request(Body::ChangeKeyspaces(change))).await
+    respond(dispatcher, call, call.request(Body::ChangeKeyspaces(change)), false).await
 }
 
 /// Runs a request whose response lists the keyspaces, and adds the state of this node.
@@ -125,13 +127,14 @@ async fn respond(
     dispatcher: &Dispatcher,
     call: &Call,
     request: Authenticated<event::Request>,
+    scans_sessions: bool,
 ) -> KeyspacesResult {
     let keyspaces: Vec<_> = match dispatcher.request(request).await?.0 {
         event::Response::Keyspaces(all) => all.into_iter().map(to_wire).collect(),
         event::Response::KeyspaceUnchanged(why) => return Err(keyspace_status(why)),
         _ => return Err(Status::WRONG_RESPONSE),
     };
-    let shards = call.request(Body::Shards);
+    let shards = call.request(Body::Shards { scans_sessions });
     let event::Response::Shards(held) = dispatcher.request(shards).await?.0 else {
         return Err(Status::WRONG_RESPONSE);
     };

@@ -27,8 +27,8 @@ pub(crate) async fn check_rebuild(
     call: &Call,
     request: wire::CheckRebuildRequest,
 ) -> KeyspacesResult {
-    let wire::CheckRebuildRequest { keyspace, plan, size } = request;
-    let request = wire::BeginRebuildRequest { keyspace, plan, size };
+    let wire::CheckRebuildRequest { keyspace, plan, size, largest } = request;
+    let request = wire::BeginRebuildRequest { keyspace, plan, size, largest };
     apply(dispatcher, call, rebuild_change(request, true)?).await
 }
 
@@ -38,8 +38,11 @@ fn rebuild_change(
 ) -> Result<KeyspaceChange, Status> {
     let new = new_keyspace(request.keyspace.unwrap_or_default())?;
     let plan = plan_from_wire(request.plan.unwrap_or_default())?;
-    let wire::DataSize { small, large } = request.size.unwrap_or_default();
-    let check = SpaceCheck { size: DataSize { small, large }, is_dry_run };
+    let [size, largest] = [request.size, request.largest].map(|it| {
+        let wire::DataSize { small, large } = it.unwrap_or_default();
+        DataSize { small, large }
+    });
+    let check = SpaceCheck { size, largest, is_dry_run };
     Ok(KeyspaceChange::BeginRebuild(new, Box::new(plan), check))
 }
 

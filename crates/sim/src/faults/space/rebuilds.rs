@@ -77,7 +77,7 @@ fn follow(operator: &mut Operator<'_>) -> Outcome<Option<RebuildStage>> {
 }
 
 fn true_size(operator: &Operator<'_>) -> SpaceCheck {
-    SpaceCheck { size: operator.size_of(operator.params.keys), is_dry_run: false }
+    SpaceCheck { size: operator.size_of(operator.params.keys), ..SpaceCheck::default() }
 }
 
 /// Gives the keyspace other shards. Some operators have a command of release 0.1, which names no size.

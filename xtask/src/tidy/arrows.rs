@@ -162,7 +162,12 @@ const TEST_DEPENDENCIES: &[(&str, &str, &str)] = &[
 /// Dependencies restricted to some modules of a crate: from, to, modules, reason.
 const NARROW: &[(&str, &str, &[&str], &str)] = &[
     ("client", "cluster", &["partition"], "a caller finds the shard of a key, it plans nothing"),
-    ("diagnosis", "cluster", &["risk"], "it judges a placement, it plans none"),
+    (
+        "diagnosis",
+        "cluster",
+        &["risk", "sizing"],
+        "it judges a placement and a disk, it plans nothing",
+    ),
     ("server", "journal", &["disk"], "the server performs disk operations, it does not read logs"),
     (
         "sim",

@@ -2,7 +2,7 @@
 
 use crate::checkpoint;
 use crate::directory::{identity, lost};
-use crate::disk::{Disk, DiskError, DiskOp};
+use crate::disk::{Disk, DiskError, DiskOp, RESERVE_FILE};
 use crate::format::keyring;
 
 /// The files that say whose directory it is, whether that node may vote, and which keys it has.
@@ -14,10 +14,6 @@ pub const BOOTSTRAPPED_FILE: &str = "node.bootstrapped";
 
 /// Says how far the files of a ZooKeeper went when they were imported into this directory.
 pub const IMPORTED_FILE: &str = "node.imported";
-
-/// Holds space for the work that frees a full disk, and has no content. It is hidden, because release 0.1 refuses a directory
-/// with any other file that it does not know.
-pub const RESERVE_FILE: &str = ".reserve";
 
 /// Whether a node makes files of exactly this name.
 #[must_use]

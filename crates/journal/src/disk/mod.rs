@@ -11,6 +11,10 @@ use alloc::vec::Vec;
 use base::limits::DISK_FILE_BYTES_MAX;
 use bytes::Bytes;
 
+/// Holds space for the work that frees a full disk, and has no content. It is hidden, because release 0.1 refuses a directory
+/// with any other file that it does not know.
+pub const RESERVE_FILE: &str = ".reserve";
+
 /// One operation inside a data directory. Names are plain file names, no paths.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DiskOp {
@@ -112,7 +116,7 @@ pub struct DiskUsage {
     pub size: u64,
     /// What this process may still use.
     pub free: u64,
-    /// The size of the node's reserve ([`crate::names::RESERVE_FILE`]); 0 if there is none.
+    /// The size of the node's reserve ([`RESERVE_FILE`]); 0 if there is none.
     pub reserve: u64,
 }
 

@@ -14,8 +14,7 @@ mod torn_write;
 
 use crate::checkpoint;
 use crate::checkpoint::{Contents, Manifest, Slot, SlotFiles};
-use crate::directory::names::RESERVE_FILE;
-use crate::disk::{Disk, DiskDone, DiskError, DiskOp, DiskUsage};
+use crate::disk::{Disk, DiskDone, DiskError, DiskOp, DiskUsage, RESERVE_FILE};
 use crate::format::keyring::{self, Keyring};
 use crate::wal::durable_position;
 use alloc::collections::BTreeSet;

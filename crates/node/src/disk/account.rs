@@ -17,8 +17,7 @@ use alloc::vec::Vec;
 use base::{GroupId, Time};
 use cluster::sizing::REFUSED_MAX;
 use core::time::Duration;
-use journal::disk::{DiskOp, DiskUsage};
-use journal::names::RESERVE_FILE;
+use journal::disk::{DiskOp, DiskUsage, RESERVE_FILE};
 
 /// The reserve takes at most one part in so many of the file system.
 const RESERVE_PARTS: u64 = 8;

@@ -6,6 +6,7 @@
 //! are small, and are sent after the chunks requested earlier. A chunk that is still missing when they arrive was
 //! lost.
 
+use crate::peer::wire::Offer;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use base::{ChunkId, Index, NodeId, Time};
@@ -23,17 +24,6 @@ const CHECKS_MAX: u32 = 5;
 /// The pause before chunks that could not be read back are fetched again doubles so often, from a quarter of an election
 /// timeout to 32 of them.
 const PAUSE_DOUBLINGS_MAX: u32 = 7;
-
-/// A node offered a checkpoint.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Offer {
-    /// The content id of its table of contents.
-    pub(crate) id: ChunkId,
-    /// The log index that it covers.
-    pub(crate) index: Index,
-    /// The uncompressed size of all chunks.
-    pub(crate) bytes: u64,
-}
 
 /// One checkpoint transfer in progress.
 #[derive(Clone, Debug)]

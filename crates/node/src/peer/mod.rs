@@ -1,5 +1,5 @@
 //! What nodes send each other, and what a node knows about its connections. It may use `event` and the folders below
-//! that, and `disk` for checkpoint offers. It knows no replica.
+//! that. It knows no replica.
 
 pub(crate) mod addresses;
 pub(crate) mod connectivity;

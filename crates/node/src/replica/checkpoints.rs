@@ -4,12 +4,12 @@
 use super::log::ReplicatedLog;
 use super::state::AppliedState;
 use crate::disk::checkpoints::StoredCheckpoints;
-use crate::disk::fetch::{Fetch, FetchStep, FetchedPart, Offer};
+use crate::disk::fetch::{Fetch, FetchStep, FetchedPart};
 use crate::disk::values::{Suspended, ValueLoad};
 use crate::event::{Action, Note};
 use crate::job::values::{Copies, StoredValues, ValueChunks, ValueContext};
 use crate::job::{self, InstallError, InstallSteps, Job, StoredCheckpoint};
-use crate::peer::wire::PeerMessage;
+use crate::peer::wire::{Offer, PeerMessage};
 use crate::replica::turn::TurnContext;
 use crate::state::machine::GroupMachine;
 use alloc::collections::{BTreeMap, VecDeque};

@@ -4,8 +4,7 @@
 use super::layout::{self, AGENT, MEMBER, RECORD, UNFINISHED, check, files_in, is_ignored};
 use crate::error::ServerError;
 use bytes::Bytes;
-use journal::disk::DiskUsage;
-use journal::names::RESERVE_FILE;
+use journal::disk::{DiskUsage, RESERVE_FILE};
 use node::lane::boot::is_own_file;
 use rustix::fs::{FlockOperation, flock, fstatvfs, syncfs};
 use std::fs::{self, File};

@@ -10,7 +10,8 @@ use crate::failure::Failure;
 use crate::output::{Out, write};
 use bytes::Bytes;
 use client::Client;
-use client::wire::{KeyValue, Member, RangeRequest};
+use client::mvccpb::KeyValue;
+use client::wire::{Member, RangeRequest};
 use diagnosis::cluster_status::{ClusterStatus, STAGING};
 use futures_util::future::try_join_all;
 

@@ -73,12 +73,8 @@ pub(super) async fn run(
             .map(|it| format!("Warning: {it}. It serves them until the upload is complete.")),
     );
     let survey = saved.survey(&scope).map_err(failure)?;
-    let order = RebuildOrder {
-        shape,
-        plan,
-        size: RebuildSize { all: survey.size, ..RebuildSize::default() },
-        upload: Some((saved, scope)),
-    };
+    let size = RebuildSize { all: survey.size, ..RebuildSize::default() };
+    let order = RebuildOrder { shape, plan, size, upload: Some((saved, scope)) };
     check_no_other(&status, Some(&order))?;
     if order.plan.margin > 0 {
         lines.extend(describe_loss(&order, survey.lock_lifetime_ms, &status, &args.consent)?);

@@ -417,12 +417,7 @@ fn assemble(
         timing: options.timing,
         retention: retention(options),
         backlog_bytes: backlog_bytes(options),
-        space: SpaceLimits {
-            quota: options.quota,
-            data_bytes: options.data_bytes_max,
-            reserve_bytes: options.reserve_bytes,
-            has_retention: options.keep_history.is_some(),
-        },
+        space: space_limits(options),
         limits: Limits {
             service: model::Limits {
                 session_ttl_min: session_ttl_min(options.timing.election),
@@ -473,6 +468,15 @@ fn assemble(
     let host = ReplicaHost::new(own, groups, factory, disk, options.request_timeout, prng, now);
     let repair = Repair::new(eligibility, healing, divergence);
     Ok(Lane::new(host, ControlPlane::new(options.repair, retained_votes, repair), keys))
+}
+
+const fn space_limits(options: &BootOptions) -> SpaceLimits {
+    SpaceLimits {
+        quota: options.quota,
+        data_bytes: options.data_bytes_max,
+        reserve_bytes: options.reserve_bytes,
+        has_retention: options.keep_history.is_some(),
+    }
 }
 
 /// How much of the log below a checkpoint stays in memory: at most half the checkpoint threshold, or followers would

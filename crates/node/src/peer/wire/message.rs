@@ -1,7 +1,6 @@
 //! Defines the messages between nodes.
 
 use super::leaders::LeaderReport;
-use crate::disk::fetch::Offer;
 use crate::event::{Class, Member, Progress, ReplacementObstacle};
 use crate::peer::heartbeat::{GroupHeartbeat, NodeHeartbeat};
 use crate::peer::round_trip::Stamp;
@@ -253,6 +252,17 @@ pub(crate) enum PeerMessage {
         /// Which part.
         part: PartId,
     },
+}
+
+/// A node offered a checkpoint.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Offer {
+    /// The content id of its table of contents.
+    pub(crate) id: ChunkId,
+    /// The log index that it covers.
+    pub(crate) index: Index,
+    /// The uncompressed size of all chunks.
+    pub(crate) bytes: u64,
 }
 
 /// Identifies a part of a response.

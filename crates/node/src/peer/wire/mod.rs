@@ -3,7 +3,6 @@
 mod leaders;
 mod message;
 
-use crate::disk::fetch::Offer;
 use crate::event::{Class, ReplacementObstacle};
 use crate::peer::heartbeat::{put_heartbeats, take_heartbeats};
 use crate::peer::hello::VERSION;
@@ -23,7 +22,7 @@ use core::time::Duration;
 pub(crate) use leaders::LeaderReport;
 use leaders::take_all;
 pub(crate) use message::{
-    Acknowledged, CallId, GroupMessage, NotProposed, PartId, PeerCall, PeerMessage,
+    Acknowledged, CallId, GroupMessage, NotProposed, Offer, PartId, PeerCall, PeerMessage,
 };
 use metadata::codec::{put_members, put_strings, take_members, take_strings};
 use model::codec::Codec;

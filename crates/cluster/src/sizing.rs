@@ -29,6 +29,14 @@ pub struct Headroom {
     pub refused: Vec<GroupId>,
 }
 
+impl Headroom {
+    /// Whether the node has refused a copy of this group. With the most refusals that it can report, it may have refused any.
+    #[must_use]
+    pub fn has_refused(&self, group: GroupId) -> bool {
+        self.refused.len() >= REFUSED_MAX || self.refused.contains(&group)
+    }
+}
+
 impl DataSize {
     /// One of `parts` equal parts, rounded up.
     #[must_use]

@@ -207,8 +207,10 @@ impl DiskAccount {
         let frees_space = bytes <= replaced / 2
             && bytes + self.pending.fetches + self.slack_bytes() <= self.free_with_reserve();
         // A node that cannot follow the metadata cannot even give up its shards.
-        let is_small = bytes + self.pending.fetches <= self.slack_bytes()
-            && (!self.is_full || group == GroupId::METADATA);
+        let is_small = match group {
+            GroupId::METADATA => bytes <= self.slack_bytes(),
+            _ => bytes + self.pending.fetches <= self.slack_bytes() && !self.is_full,
+        };
         let fits = self.headroom().is_none_or(|it| bytes <= it) || frees_space || is_small;
         if fits {
             self.pending.fetches += bytes;

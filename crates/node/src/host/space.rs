@@ -94,7 +94,7 @@ impl ReplicaHost {
 
     /// Whether a member has found that the copy of a shard does not fit.
     pub(crate) fn has_refused_copy(&self, node: NodeId, group: GroupId) -> bool {
-        self.headroom(node).is_some_and(|it| it.refused.contains(&group))
+        self.headroom(node).is_some_and(|it| it.has_refused(group))
     }
 
     /// Whether the disk of a member is full, as far as this node knows.

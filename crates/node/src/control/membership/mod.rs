@@ -546,7 +546,7 @@ fn obstacle_to(
                 || turn
                     .space
                     .headroom_of(node)
-                    .is_some_and(|it| it.refused.contains(&replica.log.sender.group)) =>
+                    .is_some_and(|it| it.has_refused(replica.log.sender.group)) =>
         {
             MoveObstacle::DiskFull(node)
         }

@@ -252,7 +252,8 @@ fn with_substitutes(
                 continue;
             }
             *is_waiting |= has_late_member;
-            *is_waiting |= shard.nodes.iter().any(|node| view.is_move_blocked_by(shard, *node));
+            *is_waiting |=
+                view.metadata.all().any(|it| view.host.has_refused_copy(it.id, shard.group));
             let placed = substitutes.place(shard, keyspace.replicas);
             if placed.replicas == shard.nodes {
                 changes.remove(&shard.group);

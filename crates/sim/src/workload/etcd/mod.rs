@@ -146,7 +146,9 @@ impl Workload for EtcdWorkload {
                 for probe in probes.iter_mut().filter(|it| it.pending == Some(id)) {
                     // Back off, so that immediate errors do not cause a busy loop. The timer only causes a step.
                     let backoff = election / PROBES_PER_ELECTION;
-                    *probe = WriteProbe { pending: None, wrote, retry_at: now + backoff };
+                    // With an earlier time than the timer's, any other event would send it, and a script lacks some of those.
+                    let retry_at = driver.world.now() + backoff;
+                    *probe = WriteProbe { pending: None, wrote, retry_at };
                     driver.world.set_timer(backoff, ());
                 }
             }

@@ -208,7 +208,9 @@ impl MembershipWorkload {
                 self.stage = ReplacementStage::RemovalRejected { node, id };
             }
             (ReplacementStage::RemovalRejected { node, id }, Response::Members(members)) => {
-                let stays = members.iter().any(|member| member.id == id);
+                // The list shows a removed member until its groups have dropped it.
+                let is_removed = world.hosts.metadata().is_none_or(|it| !it.has(id));
+                let stays = !is_removed && members.iter().any(|member| member.id == id);
                 self.stage = if stays {
                     ReplacementStage::Idle
                 } else {

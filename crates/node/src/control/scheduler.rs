@@ -267,9 +267,12 @@ impl JobScheduler {
     ) {
         let was_full = host.space.is_short();
         let timeout = host.election_timeout();
+        if let FailedWrite::Checkpoint { group, bytes } = wanted {
+            host.with_replica(now, out, group, |it, _| it.checkpoints.stored.on_no_space(bytes));
+        }
         // Everything else is small, and the node cannot go on without it.
         let frees_space = match wanted {
-            FailedWrite::Checkpoint(_) => host.has_garbage() || host.is_log_exhausted(),
+            FailedWrite::Checkpoint { .. } => host.has_garbage() || host.is_log_exhausted(),
             // A quota refuses a segment although the account has seen room for it.
             FailedWrite::Maintenance => {
                 let account = &host.space.account;
@@ -288,7 +291,7 @@ impl JobScheduler {
             FailedWrite::Keys => self.rotation.on_stored(host, Err(why.clone()), out),
             FailedWrite::ValueCopy => self.scrub.on_done(host, now, None, out),
             FailedWrite::Marker => control.repair.on_marked(false),
-            FailedWrite::Checkpoint(group) => {
+            FailedWrite::Checkpoint { group, .. } => {
                 base::sometimes!(CheckpointNoSpace);
                 if was_full {
                     // It may say that copies of values were removed.
@@ -296,7 +299,6 @@ impl JobScheduler {
                 }
                 host.space.on_checkpoint_full(group, now, timeout);
                 control.shards.cancel_creation(group);
-                host.with_replica(now, out, group, |it, _| it.checkpoints.stored.abandon());
             }
             FailedWrite::Save(group) | FailedWrite::Install(group) => {
                 let installing = matches!(wanted, FailedWrite::Install(_));
@@ -357,10 +359,11 @@ fn report_full_disk(host: &mut ReplicaHost, now: Time, why: DiskError, out: &mut
 /// Whether a state has shrunk, and its checkpoint fits only in the place of the older one, even with the reserve removed.
 fn fits_only_in_place(usage: Option<DiskUsage>, replica: &Replica) -> bool {
     let Some(usage) = usage.filter(|it| it.reserve == 0) else { return false };
-    let older = replica.checkpoints.stored.older().map_or(0, |it| it.contents.bytes());
-    let size = replica.machine().size();
-    let needed = size.small + unsaved_file_bytes(replica).min(2 * size.large);
-    size.small < older && usage.free < needed && needed <= usage.free + older
+    let stored = &replica.checkpoints.stored;
+    let older = stored.older().map_or(0, |it| it.contents.bytes());
+    let new_values = unsaved_file_bytes(replica).min(2 * replica.machine().size().large);
+    let needed = stored.last_bytes() + new_values;
+    stored.last_bytes() < stored.key_bytes() && usage.free < needed && needed <= usage.free + older
 }
 
 /// A checkpoint reads all of the one that it replaces. So a large group that is not due waits until the log that it holds
@@ -382,7 +385,9 @@ fn belongs_in_round(host: &ReplicaHost, replica: &Replica) -> bool {
 fn can_free_space(host: &ReplicaHost, replica: &Replica) -> bool {
     host.space.is_short()
         && replica.checkpoints.is_outdated(replica.machine())
-        && (garbage_bytes(replica) > 0 || host.wal.is_held_back_by(replica.log.sender.group))
+        && (garbage_bytes(replica) > 0
+            || replica.checkpoints.has_shrunk(replica.machine())
+            || host.wal.is_held_back_by(replica.log.sender.group))
 }
 
 /// Reports that a disk which was full has space again, if it has.

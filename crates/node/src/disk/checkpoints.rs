@@ -33,6 +33,8 @@ pub(crate) struct StoredCheckpoints {
     pub(crate) value_chunks: ValueChunks,
     /// A checkpoint must store or remove large values, although the state may not have changed.
     is_requested: bool,
+    /// The size of the last checkpoint without its values, if it did not fit.
+    failed_bytes: Option<u64>,
 }
 
 /// A checkpoint that is being made.
@@ -171,6 +173,17 @@ impl StoredCheckpoints {
         self.is_requested |= self.writing.take().is_some_and(|it| it.was_requested);
     }
 
+    /// Forgets a checkpoint that did not fit, and records its size.
+    pub(crate) fn on_no_space(&mut self, bytes: u64) {
+        self.abandon();
+        self.failed_bytes = Some(bytes);
+    }
+
+    /// The size of the last checkpoint without its values, whether it has fitted or not.
+    pub(crate) fn last_bytes(&self) -> u64 {
+        self.failed_bytes.unwrap_or_else(|| self.newest().map_or(0, |it| it.contents.bytes()))
+    }
+
     /// The checkpoint that the next one replaces. `None` if the slot has no tracked checkpoint, even if
     /// the disk holds a corrupt one or one from before an install.
     pub(crate) fn next_in_place_of(&self) -> Option<StoredCheckpoint> {
@@ -180,6 +193,7 @@ impl StoredCheckpoints {
     /// Records a checkpoint that has become durable.
     pub(crate) fn on_written(&mut self, kept: StoredCheckpoint) {
         self.since = self.writing.take().map_or(self.since, |writing| writing.since);
+        self.failed_bytes = None;
         self.damaged.retain(|slot| *slot != kept.slot);
         self.under_former_key.retain(|slot| *slot != kept.slot);
         if self.newest.as_ref().is_none_or(|newest| newest.contents.index <= kept.contents.index) {
@@ -196,6 +210,7 @@ impl StoredCheckpoints {
     pub(crate) fn on_installed(&mut self, kept: StoredCheckpoint) {
         self.newest = Some(kept);
         self.older = None;
+        self.failed_bytes = None;
         self.damaged.clear();
         self.lacks_fallback = true;
         self.since = 0;

@@ -121,12 +121,12 @@ pub(crate) fn unsaved_file_bytes(replica: &Replica) -> u64 {
     unsaved.file_bytes(replica.checkpoints.copies.count() as u64)
 }
 
-/// At least the bytes in a replica's checkpoints that its state no longer has.
+/// The bytes in a replica's checkpoints that its state is known not to have any more.
 pub(crate) fn garbage_bytes(replica: &Replica) -> u64 {
     if replica.machine().service().is_none() {
         return 0;
     }
     let stored = &replica.checkpoints.stored;
-    let size = replica.machine().size();
-    stored.value_bytes().saturating_sub(size.large) + stored.key_bytes().saturating_sub(size.small)
+    let of_values = stored.value_bytes().saturating_sub(replica.machine().size().large);
+    of_values + stored.key_bytes().saturating_sub(stored.last_bytes())
 }

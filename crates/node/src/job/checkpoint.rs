@@ -17,6 +17,9 @@ use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use journal::checkpoint::{self, Chunk, Contents, SlotFiles};
 use journal::disk::{DiskError, DiskOp};
 
+/// The most bytes that the place of a large value takes in a checkpoint.
+const PLACE_BYTES_MAX: u64 = 7;
+
 /// A checkpoint that is being written.
 #[derive(Clone, Debug)]
 pub(crate) struct Checkpoint {
@@ -31,6 +34,8 @@ pub(crate) struct Checkpoint {
     stage: CheckpointStage,
     /// Set when the disk or the manifest is full: the chunks written so far are then removed.
     full: Option<DiskError>,
+    /// The size of the chunks that it had not come to by then.
+    remaining_bytes: u64,
     control: Arc<CheckpointControl>,
 }
 
@@ -85,6 +90,7 @@ impl Checkpoint {
             source,
             stage: CheckpointStage::Chunks,
             full: Default::default(),
+            remaining_bytes: 0,
             control: Default::default(),
         }
     }
@@ -225,14 +231,16 @@ impl Checkpoint {
             // Remove the manifest first: without its chunks it would look like a corrupt checkpoint.
             ops.push_front(DiskOp::remove(manifest));
         }
-        let values = || {
-            while self.source.next_state_chunk().is_some() {}
-            self.source.take_values()
-        };
-        self.stage = match self.full {
-            Some(_) => CheckpointStage::Thin(self.values.thin(files, retained, values), ops),
-            None => CheckpointStage::Remove(ops),
-        };
+        if self.full.is_none() {
+            return self.stage = CheckpointStage::Remove(ops);
+        }
+        // Only the whole size shows whether this checkpoint would free space. The size of the state in memory does not.
+        while let Some(plain) = self.source.next_state_chunk() {
+            self.remaining_bytes += plain.len() as u64;
+        }
+        let values = self.source.take_values();
+        self.remaining_bytes += values.len() as u64 * PLACE_BYTES_MAX;
+        self.stage = CheckpointStage::Thin(self.values.thin(files, retained, &values), ops);
     }
 
     /// A full disk leaves the slot's retained checkpoint intact. Everything else in the slot is removed to free space
@@ -259,7 +267,9 @@ impl Checkpoint {
 
     pub(super) fn finish(mut self) -> Outcome {
         if let Some(why) = self.full {
-            return Outcome::DiskFull { wanted: FailedWrite::Checkpoint(self.contents.group), why };
+            let bytes = self.contents.bytes() + self.remaining_bytes;
+            let wanted = FailedWrite::Checkpoint { group: self.contents.group, bytes };
+            return Outcome::DiskFull { wanted, why };
         }
         match self.stage {
             CheckpointStage::List | CheckpointStage::Remove(_) => {

@@ -331,9 +331,10 @@ impl JobKind {
     /// The write that this job performs, if the node can continue without it when the disk is full.
     fn wanted(&self) -> Option<FailedWrite> {
         match self {
-            Self::Create(all, _) => {
-                all.first().map(|it| FailedWrite::Checkpoint(it.contents.group))
-            }
+            Self::Create(all, _) => all.first().map(|it| FailedWrite::Checkpoint {
+                group: it.contents.group,
+                bytes: it.contents.bytes(),
+            }),
             Self::Maintenance(_) => Some(FailedWrite::Maintenance),
             Self::Mark(_) => Some(FailedWrite::Marker),
             Self::Save(job) => Some(FailedWrite::Save(job.files.group)),

@@ -84,8 +84,8 @@ pub(crate) struct BuiltState {
 pub(crate) enum FailedWrite {
     /// A file of the log.
     Maintenance,
-    /// A checkpoint of a group; what was written of it is removed.
-    Checkpoint(GroupId),
+    /// A checkpoint of a group, which would have had `bytes` without its large values. What was written of it is removed.
+    Checkpoint { group: GroupId, bytes: u64 },
     /// A marker file.
     Marker,
     /// The key file.

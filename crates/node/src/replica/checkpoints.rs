@@ -31,6 +31,9 @@ const BEHIND_FACTOR: u64 = 4;
 /// That log may always have so many bytes, and chunks of values so many of garbage.
 const SLACK_BYTES: u64 = 4 << 10;
 
+/// On a full disk, a state that has lost one part in so many is worth a checkpoint.
+const SHRINKAGE_PARTS: u64 = 64;
+
 /// The checkpoints of one group on this node.
 #[derive(Debug)]
 pub(crate) struct Checkpointer {
@@ -46,6 +49,10 @@ pub(crate) struct Checkpointer {
     interval_bytes: u64,
     /// The size of the state when the fetch began.
     state_bytes: u64,
+    /// The memory that the state took when the last checkpoint began; `u64::MAX` before the first one.
+    memory_before: u64,
+    /// The same without the history. A deletion lowers this one even if its tombstones take more memory than the values did.
+    live_memory_before: u64,
     /// The large values that the last checkpoint could not move, while they are tried again and peers are asked.
     unreadable: Option<UnreadableValues>,
     /// The chunks that the last checkpoint could not remove because they were held, if they are many or a defragmentation waits.
@@ -90,6 +97,8 @@ impl Checkpointer {
             is_for_stuck_state: false,
             interval_bytes,
             state_bytes: 0,
+            memory_before: u64::MAX,
+            live_memory_before: u64::MAX,
             unreadable: None,
             held: None,
             fetched: None,
@@ -163,6 +172,13 @@ impl Checkpointer {
         let immovable = self.unreadable.as_ref().map_or(0, |it| it.chunk_bytes);
         let slack = self.interval_bytes.saturating_add(SLACK_BYTES + immovable);
         self.stored.value_bytes().saturating_sub(slack) > 2 * machine.large_values().bytes
+    }
+
+    /// Whether the next checkpoint may be smaller than the last one.
+    pub(crate) fn has_shrunk(&self, machine: &GroupMachine) -> bool {
+        let is_less = |now: u64, before: u64| now < before - before / SHRINKAGE_PARTS;
+        is_less(machine.size().small, self.memory_before)
+            || is_less(machine.live_size().small, self.live_memory_before)
     }
 
     /// Whether the last checkpoint could not move some large values, and they have not come since.
@@ -284,6 +300,8 @@ impl Checkpointer {
             had_one_copy: self.had_one_copy,
         };
         self.had_one_copy &= !values.is_disk_short;
+        self.memory_before = state.machine.size().small;
+        self.live_memory_before = state.machine.live_size().small;
         let job = job::Checkpoint::new(files, older, contents, state.machine.freeze(), values);
         let control = self.stored.begin(turn.wal.key().id());
         turn.out.push(Action::Job(Job::checkpoint(job.controlled_by(control))));

@@ -173,17 +173,16 @@ impl ValueWriter {
         }
     }
 
-    /// Begins to free a full disk. `values` gives those of the state, if the checkpoint has not come to them.
+    /// Begins to free a full disk. `values` are those of the state, if the checkpoint has not come to them.
     pub(crate) fn thin(
         &mut self,
         listing: &[(String, u64)],
         of_own_slot: &[Chunk],
-        values: impl FnOnce() -> Vec<ValueHandle>,
+        values: &[ValueHandle],
     ) -> Thinning {
         // The first failure only makes the next attempt smaller.
         let is_needed = self.context.is_disk_short && self.context.in_use.in_use().next().is_some();
-        let sparse =
-            is_needed.then(|| self.sparse.take().unwrap_or_else(|| sparse_chunks(&values())));
+        let sparse = is_needed.then(|| self.sparse.take().unwrap_or_else(|| sparse_chunks(values)));
         let mut unused: BTreeSet<Chunk> =
             of_own_slot.iter().chain(&self.context.of_others).copied().collect();
         self.context.in_use.in_use().for_each(|it| _ = unused.remove(&listed(&it)));

@@ -366,7 +366,8 @@ impl ReplicaHost {
             .iter()
             .find(|(_, it)| it.checkpoints.can_remove_values(it.machine()))
             .map(|(group, _)| group);
-        if let Some(group) = self.quotas.with_too_many_unsaved_values(&self.groups).or(released) {
+        let unsaved = self.quotas.with_too_many_unsaved_values(&self.groups);
+        if let Some(group) = unsaved.or(released).or_else(|| self.with_checkpoint_at_risk()) {
             self.with_replica(now, out, group, |it, _| it.checkpoints.stored.request());
         }
         let is_heard = |peer| self.connectivity.hears(now, peer);

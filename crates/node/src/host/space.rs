@@ -35,6 +35,19 @@ impl ReplicaHost {
         bytes > self.space.account.slack_bytes() / 8
     }
 
+    /// A group that should not wait until its checkpoint is worth its cost, because that may soon not fit. A large state would grow
+    /// by half before a failure showed that the disk is full, and all of that would have to be deleted again.
+    pub(super) fn with_checkpoint_at_risk(&self) -> Option<GroupId> {
+        let headroom = self.space.account.headroom().filter(|_| !self.space.is_short())?;
+        let is_at_risk = |it: &&Replica| {
+            let stored = &it.checkpoints.stored;
+            it.checkpoints.is_idle()
+                && stored.since() > self.factory.limits.checkpoint_bytes
+                && stored.last_bytes() > headroom
+        };
+        self.groups.awake().find(is_at_risk).map(|it| it.log.sender.group)
+    }
+
     /// Whether the log will soon have no room even for deletions.
     pub(crate) fn is_log_exhausted(&self) -> bool {
         self.wal.free_bytes() < self.wal.segment_bytes() / 4 || self.wal.waits_for_segment()

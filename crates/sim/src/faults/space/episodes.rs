@@ -151,21 +151,8 @@ pub(super) fn clients_fill_the_disks(operator: &mut Operator<'_>) -> Outcome {
     // With five nodes, the shards of the other keyspace may be elsewhere.
     if operator.world.size() <= 3 && operator.prng.chance(1, 2) {
         let other = if store == Store::Default { Store::Sharded } else { Store::Default };
-        let held = operator.size_of(operator.params.keys);
-        let files = held.file_bytes(1);
-        let node = operator.any_node();
-        let before = operator.usage(node);
         delete_all(operator, other)?;
-        if held.large > 0 {
-            await_space(operator, store)?;
-        } else {
-            // Small values are written again by each checkpoint, which may need more room than the other keyspace had.
-            let is_freed = operator.within(PATIENCE, |it| {
-                let after = it.usage(node);
-                Ok(after.free + after.reserve > before.free + files / 2 || it.put(store, 0)?)
-            })?;
-            require(is_freed, "remedy", "a deleted keyspace keeps its files")?;
-        }
+        await_space(operator, store)?;
     }
     delete_all(operator, store)?;
     operator.maybe_restart()?;

@@ -1,7 +1,10 @@
 //! How much disk a node needs for its data. The sizing guide, `doctor`, the planner and the tests use this one rule.
 
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
-use base::GroupId;
+use base::{GroupId, NodeId};
+use core::fmt::Display;
 
 /// The most refused copies that a node reports.
 pub const REFUSED_MAX: usize = 64;
@@ -18,13 +21,67 @@ pub struct DataSize {
     pub large: u64,
 }
 
+/// What replicas take on a node that does not have them yet.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct CopySize {
+    /// Bytes of disk.
+    pub disk: u64,
+    /// Bytes of memory.
+    pub memory: u64,
+}
+
+impl CopySize {
+    /// What a node lacks for this, if it has so much to `spare`.
+    #[must_use]
+    pub const fn shortfall(self, node: NodeId, spare: Self) -> Option<Shortfall> {
+        if self.memory > spare.memory {
+            Some(Shortfall { node, is_memory: true, needed: self.memory, spare: spare.memory })
+        } else if self.disk > spare.disk {
+            Some(Shortfall { node, is_memory: false, needed: self.disk, spare: spare.disk })
+        } else {
+            None
+        }
+    }
+}
+
+impl core::ops::AddAssign for CopySize {
+    fn add_assign(&mut self, other: Self) {
+        self.disk = self.disk.saturating_add(other.disk);
+        self.memory = self.memory.saturating_add(other.memory);
+    }
+}
+
+/// What a member lacks for new replicas.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Shortfall {
+    /// The member.
+    pub node: NodeId,
+    /// Whether it lacks memory. Otherwise it lacks disk space.
+    pub is_memory: bool,
+    /// The bytes that the replicas need.
+    pub needed: u64,
+    /// The bytes that it can spare.
+    pub spare: u64,
+}
+
+impl Shortfall {
+    /// The figures and the remedy, as the object of "needs". The member is called `name`.
+    #[must_use]
+    pub fn describe(&self, name: impl Display) -> String {
+        format!(
+            "{} MB of {} on {name}, which can spare {} MB: give it more, add a member, or delete data and compact",
+            self.needed.div_ceil(1_000_000),
+            if self.is_memory { "memory" } else { "disk" },
+            self.spare / 1_000_000
+        )
+    }
+}
+
 /// What a node can spare for background work, beside the share of its clients.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Headroom {
-    /// Bytes of disk.
-    pub disk: u64,
-    /// Bytes of memory; `u64::MAX` without a limit.
-    pub memory: u64,
+    /// The largest copy that fits. Its memory is nearly `u64::MAX` without a limit.
+    pub spare: CopySize,
     /// The groups whose copies it has lately refused, and which still would not fit. There are at most [`REFUSED_MAX`].
     pub refused: Vec<GroupId>,
 }

@@ -262,7 +262,7 @@ impl fmt::Display for KeyspaceError {
             Self::Replaced => f.write_str("the keyspace got other shards meanwhile: try again"),
             Self::OtherService => f.write_str("the keyspace is of another API than the backup"),
             Self::NotLost => f.write_str("a shard has a leader, or its remaining holders are a quorum, so it is not lost"),
-            Self::NoRoom(shortfall) => shortfall.fmt(f),
+            Self::NoRoom(shortfall) => write!(f, "the new shards need {}", shortfall.describe(shortfall.node)),
             Self::Changed => f.write_str("members came or went meanwhile: try again"),
         }
     }

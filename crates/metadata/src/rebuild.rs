@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::{GroupId, Index, KeyspaceId, NodeId};
-pub use cluster::sizing::DataSize;
+pub use cluster::sizing::{DataSize, Shortfall};
 use core::fmt;
 use model::transfer::{Fingerprint, TransferCursor};
 use model::{record, variants};
@@ -48,32 +48,6 @@ pub struct SpaceCheck {
     pub largest: DataSize,
     /// Whether the check is all, and no rebuild begins.
     pub is_dry_run: bool,
-}
-
-/// What a member lacks for its new shards.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Shortfall {
-    /// The member.
-    pub node: NodeId,
-    /// Whether it lacks memory. Otherwise it lacks disk space.
-    pub is_memory: bool,
-    /// The bytes that the shards need.
-    pub needed: u64,
-    /// The bytes that it can spare.
-    pub spare: u64,
-}
-
-impl fmt::Display for Shortfall {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "the new shards need {} MB of {} on {}, which can spare {} MB: give it more, add a member, or delete data and compact",
-            self.needed.div_ceil(1_000_000),
-            if self.is_memory { "memory" } else { "disk" },
-            self.node,
-            self.spare / 1_000_000
-        )
-    }
 }
 
 /// What an operator has asked for.

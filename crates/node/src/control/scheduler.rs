@@ -4,7 +4,6 @@ use super::rotation::KeyRotation;
 use super::scrub::Scrub;
 use crate::control::ControlPlane;
 use crate::control::failure_detector::send_heartbeats;
-use crate::disk::fetch::Fetch;
 use crate::event::{Action, Class, Note};
 use crate::host::ReplicaHost;
 use crate::host::space::{garbage_bytes, unsaved_file_bytes};
@@ -183,22 +182,15 @@ impl JobScheduler {
                 });
             }
             Outcome::MissingChunks { group, lacking } => {
-                let shard = host.metadata().and_then(|it| it.keyspaces().shard(group));
-                let is_needed =
-                    shard.is_none_or(|it| it.complete_holders().any(|it| it == host.own.me));
+                let is_needed = !can_go_elsewhere(host, group);
                 host.with_replica(now, out, group, |it, turn| {
-                    it.checkpoints.reserve_fetch(
-                        turn,
-                        group,
-                        it.machine().applied(),
-                        &lacking,
-                        is_needed,
-                    );
+                    it.on_missing_chunks(turn, lacking, is_needed);
                 });
-                update_fetch(host, now, out, group, |fetch| fetch.on_lacking(lacking));
             }
             Outcome::Saved { group, chunk, good } => {
-                update_fetch(host, now, out, group, |fetch| fetch.on_saved(chunk, good));
+                host.with_replica(now, out, group, |it, turn| {
+                    it.update_fetch(turn, |fetch| fetch.on_saved(chunk, good));
+                });
             }
             Outcome::Fetched(kept) => {
                 let group = kept.contents.group;
@@ -398,12 +390,11 @@ fn report_free_space(host: &ReplicaHost, out: &mut Vec<Action>) {
     }
 }
 
-fn update_fetch(
-    host: &mut ReplicaHost,
-    now: Time,
-    out: &mut Vec<Action>,
-    group: GroupId,
-    update: impl FnOnce(&mut Fetch),
-) {
-    host.with_replica(now, out, group, |replica, turn| replica.update_fetch(turn, update));
+/// Whether a shard is only moving to this node, and some member is not planned to hold it.
+fn can_go_elsewhere(host: &ReplicaHost, group: GroupId) -> bool {
+    let Some(metadata) = host.metadata() else { return false };
+    metadata.keyspaces().shard(group).is_some_and(|shard| {
+        shard.complete_holders().all(|it| it != host.own.me)
+            && metadata.all().any(|it| !shard.nodes.contains(&it.id))
+    })
 }

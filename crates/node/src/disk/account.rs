@@ -15,7 +15,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::{GroupId, Time};
-use cluster::sizing::REFUSED_MAX;
+use cluster::sizing::{CopySize, REFUSED_MAX};
 use core::time::Duration;
 use journal::disk::{DiskOp, DiskUsage, RESERVE_FILE};
 
@@ -37,8 +37,8 @@ const REFUSAL_TIMEOUTS: u32 = 3_600;
 pub(crate) struct PendingWrites {
     /// What its next checkpoints add, because only the log has it so far.
     pub(crate) checkpoints: u64,
-    /// What its running fetches lack.
-    pub(crate) fetches: u64,
+    /// What its running fetches and its rotation of the key have reserved.
+    pub(crate) reserved: CopySize,
     /// What its files may grow by at worst, without more data: the sizing guide's rule, less what they take now.
     pub(crate) worst_case: u64,
 }
@@ -46,7 +46,7 @@ pub(crate) struct PendingWrites {
 /// The copy of a shard that did not fit.
 #[derive(Clone, Copy, Debug)]
 struct RefusedCopy {
-    bytes: u64,
+    size: CopySize,
     at: Time,
     /// The local replica has fallen behind, and is not one that the shard is moving to.
     is_needed: bool,
@@ -59,6 +59,8 @@ pub(crate) struct DiskAccount {
     reserve_max: u64,
     election_timeout: Duration,
     usage: Option<DiskUsage>,
+    /// The memory that the replicas leave for background work.
+    pub(crate) free_memory: u64,
     pending: PendingWrites,
     is_full: bool,
     refused: BTreeMap<GroupId, RefusedCopy>,
@@ -76,6 +78,7 @@ impl DiskAccount {
             reserve_max,
             election_timeout,
             usage: None,
+            free_memory: u64::MAX,
             pending: PendingWrites::default(),
             is_full: false,
             refused: BTreeMap::new(),
@@ -123,9 +126,17 @@ impl DiskAccount {
         self.usage?;
         let share =
             base::mutant!(BackgroundUsesClientsShare, self.reserve_bytes(), return Some(u64::MAX));
-        let PendingWrites { checkpoints, fetches, .. } = self.pending;
-        let kept = self.reserve_bytes() + checkpoints + share + fetches;
+        let PendingWrites { checkpoints, reserved, .. } = self.pending;
+        let kept = self.reserve_bytes() + checkpoints + share + reserved.disk;
         Some(if self.is_full { 0 } else { self.free_with_reserve().saturating_sub(kept) })
+    }
+
+    /// The largest copy that fits. Any fits on a disk that is not measured.
+    pub(crate) fn spare(&self) -> CopySize {
+        CopySize {
+            disk: self.headroom().unwrap_or(u64::MAX),
+            memory: self.free_memory.saturating_sub(self.pending.reserved.memory),
+        }
     }
 
     /// The free space with which this node can always catch up.
@@ -178,10 +189,11 @@ impl DiskAccount {
         let stays_full = self.is_full && base::mutant!(FullEndsUnseen, !has_seen_space, false);
         self.is_full = stays_full || !self.is_full && self.client_bytes() == 0;
 
-        let headroom = self.headroom().unwrap_or_default();
-        let memory = self.election_timeout * REFUSAL_TIMEOUTS;
-        self.refused.retain(|_, it| it.bytes > headroom && now.since(it.at) < memory);
-        let is_ample = headroom > AMPLE_RESERVES * self.reserve_bytes() && usage.reserve > 0;
+        let spare = self.spare();
+        let age_max = self.election_timeout * REFUSAL_TIMEOUTS;
+        let fits = |it: CopySize| it.disk <= spare.disk && it.memory <= spare.memory;
+        self.refused.retain(|_, it| !fits(it.size) && now.since(it.at) < age_max);
+        let is_ample = spare.disk > AMPLE_RESERVES * self.reserve_bytes() && usage.reserve > 0;
         let pause = self.election_timeout / if is_ample { 1 } else { 10 };
         self.measure_at = Some(now + pause);
         had_reserve && usage.reserve == 0
@@ -200,20 +212,21 @@ impl DiskAccount {
         self.usage.is_none() || bytes <= self.client_bytes() || is_last_resort && fits_in_reserve
     }
 
-    /// Reserves the space for a fetched checkpoint, of which `bytes` are missing. It replaces files of `replaced` bytes, but
-    /// only once it is complete.
-    pub(crate) fn reserve_copy(&mut self, group: GroupId, bytes: u64, replaced: u64) -> bool {
+    /// Reserves the space for a fetched checkpoint. It replaces files of `replaced` bytes, but only once it is complete.
+    pub(crate) fn reserve_copy(&mut self, group: GroupId, size: CopySize, replaced: u64) -> bool {
+        let bytes = size.disk;
         // Only such a copy frees a full disk whose log has missed the deletions.
         let frees_space = bytes <= replaced / 2
-            && bytes + self.pending.fetches + self.slack_bytes() <= self.free_with_reserve();
+            && bytes + self.pending.reserved.disk + self.slack_bytes() <= self.free_with_reserve();
         // A node that cannot follow the metadata cannot even give up its shards.
         let is_small = match group {
             GroupId::METADATA => bytes <= self.slack_bytes(),
-            _ => bytes + self.pending.fetches <= self.slack_bytes() && !self.is_full,
+            _ => bytes + self.pending.reserved.disk <= self.slack_bytes() && !self.is_full,
         };
-        let fits = self.headroom().is_none_or(|it| bytes <= it) || frees_space || is_small;
+        let spare = self.spare();
+        let fits = (bytes <= spare.disk || frees_space || is_small) && size.memory <= spare.memory;
         if fits {
-            self.pending.fetches += bytes;
+            self.pending.reserved += size;
             self.refused.remove(&group);
         }
         fits
@@ -224,11 +237,11 @@ impl DiskAccount {
         &mut self,
         now: Time,
         group: GroupId,
-        bytes: u64,
+        size: CopySize,
         is_needed: bool,
     ) -> bool {
         base::sometimes!(CopyRefused);
-        self.refused.insert(group, RefusedCopy { bytes, at: now, is_needed }).is_none()
+        self.refused.insert(group, RefusedCopy { size, at: now, is_needed }).is_none()
     }
 
     /// Whether it is worth asking for the list of a checkpoint's chunks.
@@ -252,7 +265,7 @@ impl DiskAccount {
     pub(crate) fn missing_bytes(&self, now: Time) -> u64 {
         let recent = self.election_timeout * RETRY_TIMEOUTS * 3;
         let waiting = self.refused.values().filter(|it| it.is_needed && now.since(it.at) < recent);
-        let bytes: u64 = waiting.map(|it| it.bytes).sum();
+        let bytes: u64 = waiting.map(|it| it.size.disk).sum();
         bytes.saturating_sub(self.headroom().unwrap_or_default())
     }
 }
@@ -268,6 +281,10 @@ mod tests {
     fn measure(account: &mut DiskAccount, free: u64, reserve: u64) -> bool {
         let usage = DiskUsage { size: 100_000, free, reserve };
         account.on_measured(Time::ZERO, Some(usage), PendingWrites::default())
+    }
+
+    const fn on_disk(bytes: u64) -> CopySize {
+        CopySize { disk: bytes, memory: 0 }
     }
 
     fn measured(free: u64, reserve: u64) -> DiskAccount {
@@ -308,9 +325,9 @@ mod tests {
     fn copies_share_the_headroom_and_leave_the_clients_their_share() {
         let mut account = measured(3_800, RESERVE);
         assert_eq!(account.headroom(), Some(3_000));
-        assert!(account.reserve_copy(GROUP, 2_000, 0));
-        assert!(!account.reserve_copy(GroupId(2), 2_000, 2_000));
-        assert!(account.on_refused(Time::ZERO, GroupId(2), 2_000, true));
+        assert!(account.reserve_copy(GROUP, on_disk(2_000), 0));
+        assert!(!account.reserve_copy(GroupId(2), on_disk(2_000), 2_000));
+        assert!(account.on_refused(Time::ZERO, GroupId(2), on_disk(2_000), true));
         assert_eq!(account.missing_bytes(Time::ZERO), 1_000);
         assert!(!account.may_fetch(Time::ZERO, GroupId(2)) && account.may_fetch(Time::ZERO, GROUP));
         measure(&mut account, 3_800, RESERVE);
@@ -322,7 +339,7 @@ mod tests {
         let mut account = measured(0, RESERVE);
         assert!(!account.admits_segment(400, false) && account.admits_segment(400, true));
         assert!(!measured(400, 0).admits_segment(400, true), "the rest is for a checkpoint");
-        assert!(!account.reserve_copy(GROUP, 500, 600));
-        assert!(account.reserve_copy(GROUP, 500, 50_000));
+        assert!(!account.reserve_copy(GROUP, on_disk(500), 600));
+        assert!(account.reserve_copy(GROUP, on_disk(500), 50_000));
     }
 }

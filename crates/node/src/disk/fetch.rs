@@ -10,6 +10,7 @@ use crate::peer::wire::Offer;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use base::{ChunkId, Index, NodeId, Time};
+use cluster::sizing::CopySize;
 use core::time::Duration;
 use journal::checkpoint::{Chunk, Contents};
 
@@ -95,10 +96,21 @@ impl Fetch {
         }
     }
 
-    /// Bytes of the chunks that are known to be missing.
-    pub(crate) fn missing_bytes(&self) -> u64 {
-        let FetchStage::Chunks { lacking, requested, .. } = &self.stage else { return 0 };
-        lacking.iter().chain(requested.values()).map(|it| u64::from(it.bytes)).sum()
+    /// What the copy has yet to take, once it is known which chunks are missing. A second checkpoint follows the install, in the
+    /// place of one of `replaced_bytes`.
+    pub(crate) fn need(&self, replaced_bytes: u64) -> CopySize {
+        let (contents, missing) = match &self.stage {
+            FetchStage::Contents { .. } | FetchStage::ChunkSearch(_) => return CopySize::default(),
+            FetchStage::Chunks { contents, lacking, requested, .. } => (
+                contents,
+                lacking.iter().chain(requested.values()).map(|it| u64::from(it.bytes)).sum(),
+            ),
+            FetchStage::Install(contents) => (contents, 0),
+        };
+        CopySize {
+            disk: missing + contents.bytes().saturating_sub(replaced_bytes),
+            memory: self.offer.memory.max(contents.bytes()),
+        }
     }
 
     /// The source node.
@@ -300,7 +312,7 @@ mod tests {
             protocol: 1,
             members,
         };
-        let offer = Offer { id: contents.id(), index, bytes: 2 };
+        let offer = Offer { id: contents.id(), index, bytes: 2, memory: 0 };
         let mut fetch = Fetch::new(NodeId(1), offer, at(0));
         assert_eq!(fetch.next(at(0), PATIENCE), Some(FetchStep::Request(Vec::from([offer.id]))));
         let plain = contents.encode();

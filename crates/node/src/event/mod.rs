@@ -606,14 +606,12 @@ pub enum Note {
         /// The failed operation.
         why: DiskError,
     },
-    /// The copy of a shard does not fit on the disk, so the local replica cannot catch up.
+    /// The copy of a shard does not fit, so the local replica cannot catch up.
     CopyRefused {
         /// Its group.
         group: GroupId,
-        /// The bytes that it needs.
-        bytes: u64,
-        /// The bytes that the disk can spare.
-        spare: u64,
+        /// What this node lacks.
+        shortfall: cluster::sizing::Shortfall,
     },
     /// A local shard has an alarm, and refuses writes.
     Alarm {

@@ -372,6 +372,7 @@ impl ReplicaHost {
         }
         let is_heard = |peer| self.connectivity.hears(now, peer);
         self.quotas.tick(&mut self.groups, self.requests.all_growth(), is_heard, out);
+        self.space.account.free_memory = self.quotas.headroom();
     }
 
     /// Counts a request that is addressed to a local replica.

@@ -5,7 +5,7 @@ use crate::disk::account::PendingWrites;
 use crate::replica::Replica;
 use alloc::collections::BTreeSet;
 use base::{GroupId, NodeId};
-use cluster::sizing::{DataSize, FIXED_SEGMENTS, Headroom};
+use cluster::sizing::{CopySize, DataSize, FIXED_SEGMENTS, Headroom};
 use model::quota::is_history_worth_freeing;
 use model::{Summary, Unavailable};
 
@@ -24,7 +24,7 @@ impl ReplicaHost {
             used += DataSize { small: stored.key_bytes(), large: stored.value_bytes() }
                 .file_bytes(copies);
             pending.checkpoints += unsaved_file_bytes(replica);
-            pending.fetches += replica.checkpoints.unfetched_bytes();
+            pending.reserved += replica.checkpoints.reserved(replica.machine());
         }
         PendingWrites { worst_case: allowed.saturating_sub(used), ..pending }
     }
@@ -61,13 +61,16 @@ impl ReplicaHost {
         let account = &self.space.account;
         let disk = account.headroom()?;
         let disk = if self.space.is_short() { 0 } else { disk };
-        Some(Headroom { disk, memory: self.quotas.headroom(), refused: account.refused_groups() })
+        Some(Headroom {
+            spare: CopySize { disk, ..account.spare() },
+            refused: account.refused_groups(),
+        })
     }
 
     /// The least headroom of these members, on disk or in memory; `u64::MAX` if none has reported any.
     pub(crate) fn least_headroom(&self, members: impl IntoIterator<Item = NodeId>) -> u64 {
         let headrooms = members.into_iter().filter_map(|it| self.headroom(it));
-        headrooms.map(|it| it.disk.min(it.memory)).min().unwrap_or(u64::MAX)
+        headrooms.map(|it| it.spare.disk.min(it.spare.memory)).min().unwrap_or(u64::MAX)
     }
 
     /// Admits a page of a rebuild, whose holders have so much `headroom`.
@@ -107,7 +110,10 @@ impl ReplicaHost {
 
     /// Whether a member has found that the copy of a shard does not fit.
     pub(crate) fn has_refused_copy(&self, node: NodeId, group: GroupId) -> bool {
-        self.headroom(node).is_some_and(|it| it.has_refused(group))
+        if node == self.own.me {
+            return self.space.account.has_refused(group);
+        }
+        self.space.headroom_of(node).is_some_and(|it| it.has_refused(group))
     }
 
     /// Whether the disk of a member is full, as far as this node knows.

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use base::{GroupId, NodeId, RequestId};
 use cluster::place::{Node, Placed};
 use cluster::plan::{PlanError, plan};
-use cluster::sizing::{DataSize, Headroom};
+use cluster::sizing::{CopySize, DataSize, Headroom};
 use metadata::keyspace::KeyspaceError;
 use metadata::rebuild::{Shortfall, SpaceCheck};
 
@@ -77,21 +77,7 @@ impl MemberRoom {
                 large: shard.large.saturating_mul(count).min(size.large),
             };
             let disk = self.disk_bytes(data, shard, count);
-            if memory > headroom.memory {
-                shortfalls.push(Shortfall {
-                    node,
-                    is_memory: true,
-                    needed: memory,
-                    spare: headroom.memory,
-                });
-            } else if disk > headroom.disk {
-                shortfalls.push(Shortfall {
-                    node,
-                    is_memory: false,
-                    needed: disk,
-                    spare: headroom.disk,
-                });
-            }
+            shortfalls.extend(CopySize { disk, memory }.shortfall(node, headroom.spare));
         }
         shortfalls
     }

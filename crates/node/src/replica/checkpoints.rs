@@ -17,6 +17,7 @@ use alloc::vec::Vec;
 use base::GroupId;
 use base::{ChunkId, Index, NodeId, Time};
 use bytes::Bytes;
+use cluster::sizing::CopySize;
 use consensus::coordinator::ElectionCoordinator;
 use consensus::entry::Place;
 use consensus::members::Members;
@@ -390,6 +391,7 @@ impl Checkpointer {
         &mut self,
         turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
+        machine: &GroupMachine,
         behind: Vec<(NodeId, Index)>,
     ) {
         let first = log.protocol().status().first;
@@ -406,6 +408,7 @@ impl Checkpointer {
             id: contents.id(),
             index: contents.index,
             bytes: contents.bytes() + contents.value_bytes(),
+            memory: machine.size().small,
         };
         for (peer, _) in behind.into_iter().filter(|(_, has)| *has < offer.index) {
             log.send(turn, peer, PeerMessage::Offer(offer));
@@ -504,31 +507,44 @@ impl Checkpointer {
         self.continue_fetch(turn, log, applied);
     }
 
-    /// Bytes that the running fetch has yet to write.
-    pub(crate) fn unfetched_bytes(&self) -> u64 {
-        self.fetch.as_ref().map_or(0, Fetch::missing_bytes)
+    /// What the running fetch has yet to take, or the second checkpoint that follows one.
+    pub(crate) fn reserved(&self, machine: &GroupMachine) -> CopySize {
+        let Some(fetch) = &self.fetch else {
+            let disk = if self.stored.lacks_fallback() { self.stored.last_bytes() } else { 0 };
+            return CopySize { disk, memory: 0 };
+        };
+        let need = fetch.need(self.stored.key_bytes());
+        CopySize { memory: need.memory.saturating_sub(machine.size().small), ..need }
     }
 
-    /// Reserves the space for the chunks that the fetch lacks, or ends it. The state stays until the copy is complete.
-    /// The copy `is_needed` unless the shard is only moving here, and so could go elsewhere.
+    /// Reserves the space for a fetch that lacks these chunks, or ends it. The state stays until the copy is complete.
+    /// The copy `is_needed` unless the shard is only moving here, and could go elsewhere. A needed one may take the clients' memory,
+    /// as it does on the other holders.
     pub(crate) fn reserve_fetch(
         &mut self,
         turn: &mut TurnContext<'_>,
         group: GroupId,
-        applied: Index,
-        lacking: &[Chunk],
+        machine: &GroupMachine,
+        lacking: Vec<Chunk>,
         is_needed: bool,
     ) {
-        let bytes = lacking.iter().map(|it| u64::from(it.bytes)).sum();
+        let Some(fetch) = &mut self.fetch else { return };
+        fetch.on_lacking(lacking);
+        let mut size = self.reserved(machine);
+        if is_needed {
+            size.memory = 0;
+        }
         let replaced = self.stored.key_bytes() + self.stored.value_bytes();
         let account = &mut turn.space.account;
-        if self.fetch.is_none() || account.reserve_copy(group, bytes, replaced) {
+        if account.reserve_copy(group, size, replaced) {
             return;
         }
         self.fetch = None;
-        if account.on_refused(turn.now, group, bytes, is_needed) {
-            let spare = account.headroom().unwrap_or_default();
-            turn.out.push(Action::Note(Note::CopyRefused { group, bytes, spare }));
+        if account.on_refused(turn.now, group, size, is_needed)
+            && let Some(shortfall) = size.shortfall(turn.own.me, account.spare())
+        {
+            turn.out.push(Action::Note(Note::CopyRefused { group, shortfall }));
+            let applied = machine.applied();
             // The chunks of earlier attempts may be what is in the way. A checkpoint removes them.
             self.fetched = None;
             match self.maybe_discard(group, applied) {

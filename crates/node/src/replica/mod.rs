@@ -50,6 +50,7 @@ use consensus::entry::{Entry, EntryKind, Place};
 use consensus::members::{self, Members};
 use consensus::repair::LogRepair;
 use core::time::Duration;
+use journal::checkpoint::Chunk;
 use journal::checkpoint::Contents;
 use log::ReplicatedLog;
 use log::failover::FailoverTimer;
@@ -225,7 +226,7 @@ impl Replica {
         }
         if !self.log.outbox.behind.is_empty() {
             let behind = core::mem::take(&mut self.log.outbox.behind);
-            self.checkpoints.offer(turn, &self.log, behind);
+            self.checkpoints.offer(turn, &self.log, &self.state.machine, behind);
         }
     }
 
@@ -563,6 +564,18 @@ impl Replica {
         }
     }
 
+    /// The fetch knows which chunks it lacks. It goes on if they fit: see [`Checkpointer::reserve_fetch`].
+    pub(crate) fn on_missing_chunks(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        lacking: Vec<Chunk>,
+        is_needed: bool,
+    ) {
+        let machine = &self.state.machine;
+        self.checkpoints.reserve_fetch(turn, self.log.sender.group, machine, lacking, is_needed);
+        self.checkpoints.continue_fetch(turn, &self.log, machine.applied());
+    }
+
     /// A fetched checkpoint is verified and current on disk, and its state is not built yet. Frees the old state
     /// first, so that the two are never in memory together. Reads and watches wait until [`Replica::install`].
     pub(crate) fn on_fetched(&mut self, turn: &mut TurnContext<'_>, kept: StoredCheckpoint) {
@@ -688,7 +701,12 @@ impl Replica {
         index: Index,
     ) {
         if self.checkpoints.stored.newest().is_some_and(|it| it.contents.index >= index) {
-            self.checkpoints.offer(turn, &self.log, Vec::from([(peer, index.prev())]));
+            self.checkpoints.offer(
+                turn,
+                &self.log,
+                &self.state.machine,
+                Vec::from([(peer, index.prev())]),
+            );
         } else {
             self.checkpoints.needed_by_follower |= self.machine().applied() >= index;
         }

@@ -315,7 +315,7 @@ impl core::fmt::Display for MoveObstacle {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         match self {
             Self::Unreachable(node) => write!(f, "its new holder {node} does not answer"),
-            Self::DiskFull(node) => write!(f, "the disk of its new holder {node} is full"),
+            Self::DiskFull(node) => write!(f, "its new holder {node} has no room for it"),
             Self::CatchingUp(node) => write!(f, "its new holder {node} does not have the data yet"),
             Self::LeaderUninformed(node) => {
                 write!(f, "its leader {node} does not get the metadata")

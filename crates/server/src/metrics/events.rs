@@ -159,10 +159,9 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
             ("unreadable", format!("cannot install a checkpoint of {group}: {why}"))
         }
         Note::DiskFull { why } => ("no-room", format!("the disk is full: {why}")),
-        Note::CopyRefused { group, bytes, spare } => (
-            "no-room",
-            format!("a copy of {group} needs {bytes} bytes, and the disk can spare {spare}"),
-        ),
+        Note::CopyRefused { group, shortfall } => {
+            ("no-room", format!("a copy of {group} needs {}", shortfall.describe(shortfall.node)))
+        }
         Note::Alarm { group, keyspace, kind, out_of_memory } => (
             "alarm",
             format!(
@@ -291,7 +290,7 @@ pub(crate) fn describe_obstacle(obstacle: ReplacementObstacle) -> String {
 pub(crate) fn describe_reason(why: Reason) -> String {
     match why {
         Reason::Dead { node } => format!("{node} is dead"),
-        Reason::Full { node } => format!("the disk of {node} has no room"),
+        Reason::Full { node } => format!("{node} has no room"),
         Reason::Zones => "one zone had too many".into(),
         Reason::Drained { node } => format!("{node} is drained"),
         Reason::Missing => "it was on too few nodes".into(),

@@ -354,8 +354,8 @@ impl Driver {
                 warn!(%group, keyspace, why, "a shard refuses writes: `trimaran doctor` names the remedy");
             }
             Note::AlarmEnded { group } => info!(%group, "a shard takes writes again"),
-            Note::CopyRefused { group, bytes, spare } => {
-                warn!(%group, bytes, spare, "the copy of a shard does not fit on the disk: free space, or enlarge it");
+            Note::CopyRefused { group, shortfall } => {
+                warn!(%group, "the copy of a shard needs {}", shortfall.describe("this node"));
             }
             Note::DiskHasSpace => info!("the disk has free space again"),
             Note::DiskStalled { silent_for } => {

@@ -150,7 +150,7 @@ impl VoterSelection<'_> {
         let stored = &default.checkpoints.stored;
         let size = DataSize { small: stored.key_bytes(), large: stored.value_bytes() };
         let needed = size.file_bytes(default.checkpoints.copies.count() as u64);
-        let has_room = |it: &Member| host.headroom(it.id).is_some_and(|it| it.disk > needed);
+        let has_room = |it: &Member| host.headroom(it.id).is_some_and(|it| it.spare.disk > needed);
         let to = self.successor_among(Some(from), has_room)?;
         Some((Some(from.id), Some(to.id), Reason::Full { node: from.id }))
     }

@@ -263,6 +263,8 @@ pub(crate) struct Offer {
     pub(crate) index: Index,
     /// The uncompressed size of all chunks.
     pub(crate) bytes: u64,
+    /// The bytes of memory that the sender's state takes; 0 from release 0.1.
+    pub(crate) memory: u64,
 }
 
 /// Identifies a part of a response.

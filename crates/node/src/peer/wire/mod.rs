@@ -14,7 +14,7 @@ use base::codec::{CodecError, Reader, Writer};
 use base::limits::{ENTRY_BYTES_MAX, FRAME_BYTES_MAX};
 use base::{Ballot, ChunkId, Era, GroupId, Incarnation, Index, NodeId, Time};
 use bytes::Bytes;
-use cluster::sizing::Headroom;
+use cluster::sizing::{CopySize, Headroom};
 use consensus::entry::Place;
 use consensus::message::ProtocolMessage;
 use consensus::repair::LogReport;
@@ -325,13 +325,21 @@ fn put_number(frame: &mut Vec<u8>, number: u64, kind: u8) -> u8 {
 }
 
 fn take_offer(body: &mut Reader) -> Result<Offer, CodecError> {
-    Ok(Offer { id: take_id(body)?, index: Index(body.u64()?), bytes: body.u64()? })
+    Ok(Offer {
+        id: take_id(body)?,
+        index: Index(body.u64()?),
+        bytes: body.u64()?,
+        memory: if body.left() > 0 { body.varint()? } else { 0 },
+    })
 }
 
-fn put_offer(frame: &mut Vec<u8>, Offer { id, index, bytes }: &Offer) -> u8 {
+fn put_offer(frame: &mut Vec<u8>, Offer { id, index, bytes, memory }: &Offer) -> u8 {
     frame.extend_from_slice(&id.0);
     frame.put_u64(index.0);
     frame.put_u64(*bytes);
+    if *memory > 0 {
+        frame.put_varint(*memory);
+    }
     KIND_OFFER
 }
 
@@ -380,8 +388,8 @@ fn put_progress(frame: &mut Vec<u8>, progress: &crate::event::Progress) -> u8 {
 }
 
 fn put_headroom(frame: &mut Vec<u8>, headroom: &Headroom) -> u8 {
-    frame.put_varint(headroom.disk);
-    frame.put_varint(headroom.memory);
+    frame.put_varint(headroom.spare.disk);
+    frame.put_varint(headroom.spare.memory);
     headroom.refused.iter().for_each(|group| frame.put_varint(group.0));
     KIND_HEADROOM
 }
@@ -391,7 +399,7 @@ fn take_headroom(body: &mut Reader) -> Result<Headroom, CodecError> {
     let memory = body.varint()?;
     let mut refused = leaders::take_all(body, |it| it.varint().map(GroupId))?;
     refused.truncate(cluster::sizing::REFUSED_MAX);
-    Ok(Headroom { disk, memory, refused })
+    Ok(Headroom { spare: CopySize { disk, memory }, refused })
 }
 
 fn put_rolled_back(frame: &mut Vec<u8>, ballot: Ballot) -> u8 {
@@ -644,7 +652,7 @@ mod tests {
                 status: Some(SessionStatus { ttl_ms: 9000, remaining_ms: 8001 }),
             }),
             envelope(PeerMessage::LeaderResponse { call_id, status: None }),
-            envelope(PeerMessage::Offer(Offer { id, index: Index(8), bytes: 7 })),
+            envelope(PeerMessage::Offer(Offer { id, index: Index(8), bytes: 7, memory: 0 })),
             envelope(PeerMessage::QuiescenceQuery {
                 call_id,
                 groups: vec![(GroupId(2), (ballot, Index(7))), (GroupId(300), (ballot, Index(1)))],

@@ -98,9 +98,10 @@ impl DiskAccount {
         self.is_full
     }
 
-    /// The size that the reserve should have. The other shares are measured in it.
+    /// The size that the reserve should have. The other shares are measured in it. A file system in a shared pool shrinks as
+    /// others fill that, and a larger reserve from before is no free space.
     fn reserve_bytes(&self) -> u64 {
-        self.usage.map_or(0, |it| self.reserve_max.min(it.size / RESERVE_PARTS))
+        self.usage.map_or(0, |it| self.reserve_max.min(it.size / RESERVE_PARTS).max(it.reserve))
     }
 
     /// What stays free for small files, such as manifests.

@@ -69,6 +69,11 @@ impl KeyRotation {
         }
     }
 
+    /// The bytes of disk that other background work must leave it.
+    pub(super) fn reserved_bytes(&self, host: &ReplicaHost) -> u64 {
+        if self.keys.is_rotating() { largest_checkpoint(host) } else { 0 }
+    }
+
     pub(crate) fn request(&mut self, rotation: Rotation) {
         self.requests.push_back(rotation);
     }
@@ -96,9 +101,7 @@ impl KeyRotation {
 
     /// Under a new data key no chunk can be kept, so a disk that is nearly full would stop all writes.
     fn refusal(&self, host: &ReplicaHost, rotation: &Rotation) -> Option<String> {
-        let checkpoints = host.groups.iter().filter_map(|(_, it)| it.checkpoints.stored.newest());
-        let largest = checkpoints.map(|it| it.contents.bytes()).max().unwrap_or(0);
-        let needed = largest + host.wal.segment_bytes();
+        let needed = largest_checkpoint(host) + host.wal.segment_bytes();
         if self.keys.master().is_none() {
             Some("the node has started without a key".into())
         } else if !rotation.renews_data_key {
@@ -191,4 +194,8 @@ impl KeyRotation {
             .chain(host.wal.groups_under_former_keys())
             .collect()
     }
+}
+
+fn largest_checkpoint(host: &ReplicaHost) -> u64 {
+    host.groups.iter().map(|(_, it)| it.checkpoints.stored.last_bytes()).max().unwrap_or(0)
 }

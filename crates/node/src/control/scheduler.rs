@@ -146,7 +146,7 @@ impl JobScheduler {
             Outcome::DiskFull { wanted, why } => {
                 self.on_disk_full(host, control, now, wanted, why, out)
             }
-            Outcome::Measured(usage) => on_measured(host, now, usage, out),
+            Outcome::Measured(usage) => on_measured(host, &self.rotation, now, usage, out),
             Outcome::ValuesRead { job, values } => {
                 host.values.on_read(now, host.election_timeout(), job, values)
             }
@@ -244,7 +244,14 @@ impl JobScheduler {
         }
         let mut groups = self.rotation.on_surveyed(host, now, &found, out);
         self.round.iter().for_each(|group| _ = groups.remove(group));
-        self.round.extend(groups);
+        // The next survey finds the others again. An attempt would only fill the disk.
+        groups.retain(|group| {
+            let bytes = host.groups.get(*group).map_or(0, |it| it.checkpoints.stored.last_bytes());
+            host.space.account.has_room_for(bytes)
+        });
+        if host.space.may_checkpoint(now) {
+            self.round.extend(groups);
+        }
     }
 
     /// A job has found the disk full. It is retried later, and meanwhile other nodes should lead.
@@ -327,9 +334,16 @@ fn start_maintenance(host: &mut ReplicaHost, now: Time, ops: Vec<DiskOp>, out: &
     out.push(Action::Job(Job::maintenance(ops)));
 }
 
-fn on_measured(host: &mut ReplicaHost, now: Time, usage: Option<DiskUsage>, out: &mut Vec<Action>) {
+fn on_measured(
+    host: &mut ReplicaHost,
+    rotation: &KeyRotation,
+    now: Time,
+    usage: Option<DiskUsage>,
+    out: &mut Vec<Action>,
+) {
     let was_full = host.space.is_short();
-    let pending = host.pending_writes();
+    let mut pending = host.pending_writes();
+    pending.reserved.disk += rotation.reserved_bytes(host);
     if host.space.account.on_measured(now, usage, pending) {
         host.space.on_reserve_removed();
     }

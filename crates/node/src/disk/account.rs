@@ -206,11 +206,16 @@ impl DiskAccount {
         self.needs_reserve |= base::mutant!(ReserveNeverReleased, frees_space, false);
     }
 
+    /// Whether so many bytes can be written without making the disk full.
+    pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
+        self.usage.is_none() || bytes <= self.client_bytes()
+    }
+
     /// Whether the log may have another file of this size. One that `is_last_resort`, because soon not even a deletion could be
     /// written, may take a part of the reserve. The rest is for the checkpoint that follows the deletion.
     pub(crate) fn admits_segment(&self, bytes: u64, is_last_resort: bool) -> bool {
         let fits_in_reserve = bytes + 2 * self.slack_bytes() <= self.free_with_reserve();
-        self.usage.is_none() || bytes <= self.client_bytes() || is_last_resort && fits_in_reserve
+        self.has_room_for(bytes) || is_last_resort && fits_in_reserve
     }
 
     /// Reserves the space for a fetched checkpoint. It replaces files of `replaced` bytes, but only once it is complete.

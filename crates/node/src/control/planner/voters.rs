@@ -41,7 +41,10 @@ impl Planner {
         let has_missing_voter = self.has_missing_voter(view);
         let has_surplus = voters.len() > view.metadata.voters_max()
             || self.policy.has_surplus(voters.len(), view.metadata);
-        let full = voters.iter().copied().find(|it| view.host.is_disk_full(it.id));
+        let lacks_room = |id| {
+            view.host.is_disk_full(id) || view.host.has_refused_copy(id, base::GroupId::DEFAULT)
+        };
+        let full = voters.iter().copied().find(|it| lacks_room(it.id));
         let since = |id| self.full_since.filter(|it| it.0 == id).unwrap_or((id, view.now));
         self.full_since = full.map(|it| since(it.id));
         let patience = view.host.election_timeout() * FULL_ELECTIONS;
@@ -61,7 +64,7 @@ struct VoterSelection<'a> {
     view: &'a PlannerView<'a>,
     log: &'a ReplicatedLog,
     voters: Vec<&'a Member>,
-    /// A voter whose disk stays full.
+    /// A voter whose disk stays full, or too small for the copy that it needs.
     full: Option<&'a Member>,
     /// Newcomers are kept for the place of a voter that does not answer.
     has_missing_voter: bool,
@@ -90,7 +93,9 @@ impl VoterSelection<'_> {
         if !moving.is_empty() {
             // A member that has stopped during its copy never gets its vote, so its removal cannot wait for that.
             let is_moving = |it: &VoteMove| it.0.is_some_and(|from| moving.contains(&from));
-            return self.of_vacating().filter(is_moving);
+            // Neither does one whose copy does not fit.
+            let of_full = || self.of_full().filter(|it| may_act && is_moving(it));
+            return self.of_vacating().filter(is_moving).or_else(of_full);
         }
         if view.metadata.has_free_vote() {
             let to = self.successor(None).map(|it| (None, Some(it.id), Reason::Missing));

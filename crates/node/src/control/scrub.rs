@@ -4,7 +4,7 @@
 use crate::event::{Action, Note};
 use crate::host::ReplicaHost;
 use crate::job::Job;
-use crate::job::values::{CheckedChunk, ChunkCheck, Copies, listed};
+use crate::job::values::{CheckedChunk, ChunkCheck, Copies};
 use alloc::collections::BTreeMap;
 use alloc::sync::{Arc, Weak};
 use alloc::vec::Vec;
@@ -54,7 +54,6 @@ impl Scrub {
             self.pass.rotate_left(first);
         }
         let is_short = host.space.is_short();
-        let has_headroom = host.space.account.headroom() != Some(0);
         while self.running.is_none() && (!is_short || !self.urgent.is_empty()) {
             let urgent = self.urgent.pop_first().map(|(_, chunk)| chunk);
             let is_urgent = urgent.is_some();
@@ -64,19 +63,15 @@ impl Scrub {
             if let Some(chunk) = next.upgrade().filter(|it| !it.is_deleted())
                 && let Some(replica) = host.groups.get_mut(chunk.group)
             {
-                // With one copy, a check rather removes a file.
-                let has_two_copies = replica.checkpoints.copies == Copies::Two;
-                let must_wait = is_short && has_two_copies;
-                if must_wait || replica.checkpoints.stored.is_writing_without(host.wal.key().id()) {
+                if replica.checkpoints.stored.is_writing_without(host.wal.key().id()) {
                     self.urgent.insert((chunk.group, chunk.id), next);
                     return;
                 }
                 replica.checkpoints.is_being_scrubbed = true;
                 let copies = replica.checkpoints.copies;
                 // Second copies must leave the clients their space. Repairs and rotations only replace files.
-                let is_rotating =
-                    host.values.files.former(chunk.group, listed(&chunk)).next().is_some();
-                let writes_missing = is_urgent && (has_headroom || !has_two_copies || is_rotating);
+                let fits = u64::from(chunk.bytes) <= host.space.spare_bytes();
+                let writes_missing = is_urgent && (fits || copies == Copies::One);
                 self.running = Some(chunk.group);
                 self.next_chunk = now + timeout * CHUNK_TIMEOUTS;
                 out.push(Action::Job(Job::check(ChunkCheck::new(
@@ -120,7 +115,7 @@ impl Scrub {
             }));
         }
         // A checkpoint knows whether a chunk is worth its missing copy, or should rather move.
-        let may_complete = is_incomplete && host.space.account.headroom() != Some(0);
+        let may_complete = is_incomplete && u64::from(chunk.bytes) <= host.space.spare_bytes();
         let needs_checkpoint =
             if is_intact { may_complete && !chunk.must_move() } else { chunk.request_move() };
         if needs_checkpoint && let Some(replica) = host.wake(now, chunk.group) {

@@ -66,6 +66,11 @@ impl DiskSpace {
         self.account.is_full() || self.log || !self.checkpoints.is_empty()
     }
 
+    /// The bytes of files that background work may add.
+    pub(crate) fn spare_bytes(&self) -> u64 {
+        if self.is_short() { 0 } else { self.account.spare().disk }
+    }
+
     /// The bytes that a checkpoint may write to move values. The old files stay until the checkpoint after it, which moves more.
     pub(crate) fn move_bytes(&self) -> u64 {
         match self.account.usage() {

@@ -308,6 +308,7 @@ mod tests {
             in_use: Default::default(),
             of_others: Vec::new(),
             is_disk_short: false,
+            spare_bytes: u64::MAX,
             move_bytes_max: u64::MAX,
             defragments: false,
             copies: crate::job::values::Copies::Two,

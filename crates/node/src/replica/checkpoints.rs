@@ -295,6 +295,7 @@ impl Checkpointer {
             in_use: self.stored.value_chunks.clone(),
             of_others: others.flat_map(|it| it.values.iter().copied()).collect(),
             is_disk_short: turn.space.is_short(),
+            spare_bytes: turn.space.spare_bytes(),
             move_bytes_max: turn.space.move_bytes() / self.copies.count() as u64,
             defragments: self.defragmentation == Some(DefragStage::Choosing),
             copies: self.copies,

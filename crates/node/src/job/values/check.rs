@@ -21,6 +21,8 @@ pub(crate) struct ChunkCheck {
     wanted: usize,
     /// How many others are under the current key.
     spare: usize,
+    /// How many files were found under former keys. They are replaced also if no missing copy is written.
+    former: usize,
     plain: Option<Bytes>,
     unwritten: Vec<ChunkFile>,
     /// Whether a copy that does not exist is written.
@@ -37,7 +39,7 @@ pub(crate) struct CheckedChunk {
     pub(crate) damaged: Vec<String>,
     /// How many copies did not exist.
     pub(crate) missing: usize,
-    /// Whether those were left so, and nothing was written.
+    /// Whether some of those may have been left so.
     pub(crate) is_incomplete: bool,
     /// Whether a copy was whole.
     pub(crate) is_intact: bool,
@@ -55,6 +57,7 @@ impl ChunkCheck {
             unread: files.all(chunk.group, listed(&chunk)).collect(),
             wanted: copies.count(),
             spare: Copies::Two.count() - copies.count(),
+            former: 0,
             plain: None,
             unwritten: Vec::new(),
             obsolete: Vec::new(),
@@ -74,7 +77,11 @@ impl ChunkCheck {
         }
         self.result.is_incomplete =
             !self.writes_missing && self.result.missing > 0 && self.result.damaged.is_empty();
-        let plain = self.plain.as_ref().filter(|_| !self.result.is_incomplete)?;
+        let plain =
+            self.plain.as_ref().filter(|_| !self.result.is_incomplete || self.former > 0)?;
+        if self.result.is_incomplete {
+            self.unwritten.truncate(self.former);
+        }
         if let Some(file) = self.unwritten.pop() {
             base::sometimes!(ValueCopyWritten);
             return Some(file.write(plain));
@@ -103,6 +110,7 @@ impl ChunkCheck {
             self.spare -= 1;
             self.obsolete.extend((!is_missing).then(|| file.name().into()));
         } else {
+            self.former += usize::from(!is_missing);
             self.obsolete.push(file.name().into());
         }
         self.plain = self.plain.take().or(plain);

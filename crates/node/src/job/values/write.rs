@@ -27,6 +27,8 @@ pub(crate) struct ValueContext {
     /// The chunks that the checkpoint in the other slot lists, or one that was partly fetched.
     pub(crate) of_others: Vec<Chunk>,
     pub(crate) is_disk_short: bool,
+    /// The room that the disk has for second copies.
+    pub(crate) spare_bytes: u64,
     /// The most bytes of old values that the disk has room to move.
     pub(crate) move_bytes_max: u64,
     /// Whether this and the next checkpoints must give up all chunks that hold garbage now.
@@ -220,10 +222,13 @@ impl ValueWriter {
             let mut current = files.current(*group, id);
             let lacks_copy = !current.by_ref().take(copies.count()).all(|it| it.is_in(listing));
             let has_spare = current.any(|it| it.is_in(listing));
+            // The scrub would read the chunk after each checkpoint, and write nothing.
+            let must_wait =
+                u64::from(id.bytes) > self.context.spare_bytes && files.has(listing, *group, id);
             if lacks_copy && !is_rotating && !had_one_copy && sparse.contains(&chunk.id) {
                 // A full disk may have removed its second copy, which would fill that disk again.
                 self.result.has_more_to_move |= chunk.request_move();
-            } else if (lacks_copy || has_spare || is_rotating) && !chunk.must_move() {
+            } else if (lacks_copy && !must_wait || has_spare || is_rotating) && !chunk.must_move() {
                 self.result.incomplete.push(chunk);
             }
         }

@@ -410,6 +410,26 @@ fn the_lease_of_a_user_needs_no_more_shards_than_that_of_root() {
     }
 }
 
+/// No key can refuse such a user, so it need not have granted the lease.
+#[test]
+fn a_user_who_may_write_every_key_renews_any_lease_that_root_can() {
+    let mut orders = Orders::new(6);
+    let ids: Vec<i64> = (0..20).map(|_| orders.grant("root")).collect();
+    let mut all = permission(KeyspaceId::named("orders"));
+    all.scope.key = "\0".into();
+    all.scope.range_end = "\0".into();
+    let grant = UsersChange::GrantPermission { role: "a".into(), permission: all };
+    change(&mut orders.cluster, 0, grant);
+    orders.cluster.kill(2);
+    live(&mut orders.cluster, Duration::from_secs(2));
+
+    for body in [renewal, |id| attachment("a", id)] {
+        let of_ann = orders.each("ann", &ids, body);
+        assert!(of_ann.contains(&true));
+        assert_eq!(of_ann, orders.each("root", &ids, body));
+    }
+}
+
 #[test]
 fn the_keys_of_a_lease_decide_unless_it_is_sharded_and_was_granted_with_the_same_rights() {
     let denied = Response::Error(Forbidden::Denied.into());

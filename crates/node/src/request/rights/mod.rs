@@ -170,6 +170,12 @@ impl Rights {
                 (Need::Keys(range, access), Principal::User(rights)) => {
                     rights.allows(&range, access)
                 }
+                // No key of the session can refuse this user, so no shard is asked for them.
+                (Need::Session(_, Access::WRITE), Principal::User(rights))
+                    if rights.write.is_everything() =>
+                {
+                    true
+                }
                 (Need::Session(id, access), _) => {
                     granted.sessions.push((id, access));
                     true
@@ -366,6 +372,11 @@ impl PermittedSpans {
             SpanEnd::Before(end) => digest(&[sum, hash64(start), hash64(end)]),
             SpanEnd::Never => digest(&[sum, hash64(start)]),
         })
+    }
+
+    /// Whether it has every key. No key is empty.
+    fn is_everything(&self) -> bool {
+        matches!(&self.all[..], [(start, SpanEnd::Never)] if matches!(start[..], [] | [0]))
     }
 
     /// Whether one span covers the range. Spans are merged, so no range needs several.

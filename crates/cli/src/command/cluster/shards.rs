@@ -18,9 +18,17 @@ pub(super) struct ShardReport {
 
 /// Collects the shard status from all reachable members, with a current list of keyspaces.
 pub(crate) async fn cluster_status(context: &ClientContext) -> Result<ClusterStatus, Failure> {
+    collect_status(context, false).await
+}
+
+/// The same, with the `lock_lifetimes` if they are wanted. Every replica reads all its sessions for them.
+pub(crate) async fn collect_status(
+    context: &ClientContext,
+    lock_lifetimes: bool,
+) -> Result<ClusterStatus, Failure> {
     let members = context.client.send(MemberListRequest { linearizable: true }).await?.members;
     let time_limit = context.timeouts.dial;
-    let query = move |it: Reached| async move { report(&it, time_limit).await };
+    let query = move |it: Reached| async move { report(&it, time_limit, lock_lifetimes).await };
     let reports = query_members(context, &members, query).await;
     let listed = match reports.iter().flatten().find(|it| it.is_current) {
         Some(report) => report.response.clone(),
@@ -35,11 +43,14 @@ pub(crate) async fn cluster_status(context: &ClientContext) -> Result<ClusterSta
 }
 
 /// Asks one member. If it gets no current list of keyspaces in time, it still reports its own replicas.
-pub(super) async fn report(member: &Reached, time_limit: Duration) -> Option<ShardReport> {
+pub(super) async fn report(
+    member: &Reached,
+    time_limit: Duration,
+    lock_lifetimes: bool,
+) -> Option<ShardReport> {
     for is_current in [true, false] {
-        let request = member
-            .client
-            .send(ListKeyspacesRequest { serializable: !is_current, lock_lifetimes: true });
+        let request =
+            member.client.send(ListKeyspacesRequest { serializable: !is_current, lock_lifetimes });
         if let Ok(Ok(response)) = timeout(time_limit, request).await {
             return Some(ShardReport { is_current, response });
         }

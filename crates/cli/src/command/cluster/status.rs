@@ -65,7 +65,7 @@ pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHeal
     // The members report only now, so that they have had as long as this command to notice a silent one.
     let reports = responses
         .iter()
-        .map(|it| async move { shards::report(it.as_ref().ok()?, time_limit).await });
+        .map(|it| async move { shards::report(it.as_ref().ok()?, time_limit, false).await });
     let cluster_status = shards::as_reported(members.clone(), join_all(reports).await);
     let knows_leader = responses.iter().flatten().any(|it| it.status.leader != 0);
     let has_answer = responses.iter().any(Result::is_ok);

@@ -8,7 +8,7 @@ mod restore;
 
 use super::cluster::member::member;
 use super::cluster::settle::{POLL_INTERVAL, Progress, settle, shards_left};
-use super::cluster::shards::cluster_status;
+use super::cluster::shards::{cluster_status, collect_status};
 use crate::args::{
     KeyspaceCommand, KeyspaceCreateArgs, KeyspaceRmArgs, KeyspaceSetArgs, NodeCommand, ShardCommand,
 };
@@ -204,13 +204,10 @@ pub(super) async fn shard(
     context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    let all = cluster_status(context).await.map_err(|why| {
-        if matches!(command, ShardCommand::Recover(_)) {
-            recover::without_metadata(&why)
-        } else {
-            why
-        }
-    })?;
+    let recovers = matches!(command, ShardCommand::Recover(_));
+    let all = collect_status(context, recovers)
+        .await
+        .map_err(|why| if recovers { recover::without_metadata(&why) } else { why })?;
     match command {
         ShardCommand::Ls { keyspace, top } => {
             let shown = match keyspace {

@@ -210,7 +210,7 @@ pub(super) async fn status_after_elections(
 ) -> Result<ClusterStatus, Failure> {
     let began = Instant::now();
     loop {
-        let status = super::cluster_status(context).await?;
+        let status = super::collect_status(context, true).await?;
         let is_led = status.keyspace(name).is_none_or(|it| check_led(&status, it).is_ok());
         if is_led || began.elapsed() >= ELECTION_WAIT {
             return Ok(status);

@@ -306,3 +306,21 @@ fn a_member_with_a_full_disk_gets_no_new_shards_and_hands_over_its_vote() {
     assert!(!shards.split_whitespace().any(|it| it == full), "{shards}");
     wait_until("it has no vote", || row(full).contains("standby"));
 }
+
+/// The uploaded shards were taken to be equal, so the check passed and the copy failed.
+#[test]
+#[ignore = "needs the right to mount"]
+fn the_restore_of_a_skewed_keyspace_needs_room_for_its_largest_shard() {
+    let disks = SmallDisks::up("space-skewed", 3, 200, &[]);
+    // All keys have the same partition key.
+    disks.cli("keyspace create o --shards 3 --replicas 1 --partition k").ok();
+    assert!(disks.put("o", 0..200));
+    let backup = disks.cluster.dir.join("backup");
+    disks.cli(&format!("--keyspace o snapshot save {}", text(&backup))).ok();
+    for name in &disks.names {
+        disks.resize(name, disks.used(name) + 42 * MIB);
+    }
+    let restore = format!("keyspace restore o --from {} --dry-run", text(&backup));
+    wait_until("all have measured", || disks.cli(&restore).code != Some(0));
+    assert_refused_with_figures(&disks.cli(&restore), "disk");
+}

@@ -21,6 +21,9 @@ use recovery::backup::{Found, ShardUpload};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+/// About what a data model counts for a key or a session beside its bytes.
+const ITEM_OVERHEAD_BYTES: u64 = 300;
+
 /// A keyspace in a backup that was verified.
 #[derive(Clone, Debug)]
 pub struct SavedKeyspace {
@@ -76,10 +79,10 @@ pub struct UploadPage {
 }
 
 /// What the plan of a rebuild must know of an upload.
-#[derive(Clone, Copy, Default, Debug)]
+#[derive(Clone, Default, Debug)]
 pub struct UploadSurvey {
-    /// The size of its keys and sessions.
-    pub size: wire::DataSize,
+    /// The size of its keys and sessions, by the number of the new shard.
+    pub sizes: BTreeMap<usize, wire::DataSize>,
     /// For how many milliseconds a client may count on a lock of those sessions.
     pub lock_lifetime_ms: u64,
 }
@@ -201,17 +204,26 @@ impl SavedKeyspace {
         Ok(fingerprint)
     }
 
-    /// Reads the file again to measure what [`Self::upload`] would send. The file's size says little: it has the history too.
-    pub fn survey(&self, scope: &UploadScope) -> Result<UploadSurvey, BackupFault> {
+    /// Reads the file again to measure what [`Self::upload`] would send to shards like those of `target`.
+    /// The file's size says little: it has the history too.
+    pub fn survey(
+        &self,
+        scope: &UploadScope,
+        target: &wire::Keyspace,
+    ) -> Result<UploadSurvey, BackupFault> {
+        let shards = spread(target);
         let mut survey = UploadSurvey::default();
         self.each_shard(|number, upload| {
             let upload = self.select(scope, number, upload)?;
             survey.lock_lifetime_ms = survey.lock_lifetime_ms.max(upload.lock_lifetime_ms());
-            for bytes in upload.flat_map(|page| page.items).map(|it| it.body.len()) {
+            for item in upload.flat_map(|page| page.items) {
+                let size = survey.sizes.entry(item.shard(&shards).unwrap_or(0)).or_default();
+                let bytes = item.body.len();
+                size.small += ITEM_OVERHEAD_BYTES;
                 if self.service == ServiceKind::Etcd && bytes >= LARGE_VALUE_BYTES {
-                    survey.size.large += bytes as u64;
+                    size.large += bytes as u64;
                 } else {
-                    survey.size.small += bytes as u64;
+                    size.small += bytes as u64;
                 }
             }
             Ok(())

@@ -17,7 +17,7 @@ use client::own::{
 use diagnosis::cluster_status::{ClusterStatus, STAGING};
 use diagnosis::health::lock_delay;
 use diagnosis::size::span;
-use server::upload::{SavedKeyspace, UploadScope};
+use server::upload::{SavedKeyspace, UploadScope, UploadSurvey};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -50,6 +50,23 @@ pub(super) struct RebuildSize {
     pub(super) largest: DataSize,
 }
 
+impl RebuildSize {
+    pub(super) fn of_upload(survey: &UploadSurvey) -> Self {
+        let mut size = Self::default();
+        for shard in survey.sizes.values() {
+            size.add_shard(*shard);
+        }
+        size
+    }
+
+    fn add_shard(&mut self, shard: DataSize) {
+        self.all.small += shard.small;
+        self.all.large += shard.large;
+        self.largest.small = self.largest.small.max(shard.small);
+        self.largest.large = self.largest.large.max(shard.large);
+    }
+}
+
 /// New shards like those of a keyspace.
 pub(super) fn shape_of(keyspace: &Keyspace) -> CreateKeyspaceRequest {
     let Keyspace { name, partition, shards, protocol, .. } = keyspace.clone();
@@ -67,9 +84,9 @@ pub(super) fn size_to_copy(
     status: &ClusterStatus,
     keyspace: &Keyspace,
     plan: &RebuildPlan,
-    uploaded: DataSize,
+    uploaded: RebuildSize,
 ) -> RebuildSize {
-    let mut size = RebuildSize { all: uploaded, ..RebuildSize::default() };
+    let mut size = uploaded;
     for shard in &keyspace.shards {
         let held = match plan.lost.iter().find(|it| it.group == shard.group) {
             Some(lost) if lost.uploaded => None,
@@ -82,11 +99,7 @@ pub(super) fn size_to_copy(
                 shard.group
             );
         }
-        let live = held.and_then(|it| it.live).unwrap_or_default();
-        size.all.small += live.small;
-        size.all.large += live.large;
-        size.largest.small = size.largest.small.max(live.small);
-        size.largest.large = size.largest.large.max(live.large);
+        size.add_shard(held.and_then(|it| it.live).unwrap_or_default());
     }
     size
 }

@@ -1,8 +1,8 @@
 //! `shard recover`.
 
 use super::rebuild::{
-    RebuildOrder, carry_out, check_no_other, check_room, consent_to, counted, describe_loss,
-    first_group, shape_of, size_to_copy,
+    RebuildOrder, RebuildSize, carry_out, check_no_other, check_room, consent_to, counted,
+    describe_loss, first_group, shape_of, size_to_copy,
 };
 use super::restore::{find, plan_of, warnings, with_backup};
 use super::unknown;
@@ -90,9 +90,9 @@ pub(super) async fn run(
     } else if args.from.is_some() {
         lines.push("The backup is not used: it has no newer copy of these shards.".into());
     }
-    let survey = upload.as_ref().map(|(saved, scope)| saved.survey(scope)).transpose();
+    let survey = upload.as_ref().map(|(saved, scope)| saved.survey(scope, old)).transpose();
     let survey = survey.map_err(failure)?.unwrap_or_default();
-    let data = size_to_copy(status, old, &plan, survey.size);
+    let data = size_to_copy(status, old, &plan, RebuildSize::of_upload(&survey));
     let order = RebuildOrder { shape: shape_of(old), plan, size: data, upload };
     check_no_other(status, Some(&order))?;
     lines.extend(describe_loss(&order, survey.lock_lifetime_ms, status, &args.consent)?);

@@ -72,8 +72,8 @@ pub(super) async fn run(
         risk.iter()
             .map(|it| format!("Warning: {it}. It serves them until the upload is complete.")),
     );
-    let survey = saved.survey(&scope).map_err(failure)?;
-    let size = RebuildSize { all: survey.size, ..RebuildSize::default() };
+    let survey = saved.survey(&scope, old.unwrap_or(&saved.shape)).map_err(failure)?;
+    let size = RebuildSize::of_upload(&survey);
     let order = RebuildOrder { shape, plan, size, upload: Some((saved, scope)) };
     check_no_other(&status, Some(&order))?;
     if order.plan.margin > 0 {

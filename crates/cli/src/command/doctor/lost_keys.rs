@@ -7,13 +7,13 @@ use crate::command::cluster::fan_out::{Reached, query_members};
 use crate::command::cluster::status;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::output::{Out, write};
+use crate::output::{Out, note, write};
 use bytes::Bytes;
 use client::Client;
 use client::mvccpb::KeyValue;
 use client::wire::{Member, RangeRequest};
 use diagnosis::cluster_status::{ClusterStatus, STAGING};
-use futures_util::future::try_join_all;
+use futures_util::future::join_all;
 
 /// The keys that are read at one time. A page with a lost value takes the command's timeout at each member.
 const PAGE_KEYS: i64 = 512;
@@ -50,11 +50,26 @@ async fn list(
     out: Out<'_>,
 ) -> Result<usize, Failure> {
     let mut lost = 0;
+    let mut is_current = true;
     let mut from = Some(Bytes::from_static(&[0]));
     while let Some(key) = from.take() {
         let range_end = Bytes::from_static(&[0]);
         let request = RangeRequest { range_end, limit: PAGE_KEYS, keys_only: true, ..get(key) };
-        let page = match client.send(request).await {
+        // A stale list could lack lost keys.
+        let listed = match client
+            .send(RangeRequest { serializable: !is_current, ..request.clone() })
+            .await
+        {
+            Err(error) if is_current && !error.is_keyspace_missing() => {
+                note!(
+                    "Warning: {keyspace} gives no current list, so its newest keys may be left out: {error}"
+                );
+                is_current = false;
+                client.send(request).await
+            }
+            listed => listed,
+        };
+        let page = match listed {
             // It was deleted meanwhile, or belongs to another API, whose values stay in memory.
             Err(error) if error.is_keyspace_missing() => break,
             page => page?,
@@ -62,8 +77,7 @@ async fn list(
         from = page.kvs.last().filter(|_| page.more).map(|it| [&it.key[..], &[0]].concat().into());
         let mut keys = page.kvs;
         for reader in readers {
-            let reads = keys.into_iter().map(|key| unreadable(reader, key));
-            keys = try_join_all(reads).await?.into_iter().flatten().collect();
+            keys = unreadable(reader, keys).await?;
         }
         lost += keys.len();
         for KeyValue { key, .. } in keys {
@@ -73,15 +87,33 @@ async fn list(
     Ok(lost)
 }
 
-/// Returns the listed key if this member cannot read its value, or has yet to apply the write of it.
-async fn unreadable(reader: &Client, listed: KeyValue) -> Result<Option<KeyValue>, client::Error> {
+/// Returns the listed keys whose values this member cannot read.
+async fn unreadable(reader: &Client, listed: Vec<KeyValue>) -> Result<Vec<KeyValue>, Failure> {
+    let results = join_all(listed.iter().map(|key| is_readable(reader, key))).await;
+    let mut keys = Vec::new();
+    for (key, result) in listed.into_iter().zip(results) {
+        let is_readable = match result {
+            Ok(is_readable) => is_readable,
+            // So many large values at once may have exceeded the member's budget or the timeout.
+            Err(_) => is_readable(reader, &key).await?,
+        };
+        if !is_readable {
+            keys.push(key);
+        }
+    }
+    Ok(keys)
+}
+
+async fn is_readable(reader: &Client, listed: &KeyValue) -> Result<bool, Failure> {
     match reader.send(get(listed.key.clone())).await {
         Ok(found) if found.header.is_some_and(|it| it.revision < listed.mod_revision) => {
-            Ok(Some(listed))
+            Err(Failure::error(
+                "a member is catching up, and may have the values\n  try: again when it has",
+            ))
         }
-        Ok(_) => Ok(None),
-        Err(error) if error.is_value_unreadable() => Ok(Some(listed)),
-        Err(error) => Err(error),
+        Ok(_) => Ok(true),
+        Err(error) if error.is_value_unreadable() => Ok(false),
+        Err(error) => Err(error.into()),
     }
 }
 

@@ -45,6 +45,7 @@ mod rollback;
 mod scaling;
 mod services;
 mod sick;
+mod space;
 mod stall;
 mod suspicion;
 mod turnover;

@@ -9,6 +9,7 @@ mod driver;
 mod encryption;
 mod fairness;
 mod formats;
+mod full_disk;
 mod health;
 mod lost_disk;
 mod prompt;

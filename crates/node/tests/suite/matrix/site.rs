@@ -57,7 +57,14 @@ pub(super) struct Site {
 
 pub(super) fn site_options(name: &str, seed: u64) -> BootOptions {
     let repair = RepairPolicy { replace_after: Some(REPLACE_AFTER), ..RepairPolicy::default() };
-    BootOptions { repair, quota: Some(QUOTA), work_per_turn: WORK_PER_TURN, ..options(name, seed) }
+    let options = options(name, seed);
+    BootOptions {
+        repair,
+        quota: Some(QUOTA),
+        work_per_turn: WORK_PER_TURN,
+        reserve_bytes: base::limits::RESERVE_SEGMENTS * options.segment_bytes,
+        ..options
+    }
 }
 
 /// Nearly all values of etcd's keyspaces stay on disk, and the cache holds two.

@@ -1,0 +1,92 @@
+//! A full disk is reported, stops only what it must, and can be freed by deleting keys.
+
+use super::driver::KEY;
+use super::{Client, Keyspace, Site, WayIn, rows};
+use model::{RequestError, Unavailable};
+use node::event::{Consistency, Response, ServiceResponse};
+use std::time::Duration;
+
+rows!(one_full_disk_stops_no_write, deleting_keys_frees_disks_without_a_free_byte);
+
+/// Far more than any row needs.
+const DISK_BYTES: u64 = 100 << 20;
+
+/// These nearly fill the quota of a keyspace.
+const KEYS: usize = 18;
+const VALUE_BYTES: usize = 4_000;
+
+/// Long enough for a measurement, and for all nodes to learn of it.
+const MOMENT: Duration = Duration::from_secs(3);
+
+fn enlarge_all(site: &mut Site) {
+    for disk in &mut site.cluster.disks {
+        disk.limit(Some(DISK_BYTES));
+    }
+    site.wait(MOMENT);
+}
+
+/// Another program takes every free byte of these disks, also what the nodes then free of their logs.
+fn fill(site: &mut Site, nodes: &[usize]) {
+    for _ in 0..3 {
+        for &at in nodes {
+            let disk = &mut site.cluster.disks[at];
+            disk.limit(Some(disk.used()));
+        }
+        site.wait(MOMENT);
+    }
+    for &at in nodes {
+        assert!(site.cluster.has_no_room(at), "{at}: {:?}", site.cluster.disks[at].usage());
+    }
+}
+
+fn one_full_disk_stops_no_write(site: &mut Site) {
+    enlarge_all(site);
+    let full = site.nodes(Keyspace::ZooKeeper, WayIn::Leader)[0];
+    fill(site, &[full]);
+    site.settle();
+    site.assert_serves();
+    assert!(site.cluster.has_no_room(full));
+    enlarge_all(site);
+    assert!(!site.cluster.has_no_room(full));
+}
+
+fn deleting_keys_frees_disks_without_a_free_byte(site: &mut Site) {
+    enlarge_all(site);
+    let keys: Vec<_> = (0..KEYS).map(|number| format!("/fill-{number}")).collect();
+    let value = "v".repeat(VALUE_BYTES);
+    for keyspace in Keyspace::ALL {
+        for key in &keys {
+            Client { keyspace, at: 0 }.write(site, key, &format!("{key}{value}")).unwrap();
+        }
+    }
+    fill(site, &site.running());
+
+    let refusal = Err(Response::Error(RequestError::Unavailable(Unavailable::NoSpace)));
+    for client in site.clients() {
+        assert_eq!(client.write(site, "/more", &value), refusal, "{client:?}");
+        let read = client.read(site, KEY, Consistency::LINEARIZABLE);
+        assert_eq!(read, Ok(Some("first".into())), "{client:?}");
+    }
+    for keyspace in Keyspace::ALL {
+        let clients: Vec<_> =
+            WayIn::ALL.into_iter().filter_map(|way| site.client(keyspace, way)).collect();
+        for (key, client) in keys.iter().zip(clients.iter().cycle()) {
+            assert_eq!(client.delete(site, key), Ok(()), "{client:?}");
+        }
+        if matches!(keyspace, Keyspace::Default | Keyspace::OneShard) {
+            compact(site, clients[0]);
+        }
+    }
+    site.wait(MOMENT * 5);
+    site.assert_serves();
+}
+
+fn compact(site: &mut Site, client: Client) {
+    let range = etcd::KeyRange::One("/none".into());
+    let delete = etcd::Command::DeleteRange(etcd::DeleteRange { range, want_previous: false });
+    let Ok(ServiceResponse::Etcd(response)) = client.run(site, delete.into()) else {
+        panic!("{client:?} takes no deletion")
+    };
+    let compact = etcd::Compact { revision: response.revision, physical: true };
+    client.run(site, etcd::Command::Compact(compact).into()).unwrap();
+}

@@ -1,0 +1,216 @@
+//! What the account admits: copies that must fit on the disk and in memory, rotations, and checkpoints that free a full disk.
+
+use crate::encryption::{is_encrypted, master};
+use crate::harness::{Cluster, about, options, pair, plain, put, result, revision};
+use crate::scaling::{create, grow, id, is_settled, lane, metadata, voters, wait};
+use base::{GroupId, KeyspaceId};
+use etcd::{Command, Compact, DeleteRange, KeyRange, Txn, TxnOp};
+use journal::disk::DiskOp;
+use node::event::{Body, MemberChange, Note};
+use node::lane::boot::{BootOptions, RepairPolicy};
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+const AMPLE_BYTES: u64 = 100 << 20;
+
+/// About the size of a checkpoint after [`store`]. It is many times the reserve.
+const DATA_BYTES: u64 = 900_000;
+
+const MOMENT: Duration = Duration::from_secs(2);
+const PATIENCE: Duration = Duration::from_secs(30);
+
+fn with_reserve(name: &str, seed: u64) -> BootOptions {
+    let repair =
+        RepairPolicy { voters: Some(3), replace_after: Some(MOMENT), ..Default::default() };
+    let options = options(name, seed);
+    let reserve_bytes = base::limits::RESERVE_SEGMENTS * options.segment_bytes;
+    BootOptions { reserve_bytes, repair, ..options }
+}
+
+/// The nodes after the third are standbys.
+fn started(count: usize) -> Cluster {
+    let mut cluster = Cluster::founded(count.min(3), with_reserve);
+    cluster.run(Cluster::led);
+    grow(&mut cluster, count, false);
+    for at in 0..count {
+        leave_free(&mut cluster, at, AMPLE_BYTES);
+    }
+    cluster
+}
+
+fn leave_free(cluster: &mut Cluster, at: usize, bytes: u64) {
+    let used = cluster.disks[at].used();
+    cluster.disks[at].limit(Some(used + bytes));
+    wait(cluster, MOMENT);
+}
+
+/// Writes [`DATA_BYTES`] in values of this size. Both checkpoints then have them, and no log does.
+fn store(cluster: &mut Cluster, keyspace: KeyspaceId, value_bytes: usize) {
+    let value = "v".repeat(value_bytes);
+    let numbers: Vec<usize> = (0..DATA_BYTES as usize / value_bytes).collect();
+    for batch in numbers.chunks(9_000 / value_bytes) {
+        let puts = batch.iter().map(|it| TxnOp::Put(pair(&format!("{}/{it}", it % 10), &value)));
+        let txn = Txn { compare: Vec::new(), success: puts.collect(), failure: Vec::new() };
+        revision(&cluster.answer(0, about(keyspace, Body::Write(Command::Txn(txn).into()))));
+    }
+    for at in 0..cluster.nodes.len() {
+        wait(cluster, MOMENT);
+        cluster.answer(at, plain(Body::Defragment));
+    }
+}
+
+fn was_ever_full(cluster: &Cluster) -> bool {
+    cluster.notes.iter().any(|(_, note)| matches!(note, Note::DiskFull { .. }))
+}
+
+fn has_refused(cluster: &Cluster, node: usize) -> bool {
+    cluster.notes.iter().any(|(at, note)| *at == node && matches!(note, Note::CopyRefused { .. }))
+}
+
+fn restart(cluster: &mut Cluster, at: usize, options: fn(&str, u64) -> BootOptions) {
+    cluster.kill(at);
+    cluster.options = options;
+    cluster.start(at);
+    wait(cluster, MOMENT);
+}
+
+/// A shard with two replicas on three nodes.
+struct Drain {
+    cluster: Cluster,
+    group: GroupId,
+    source: usize,
+    target: usize,
+}
+
+impl Drain {
+    fn new() -> Self {
+        let mut cluster = started(3);
+        create(&mut cluster, 0, 1, 2);
+        store(&mut cluster, KeyspaceId::named("orders"), 900);
+        let group = metadata(&cluster).keyspaces().shards().next().unwrap().group;
+        let target = (0..3).find(|at| !lane(&cluster, *at).holds(group)).unwrap();
+        Self { cluster, group, source: (target + 1) % 3, target }
+    }
+
+    fn assert_waits(&mut self) {
+        let drain = MemberChange::Drain(id(&self.cluster, self.source));
+        self.cluster.ask(0, plain(Body::ChangeMembers(drain)));
+        wait(&mut self.cluster, PATIENCE);
+        assert!(has_refused(&self.cluster, self.target) && !was_ever_full(&self.cluster));
+    }
+
+    fn assert_ends(&mut self) {
+        let target = id(&self.cluster, self.target);
+        self.cluster.run(|it| voters(it, self.group).is_some_and(|all| all.contains(&target)));
+        wait(&mut self.cluster, MOMENT);
+        assert!(!was_ever_full(&self.cluster));
+    }
+}
+
+/// The copy fitted and its second checkpoint did not, so the disk was full for all shards.
+#[test]
+fn a_move_waits_until_both_checkpoints_of_the_new_replica_fit() {
+    let mut drain = Drain::new();
+    leave_free(&mut drain.cluster, drain.target, DATA_BYTES * 3 / 2);
+    drain.assert_waits();
+    leave_free(&mut drain.cluster, drain.target, DATA_BYTES * 5 / 2);
+    drain.assert_ends();
+}
+
+/// The new holder exceeded its limit, which stopped the writes of all its shards.
+#[test]
+fn a_move_waits_until_the_new_replica_fits_in_memory() {
+    let mut drain = Drain::new();
+    restart(&mut drain.cluster, drain.target, |name, seed| BootOptions {
+        data_bytes_max: Some(DATA_BYTES * 5 / 4),
+        ..with_reserve(name, seed)
+    });
+    drain.assert_waits();
+    revision(&drain.cluster.put(0, "k", "v"));
+    restart(&mut drain.cluster, drain.target, with_reserve);
+    drain.assert_ends();
+}
+
+/// The vote stayed with the standby that had refused the copy, and no other vote could move.
+#[test]
+#[ignore = "long"]
+fn the_vote_of_a_dead_member_goes_to_the_standby_that_has_the_room() {
+    for (small, large) in [(3, 4), (4, 3)] {
+        let mut cluster = started(5);
+        store(&mut cluster, KeyspaceId::DEFAULT, 900);
+        leave_free(&mut cluster, small, DATA_BYTES / 2);
+        cluster.kill(2);
+        let large = id(&cluster, large);
+        cluster.run(|it| is_settled(it) && voters(it, GroupId::DEFAULT).unwrap().contains(&large));
+    }
+}
+
+/// Their size in memory was compared with that of their files, so the node saw no garbage.
+#[test]
+#[ignore = "long"]
+fn deleting_half_of_many_tiny_values_frees_a_disk_without_a_free_byte() {
+    let mut cluster = started(1);
+    store(&mut cluster, KeyspaceId::DEFAULT, 90);
+    leave_free(&mut cluster, 0, 0);
+    assert!(cluster.has_no_room(0));
+
+    let range = KeyRange::Span { start: "0".into(), end: "5".into() };
+    let delete = Command::DeleteRange(DeleteRange { range, want_previous: false });
+    let deleted = revision(&cluster.answer(0, plain(Body::Write(delete.into()))));
+    let compact = Command::Compact(Compact { revision: deleted, physical: true });
+    result(cluster.answer(0, plain(Body::Write(compact.into()))));
+    wait(&mut cluster, PATIENCE);
+    revision(&cluster.put(0, "k", "v"));
+}
+
+/// Its checkpoint filled the disk twice in each election timeout, and clients were refused.
+#[test]
+fn a_conversion_that_does_not_fit_waits_and_leaves_the_clients_their_space() {
+    let mut cluster = started(1);
+    store(&mut cluster, KeyspaceId::DEFAULT, 900);
+    leave_free(&mut cluster, 0, DATA_BYTES / 2);
+    restart(&mut cluster, 0, |name, seed| BootOptions {
+        master_keys: master(1, &[]),
+        ..with_reserve(name, seed)
+    });
+    wait(&mut cluster, PATIENCE);
+    revision(&cluster.put(0, "k", "v"));
+    assert!(!was_ever_full(&cluster) && !is_encrypted(&cluster));
+    leave_free(&mut cluster, 0, DATA_BYTES * 2);
+    cluster.run(is_encrypted);
+}
+
+/// Each checkpoint had all chunks read again whose second copies did not fit.
+#[test]
+fn second_copies_that_do_not_fit_cause_no_reads_and_come_with_the_space() {
+    let mut cluster = started(3);
+    store(&mut cluster, KeyspaceId::DEFAULT, 4_500);
+    leave_free(&mut cluster, 0, DATA_BYTES / 3);
+    let remove = MemberChange::Remove(id(&cluster, 2));
+    cluster.answer(0, plain(Body::ChangeMembers(remove)));
+    wait(&mut cluster, PATIENCE);
+
+    let reads = Rc::new(Cell::new(0));
+    let counter = Rc::clone(&reads);
+    cluster.sick = Some(Box::new(move |at, op, _| {
+        let is_counted = matches!(op, DiskOp::Read { file, .. } if file.contains("values"));
+        counter.set(counter.get() + usize::from(at == 0 && is_counted));
+        false
+    }));
+    let write_checkpoints = |cluster: &mut Cluster| {
+        cluster.answer(0, put("k", "v"));
+        cluster.answer(0, plain(Body::Defragment));
+        wait(cluster, MOMENT);
+    };
+    let files = |cluster: &Cluster, copy: &str| {
+        cluster.disks[0].contents().filter(|(name, _)| name.contains(copy)).count()
+    };
+    write_checkpoints(&mut cluster);
+    assert!(files(&cluster, "values-b") < files(&cluster, "values-a"));
+    assert_eq!(reads.get(), 0);
+
+    leave_free(&mut cluster, 0, AMPLE_BYTES);
+    write_checkpoints(&mut cluster);
+    assert_eq!(files(&cluster, "values-b"), files(&cluster, "values-a"));
+}

@@ -40,6 +40,8 @@ pub struct ClusterStatus {
     pub open_ports: BTreeMap<u64, OpenPorts>,
     /// The encryption of each member that has reported.
     pub encryption: BTreeMap<u64, EncryptionState>,
+    /// The room of each member that has reported it.
+    pub spare: BTreeMap<u64, proto::trimaranpb::CopySize>,
     /// The members that have not taken their place yet, or lack a vote that they should have.
     joining: BTreeSet<u64>,
     /// The rebuild of a keyspace that runs, or else the last one.
@@ -108,6 +110,7 @@ impl ClusterStatus {
             drained,
             open_ports: BTreeMap::new(),
             encryption: BTreeMap::new(),
+            spare: BTreeMap::new(),
             joining: BTreeSet::new(),
             held: BTreeMap::new(),
             holders: BTreeSet::new(),
@@ -133,6 +136,7 @@ impl ClusterStatus {
         self.add(replicas, Some(member));
         self.reporters.insert(member);
         self.encryption.extend(report.encryption.map(|state| (member, state)));
+        self.spare.extend(report.spare.map(|spare| (member, spare)));
         self.joining.extend(report.joining.then_some(member));
         self.open_ports.extend(report.open_ports.map(|open| (member, open)));
     }

@@ -324,3 +324,27 @@ fn the_restore_of_a_skewed_keyspace_needs_room_for_its_largest_shard() {
     wait_until("all have measured", || disks.cli(&restore).code != Some(0));
     assert_refused_with_figures(&disks.cli(&restore), "disk");
 }
+
+/// The drain began, and waited for ever.
+#[test]
+#[ignore = "needs the right to mount"]
+fn a_drain_or_a_move_that_does_not_fit_is_refused_with_figures() {
+    let disks = SmallDisks::up("space-drain", 4, 200, &[]);
+    disks.cli("keyspace create o --shards 1 --replicas 3").ok();
+    assert!(disks.put("o", 0..200));
+    let holders = holders(&disks, "o");
+    let target = disks.names.iter().find(|it| !holders.contains(it)).unwrap();
+    disks.resize(target, disks.used(target) + 15 * MIB);
+    let dry_run = format!("shard rebalance --dry-run --without {}", holders[0]);
+    let drain = format!("node drain {}", holders[0]);
+    let remove = format!("member remove {}", holders[0]);
+    let by_hand = format!("shard move o 0 {target} {}", holders[1..].join(" "));
+    wait_until("it has measured", || disks.cli(&dry_run).code != Some(0));
+    for line in [&dry_run, &drain, &remove, &by_hand] {
+        assert_refused_with_figures(&disks.cli(line), &format!("disk on {target}"));
+    }
+
+    disks.resize(target, 200 * MIB);
+    wait_until("it fits", || disks.cli(&dry_run).code == Some(0));
+    disks.cli(&drain).ok();
+}

@@ -132,6 +132,14 @@ impl ReplicaHost {
     }
 }
 
+/// What another replica of this shard takes at least: two checkpoints, the files of values with their garbage, and the log after them.
+pub(crate) fn copy_size(replica: &Replica) -> CopySize {
+    let stored = &replica.checkpoints.stored;
+    let size = replica.machine().size();
+    let files = stored.newest().map_or(0, |it| 2 * it.contents.bytes() + it.value_bytes);
+    CopySize { disk: files + stored.since().min(size.small + size.large), memory: size.small }
+}
+
 /// At most the bytes of files that a replica's data will take which only the log has so far.
 pub(crate) fn unsaved_file_bytes(replica: &Replica) -> u64 {
     let since = replica.checkpoints.stored.since();

@@ -6,6 +6,7 @@ use crate::event::{
 };
 use crate::host::ReplicaHost;
 use crate::host::quota::out_of_memory;
+use crate::host::space::copy_size;
 use crate::replica::Replica;
 use crate::replica::read::pending::ReadOrigin;
 use crate::replica::read::weak::{ReadStart, WeakRead, is_refresh_due};
@@ -442,7 +443,7 @@ pub(crate) fn status(
         disk_full: host.space.is_short(),
         disk_needed: host.space.account.needed_bytes(),
         disk_missing: host.space.account.missing_bytes(now),
-        disk_headroom: host.space.account.headroom().unwrap_or_default(),
+        spare: host.headroom(host.own.me).map(|it| it.spare),
         disk_reserve: host.space.account.usage().map_or(0, |it| it.reserve),
         full_disks: host.blocking_full_disks(replica),
         disk_wait: host.stall.wait(now),
@@ -529,6 +530,7 @@ fn shard_status(
         read_only: host.alarm(replica).is_some(),
         quota: host.quotas.quota_of(&host.groups, group),
         live: replica.machine().live_size(),
+        copy: copy_size(replica),
         stored: replica.machine().service().map_or(bytes, State::stored_bytes),
         out_of_memory: out_of_memory(replica),
         protection: replica.protection(),

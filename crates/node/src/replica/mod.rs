@@ -773,7 +773,7 @@ impl Replica {
             disk_full: false,
             disk_needed: 0,
             disk_missing: 0,
-            disk_headroom: 0,
+            spare: None,
             disk_reserve: 0,
             full_disks: Vec::new(),
             disk_wait: Duration::ZERO,

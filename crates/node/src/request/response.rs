@@ -168,8 +168,8 @@ pub struct Status {
     pub disk_needed: u64,
     /// Bytes that its disk lacks for the copy with which a replica must catch up; 0 if no copy was refused.
     pub disk_missing: u64,
-    /// Bytes of its disk that copies and rebuilds may use.
-    pub disk_headroom: u64,
+    /// What copies and rebuilds may use; `None` if its disk is not measured.
+    pub spare: Option<cluster::sizing::CopySize>,
     /// The present size of its reserve.
     pub disk_reserve: u64,
     /// Members whose disks are full, if they are so many that writes which need space are refused.
@@ -265,6 +265,8 @@ pub struct ShardStatus {
     pub stored: u64,
     /// Its data without the history.
     pub live: cluster::sizing::DataSize,
+    /// What another replica of its shard would take.
+    pub copy: cluster::sizing::CopySize,
     /// The node whose memory limit has raised an alarm.
     pub out_of_memory: Option<NodeId>,
     /// What the ACLs of its data model protect; `None` if the replica cannot tell yet.

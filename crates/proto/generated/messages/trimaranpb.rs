@@ -381,6 +381,17 @@ pub struct KeyspacesResponse {
     /// metadata exchanges heartbeats with all members. Release 0.1 does not tell this.
     #[prost(message, optional, tag = "14")]
     pub metadata: ::core::option::Option<Held>,
+    /// The largest copy for which the node that answers has room. Release 0.1 does not tell this.
+    #[prost(message, optional, tag = "15")]
+    pub spare: ::core::option::Option<CopySize>,
+}
+/// What replicas take on a member that does not have them yet, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopySize {
+    #[prost(uint64, tag = "1")]
+    pub disk: u64,
+    #[prost(uint64, tag = "2")]
+    pub memory: u64,
 }
 /// How the responding member listens beyond loopback.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -509,6 +520,9 @@ pub struct Held {
     /// Its data without the history.
     #[prost(message, optional, tag = "31")]
     pub live: ::core::option::Option<DataSize>,
+    /// What another replica of its shard would take.
+    #[prost(message, optional, tag = "32")]
+    pub copy: ::core::option::Option<CopySize>,
 }
 /// The last entry of a replica's log. The best survivor of a lost quorum has the highest one, compared in this order.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -64,7 +64,11 @@ impl Scrape {
             ),
             ("trimaran_disk_needed_bytes", "Free bytes that it should have", status.disk_needed),
             ("trimaran_disk_missing_bytes", "Bytes that it lacks to catch up", status.disk_missing),
-            ("trimaran_disk_headroom_bytes", "Bytes for copies and rebuilds", status.disk_headroom),
+            (
+                "trimaran_disk_headroom_bytes",
+                "Bytes for copies and rebuilds",
+                status.spare.map_or(0, |it| it.disk),
+            ),
             ("trimaran_disk_reserve_bytes", "Bytes held to free a full disk", status.disk_reserve),
             ("trimaran_alarms", "Active alarms, which stop writes", alarms),
             ("trimaran_healing", "Whether the log is under repair", healing.is_some().into()),

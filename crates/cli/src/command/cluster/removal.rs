@@ -1,6 +1,7 @@
 //! Removes a member permanently. A member that holds shards is drained first, which may take a while.
 
 use super::settle::{POLL_INTERVAL, Progress, settle, shards_left};
+use super::shards::{cluster_status, require_room};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::{Out, write};
@@ -8,6 +9,7 @@ use crate::print::{Format, Lines};
 use client::Error;
 use client::own::{Keyspace, ListKeyspacesRequest, Shard};
 use client::wire::{Member, MemberListRequest, MemberRemoveRequest, ResponseHeader};
+use diagnosis::room::shortfall_of_drain;
 use std::collections::BTreeMap;
 use tokio::time::sleep;
 
@@ -34,8 +36,16 @@ pub(crate) async fn remove(
         Err(error) if error.unimplemented() => BTreeMap::new(),
         listed => holders(listed?.keyspaces),
     };
+    let holds_shards = before.values().any(|nodes| nodes.contains(&id));
+    if holds_shards {
+        let status = cluster_status(context).await?;
+        // A dead member is removed without a drain.
+        if status.has_reported(id) {
+            require_room(&status, shortfall_of_drain(&status, &[id]))?;
+        }
+    }
     let for_people = context.format == Format::Lines(Lines::Simple);
-    if !for_people || !before.values().any(|nodes| nodes.contains(&id)) {
+    if !for_people || !holds_shards {
         return ask_until_gone(id, context).await;
     }
     // Only the removal's own reply counts. The other requests fail once the removed member was the only endpoint.

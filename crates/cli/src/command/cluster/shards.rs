@@ -5,6 +5,7 @@ use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use client::own::{KeyspacesResponse, ListKeyspacesRequest};
 use client::wire::{Member, MemberListRequest};
+use cluster::sizing::Shortfall;
 use diagnosis::cluster_status::ClusterStatus;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -40,6 +41,16 @@ pub(crate) async fn collect_status(
         }
     };
     Ok(merge(listed, members, reports))
+}
+
+/// Fails if a member lacks the room for shards that are about to move.
+pub(crate) fn require_room(
+    status: &ClusterStatus,
+    shortfall: Option<Shortfall>,
+) -> Result<(), Failure> {
+    let Some(shortfall) = shortfall else { return Ok(()) };
+    let figures = shortfall.describe(status.name(shortfall.node.0));
+    Err(Failure::error(format!("nothing was changed: the shards that would move need {figures}")))
 }
 
 /// Asks one member. If it gets no current list of keyspaces in time, it still reports its own replicas.

@@ -8,7 +8,7 @@ mod restore;
 
 use super::cluster::member::member;
 use super::cluster::settle::{POLL_INTERVAL, Progress, settle, shards_left};
-use super::cluster::shards::{cluster_status, collect_status};
+use super::cluster::shards::{cluster_status, collect_status, require_room};
 use crate::args::{
     KeyspaceCommand, KeyspaceCreateArgs, KeyspaceRmArgs, KeyspaceSetArgs, NodeCommand, ShardCommand,
 };
@@ -21,6 +21,7 @@ use client::own::{
     RemoveKeyspaceRequest, ReplicateRequest, SetQuotaRequest, Shard,
 };
 use diagnosis::cluster_status::ClusterStatus;
+use diagnosis::room::{shortfall_of_drain, shortfall_of_move};
 use diagnosis::size::size;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
@@ -227,7 +228,8 @@ pub(super) async fn shard(
             for it in without {
                 drained.push(member(std::slice::from_ref(it), context).await?);
             }
-            write(out, rebalance::describe_plan(&all, &drained)?)
+            write(out, rebalance::describe_plan(&all, &drained)?)?;
+            require_room(&all, shortfall_of_drain(&all, &drained))
         }
         ShardCommand::Move { keyspace: name, shard: number, members } => {
             let shards = &all.keyspace(name).ok_or_else(|| unknown(name))?.shards;
@@ -241,6 +243,7 @@ pub(super) async fn shard(
             for it in members {
                 to.push(member(std::slice::from_ref(it), context).await?);
             }
+            require_room(&all, shortfall_of_move(&all, shard, &to))?;
             if rebalance::would_undo(&all, shard.group, &to) {
                 return Err(Failure::error(format!(
                     "nothing was moved: the cluster would move {name} {number} away again, to even out members or zones\n  \
@@ -302,6 +305,8 @@ pub(super) async fn node(
         }
         NodeCommand::Drain { node } => {
             let id = member(std::slice::from_ref(node), context).await?;
+            let status = cluster_status(context).await?;
+            require_room(&status, shortfall_of_drain(&status, &[id]))?;
             let progress = |status: &ClusterStatus| {
                 let is_moving = status.drained.contains(&id) && status.shards_at(id) > 0;
                 let line = if is_moving { shards_left(node, id, status) } else { String::new() };

@@ -6,11 +6,11 @@
 
 use super::{Planner, PlannerStep, PlannerView};
 use crate::event::{Member, Note, Reason, RepairStep};
+use crate::host::space::copy_size;
 use crate::replica::log::ReplicatedLog;
 use crate::replica::log::pending_changes::{holds_up_votes, pending_changes};
 use alloc::vec::Vec;
 use base::NodeId;
-use cluster::sizing::DataSize;
 use consensus::members;
 use metadata::member::{Presence, Role};
 use metadata::state::change::Change;
@@ -150,12 +150,10 @@ impl VoterSelection<'_> {
     fn of_full(&self) -> Option<VoteMove> {
         let from = self.full?;
         let host = self.view.host;
-        let default = host.groups.get(base::GroupId::DEFAULT)?;
-        // Its files also hold garbage, and the standby gets all of them.
-        let stored = &default.checkpoints.stored;
-        let size = DataSize { small: stored.key_bytes(), large: stored.value_bytes() };
-        let needed = size.file_bytes(default.checkpoints.copies.count() as u64);
-        let has_room = |it: &Member| host.headroom(it.id).is_some_and(|it| it.spare.disk > needed);
+        let needed = copy_size(host.groups.get(base::GroupId::DEFAULT)?);
+        let has_room = |it: &Member| {
+            host.headroom(it.id).is_some_and(|room| needed.shortfall(it.id, room.spare).is_none())
+        };
         let to = self.successor_among(Some(from), has_room)?;
         Some((Some(from.id), Some(to.id), Reason::Full { node: from.id }))
     }

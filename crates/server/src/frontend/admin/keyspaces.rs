@@ -160,7 +160,8 @@ async fn respond(
     // Without a leader a restarted member cannot tell whether it votes, and the missing leader is what matters.
     let joining = status.non_voting || status.lacks_vote && status.leader.is_some();
     let own = own_report(dispatcher, held);
-    Ok(wire::KeyspacesResponse { keyspaces, drained, current, joining, rebuild, ..own })
+    let spare = status.spare.map(|it| wire::CopySize { disk: it.disk, memory: it.memory });
+    Ok(wire::KeyspacesResponse { keyspaces, drained, current, joining, rebuild, spare, ..own })
 }
 
 /// What this node reports of its replicas, its ports and its keys.
@@ -214,6 +215,7 @@ fn held_to_wire(held: ShardStatus) -> wire::Held {
         quota: held.quota,
         stored: held.stored,
         live: Some(wire::DataSize { small: held.live.small, large: held.live.large }),
+        copy: Some(wire::CopySize { disk: held.copy.disk, memory: held.copy.memory }),
         out_of_memory: held.out_of_memory.map_or(0, |node| node.0),
         has_acls: held.protection.is_some_and(|it| it.has_acls),
         anonymous_reads: held.protection.is_some_and(|it| it.anonymous.read),

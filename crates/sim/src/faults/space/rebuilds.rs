@@ -52,7 +52,7 @@ fn begin(operator: &mut Operator<'_>, plan: &RebuildPlan, check: SpaceCheck) -> 
 fn follow(operator: &mut Operator<'_>) -> Outcome<Option<RebuildStage>> {
     let mut roomy = Vec::new();
     for node in operator.world.up() {
-        if operator.status(node)?.disk_headroom > 0 {
+        if operator.status(node)?.spare.is_some_and(|it| it.disk > 0) {
             roomy.push(node);
         }
     }

@@ -178,6 +178,8 @@ pub(super) enum ThemeName {
     Impatient,
     /// Nodes begin on empty disks, and are emptied, moved and copied
     Startup,
+    /// Finite disks fill, and only the printed remedies free them
+    Space,
 }
 
 impl From<ThemeName> for Theme {
@@ -201,6 +203,7 @@ impl From<ThemeName> for Theme {
             ThemeName::Installs => Self::Installs,
             ThemeName::Impatient => Self::Impatient,
             ThemeName::Startup => Self::Startup,
+            ThemeName::Space => Self::Space,
         }
     }
 }
@@ -333,5 +336,12 @@ mod tests {
             assert!(seeds(text, first).is_err(), "{text}");
         }
         assert!(seeds("2", Some(u64::MAX)).is_err());
+    }
+
+    #[test]
+    fn every_theme_can_be_chosen() {
+        use clap::ValueEnum;
+        let names = super::ThemeName::value_variants().iter();
+        assert_eq!(names.map(|it| super::Theme::from(*it)).collect::<Vec<_>>(), super::Theme::ALL);
     }
 }

@@ -69,11 +69,6 @@ impl KeyRotation {
         }
     }
 
-    /// The bytes of disk that other background work must leave it.
-    pub(super) fn reserved_bytes(&self, host: &ReplicaHost) -> u64 {
-        if self.keys.is_rotating() { largest_checkpoint(host) } else { 0 }
-    }
-
     pub(crate) fn request(&mut self, rotation: Rotation) {
         self.requests.push_back(rotation);
     }
@@ -101,7 +96,7 @@ impl KeyRotation {
 
     /// Under a new data key no chunk can be kept, so a disk that is nearly full would stop all writes.
     fn refusal(&self, host: &ReplicaHost, rotation: &Rotation) -> Option<String> {
-        let needed = largest_checkpoint(host) + host.wal.segment_bytes();
+        let needed = host.pending_writes().largest_checkpoint + host.wal.segment_bytes();
         if self.keys.master().is_none() {
             Some("the node has started without a key".into())
         } else if !rotation.renews_data_key {
@@ -109,8 +104,10 @@ impl KeyRotation {
         } else if self.keys.former().len() + 1 >= KEYS_MAX {
             Some("too many rotations are under way".into())
         } else {
-            let free = host.space.account.headroom().filter(|it| *it < needed)?;
-            Some(format!("a new data key needs {needed} free bytes, and the disk can spare {free}"))
+            let free = host.space.account.recovery_bytes();
+            (free < needed).then(|| {
+                format!("a new data key needs {needed} free bytes, and the disk can spare {free}")
+            })
         }
     }
 
@@ -194,8 +191,4 @@ impl KeyRotation {
             .chain(host.wal.groups_under_former_keys())
             .collect()
     }
-}
-
-fn largest_checkpoint(host: &ReplicaHost) -> u64 {
-    host.groups.iter().map(|(_, it)| it.checkpoints.stored.last_bytes()).max().unwrap_or(0)
 }

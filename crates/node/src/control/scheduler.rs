@@ -146,7 +146,7 @@ impl JobScheduler {
             Outcome::DiskFull { wanted, why } => {
                 self.on_disk_full(host, control, now, wanted, why, out)
             }
-            Outcome::Measured(usage) => on_measured(host, &self.rotation, now, usage, out),
+            Outcome::Measured(usage) => on_measured(host, now, usage, out),
             Outcome::ValuesRead { job, values } => {
                 host.values.on_read(now, host.election_timeout(), job, values)
             }
@@ -334,16 +334,9 @@ fn start_maintenance(host: &mut ReplicaHost, now: Time, ops: Vec<DiskOp>, out: &
     out.push(Action::Job(Job::maintenance(ops)));
 }
 
-fn on_measured(
-    host: &mut ReplicaHost,
-    rotation: &KeyRotation,
-    now: Time,
-    usage: Option<DiskUsage>,
-    out: &mut Vec<Action>,
-) {
+fn on_measured(host: &mut ReplicaHost, now: Time, usage: Option<DiskUsage>, out: &mut Vec<Action>) {
     let was_full = host.space.is_short();
-    let mut pending = host.pending_writes();
-    pending.reserved.disk += rotation.reserved_bytes(host);
+    let pending = host.pending_writes();
     if host.space.account.on_measured(now, usage, pending) {
         host.space.on_reserve_removed();
     }

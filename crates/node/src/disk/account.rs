@@ -37,19 +37,27 @@ const REFUSAL_TIMEOUTS: u32 = 3_600;
 pub(crate) struct PendingWrites {
     /// What its next checkpoints add, because only the log has it so far.
     pub(crate) checkpoints: u64,
-    /// What its running fetches and its rotation of the key have reserved.
+    /// Its largest checkpoint. After scattered writes or under a new key, all of that is written beside the two that are kept.
+    pub(crate) largest_checkpoint: u64,
+    /// What its running fetches have reserved.
     pub(crate) reserved: CopySize,
     /// What its files may grow by at worst, without more data: the sizing guide's rule, less what they take now.
     pub(crate) worst_case: u64,
 }
 
-/// The copy of a shard that did not fit.
+/// The copy of a shard that this node wants to fetch.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WantedCopy {
+    pub(crate) size: CopySize,
+    /// The local replica has fallen behind, or no other member could take its place.
+    pub(crate) is_needed: bool,
+}
+
+/// A copy that did not fit.
 #[derive(Clone, Copy, Debug)]
 struct RefusedCopy {
-    size: CopySize,
+    copy: WantedCopy,
     at: Time,
-    /// The local replica has fallen behind, and is not one that the shard is moving to.
-    is_needed: bool,
 }
 
 /// The account of one disk. It refuses nothing until the disk is measured, and a file system may not report its size.
@@ -122,22 +130,37 @@ impl DiskAccount {
             .saturating_sub(self.reserve_bytes() + checkpoints + self.slack_bytes())
     }
 
-    /// The free space that background work may fill; `None` if the disk is not measured.
-    pub(crate) fn headroom(&self) -> Option<u64> {
-        self.usage?;
-        let share =
-            base::mutant!(BackgroundUsesClientsShare, self.reserve_bytes(), return Some(u64::MAX));
+    /// The free space that the replicas may fill to catch up or to change their key; `u64::MAX` if the disk is not measured.
+    pub(crate) fn recovery_bytes(&self) -> u64 {
+        if base::mutant!(BackgroundUsesClientsShare, self.usage.is_none(), true) {
+            return u64::MAX;
+        }
+        let clients_share = self.reserve_bytes();
         let PendingWrites { checkpoints, reserved, .. } = self.pending;
-        let kept = self.reserve_bytes() + checkpoints + share + reserved.disk;
-        Some(if self.is_full { 0 } else { self.free_with_reserve().saturating_sub(kept) })
+        let kept = self.reserve_bytes() + checkpoints + clients_share + reserved.disk;
+        if self.is_full { 0 } else { self.free_with_reserve().saturating_sub(kept) }
     }
 
-    /// The largest copy that fits. Any fits on a disk that is not measured.
+    /// The headroom: what background work may add to this node for good.
     pub(crate) fn spare(&self) -> CopySize {
         CopySize {
-            disk: self.headroom().unwrap_or(u64::MAX),
+            disk: self.recovery_bytes().saturating_sub(self.pending.largest_checkpoint),
             memory: self.free_memory.saturating_sub(self.pending.reserved.memory),
         }
+    }
+
+    /// The room for a copy. One that `is_needed` may take as much memory as it does on the other holders.
+    pub(crate) fn spare_for(&self, copy: WantedCopy) -> CopySize {
+        if copy.is_needed {
+            CopySize { disk: self.recovery_bytes(), memory: u64::MAX }
+        } else {
+            self.spare()
+        }
+    }
+
+    fn fits(&self, copy: WantedCopy) -> bool {
+        let spare = self.spare_for(copy);
+        copy.size.disk <= spare.disk && copy.size.memory <= spare.memory
     }
 
     /// The free space with which this node can always catch up.
@@ -190,11 +213,12 @@ impl DiskAccount {
         let stays_full = self.is_full && base::mutant!(FullEndsUnseen, !has_seen_space, false);
         self.is_full = stays_full || !self.is_full && self.client_bytes() == 0;
 
-        let spare = self.spare();
         let age_max = self.election_timeout * REFUSAL_TIMEOUTS;
-        let fits = |it: CopySize| it.disk <= spare.disk && it.memory <= spare.memory;
-        self.refused.retain(|_, it| !fits(it.size) && now.since(it.at) < age_max);
-        let is_ample = spare.disk > AMPLE_RESERVES * self.reserve_bytes() && usage.reserve > 0;
+        let mut refused = core::mem::take(&mut self.refused);
+        refused.retain(|_, it| !self.fits(it.copy) && now.since(it.at) < age_max);
+        self.refused = refused;
+        let is_ample =
+            self.spare().disk > AMPLE_RESERVES * self.reserve_bytes() && usage.reserve > 0;
         let pause = self.election_timeout / if is_ample { 1 } else { 10 };
         self.measure_at = Some(now + pause);
         had_reserve && usage.reserve == 0
@@ -219,8 +243,8 @@ impl DiskAccount {
     }
 
     /// Reserves the space for a fetched checkpoint. It replaces files of `replaced` bytes, but only once it is complete.
-    pub(crate) fn reserve_copy(&mut self, group: GroupId, size: CopySize, replaced: u64) -> bool {
-        let bytes = size.disk;
+    pub(crate) fn reserve_copy(&mut self, group: GroupId, copy: WantedCopy, replaced: u64) -> bool {
+        let bytes = copy.size.disk;
         // Only such a copy frees a full disk whose log has missed the deletions.
         let frees_space = bytes <= replaced / 2
             && bytes + self.pending.reserved.disk + self.slack_bytes() <= self.free_with_reserve();
@@ -229,25 +253,19 @@ impl DiskAccount {
             GroupId::METADATA => bytes <= self.slack_bytes(),
             _ => bytes + self.pending.reserved.disk <= self.slack_bytes() && !self.is_full,
         };
-        let spare = self.spare();
-        let fits = (bytes <= spare.disk || frees_space || is_small) && size.memory <= spare.memory;
+        let disk = if frees_space || is_small { 0 } else { bytes };
+        let fits = self.fits(WantedCopy { size: CopySize { disk, ..copy.size }, ..copy });
         if fits {
-            self.pending.reserved += size;
+            self.pending.reserved += copy.size;
             self.refused.remove(&group);
         }
         fits
     }
 
     /// Records that a copy does not fit, and returns whether that is news.
-    pub(crate) fn on_refused(
-        &mut self,
-        now: Time,
-        group: GroupId,
-        size: CopySize,
-        is_needed: bool,
-    ) -> bool {
+    pub(crate) fn on_refused(&mut self, now: Time, group: GroupId, copy: WantedCopy) -> bool {
         base::sometimes!(CopyRefused);
-        self.refused.insert(group, RefusedCopy { size, at: now, is_needed }).is_none()
+        self.refused.insert(group, RefusedCopy { copy, at: now }).is_none()
     }
 
     /// Whether it is worth asking for the list of a checkpoint's chunks.
@@ -270,9 +288,10 @@ impl DiskAccount {
     /// again, so an old refusal does not count.
     pub(crate) fn missing_bytes(&self, now: Time) -> u64 {
         let recent = self.election_timeout * RETRY_TIMEOUTS * 3;
-        let waiting = self.refused.values().filter(|it| it.is_needed && now.since(it.at) < recent);
-        let bytes: u64 = waiting.map(|it| it.size.disk).sum();
-        bytes.saturating_sub(self.headroom().unwrap_or_default())
+        let waiting =
+            self.refused.values().filter(|it| it.copy.is_needed && now.since(it.at) < recent);
+        let bytes: u64 = waiting.map(|it| it.copy.size.disk).sum();
+        bytes.saturating_sub(self.recovery_bytes())
     }
 }
 
@@ -289,8 +308,8 @@ mod tests {
         account.on_measured(Time::ZERO, Some(usage), PendingWrites::default())
     }
 
-    const fn on_disk(bytes: u64) -> CopySize {
-        CopySize { disk: bytes, memory: 0 }
+    const fn on_disk(bytes: u64) -> WantedCopy {
+        WantedCopy { size: CopySize { disk: bytes, memory: 0 }, is_needed: true }
     }
 
     fn measured(free: u64, reserve: u64) -> DiskAccount {
@@ -330,14 +349,22 @@ mod tests {
     #[test]
     fn copies_share_the_headroom_and_leave_the_clients_their_share() {
         let mut account = measured(3_800, RESERVE);
-        assert_eq!(account.headroom(), Some(3_000));
+        assert_eq!(account.spare().disk, 3_000);
         assert!(account.reserve_copy(GROUP, on_disk(2_000), 0));
         assert!(!account.reserve_copy(GroupId(2), on_disk(2_000), 2_000));
-        assert!(account.on_refused(Time::ZERO, GroupId(2), on_disk(2_000), true));
+        assert!(account.on_refused(Time::ZERO, GroupId(2), on_disk(2_000)));
         assert_eq!(account.missing_bytes(Time::ZERO), 1_000);
         assert!(!account.may_fetch(Time::ZERO, GroupId(2)) && account.may_fetch(Time::ZERO, GROUP));
         measure(&mut account, 3_800, RESERVE);
         assert!(account.may_fetch(Time::ZERO, GroupId(2)) && !account.has_refused(GroupId(2)));
+    }
+
+    #[test]
+    fn only_a_needed_copy_may_take_the_room_of_the_largest_checkpoint() {
+        let mut account = measured(3_800, RESERVE);
+        account.pending.largest_checkpoint = 2_000;
+        assert!(!account.reserve_copy(GROUP, WantedCopy { is_needed: false, ..on_disk(2_000) }, 0));
+        assert!(account.reserve_copy(GROUP, on_disk(2_000), 0));
     }
 
     #[test]

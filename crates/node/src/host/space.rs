@@ -24,6 +24,7 @@ impl ReplicaHost {
             used += DataSize { small: stored.key_bytes(), large: stored.value_bytes() }
                 .file_bytes(copies);
             pending.checkpoints += unsaved_file_bytes(replica);
+            pending.largest_checkpoint = pending.largest_checkpoint.max(stored.last_bytes());
             pending.reserved += replica.checkpoints.reserved(replica.machine());
         }
         PendingWrites { worst_case: allowed.saturating_sub(used), ..pending }
@@ -38,12 +39,14 @@ impl ReplicaHost {
     /// A group that should not wait until its checkpoint is worth its cost, because that may soon not fit. A large state would grow
     /// by half before a failure showed that the disk is full, and all of that would have to be deleted again.
     pub(super) fn with_checkpoint_at_risk(&self) -> Option<GroupId> {
-        let headroom = self.space.account.headroom().filter(|_| !self.space.is_short())?;
+        if self.space.is_short() {
+            return None;
+        }
         let is_at_risk = |it: &&Replica| {
             let stored = &it.checkpoints.stored;
             it.checkpoints.is_idle()
                 && stored.since() > self.factory.limits.checkpoint_bytes
-                && stored.last_bytes() > headroom
+                && stored.last_bytes() > self.space.account.recovery_bytes()
         };
         self.groups.awake().find(is_at_risk).map(|it| it.log.sender.group)
     }
@@ -59,8 +62,8 @@ impl ReplicaHost {
             return self.space.headroom_of(node).cloned();
         }
         let account = &self.space.account;
-        let disk = account.headroom()?;
-        let disk = if self.space.is_short() { 0 } else { disk };
+        account.usage()?;
+        let disk = self.space.spare_bytes();
         Some(Headroom {
             spare: CopySize { disk, ..account.spare() },
             refused: account.refused_groups(),

@@ -3,6 +3,7 @@
 
 use super::log::ReplicatedLog;
 use super::state::AppliedState;
+use crate::disk::account::WantedCopy;
 use crate::disk::checkpoints::StoredCheckpoints;
 use crate::disk::fetch::{Fetch, FetchStep, FetchedPart};
 use crate::disk::values::{Suspended, ValueLoad};
@@ -519,8 +520,7 @@ impl Checkpointer {
     }
 
     /// Reserves the space for a fetch that lacks these chunks, or ends it. The state stays until the copy is complete.
-    /// The copy `is_needed` unless the shard is only moving here, and could go elsewhere. A needed one may take the clients' memory,
-    /// as it does on the other holders.
+    /// For `is_needed`, see [`WantedCopy`].
     pub(crate) fn reserve_fetch(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -531,18 +531,15 @@ impl Checkpointer {
     ) {
         let Some(fetch) = &mut self.fetch else { return };
         fetch.on_lacking(lacking);
-        let mut size = self.reserved(machine);
-        if is_needed {
-            size.memory = 0;
-        }
+        let copy = WantedCopy { size: self.reserved(machine), is_needed };
         let replaced = self.stored.key_bytes() + self.stored.value_bytes();
         let account = &mut turn.space.account;
-        if account.reserve_copy(group, size, replaced) {
+        if account.reserve_copy(group, copy, replaced) {
             return;
         }
         self.fetch = None;
-        if account.on_refused(turn.now, group, size, is_needed)
-            && let Some(shortfall) = size.shortfall(turn.own.me, account.spare())
+        if account.on_refused(turn.now, group, copy)
+            && let Some(shortfall) = copy.size.shortfall(turn.own.me, account.spare_for(copy))
         {
             turn.out.push(Action::Note(Note::CopyRefused { group, shortfall }));
             let applied = machine.applied();

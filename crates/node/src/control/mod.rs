@@ -403,7 +403,9 @@ fn move_leaders_off_full_disk(host: &mut ReplicaHost, now: Time, out: &mut Vec<A
         targets.retain(|voter| turn.space.has_space(*voter));
         let target =
             random.checked_rem(targets.len() as u64).and_then(|at| targets.get(at as usize));
-        if let Some(target) = target.filter(|_| turn.space.is_enough(replica.log.me, members)) {
+        if let Some(target) = target
+            .filter(|_| turn.space.is_enough(replica.log.me, replica.log.sender.group, members))
+        {
             replica.transfer_leadership(turn, Some(*target));
         }
     });

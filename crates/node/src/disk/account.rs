@@ -14,7 +14,7 @@
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use base::{GroupId, Time};
+use base::{GroupId, Index, Time};
 use cluster::sizing::{CopySize, REFUSED_MAX};
 use core::time::Duration;
 use journal::disk::{DiskOp, DiskUsage, RESERVE_FILE};
@@ -49,6 +49,8 @@ pub(crate) struct PendingWrites {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WantedCopy {
     pub(crate) size: CopySize,
+    /// The log index that it covers.
+    pub(crate) index: Index,
     /// The local replica has fallen behind, or no other member could take its place.
     pub(crate) is_needed: bool,
 }
@@ -268,6 +270,11 @@ impl DiskAccount {
         self.refused.insert(group, RefusedCopy { copy, at: now }).is_none()
     }
 
+    /// Forgets the refusals of replicas that have caught up from a log instead. `applied` gives the index of each.
+    pub(crate) fn forget_caught_up(&mut self, applied: impl Fn(GroupId) -> Option<Index>) {
+        self.refused.retain(|group, it| applied(*group) < Some(it.copy.index));
+    }
+
     /// Whether it is worth asking for the list of a checkpoint's chunks.
     pub(crate) fn may_fetch(&self, now: Time, group: GroupId) -> bool {
         let pause = self.election_timeout * RETRY_TIMEOUTS;
@@ -309,7 +316,7 @@ mod tests {
     }
 
     const fn on_disk(bytes: u64) -> WantedCopy {
-        WantedCopy { size: CopySize { disk: bytes, memory: 0 }, is_needed: true }
+        WantedCopy { size: CopySize { disk: bytes, memory: 0 }, index: Index(1), is_needed: true }
     }
 
     fn measured(free: u64, reserve: u64) -> DiskAccount {

@@ -113,6 +113,11 @@ impl Fetch {
         }
     }
 
+    /// The log index of the checkpoint.
+    pub(crate) const fn index(&self) -> Index {
+        self.offer.index
+    }
+
     /// The source node.
     pub(crate) const fn from(&self) -> NodeId {
         self.from

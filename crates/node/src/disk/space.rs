@@ -41,6 +41,8 @@ pub(crate) struct DiskSpace {
     full: BTreeSet<NodeId>,
     /// What the reachable peers report of their room.
     headrooms: BTreeMap<NodeId, Headroom>,
+    /// This node or one of those peers had refused a copy at the last tick.
+    has_refusals: bool,
 }
 
 impl DiskSpace {
@@ -58,6 +60,7 @@ impl DiskSpace {
             reachable: BTreeSet::new(),
             full: BTreeSet::new(),
             headrooms: BTreeMap::new(),
+            has_refusals: false,
         }
     }
 
@@ -80,9 +83,9 @@ impl DiskSpace {
         }
     }
 
-    /// Whether this disk is full, or that of a peer.
+    /// Whether this node or a peer may lack the room for the entries of some group.
     pub(crate) fn is_any_full(&self) -> bool {
-        self.is_short() || !self.full.is_empty()
+        self.is_short() || !self.full.is_empty() || self.has_refusals
     }
 
     /// Whether the last checkpoint of a group ran out of space.
@@ -99,25 +102,41 @@ impl DiskSpace {
 
     /// Whether to admit a command that leaves `left` bytes of log space. A command that frees space may use
     /// everything except the reserve.
-    pub(crate) fn admits(&self, me: NodeId, members: &Members, frees: bool, left: u64) -> bool {
-        self.is_enough(me, members) || frees && left > RESERVE_BYTES
+    pub(crate) fn admits(
+        &self,
+        me: NodeId,
+        group: GroupId,
+        members: &Members,
+        frees: bool,
+        left: u64,
+    ) -> bool {
+        self.is_enough(me, group, members) || frees && left > RESERVE_BYTES
     }
 
     /// Whether a group can accept writes: no member's disk is full, or a quorum has space. Otherwise a write would
     /// wait indefinitely for a full disk.
-    pub(crate) fn is_enough(&self, me: NodeId, members: &Members) -> bool {
+    pub(crate) fn is_enough(&self, me: NodeId, group: GroupId, members: &Members) -> bool {
         if !self.is_any_full() {
             return true;
         }
-        let has_space = |id| if id == me { !self.is_short() } else { self.has_space(id) };
-        self.full_of(me, members).is_empty() || members.are_enough(Quorum::Commit, has_space)
+        let has_space =
+            |id| (id == me || self.reachable.contains(&id)) && !self.is_full_for(me, id, group);
+        self.full_of(me, group, members).is_empty() || members.are_enough(Quorum::Commit, has_space)
     }
 
     /// The voters of a group whose disks are full.
-    pub(crate) fn full_of(&self, me: NodeId, members: &Members) -> Vec<NodeId> {
+    pub(crate) fn full_of(&self, me: NodeId, group: GroupId, members: &Members) -> Vec<NodeId> {
         let mut voters = members.voters();
-        voters.retain(|id| if *id == me { self.is_short() } else { self.is_full(*id) });
+        voters.retain(|id| self.is_full_for(me, *id, group));
         voters
+    }
+
+    /// Whether a node stores no entries of a group: its disk is full, or the copy that it needs first does not fit.
+    pub(crate) fn is_full_for(&self, me: NodeId, node: NodeId, group: GroupId) -> bool {
+        if node == me {
+            return self.is_short() || self.account.has_refused(group);
+        }
+        self.is_full(node) || self.headroom_of(node).is_some_and(|it| it.refused.contains(&group))
     }
 
     /// Whether a peer is reachable and has disk space.
@@ -152,6 +171,8 @@ impl DiskSpace {
     pub(crate) fn on_tick(&mut self, reachable: BTreeSet<NodeId>) {
         self.full.retain(|node| reachable.contains(node));
         self.headrooms.retain(|node, _| reachable.contains(node));
+        self.has_refusals = !self.account.refused_groups().is_empty()
+            || self.headrooms.values().any(|it| !it.refused.is_empty());
         self.reachable = reachable;
     }
 
@@ -259,18 +280,21 @@ mod tests {
         let others = [NodeId(2), NodeId(3)];
         let members = Members::new(Voters::majority([1, 2, 3].map(NodeId)));
         let mut space = DiskSpace::new(0, SECOND);
-        assert!(space.is_enough(me, &members), "before anybody was heard");
+        assert!(space.is_enough(me, GroupId::DEFAULT, &members), "before anybody was heard");
         space.on_tick(others.into());
         space.on_log_full(Time(0), SECOND);
-        assert!(space.is_enough(me, &members) && space.full_of(me, &members) == [me]);
+        assert!(
+            space.is_enough(me, GroupId::DEFAULT, &members)
+                && space.full_of(me, GroupId::DEFAULT, &members) == [me]
+        );
         space.on_heartbeat(others[0], true);
-        assert!(!space.admits(me, &members, false, u64::MAX));
-        assert!(space.admits(me, &members, true, u64::MAX), "it frees space");
-        assert!(!space.admits(me, &members, true, RESERVE_BYTES));
+        assert!(!space.admits(me, GroupId::DEFAULT, &members, false, u64::MAX));
+        assert!(space.admits(me, GroupId::DEFAULT, &members, true, u64::MAX), "it frees space");
+        assert!(!space.admits(me, GroupId::DEFAULT, &members, true, RESERVE_BYTES));
         space.on_heartbeat(others[0], false);
-        assert!(space.is_enough(me, &members));
+        assert!(space.is_enough(me, GroupId::DEFAULT, &members));
         space.on_tick([others[0]].into());
-        assert!(!space.is_enough(me, &members), "the full one would be needed");
+        assert!(!space.is_enough(me, GroupId::DEFAULT, &members), "the full one would be needed");
     }
 
     #[test]

@@ -354,6 +354,9 @@ impl ReplicaHost {
     /// Measures what the replicas hold. Runs once per heartbeat interval.
     pub(crate) fn measure_space(&mut self, now: Time, out: &mut Vec<Action>) {
         self.space.background_bytes = 0;
+        self.space
+            .account
+            .forget_caught_up(|group| Some(self.groups.get(group)?.machine().applied()));
         self.quotas.on_full_disks = self.with_history_on_full_disks();
         let mut compacting = self.quotas.with_too_much_history(&self.groups);
         compacting.extend(&self.quotas.on_full_disks);
@@ -421,7 +424,8 @@ impl ReplicaHost {
     /// Whether the local replica of a group can serve requests without delay. A follower with a full or stalled
     /// disk cannot: it buffers one window of entries, and then the leader sends no more.
     pub(crate) fn can_serve(&self, group: GroupId) -> bool {
-        let disk_works = || !self.space.is_short() && !self.stall.is_stalled();
+        let me = self.own.me;
+        let disk_works = || !self.space.is_full_for(me, me, group) && !self.stall.is_stalled();
         self.groups.get(group).is_some_and(|it| it.log.leads() || it.is_caught_up() && disk_works())
     }
 

@@ -103,7 +103,7 @@ impl ReplicaHost {
         for (group, replica) in self.groups.range(GroupId::DEFAULT..) {
             let Summary { bytes, history, .. } = replica.machine().summary();
             let is_needed = self.quotas.compacts(&self.groups, group)
-                && !self.space.is_enough(self.own.me, replica.log.members());
+                && !self.space.is_enough(self.own.me, group, replica.log.members());
             if is_needed && replica.log.leads() && is_history_worth_freeing(bytes, history) {
                 groups.insert(group);
             }

@@ -166,10 +166,11 @@ impl ReplicaHost {
     /// The members whose full disks stop the writes of a group; empty if a quorum has space.
     pub(crate) fn blocking_full_disks(&self, replica: &Replica) -> Vec<NodeId> {
         let members = replica.log.members();
-        if replica.is_dormant || self.space.is_enough(self.own.me, members) {
+        let group = replica.log.sender.group;
+        if replica.is_dormant || self.space.is_enough(self.own.me, group, members) {
             Vec::new()
         } else {
-            self.space.full_of(self.own.me, members)
+            self.space.full_of(self.own.me, group, members)
         }
     }
 

@@ -187,6 +187,7 @@ fn check_disk_space(
     let left = if log.leads() { turn.wal.free_bytes() } else { u64::MAX };
     let fits = turn.space.admits(
         log.me,
+        log.sender.group,
         log.members(),
         needs_no_space,
         left.saturating_sub(body.len() as u64),
@@ -544,7 +545,7 @@ fn shard_status(
             )
             .collect(),
         behind: replica.lagging_voters(now),
-        full: host.space.full_of(host.own.me, members),
+        full: host.space.full_of(host.own.me, group, members),
         weights: if voters.is_majority() { Vec::new() } else { voters.votes().to_vec() },
         quorums: (voters.least(Quorum::Claim), voters.least(Quorum::Commit)),
         load: host.meter.per_second(now, group),

@@ -531,7 +531,7 @@ impl Checkpointer {
     ) {
         let Some(fetch) = &mut self.fetch else { return };
         fetch.on_lacking(lacking);
-        let copy = WantedCopy { size: self.reserved(machine), is_needed };
+        let copy = WantedCopy { index: fetch.index(), size: self.reserved(machine), is_needed };
         let replaced = self.stored.key_bytes() + self.stored.value_bytes();
         let account = &mut turn.space.account;
         if account.reserve_copy(group, copy, replaced) {

@@ -6,7 +6,8 @@ use crate::scaling::{create, grow, id, is_settled, lane, metadata, voters, wait}
 use base::{GroupId, KeyspaceId};
 use etcd::{Command, Compact, DeleteRange, KeyRange, Txn, TxnOp};
 use journal::disk::DiskOp;
-use node::event::{Body, MemberChange, Note};
+use model::Unavailable;
+use node::event::{Body, MemberChange, Note, Response};
 use node::lane::boot::{BootOptions, RepairPolicy};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -54,9 +55,10 @@ fn store(cluster: &mut Cluster, keyspace: KeyspaceId, value_bytes: usize) {
         let txn = Txn { compare: Vec::new(), success: puts.collect(), failure: Vec::new() };
         revision(&cluster.answer(0, about(keyspace, Body::Write(Command::Txn(txn).into()))));
     }
+    wait(cluster, MOMENT);
     for at in 0..cluster.nodes.len() {
+        cluster.ask(at, plain(Body::Defragment));
         wait(cluster, MOMENT);
-        cluster.answer(at, plain(Body::Defragment));
     }
 }
 
@@ -144,6 +146,30 @@ fn the_vote_of_a_dead_member_goes_to_the_standby_that_has_the_room() {
         let large = id(&cluster, large);
         cluster.run(|it| is_settled(it) && voters(it, GroupId::DEFAULT).unwrap().contains(&large));
     }
+}
+
+/// Its clients timed out. With another node down so did all writes, while the leader called itself ready.
+#[test]
+fn a_voter_without_room_to_catch_up_forwards_requests_and_counts_as_full() {
+    let mut cluster = started(3);
+    leave_free(&mut cluster, 2, DATA_BYTES / 2);
+    cluster.kill(2);
+    wait(&mut cluster, MOMENT);
+    store(&mut cluster, KeyspaceId::DEFAULT, 900);
+    cluster.start(2);
+    cluster.run(|it| has_refused(it, 2));
+    revision(&cluster.put(2, "k", "v"));
+    assert_eq!(cluster.get(2, "k"), Some("v".into()));
+
+    let leader = (0..2).find(|at| lane(&cluster, *at).leads(GroupId::DEFAULT)).unwrap();
+    cluster.kill(1 - leader);
+    wait(&mut cluster, MOMENT);
+    assert_eq!(cluster.status(leader).full_disks, [id(&cluster, 2)]);
+    assert_eq!(cluster.put(leader, "k", "w"), Response::Error(Unavailable::NoSpace.into()));
+
+    leave_free(&mut cluster, 2, AMPLE_BYTES);
+    wait(&mut cluster, MOMENT);
+    revision(&cluster.put(2, "k", "w"));
 }
 
 /// Their size in memory was compared with that of their files, so the node saw no garbage.

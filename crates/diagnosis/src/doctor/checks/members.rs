@@ -131,7 +131,7 @@ pub(super) fn unconnected(cluster: &ClusterFacts) -> Found {
 const DAMAGED: &str = "this member lost part of its log";
 
 /// The prefix of the errors of a member whose disk is full or too small.
-const NO_SPACE: &str = "the disk of this member";
+pub(super) const NO_SPACE: &str = "the disk of this member";
 /// The prefix of the error of a member whose disk has stalled.
 const STALLED: &str = "the disk has not answered";
 

@@ -133,7 +133,7 @@ pub(super) fn alarms(cluster: &ClusterFacts) -> Found {
     let full = |id: u64| {
         let mut status = cluster.responding().filter(|(node, _)| node.member.id == id);
         status.any(|(_, status)| {
-            status.errors.iter().any(|error| error.starts_with("the disk of this member is full"))
+            status.errors.iter().any(|error| error.starts_with(super::members::NO_SPACE))
         })
     };
     let finding = |(id, kind): (u64, &str)| {

@@ -542,11 +542,7 @@ fn obstacle_to(
             MoveObstacle::Unreachable(node)
         }
         Some(ChangeError::Behind(node))
-            if turn.space.is_full(node)
-                || turn
-                    .space
-                    .headroom_of(node)
-                    .is_some_and(|it| it.has_refused(replica.log.sender.group)) =>
+            if turn.space.is_full_for(replica.log.me, node, replica.log.sender.group) =>
         {
             MoveObstacle::DiskFull(node)
         }

@@ -41,9 +41,7 @@ impl Planner {
         let has_missing_voter = self.has_missing_voter(view);
         let has_surplus = voters.len() > view.metadata.voters_max()
             || self.policy.has_surplus(voters.len(), view.metadata);
-        let lacks_room = |id| {
-            view.host.is_disk_full(id) || view.host.has_refused_copy(id, base::GroupId::DEFAULT)
-        };
+        let lacks_room = |id| view.host.space.is_full_for(log.me, id, base::GroupId::DEFAULT);
         let full = voters.iter().copied().find(|it| lacks_room(it.id));
         let since = |id| self.full_since.filter(|it| it.0 == id).unwrap_or((id, view.now));
         self.full_since = full.map(|it| since(it.id));

@@ -422,8 +422,8 @@ fn should_forward_default(host: &ReplicaHost, now: Time, request: &Request) -> b
         return false;
     }
     // The entries that a stalled disk has not taken are in memory.
-    let is_current =
-        !host.space.is_short() && host.groups.get(group).is_some_and(Replica::is_caught_up);
+    let is_current = !host.space.is_full_for(host.own.me, host.own.me, group)
+        && host.groups.get(group).is_some_and(Replica::is_caught_up);
     let is_isolated =
         || host.candidates(now, group).iter().all(|node| !host.connectivity.reaches(now, *node));
     !(request.consistency.is_weak() && (is_current || is_isolated()))

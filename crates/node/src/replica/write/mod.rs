@@ -174,7 +174,7 @@ impl WritePath {
         }
         let frees = machine.frees(body).ok_or(NotProposed::NotUnderstood)?;
         let left = turn.wal.free_bytes().saturating_sub(body.len() as u64);
-        if !turn.space.admits(log.me, log.members(), frees, left) {
+        if !turn.space.admits(log.me, log.sender.group, log.members(), frees, left) {
             return Err(NotProposed::NoSpace);
         }
         self.propose(turn, log, machine, body)

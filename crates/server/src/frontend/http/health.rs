@@ -223,6 +223,7 @@ fn check_disk_space(status: &Status) -> Result<(), String> {
     }
     match status.full_disks.len() {
         0 => Ok(()),
+        1 => Err("the disk of a member is full: writes are refused".into()),
         full => Err(format!("the disks of {full} members are full: writes are refused")),
     }
 }

@@ -97,6 +97,9 @@ fn catch_up(operator: &mut Operator<'_>, node: usize) -> Outcome {
         if status.disk_full || status.disk_missing > 0 {
             let may_lack = !operator.has_guide_size || status.disk_full && operator.was_overfilled;
             require(may_lack, "guide", &format!("node {node} has no room to catch up"))?;
+            if !status.disk_full {
+                operator.require_read_at(node)?;
+            }
             operator.enlarge(node, status.disk_missing);
             enlarge_somewhat(operator, node)?;
         } else {

@@ -210,6 +210,22 @@ impl<'a> Operator<'a> {
         Err(Violation::new("space/status", format!("{} gives no status", name(node))))
     }
 
+    /// Requires a node to serve linearizable reads of `default` if any other one does.
+    pub(super) fn require_read_at(&mut self, node: usize) -> Outcome {
+        let query = Query::Range(RangeQuery::of(KeyRange::One(Bytes::from_static(b"none"))));
+        let read = generate::request(Store::Default.keyspace(), Body::Read(query.into()));
+        let is_served = self.within(PATIENCE, |it| {
+            let mut serving = Vec::new();
+            for at in it.world.up() {
+                if it.call(at, read.clone())?.as_ref().is_some_and(is_acknowledgement) {
+                    serving.push(at);
+                }
+            }
+            Ok(serving.is_empty() || serving.contains(&node))
+        })?;
+        require(is_served, "serves", &format!("node {node} lets its clients wait"))
+    }
+
     /// Whether `holds` comes true within so many election timeouts.
     pub(super) fn within(
         &mut self,

@@ -2,15 +2,16 @@
 
 use super::settle::{POLL_INTERVAL, Progress, settle, shards_left};
 use super::shards::{cluster_status, require_room};
+use super::status::collect_facts;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::output::{Out, write};
+use crate::output::{Out, note, write};
 use crate::print::{Format, Lines};
 use client::Error;
 use client::own::{Keyspace, ListKeyspacesRequest, Shard};
 use client::wire::{Member, MemberListRequest, MemberRemoveRequest, ResponseHeader};
 use diagnosis::room::shortfall_of_drain;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::sleep;
 
 /// The members after a change.
@@ -132,12 +133,16 @@ pub(crate) async fn repeat_until_done(
     is_done: impl Fn(&[Member]) -> bool,
 ) -> Result<ChangedMembers, Failure> {
     let mut has_begun = false;
+    let mut reported = BTreeSet::new();
     loop {
         let why = match change().await {
             Ok(changed) => return Ok(changed),
             Err(why) => why,
         };
         let goes_on = why.is_under_way() || matches!(why, Error::UnknownOutcome { .. });
+        if has_begun && goes_on {
+            report_obstacles(context, &mut reported).await;
+        }
         has_begun |= goes_on;
         if has_begun && !why.is_under_way() {
             let now = context.client.send(MemberListRequest { linearizable: true }).await?;
@@ -147,6 +152,17 @@ pub(crate) async fn repeat_until_done(
         }
         if !goes_on {
             return Err(why.into());
+        }
+    }
+}
+
+/// Prints the errors of the members that are not `reported` yet. Votes move one at a time, so any member can hold a change up.
+async fn report_obstacles(context: &ClientContext, reported: &mut BTreeSet<u64>) {
+    let Ok(health) = collect_facts(context).await else { return };
+    for node in &health.nodes {
+        let errors: Vec<_> = node.status.iter().flat_map(|it| &it.errors).cloned().collect();
+        if !errors.is_empty() && reported.insert(node.member.id) {
+            note!("still waiting; {}: {}\n  try: trimaran doctor", node.name(), errors.join("; "));
         }
     }
 }

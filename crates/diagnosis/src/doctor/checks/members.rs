@@ -183,8 +183,8 @@ pub(super) fn errors(cluster: &ClusterFacts) -> Found {
                 (impact, format!("{LOOK}{}", if enough { STOP } else { "" }))
             } else if error.starts_with(NO_SPACE) {
                 let remedy = "free space on its disk, or enlarge it. If all disks are full: delete keys, then \
-                              trimaran compaction and trimaran defrag";
-                ("it acknowledges no writes, so they depend on the other disks", remedy.to_owned())
+                              trimaran compaction and trimaran defrag. If deletions are refused too, only more space helps";
+                ("it stores no more data", remedy.to_owned())
             } else if node.has_diverged() {
                 let impact = "other members have voted with older data or on empty disks, so the cluster \
                               has lost acknowledged writes; this member may have the only copy";

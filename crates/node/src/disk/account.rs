@@ -39,6 +39,8 @@ pub(crate) struct PendingWrites {
     pub(crate) checkpoints: u64,
     /// Its largest checkpoint. After scattered writes or under a new key, all of that is written beside the two that are kept.
     pub(crate) largest_checkpoint: u64,
+    /// The second checkpoints of replicas that have only one.
+    pub(crate) fallbacks: u64,
     /// What its running fetches have reserved.
     pub(crate) reserved: CopySize,
     /// What its files may grow by at worst, without more data: the sizing guide's rule, less what they take now.
@@ -146,7 +148,9 @@ impl DiskAccount {
     /// The headroom: what background work may add to this node for good.
     pub(crate) fn spare(&self) -> CopySize {
         CopySize {
-            disk: self.recovery_bytes().saturating_sub(self.pending.largest_checkpoint),
+            disk: self
+                .recovery_bytes()
+                .saturating_sub(self.pending.largest_checkpoint + self.pending.fallbacks),
             memory: self.free_memory.saturating_sub(self.pending.reserved.memory),
         }
     }

@@ -25,6 +25,9 @@ impl ReplicaHost {
                 .file_bytes(copies);
             pending.checkpoints += unsaved_file_bytes(replica);
             pending.largest_checkpoint = pending.largest_checkpoint.max(stored.last_bytes());
+            if stored.lacks_fallback() {
+                pending.fallbacks += stored.last_bytes();
+            }
             pending.reserved += replica.checkpoints.reserved(replica.machine());
         }
         PendingWrites { worst_case: allowed.saturating_sub(used), ..pending }

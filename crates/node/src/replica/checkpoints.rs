@@ -509,11 +509,10 @@ impl Checkpointer {
         self.continue_fetch(turn, log, applied);
     }
 
-    /// What the running fetch has yet to take, or the second checkpoint that follows one.
+    /// What the running fetch has yet to take.
     pub(crate) fn reserved(&self, machine: &GroupMachine) -> CopySize {
         let Some(fetch) = &self.fetch else {
-            let disk = if self.stored.lacks_fallback() { self.stored.last_bytes() } else { 0 };
-            return CopySize { disk, memory: 0 };
+            return CopySize::default();
         };
         let need = fetch.need(self.stored.key_bytes());
         CopySize { memory: need.memory.saturating_sub(machine.size().small), ..need }

@@ -701,12 +701,8 @@ impl Replica {
         index: Index,
     ) {
         if self.checkpoints.stored.newest().is_some_and(|it| it.contents.index >= index) {
-            self.checkpoints.offer(
-                turn,
-                &self.log,
-                &self.state.machine,
-                Vec::from([(peer, index.prev())]),
-            );
+            let behind = Vec::from([(peer, index.prev())]);
+            self.checkpoints.offer(turn, &self.log, &self.state.machine, behind);
         } else {
             self.checkpoints.needed_by_follower |= self.machine().applied() >= index;
         }

@@ -4,6 +4,7 @@ use super::rotation::KeyRotation;
 use super::scrub::Scrub;
 use crate::control::ControlPlane;
 use crate::control::failure_detector::send_heartbeats;
+use crate::disk::checkpoints::is_clearly_less;
 use crate::event::{Action, Class, Note};
 use crate::host::ReplicaHost;
 use crate::host::space::{garbage_bytes, unsaved_file_bytes};
@@ -362,7 +363,9 @@ fn fits_only_in_place(usage: Option<DiskUsage>, replica: &Replica) -> bool {
     let older = stored.older().map_or(0, |it| it.contents.bytes());
     let new_values = unsaved_file_bytes(replica).min(2 * replica.machine().size().large);
     let needed = stored.last_bytes() + new_values;
-    stored.last_bytes() < stored.key_bytes() && usage.free < needed && needed <= usage.free + older
+    is_clearly_less(stored.last_bytes(), stored.key_bytes())
+        && usage.free < needed
+        && needed <= usage.free + older
 }
 
 /// A checkpoint reads all of the one that it replaces. So a large group that is not due waits until the log that it holds

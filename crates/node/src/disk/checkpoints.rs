@@ -13,6 +13,11 @@ use journal::checkpoint::{Chunk, Contents, Slot};
 /// copies, and as much again that is read and moved), so the next checkpoint is smaller than this one.
 const WORK_PER_LOG_BYTE: u64 = 8;
 
+/// Whether a size has fallen by more than sessions and other small changes make it vary.
+pub(crate) const fn is_clearly_less(now: u64, before: u64) -> bool {
+    now < before - before / 64
+}
+
 /// The checkpoints of one group.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StoredCheckpoints {

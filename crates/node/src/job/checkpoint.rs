@@ -235,7 +235,8 @@ impl Checkpoint {
             return self.stage = CheckpointStage::Remove(ops);
         }
         // Only the whole size shows whether this checkpoint would free space. The size of the state in memory does not.
-        while let Some(plain) = self.source.next_state_chunk() {
+        while let Some(plain) = self.source.next_state_chunk().or_else(|| self.values.next_places())
+        {
             self.remaining_bytes += plain.len() as u64;
         }
         let values = self.source.take_values();

@@ -4,7 +4,7 @@
 use super::log::ReplicatedLog;
 use super::state::AppliedState;
 use crate::disk::account::WantedCopy;
-use crate::disk::checkpoints::StoredCheckpoints;
+use crate::disk::checkpoints::{StoredCheckpoints, is_clearly_less};
 use crate::disk::fetch::{Fetch, FetchStep, FetchedPart};
 use crate::disk::values::{Suspended, ValueLoad};
 use crate::event::{Action, Note};
@@ -32,9 +32,6 @@ const BEHIND_FACTOR: u64 = 4;
 
 /// That log may always have so many bytes, and chunks of values so many of garbage.
 const SLACK_BYTES: u64 = 4 << 10;
-
-/// On a full disk, a state that has lost one part in so many is worth a checkpoint.
-const SHRINKAGE_PARTS: u64 = 64;
 
 /// The checkpoints of one group on this node.
 #[derive(Debug)]
@@ -178,9 +175,8 @@ impl Checkpointer {
 
     /// Whether the next checkpoint may be smaller than the last one.
     pub(crate) fn has_shrunk(&self, machine: &GroupMachine) -> bool {
-        let is_less = |now: u64, before: u64| now < before - before / SHRINKAGE_PARTS;
-        is_less(machine.size().small, self.memory_before)
-            || is_less(machine.live_size().small, self.live_memory_before)
+        is_clearly_less(machine.size().small, self.memory_before)
+            || is_clearly_less(machine.live_size().small, self.live_memory_before)
     }
 
     /// Whether the last checkpoint could not move some large values, and they have not come since.

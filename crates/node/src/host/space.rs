@@ -42,14 +42,13 @@ impl ReplicaHost {
     /// A group that should not wait until its checkpoint is worth its cost, because that may soon not fit. A large state would grow
     /// by half before a failure showed that the disk is full, and all of that would have to be deleted again.
     pub(super) fn with_checkpoint_at_risk(&self) -> Option<GroupId> {
-        if self.space.is_short() {
+        // A running fetch has reserved the space that the checkpoint would take.
+        if self.space.is_short() || !self.groups.awake().all(|it| it.checkpoints.is_idle()) {
             return None;
         }
         let is_at_risk = |it: &&Replica| {
-            let stored = &it.checkpoints.stored;
-            it.checkpoints.is_idle()
-                && stored.since() > self.factory.limits.checkpoint_bytes
-                && stored.last_bytes() > self.space.account.recovery_bytes()
+            it.checkpoints.stored.last_bytes() > self.space.account.recovery_bytes()
+                && it.checkpoints.has_changed_size(it.machine())
         };
         self.groups.awake().find(is_at_risk).map(|it| it.log.sender.group)
     }

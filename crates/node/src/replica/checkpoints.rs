@@ -179,6 +179,12 @@ impl Checkpointer {
             || is_clearly_less(machine.live_size().small, self.live_memory_before)
     }
 
+    /// Whether the log since the last checkpoint is long, and has changed the size of the state accordingly.
+    pub(crate) fn has_changed_size(&self, machine: &GroupMachine) -> bool {
+        self.stored.since() > self.interval_bytes
+            && machine.size().small.abs_diff(self.memory_before) > self.interval_bytes / 2
+    }
+
     /// Whether the last checkpoint could not move some large values, and they have not come since.
     pub(crate) const fn has_unreadable_values(&self) -> bool {
         self.unreadable.is_some()

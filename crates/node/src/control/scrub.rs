@@ -21,6 +21,8 @@ const PASS_TIMEOUTS: u32 = 86_400;
 #[derive(Default, Debug)]
 pub(super) struct Scrub {
     urgent: BTreeMap<(GroupId, ChunkId), Weak<ValueChunk>>,
+    /// Urgent chunks with two copies, which wait until the disk has space. With one copy, a check rather removes a file.
+    postponed: BTreeMap<(GroupId, ChunkId), Weak<ValueChunk>>,
     /// The chunks that the running pass has left.
     pass: Vec<Weak<ValueChunk>>,
     next_pass: Option<Time>,
@@ -33,7 +35,7 @@ pub(super) struct Scrub {
 impl Scrub {
     /// Whether chunks wait for their copies.
     pub(super) fn is_busy(&self) -> bool {
-        !self.urgent.is_empty() || self.running.is_some()
+        !self.urgent.is_empty() || !self.postponed.is_empty() || self.running.is_some()
     }
 
     /// Starts the next job, if one is due.
@@ -54,6 +56,9 @@ impl Scrub {
             self.pass.rotate_left(first);
         }
         let is_short = host.space.is_short();
+        if !is_short {
+            self.urgent.append(&mut self.postponed);
+        }
         while self.running.is_none() && (!is_short || !self.urgent.is_empty()) {
             let urgent = self.urgent.pop_first().map(|(_, chunk)| chunk);
             let is_urgent = urgent.is_some();
@@ -63,6 +68,10 @@ impl Scrub {
             if let Some(chunk) = next.upgrade().filter(|it| !it.is_deleted())
                 && let Some(replica) = host.groups.get_mut(chunk.group)
             {
+                if is_short && replica.checkpoints.copies == Copies::Two {
+                    self.postponed.insert((chunk.group, chunk.id), next);
+                    continue;
+                }
                 if replica.checkpoints.stored.is_writing_without(host.wal.key().id()) {
                     self.urgent.insert((chunk.group, chunk.id), next);
                     return;

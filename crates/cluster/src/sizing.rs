@@ -69,7 +69,7 @@ impl Shortfall {
     #[must_use]
     pub fn describe(&self, name: impl Display) -> String {
         format!(
-            "{} MB of {} on {name}, which can spare {} MB: give it more, add a member, or delete data and compact",
+            "{} MB of {} on {name}, which can spare {} MB: give it more, add a member, or delete data, compact and defrag",
             self.needed.div_ceil(1_000_000),
             if self.is_memory { "memory" } else { "disk" },
             self.spare / 1_000_000

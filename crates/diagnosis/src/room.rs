@@ -4,41 +4,45 @@
 //! ever. Only a caller that has asked all members knows every shard's size, and can say so beforehand.
 
 use crate::cluster_status::ClusterStatus;
-use cluster::place::NodeId;
+use cluster::risk::NodeId;
 use cluster::sizing::{CopySize, Shortfall};
 use proto::trimaranpb::{self as wire, Shard};
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// What is missing if the `leaving` members give up their shards. Each goes to the member with the most room left, the largest
-/// first. A member that reports no figures is not checked.
+/// What is certainly missing if the `leaving` members give up their shards: one shard fits nowhere, or the shards that can only go
+/// to some members exceed the room of those together. A member that reports no figures is not checked.
 pub fn shortfall_of_drain(status: &ClusterStatus, leaving: &[u64]) -> Option<Shortfall> {
-    let mut moves = Vec::new();
-    for shard in status.keyspaces.iter().flat_map(|it| &it.shards) {
-        moves.extend(shard.nodes.iter().filter(|it| leaving.contains(it)).map(|_| shard));
-    }
-    moves.sort_by_key(|it| Reverse(size_of(status, it).disk));
     let stays = |id: &u64| !leaving.contains(id) && !status.drained.contains(id);
     let able = status.members.iter().filter(|it| !it.is_learner && !it.is_dead && stays(&it.id));
-    let mut planned: BTreeMap<u64, Vec<&Shard>> = able.map(|it| (it.id, Vec::new())).collect();
-    for shard in moves {
-        let targets =
-            planned.iter_mut().filter(|(id, it)| !shard.nodes.contains(id) && !it.contains(&shard));
-        let best = targets.max_by_key(|(id, shards)| {
-            let needed = total(status, shards.iter().copied().chain([shard]));
-            let spare = spare_of(status, **id);
-            (
-                needed.shortfall(NodeId(**id), spare).is_none(),
-                i128::from(spare.disk) - i128::from(needed.disk),
-            )
-        });
-        if let Some((_, shards)) = best {
-            shards.push(shard);
+    let mut by_targets: BTreeMap<BTreeSet<u64>, CopySize> = BTreeMap::new();
+    let mut shortfalls = Vec::new();
+    for shard in status.keyspaces.iter().flat_map(|it| &it.shards) {
+        let targets: BTreeSet<u64> =
+            able.clone().map(|it| it.id).filter(|id| !shard.nodes.contains(id)).collect();
+        let size = size_of(status, shard);
+        let shortfall_at = |id: &u64| size.shortfall(NodeId(*id), spare_of(status, *id));
+        for _ in shard.nodes.iter().filter(|it| leaving.contains(it)).take(targets.len()) {
+            if targets.iter().all(|id| shortfall_at(id).is_some()) {
+                shortfalls
+                    .extend(targets.iter().filter_map(shortfall_at).max_by_key(|it| it.spare));
+            }
+            *by_targets.entry(targets.clone()).or_default() += size;
         }
     }
-    planned
-        .into_iter()
-        .find_map(|(id, shards)| total(status, shards).shortfall(NodeId(id), spare_of(status, id)))
+    for targets in by_targets.keys() {
+        let mut needed = CopySize::default();
+        for (_, size) in by_targets.iter().filter(|(others, _)| others.is_subset(targets)) {
+            needed += *size;
+        }
+        // The figures name one member, which would have to take what the others cannot.
+        let Some(&first) = targets.first() else { continue };
+        for spare in targets.iter().skip(1).map(|id| spare_of(status, *id)) {
+            needed.disk = needed.disk.saturating_sub(spare.disk);
+            needed.memory = needed.memory.saturating_sub(spare.memory);
+        }
+        shortfalls.extend(needed.shortfall(NodeId(first), spare_of(status, first)));
+    }
+    shortfalls.into_iter().max_by_key(|it| it.needed - it.spare)
 }
 
 /// What is missing if a shard moves to these members.
@@ -51,14 +55,6 @@ fn size_of(status: &ClusterStatus, shard: &Shard) -> CopySize {
     from_wire(status.of(shard.group).and_then(|it| it.copy).unwrap_or_default())
 }
 
-fn total<'a>(status: &ClusterStatus, shards: impl IntoIterator<Item = &'a Shard>) -> CopySize {
-    let mut sum = CopySize::default();
-    for shard in shards {
-        sum += size_of(status, shard);
-    }
-    sum
-}
-
 fn spare_of(status: &ClusterStatus, member: u64) -> CopySize {
     let unchecked = CopySize { disk: u64::MAX, memory: u64::MAX };
     status.spare.get(&member).copied().map_or(unchecked, from_wire)
@@ -66,4 +62,40 @@ fn spare_of(status: &ClusterStatus, member: u64) -> CopySize {
 
 const fn from_wire(size: wire::CopySize) -> CopySize {
     CopySize { disk: size.disk, memory: size.memory }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proto::etcdserverpb::Member;
+
+    /// What is missing to drain the member 1, which alone holds shards of these sizes. The members 2 and 3 have this room.
+    fn missing(sizes: &[u64], spare: &[u64]) -> Option<u64> {
+        let on_disk = |disk: &u64| wire::CopySize { disk: *disk, memory: 0 };
+        let mut keyspace = wire::Keyspace::default();
+        let mut held = Vec::new();
+        for (group, size) in (2..).zip(sizes) {
+            keyspace.shards.push(Shard { group, nodes: vec![1], leader: 1, moving: false });
+            held.push(wire::Held {
+                group,
+                leader: 1,
+                copy: Some(on_disk(size)),
+                ..Default::default()
+            });
+        }
+        let members = (1..=3).map(|id| Member { id, ..Member::default() }).collect();
+        let mut status = ClusterStatus::new(vec![keyspace], members, Vec::new());
+        status.add(held, Some(1));
+        status.spare = (2..).zip(spare.iter().map(on_disk)).collect();
+        shortfall_of_drain(&status, &[1]).map(|it| it.needed - it.spare)
+    }
+
+    #[test]
+    fn a_drain_is_refused_only_if_no_placement_fits() {
+        assert_eq!(missing(&[5, 4, 4], &[8, 5]), None);
+        assert_eq!(missing(&[5, 5, 5], &[8, 5]), Some(2));
+        assert_eq!(missing(&[9], &[8, 5]), Some(1));
+        assert_eq!(missing(&[9, 9, 9], &[8, 5]), Some(14));
+        assert_eq!(missing(&[9], &[8]), None, "a member reports no figures");
+    }
 }

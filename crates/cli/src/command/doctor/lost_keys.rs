@@ -14,6 +14,7 @@ use client::mvccpb::KeyValue;
 use client::wire::{Member, RangeRequest};
 use diagnosis::cluster_status::{ClusterStatus, STAGING};
 use futures_util::future::join_all;
+use std::collections::BTreeSet;
 
 /// The keys that are read at one time. A page with a lost value takes the command's timeout at each member.
 const PAGE_KEYS: i64 = 512;
@@ -76,8 +77,14 @@ async fn list(
         };
         from = page.kvs.last().filter(|_| page.more).map(|it| [&it.key[..], &[0]].concat().into());
         let mut keys = page.kvs;
+        let mut unapplied = BTreeSet::new();
         for reader in readers {
-            keys = unreadable(reader, keys).await?;
+            keys = unreadable(reader, keys, &mut unapplied).await?;
+        }
+        if keys.iter().any(|it| unapplied.contains(&it.key)) {
+            return Err(Failure::error(
+                "a member is catching up, and may have the values\n  try: trimaran status --wait",
+            ));
         }
         lost += keys.len();
         for KeyValue { key, .. } in keys {
@@ -87,34 +94,31 @@ async fn list(
     Ok(lost)
 }
 
-/// Returns the listed keys whose values this member cannot read.
-async fn unreadable(reader: &Client, listed: Vec<KeyValue>) -> Result<Vec<KeyValue>, Failure> {
-    let results = join_all(listed.iter().map(|key| is_readable(reader, key))).await;
+/// Returns the listed keys whose values this member does not give. Adds those that it has yet to apply to `unapplied`.
+async fn unreadable(
+    reader: &Client,
+    listed: Vec<KeyValue>,
+    unapplied: &mut BTreeSet<Bytes>,
+) -> Result<Vec<KeyValue>, client::Error> {
+    let read = async |key: &KeyValue| reader.send(get(key.key.clone())).await.map(|it| it.header);
+    let results = join_all(listed.iter().map(&read)).await;
     let mut keys = Vec::new();
-    for (key, result) in listed.into_iter().zip(results) {
-        let is_readable = match result {
-            Ok(is_readable) => is_readable,
+    for (key, mut result) in listed.into_iter().zip(results) {
+        if result.as_ref().is_err_and(|it| !it.is_value_unreadable()) {
             // So many large values at once may have exceeded the member's budget or the timeout.
-            Err(_) => is_readable(reader, &key).await?,
-        };
-        if !is_readable {
-            keys.push(key);
+            result = read(&key).await;
+        }
+        match result {
+            Ok(Some(header)) if header.revision < key.mod_revision => {
+                unapplied.insert(key.key.clone());
+                keys.push(key);
+            }
+            Ok(_) => {}
+            Err(error) if error.is_value_unreadable() => keys.push(key),
+            Err(error) => return Err(error),
         }
     }
     Ok(keys)
-}
-
-async fn is_readable(reader: &Client, listed: &KeyValue) -> Result<bool, Failure> {
-    match reader.send(get(listed.key.clone())).await {
-        Ok(found) if found.header.is_some_and(|it| it.revision < listed.mod_revision) => {
-            Err(Failure::error(
-                "a member is catching up, and may have the values\n  try: again when it has",
-            ))
-        }
-        Ok(_) => Ok(true),
-        Err(error) if error.is_value_unreadable() => Ok(false),
-        Err(error) => Err(error.into()),
-    }
 }
 
 /// A member serves this read from its own replica.

@@ -167,7 +167,7 @@ fn errors(status: &NodeStatus) -> Vec<String> {
     let disk_full = status.disk_full.then(|| DISK_FULL.to_string());
     let megabytes = status.disk_missing.div_ceil(1_000_000);
     let too_small =
-        (megabytes > 0).then(|| format!("{DISK_TOO_SMALL}: {megabytes} MB are missing"));
+        (megabytes > 0).then(|| format!("{DISK_TOO_SMALL}: at least {megabytes} MB are missing"));
     let stalled = status.disk_stalled.map(|it| format!("{DISK_STALLED} {} s", it.as_secs()));
     let alarms = status.alarms.iter().map(alarm::text);
     let healing = status.healing.as_ref().map(|what| format!("{HEALING}: {what}"));

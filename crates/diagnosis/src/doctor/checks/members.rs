@@ -152,7 +152,9 @@ pub(super) fn without_leader(cluster: &ClusterFacts) -> Found {
     let Some(leader) = leader else { return Some(Vec::new()) };
     let without = cluster
         .responding()
-        .filter(|(_, status)| status.errors.iter().any(|it| it.ends_with(NO_LEADER)));
+        .filter(|(_, status)| status.errors.iter().any(|it| it.ends_with(NO_LEADER)))
+        // Under Zab a member has no leader until it has its copy.
+        .filter(|(_, status)| !status.errors.iter().any(|it| it.starts_with(NO_SPACE)));
     let findings = without.map(|(node, _)| {
         let problem = format!("{} receives nothing from the leader, {leader}", node.name());
         let impact =

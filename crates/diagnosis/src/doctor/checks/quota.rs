@@ -139,7 +139,7 @@ pub(super) fn alarms(cluster: &ClusterFacts) -> Found {
     let finding = |(id, kind): (u64, &str)| {
         let (impact, remedy) = match kind {
             "NOSPACE" if full(id) => (
-                "too few disks have space, and writes are refused",
+                "too few disks have space: writes are refused, and linearizable reads fail too if its log is behind",
                 "free space on its disk; the alarm then clears automatically".to_owned(),
             ),
             "NOSPACE" => (

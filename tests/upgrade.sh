@@ -298,7 +298,68 @@ scene_restore() {
   expect ok "cluster version 2" "$new" upgrade status
 }
 
-(($#)) || set -- rolling old_leads new_leads emptied moved mixed_founders restore
+# put_values FIRST LAST: writes values that stay on disk, and records them.
+put_values() {
+  local key
+  mkdir -p "$dir/values"
+  for key in $(seq -f %03g "$1" "$2"); do
+    head -c 60000 /dev/urandom | base64 -w 0 > "$dir/values/$key"
+    expect ok OK "$old" put "value/$key" "$(< "$dir/values/$key")"
+  done
+}
+
+# Every running node must have those values in its own replica.
+check_values() {
+  local n
+  for n in "${!pids[@]}"; do eventually "$(cat "$dir"/values/* | cksum)" values_at "$n"; done
+}
+values_at() { "$old" --endpoints "$host.$1:2379" get value/ --prefix --print-value-only --consistency s | tr -d '\n' | cksum; }
+
+# copies N: how many files the node has for each chunk of values.
+copies() {
+  echo "copies: $(ls "$dir/n$1/member/snap/db" | sed -n 's/^state-1-values-.-//p' | sort | uniq -c | awk '{ print $1 }' | sort -u | xargs)."
+}
+
+# The new release keeps one copy of each value, and a reserve. The old one starts on that, and each repairs the other.
+scene_values() {
+  found
+  put_values 1 30
+  for n in 1 2; do restart $n "$new"; done
+  put_values 21 40
+  eventually "copies: 1." copies 1
+  eventually .reserve ls -A "$dir/n1/member/snap/db"
+  expect ok "" "$new" --endpoints "$host.1:2379" --command-timeout 50s defrag
+
+  # A node of each release catches up from a leader of the other one.
+  lead 1
+  stop 3
+  put_values 11 90
+  start 3 "$old"
+  healthy
+  lead 3
+  stop 2
+  put_values 21 100
+  start 2 "$new"
+  healthy
+  check_values
+
+  # Each release rebuilds a keyspace at the other's command, although only some members report their room.
+  expect ok "" "$new" keyspace set orders --shards 3 --yes
+  lead 1
+  expect ok "" "$old" keyspace set orders --shards 2 --yes
+
+  restart 2 "$old"
+  stop 1
+  rm "$dir"/n1/member/snap/db/state-1-values-*
+  start 1 "$new"
+  healthy
+  go_back 1
+  put_values 1 5
+  for n in 1 2; do eventually "copies: 2." copies $n; done
+  check_values
+}
+
+(($#)) || set -- rolling old_leads new_leads emptied moved mixed_founders restore values
 for scene in "$@"; do
   dir=$home/$scene
   peer_ports=()

@@ -29,6 +29,10 @@ const SETTLE: Duration = Duration::from_secs(5);
 /// How long each kind of read is measured.
 const READ_TIME: Duration = Duration::from_secs(10);
 
+/// A few clients first update for so long. Each of their puts has nearly a sync of its own.
+const FEW_CLIENTS: usize = 4;
+const FEW_CLIENTS_TIME: Duration = Duration::from_secs(40);
+
 /// A list has pages of the size that Kubernetes asks for, and a few clients.
 const PAGE_KEYS: i64 = 500;
 const LIST_CLIENTS: usize = 4;
@@ -122,6 +126,7 @@ fn measure(cluster: &mut Cluster, args: &Args, figures: &mut Figures) -> Result 
     figures.add("memory of an idle node, MiB", mean_mib(&idle));
     figures.add("from the kill of all nodes until they serve, s", restart_seconds(cluster, args)?);
     if args.updates > 0 {
+        measure_few_clients(cluster, args, figures)?;
         measure_updates(cluster, args, figures)?;
     }
     let plans = [plan(cluster, args)?, Plan { clients: LIST_CLIENTS, ..plan(cluster, args)? }];
@@ -136,11 +141,39 @@ fn measure(cluster: &mut Cluster, args: &Args, figures: &mut Figures) -> Result 
     Ok(())
 }
 
+fn measure_few_clients(cluster: &Cluster, args: &Args, figures: &mut Figures) -> Result {
+    let plan = Plan { clients: FEW_CLIENTS, seed: 0, ..plan(cluster, args)? };
+    let device_before = cluster.device_bytes()?;
+    let charged_before = charged_bytes(cluster)?;
+    let timing = block_on(update(plan, args, Until::Elapsed(FEW_CLIENTS_TIME)))?;
+    thread::sleep(SETTLE);
+    let updates = timing.per_second * FEW_CLIENTS_TIME.as_secs_f64();
+    let put = updates * (args.val_size * args.nodes) as f64;
+    let device = cluster.device_bytes()? - device_before;
+    let charged = charged_bytes(cluster)? - charged_before;
+    figures.add("four clients: updates per second", timing.per_second);
+    figures.add("four clients: bytes that a node writes per byte put", device / put);
+    figures.add("four clients: the same by `write_bytes` of the processes", charged / put);
+    Ok(())
+}
+
+/// The sum of `write_bytes` of proc(5). It counts a whole folio of the page cache for each change, and so more than a device writes.
+fn charged_bytes(cluster: &Cluster) -> Result<f64> {
+    let mut bytes = 0.0;
+    for pid in cluster.pids() {
+        let counters = std::fs::read_to_string(format!("/proc/{pid}/io"))?;
+        let count = counters.lines().find_map(|line| line.strip_prefix("write_bytes: "));
+        bytes += count.ok_or("the kernel does not count write_bytes")?.parse::<f64>()?;
+    }
+    Ok(bytes)
+}
+
 fn measure_updates(cluster: &mut Cluster, args: &Args, figures: &mut Figures) -> Result {
     let plan = plan(cluster, args)?;
     let before = cluster.device_bytes()?;
-    let (timing, peaks) =
-        peak_of(anonymous_memory, &cluster.pids(), || block_on(update(plan, args)));
+    let (timing, peaks) = peak_of(anonymous_memory, &cluster.pids(), || {
+        block_on(update(plan, args, Until::Count(args.updates)))
+    });
     let timing = timing?;
     // A checkpoint that the last updates have caused counts too.
     thread::sleep(SETTLE);
@@ -164,19 +197,19 @@ fn plan(cluster: &Cluster, args: &Args) -> Result<Plan> {
 }
 
 /// Puts random keys, and compacts as Kubernetes does, so that the store keeps its size.
-async fn update(plan: Plan, args: &Args) -> Result<Timing> {
+async fn update(plan: Plan, args: &Args, until: Until) -> Result<Timing> {
     let value = value(args.val_size, false);
     let random = RefCell::new(Prng::new(plan.seed));
     let operation = async |Turn { channel, number, .. }: Turn<'_>| {
         let key = random.borrow_mut().below(args.keys);
         let revision = channel.put(&put(key, &distinct(&value, number))).await?;
         if (number + 1) % args.compact_every == 0 {
-            eprintln!("  {} of {} updates", number + 1, args.updates);
+            eprintln!("  {} updates", number + 1);
             channel.call(&CompactionRequest { revision, physical: false }).await?;
         }
         Ok(())
     };
-    Clients::connect(plan).await?.run(Until::Count(args.updates), operation).await
+    Clients::connect(plan).await?.run(until, operation).await
 }
 
 /// Gets random keys, and then lists pages from random keys on.

@@ -316,7 +316,8 @@ fn the_restore_of_a_skewed_keyspace_needs_room_for_its_largest_shard() {
     disks.cli("keyspace create o --shards 3 --replicas 1 --partition k").ok();
     assert!(disks.put("o", 0..200));
     let backup = disks.cluster.dir.join("backup");
-    disks.cli(&format!("--keyspace o snapshot save {}", text(&backup))).ok();
+    let save = format!("--keyspace o snapshot save {}", text(&backup));
+    SmallDisks::cli_at(&disks.endpoints[0], &save).ok();
     for name in &disks.names {
         disks.resize(name, disks.used(name) + 42 * MIB);
     }

@@ -47,6 +47,8 @@ fn one_full_disk_stops_no_write(site: &mut Site) {
     site.assert_serves();
     assert!(site.cluster.has_no_room(full));
     enlarge_all(site);
+    // A checkpoint that has failed is tried again after up to eight election timeouts.
+    site.wait(MOMENT);
     assert!(!site.cluster.has_no_room(full));
 }
 

@@ -385,11 +385,13 @@ fn belongs_in_round(host: &ReplicaHost, replica: &Replica) -> bool {
 /// Whether the disk is full, and a checkpoint of this group would remove garbage or release the log. Without writes it would
 /// never be due.
 fn can_free_space(host: &ReplicaHost, replica: &Replica) -> bool {
+    // Otherwise the failure of this very checkpoint would keep the disk full.
+    let needs_log = !host.space.lacks_only_checkpoints();
     host.space.is_short()
         && replica.checkpoints.is_outdated(replica.machine())
         && (garbage_bytes(replica) > 0
             || replica.checkpoints.has_shrunk(replica.machine())
-            || host.wal.is_held_back_by(replica.log.sender.group))
+            || needs_log && host.wal.is_held_back_by(replica.log.sender.group))
 }
 
 /// Reports that a disk which was full has space again, if it has.

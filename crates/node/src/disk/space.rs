@@ -69,6 +69,11 @@ impl DiskSpace {
         self.account.is_full() || self.log || !self.checkpoints.is_empty()
     }
 
+    /// Whether the clients and the log are known to have space, whatever the checkpoints have.
+    pub(crate) const fn lacks_only_checkpoints(&self) -> bool {
+        self.account.usage().is_some() && !self.account.is_full() && !self.log
+    }
+
     /// The bytes of files that background work may add.
     pub(crate) fn spare_bytes(&self) -> u64 {
         if self.is_short() { 0 } else { self.account.spare().disk }

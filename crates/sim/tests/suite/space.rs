@@ -14,3 +14,15 @@ fn full_disks_are_reported_and_their_remedies_work() {
         assert!(report.passed(), "{report}");
     }
 }
+
+fn assert_passes(seed: u64) {
+    let report = run(Options { seed, theme: Some(Theme::Space), ..Options::default() });
+    assert!(report.passed(), "{report}");
+}
+
+/// A checkpoint that was only tried because the disk was full did not fit, and so the disk stayed full.
+#[test]
+#[ignore = "long"]
+fn a_small_disk_serves_again_once_the_other_files_are_removed() {
+    assert_passes(506);
+}

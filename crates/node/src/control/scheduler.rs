@@ -25,8 +25,8 @@ use journal::survey::Findings;
 pub(crate) struct JobScheduler {
     pub(crate) rotation: KeyRotation,
     scrub: Scrub,
-    /// The older checkpoints that the node started with have been given to a job.
-    verification_started: bool,
+    /// What the start has left to do was done: a job has the older checkpoints, and a full disk is reported.
+    has_started: bool,
     /// Some group has wanted a checkpoint.
     checkpoint_wanted: bool,
     /// The groups whose checkpoints come next, one at a time. When one is due all are written, so that no group
@@ -41,7 +41,7 @@ impl JobScheduler {
         Self {
             rotation: KeyRotation::new(keys),
             scrub: Scrub::default(),
-            verification_started: false,
+            has_started: false,
             checkpoint_wanted: false,
             round: VecDeque::new(),
             cleanup_at: Time::ZERO,
@@ -50,11 +50,14 @@ impl JobScheduler {
 
     /// Starts the jobs that are due. Log files come before checkpoints, because writes may wait for them.
     pub(crate) fn start_jobs(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
-        if !core::mem::replace(&mut self.verification_started, true) {
+        if !core::mem::replace(&mut self.has_started, true) {
             let older = host.groups.iter().filter_map(|(_, it)| it.checkpoints.stored.older());
             let older: Vec<_> = older.cloned().collect();
             if !older.is_empty() {
                 out.push(Action::Job(Job::verify(Verification::new(host.own.owner, older))));
+            }
+            if host.space.account.is_full() {
+                out.push(Action::Note(Note::DiskFull { why: measured_as_full(host) }));
             }
         }
         while let Some(load) =
@@ -342,10 +345,13 @@ fn on_measured(host: &mut ReplicaHost, now: Time, usage: Option<DiskUsage>, out:
         host.space.on_reserve_removed();
     }
     if !was_full && host.space.is_short() {
-        let what = format!("{} bytes are free", usage.map_or(0, |it| it.free));
-        let why = "the next checkpoint and the reserve need more".into();
-        report_full_disk(host, now, DiskError { what, why, full: true }, out);
+        report_full_disk(host, now, measured_as_full(host), out);
     }
+}
+
+fn measured_as_full(host: &ReplicaHost) -> DiskError {
+    let what = format!("{} bytes are free", host.space.account.usage().map_or(0, |it| it.free));
+    DiskError { what, why: "the next checkpoint and the reserve need more".into(), full: true }
 }
 
 /// The rest of the log is reserved for commands that free space. The other nodes must know at once, and should lead.

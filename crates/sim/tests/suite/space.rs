@@ -26,3 +26,10 @@ fn assert_passes(seed: u64) {
 fn a_small_disk_serves_again_once_the_other_files_are_removed() {
     assert_passes(506);
 }
+
+/// It took writes until its first measurement.
+#[test]
+#[ignore = "long"]
+fn a_node_that_starts_on_a_full_disk_knows_that_at_once() {
+    assert_passes(726);
+}

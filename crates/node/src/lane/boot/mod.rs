@@ -40,7 +40,7 @@ use core::time::Duration;
 pub use error::BootError;
 use journal::checkpoint;
 use journal::checkpoint::ValueFiles;
-use journal::disk::Disk;
+use journal::disk::{Disk, DiskDone, DiskOp};
 use journal::identity::{self, Identity};
 pub use journal::keyring::FILE as KEY_FILE;
 use journal::keyring::Keyring;
@@ -241,6 +241,7 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     };
     let mut lane = assemble(parts, &mut states, bootstrap, options, now)?;
     find_missing_values(disk, &mut lane.host)?;
+    measure_disk(disk, &mut lane.host, now);
     lane.host.peers = Peers::new(peers.clone());
     lane.host.peers.remembered = last_peers;
     let incarnation = owner.incarnation;
@@ -279,6 +280,16 @@ fn find_missing_values(disk: &mut dyn Disk, host: &mut ReplicaHost) -> Result<()
         }
     }
     Ok(())
+}
+
+/// Opens the account of the disk, so that a full one takes no write before the first job has measured it.
+fn measure_disk(disk: &mut dyn Disk, host: &mut ReplicaHost, now: Time) {
+    if host.space.account.is_measurement_due(now)
+        && let DiskDone::Measured(usage) = disk.perform(DiskOp::Measure)
+    {
+        let pending = host.pending_writes();
+        host.space.account.on_measured(now, usage, pending);
+    }
 }
 
 /// Formats a one-line recovery report for operators.

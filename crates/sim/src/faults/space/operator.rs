@@ -120,12 +120,17 @@ impl<'a> Operator<'a> {
         self.world.faults().crash(node, crash, Moment::Now);
     }
 
-    /// A node must start however full its disk is.
+    /// A node must start however full its disk is, and know that at once.
     pub(super) fn start(&mut self, node: usize) -> Outcome {
         self.log(&format!("start {}", name(node)));
         self.world.counts.restarts += 1;
         self.world.start(node, None);
-        require(self.world.up().contains(&node), "start", "a node does not start")
+        require(self.world.up().contains(&node), "start", "a node does not start")?;
+        if self.usage(node).free > 0 {
+            return Ok(());
+        }
+        let is_full = self.status(node)?.disk_full;
+        require(is_full || self.usage(node).free > 0, "says so", "a full node starts as healthy")
     }
 
     /// Sometimes restarts a node after a moment.

@@ -81,6 +81,9 @@ impl Scrub {
                 // Second copies must leave the clients their space. Repairs and rotations only replace files.
                 let fits = u64::from(chunk.bytes) <= host.space.spare_bytes();
                 let writes_missing = is_urgent && (fits || copies == Copies::One);
+                if writes_missing && copies == Copies::Two {
+                    host.space.account.spend(u64::from(chunk.bytes));
+                }
                 self.running = Some(chunk.group);
                 self.next_chunk = now + timeout * CHUNK_TIMEOUTS;
                 out.push(Action::Job(Job::check(ChunkCheck::new(

@@ -268,6 +268,11 @@ impl DiskAccount {
         fits
     }
 
+    /// Counts bytes that are about to be written, until the next measurement has them.
+    pub(crate) const fn spend(&mut self, bytes: u64) {
+        self.pending.reserved.disk += bytes;
+    }
+
     /// Records that a copy does not fit, and returns whether that is news.
     pub(crate) fn on_refused(&mut self, now: Time, group: GroupId, copy: WantedCopy) -> bool {
         base::sometimes!(CopyRefused);

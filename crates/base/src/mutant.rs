@@ -214,6 +214,8 @@ mutants! {
     ReserveNeverReleased,
     /// A disk stops counting as full although no space was seen.
     FullEndsUnseen,
+    /// Repairs may take the room with which a rebuild was admitted.
+    RebuildReservesNothing,
     /// An old shard goes on serving reads when new ones may have taken its place.
     RetiredShardServesReads,
     /// An old shard takes writes again after it was copied.

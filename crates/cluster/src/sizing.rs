@@ -31,6 +31,15 @@ pub struct CopySize {
 }
 
 impl CopySize {
+    /// What is left after `taken`, and at least nothing.
+    #[must_use]
+    pub const fn less(self, taken: Self) -> Self {
+        Self {
+            disk: self.disk.saturating_sub(taken.disk),
+            memory: self.memory.saturating_sub(taken.memory),
+        }
+    }
+
     /// What a node lacks for this, if it has so much to `spare`.
     #[must_use]
     pub const fn shortfall(self, node: NodeId, spare: Self) -> Option<Shortfall> {

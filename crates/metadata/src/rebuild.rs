@@ -4,9 +4,11 @@
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use base::codec::{Reader, Writer};
 use base::{GroupId, Index, KeyspaceId, NodeId};
 pub use cluster::sizing::{DataSize, Shortfall};
 use core::fmt;
+use model::codec::{Codec, Read};
 use model::transfer::{Fingerprint, TransferCursor};
 use model::{record, variants};
 
@@ -39,7 +41,7 @@ pub struct LostShard {
 
 record!(LostShard { group, survivor, is_uploaded });
 
-/// How the planner checks that a rebuild fits. It is not recorded.
+/// How the planner checks that a rebuild fits. From version 2 on the metadata records the sizes, and the members reserve their parts.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct SpaceCheck {
     /// The data of all new shards, counted once. Nothing is checked if it is zero.
@@ -48,6 +50,21 @@ pub struct SpaceCheck {
     pub largest: DataSize,
     /// Whether the check is all, and no rebuild begins.
     pub is_dry_run: bool,
+}
+
+impl Codec for SpaceCheck {
+    fn put(&self, out: &mut Vec<u8>) {
+        for size in [self.size, self.largest] {
+            out.put_u64(size.small);
+            out.put_u64(size.large);
+        }
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        let size = DataSize { small: reader.u64()?, large: reader.u64()? };
+        let largest = DataSize { small: reader.u64()?, large: reader.u64()? };
+        Ok(Self { size, largest, is_dry_run: false })
+    }
 }
 
 /// What an operator has asked for.

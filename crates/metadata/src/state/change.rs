@@ -7,7 +7,7 @@ use crate::codec::{
 };
 use crate::keyspace::Keyspace;
 use crate::member::{Member, Role, Site, new_member};
-use crate::rebuild::{RebuildPlan, RebuildUpdate};
+use crate::rebuild::{RebuildPlan, RebuildUpdate, SpaceCheck};
 use crate::state::keyspaces::{put_keyspace, take_keyspace, take_quota};
 use crate::users::{Caller, UsersChange};
 use crate::version::{Supported, Version};
@@ -61,6 +61,7 @@ const KIND_ARRIVE: u8 = 49;
 const KIND_FOLLOWED: u8 = 50;
 const KIND_RETIRE: u8 = 51;
 const KIND_IDENTIFY: u8 = 52;
+const KIND_BEGIN_SIZED_REBUILD: u8 = 54;
 
 /// A command of the metadata group.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -191,8 +192,8 @@ pub enum Change {
     },
     /// Creates a keyspace with placed shards. Group ids are assigned when this is applied.
     CreateKeyspace(Keyspace),
-    /// Creates the placed shards into which the keyspace of the same name is rebuilt.
-    BeginRebuild(Keyspace, Box<RebuildPlan>),
+    /// Creates the placed shards into which the keyspace of the same name is rebuilt. Their holders reserve the space for the sizes.
+    BeginRebuild(Keyspace, Box<RebuildPlan>, Option<SpaceCheck>),
     /// Changes the rebuild that this entry began.
     UpdateRebuild(Index, RebuildUpdate),
     /// Deletes a keyspace and its data. The name is free once its nodes have confirmed the deletion.
@@ -314,7 +315,7 @@ impl Change {
             | Self::Move { .. }
             | Self::Describe { .. }
             | Self::CreateKeyspace(_)
-            | Self::BeginRebuild(..)
+            | Self::BeginRebuild(_, _, None)
             | Self::UpdateRebuild(..)
             | Self::DeleteKeyspace(_)
             | Self::Cleared { .. }
@@ -328,7 +329,9 @@ impl Change {
             | Self::Confirm(_)
             | Self::Demote(_)
             | Self::Users(_) => Version::V1,
-            Self::Arrive(_) | Self::Followed { .. } => Version::V2,
+            Self::Arrive(_) | Self::Followed { .. } | Self::BeginRebuild(_, _, Some(_)) => {
+                Version::V2
+            }
         }
     }
 
@@ -439,10 +442,13 @@ impl Change {
                 bytes.put_u8(KIND_CREATE_KEYSPACE);
                 put_keyspace(bytes, keyspace);
             }
-            Self::BeginRebuild(keyspace, plan) => {
-                bytes.put_u8(KIND_BEGIN_REBUILD);
+            Self::BeginRebuild(keyspace, plan, sizes) => {
+                bytes.put_u8(sizes.map_or(KIND_BEGIN_REBUILD, |_| KIND_BEGIN_SIZED_REBUILD));
                 put_keyspace(bytes, keyspace);
                 plan.put(bytes);
+                if let Some(sizes) = sizes {
+                    sizes.put(bytes);
+                }
             }
             Self::UpdateRebuild(id, update) => {
                 bytes.put_u8(KIND_UPDATE_REBUILD);
@@ -597,8 +603,13 @@ impl Change {
             KIND_LEAVE => Self::Leave(NodeId(reader.u64()?)),
             KIND_CREATE_KEYSPACE => Self::CreateKeyspace(take_keyspace(&mut reader)?),
             KIND_BEGIN_REBUILD => {
-                Self::BeginRebuild(take_keyspace(&mut reader)?, Codec::take(&mut reader)?)
+                Self::BeginRebuild(take_keyspace(&mut reader)?, Codec::take(&mut reader)?, None)
             }
+            KIND_BEGIN_SIZED_REBUILD => Self::BeginRebuild(
+                take_keyspace(&mut reader)?,
+                Codec::take(&mut reader)?,
+                Some(Codec::take(&mut reader)?),
+            ),
             KIND_UPDATE_REBUILD => {
                 Self::UpdateRebuild(Codec::take(&mut reader)?, Codec::take(&mut reader)?)
             }

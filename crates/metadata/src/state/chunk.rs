@@ -46,7 +46,7 @@ const _: () = {
     let users = FIELDS_BYTES + USERS_BYTES_MAX + USERS_BYTES_MAX / 8;
     // Its lost shards and removed members, and the keyspaces that were filled.
     let rebuild =
-        2 * FIELDS_BYTES + CURSOR_BYTES_MAX + GROUPS_MAX * 21 + (MEMBERS_MAX + KEYSPACES_MAX) * 10;
+        3 * FIELDS_BYTES + CURSOR_BYTES_MAX + GROUPS_MAX * 21 + (MEMBERS_MAX + KEYSPACES_MAX) * 10;
     let bytes = rebuild
         + MEMBERS_MAX * member
         + URLS_BYTES_MAX

@@ -21,8 +21,8 @@ impl Metadata {
         change: Change,
     ) -> Option<ChangeOutcome> {
         match change {
-            Change::BeginRebuild(keyspace, plan) => {
-                let begun = self.begin_rebuild(index, keyspace, *plan);
+            Change::BeginRebuild(keyspace, plan, sizes) => {
+                let begun = self.begin_rebuild(index, keyspace, *plan, sizes);
                 Some(self.keyspaces_or(begun))
             }
             Change::UpdateRebuild(id, update) => {
@@ -165,7 +165,7 @@ impl Metadata {
 mod tests {
     use super::*;
     use crate::keyspace::{Partition, Shard};
-    use crate::rebuild::{RebuildKind, RebuildPlan};
+    use crate::rebuild::{DataSize, RebuildKind, RebuildPlan, SpaceCheck};
     use consensus::kind::ProtocolKind;
 
     /// A keyspace that was placed on members 1 to 3.
@@ -201,6 +201,19 @@ mod tests {
     }
 
     #[test]
+    fn the_sizes_of_a_rebuild_need_version_2_and_are_in_its_entry_and_in_checkpoints() {
+        let size = DataSize { small: 4, large: 3 };
+        let largest = DataSize { small: 2, large: 1 };
+        let sizes = Some(SpaceCheck { size, largest, is_dry_run: false });
+        let plan = RebuildPlan::new(RebuildKind::Restore, None);
+        let change = Change::BeginRebuild(planned(), plan.into(), sizes);
+        assert_eq!(change.since(), Version::V2);
+        let mut metadata = draining(4);
+        metadata.apply(metadata.applied().next(), Change::decode(&change.encode()).ok());
+        assert_eq!(Metadata::decode(&metadata.encode()).unwrap().rebuild_sizes(), sizes);
+    }
+
+    #[test]
     fn a_placement_from_before_a_drain_is_refused_if_the_drain_could_never_end() {
         let restore = RebuildPlan {
             kind: RebuildKind::Restore,
@@ -213,9 +226,10 @@ mod tests {
             margin: 0,
             lock_delay_ms: None,
         };
-        for change in
-            [Change::CreateKeyspace(planned()), Change::BeginRebuild(planned(), restore.into())]
-        {
+        for change in [
+            Change::CreateKeyspace(planned()),
+            Change::BeginRebuild(planned(), restore.into(), None),
+        ] {
             assert!(is_accepted(4, change.clone()));
             assert!(!is_accepted(3, change));
         }

@@ -5,7 +5,7 @@ use super::Metadata;
 use crate::keyspace::{Keyspace, KeyspaceError};
 use crate::rebuild::{
     CURSOR_BYTES_MAX, CancelReason, CopyProgress, Rebuild, RebuildKind, RebuildPlan, RebuildStage,
-    RebuildUpdate,
+    RebuildUpdate, SpaceCheck,
 };
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -22,6 +22,8 @@ pub(super) struct Rebuilds {
     newest: Option<Rebuild>,
     /// The keyspaces whose shards a rebuild has filled.
     filled: BTreeSet<KeyspaceId>,
+    /// The sizes of the newest one, if it began at version 2 or later.
+    sizes: Option<SpaceCheck>,
 }
 
 impl Rebuilds {
@@ -31,6 +33,9 @@ impl Rebuilds {
             newest.put(bytes);
             bytes.put_varint(self.filled.len() as u64);
             self.filled.iter().for_each(|id| bytes.put_u64(id.0));
+            if let Some(sizes) = &self.sizes {
+                sizes.put(bytes);
+            }
         }
     }
 
@@ -41,7 +46,8 @@ impl Rebuilds {
         }
         let newest = Some(Rebuild::take(reader)?);
         let filled = crate::codec::take_list(reader, KEYSPACES_MAX, |it| it.u64().map(KeyspaceId))?;
-        Ok(Self { newest, filled: filled.into_iter().collect() })
+        let sizes = if reader.left() > 0 { Some(SpaceCheck::take(reader)?) } else { None };
+        Ok(Self { newest, filled: filled.into_iter().collect(), sizes })
     }
 }
 
@@ -49,6 +55,11 @@ impl Metadata {
     /// The rebuild that runs, or else the last one.
     pub const fn rebuild(&self) -> Option<&Rebuild> {
         self.rebuilds.newest.as_ref()
+    }
+
+    /// The data with which that rebuild fills its shards, if it was recorded.
+    pub const fn rebuild_sizes(&self) -> Option<SpaceCheck> {
+        self.rebuilds.sizes
     }
 
     /// Whether this keyspace has the new shards of a rebuild that has not switched.
@@ -69,6 +80,7 @@ impl Metadata {
         index: Index,
         mut new: Keyspace,
         plan: RebuildPlan,
+        sizes: Option<SpaceCheck>,
     ) -> Result<(), KeyspaceError> {
         self.check_plan(&new, &plan)?;
         self.v1_check_drains(&new, &plan.removed)?;
@@ -95,6 +107,7 @@ impl Metadata {
             progress,
             highest_revision,
         });
+        self.rebuilds.sizes = sizes;
         self.rebuilds.filled.insert(id);
         self.remove_lost_holders(index);
         Ok(())

@@ -95,7 +95,7 @@ fn recovery(metadata: &Metadata) -> Option<Change> {
     nodes.truncate(metadata.keyspaces().of_shard(GROUP)?.replicas);
     let lost = vec![LostShard { group: GROUP, survivor: None, is_uploaded: false }];
     let plan = RebuildPlan { lost, removed, ..RebuildPlan::new(RebuildKind::Recover, Some(GROUP)) };
-    (!nodes.is_empty()).then(|| Change::BeginRebuild(keyspace("orders", &nodes), plan.into()))
+    (!nodes.is_empty()).then(|| Change::BeginRebuild(keyspace("orders", &nodes), plan.into(), None))
 }
 
 impl World {
@@ -162,7 +162,7 @@ impl World {
                     && metadata.keyspaces().shards().all(|it| it.nodes != [node])
                     && groups.all(|it| can_lose(&it.voters, node) && can_lose(&it.involved, node))
             }
-            Change::BeginRebuild(_, ref plan) => {
+            Change::BeginRebuild(_, ref plan, _) => {
                 let remains = |it| metadata.has(it) && !plan.removed.contains(&it);
                 metadata.rebuild().is_none()
                     && recovery(metadata).as_ref() == Some(change)

@@ -248,7 +248,7 @@ impl ControlPlane {
         placed: Result<Vec<Placed>, KeyspaceError>,
         out: &mut Vec<Action>,
     ) {
-        let step = planner::keyspaces::planned(id, new, placed, host.factory.protocol);
+        let step = planner::keyspaces::planned(id, new, placed, host);
         run_step(host, now, step, out);
     }
 

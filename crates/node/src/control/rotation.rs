@@ -104,7 +104,8 @@ impl KeyRotation {
         } else if self.keys.former().len() + 1 >= KEYS_MAX {
             Some("too many rotations are under way".into())
         } else {
-            let free = host.space.account.recovery_bytes();
+            let account = &host.space.account;
+            let free = account.recovery_bytes().saturating_sub(account.rebuild().size.disk);
             (free < needed).then(|| {
                 format!("a new data key needs {needed} free bytes, and the disk can spare {free}")
             })

@@ -12,7 +12,7 @@
 //! The reserve is a file, because other programs would take space that is only counted. It is removed while work that frees
 //! space needs it, and created again afterwards.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{GroupId, Index, Time};
 use cluster::sizing::{CopySize, REFUSED_MAX};
@@ -31,6 +31,9 @@ const RETRY_TIMEOUTS: u32 = 10;
 /// Election timeouts for which a node is not given a shard again that did not fit, unless it gets the room. Otherwise the planner
 /// would send it back at once.
 const REFUSAL_TIMEOUTS: u32 = 3_600;
+
+/// Election timeouts without a page after which an upload reserves nothing. Nothing ends one whose command was killed.
+const IDLE_UPLOAD_TIMEOUTS: u32 = 600;
 
 /// The bytes that a node has yet to write.
 #[derive(Clone, Copy, Default, Debug)]
@@ -55,6 +58,19 @@ pub(crate) struct WantedCopy {
     pub(crate) index: Index,
     /// The local replica has fallen behind, or no other member could take its place.
     pub(crate) is_needed: bool,
+    /// It may take what a rebuild has reserved: it is a part of that, or a quorum may depend on it.
+    pub(crate) precedes_rebuild: bool,
+}
+
+/// The part of the headroom that the running rebuild has yet to fill.
+#[derive(Default, Debug)]
+pub(crate) struct RebuildReservation {
+    /// The entry of the metadata from which this was computed.
+    pub(crate) as_of: Index,
+    /// Its shards on this node.
+    pub(crate) groups: BTreeSet<GroupId>,
+    pub(crate) size: CopySize,
+    pub(crate) is_upload: bool,
 }
 
 /// A copy that did not fit.
@@ -73,6 +89,10 @@ pub(crate) struct DiskAccount {
     usage: Option<DiskUsage>,
     /// The memory that the replicas leave for background work.
     pub(crate) free_memory: u64,
+    rebuild: RebuildReservation,
+    /// The size that was last asked for it, and since when.
+    rebuild_need: CopySize,
+    rebuild_advanced_at: Time,
     pending: PendingWrites,
     is_full: bool,
     refused: BTreeMap<GroupId, RefusedCopy>,
@@ -91,6 +111,9 @@ impl DiskAccount {
             election_timeout,
             usage: None,
             free_memory: u64::MAX,
+            rebuild: RebuildReservation::default(),
+            rebuild_need: CopySize::default(),
+            rebuild_advanced_at: Time::ZERO,
             pending: PendingWrites::default(),
             is_full: false,
             refused: BTreeMap::new(),
@@ -145,7 +168,7 @@ impl DiskAccount {
         if self.is_full { 0 } else { self.free_with_reserve().saturating_sub(kept) }
     }
 
-    /// The headroom: what background work may add to this node for good.
+    /// The headroom: what background work may add to this node for good. It includes what a rebuild has reserved.
     pub(crate) fn spare(&self) -> CopySize {
         CopySize {
             disk: self
@@ -157,7 +180,10 @@ impl DiskAccount {
 
     /// The room for a copy. One that `is_needed` may take as much memory as it does on the other holders.
     pub(crate) fn spare_for(&self, copy: WantedCopy) -> CopySize {
-        if copy.is_needed {
+        let waits = !copy.precedes_rebuild && self.rebuild.size != CopySize::default();
+        if waits {
+            self.spare().less(self.rebuild.size)
+        } else if copy.is_needed {
             CopySize { disk: self.recovery_bytes(), memory: u64::MAX }
         } else {
             self.spare()
@@ -230,6 +256,12 @@ impl DiskAccount {
         had_reserve && usage.reserve == 0
     }
 
+    /// Takes the measurement of a start. The next one is due at once, because the log is not applied yet.
+    pub(crate) fn open(&mut self, now: Time, usage: Option<DiskUsage>) {
+        self.on_measured(now, usage, PendingWrites::default());
+        self.measure_at = Some(now);
+    }
+
     /// A write has failed for lack of space. If it `frees_space`, it gets the reserve.
     pub(crate) fn on_no_space(&mut self, frees_space: bool) {
         self.is_full = self.usage.is_some();
@@ -266,6 +298,26 @@ impl DiskAccount {
             self.refused.remove(&group);
         }
         fits
+    }
+
+    pub(crate) const fn rebuild(&self) -> &RebuildReservation {
+        &self.rebuild
+    }
+
+    /// Replaces the reservation of the rebuild. Returns whether it has ended.
+    pub(crate) fn reserve_rebuild(&mut self, now: Time, mut new: RebuildReservation) -> bool {
+        if new.size != self.rebuild_need {
+            self.rebuild_need = new.size;
+            self.rebuild_advanced_at = now;
+        }
+        let idle_max = self.election_timeout * IDLE_UPLOAD_TIMEOUTS;
+        let is_abandoned = new.is_upload && now.since(self.rebuild_advanced_at) > idle_max;
+        if base::mutant!(RebuildReservesNothing, is_abandoned, true) {
+            new.size = CopySize::default();
+        }
+        let has_ended = self.rebuild.size.disk > 0 && new.size.disk == 0;
+        self.rebuild = new;
+        has_ended
     }
 
     /// Counts bytes that are about to be written, until the next measurement has them.
@@ -325,7 +377,12 @@ mod tests {
     }
 
     const fn on_disk(bytes: u64) -> WantedCopy {
-        WantedCopy { size: CopySize { disk: bytes, memory: 0 }, index: Index(1), is_needed: true }
+        WantedCopy {
+            size: CopySize { disk: bytes, memory: 0 },
+            index: Index(1),
+            is_needed: true,
+            precedes_rebuild: false,
+        }
     }
 
     fn measured(free: u64, reserve: u64) -> DiskAccount {
@@ -381,6 +438,35 @@ mod tests {
         account.pending.largest_checkpoint = 2_000;
         assert!(!account.reserve_copy(GROUP, WantedCopy { is_needed: false, ..on_disk(2_000) }, 0));
         assert!(account.reserve_copy(GROUP, on_disk(2_000), 0));
+    }
+
+    #[test]
+    fn new_replicas_leave_a_rebuild_its_room_and_follow_when_it_has_ended() {
+        let mut account = measured(3_800, RESERVE);
+        account.rebuild.size.disk = 2_000;
+        assert!(account.fits(WantedCopy { precedes_rebuild: true, ..on_disk(2_000) }));
+        assert!(!account.reserve_copy(GROUP, on_disk(2_000), 0));
+        account.on_refused(Time::ZERO, GROUP, on_disk(2_000));
+        account.rebuild = RebuildReservation::default();
+        measure(&mut account, 3_800, RESERVE);
+        assert!(account.may_fetch(Time::ZERO, GROUP));
+    }
+
+    #[test]
+    fn an_abandoned_upload_reserves_nothing_until_its_next_page() {
+        let upload = |bytes| RebuildReservation {
+            size: on_disk(bytes).size,
+            is_upload: true,
+            ..Default::default()
+        };
+        let mut account = measured(3_800, RESERVE);
+        account.reserve_rebuild(Time::ZERO, upload(2_000));
+        assert!(!account.fits(on_disk(2_000)));
+        let later = Time::ZERO + SECOND * (IDLE_UPLOAD_TIMEOUTS + 1);
+        assert!(account.reserve_rebuild(later, upload(2_000)));
+        assert!(account.fits(on_disk(2_000)));
+        account.reserve_rebuild(later, upload(1_900));
+        assert!(!account.fits(on_disk(2_000)));
     }
 
     #[test]

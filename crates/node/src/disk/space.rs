@@ -74,9 +74,13 @@ impl DiskSpace {
         self.account.usage().is_some() && !self.account.is_full() && !self.log
     }
 
-    /// The bytes of files that background work may add.
+    /// The bytes of files that background work may add beside a rebuild.
     pub(crate) fn spare_bytes(&self) -> u64 {
-        if self.is_short() { 0 } else { self.account.spare().disk }
+        if self.is_short() {
+            0
+        } else {
+            self.account.spare().less(self.account.rebuild().size).disk
+        }
     }
 
     /// The bytes that a checkpoint may write to move values. The old files stay until the checkpoint after it, which moves more.

@@ -612,6 +612,8 @@ pub enum Note {
         group: GroupId,
         /// What this node lacks.
         shortfall: cluster::sizing::Shortfall,
+        /// A rebuild has reserved room, which the copy may get afterwards.
+        is_reserved: bool,
     },
     /// A local shard has an alarm, and refuses writes.
     Alarm {

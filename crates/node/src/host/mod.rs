@@ -58,7 +58,7 @@ pub(crate) struct ReplicaHost {
     /// This node's identity and addresses.
     pub(crate) own: LocalNode,
     pub(crate) start_status: StartStatus,
-    /// The cluster version as of the last [`Self::follow_version`]. The true one is never lower.
+    /// The cluster version as of the last [`Self::follow_metadata`]. The true one is never lower.
     pub(crate) version: Version,
     pub(crate) groups: Groups,
     pub(crate) factory: Factory,
@@ -342,12 +342,16 @@ impl ReplicaHost {
         self.groups.metadata()
     }
 
-    /// Takes over the cluster version from the metadata, and halts the lane if this build does not support it.
-    pub(crate) fn follow_version(&mut self) {
+    /// Takes over the cluster version and what a rebuild reserves. Halts the lane if this build does not support the version.
+    pub(crate) fn follow_metadata(&mut self, now: Time) {
         let Some(metadata) = self.groups.metadata() else { return };
         self.version = metadata.version();
         if let Err(why) = metadata.check_version(&self.own) {
             self.halt = Some(Halt::Version(why));
+        }
+        // The entry that begins a recovery also begins repairs, so its reservation cannot wait for the next tick.
+        if metadata.applied() != self.space.account.rebuild().as_of {
+            space::follow_rebuild(self, now);
         }
     }
 
@@ -376,6 +380,7 @@ impl ReplicaHost {
         let is_heard = |peer| self.connectivity.hears(now, peer);
         self.quotas.tick(&mut self.groups, self.requests.all_growth(), is_heard, out);
         self.space.account.free_memory = self.quotas.headroom();
+        space::follow_rebuild(self, now);
     }
 
     /// Counts a request that is addressed to a local replica.

@@ -1,11 +1,16 @@
 //! Tells the account of the disk what the replicas hold, and what they have yet to write.
 
 use super::ReplicaHost;
-use crate::disk::account::PendingWrites;
+use crate::disk::account::{PendingWrites, RebuildReservation};
+use crate::job::FillCost;
+use crate::job::values::Copies;
 use crate::replica::Replica;
 use alloc::collections::BTreeSet;
-use base::{GroupId, NodeId};
+use alloc::vec::Vec;
+use base::{GroupId, Index, NodeId, Time};
 use cluster::sizing::{CopySize, DataSize, FIXED_SEGMENTS, Headroom};
+use metadata::rebuild::RebuildStage;
+use metadata::state::Metadata;
 use model::quota::is_history_worth_freeing;
 use model::{Summary, Unavailable};
 
@@ -65,7 +70,7 @@ impl ReplicaHost {
         }
         let account = &self.space.account;
         account.usage()?;
-        let disk = self.space.spare_bytes();
+        let disk = if self.space.is_short() { 0 } else { account.spare().disk };
         Some(Headroom {
             spare: CopySize { disk, ..account.spare() },
             refused: account.refused_groups(),
@@ -135,6 +140,49 @@ impl ReplicaHost {
         };
         !self.is_disk_full(node) && !is_memory_full && !self.stall.has(self.own.me, node)
     }
+}
+
+/// What it takes to fill shards with so many replicas.
+pub(crate) fn fill_cost(host: &ReplicaHost, replicas: usize) -> FillCost {
+    FillCost {
+        copies: Copies::for_voters(replicas).count() as u64,
+        checkpoint_bytes: host.factory.limits.checkpoint_bytes,
+        segment_bytes: host.wal.segment_bytes(),
+    }
+}
+
+/// Tells the account what the rebuild still needs. Once that is nothing, checkpoints find the second copies that have waited.
+pub(super) fn follow_rebuild(host: &mut ReplicaHost, now: Time) {
+    let as_of = host.metadata().map_or(Index::ZERO, Metadata::applied);
+    let none = RebuildReservation { as_of, ..Default::default() };
+    let reservation = rebuild_reservation(host).unwrap_or(none);
+    if !host.space.account.reserve_rebuild(now, reservation) {
+        return;
+    }
+    let waiting = host.groups.iter().filter(|(_, it)| it.checkpoints.may_lack_second_copies());
+    for group in Vec::from_iter(waiting.map(|(group, _)| group)) {
+        if let Some(replica) = host.wake(now, group) {
+            replica.checkpoints.stored.request();
+        }
+    }
+}
+
+/// What the planner has counted on for the running rebuild, less what its shards have taken on this node.
+fn rebuild_reservation(host: &ReplicaHost) -> Option<RebuildReservation> {
+    let metadata = host.metadata()?;
+    let rebuild = metadata.rebuild().filter(|it| it.can_be_cancelled())?;
+    let sizes = metadata.rebuild_sizes()?;
+    let keyspace = metadata.keyspaces().get(rebuild.target())?;
+    let shards = keyspace.shards.iter().filter(|it| it.nodes.contains(&host.own.me));
+    let groups: BTreeSet<GroupId> = shards.map(|it| it.group).collect();
+    let cost = fill_cost(host, keyspace.replicas);
+    let mut size = cost.of_member(sizes, keyspace.shards.len(), groups.len() as u64);
+    for replica in groups.iter().filter_map(|it| host.groups.get(*it)) {
+        let data = replica.machine().size();
+        size = size.less(CopySize { disk: data.file_bytes(cost.copies), memory: data.small });
+    }
+    let is_upload = rebuild.stage == RebuildStage::Uploading;
+    Some(RebuildReservation { as_of: metadata.applied(), groups, size, is_upload })
 }
 
 /// What another replica of this shard takes at least: two checkpoints, the files of values with their garbage, and the log after them.

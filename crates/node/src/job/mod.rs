@@ -23,7 +23,7 @@ pub(crate) use measure::Measurement;
 pub(crate) use outcome::{
     BuiltState, FailedWrite, InstallError, Outcome, StoredCheckpoint, Unplanned,
 };
-pub(crate) use plan::{MemberRoom, PlanScope, Planning};
+pub(crate) use plan::{FillCost, MemberRoom, PlanScope, Planning};
 pub(crate) use transfer::{ChunkSearch, Load, Save};
 pub use values::read_values;
 use values::{ChunkCheck, ValueReads};

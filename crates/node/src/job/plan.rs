@@ -40,6 +40,12 @@ pub(crate) enum PlanScope {
 pub(crate) struct MemberRoom {
     /// A member that reports none is not checked.
     pub(crate) headrooms: BTreeMap<NodeId, Headroom>,
+    pub(crate) cost: FillCost,
+}
+
+/// The settings that decide what it takes to fill new shards.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FillCost {
     /// How many copies of each large value a member stores.
     pub(crate) copies: u64,
     /// The bytes of log that make a checkpoint due.
@@ -47,37 +53,40 @@ pub(crate) struct MemberRoom {
     pub(crate) segment_bytes: u64,
 }
 
-impl MemberRoom {
-    /// The disk that a member needs while `count` shards are filled with `data`. None has more than `shard`.
-    fn disk_bytes(&self, data: DataSize, shard: DataSize, count: u64) -> u64 {
+impl FillCost {
+    /// What a member needs that holds `count` of so many `shards`. They may be the largest ones.
+    pub(crate) fn of_member(self, check: SpaceCheck, shards: usize, count: u64) -> CopySize {
+        let SpaceCheck { size, largest, .. } = check;
+        let mean = size.divided(shards);
+        let shard =
+            DataSize { small: mean.small.max(largest.small), large: mean.large.max(largest.large) };
+        let data = DataSize {
+            small: shard.small.saturating_mul(count).min(size.small),
+            large: shard.large.saturating_mul(count).min(size.large),
+        };
         let bytes = data.small.saturating_add(data.large);
         if bytes == 0 {
-            return 0;
+            return CopySize::default();
         }
         // The log goes back to the older checkpoint of each shard, and grows by whole segments.
         let log = bytes.min(self.checkpoint_bytes.saturating_mul(2 * count + 1));
         // One shard at a time writes a checkpoint beside its two.
         let third = shard.small.saturating_add(shard.large.min(self.checkpoint_bytes));
         let files = data.file_bytes(self.copies);
-        files.saturating_add(log).saturating_add(third).saturating_add(self.segment_bytes)
+        let disk =
+            files.saturating_add(log).saturating_add(third).saturating_add(self.segment_bytes);
+        CopySize { disk, memory: data.small }
     }
+}
 
-    /// The members on which these shards may not fit. Any member may get the largest ones.
+impl MemberRoom {
+    /// The members on which these shards may not fit.
     fn shortfalls(&self, placed: &[Placed], check: SpaceCheck) -> Vec<Shortfall> {
-        let SpaceCheck { size, largest, .. } = check;
-        let mean = size.divided(placed.len());
-        let shard =
-            DataSize { small: mean.small.max(largest.small), large: mean.large.max(largest.large) };
         let mut shortfalls = Vec::new();
         for (&node, headroom) in &self.headrooms {
             let count = placed.iter().filter(|it| it.replicas.contains(&node)).count() as u64;
-            let memory = shard.small.saturating_mul(count).min(size.small);
-            let data = DataSize {
-                small: memory,
-                large: shard.large.saturating_mul(count).min(size.large),
-            };
-            let disk = self.disk_bytes(data, shard, count);
-            shortfalls.extend(CopySize { disk, memory }.shortfall(node, headroom.spare));
+            let needed = self.cost.of_member(check, placed.len(), count);
+            shortfalls.extend(needed.shortfall(node, headroom.spare));
         }
         shortfalls
     }

@@ -104,7 +104,7 @@ impl Lane {
                 // Entries that the log knows to be committed are applied before any request is answered.
                 self.host.for_replicas(Selection::Awake, now, out, |it, turn| it.replay(turn));
                 self.lifecycle = Lifecycle::Starting;
-                self.host.follow_version();
+                self.host.follow_metadata(now);
                 if let Some(why) = self.host.halt.take() {
                     self.halt(why, out);
                     return reject_after_halt(&event, out);
@@ -115,7 +115,7 @@ impl Lane {
         self.on_event(now, event, out);
         if matches!(self.host.halt, Some(Halt::UnknownCommand { .. })) {
             // The version is the better explanation, if it has risen since the last turn.
-            self.host.follow_version();
+            self.host.follow_metadata(now);
         }
         if matches!(self.host.halt, Some(Halt::Removed)) {
             // The reply to this node's own removal must leave before the driver stops.
@@ -289,7 +289,7 @@ impl Lane {
     /// Batches the work of the turn's events: one disk operation, and one frame per connection.
     fn end_turn(&mut self, now: Time, out: &mut Vec<Action>) {
         let before = self.host.version;
-        self.host.follow_version();
+        self.host.follow_metadata(now);
         if matches!(self.host.halt, Some(Halt::Version(_))) {
             return;
         }

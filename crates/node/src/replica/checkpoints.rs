@@ -122,6 +122,11 @@ impl Checkpointer {
         }
     }
 
+    /// Whether its values had one copy, and should now have two.
+    pub(crate) fn may_lack_second_copies(&self) -> bool {
+        self.had_one_copy && self.copies == Copies::Two && self.stored.value_bytes() > 0
+    }
+
     /// Begins to remove all garbage from the checkpoints of a state that is at `applied`, if they may hold any.
     pub(crate) fn defragment(&mut self, applied: Index) {
         let is_stored = applied > Index::ZERO && self.stored.newest().is_some();
@@ -525,14 +530,25 @@ impl Checkpointer {
     pub(crate) fn reserve_fetch(
         &mut self,
         turn: &mut TurnContext<'_>,
-        group: GroupId,
+        log: &ReplicatedLog,
         machine: &GroupMachine,
         lacking: Vec<Chunk>,
         is_needed: bool,
     ) {
         let Some(fetch) = &mut self.fetch else { return };
         fetch.on_lacking(lacking);
-        let copy = WantedCopy { index: fetch.index(), size: self.reserved(machine), is_needed };
+        let group = log.sender.group;
+        // A replica with data may have missed its own promotion.
+        let precedes_rebuild = group == GroupId::METADATA
+            || machine.summary().keys > 0
+            || log.members().votes(log.me)
+            || turn.space.account.rebuild().groups.contains(&group);
+        let copy = WantedCopy {
+            index: fetch.index(),
+            size: self.reserved(machine),
+            is_needed,
+            precedes_rebuild,
+        };
         let replaced = self.stored.key_bytes() + self.stored.value_bytes();
         let account = &mut turn.space.account;
         if account.reserve_copy(group, copy, replaced) {
@@ -542,7 +558,8 @@ impl Checkpointer {
         if account.on_refused(turn.now, group, copy)
             && let Some(shortfall) = copy.size.shortfall(turn.own.me, account.spare_for(copy))
         {
-            turn.out.push(Action::Note(Note::CopyRefused { group, shortfall }));
+            let is_reserved = !precedes_rebuild && account.rebuild().size.disk > 0;
+            turn.out.push(Action::Note(Note::CopyRefused { group, shortfall, is_reserved }));
             let applied = machine.applied();
             // The chunks of earlier attempts may be what is in the way. A checkpoint removes them.
             self.fetched = None;

@@ -572,7 +572,7 @@ impl Replica {
         is_needed: bool,
     ) {
         let machine = &self.state.machine;
-        self.checkpoints.reserve_fetch(turn, self.log.sender.group, machine, lacking, is_needed);
+        self.checkpoints.reserve_fetch(turn, &self.log, machine, lacking, is_needed);
         self.checkpoints.continue_fetch(turn, &self.log, machine.applied());
     }
 

@@ -159,7 +159,10 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
             ("unreadable", format!("cannot install a checkpoint of {group}: {why}"))
         }
         Note::DiskFull { why } => ("no-room", format!("the disk is full: {why}")),
-        Note::CopyRefused { group, shortfall } => {
+        Note::CopyRefused { group, is_reserved: true, .. } => {
+            ("no-room", format!("a copy of {group} waits for room that a rebuild has reserved"))
+        }
+        Note::CopyRefused { group, shortfall, .. } => {
             ("no-room", format!("a copy of {group} needs {}", shortfall.describe(shortfall.node)))
         }
         Note::Alarm { group, keyspace, kind, out_of_memory } => (

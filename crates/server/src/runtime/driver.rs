@@ -354,7 +354,10 @@ impl Driver {
                 warn!(%group, keyspace, why, "a shard refuses writes: `trimaran doctor` names the remedy");
             }
             Note::AlarmEnded { group } => info!(%group, "a shard takes writes again"),
-            Note::CopyRefused { group, shortfall } => {
+            Note::CopyRefused { group, is_reserved: true, .. } => {
+                warn!(%group, "the copy of a shard waits for room that a rebuild has reserved");
+            }
+            Note::CopyRefused { group, shortfall, .. } => {
                 warn!(%group, "the copy of a shard needs {}", shortfall.describe("this node"));
             }
             Note::DiskHasSpace => info!("the disk has free space again"),

@@ -139,7 +139,7 @@ impl Metadata {
             (Risk::TooFewHolders(id), Change::BeginRebuild(..)) if self.keyspaces.lacks(id) => {
                 false
             }
-            (_, Change::BeginRebuild(_, plan)) => plan.kind == RebuildKind::Recover,
+            (_, Change::BeginRebuild(_, plan, _)) => plan.kind == RebuildKind::Recover,
             _ => false,
         }
     }

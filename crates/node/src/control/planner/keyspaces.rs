@@ -3,7 +3,8 @@
 use super::placement::holders;
 use super::{Planner, PlannerStep, PlannerView};
 use crate::event::Response;
-use crate::job::values::Copies;
+use crate::host::ReplicaHost;
+use crate::host::space::fill_cost;
 use crate::job::{MemberRoom, PlanScope, Planning, Unplanned};
 use crate::replica::Replica;
 use alloc::collections::BTreeSet;
@@ -11,11 +12,11 @@ use alloc::vec::Vec;
 use base::limits::VOTERS_MAX;
 use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
 use cluster::place::{Node, Placed};
-use consensus::kind::ProtocolKind;
 use metadata::keyspace::{Keyspace, KeyspaceError, NewKeyspace, Shard};
 use metadata::member::{Member, Presence};
 use metadata::rebuild::{DataSize, RebuildKind, RebuildPlan};
 use metadata::state::change::Change;
+use model::Version;
 
 /// A requested keyspace whose shards are not placed yet.
 #[derive(Debug)]
@@ -193,9 +194,7 @@ fn member_room(view: &PlannerView<'_>, nodes: &[Node], replicas: usize) -> Membe
     let host = view.host;
     MemberRoom {
         headrooms: nodes.iter().filter_map(|it| Some((it.id, host.headroom(it.id)?))).collect(),
-        copies: Copies::for_voters(replicas).count() as u64,
-        checkpoint_bytes: host.factory.limits.checkpoint_bytes,
-        segment_bytes: host.wal.segment_bytes(),
+        cost: fill_cost(host, replicas),
     }
 }
 
@@ -236,12 +235,12 @@ fn candidates(view: &PlannerView<'_>, rebuild: Option<&RebuildPlan>, replicas: u
     nodes
 }
 
-/// Turns a finished placement into the change that creates the keyspace. `protocol` is the default protocol.
+/// Turns a finished placement into the change that creates the keyspace.
 pub(crate) fn planned(
     id: RequestId,
     new: Unplanned,
     placed: Result<Vec<Placed>, KeyspaceError>,
-    protocol: ProtocolKind,
+    host: &ReplicaHost,
 ) -> PlannerStep {
     let Unplanned { keyspace: new, rebuild, check } = new;
     let placed = match placed {
@@ -253,7 +252,7 @@ pub(crate) fn planned(
     };
     let has_automatic_replicas = new.replicas.is_none();
     let NewKeyspace { name, service, partition, protocol: wanted, .. } = new;
-    let protocol = wanted.unwrap_or(protocol);
+    let protocol = wanted.unwrap_or(host.factory.protocol);
     let replicas = placed.first().map_or(0, |placed| placed.replicas.len());
     let shards = placed.into_iter().map(shard).collect();
     let keyspace = KeyspaceId::named(&name);
@@ -268,8 +267,10 @@ pub(crate) fn planned(
         quota: None,
         shards,
     };
+    let is_reserved = host.version >= Version::V2 && check.size != DataSize::default();
+    let sizes = is_reserved.then_some(check);
     match rebuild {
-        Some(plan) => PlannerStep::Change(id, Change::BeginRebuild(keyspace, plan)),
+        Some(plan) => PlannerStep::Change(id, Change::BeginRebuild(keyspace, plan, sizes)),
         None => PlannerStep::Change(id, Change::CreateKeyspace(keyspace)),
     }
 }

@@ -287,8 +287,7 @@ fn measure_disk(disk: &mut dyn Disk, host: &mut ReplicaHost, now: Time) {
     if host.space.account.is_measurement_due(now)
         && let DiskDone::Measured(usage) = disk.perform(DiskOp::Measure)
     {
-        let pending = host.pending_writes();
-        host.space.account.on_measured(now, usage, pending);
+        host.space.account.open(now, usage);
     }
 }
 

@@ -45,6 +45,10 @@ pub(super) fn settle(operator: &mut Operator<'_>) -> Outcome {
     for node in operator.world.up() {
         catch_up(operator, node)?;
     }
+    // Heartbeats tell the nodes that disks have space again, so one node may take a write that the next still refuses.
+    if operator.was_overfilled {
+        operator.wait(1)?;
+    }
     for store in STORES {
         let present = operator.keys_of(store);
         for key in (0..operator.params.keys).filter(|it| !present.contains(it)) {
@@ -61,13 +65,6 @@ pub(super) fn settle(operator: &mut Operator<'_>) -> Outcome {
 
 /// Puts a value. Only disks below the guide's size may be too small for it.
 fn put_or_enlarge(operator: &mut Operator<'_>, store: Store, key: u64) -> Outcome {
-    // Heartbeats tell the nodes that disks have space again, so one node may take a write that the next still refuses.
-    if operator.was_overfilled && operator.has_guide_size {
-        if operator.put(store, key)? {
-            return Ok(());
-        }
-        operator.wait(1)?;
-    }
     while !operator.put(store, key)? {
         require(!operator.has_guide_size, "guide", "a write was refused as full")?;
         for node in operator.world.up() {

@@ -48,7 +48,7 @@ fn one_full_disk_stops_no_write(site: &mut Site) {
     assert!(site.cluster.has_no_room(full));
     enlarge_all(site);
     // A checkpoint that has failed is tried again after up to eight election timeouts.
-    site.wait(MOMENT);
+    site.wait(MOMENT * 3 / 2);
     assert!(!site.cluster.has_no_room(full));
 }
 

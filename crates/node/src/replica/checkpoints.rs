@@ -540,7 +540,7 @@ impl Checkpointer {
         let group = log.sender.group;
         // A replica with data may have missed its own promotion.
         let precedes_rebuild = group == GroupId::METADATA
-            || machine.summary().keys > 0
+            || machine.applied() > Index::ZERO && machine.summary().keys > 0
             || log.members().votes(log.me)
             || turn.space.account.rebuild().groups.contains(&group);
         let copy = WantedCopy {

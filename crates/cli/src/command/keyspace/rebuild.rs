@@ -446,6 +446,10 @@ async fn follow(
                     "another command has replaced or deleted the shards of {name} meanwhile\n  try: trimaran keyspace ls"
                 )));
             }
+            // A member reads the keyspaces before the stage, so they may be from before the switch.
+            Some(it) if it.stage() == Stage::Done && first == replaces => {
+                return list(name, context).await;
+            }
             Some(it) if it.stage() == Stage::Done => return Ok(listed),
             Some(it) if it.stage() == Stage::Cancelled && first != replaces => {
                 return Err(Failure::error(format!("cancelled: {}", it.reason)));

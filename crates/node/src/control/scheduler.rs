@@ -15,6 +15,7 @@ use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::vec::Vec;
 use base::{GroupId, Time};
+use core::time::Duration;
 use journal::checkpoint::Slot;
 use journal::disk::{DiskError, DiskOp, DiskUsage};
 use journal::keyring::Keyring;
@@ -56,7 +57,8 @@ impl JobScheduler {
             if !older.is_empty() {
                 out.push(Action::Job(Job::verify(Verification::new(host.own.owner, older))));
             }
-            if host.space.account.is_full() {
+            resume_failed_checkpoints(host, now, out);
+            if host.space.is_short() {
                 out.push(Action::Note(Note::DiskFull { why: measured_as_full(host) }));
             }
         }
@@ -317,6 +319,19 @@ impl JobScheduler {
         if !was_full && host.space.is_short() {
             report_full_disk(host, now, why, out);
         }
+    }
+}
+
+/// A start forgets which checkpoints did not fit. So those that may not fit count as failed until they are written.
+fn resume_failed_checkpoints(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+    let may_not_fit = |it: &&Replica| {
+        let bytes = it.checkpoints.stored.last_bytes() + it.checkpoints.stored.since();
+        it.checkpoints.has_changed_size(it.machine()) && !host.space.account.has_room_for(bytes)
+    };
+    let groups = host.groups.awake().filter(may_not_fit).map(|it| it.log.sender.group);
+    for group in Vec::from_iter(groups) {
+        host.with_replica(now, out, group, |it, _| it.checkpoints.stored.request());
+        host.space.on_checkpoint_full(group, now, Duration::ZERO);
     }
 }
 

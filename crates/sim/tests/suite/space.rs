@@ -27,17 +27,17 @@ fn a_small_disk_serves_again_once_the_other_files_are_removed() {
     assert_passes(506);
 }
 
-/// It took writes until its first measurement.
+/// It took writes until its first measurement, or until its checkpoint had failed again.
 #[test]
 #[ignore = "long"]
 fn a_node_that_starts_on_a_full_disk_knows_that_at_once() {
     assert_passes(726);
+    assert_passes(824);
 }
 
 /// The removal of the lost members began repairs and second copies, which took the room of the new shards.
 #[test]
 #[ignore = "long"]
 fn a_recovery_keeps_the_room_with_which_it_was_admitted() {
-    assert_passes(616);
-    assert_passes(684);
+    assert_passes(443);
 }

@@ -252,4 +252,10 @@ impl Lane {
     pub fn users_are_fresh(&self, now: Time) -> bool {
         users_are_fresh(&self.host, now)
     }
+
+    /// Whether this node says that its disk is full.
+    #[must_use]
+    pub fn is_disk_full(&self) -> bool {
+        self.host.space.is_short()
+    }
 }

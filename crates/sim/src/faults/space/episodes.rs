@@ -190,8 +190,14 @@ fn require_full(operator: &mut Operator<'_>, nodes: &[usize]) -> Outcome {
 /// Another program leaves no byte free on any disk. Removing its files frees them, and so does deleting data.
 pub(super) fn other_files_fill_the_disks(operator: &mut Operator<'_>) -> Outcome {
     let nodes = operator.world.up();
-    operator.was_overfilled = true;
     operator.wait(2)?;
+    // Removing the other files is no remedy for a small disk that the last checkpoint has filled.
+    for &node in &nodes {
+        if operator.says_full(node) {
+            catch_up(operator, node)?;
+        }
+    }
+    operator.was_overfilled = true;
     for &node in &nodes {
         operator.fill(node);
     }

@@ -67,7 +67,14 @@ impl<'a> Operator<'a> {
         for node in 0..self.world.size() {
             let DiskUsage { size, free, reserve } = self.usage(node);
             self.transcript += &format!(" {}+{}/{}", free / 1000, reserve / 1000, size / 1000);
+            if self.says_full(node) {
+                self.transcript += " full";
+            }
         }
+    }
+
+    pub(super) fn says_full(&self, node: usize) -> bool {
+        self.world.hosts.at(node).lane.as_ref().is_some_and(|it| it.is_disk_full())
     }
 
     /// The size of so many of its values.

@@ -70,7 +70,8 @@ pub(crate) struct RebuildReservation {
     /// Its shards on this node.
     pub(crate) groups: BTreeSet<GroupId>,
     pub(crate) size: CopySize,
-    pub(crate) is_upload: bool,
+    /// It waits for an upload, and has done nothing that cannot be undone.
+    pub(crate) may_lapse: bool,
 }
 
 /// A copy that did not fit.
@@ -311,7 +312,7 @@ impl DiskAccount {
             self.rebuild_advanced_at = now;
         }
         let idle_max = self.election_timeout * IDLE_UPLOAD_TIMEOUTS;
-        let is_abandoned = new.is_upload && now.since(self.rebuild_advanced_at) > idle_max;
+        let is_abandoned = new.may_lapse && now.since(self.rebuild_advanced_at) > idle_max;
         if base::mutant!(RebuildReservesNothing, is_abandoned, true) {
             new.size = CopySize::default();
         }
@@ -456,7 +457,7 @@ mod tests {
     fn an_abandoned_upload_reserves_nothing_until_its_next_page() {
         let upload = |bytes| RebuildReservation {
             size: on_disk(bytes).size,
-            is_upload: true,
+            may_lapse: true,
             ..Default::default()
         };
         let mut account = measured(3_800, RESERVE);

@@ -181,8 +181,8 @@ fn rebuild_reservation(host: &ReplicaHost) -> Option<RebuildReservation> {
         let data = replica.machine().size();
         size = size.less(CopySize { disk: data.file_bytes(cost.copies), memory: data.small });
     }
-    let is_upload = rebuild.stage == RebuildStage::Uploading;
-    Some(RebuildReservation { as_of: metadata.applied(), groups, size, is_upload })
+    let may_lapse = rebuild.stage == RebuildStage::Uploading && rebuild.plan.removed.is_empty();
+    Some(RebuildReservation { as_of: metadata.applied(), groups, size, may_lapse })
 }
 
 /// What another replica of this shard takes at least: two checkpoints, the files of values with their garbage, and the log after them.

@@ -282,7 +282,7 @@ fn find_missing_values(disk: &mut dyn Disk, host: &mut ReplicaHost) -> Result<()
     Ok(())
 }
 
-/// Opens the account of the disk, so that a full one takes no write before the first job has measured it.
+/// Opens the account of the disk, so that one without free space takes no write before the first job has measured it.
 fn measure_disk(disk: &mut dyn Disk, host: &mut ReplicaHost, now: Time) {
     if host.space.account.is_measurement_due(now)
         && let DiskDone::Measured(usage) = disk.perform(DiskOp::Measure)

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use base::{GroupId, KeyspaceId, Time};
 use metadata::keyspace::{Keyspace, KeyspaceChange};
 use metadata::users::UsersQuery;
-use model::Forbidden;
+use model::{BadRequest, Forbidden};
 
 /// The keyspaces whose ACLs a request could bypass.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -133,6 +133,12 @@ pub(super) fn is_decidable(host: &mut ReplicaHost, now: Time, request: &Request)
 pub(super) fn check(host: &ReplicaHost, now: Time, request: &Request) -> Result<(), RequestError> {
     let is_open = |group| host.shard_status(now, group).and_then(|it| it.has_acls) == Some(false);
     let reach = reach(host, request);
+    // A replica outlasts the removal or the rebuild of its keyspace, and would serve a read. The metadata refuses changes itself.
+    if matches!((reach, &request.body), (Reach::One(_), Body::Read(_)))
+        && reach.keyspaces(host).next().is_none()
+    {
+        return Err(BadRequest::NoSuchKeyspace.into());
+    }
     // The shard of a rebuild has no ACLs until they are copied.
     let is_staging = |it: &Keyspace| {
         it.service.has_acls() && host.metadata().is_some_and(|all| all.is_staging(it.id))

@@ -1,7 +1,9 @@
 //! The ACLs of one API are not void at another port.
 
 use super::{Client, Keyspace, Site, WayIn, rows};
+use crate::harness::plain;
 use base::KeyspaceId;
+use journal::disk::DiskOp;
 use metadata::keyspace::KeyspaceChange;
 use metadata::users::UsersChange;
 use model::{Forbidden, RequestError};
@@ -47,6 +49,32 @@ fn acls_that_cannot_be_checked_count_as_in_use(site: &mut Site) {
     site.wait(Duration::from_secs(2));
     let response = site.cluster.answer(client.at, Request { is_unprivileged: true, ..backup });
     assert!(matches!(response, Response::Error(_)), "{response:?}");
+}
+
+/// A replica outlasts its keyspace while it writes a checkpoint. Its group was then in no keyspace, and so seemed to have no ACLs.
+#[test]
+fn an_anonymous_caller_gets_no_backup_of_a_keyspace_with_acls_during_its_removal() {
+    let site = &mut Site::founded(1);
+    let client = Client { keyspace: Keyspace::Consul, at: 0 };
+    let group = site.group(Keyspace::Consul);
+    client.run(site, bootstrap_of_consul().into()).unwrap();
+    site.cluster.pauses_job_at =
+        Some(|op| matches!(op, DiskOp::Replace { file, .. } if file.starts_with("state-")));
+    while site.cluster.pauses_job_at.is_some() {
+        client.write(site, "key", &"secret".repeat(100)).unwrap();
+    }
+    let removal = KeyspaceChange::Remove(Keyspace::Consul.id());
+    let removed = site.cluster.answer(0, plain(Body::ChangeKeyspaces(removal)));
+    assert!(matches!(removed, Response::Keyspaces(_)), "{removed:?}");
+
+    for keyspace in [KeyspaceId(group.0), Keyspace::Consul.id()] {
+        let backup = Body::Read(StateQuery::Snapshot { partial: true });
+        let backup = Request::new(Caller::Anonymous, keyspace, backup);
+        let response = site.cluster.answer(0, Request { is_unprivileged: true, ..backup });
+        assert!(matches!(response, Response::Error(_)), "it has got the backup of {keyspace:?}");
+    }
+    let lane = &site.cluster.nodes[0].as_ref().unwrap().lane;
+    assert!(lane.applied(group).is_some(), "the replica was gone too early");
 }
 
 fn is_refused(site: &mut Site, at: usize, request: &Request, is_unprivileged: bool) -> bool {

@@ -20,6 +20,7 @@ pub use self::agent::permits::{PermitCheck, Permits};
 pub use self::agent::registration::{FileRegistration, Source};
 pub use self::agent::{Control, Description, Local, LocalView, link};
 pub use acl::default_policy_warning;
+pub use acl::setup::{AclSetup, AclStep};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;

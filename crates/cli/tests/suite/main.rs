@@ -18,6 +18,7 @@ mod chaos;
 mod compare;
 mod connections;
 mod consul;
+mod consul_acls;
 mod consul_link;
 mod consul_servers;
 mod crowd;

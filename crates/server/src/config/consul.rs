@@ -1,9 +1,10 @@
 //! The settings of the listeners for Consul's clients and for DNS.
 
 use super::listen::Listen;
+use api::consul::AclSetup;
 pub use api::consul::Settings as ConsulSettings;
 pub use consul::DefaultPolicy as AclDefaultPolicy;
-use consul::Secret;
+pub use consul::Secret as AclSecret;
 use std::net::SocketAddr;
 
 /// The keyspace that Consul's clients use. The first of them creates it.
@@ -21,8 +22,8 @@ pub struct ConsulConfig {
     pub dns_token: Option<String>,
     /// The configuration files of the node's agent, if it has any.
     pub files: Option<agent_runtime::Files>,
-    /// What the node does while ACLs are not bootstrapped.
-    pub acls: AclSetup,
+    /// The management token with which the node bootstraps ACLs, before it serves more than `/v1/status`.
+    pub initial_management: Option<AclSecret>,
     /// `/v1/agent/leave` removes the member if so many others run, and otherwise ends the wait of `Server::leave_asked`. With
     /// `None` it is refused.
     pub servers_kept: Option<usize>,
@@ -30,22 +31,11 @@ pub struct ConsulConfig {
     pub settings: ConsulSettings,
 }
 
-/// What a node does while the ACLs of Consul's keyspace are not bootstrapped.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub enum AclSetup {
-    /// It serves every caller.
-    #[default]
-    Optional,
-    /// It serves only the bootstrap and `/v1/status`.
-    Required,
-    /// It bootstraps them with this management token, before it serves more than `/v1/status`.
-    Bootstrap(Secret),
-}
-
-impl AclSetup {
-    /// [`Self::Bootstrap`] with the text of a secret.
-    #[must_use]
-    pub fn with_token(secret: &str) -> Self {
-        Self::Bootstrap(Secret::of(secret))
+impl ConsulConfig {
+    pub(crate) const fn acls(&self) -> AclSetup {
+        AclSetup {
+            default_policy: self.settings.acl_default_policy,
+            initial_management: self.initial_management,
+        }
     }
 }

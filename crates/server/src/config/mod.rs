@@ -6,7 +6,9 @@ mod listen;
 mod server_file;
 mod zookeeper;
 
-pub use self::consul::{AclDefaultPolicy, AclSetup, CONSUL_KEYSPACE, ConsulConfig, ConsulSettings};
+pub use self::consul::{
+    AclDefaultPolicy, AclSecret, CONSUL_KEYSPACE, ConsulConfig, ConsulSettings,
+};
 pub use self::zookeeper::{
     ZOOKEEPER_KEYSPACE, ZOOKEEPER_WORDS, ZooKeeperConfig, ZooKeeperSettings,
 };

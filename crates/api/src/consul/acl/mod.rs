@@ -1,9 +1,10 @@
 //! `/v1/acl`: tokens, roles, policies and the default policy. `body` reads them, with `rules` for the text of a policy, and
-//! `entries` writes them.
+//! `entries` writes them. `setup` compares them with a member's configuration.
 
 mod body;
 mod entries;
 mod rules;
+pub(super) mod setup;
 
 use super::call::{Call, Settings};
 use super::input::Request;
@@ -16,6 +17,7 @@ use body::{HIDDEN, SentToken, id_in};
 use consul::{Action, DefaultPolicy, Read, Refusal, Response, Row, Secret, Token, Uuid};
 use entries::Entries;
 use serde_json::json;
+use setup::default_policy_in;
 
 /// Installers look for this text.
 pub(super) fn already_bootstrapped() -> Reply {
@@ -38,10 +40,6 @@ pub fn default_policy_warning(settings: &Settings, response: &Response) -> Optio
         "the default ACL policy is set to {wanted}, but the cluster has stored {stored}, which holds; change the setting, \
          or send {{\"DefaultPolicy\":\"{wanted}\"}} to PUT /v1/acl/default-policy"
     ))
-}
-
-fn default_policy_in(response: &Response) -> Option<DefaultPolicy> {
-    response.rows.last()?.default_policy().copied()
 }
 
 fn succeeded(_: &Response) -> Reply {
@@ -105,6 +103,13 @@ pub(super) fn set_default_policy(request: &Request) -> Checked<Call> {
     fields.allow_only(&["DefaultPolicy"], "the body")?;
     let policy = DefaultPolicy::parse(&fields.text("DefaultPolicy")?)
         .ok_or_else(|| bad("DefaultPolicy must be \"allow\" or \"deny\""))?;
+    // This member would store `deny` again before its next request.
+    if policy == DefaultPolicy::Allow
+        && request.context.settings.acl_default_policy == Some(DefaultPolicy::Deny)
+    {
+        let why = "Permission denied: this server is configured with the default policy deny";
+        return Err(Reply::error(403, why));
+    }
     Request::write(request.command(Action::SetDefaultPolicy(policy)), succeeded)
 }
 

@@ -31,8 +31,8 @@ pub struct Settings {
     pub value_bytes_max: usize,
     /// The time between the heartbeats of an agent. Only the simulator changes it.
     pub heartbeat_interval: Duration,
-    /// The default policy that the bootstrap of ACLs stores; `None` stores `deny`. From then on the stored one holds: see
-    /// [`crate::consul::default_policy_warning`].
+    /// The default policy that the bootstrap of ACLs stores; `None` stores `deny`. Later only `deny` has an effect: see
+    /// [`crate::consul::AclSetup`].
     pub acl_default_policy: Option<DefaultPolicy>,
 }
 

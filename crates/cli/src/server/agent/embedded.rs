@@ -4,7 +4,7 @@ use super::review::{Review, Role};
 use crate::server::config::settings::Settings;
 use crate::server::flags::ServerArgs;
 use agent_config::{Config, DefaultPolicy, Sources};
-use server::config::{AclDefaultPolicy, AclSetup, ServerConfig};
+use server::config::{AclDefaultPolicy, AclSecret, ServerConfig};
 
 /// The files of a server, as they were at its start.
 #[derive(Debug)]
@@ -63,13 +63,14 @@ impl Embedded {
         let dns_token = acl.tokens.dns.as_ref();
         consul.dns_token = consul.dns_token.take().or(dns_token.map(|it| it.secret().to_owned()));
         if acl.enabled == Some(true) {
-            consul.acls = match (&acl.tokens.initial_management, consul.settings.acl_default_policy)
+            let token = acl.tokens.initial_management.as_ref();
+            consul.initial_management = token.map(|it| AclSecret::of(it.secret()));
+            if acl.default_policy == Some(DefaultPolicy::Deny)
+                && consul.settings.acl_default_policy != Some(AclDefaultPolicy::Deny)
             {
-                (Some(token), _) => AclSetup::with_token(token.secret()),
-                // The bootstrap would deny nothing either.
-                (None, Some(AclDefaultPolicy::Allow)) => AclSetup::Optional,
-                (None, _) => AclSetup::Required,
-            };
+                return Err("acl.default_policy is deny in Consul's files, but --consul-acl-default-policy is allow\n  \
+                            try: remove one of them".into());
+            }
         }
         self.check_tls(server)
     }
@@ -79,18 +80,21 @@ impl Embedded {
         let is_secure = server.listen_client.iter().chain(&server.listen_peer).all(|it| it.secure);
         let verifies = server.client_tls.as_ref().is_some_and(|it| it.files.authorities.is_some());
         let has_https = server.consul.listen.iter().any(|it| it.secure);
+        let names = &server.peer_names;
+        let has_peer_names = !names.hosts.is_empty() || !names.common_names.is_empty();
         // The client port serves Consul's API too.
         let rules = [
             ("verify_outgoing", tls.verify_outgoing, is_secure),
             ("verify_incoming", tls.internal_rpc.verify_incoming, is_secure && verifies),
             ("verify_incoming", tls.https.verify_incoming, !has_https || is_secure && verifies),
+            ("verify_server_hostname", tls.verify_server_hostname, has_peer_names),
         ];
         match rules.into_iter().find(|(_, asked, holds)| *asked == Some(true) && !holds) {
             None => Ok(()),
             Some((setting, ..)) => Err(format!(
                 "{setting} is set in Consul's files, but a port of this server would verify less\n  \
                  try: for `consul agent`, verify_incoming and verify_outgoing for all ports; for `trimaran server`, \
-                 https:// in --listen-client-urls and --listen-peer-urls, and --trusted-ca-file"
+                 https:// in --listen-client-urls and --listen-peer-urls, --trusted-ca-file and --peer-cert-allowed-hostname"
             )),
         }
     }

@@ -25,7 +25,8 @@ pub(crate) struct ConsulArgs {
     /// Size limit for a value, at most 8388608 [default: 524288]
     #[arg(long, value_name = "BYTES")]
     pub(crate) consul_max_value_bytes: Option<String>,
-    /// Default policy that the bootstrap of ACLs stores: allow or deny [default: deny]
+    /// Default policy of the ACLs: allow or deny. deny also requires their bootstrap, and replaces a stored allow
+    /// [default: the stored one; a bootstrap stores deny]
     #[arg(long, value_name = "POLICY")]
     pub(crate) consul_acl_default_policy: Option<String>,
     /// Directories or files with the services and checks of this node's agent; SIGHUP reads them again [default: none]

@@ -10,8 +10,8 @@ use crate::os::clock;
 use crate::transport::identity::Origin;
 use agent::{Change, Owner};
 use api::consul::{
-    Cluster, ClusterMember, Control, Exchange, Holder, Local, Reply, Served, Settings, Step,
-    TokenCheck, TokenStep, Tokens, link,
+    AclSetup, AclStep, Cluster, ClusterMember, Control, Exchange, Holder, Local, Reply, Served,
+    Settings, Step, TokenCheck, TokenStep, Tokens, link,
 };
 use api::etcd::error::Status;
 use consul::{
@@ -28,6 +28,7 @@ use node::event::{
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use tracing::info;
 
 /// Consul's keyspace, as one node reaches it.
 #[derive(Debug)]
@@ -300,29 +301,48 @@ impl ConsulKeyspace {
         }
     }
 
-    /// Whether ACLs are bootstrapped.
-    pub(crate) async fn has_acls(&self, level: Consistency) -> Result<bool, RequestError> {
-        let query = Query { token: Some(Secret::of("")), read: Read::OwnToken };
-        let served = self.read_by(&Call::of_node(CONSUL.id()), query, level).await?;
-        Ok(served.response.refusal() != Some(&Refusal::AclDisabled))
+    /// Makes the stored ACLs as strict as this node's configuration, as far as it can. Returns the step that is left.
+    ///
+    /// Each request needs it, because the keyspace may have been deleted or restored.
+    pub(crate) async fn set_up_acls(&self, setup: AclSetup) -> Result<AclStep, RequestError> {
+        if !setup.requires_acls() {
+            return Ok(AclStep::Serve);
+        }
+        // The node's own copy serves without a quorum too.
+        match self.acl_step(setup, Consistency::EVENTUAL).await? {
+            AclStep::Serve => return Ok(AclStep::Serve),
+            AclStep::AwaitBootstrap => {}
+            AclStep::StoreDeny => {
+                if self.change_acls(Action::SetDefaultPolicy(DefaultPolicy::Deny)).await? {
+                    info!("stored the configured default ACL policy deny in place of allow");
+                }
+            }
+            AclStep::Bootstrap(secret) => {
+                let token = Box::new(Token {
+                    accessor: Uuid(agent_runtime::unpredictable()),
+                    secret,
+                    description: "Initial Management Token".into(),
+                    created_ms: clock::wall_ms(),
+                    ..Token::default()
+                });
+                let default_policy = setup.default_policy.unwrap_or_default();
+                if self.change_acls(Action::Bootstrap { token, default_policy }).await? {
+                    info!("bootstrapped ACLs with the initial management token");
+                }
+            }
+        }
+        self.acl_step(setup, Consistency::LINEARIZABLE).await
     }
 
-    /// Bootstraps ACLs with the management token of this node's configuration. Returns false if that was refused, as it
-    /// is after the first time.
-    pub(crate) async fn bootstrap_acls(
-        &self,
-        secret: Secret,
-        default_policy: DefaultPolicy,
-    ) -> Result<bool, RequestError> {
-        let token = Box::new(Token {
-            accessor: Uuid(agent_runtime::unpredictable()),
-            secret,
-            description: "Initial Management Token".into(),
-            created_ms: clock::wall_ms(),
-            ..Token::default()
-        });
-        let command = Action::Bootstrap { token, default_policy }.into();
-        let served = self.write_by(&Call::of_node(CONSUL.id()), command, 0).await?;
+    async fn acl_step(&self, setup: AclSetup, level: Consistency) -> Result<AclStep, RequestError> {
+        let node = Call::of_node(CONSUL.id());
+        let stored = self.read_by(&node, Read::DefaultPolicy.into(), level).await?;
+        Ok(setup.step(&stored.response))
+    }
+
+    /// Returns false if the change was refused, as a second bootstrap is.
+    async fn change_acls(&self, action: Action) -> Result<bool, RequestError> {
+        let served = self.write_by(&Call::of_node(CONSUL.id()), action.into(), 0).await?;
         Ok(served.response.refusal().is_none())
     }
 

@@ -97,7 +97,7 @@ impl ConsulService {
                 has_keyspace = self.setup.prepare(None).await.is_ok();
             }
             // After a failure, the next request or round tries again.
-            _ = self.set_up_acls().await;
+            _ = self.keyspace.set_up_acls(self.acls).await;
             let now = self.default_policy_warning().await;
             now.iter().filter(|_| now != warning).for_each(|text| warn!("{text}"));
             warning = now;

@@ -205,7 +205,11 @@ impl ConsulService {
             NoKeyspace::NoRight(_) => Reply::error(403, format!("Permission denied: {why}")),
             NoKeyspace::OtherModel(_) => Reply::error(500, why.to_string()),
         })?;
-        self.require_acls(path).await
+        if self.acls.exempts(path) {
+            return Ok(());
+        }
+        // It is large, and most nodes do not need it.
+        Box::pin(self.keyspace.set_up_acls(self.acls)).await?.refusal().map_or(Ok(()), Err)
     }
 
     /// The value of a key is not parsed, so only other large bodies leave the thread.

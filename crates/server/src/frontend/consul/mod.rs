@@ -1,7 +1,6 @@
 //! Serves Consul's clients. `http` is the API below `/v1/`, and `driver` performs the steps of its calls; `embedded` is the node's agent,
-//! `acls` holds requests back until ACLs are bootstrapped, and `dns` answers queries. `service` has what they share.
+//! and `dns` answers queries. `service` has what they share.
 
-mod acls;
 mod dns;
 mod driver;
 mod embedded;

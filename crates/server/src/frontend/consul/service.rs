@@ -3,8 +3,9 @@
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::consul::{ConsulKeyspace, setup};
 use crate::auth::service::setup::KeyspaceSetup;
-use crate::config::{AclSetup, ConsulConfig, ConsulSettings};
+use crate::config::{ConsulConfig, ConsulSettings};
 use agent_runtime::Runtime;
+use api::consul::AclSetup;
 use ingress::task::Workers;
 use std::sync::Arc;
 
@@ -32,8 +33,8 @@ impl ConsulService {
     ) -> Self {
         Self {
             keyspace: ConsulKeyspace::new(dispatcher.clone()),
+            acls: config.acls(),
             settings: config.settings.into(),
-            acls: config.acls,
             servers_kept: config.servers_kept,
             converters,
             setup: setup(dispatcher),

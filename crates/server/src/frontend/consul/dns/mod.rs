@@ -30,7 +30,7 @@ pub(super) fn serve(
     workers: impl Fn() -> Workers,
 ) {
     let resolver = Arc::new(Resolver::new(
-        Box::new(Catalog::new(dispatcher, config.dns_token.clone(), agent)),
+        Box::new(Catalog::new(dispatcher, config, agent)),
         Freshness { usual: Duration::ZERO, stale_max: Freshness::STALE_MAX },
         config.settings.clone().into(),
         dispatcher.metrics().counted.dns.clone(),

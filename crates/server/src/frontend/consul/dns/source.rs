@@ -3,8 +3,10 @@
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::CONSUL;
 use crate::auth::service::consul::{ConsulCaller, ConsulKeyspace};
+use crate::config::ConsulConfig;
 use agent_runtime::Runtime;
 use agent_runtime::dns::Source;
+use api::consul::{AclSetup, AclStep};
 use consul::{Read, Response};
 use futures_util::future::BoxFuture;
 use model::{BadRequest, Forbidden, Unavailable};
@@ -18,7 +20,7 @@ use tokio::time::{Instant, timeout};
 
 /// How long the verdict on the token is used again.
 const AGE_MAX: Duration = Duration::from_secs(1);
-/// The time limit for checking the token. Only a refusal needs a leader.
+/// The time limit for checking the token, or the ACLs. Only a refusal or a change needs a leader.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 const UNKNOWN: RequestError = RequestError::Unavailable(Unavailable::NoLeader);
 
@@ -28,6 +30,7 @@ type Verdict = Result<Arc<ConsulCaller>, RequestError>;
 #[derive(Debug)]
 pub(super) struct Catalog {
     keyspace: ConsulKeyspace,
+    acls: AclSetup,
     /// The secret of the token for DNS. Without one, the agent's default token is used.
     secret: Option<String>,
     agent: Option<Arc<Runtime>>,
@@ -48,8 +51,7 @@ impl Source for Catalog {
                     Err(_) => return Err(UNKNOWN),
                 }
             }
-            let caller = self.caller(from).await?;
-            let result = self.keyspace.read_for_dns(&caller, read).await;
+            let result = self.read_with_token(from, read).await;
             if matches!(result, Err(RequestError::Bad(BadRequest::NoSuchKeyspace))) {
                 self.exists.store(false, Relaxed);
             }
@@ -61,11 +63,29 @@ impl Source for Catalog {
 impl Catalog {
     pub(super) fn new(
         dispatcher: &Dispatcher,
-        secret: Option<String>,
+        config: &ConsulConfig,
         agent: Option<Arc<Runtime>>,
     ) -> Self {
         let keyspace = ConsulKeyspace::new(dispatcher.clone());
-        Self { keyspace, secret, agent, exists: AtomicBool::new(false), caller: Mutex::default() }
+        Self {
+            keyspace,
+            acls: config.acls(),
+            secret: config.dns_token.clone(),
+            agent,
+            exists: AtomicBool::new(false),
+            caller: Mutex::default(),
+        }
+    }
+
+    async fn read_with_token(&self, from: IpAddr, read: Read) -> Result<Response, RequestError> {
+        if self.acls.requires_acls() {
+            let step = timeout(CONFIRM_TIMEOUT, Box::pin(self.keyspace.set_up_acls(self.acls)));
+            if step.await.map_err(|_| UNKNOWN)?? != AclStep::Serve {
+                return Err(Forbidden::Denied.into());
+            }
+        }
+        let caller = self.caller(from).await?;
+        self.keyspace.read_for_dns(&caller, read).await
     }
 
     /// A refusal is remembered too: each one costs a linearizable read and a line of the audit log.

@@ -1,0 +1,129 @@
+//! Consul's ACLs hold through changes of the configuration and of the data.
+
+use crate::as_etcd::words;
+use crate::consul_link::{SECRET, write};
+use crate::harness::consul::{call, count_instances};
+use crate::harness::{
+    Output, PATIENCE, Running, command, directory, output, ports, send, wait_until,
+};
+use rustix::process::Signal;
+use std::fs::File;
+use std::path::PathBuf;
+use std::process::Command;
+
+const WEB: &str = r#"{"Node":"x","Address":"10.0.0.1","Service":{"Service":"web","Port":80}}"#;
+const ALLOW: &str = "--consul-acl-default-policy=allow";
+
+/// A single server, whose directory has the files `allow.hcl` and `deny.hcl`.
+struct Server {
+    dir: PathBuf,
+    port: u16,
+    dns: u16,
+    peer: u16,
+    process: Option<Running>,
+}
+
+impl Server {
+    fn up(name: &str, flags: &str) -> Self {
+        let dir = directory(name);
+        for policy in ["allow", "deny"] {
+            let acl = format!(r#"acl {{ enabled = true default_policy = "{policy}" }}"#);
+            write(&dir, &format!("{policy}.hcl"), &acl);
+        }
+        let [port, dns, peer] = ports();
+        let mut server = Self { dir, port, dns, peer, process: None };
+        server.restart(flags);
+        server
+    }
+
+    fn command(&self, flags: &str) -> Command {
+        let Self { dir, port, dns, peer, .. } = self;
+        let line = format!(
+            "server --segment-bytes=1048576 --listen-client-urls=http://127.0.0.1:{port} --listen-peer-urls=http://127.0.0.1:{peer} \
+             --listen-consul-urls=http://127.0.0.1:0 --listen-dns-urls=dns://127.0.0.1:{dns} {flags}"
+        );
+        let mut server = command();
+        server.current_dir(dir).args(line.split_whitespace());
+        server
+    }
+
+    fn restart(&mut self, flags: &str) {
+        if let Some(mut process) = self.process.take() {
+            send(process.pid(), Signal::TERM);
+            process.wait();
+        }
+        let mut server = self.command(flags);
+        server.stderr(File::create(self.dir.join("log")).unwrap());
+        self.process = Some(Running::start(server));
+    }
+
+    /// The status of the first response that does not ask for a retry.
+    fn status(&self, request: &str, body: &str) -> u16 {
+        let mut status = 500;
+        wait_until(request, || {
+            status = call(self.port, request, body, PATIENCE).map_or(500, |it| it.status);
+            status < 500
+        });
+        status
+    }
+
+    fn bootstrap(&self) -> u16 {
+        self.status("PUT /v1/acl/bootstrap", &format!(r#"{{"BootstrapSecret":"{SECRET}"}}"#))
+    }
+
+    fn set_policy(&self, policy: &str) -> u16 {
+        let request = format!("PUT /v1/acl/default-policy?token={SECRET}");
+        self.status(&request, &format!(r#"{{"DefaultPolicy":"{policy}"}}"#))
+    }
+
+    fn instances_in_dns(&self) -> u16 {
+        count_instances(self.dns, "web", PATIENCE).unwrap()
+    }
+
+    fn run(&self, line: &str) -> Output {
+        let mut program = command();
+        program.current_dir(&self.dir).env("CONSUL_HTTP_TOKEN", SECRET);
+        let port = self.port;
+        output(
+            program,
+            &words(&format!("--endpoints=127.0.0.1:{port} --command-timeout=60s {line}")),
+        )
+    }
+}
+
+/// The policy that the bootstrap had stored held whatever the files said.
+#[test]
+fn deny_in_the_files_replaces_a_stored_allow_and_allow_does_not_replace_deny() {
+    let mut server = Server::up("acls-deny", "--consul-config-dir=allow.hcl");
+    assert_eq!(server.bootstrap(), 200);
+    assert_eq!(server.status("PUT /v1/catalog/register", WEB), 200);
+    assert_eq!(server.instances_in_dns(), 1);
+
+    server.restart("--consul-config-dir=deny.hcl");
+    assert_eq!(server.status("GET /v1/kv/k?stale", ""), 403);
+    assert_eq!(server.status("PUT /v1/kv/k", ""), 403);
+    assert_eq!(server.instances_in_dns(), 0);
+    assert_eq!(server.set_policy("allow"), 403);
+
+    server.restart("--consul-config-dir=allow.hcl");
+    assert_eq!(server.status("PUT /v1/kv/k", ""), 403);
+    assert_eq!(server.set_policy("allow"), 200);
+    assert_eq!(server.status("PUT /v1/kv/k", ""), 200);
+
+    let both = output(server.command("--consul-config-dir=deny.hcl"), &[ALLOW]);
+    assert!(both.err.contains("is deny in Consul's files"), "{both:?}");
+}
+
+/// Until the bootstrap the flag only caused a warning, and DNS answered also with `deny` in the files.
+#[test]
+fn deny_closes_http_and_dns_before_the_bootstrap() {
+    let mut server = Server::up("acls-unbootstrapped", "");
+    assert_eq!(server.status("PUT /v1/catalog/register", WEB), 200);
+    for flag in ["--consul-config-dir=deny.hcl", "--consul-acl-default-policy=deny"] {
+        server.restart(flag);
+        assert_eq!(server.status("PUT /v1/kv/k", ""), 403, "{flag}");
+        assert_eq!(server.instances_in_dns(), 0, "{flag}");
+    }
+    assert_eq!(server.bootstrap(), 200);
+    server.run("service show web").ok();
+}

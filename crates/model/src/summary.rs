@@ -56,6 +56,14 @@ pub struct Protection {
 impl Protection {
     /// A keyspace without ACLs.
     pub const NONE: Self = Self { has_acls: false, anonymous: Access::NONE };
+
+    /// Whether it lets a caller without credentials read, write or set up ACLs, where `other` does not.
+    #[must_use]
+    pub const fn is_weaker_than(self, other: Self) -> bool {
+        let gains_read = self.anonymous.read && !other.anonymous.read;
+        let gains_write = self.anonymous.write && !other.anonymous.write;
+        other.has_acls && (!self.has_acls || gains_read || gains_write)
+    }
 }
 
 /// The condition that an alarm reports.

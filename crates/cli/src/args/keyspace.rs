@@ -131,6 +131,9 @@ pub(crate) struct KeyspaceRestoreArgs {
     /// The shard that --to-revision is of, if the backup has several; the others are restored as they were saved
     #[arg(long, value_name = "NUMBER", requires = "to_revision")]
     pub(crate) shard: Option<usize>,
+    /// Restore it even if that switches its ACLs off, or lets callers without a token read or write
+    #[arg(long)]
+    pub(crate) allow_weaker_acls: bool,
     #[command(flatten)]
     pub(crate) decryption: IdentityArgs,
     #[command(flatten)]

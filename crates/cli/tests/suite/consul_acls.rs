@@ -127,3 +127,33 @@ fn deny_closes_http_and_dns_before_the_bootstrap() {
     assert_eq!(server.bootstrap(), 200);
     server.run("service show web").ok();
 }
+
+/// A backup from before the bootstrap switched the ACLs off, and anybody could bootstrap them again.
+#[test]
+#[ignore = "long"]
+fn a_restore_that_would_open_the_keyspace_is_refused() {
+    let mut server = Server::up("acls-restore", ALLOW);
+    let restore = "keyspace restore consul --yes --from";
+    assert_eq!(server.status("PUT /v1/kv/k", ""), 200);
+    server.run("snapshot save without.snap").ok();
+    assert_eq!(server.bootstrap(), 200);
+    server.run("snapshot save allow.snap").ok();
+    assert_eq!(server.set_policy("deny"), 200);
+    server.run("snapshot save deny.snap").ok();
+
+    for file in ["without.snap", "allow.snap"] {
+        let refused = server.run(&format!("{restore} {file}"));
+        assert_eq!(server.status("PUT /v1/kv/k", ""), 403, "{file}");
+        assert_eq!(server.bootstrap(), 403, "{file}");
+        assert!(refused.err.contains("--allow-weaker-acls"), "{refused:?}");
+    }
+    server.run(&format!("{restore} deny.snap")).ok();
+
+    // The configuration holds also against that flag.
+    server.restart("--consul-config-dir=deny.hcl");
+    assert_eq!(server.status("PUT /v1/kv/k", ""), 403);
+    for file in ["allow.snap", "without.snap"] {
+        server.run(&format!("{restore} {file} --allow-weaker-acls")).ok();
+        assert_eq!(server.status("GET /v1/kv/k", ""), 403, "{file}");
+    }
+}

@@ -52,6 +52,12 @@ impl ShardUpload {
         Self::new(part)
     }
 
+    /// What its ACLs protect.
+    #[must_use]
+    pub fn protection(&self) -> model::Protection {
+        self.state.protection()
+    }
+
     /// That of all its pages.
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {

@@ -11,9 +11,9 @@ use base::{GroupId, Revision};
 use bytes::Bytes;
 use metadata::keyspace::ServiceKind;
 use metadata::state::Metadata;
-use model::Shards;
 use model::codec::Codec;
 pub use model::transfer::Fingerprint;
+use model::{Access, Protection, Shards};
 use node::state::machine::GroupMachine;
 use node::state::restore::StateRestore;
 use proto::trimaranpb as wire;
@@ -85,6 +85,18 @@ pub struct UploadSurvey {
     pub sizes: BTreeMap<usize, wire::DataSize>,
     /// For how many milliseconds a client may count on a lock of those sessions.
     pub lock_lifetime_ms: u64,
+    /// What its ACLs protect. A data model with ACLs has one shard.
+    protection: Option<Protection>,
+}
+
+impl UploadSurvey {
+    /// Whether the upload has weaker ACLs than this shard, which it would replace.
+    #[must_use]
+    pub fn weakens(&self, shard: &wire::Held) -> bool {
+        let anonymous = Access { read: shard.anonymous_reads, write: shard.anonymous_writes };
+        let present = Protection { has_acls: shard.has_acls, anonymous };
+        self.protection.unwrap_or(Protection::NONE).is_weaker_than(present)
+    }
 }
 
 impl SavedKeyspace {
@@ -215,6 +227,7 @@ impl SavedKeyspace {
         let mut survey = UploadSurvey::default();
         self.each_shard(|number, upload| {
             let upload = self.select(scope, number, upload)?;
+            survey.protection = Some(upload.protection());
             survey.lock_lifetime_ms = survey.lock_lifetime_ms.max(upload.lock_lifetime_ms());
             for item in upload.flat_map(|page| page.items) {
                 let size = survey.sizes.entry(item.shard(&shards).unwrap_or(0)).or_default();

@@ -73,6 +73,9 @@ pub(super) async fn run(
             .map(|it| format!("Warning: {it}. It serves them until the upload is complete.")),
     );
     let survey = saved.survey(&scope, old.unwrap_or(&saved.shape)).map_err(failure)?;
+    if old.is_some_and(|it| status.shards_of(it).any(|shard| survey.weakens(shard))) {
+        lines.push(accept_weaker_acls(args)?);
+    }
     let size = RebuildSize::of_upload(&survey);
     let order = RebuildOrder { shape, plan, size, upload: Some((saved, scope)) };
     check_no_other(&status, Some(&order))?;
@@ -90,6 +93,17 @@ pub(super) async fn run(
         return check_room(&order, &status, context).await;
     }
     carry_out(order, &status, context, out).await
+}
+
+/// Returns a warning. `--yes` is not enough, because every restore needs that.
+fn accept_weaker_acls(args: &KeyspaceRestoreArgs) -> Result<String, Failure> {
+    let risk = "the backup has no ACLs or weaker ones, and opens the keyspace to callers without credentials";
+    if !args.allow_weaker_acls {
+        return Err(Failure::error(format!(
+            "nothing was changed: {risk}\n  try: a later backup, or --allow-weaker-acls"
+        )));
+    }
+    Ok(format!("Warning: {risk}."))
 }
 
 /// Whether the last rebuild has restored the same backup under this name.

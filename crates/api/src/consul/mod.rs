@@ -26,6 +26,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
 pub use call::exchange::{Contact, Exchange, Served, ServerRemoval, Step, Wait, WaitEnd};
+pub use call::tokenless::TokenlessAgents;
 pub use call::tokens::{Holder, TokenCheck, TokenStep, Tokens};
 pub use call::{
     Blocking, Call, Cluster, ClusterMember, ClusterRender, Context, NamedServer, Render, Settings,
@@ -79,6 +80,7 @@ const ENDPOINTS: &[(&str, &str, Endpoint)] = &[
     ("GET", "agent/members", cluster::members),
     ("PUT", "agent/force-leave/", cluster::force_leave),
     ("PUT", "internal/agent/1", link::serve),
+    ("GET", "internal/tokenless-agents", cluster::tokenless_agents),
     ("GET", "status/leader", cluster::leader),
     ("GET", "status/peers", cluster::peers),
     ("GET", "operator/raft/configuration", cluster::configuration),

@@ -2,6 +2,7 @@
 
 use crate::as_etcd::words;
 use crate::consul_link::{SECRET, write};
+use crate::harness::agent::Agent;
 use crate::harness::consul::{call, count_instances};
 use crate::harness::{
     Output, PATIENCE, Running, command, directory, output, ports, send, wait_until,
@@ -156,4 +157,22 @@ fn a_restore_that_would_open_the_keyspace_is_refused() {
         server.run(&format!("{restore} {file} --allow-weaker-acls")).ok();
         assert_eq!(server.status("GET /v1/kv/k", ""), 403, "{file}");
     }
+}
+
+#[test]
+#[ignore = "long"]
+fn doctor_names_the_agents_that_deny_would_take_out_of_dns() {
+    let server = Server::up("acls-doctor", ALLOW);
+    assert_eq!(server.bootstrap(), 200);
+    let agent = Agent::up("acls-doctor", &format!("127.0.0.1:{}", server.port));
+    wait_until("it is named", || server.run("doctor").out.contains("1 agent has no token (h1)"));
+
+    let token = format!(r#"{{"Token":"{SECRET}"}}"#);
+    assert_eq!(agent.call("PUT /v1/agent/token/agent", &token).status, 200);
+    wait_until("the check passes", || {
+        let report = server.run("doctor").out;
+        report.contains("checks")
+            && !report.contains("has no token")
+            && !report.contains("agent-tokens")
+    });
 }

@@ -41,6 +41,14 @@ const SESSIONS: Wording = Wording {
     remedy: "make its client set a TTL; if that is gone: curl -X PUT $CONSUL_HTTP_ADDR/v1/session/destroy/ID",
 };
 
+const TOKENLESS: Wording = Wording {
+    severity: Severity::Notice,
+    one: "agent has no token",
+    several: "agents have no token",
+    impact: "the default policy deny would refuse the heartbeats of such an agent: its services would leave DNS, and its sessions would end",
+    remedy: "before you set deny: consul acl token create -node-identity NAME:DATACENTER, and put that into acl.tokens.agent on its host",
+};
+
 /// Agents that the servers do not hear.
 pub(super) fn agents(cluster: &ClusterFacts) -> Found {
     let Agents { alive, spared, failed } = &cluster.discovery.agents;
@@ -67,6 +75,15 @@ pub(super) fn agentless(cluster: &ClusterFacts) -> Found {
 /// Sessions that the death of their host does not end.
 pub(super) fn sessions(cluster: &ClusterFacts) -> Found {
     found(cluster, &cluster.discovery.sessions, &SESSIONS)
+}
+
+/// Agents that depend on the default policy `allow`.
+pub(super) fn tokenless(cluster: &ClusterFacts) -> Found {
+    let status = cluster.health.cluster_status.as_ref()?;
+    if !status.with_acls().any(|(_, shard)| shard.anonymous_writes) {
+        return Some(Vec::new());
+    }
+    found(cluster, &cluster.discovery.tokenless, &TOKENLESS)
 }
 
 fn found(cluster: &ClusterFacts, listing: &Listing, wording: &Wording) -> Found {

@@ -33,6 +33,8 @@ pub struct Discovery {
     pub agentless: Listing,
     /// The sessions that neither have a TTL nor depend on `serfHealth`.
     pub sessions: Listing,
+    /// The agents whose heartbeats have no token, while the default policy is `allow`.
+    pub tokenless: Listing,
 }
 
 /// What the servers hear of the agents.

@@ -1,7 +1,8 @@
 //! What a request asks the node to do, and the rule by which a blocking query ends. `tokens` finds out who calls, and
-//! `exchange` leads from a call to its reply.
+//! `exchange` leads from a call to its reply. `tokenless` remembers the agents that call without a token.
 
 pub(super) mod exchange;
+pub(super) mod tokenless;
 pub(super) mod tokens;
 
 use super::reply::Reply;
@@ -17,6 +18,7 @@ use core::net::IpAddr;
 use core::time::Duration;
 use model::Consistency;
 use model::codec::Codec;
+use tokenless::TokenlessAgents;
 
 /// What all of a node's listeners for Consul's clients share. It should be the same on every node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -135,6 +137,8 @@ pub struct Cluster {
     pub members: Vec<ClusterMember>,
     /// The id of the keyspace's leader, if one is known.
     pub leader: Option<u64>,
+    /// The agents that this node hears without a token, under the default policy `allow`.
+    pub tokenless: TokenlessAgents,
 }
 
 /// A member, which Consul calls a server.
@@ -241,6 +245,16 @@ pub(super) fn tags_of(address: &str) -> impl Iterator<Item = &'static str> {
 const HEARTBEAT_BATCHES: u32 = 20;
 
 impl Call {
+    /// The node of the agent, if this is a heartbeat that has no token while the default policy is `allow`.
+    #[must_use]
+    pub fn tokenless_agent(&self, policy: Option<DefaultPolicy>) -> Option<&str> {
+        let Self::Renew { lookup: Query { token, read: Read::Presence(node) }, .. } = self else {
+            return None;
+        };
+        (policy == Some(DefaultPolicy::Allow) && *token == Some(Secret::of("")))
+            .then_some(node.as_str())
+    }
+
     /// How long a driver may hold this call back. Heartbeats wait for a common moment, so that they share the turns of the node
     /// and its messages to the leader. With thousands of agents that halves their cost.
     #[must_use]

@@ -256,6 +256,16 @@ pub(super) fn members(request: &Request) -> Checked<Call> {
     Ok(Call::Cluster { query: Some(request.query(Read::Agents)), render: Box::new(render) })
 }
 
+/// The names in [`Cluster::tokenless`] whose nodes the caller may read.
+pub(super) fn tokenless_agents(request: &Request) -> Checked<Call> {
+    let render = |cluster: &Cluster, response: &Response| {
+        let names =
+            response.rows.iter().filter_map(|row| Some(row.presence()?.agent.node.as_str()));
+        Reply::json(&names.filter(|it| cluster.tokenless.contains(it)).collect())
+    };
+    Ok(Call::Cluster { query: Some(request.query(Read::Agents)), render: Box::new(render) })
+}
+
 pub(super) fn force_leave(request: &Request) -> Checked<Call> {
     let node = request.required_name("node name")?;
     let rights = request.query(Read::OwnRights { node: node.clone(), writes: true });

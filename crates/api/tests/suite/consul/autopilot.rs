@@ -18,7 +18,11 @@ fn cluster(members: &str, leader: Option<u64>) -> Cluster {
         is_voter: letter.eq_ignore_ascii_case(&'v'),
         is_present: letter.is_lowercase(),
     };
-    Cluster { members: members.chars().zip(1..).map(member).collect(), leader }
+    Cluster {
+        members: members.chars().zip(1..).map(member).collect(),
+        leader,
+        ..Cluster::default()
+    }
 }
 
 fn health(members: &str, leader: Option<u64>) -> (u16, Json) {

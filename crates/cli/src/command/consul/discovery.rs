@@ -6,6 +6,7 @@ use crate::args::TokenArgs;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use diagnosis::doctor::facts::{Agents, Discovery, Listing};
+use futures_util::future::join_all;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use tokio::time::timeout;
@@ -43,16 +44,19 @@ impl Session {
 /// it.
 pub(in crate::command) async fn find(context: &ClientContext) -> Discovery {
     let mut found = Discovery::default();
-    let Discovery { agents, agentless, sessions } = &mut found;
+    let Discovery { agents, agentless, sessions, tokenless } = &mut found;
     let all = async {
         tokio::join!(
             find_agents(context, agents),
             find_agentless(context, agentless),
-            find_sessions(context, sessions)
+            find_sessions(context, sessions),
+            find_tokenless(context, tokenless)
         )
     };
     // After any failure a listing is incomplete, which the report says.
     let _ = timeout(context.timeouts.command, all).await;
+    // The same rules filter both lists.
+    found.tokenless.is_complete &= found.agents.failed.is_complete;
     found
 }
 
@@ -86,6 +90,20 @@ async fn find_agentless(context: &ClientContext, found: &mut Listing) -> Result<
     found.names = nodes.filter(|it| !known.contains(&it.to_ascii_lowercase())).collect();
     found.is_complete = api.has_seen_all().await;
     Ok(())
+}
+
+/// Asks every endpoint, because each server knows only the agents that call it.
+async fn find_tokenless(context: &ClientContext, found: &mut Listing) {
+    let ask = async |endpoint: &String| {
+        let mut context = context.clone();
+        context.endpoints = vec![endpoint.clone()];
+        let mut api = Api::new(&context, &TokenArgs { token: None })?;
+        api.get::<Vec<String>>("/v1/internal/tokenless-agents").await
+    };
+    let lists = join_all(context.endpoints.iter().map(ask)).await;
+    found.is_complete = lists.iter().all(Result::is_ok);
+    let names: BTreeSet<String> = lists.into_iter().flatten().flatten().collect();
+    found.names = names.into_iter().collect();
 }
 
 async fn find_sessions(context: &ClientContext, found: &mut Listing) -> Result<(), Failure> {

@@ -61,6 +61,7 @@ const CLUSTER: &[Check<ClusterFacts>] = &[
     ("agents", discovery::agents),
     ("agentless", discovery::agentless),
     ("sessions", discovery::sessions),
+    ("agent-tokens", discovery::tokenless),
 ];
 
 const MACHINE: &[Check<MachineFacts>] = &[

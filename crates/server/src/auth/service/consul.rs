@@ -11,7 +11,7 @@ use crate::transport::identity::Origin;
 use agent::{Change, Owner};
 use api::consul::{
     AclSetup, AclStep, Cluster, ClusterMember, Control, Exchange, Holder, Local, Reply, Served,
-    Settings, Step, TokenCheck, TokenStep, Tokens, link,
+    Settings, Step, TokenCheck, TokenStep, TokenlessAgents, Tokens, link,
 };
 use api::etcd::error::Status;
 use consul::{
@@ -35,6 +35,7 @@ use tracing::info;
 pub(crate) struct ConsulKeyspace {
     pub(crate) dispatcher: Dispatcher,
     tokens: Mutex<Tokens>,
+    tokenless: Mutex<TokenlessAgents>,
 }
 
 /// A caller of Consul's API. Only this file can choose its token, which replaces that of each query and command.
@@ -86,7 +87,11 @@ impl ConsulCaller {
 
 impl ConsulKeyspace {
     pub(crate) fn new(dispatcher: Dispatcher) -> Self {
-        Self { dispatcher, tokens: Mutex::default() }
+        Self { dispatcher, tokens: Mutex::default(), tokenless: Mutex::default() }
+    }
+
+    pub(crate) fn tokenless(&self) -> MutexGuard<'_, TokenlessAgents> {
+        self.tokenless.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn tokens(&self) -> MutexGuard<'_, Tokens> {
@@ -390,7 +395,8 @@ impl ConsulKeyspace {
         let members = members(&self.dispatcher, Consistency::EVENTUAL).await?;
         let leader = status.as_ref().and_then(|it| it.leader).map(|it| it.0);
         let describe = |it: &Member| member(it, status.as_ref());
-        Ok(Cluster { members: members.iter().filter_map(describe).collect(), leader })
+        let tokenless = self.tokenless().current(clock::now());
+        Ok(Cluster { members: members.iter().filter_map(describe).collect(), leader, tokenless })
     }
 }
 
@@ -405,7 +411,7 @@ pub(crate) fn setup(dispatcher: &Dispatcher) -> KeyspaceSetup {
                 return None;
             };
             let members = members.iter().filter_map(|it| member(it, None)).collect();
-            let cluster = Cluster { members, leader: None };
+            let cluster = Cluster { members, ..Cluster::default() };
             let write = |action| Body::Write(Command::from(action).into());
             let update = || cluster.registration().map(write).into();
             (!cluster.is_registered(stored)).then(update)

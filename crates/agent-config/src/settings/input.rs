@@ -84,6 +84,11 @@ impl Input {
         })
     }
 
+    /// A choice whose default protects less, so that an empty value must not select it.
+    pub(super) fn required_choice<T: Copy>(&self, choices: &[(&str, T)]) -> Parsed<T> {
+        self.choice(choices)?.map(Some).ok_or_else(|| self.problem("cannot be empty"))
+    }
+
     pub(super) fn node_name(&self) -> Parsed<String> {
         self.parse("a name without control characters", |text| {
             let name = text.trim();

@@ -89,7 +89,7 @@ pub(super) static TABLE: &[(&[&str], Rule)] = &[
     (&["verify_incoming_rpc"], Honour(|draft, input| turn_on(&mut draft.tls.internal_rpc.verify_incoming, input))),
     (&["server_name"], set!(tls.server_name, text())),
     (&["acl.enabled"], set!(acl.enabled, boolean())),
-    (&["acl.default_policy"], set!(acl.default_policy, choice(DEFAULT_POLICIES))),
+    (&["acl.default_policy"], set!(acl.default_policy, required_choice(DEFAULT_POLICIES))),
     (&["acl.down_policy"], set!(acl.down_policy, choice(DOWN_POLICIES))),
     (&["acl.enable_token_persistence"], set!(acl.enable_token_persistence, boolean())),
     (&["acl.tokens.default"], set!(acl.tokens.default, token())),

@@ -5,6 +5,11 @@ pub(crate) trait Environment {
     /// The value of a variable. An empty value counts as unset.
     fn get(&self, name: &str) -> Option<String>;
 
+    /// Whether a variable exists, but has no value that [`Self::get`] returns: it is empty, or is not UTF-8.
+    fn is_blank(&self, _name: &str) -> bool {
+        false
+    }
+
     /// The names of all variables that are set.
     fn names(&self) -> Vec<String>;
 }
@@ -15,6 +20,10 @@ pub(crate) struct ProcessEnv;
 impl Environment for ProcessEnv {
     fn get(&self, name: &str) -> Option<String> {
         std::env::var(name).ok().filter(|value| !value.is_empty())
+    }
+
+    fn is_blank(&self, name: &str) -> bool {
+        std::env::var_os(name).is_some() && self.get(name).is_none()
     }
 
     fn names(&self) -> Vec<String> {
@@ -46,6 +55,12 @@ pub(crate) fn resolve_option(
     flag.map(str::to_owned)
         .or_else(|| environment.get(&variable("TRIMARAN_", option)))
         .or_else(|| environment.get(&variable(theirs, option)))
+}
+
+/// The variable of a server's option that [is blank](Environment::is_blank).
+pub(crate) fn blank_variable(option: &str, environment: &dyn Environment) -> Option<String> {
+    let mut names = ["TRIMARAN_", "ETCD_"].into_iter().map(|prefix| variable(prefix, option));
+    names.find(|it| environment.is_blank(it))
 }
 
 /// `ETCD_` and `initial-cluster` make `ETCD_INITIAL_CLUSTER`.

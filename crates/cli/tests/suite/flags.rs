@@ -1,5 +1,7 @@
 //! What the server is told: etcd's flags and variables, and who wins.
 
+use crate::as_etcd::words;
+use crate::consul_link::write;
 use crate::harness::{
     Output, Running, command, directory, lives, port, run, send, text, wait_until,
 };
@@ -148,4 +150,45 @@ fn server_logs_readiness_and_exits_cleanly_on_sigterm_and_sigint() {
         send(server.pid(), signal);
         assert_eq!(server.wait(), Some(0), "{}", output());
     }
+}
+
+/// Each of these counted as not set, so the node ran without its protection.
+#[test]
+#[ignore = "long"]
+fn a_protective_setting_that_is_empty_or_unknown_stops_the_start() {
+    let dir = directory("flags-empty");
+    write(&dir, "key.yml", "data-dir: /dev/null/x\nencryption-key-file:");
+    write(&dir, "root.yml", "data-dir: /dev/null/x\nroot-password-file: ''");
+    write(&dir, "acl.hcl", r#"acl { enabled = true default_policy = "" }"#);
+    write(&dir, "jaas", r#"Server { a.Module required user_super=""; };"#);
+    write(&dir, "zoo.cfg", "dataDir=.\nclientPort=1\nsslQuorum=yes");
+    // No process can use this data directory, so one that accepts its settings ends too.
+    let refuses = |line: &str, variable: &str| {
+        let mut program = command();
+        program.current_dir(&dir).env(variable, "");
+        let error =
+            crate::harness::output(program, &words(&format!("{line} --data-dir=/dev/null/x"))).err;
+        error.contains("cannot be empty") || error.contains("must be true or false")
+    };
+    let with_tls = "server --auto-tls --peer-auto-tls";
+    let names = "encryption-key-file encryption-key-command root-password-file audit-log consul-acl-default-policy \
+                 consul-config-dir dns-token-file zookeeper-config host-whitelist trusted-ca-file client-cert-auth \
+                 client-crl-file peer-trusted-ca-file peer-crl-file peer-cert-allowed-cn peer-cert-allowed-hostname";
+    let mut flags: Vec<String> = names.split(' ').map(|it| format!("--{it}=")).collect();
+    let others = "--peer-cert-allowed-cn=, --config-file=key.yml --config-file=root.yml --consul-config-dir=acl.hcl \
+                  --zookeeper-sasl-users=jaas --zookeeper-config=zoo.cfg";
+    flags.extend(others.split(' ').map(String::from));
+    flags.retain(|flag| !refuses(&format!("{with_tls} {flag}"), "UNRELATED"));
+    let mut variables: Vec<String> = names
+        .split(' ')
+        .map(|it| it.replace('-', "_").to_uppercase())
+        .flat_map(|it| [format!("TRIMARAN_{it}"), format!("ETCD_{it}")])
+        .collect();
+    variables.retain(|variable| !refuses(with_tls, variable));
+    let mut commands = vec!["agent --join=127.0.0.1:1", "snapshot restore jaas"];
+    commands.retain(|line| !refuses(line, "TRIMARAN_ENCRYPTION_KEY_FILE"));
+    assert_eq!((flags, variables, commands), (vec![], vec![], vec![]), "these are accepted");
+
+    assert!(!refuses("server", "ETCD_TRUSTED_CA_FILE"), "the port has no TLS");
+    assert!(!refuses("server --audit-log=-", "TRIMARAN_AUDIT_LOG"), "the flag has a value");
 }

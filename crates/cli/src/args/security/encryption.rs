@@ -1,6 +1,6 @@
 //! The arguments of `encryption`, and the flags that name master keys.
 
-use crate::args::env::{Environment, resolve_option};
+use crate::args::env::{Environment, blank_variable, resolve_option};
 use clap::{Args, Subcommand};
 use encryption::{KeySource, MasterKeys};
 use std::path::PathBuf;
@@ -48,7 +48,7 @@ impl KeyArgs {
         match (self.encryption_key_file.as_deref(), self.encryption_key_command.as_deref()) {
             (None, None) => Ok(None),
             (Some(""), _) | (_, Some("")) => {
-                Err("--encryption-key-file and --encryption-key-command cannot be empty".into())
+                Err("--encryption-key-file and --encryption-key-command cannot be empty, nor can their variables".into())
             }
             (Some(file), None) => Ok(Some(KeySource::File(file.into()))),
             (None, Some(command)) => Ok(Some(KeySource::Command(command.into()))),
@@ -60,20 +60,14 @@ impl KeyArgs {
 
     /// These flags, or if there are none their variables.
     pub(crate) fn or_variables(&self, environment: &dyn Environment) -> Self {
+        let value = |option| {
+            resolve_option(None, option, "ETCD_", environment)
+                .or_else(|| blank_variable(option, environment).map(|_| String::new()))
+        };
         match (&self.encryption_key_file, &self.encryption_key_command) {
             (None, None) => Self {
-                encryption_key_file: resolve_option(
-                    None,
-                    "encryption-key-file",
-                    "ETCD_",
-                    environment,
-                ),
-                encryption_key_command: resolve_option(
-                    None,
-                    "encryption-key-command",
-                    "ETCD_",
-                    environment,
-                ),
+                encryption_key_file: value("encryption-key-file"),
+                encryption_key_command: value("encryption-key-command"),
             },
             _ => self.clone(),
         }

@@ -153,6 +153,8 @@ fn key_source(args: &KeyArgs, settings: &Settings<'_>) -> Result<Option<KeySourc
     if let Some(source) = args.source()? {
         return Ok(Some(source));
     }
+    settings.refuse_empty(&None, "encryption-key-file")?;
+    settings.refuse_empty(&None, "encryption-key-command")?;
     let encryption_key_file = settings.of(&None, "encryption-key-file");
     let encryption_key_command = settings.of(&None, "encryption-key-command");
     KeyArgs { encryption_key_file, encryption_key_command }.source()
@@ -192,6 +194,7 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
     zookeeper::resolve(&mut config, &args.zookeeper, settings)?;
     consul::resolve(&mut config, &args.consul, settings)?;
     security::resolve(&mut config, &args.tls, settings)?;
+    security::refuse_empty(&config, args, settings)?;
     users::resolve(&mut config, &args.users, settings)?;
     config.key_source = key_source(&args.keys, settings)?;
     let insecure = args.insecure.then(|| "true".to_owned());

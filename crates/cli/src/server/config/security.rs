@@ -1,8 +1,9 @@
-//! Resolves and validates the TLS flags.
+//! Resolves and validates the TLS flags, and refuses protective settings that are empty.
 
 use super::keyspaces::client_listeners;
 use super::settings::Settings;
 use super::zookeeper::schemes;
+use crate::server::flags::ServerArgs;
 use crate::server::flags::tls::ServerTlsArgs;
 use server::config::{PeerNames, ServerConfig};
 use std::net::IpAddr;
@@ -51,6 +52,38 @@ pub(crate) fn resolve(
         return Err(
             "--peer-auto-tls verifies no certificate, so it cannot enforce allowed names".into()
         );
+    }
+    Ok(())
+}
+
+/// Refuses an empty value where the default protects less. It is usually a variable of a script that was not set.
+pub(super) fn refuse_empty(
+    config: &ServerConfig,
+    args: &ServerArgs,
+    settings: &Settings<'_>,
+) -> Result<(), String> {
+    let ServerArgs { users, consul, zookeeper, tls, .. } = args;
+    settings.refuse_empty(&users.root_password_file, "root-password-file")?;
+    settings.refuse_empty(&users.audit_log, "audit-log")?;
+    settings.refuse_empty(&consul.consul_acl_default_policy, "consul-acl-default-policy")?;
+    settings.refuse_empty(&consul.consul_config_dir, "consul-config-dir")?;
+    settings.refuse_empty(&consul.dns_token_file, "dns-token-file")?;
+    settings.refuse_empty(&zookeeper.zookeeper_config, "zookeeper-config")?;
+    settings.refuse_empty(&args.host_whitelist, "host-whitelist")?;
+    // Templates for etcd leave all TLS settings of a plain port empty.
+    if config.client_tls.is_some() {
+        settings.refuse_empty(&tls.trusted_ca_file, "trusted-ca-file")?;
+        settings.refuse_empty(&tls.client_cert_auth, "client-cert-auth")?;
+        settings.refuse_empty(&tls.client_crl_file, "client-crl-file")?;
+    }
+    if config.peer_tls.is_some() {
+        settings.refuse_empty(&tls.peer_trusted_ca_file, "peer-trusted-ca-file")?;
+        settings.refuse_empty(&tls.peer_crl_file, "peer-crl-file")?;
+        // Only one of the two lists can be set.
+        if config.peer_names == PeerNames::default() {
+            settings.refuse_empty(&tls.peer_cert_allowed_cn, "peer-cert-allowed-cn")?;
+            settings.refuse_empty(&tls.peer_cert_allowed_hostname, "peer-cert-allowed-hostname")?;
+        }
     }
     Ok(())
 }

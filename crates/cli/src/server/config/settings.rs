@@ -1,7 +1,7 @@
 //! Looks up a server setting by flag name, in the flags, the environment and the configuration file.
 
 use super::urls;
-use crate::args::env::{Environment, resolve_option, variable};
+use crate::args::env::{Environment, blank_variable, resolve_option, variable};
 use crate::os::program::Program;
 use crate::server::flags::etcd::{EXPERIMENTAL, Flag, Treatment, boolean};
 use crate::server::flags::zoo_cfg::{self, GivenFlags, TLS_FLAGS, ZooCfg};
@@ -145,6 +145,18 @@ impl<'a> Settings<'a> {
             .filter(|it| !it.is_empty())
             .or_else(|| self.zoo_cfg.values.get(name).cloned())
             .or_else(|| self.of_consul.get(name).cloned())
+    }
+
+    /// Fails if a setting is given, but no source has a value for it.
+    pub(crate) fn refuse_empty(&self, flag: &Option<String>, name: &str) -> Result<(), String> {
+        let given = self.find(flag.as_deref(), name).map(|_| format!("--{name}"));
+        match given.or_else(|| blank_variable(name, self.environment)) {
+            Some(origin) if self.list(flag, name).is_empty() => Err(format!(
+                "{origin} cannot be empty: the node would run without the protection that it sets\n  \
+                 try: give it a value, or remove it"
+            )),
+            _ => Ok(()),
+        }
     }
 
     fn find(&self, flag: Option<&str>, name: &str) -> Option<String> {

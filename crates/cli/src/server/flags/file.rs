@@ -80,7 +80,8 @@ fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
         }
         match text_of(&flag, &value) {
             None => errors.push(format!("{key} must be a single value, or a list of them")),
-            Some(text) if text.is_empty() => {}
+            // etcd's sample file lists its keys without values.
+            Some(text) if text.is_empty() && Flag::named(&flag).is_some() => {}
             Some(text) => {
                 errors.extend(values.insert(flag, text).map(|_| format!("{key} is set twice")))
             }

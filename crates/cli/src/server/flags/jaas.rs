@@ -30,6 +30,9 @@ pub(crate) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     if users.is_empty() {
         return Err("the section Server has no entry user_NAME=\"PASSWORD\"".into());
     }
+    if users.values().any(String::is_empty) {
+        return Err("the password of a user cannot be empty".into());
+    }
     Ok(users)
 }
 

@@ -71,6 +71,10 @@ fn translate(
     let mut cfg = ZooCfg::default();
     let dir = cfg.add_directories(&mut keys)?;
     cfg.dynamic_file = keys.remove("dynamicConfigFile").map(PathBuf::from);
+    // ZooKeeper takes any other word for false, which here would open the peer port.
+    if keys.get("sslQuorum").is_some_and(|it| it.to_lowercase().parse::<bool>().is_err()) {
+        return Err("sslQuorum must be true or false".into());
+    }
     let has_quorum_tls = take_switch(&mut keys, "sslQuorum");
     let is_secure = has_quorum_tls
         || given.tls.contains(&"peer-cert-file")

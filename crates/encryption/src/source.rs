@@ -52,6 +52,11 @@ enum Problem {
         "gives neither 32 bytes nor lines of 64 hexadecimal digits\n  try: trimaran encryption keygen FILE"
     )]
     Malformed,
+    #[error(
+        "gives 32 bytes of text, which may be a message and is no random key\n  try: trimaran encryption keygen FILE; if \
+         data is encrypted with this text already, give it in hexadecimal: od -An -v -tx1 | tr -d ' \\n'"
+    )]
+    Text,
 }
 
 /// Whether a name has as many hexadecimal digits in a row as half a key. It may be the content of the file by mistake.
@@ -89,6 +94,10 @@ impl KeySource {
             Self::Command(command) => run(command, limit),
         };
         let keys = bytes.and_then(|it| {
+            // Of random keys, about one in a hundred million is valid UTF-8.
+            if it.len() == KEY_BYTES && str::from_utf8(&it).is_ok() {
+                return Err(Problem::Text);
+            }
             parse(&it).ok_or(if it.is_empty() { Problem::Empty } else { Problem::Malformed })
         });
         keys.map_err(|problem| KeyError { origin: format!("{self:?}"), problem })

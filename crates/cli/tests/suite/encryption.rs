@@ -170,6 +170,9 @@ fn a_start_without_the_right_key_fails_and_changes_no_byte() {
         ("--encryption-key-file=/nowhere".into(), "cannot be read"),
         (format!("--encryption-key-command=echo {secret}; exit 1"), "has failed"),
         (format!("--encryption-key-command=echo {}", &secret[1..]), "neither 32 bytes"),
+        // Any 32 bytes were taken for a key.
+        ("--encryption-key-command=echo 'Error: the vault is sealed now.'".into(), "bytes of text"),
+        ("--encryption-key-command=head -c 32 /dev/zero".into(), "bytes of text"),
     ] {
         let server = run(&["server", "--name=n1", "--data-dir", text(&data), &flag]);
         let is_clear = server.err.contains(part) && !server.err.contains(&secret[1..]);

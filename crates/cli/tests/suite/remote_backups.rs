@@ -3,6 +3,7 @@
 use crate::harness::{
     Cluster, Output, Running, command, http, output, ports, run, text, wait_until,
 };
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -135,4 +136,29 @@ fn a_plain_backup_is_refused_in_place_of_an_encrypted_one() {
         assert!(refused.err.contains("it is not encrypted"), "{words:?}: {refused:?}");
     }
     std::fs::remove_file(file).unwrap();
+}
+
+/// The exit status of `age` was believed, so plaintext or an empty file counted as an encrypted backup.
+#[test]
+fn a_backup_fails_if_age_does_not_write_an_encrypted_file() {
+    let cluster = Cluster::up("backup-false-age", 1);
+    let endpoint = &cluster.endpoints()[0];
+    let age = cluster.dir.join("age");
+    for script in
+        ["cat", "cat >/dev/null", "echo age-encryption.org/v1; head -c 40; cat >/dev/null"]
+    {
+        std::fs::write(&age, format!("#!/bin/sh\n{script}\n")).unwrap();
+        std::fs::set_permissions(&age, PermissionsExt::from_mode(0o700)).unwrap();
+        let mut program = command();
+        program
+            .current_dir(&cluster.dir)
+            .env("PATH", format!("{}:/usr/bin:/bin", text(&cluster.dir)));
+        let save = ["--endpoints", endpoint, "snapshot", "save", "--encrypt-to=age1x", "saved"];
+        let refused = output(program, &save);
+        assert!(
+            refused.err.contains("not written a whole encrypted file"),
+            "{script}: {refused:?}"
+        );
+        assert!(["saved", "saved.part"].iter().all(|it| !cluster.dir.join(it).exists()));
+    }
 }

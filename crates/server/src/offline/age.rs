@@ -4,7 +4,7 @@ use super::reading::{Backup, BackupFault, fault, unfit};
 use std::fs::File;
 use std::io::{self, PipeWriter, Read, Write};
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread::{self, JoinHandle};
 
@@ -90,6 +90,9 @@ type Verify = fn(&Path, Box<dyn Read>) -> Result<Backup, BackupFault>;
 #[derive(Debug)]
 pub struct EncryptingWriter {
     age: AgeProcess,
+    /// The file that age writes.
+    path: PathBuf,
+    plain_bytes: u64,
     copy: PipeWriter,
     verifier: JoinHandle<Result<Backup, BackupFault>>,
 }
@@ -120,14 +123,14 @@ impl EncryptingWriter {
         }
         let age = AgeProcess::spawn(&mut command)?;
         let (plain, copy) = io::pipe()?;
-        let path = path.to_owned();
+        let name = path.to_owned();
         let verifier = thread::spawn(move || {
-            let verdict = verify(&path, Box::new(plain.try_clone().map_err(fault(&path))?));
+            let verdict = verify(&name, Box::new(plain.try_clone().map_err(fault(&name))?));
             // The writer learns of damage at its end.
-            io::copy(&mut &plain, &mut io::sink()).map_err(fault(&path))?;
+            io::copy(&mut &plain, &mut io::sink()).map_err(fault(&name))?;
             verdict
         });
-        Ok(Self { age, copy, verifier })
+        Ok(Self { age, path: path.to_owned(), plain_bytes: 0, copy, verifier })
     }
 
     /// Appends bytes of the backup.
@@ -135,14 +138,21 @@ impl EncryptingWriter {
         if let Some(Err(why)) = self.age.0.stdin.as_mut().map(|it| it.write_all(bytes)) {
             return self.age.finish().and(Err(why));
         }
+        self.plain_bytes += bytes.len() as u64;
         self.copy.write_all(bytes)
     }
 
     /// Completes the file, without a sync, and returns what it holds.
     pub fn finish(self) -> io::Result<Backup> {
-        let Self { mut age, copy, verifier } = self;
+        let Self { mut age, path, plain_bytes, copy, verifier } = self;
         drop(copy);
         age.finish()?;
+        // Without a private key, only the form of the file can be checked. age does not compress.
+        if !is_encrypted(&path) || path.metadata()?.len() <= plain_bytes {
+            return Err(io::Error::other(
+                "the program age has reported success, but has not written a whole encrypted file\n  try: age --version",
+            ));
+        }
         verifier
             .join()
             .map_err(|_| io::Error::other("it could not be verified"))?

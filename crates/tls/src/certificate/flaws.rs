@@ -8,6 +8,10 @@ use x509_parser::objects::{oid_registry, oid2sn};
 use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificate};
 use x509_parser::public_key::PublicKey;
 
+/// The most certificates that may come with one. The other side needs no credentials to have them verified.
+pub(crate) const INTERMEDIATES_MAX: usize = 4;
+/// The most bytes of all certificates that one side shows.
+pub(crate) const CHAIN_BYTES_MAX: usize = 32_000;
 const RSA_BITS_MIN: usize = 2048;
 /// An error repeats no more of a name that the other side has chosen.
 const NAME_CHARS_MAX: usize = 200;
@@ -15,6 +19,11 @@ const NAME_CHARS_MAX: usize = 200;
 /// A property of a certificate or of one of its CAs. The text continues "its certificate".
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Flaw {
+    #[error(
+        "comes with {others} others and has {bytes} bytes with them, and the limits are {INTERMEDIATES_MAX} others and \
+         {CHAIN_BYTES_MAX} bytes; remove from its file the root and the CAs of other chains"
+    )]
+    LargeChain { others: usize, bytes: usize },
     #[error(
         "depends on an RSA key of {bits} bits, that of {subject}, and {RSA_BITS_MIN} are needed; issue that \
          certificate anew with `openssl req -newkey rsa:3072`"
@@ -30,6 +39,12 @@ pub(crate) enum Flaw {
          supported; issue that CA's certificate anew without it"
     )]
     NameConstraint { subject: String, kind: &'static str },
+}
+
+impl From<Flaw> for Error {
+    fn from(flaw: Flaw) -> Self {
+        CertificateError::Other(OtherError(Arc::new(flaw))).into()
+    }
 }
 
 /// Replaces an error with the flaw that explains it, if one of the presented certificates or their issuers has one.
@@ -53,7 +68,7 @@ pub(crate) fn refine(
     };
     let issuers: Vec<_> = trusted.iter().filter_map(parse).filter(has_issued).collect();
     let flaw = chain.iter().find_map(find).or_else(|| issuers.iter().find_map(find));
-    flaw.map_or(error, |flaw| CertificateError::Other(OtherError(Arc::new(flaw))).into())
+    flaw.map_or(error, Error::from)
 }
 
 fn parse<'a>(der: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {

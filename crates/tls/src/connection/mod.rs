@@ -1,5 +1,6 @@
 //! Accepts and dials connections, with or without TLS. May use `config`, `certificate` and `error`.
 
+mod handshakes;
 pub(crate) mod one_way;
 pub(crate) mod plaintext;
 pub(crate) mod rehearsal;

@@ -3,6 +3,7 @@
 use crate::certificate::{Certificate, server_name};
 use crate::config::files::{FileContents, FilePart};
 use crate::config::options::{Loaded, Options, Role};
+use crate::connection::handshakes::Handshakes;
 use crate::connection::plaintext;
 use crate::connection::stream::{Peer, Stream};
 use crate::connection::target::Target;
@@ -57,7 +58,9 @@ pub async fn accept(security: Option<&Security>, mut socket: TcpStream) -> io::R
     let Some(config) = &loaded.accepts else {
         return Err(io::Error::other(TlsFailure("there is no certificate to accept with".into())));
     };
-    match TlsAcceptor::from(Arc::clone(config)).accept(socket).into_fallible().await {
+    let remote = socket.peer_addr().ok().map(|it| it.ip());
+    let accepted = TlsAcceptor::from(Arc::clone(config)).accept(socket).into_fallible();
+    match Handshakes::of(security.options.role).run(remote, accepted).await? {
         Ok(stream) => Ok(Stream::secure(TlsStream::Server(stream), receiver)),
         Err((why, mut socket)) => {
             // Under TLS 1.3 the client sends its first request before it learns that it is rejected.
@@ -106,8 +109,10 @@ pub async fn secure(
     };
     let own = |name: &str| Vec::from_iter((!name.is_empty()).then(|| name.into()));
     let protocols = protocol.map_or_else(|| config.alpn_protocols.clone(), own);
+    let remote = socket.peer_addr().ok().map(|it| it.ip());
     let dialled = TlsConnector::from(Arc::clone(config)).with_alpn(protocols).connect(name, socket);
-    let stream = dialled.await.map_err(|why| match why.kind() {
+    let dialled = Handshakes::of(security.options.role).run(remote, dialled).await?;
+    let stream = dialled.map_err(|why| match why.kind() {
         io::ErrorKind::UnexpectedEof => fault("it hung up on TLS: is it listened on with http://?"),
         _ => explained(why),
     })?;
@@ -178,6 +183,12 @@ impl Security {
         FilePart::ALL.map(|part| (part.name(), state.errors.iter().any(|(it, _)| *it == part)))
     }
 
+    /// How many handshakes of this process, in the same [`Role`], wait for a thread.
+    #[must_use]
+    pub fn handshakes_waiting(&self) -> usize {
+        Handshakes::of(self.options.role).waiting()
+    }
+
     /// Reads the files again whenever they change.
     pub async fn keep_fresh(self: Arc<Self>) {
         self.kept_fresh.store(true, Ordering::Relaxed);
@@ -245,5 +256,44 @@ impl Security {
 
     fn state(&self) -> MutexGuard<'_, ReloadState> {
         self.read.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::files::{Files, KeyPair};
+    use crate::connection::handshakes::tests::occupy;
+    use tokio::net::TcpListener;
+
+    /// Chains were verified on the threads that also carry the peers.
+    #[tokio::test]
+    async fn both_sides_of_a_handshake_wait_for_the_threads_of_their_role() {
+        let issued = rcgen::generate_simple_self_signed([]).unwrap();
+        let file = std::env::temp_dir().join(format!("trimaran-tls-{}.pem", std::process::id()));
+        std::fs::write(&file, issued.cert.pem() + &issued.signing_key.serialize_pem()).unwrap();
+        let own = Some(KeyPair { certificate: file.clone(), key: file.clone() });
+        let files = Files { own, ..Files::default() };
+        let load =
+            |role| Security::new(Options { files: files.clone(), role, ..Options::default() });
+        let server = load(Role::Server { client_certificates: false }).unwrap();
+        let client = load(Role::UnverifiedPeer).unwrap();
+        std::fs::remove_file(file).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("https://{}", listener.local_addr().unwrap());
+        for side in [&server, &client] {
+            let busy = occupy(Handshakes::of(side.options.role), "127.0.0.1");
+            let accepted = async { accept(Some(&server), listener.accept().await?.0).await };
+            let mut both =
+                Box::pin(async { tokio::try_join!(dial(Some(&client), &url), accepted) });
+            while side.handshakes_waiting() == 0 {
+                tokio::select! {
+                    _ = &mut both => panic!("the handshake ran on the caller's thread"),
+                    () = tokio::task::yield_now() => {}
+                }
+            }
+            drop(busy);
+            both.await.unwrap();
+        }
     }
 }

@@ -1,3 +1,4 @@
 //! The integration tests of `tls`, in one program so that they are compiled and linked once.
 
+mod chains;
 mod handshakes;

@@ -1,0 +1,263 @@
+//! Computes handshakes on threads of their own, whose time the remote addresses share equally.
+//!
+//! The other side chooses what its chain costs to verify, and needs no credentials for that. The library verifies it
+//! inside a poll of the handshake, so each poll is a *step* that runs here. Between its steps a handshake holds no thread.
+//!
+//! Semaphores around `spawn_blocking` would be shorter, but a thread would then be idle after each step until the busy
+//! runtime has polled the next caller.
+
+use crate::config::options::Role;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{IpAddr, Ipv6Addr};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread;
+use std::time::{Duration, Instant};
+use tokio::sync::{Notify, oneshot};
+
+type Step = Box<dyn FnOnce() + Send>;
+
+/// An IPv4 address, or a /64 of IPv6, in which one machine can usually choose any address. `None` for a Unix socket.
+type Address = Option<IpAddr>;
+
+/// A pool of threads. Each unfinished handshake has at most one step in it, so the listeners' limits bound its queue.
+#[derive(Default)]
+pub(super) struct Handshakes {
+    threads_max: usize,
+    next_number: AtomicU64,
+    queue: Mutex<Queue>,
+    has_turns: Condvar,
+}
+
+#[derive(Default)]
+struct Queue {
+    /// By the number of the handshake. The oldest goes first, so that under overload some finish before their timeout.
+    steps: BTreeMap<Address, BTreeMap<u64, Step>>,
+    /// The keys of `steps` that no thread is serving. One address therefore never has two threads.
+    turns: BTreeSet<Turn>,
+    /// The greatest `used` that was served. A new address begins there, so it saves up no time while it is idle.
+    used: Duration,
+    threads: usize,
+}
+
+/// The address that has used the least time goes next (start-time fair queueing). In a round robin, every cheap step would
+/// wait for a costly one of each other address.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Turn {
+    used: Duration,
+    address: Address,
+}
+
+impl Queue {
+    fn push(&mut self, address: Address, number: u64, step: Step) {
+        if !self.steps.contains_key(&address) {
+            self.turns.insert(Turn { used: self.used, address });
+        }
+        self.steps.entry(address).or_default().insert(number, step);
+    }
+
+    /// The turn must come back through [`Self::charge`].
+    fn pop(&mut self) -> Option<(Turn, Step)> {
+        loop {
+            let turn = self.turns.pop_first()?;
+            self.used = self.used.max(turn.used);
+            if let Some((_, step)) = self.steps.get_mut(&turn.address).and_then(BTreeMap::pop_first)
+            {
+                return Some((turn, step));
+            }
+            self.steps.remove(&turn.address);
+        }
+    }
+
+    fn charge(&mut self, turn: Turn, took: Duration) {
+        // With several threads, a busy address can fall behind although it had all that it could use.
+        self.turns.insert(Turn { used: self.used.max(turn.used + took), ..turn });
+    }
+}
+
+impl Handshakes {
+    /// The process's pool for this role. With a single pool, callers at the client port could keep nodes from connecting.
+    pub(super) fn of(role: Role) -> &'static Self {
+        static POOLS: LazyLock<[Handshakes; 3]> = LazyLock::new(|| {
+            let threads_max = thread::available_parallelism().map_or(1, |it| it.get().div_ceil(2));
+            std::array::from_fn(|_| Handshakes { threads_max, ..Handshakes::default() })
+        });
+        let [server, peer, client] = &*POOLS;
+        match role {
+            Role::Server { .. } => server,
+            Role::Peer | Role::UnverifiedPeer => peer,
+            Role::Client { .. } => client,
+        }
+    }
+
+    /// How many handshakes wait for a thread.
+    pub(super) fn waiting(&self) -> usize {
+        self.lock().steps.values().map(BTreeMap::len).sum()
+    }
+
+    /// Runs a handshake with `remote` to its end. Fails if it panics, or if no thread can be started.
+    pub(super) async fn run<T: Send + 'static>(
+        &'static self,
+        remote: Option<IpAddr>,
+        handshake: impl Future<Output = T> + Send + 'static,
+    ) -> io::Result<T> {
+        let address = remote.map(|it| match it.to_canonical() {
+            IpAddr::V6(it) => Ipv6Addr::from_bits(it.to_bits() >> 64 << 64).into(),
+            it => it,
+        });
+        let number = self.next_number.fetch_add(1, Ordering::Relaxed);
+        let ticket = Ticket { pool: self, address, number };
+        let readiness = Arc::new(Readiness::default());
+        let mut handshake = Box::pin(handshake);
+        loop {
+            let waker = Waker::from(Arc::clone(&readiness));
+            let (sender, polled) = oneshot::channel();
+            ticket.enqueue(Box::new(move || {
+                let poll = handshake.as_mut().poll(&mut Context::from_waker(&waker));
+                let _ = sender.send((poll, handshake));
+            }))?;
+            match polled.await.map_err(|_| io::Error::other("the TLS handshake panicked"))? {
+                (Poll::Ready(outcome), _) => return Ok(outcome),
+                (Poll::Pending, unfinished) => handshake = unfinished,
+            }
+            readiness.0.notified().await;
+        }
+    }
+
+    fn serve(&self) {
+        let mut queue = self.lock();
+        loop {
+            let Some((turn, step)) = queue.pop() else {
+                queue = self.has_turns.wait(queue).unwrap_or_else(PoisonError::into_inner);
+                continue;
+            };
+            drop(queue);
+            let began = Instant::now();
+            let _ = catch_unwind(AssertUnwindSafe(step));
+            queue = self.lock();
+            queue.charge(turn, began.elapsed());
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The place of one handshake in the queue. Dropping it removes the waiting step, which closes the socket.
+struct Ticket {
+    pool: &'static Handshakes,
+    address: Address,
+    number: u64,
+}
+
+impl Ticket {
+    fn enqueue(&self, step: Step) -> io::Result<()> {
+        let Self { pool, address, number } = *self;
+        let mut queue = pool.lock();
+        if !queue.steps.contains_key(&address) {
+            if queue.threads < pool.threads_max.min(queue.steps.len() + 1) {
+                thread::Builder::new().name("handshakes".into()).spawn(|| pool.serve())?;
+                queue.threads += 1;
+            }
+            pool.has_turns.notify_one();
+        }
+        queue.push(address, number, step);
+        Ok(())
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        if let Some(steps) = self.pool.lock().steps.get_mut(&self.address) {
+            steps.remove(&self.number);
+        }
+    }
+}
+
+/// Is notified when the socket lets a handshake go on.
+#[derive(Default)]
+struct Readiness(Notify);
+
+impl Wake for Readiness {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_one();
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use std::sync::mpsc;
+
+    fn pool(threads_max: usize) -> &'static Handshakes {
+        Box::leak(Box::new(Handshakes { threads_max, ..Handshakes::default() }))
+    }
+
+    /// Queues `work`, which stays queued while the result lives.
+    fn start(
+        pool: &'static Handshakes,
+        address: &str,
+        work: impl FnOnce() + Send + 'static,
+    ) -> impl Sized {
+        let mut run = Box::pin(pool.run(address.parse().ok(), async { work() }));
+        let _ = run.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        run
+    }
+
+    /// Stands for a costly chain: occupies a thread until the result is dropped.
+    pub(crate) fn occupy(pool: &'static Handshakes, address: &str) -> mpsc::Sender<()> {
+        let (release, released) = mpsc::channel();
+        let (begin, begun) = mpsc::channel();
+        let _run = start(pool, address, move || {
+            begin.send(()).unwrap();
+            let _ = released.recv();
+        });
+        begun.recv().unwrap();
+        release
+    }
+
+    #[test]
+    fn addresses_share_the_time_and_a_new_one_has_saved_none() {
+        let [cheap, costly] = ["10.0.0.1", "10.0.0.2"].map(|it| it.parse().ok());
+        let mut queue = Queue::default();
+        let mut costs = Vec::new();
+        for (address, served) in [(costly, 2), (cheap, 9)] {
+            (0..10).for_each(|number| queue.push(address, number, Box::new(|| {})));
+            for _ in 0..served {
+                let (turn, _) = queue.pop().unwrap();
+                let cost = if turn.address == cheap { 1 } else { 3 };
+                queue.charge(turn, Duration::from_secs(cost));
+                costs.push(cost);
+            }
+        }
+        assert_eq!(costs, [3, 3, 1, 1, 1, 1, 3, 1, 1, 1, 3]);
+    }
+
+    #[test]
+    fn an_address_gets_one_thread_and_a_cancelled_handshake_leaves_the_queue() {
+        let pool = pool(2);
+        let _busy = occupy(pool, "1::1");
+        let second = start(pool, "1::2", || {});
+        let _other = occupy(pool, "2::1");
+        let third = start(pool, "10.0.0.3", || {});
+        assert_eq!(pool.waiting(), 2);
+        assert_eq!(pool.lock().threads, 2);
+        drop((second, third));
+        assert_eq!(pool.waiting(), 0);
+    }
+
+    #[tokio::test]
+    async fn a_silent_or_panicking_handshake_takes_no_thread_away() {
+        let pool = pool(1);
+        tokio::select! {
+            biased;
+            _ = pool.run(None, std::future::pending::<()>()) => unreachable!(),
+            failed = pool.run::<()>(None, async { panic!("on purpose") }) => assert!(failed.is_err()),
+        }
+        pool.run(None, async {}).await.unwrap();
+    }
+}

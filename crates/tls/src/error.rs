@@ -167,8 +167,8 @@ const fn chain(why: Option<&webpki::Error>) -> &'static str {
              --trusted-ca-file), or make it anew with `openssl req … -addext basicConstraints=CA:FALSE`"
         }
         Some(webpki::Error::EndEntityUsedAsCa) => {
-            "is signed by a certificate that is not that of a CA; make that one anew with \
-             `openssl req … -addext basicConstraints=critical,CA:TRUE`"
+            "is signed by a certificate that is not that of a CA, or lacks keyCertSign; make that one anew with \
+             `openssl req … -addext basicConstraints=critical,CA:TRUE -addext keyUsage=keyCertSign,cRLSign`"
         }
         Some(webpki::Error::UnsupportedCertVersion) => {
             "has version 1 of X.509, and version 3 is needed; sign it anew with an extension: \

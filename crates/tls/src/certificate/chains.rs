@@ -112,7 +112,8 @@ impl Roots {
         others: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), CertificateError> {
-        let check_root = |path: &VerifiedPath<'_>| {
+        let check_path = |path: &VerifiedPath<'_>| {
+            path.intermediate_certificates().try_for_each(|it| check_key_usage(&it.der()))?;
             let roots = self.anchors.iter().zip(&self.certificates);
             let used = roots.filter(|(anchor, _)| *anchor == path.anchor());
             let intermediates = path.intermediate_certificates().count();
@@ -123,7 +124,7 @@ impl Roots {
         let own = EndEntityCert::try_from(own).map_err(convert)?;
         let all = algorithms().all;
         let path =
-            own.verify_for_usage(all, &self.anchors, others, now, side, None, Some(&check_root));
+            own.verify_for_usage(all, &self.anchors, others, now, side, None, Some(&check_path));
         path.map(drop).map_err(convert)
     }
 }
@@ -139,19 +140,26 @@ fn check_authority(
     let (_, parsed) = X509Certificate::from_der(der).map_err(|_| Error::BadDer)?;
     let read = Certificate::read(der).ok_or(Error::BadDer)?;
     let constraints = parsed.basic_constraints().map_err(|_| Error::BadDer)?;
-    let usage = parsed.key_usage().map_err(|_| Error::BadDer)?;
+    check_key_usage(der)?;
     // Version 1 has no extensions.
     let is_old_root = parsed.version() == X509Version::V1 && parsed.subject() == parsed.issuer();
-    let may_sign =
-        (read.is_authority || is_old_root) && usage.is_none_or(|it| it.value.key_cert_sign());
     let intermediates_max = constraints.and_then(|it| it.value.path_len_constraint);
-    if !may_sign {
+    if !read.is_authority && !is_old_root {
         return Err(Error::EndEntityUsedAsCa);
     }
     if intermediates_max.is_some_and(|most| intermediates > most as usize) {
         return Err(Error::PathLenConstraintViolated);
     }
     check_validity(&read, side, time)
+}
+
+/// Checks that the key of a CA may sign certificates (RFC 5280, 6.1.4 (n)). The library ignores key usages.
+fn check_key_usage(der: &[u8]) -> Result<(), Error> {
+    let (_, parsed) = X509Certificate::from_der(der).map_err(|_| Error::BadDer)?;
+    match parsed.key_usage().map_err(|_| Error::BadDer)? {
+        Some(usage) if !usage.value.key_cert_sign() => Err(Error::EndEntityUsedAsCa),
+        _ => Ok(()),
+    }
 }
 
 /// Checks the dates and the usages of a certificate in the trusted file.

@@ -39,6 +39,8 @@ pub(crate) enum Flaw {
          supported; issue that CA's certificate anew without it"
     )]
     NameConstraint { subject: String, kind: &'static str },
+    #[error("is not for {0}, the name that every server must have")]
+    NoAlias(String),
 }
 
 impl From<Flaw> for Error {

@@ -129,6 +129,8 @@ pub(crate) struct Verifier {
     pub(crate) trust: Arc<Trust>,
     /// A name that stands for every server.
     pub(crate) server_alias: Option<String>,
+    /// Whether a server needs that name.
+    pub(crate) requires_alias: bool,
 }
 
 /// The methods by which every verifier checks that the other side has the key of its certificate.
@@ -170,8 +172,10 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         self.trust.check_chain(Side::Server, own, others, now)?;
-        if !self.server_alias.as_ref().is_some_and(|alias| super::covers(own, alias)) {
-            rustls::client::verify_server_name(&ParsedCertificate::try_from(own)?, name)?;
+        match &self.server_alias {
+            Some(alias) if super::covers(own, alias) => {}
+            Some(alias) if self.requires_alias => return Err(Flaw::NoAlias(alias.clone()).into()),
+            _ => rustls::client::verify_server_name(&ParsedCertificate::try_from(own)?, name)?,
         }
         self.trust.check_revocation(own, others)?;
         Ok(ServerCertVerified::assertion())

@@ -201,10 +201,12 @@ impl Options {
 
     /// Fails with `why` if no CA is trusted.
     fn verifier(&self, trust: &Arc<Trust>, why: &str) -> Result<Arc<Verifier>, Error> {
-        let server_alias = self.rules.server_alias.clone();
+        let Rules { server_alias, requires_alias, .. } = self.rules.clone();
         match trust.roots.is_empty() {
             true => Err(Error::Options(why.into())),
-            false => Ok(Arc::new(Verifier { trust: Arc::clone(trust), server_alias })),
+            false => {
+                Ok(Arc::new(Verifier { trust: Arc::clone(trust), server_alias, requires_alias }))
+            }
         }
     }
 }

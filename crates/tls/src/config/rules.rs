@@ -14,6 +14,8 @@ pub struct Rules {
     suites: Vec<String>,
     /// A certificate for this name is accepted from a server at any address.
     pub server_alias: Option<String>,
+    /// Whether a server needs that name, because other hosts have certificates for their addresses too.
+    pub requires_alias: bool,
 }
 
 impl Rules {
@@ -37,7 +39,7 @@ impl Rules {
                     .into(),
             );
         }
-        Ok(Self { without_12, without_13, suites, server_alias: None })
+        Ok(Self { without_12, without_13, suites, server_alias: None, requires_alias: false })
     }
 
     pub(crate) fn versions(&self) -> Vec<&'static SupportedProtocolVersion> {

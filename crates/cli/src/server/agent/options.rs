@@ -68,11 +68,15 @@ impl Options {
         let review = Review::of(&config, Role::Host)?;
         complete_tls(&mut args.tls, &config)?;
         let is_verified = config.tls.verify_outgoing == Some(true);
+        if is_verified && let Some(plain) = join.iter().find(|it| it.starts_with("http://")) {
+            return Err(format!("verify_outgoing is on, but {plain} has no TLS\n  try: https://"));
+        }
         let endpoint = |it: &String| {
             if is_verified && !it.contains("://") { format!("https://{it}") } else { it.clone() }
         };
         let mut rules = Rules::default();
         rules.server_alias = is_verified.then(|| server_name(&config));
+        rules.requires_alias = config.tls.verify_server_hostname == Some(true);
         let options = Self {
             name: name(&args, &config)?,
             address: address(&args, &config, &join)?,

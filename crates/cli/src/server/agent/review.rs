@@ -64,7 +64,7 @@ impl Review {
             ];
             review.add(&leaves, "`trimaran server` does not leave by itself");
         } else {
-            review.add_tls(tls, role)?;
+            review.add_tls(tls)?;
         }
         review.add_acl(acl, role)?;
         Ok(review)
@@ -105,8 +105,8 @@ impl Review {
         self.add(&settings, "only flags configure the process of `trimaran server`");
     }
 
-    fn add_tls(&mut self, tls: &Tls, role: Role) -> Result<(), String> {
-        let Tls { https, internal_rpc, verify_outgoing: _, verify_server_hostname, server_name } =
+    fn add_tls(&mut self, tls: &Tls) -> Result<(), String> {
+        let Tls { https, internal_rpc, verify_outgoing: _, verify_server_hostname: _, server_name } =
             tls;
         for endpoint in [https, internal_rpc] {
             let TlsEndpoint { ca_file, ca_path, cert_file: _, key_file: _, verify_incoming: _ } =
@@ -119,13 +119,9 @@ impl Review {
         }
         let has_path = https.ca_path.is_some() || internal_rpc.ca_path.is_some();
         self.add(&[("ca_path", has_path)], "only ca_file is read");
-        let names = [
-            ("server_name", server_name.is_some()),
-            ("verify_server_hostname", role == Role::Host && *verify_server_hostname == Some(true)),
-        ];
         self.add(
-            &names,
-            "a server's certificate must always be valid for server.DATACENTER.DOMAIN or the address that is dialled",
+            &[("server_name", server_name.is_some())],
+            "a server's certificate must be valid for server.DATACENTER.DOMAIN or, without verify_server_hostname, the address that is dialled",
         );
         Ok(())
     }

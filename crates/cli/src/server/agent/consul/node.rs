@@ -134,14 +134,16 @@ fn resolve(
     let mut config = config::resolve(&args, &settings)?.config;
     embedded.complete(&mut config)?;
     check_peer_port(files, network)?;
-    accept_server_name(&mut config, &server_name(files))?;
+    accept_server_name(&mut config, files)?;
     Ok((config, embedded))
 }
 
-/// Consul's certificates for servers name no address, only `name`. If this server has such a one, all servers need one.
-fn accept_server_name(config: &mut ServerConfig, name: &str) -> Result<(), String> {
+/// Consul's certificates for servers name no address, only [`server_name`]. If this server has such a one, all servers need one.
+fn accept_server_name(config: &mut ServerConfig, files: &Config) -> Result<(), String> {
+    let name = &server_name(files);
     for options in [&mut config.client_tls, &mut config.peer_tls].into_iter().flatten() {
         options.rules.server_alias = Some(name.into());
+        options.rules.requires_alias = files.tls.verify_server_hostname == Some(true);
     }
     let configured = std::mem::replace(&mut config.peer_names.hosts, vec![name.into()]);
     if server::rehearse_peers(config).is_err() {

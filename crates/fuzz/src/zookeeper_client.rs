@@ -12,7 +12,7 @@ pub(crate) fn run(input: &[u8]) -> Option<()> {
     let sasl_users = [("ann".into(), "secret".into())].into();
     let settings = Arc::new(Settings { sasl_users, ..Settings::default() });
     let address = [127, 0, 0, 1].into();
-    let peer = Peer { address, subject: None, random: [[7; 16]; 2], needs_user: false };
+    let peer = Peer { address, subjects: Vec::new(), random: [[7; 16]; 2], needs_user: false };
     let connect = || Connection::new(Arc::clone(&settings), peer.clone());
     let mut state = State::new(ServiceKind::ZooKeeper, KEYSPACE);
     let mut connection = connect();

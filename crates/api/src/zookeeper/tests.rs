@@ -39,7 +39,7 @@ fn call(
 fn connection() -> Connection {
     let peer = Peer {
         address: [127, 0, 0, 1].into(),
-        subject: None,
+        subjects: Vec::new(),
         random: [[7; 16]; 2],
         needs_user: false,
     };
@@ -226,7 +226,7 @@ fn sessions_are_throttled_per_ipv4_address_or_ipv6_network() {
     let source = |address: &str| {
         let peer = Peer {
             address: address.parse().unwrap(),
-            subject: None,
+            subjects: Vec::new(),
             random: [[7; 16]; 2],
             needs_user: false,
         };

@@ -1,11 +1,16 @@
 //! What the names in a certificate mean to Consul's agents and to ZooKeeper's ACLs.
 
 use crate::as_etcd::{called, words};
-use crate::certificates::authority;
+use crate::certificates::{N1, authority, files, request, serving};
 use crate::consul_link::{Host, write};
-use crate::harness::{output, wait_until};
+use crate::harness::zookeeper::{Client, NO_AUTH, string};
+use crate::harness::{output, ports, wait_until};
 use crate::tls::certs;
 use std::fs;
+use std::path::Path;
+use tls::{Files, KeyPair, Options, Security};
+use tokio::net::TcpListener;
+use tokio::runtime::Runtime;
 
 /// Any host with a certificate for its own address could act as a server, and got the agent's tokens.
 #[test]
@@ -41,4 +46,50 @@ fn flags_that_would_bypass_verify_server_hostname_are_refused() {
         agent.contains("has no TLS") && server.contains("verify_server_hostname is set"),
         "{agent}{server}"
     );
+}
+
+/// A ZooKeeper client with the certificate `NAME.crt`, which a relay on `runtime` shows for it.
+fn client(runtime: &Runtime, dir: &Path, name: &str, port: u16) -> Client {
+    let [certificate, key] = ["crt", "key"].map(|end| dir.join(format!("{name}.{end}")));
+    let own = Some(KeyPair { certificate, key });
+    let files = Files { own, authorities: Some(dir.join("ca.crt")), revoked: None };
+    let security = Security::new(Options { files, ..Options::default() }).unwrap();
+    let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
+    let relay = listener.local_addr().unwrap().port();
+    let url = format!("https://127.0.0.1:{port}");
+    runtime.spawn(async move {
+        while let Ok((mut plain, _)) = listener.accept().await {
+            let mut secure = tls::dial(Some(&security), &url).await.unwrap();
+            let _ = tokio::io::copy_bidirectional(&mut plain, &mut secure).await;
+        }
+    });
+    Client::connect(relay, 0, None)
+}
+
+/// After an import, a client with an e-mail address or a `UID` in its subject got NoAuth on its own znodes.
+#[test]
+#[ignore = "needs openssl"]
+fn an_acl_names_a_subject_as_java_or_as_release_0_1_writes_it() {
+    let of_java = "1.2.840.113549.1.9.1=#1603614062,UID=7,CN=ann";
+    let of_v1 = "Email=a@b,uid=7,CN=ann";
+    let dir = authority("names-subject", &["bob"]);
+    let signed = "-CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE";
+    request(&dir, "ann", &format!("{signed} -subj /CN=ann/UID=7/emailAddress=a@b"));
+    let [port] = ports();
+    let mut flags = files(&dir, &N1);
+    flags.push(format!("--listen-zookeeper-urls=tls://127.0.0.1:{port}"));
+    let _server = serving("names-subject-data", &flags);
+    let runtime = Runtime::new().unwrap();
+    let [mut ann, mut bob] = ["ann", "bob"].map(|name| client(&runtime, &dir, name, port));
+    let entry = |scheme, id| [vec![0, 0, 0, 31], string(scheme), string(id)].concat();
+    for (path, scheme, id) in
+        [("/v1", "x509", of_v1), ("/java", "x509", of_java), ("/own", "auth", "")]
+    {
+        ann.call(1, &[&string(path), &string(""), &[0, 0, 0, 1], &entry(scheme, id), &[0; 4]])
+            .unwrap();
+        assert_eq!([ann.get(path).err(), bob.get(path).err()], [None, Some(NO_AUTH)], "{path}");
+    }
+    // The way back, to ZooKeeper or to 0.1, needs the one or the other.
+    let both = [vec![0, 0, 0, 2], entry("x509", of_java), entry("x509", of_v1)].concat();
+    assert!(ann.call(6, &[&string("/own")]).unwrap().starts_with(&both));
 }

@@ -50,9 +50,10 @@ impl Origin {
         Self { peer, common_name: common_name.map(Into::into), ..self }
     }
 
-    /// The subject of its certificate.
-    pub(crate) fn subject(&self) -> Option<String> {
-        Some(self.peer.as_ref()?.certificate()?.subject)
+    /// The texts by which an ACL may name the subject of its certificate.
+    pub(crate) fn subjects(&self) -> Vec<String> {
+        let certificate = self.peer.as_ref().and_then(Peer::certificate);
+        certificate.into_iter().flat_map(|it| [Some(it.subject), it.subject_v1]).flatten().collect()
     }
 
     /// Trusts the client if `proxies` has its common name or its address.

@@ -1,10 +1,12 @@
 //! Extracts the subject, hosts and validity period from an X.509 certificate.
 //!
-//! The other files of this folder decide whether to trust one. They use no other folder.
+//! The other files of this folder format its subject, and decide whether to trust it. They use no other folder.
 
 pub(crate) mod chains;
 pub(crate) mod flaws;
 pub(crate) mod revocations;
+mod subject;
+mod v1;
 pub(crate) mod verifier;
 
 use rustls::crypto::WebPkiSupportedAlgorithms;
@@ -13,17 +15,17 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;
 use std::net::IpAddr;
 use time::OffsetDateTime;
-use x509_parser::objects::{oid_registry, oid2abbrev};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
-use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
 /// The relevant fields of an X.509 certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Certificate {
     /// The subject's common name, which serves as the user name.
     pub common_name: Option<String>,
-    /// The whole subject, in the order and form of RFC 4514.
+    /// The whole subject, as Java writes it (RFC 2253).
     pub subject: String,
+    /// The subject as release 0.1 wrote it, unless that could be the `subject` of another certificate.
+    pub subject_v1: Option<String>,
     /// The subject alternative names: DNS names and IP addresses.
     pub hosts: Vec<String>,
     /// Whether it is a CA certificate.
@@ -36,22 +38,6 @@ pub struct Certificate {
     pub not_before: i64,
     /// In seconds since 1970.
     pub not_after: i64,
-}
-
-/// Formats a name. Special characters are escaped, so that no value can pass for several attributes.
-fn distinguished_name(name: &X509Name<'_>) -> String {
-    let attribute = |it: &AttributeTypeAndValue<'_>| {
-        let kind = oid2abbrev(it.attr_type(), oid_registry());
-        let escape = |it: char| ",+\"\\<>;=".contains(it).then_some('\\').into_iter().chain([it]);
-        let value: String = it.as_str().map_or_else(
-            |_| format!("#{:02x?}", it.as_slice()),
-            |text| text.chars().flat_map(escape).collect(),
-        );
-        format!("{}={value}", kind.map_or_else(|_| it.attr_type().to_id_string(), String::from))
-    };
-    let parts =
-        name.iter_rdn().map(|part| part.iter().map(attribute).collect::<Vec<_>>().join("+"));
-    parts.collect::<Vec<_>>().into_iter().rev().collect::<Vec<_>>().join(",")
 }
 
 impl Certificate {
@@ -68,7 +54,8 @@ impl Certificate {
         let usage = parsed.extended_key_usage().ok()?.map(|usage| usage.value);
         Some(Self {
             common_name,
-            subject: distinguished_name(parsed.subject()),
+            subject: subject::format(parsed.subject(), subject::attribute)?,
+            subject_v1: subject::format(parsed.subject(), v1::attribute),
             hosts: names.filter_map(host).collect(),
             is_authority: parsed.is_ca(),
             is_for_servers: usage.is_none_or(|usage| usage.any || usage.server_auth),

@@ -3,3 +3,4 @@
 mod authorities;
 mod chains;
 mod handshakes;
+mod subjects;

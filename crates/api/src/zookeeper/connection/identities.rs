@@ -32,7 +32,7 @@ impl Identities {
         let [_, nonce] = peer.random;
         let mut new = Self { all, nonce, is_challenged: false };
         // A subject that is too long is no identity.
-        if let Some(subject) = peer.subject.clone() {
+        for subject in peer.subjects.clone() {
             let _ = new.add(settings, Identity { scheme: Scheme::X509, id: subject.into() });
         }
         new

@@ -1,6 +1,7 @@
 //! What a connection and its driver tell each other.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::net::IpAddr;
 use zookeeper::{Command, Query};
 
@@ -9,8 +10,8 @@ use zookeeper::{Command, Query};
 pub struct Peer {
     /// The client's address.
     pub address: IpAddr,
-    /// The subject of its verified certificate, as in RFC 4514.
-    pub subject: Option<String>,
+    /// The texts of the subject of its verified certificate. Each is an identity.
+    pub subjects: Vec<String>,
     /// Unpredictable bytes: the password of a new session, and the nonce for SASL.
     pub random: [[u8; 16]; 2],
     /// Whether callers must be users of the cluster at this time.

@@ -138,7 +138,7 @@ impl<'a> Client<'a> {
         let &Accepted { ref origin, from, prefix, is_linearizable } = accepted;
         let mut peer = Peer {
             address: origin.from,
-            subject: origin.subject(),
+            subjects: origin.subjects(),
             random: Default::default(),
             needs_user: service.dispatcher.gate.requires_users(),
         };

@@ -117,7 +117,7 @@ impl Client {
         let delay = self.prng.span(Duration::ZERO, self.session.timeout / divisor);
         let random = [(); 2].map(|()| u128::from(self.prng.next()).to_le_bytes());
         let address = [10, 0, 0, self.session.client as u8].into();
-        let peer = Peer { address, subject: None, random, needs_user: false };
+        let peer = Peer { address, subjects: Vec::new(), random, needs_user: false };
         let link = Link::open(node, peer, delay, world);
         self.session.connect(link, newest, world);
     }

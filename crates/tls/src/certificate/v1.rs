@@ -1,0 +1,25 @@
+//! Formats a subject as release 0.1 did. The ACLs that it stored hold that text, and its nodes know no other.
+
+use x509_parser::asn1_rs::{Any, FromDer};
+use x509_parser::objects::{oid_registry, oid2abbrev};
+use x509_parser::x509::AttributeTypeAndValue;
+
+/// `None` if the result could be the present text of another subject: a string that imitates the hexadecimal form.
+pub(super) fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
+    let kind = oid2abbrev(attribute.attr_type(), oid_registry());
+    let kind = kind.map_or_else(|_| attribute.attr_type().to_id_string(), String::from);
+    let Ok(text) = attribute.as_str() else {
+        return Some(format!("{kind}=#{:02x?}", attribute.as_slice()));
+    };
+    if text.strip_prefix('#').is_some_and(is_der) {
+        return None;
+    }
+    let escape = |it: char| ",+\"\\<>;=".contains(it).then_some('\\').into_iter().chain([it]);
+    Some(format!("{kind}={}", String::from_iter(text.chars().flat_map(escape))))
+}
+
+fn is_der(digits: &str) -> bool {
+    let byte = |at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
+    let bytes: Option<Vec<u8>> = (0..digits.len()).step_by(2).map(byte).collect();
+    bytes.is_some_and(|it| matches!(Any::from_der(&it), Ok(([], _))))
+}

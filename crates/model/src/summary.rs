@@ -51,18 +51,22 @@ pub struct Protection {
     pub has_acls: bool,
     /// What they allow a caller without credentials, also if the cluster requires users.
     pub anonymous: Access,
+    /// Whether their default policy allows what no rule matches.
+    pub allows_by_default: bool,
 }
 
 impl Protection {
     /// A keyspace without ACLs.
-    pub const NONE: Self = Self { has_acls: false, anonymous: Access::NONE };
+    pub const NONE: Self =
+        Self { has_acls: false, anonymous: Access::NONE, allows_by_default: false };
 
     /// Whether it lets a caller without credentials read, write or set up ACLs, where `other` does not.
     #[must_use]
     pub const fn is_weaker_than(self, other: Self) -> bool {
         let gains_read = self.anonymous.read && !other.anonymous.read;
         let gains_write = self.anonymous.write && !other.anonymous.write;
-        other.has_acls && (!self.has_acls || gains_read || gains_write)
+        let gains_default = self.allows_by_default && !other.allows_by_default;
+        other.has_acls && (!self.has_acls || gains_read || gains_write || gains_default)
     }
 }
 

@@ -93,7 +93,7 @@ impl DataModel for Data {
     }
 
     fn protection(&self) -> Protection {
-        Protection { has_acls: self.has_acls(), anonymous: Access::NONE }
+        Protection { has_acls: self.has_acls(), anonymous: Access::NONE, allows_by_default: false }
     }
 
     fn summary(&self) -> Summary {

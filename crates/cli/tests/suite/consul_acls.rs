@@ -139,6 +139,13 @@ fn a_restore_that_would_open_the_keyspace_is_refused() {
     server.run("snapshot save without.snap").ok();
     assert_eq!(server.bootstrap(), 200);
     server.run("snapshot save allow.snap").ok();
+    server.run(&format!("{restore} allow.snap")).ok();
+    // With one rule, the anonymous token may read and write something under both policies.
+    let policy = r#"{"Name":"p","Rules":"key \"public\" { policy = \"write\" }"}"#;
+    assert_eq!(server.status(&format!("PUT /v1/acl/policy?token={SECRET}"), policy), 200);
+    let anonymous =
+        format!("PUT /v1/acl/token/00000000-0000-0000-0000-000000000002?token={SECRET}");
+    assert_eq!(server.status(&anonymous, r#"{"Policies":[{"Name":"p"}]}"#), 200);
     assert_eq!(server.set_policy("deny"), 200);
     server.run("snapshot save deny.snap").ok();
 

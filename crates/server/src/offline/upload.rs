@@ -90,11 +90,17 @@ pub struct UploadSurvey {
 }
 
 impl UploadSurvey {
-    /// Whether the upload has weaker ACLs than this shard, which it would replace.
+    /// Whether the upload has the default policy `allow`.
     #[must_use]
-    pub fn weakens(&self, shard: &wire::Held) -> bool {
+    pub fn allows_by_default(&self) -> bool {
+        self.protection.is_some_and(|it| it.allows_by_default)
+    }
+
+    /// Whether the upload has weaker ACLs than the shard that it would replace, whose status lacks the default policy.
+    #[must_use]
+    pub fn weakens(&self, shard: &wire::Held, allows_by_default: bool) -> bool {
         let anonymous = Access { read: shard.anonymous_reads, write: shard.anonymous_writes };
-        let present = Protection { has_acls: shard.has_acls, anonymous };
+        let present = Protection { has_acls: shard.has_acls, anonymous, allows_by_default };
         self.protection.unwrap_or(Protection::NONE).is_weaker_than(present)
     }
 }

@@ -7,4 +7,5 @@ pub(super) mod discovery;
 mod export;
 pub(super) mod import;
 mod members;
+pub(super) mod policy;
 pub(super) mod service;

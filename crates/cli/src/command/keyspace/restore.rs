@@ -5,6 +5,7 @@ use super::rebuild::{
     counted, describe_loss, first_group, shape_of, status_after_elections, unchanged,
 };
 use crate::args::{IdentityArgs, KeyspaceRestoreArgs, LossArgs};
+use crate::command::consul::policy::allows_by_default;
 use crate::command::context::ClientContext;
 use crate::command::snapshot::{failure, restore::progress};
 use crate::failure::Failure;
@@ -73,7 +74,8 @@ pub(super) async fn run(
             .map(|it| format!("Warning: {it}. It serves them until the upload is complete.")),
     );
     let survey = saved.survey(&scope, old.unwrap_or(&saved.shape)).map_err(failure)?;
-    if old.is_some_and(|it| status.shards_of(it).any(|shard| survey.weakens(shard))) {
+    let allows = old.is_some() && survey.allows_by_default() && allows_by_default(context).await;
+    if old.is_some_and(|it| status.shards_of(it).any(|shard| survey.weakens(shard, allows))) {
         lines.push(accept_weaker_acls(args)?);
     }
     let size = RebuildSize::of_upload(&survey);
@@ -97,10 +99,11 @@ pub(super) async fn run(
 
 /// Returns a warning. `--yes` is not enough, because every restore needs that.
 fn accept_weaker_acls(args: &KeyspaceRestoreArgs) -> Result<String, Failure> {
-    let risk = "the backup has no ACLs or weaker ones, and opens the keyspace to callers without credentials";
+    let risk = "the backup has no ACLs or weaker ones, and may open the keyspace to callers without credentials";
     if !args.allow_weaker_acls {
         return Err(Failure::error(format!(
-            "nothing was changed: {risk}\n  try: a later backup, or --allow-weaker-acls"
+            "nothing was changed: {risk}\n  try: a later backup, or --allow-weaker-acls; if the default policy is \
+             allow already, a CONSUL_HTTP_TOKEN that may read it"
         )));
     }
     Ok(format!("Warning: {risk}."))

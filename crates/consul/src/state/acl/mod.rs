@@ -49,7 +49,12 @@ pub(crate) fn protection(table: &Table) -> Protection {
         return Protection::NONE;
     }
     let anonymous = permit(table, Some(Secret::of("")));
-    Protection { has_acls: true, anonymous: anonymous.map_or(Access::NONE, |it| it.access()) }
+    let policy = anonymous.as_ref().ok().and_then(Permit::default_policy);
+    Protection {
+        has_acls: true,
+        anonymous: anonymous.map_or(Access::NONE, |it| it.access()),
+        allows_by_default: policy != Some(DefaultPolicy::Deny),
+    }
 }
 
 fn administer(table: &mut Table, permit: &Permit) -> Result<(), Refusal> {

@@ -200,7 +200,7 @@ pub struct Tokens {
 pub struct Token(pub(crate) String);
 
 impl Token {
-    /// The secret, which is never empty.
+    /// The secret. Only that of `initial_management` can be empty.
     #[must_use]
     pub fn secret(&self) -> &str {
         &self.0

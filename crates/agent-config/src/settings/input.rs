@@ -73,6 +73,11 @@ impl Input {
         Ok(self.text()?.map(Token))
     }
 
+    /// Keeps an empty token, which only some roles refuse.
+    pub(super) fn token_or_empty(&self) -> Parsed<Token> {
+        Ok(Some(Token(self.text()?.unwrap_or_default())))
+    }
+
     pub(super) fn duration(&self) -> Parsed<Duration> {
         self.parse("a duration such as \"10s\"", parse_duration)
     }

@@ -96,7 +96,7 @@ pub(super) static TABLE: &[(&[&str], Rule)] = &[
     (&["acl.tokens.agent"], set!(acl.tokens.agent, token())),
     (&["acl.tokens.dns"], set!(acl.tokens.dns, token())),
     (&["acl.tokens.config_file_service_registration"], set!(acl.tokens.config_file_service_registration, token())),
-    (&["acl.tokens.initial_management"], set!(acl.tokens.initial_management, token())),
+    (&["acl.tokens.initial_management"], set!(acl.tokens.initial_management, token_or_empty())),
     (&["enable_local_script_checks"], set!(enable_local_script_checks, boolean())),
     (&["enable_script_checks"], set!(enable_script_checks, boolean())),
     (&["leave_on_terminate"], set!(leave_on_terminate, boolean())),

@@ -64,6 +64,10 @@ impl Embedded {
         consul.dns_token = consul.dns_token.take().or(dns_token.map(|it| it.secret().to_owned()));
         if acl.enabled == Some(true) {
             let token = acl.tokens.initial_management.as_ref();
+            if token.is_some_and(|it| it.secret().is_empty()) {
+                return Err("acl.tokens.initial_management cannot be empty: anybody could bootstrap the ACLs\n  \
+                            try: give it a value, or remove it".into());
+            }
             consul.initial_management = token.map(|it| AclSecret::of(it.secret()));
             if acl.default_policy == Some(DefaultPolicy::Deny)
                 && consul.settings.acl_default_policy != Some(AclDefaultPolicy::Deny)

@@ -169,10 +169,15 @@ fn a_restore_that_would_open_the_keyspace_is_refused() {
 #[test]
 #[ignore = "long"]
 fn doctor_names_the_agents_that_deny_would_take_out_of_dns() {
-    let server = Server::up("acls-doctor", ALLOW);
-    assert_eq!(server.bootstrap(), 200);
+    let mut server = Server::up("acls-doctor", "");
     let agent = Agent::up("acls-doctor", &format!("127.0.0.1:{}", server.port));
-    wait_until("it is named", || server.run("doctor").out.contains("1 agent has no token (h1)"));
+    let is_named = |server: &Server| server.run("doctor").out.contains("1 agent has no token (h1)");
+    assert!(!is_named(&server));
+    server.restart(ALLOW);
+    wait_until("it is named before the bootstrap", || is_named(&server));
+    assert_eq!(server.bootstrap(), 200);
+    server.restart("");
+    wait_until("it is named under the stored policy", || is_named(&server));
 
     let token = format!(r#"{{"Token":"{SECRET}"}}"#);
     assert_eq!(agent.call("PUT /v1/agent/token/agent", &token).status, 200);

@@ -80,7 +80,10 @@ pub(super) fn sessions(cluster: &ClusterFacts) -> Found {
 /// Agents that depend on the default policy `allow`.
 pub(super) fn tokenless(cluster: &ClusterFacts) -> Found {
     let status = cluster.health.cluster_status.as_ref()?;
-    if !status.with_acls().any(|(_, shard)| shard.anonymous_writes) {
+    // Before the bootstrap, only a server that is set to `allow` names agents.
+    if cluster.discovery.tokenless.names.is_empty()
+        && !status.with_acls().any(|(_, shard)| shard.anonymous_writes)
+    {
         return Some(Vec::new());
     }
     found(cluster, &cluster.discovery.tokenless, &TOKENLESS)

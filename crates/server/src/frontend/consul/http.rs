@@ -185,7 +185,9 @@ impl ConsulService {
         let call = self.decode(consul_api::route, &parts, body, context).await?;
         charge.try_resize(bytes + call.footprint()).map_err(|_| busy())?;
         self.prepare(caller, parts.uri.path()).await?;
-        if let Some(node) = call.tokenless_agent(caller.default_policy()) {
+        if let Some(node) =
+            call.tokenless_agent(caller.default_policy().or(self.acls.default_policy))
+        {
             self.keyspace.tokenless().on_heartbeat(clock::now(), node);
         }
         if let Some(delay) = call.delay(&self.settings, clock::now()) {

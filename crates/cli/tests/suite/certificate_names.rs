@@ -93,3 +93,13 @@ fn an_acl_names_a_subject_as_java_or_as_release_0_1_writes_it() {
     let both = [vec![0, 0, 0, 2], entry("x509", of_java), entry("x509", of_v1)].concat();
     assert!(ann.call(6, &[&string("/own")]).unwrap().starts_with(&both));
 }
+
+#[test]
+fn a_node_warns_if_its_own_chain_is_too_large() {
+    let dir = authority("names-chain", &[]);
+    let [own, root] = ["n1.crt", "ca.crt"].map(|it| fs::read_to_string(dir.join(it)).unwrap());
+    write(&dir, "n1.crt", &(own + &root.repeat(5)));
+    let (_server, _, log) = serving("names-chain-data", &files(&dir, &N1));
+    let log = fs::read_to_string(log).unwrap();
+    assert!(log.lines().any(|it| it.contains("n1.crt") && it.contains("5 others")), "{log}");
+}

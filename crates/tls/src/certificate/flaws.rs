@@ -9,9 +9,9 @@ use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificat
 use x509_parser::public_key::PublicKey;
 
 /// The most certificates that may come with one. The other side needs no credentials to have them verified.
-pub(crate) const INTERMEDIATES_MAX: usize = 4;
+const INTERMEDIATES_MAX: usize = 4;
 /// The most bytes of all certificates that one side shows.
-pub(crate) const CHAIN_BYTES_MAX: usize = 32_000;
+const CHAIN_BYTES_MAX: usize = 32_000;
 const RSA_BITS_MIN: usize = 2048;
 /// An error repeats no more of a name that the other side has chosen.
 const NAME_CHARS_MAX: usize = 200;
@@ -119,4 +119,16 @@ fn name_constraint(certificate: &X509Certificate<'_>) -> Option<Flaw> {
         _ => Some("other names"),
     })?;
     Some(Flaw::NameConstraint { subject: subject(certificate), kind })
+}
+
+/// Refuses a chain that may be costly to verify.
+pub(crate) fn check_size(
+    own: &CertificateDer<'_>,
+    others: &[CertificateDer<'_>],
+) -> Result<(), Flaw> {
+    let bytes = others.iter().chain([own]).map(|it| it.len()).sum();
+    if others.len() > INTERMEDIATES_MAX || bytes > CHAIN_BYTES_MAX {
+        return Err(Flaw::LargeChain { others: others.len(), bytes });
+    }
+    Ok(())
 }

@@ -6,7 +6,7 @@
 
 use crate::certificate::algorithms;
 use crate::certificate::chains::{Roots, Side, check_trusted};
-use crate::certificate::flaws::{CHAIN_BYTES_MAX, Flaw, INTERMEDIATES_MAX, refine};
+use crate::certificate::flaws::{Flaw, check_size, refine};
 use crate::certificate::revocations::RevocationLists;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
@@ -68,10 +68,7 @@ impl Trust {
         others: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        let bytes = others.iter().chain([own]).map(|it| it.len()).sum();
-        if others.len() > INTERMEDIATES_MAX || bytes > CHAIN_BYTES_MAX {
-            return Err(Flaw::LargeChain { others: others.len(), bytes }.into());
-        }
+        check_size(own, others)?;
         let outcome = match self.has(own) {
             true => check_trusted(own, now, side),
             false => self.roots.verify(side, own, others, now),

@@ -1,7 +1,7 @@
 //! Builds rustls configurations from TLS options.
 
 use crate::certificate::Certificate;
-use crate::certificate::flaws::refine;
+use crate::certificate::flaws::{check_size, refine};
 use crate::certificate::verifier::{Trust, Unverified, Verifier};
 use crate::config::files::{FileContents, Files};
 use crate::config::rules::Rules;
@@ -109,7 +109,7 @@ impl Options {
                 Some(self.verifier(&trust, why)? as Arc<dyn ServerCertVerifier>)
             }
         };
-        self.warn_of_expiry(contents)?;
+        self.warn_of_own_chain(contents)?;
         Ok(Loaded {
             accepts: accepts.map(|verifier| self.server(contents, verifier)).transpose()?,
             dials: dials.map(|verifier| self.client(contents, verifier)).transpose()?,
@@ -186,8 +186,8 @@ impl Options {
         }
     }
 
-    /// Warns if this side's certificate has expired or expires soon.
-    fn warn_of_expiry(&self, contents: &FileContents) -> Result<(), Error> {
+    /// Warns if this side's certificate has expired or expires soon, or if its chain is too large.
+    fn warn_of_own_chain(&self, contents: &FileContents) -> Result<(), Error> {
         let own = self.files.own(contents)?;
         let first = own.as_ref().and_then(|(chain, _)| Certificate::read(chain.first()?));
         if let (Some(files), Some(days)) = (&self.files.own, first.map(|first| first.days_left()))
@@ -195,6 +195,11 @@ impl Options {
         {
             let file = files.certificate.display();
             warn!(%file, days, "a certificate expires soon or has expired: replace the file");
+        }
+        let flaw = own.and_then(|(chain, _)| check_size(chain.first()?, chain.get(1..)?).err());
+        if let (Some(files), Some(why)) = (&self.files.own, flaw) {
+            let file = files.certificate.display();
+            warn!(%file, %why, "nodes, agents and commands will refuse this certificate");
         }
         Ok(())
     }

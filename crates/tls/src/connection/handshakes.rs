@@ -160,8 +160,11 @@ impl Ticket {
         let mut queue = pool.lock();
         if !queue.steps.contains_key(&address) {
             if queue.threads < pool.threads_max.min(queue.steps.len() + 1) {
-                thread::Builder::new().name("handshakes".into()).spawn(|| pool.serve())?;
-                queue.threads += 1;
+                match thread::Builder::new().name("handshakes".into()).spawn(|| pool.serve()) {
+                    Ok(_) => queue.threads += 1,
+                    Err(why) if queue.threads == 0 => return Err(why),
+                    Err(_) => {}
+                }
             }
             pool.has_turns.notify_one();
         }

@@ -7,9 +7,11 @@ use crate::connection::handshakes::Handshakes;
 use crate::connection::plaintext;
 use crate::connection::stream::{Peer, Stream};
 use crate::connection::target::Target;
+use crate::connection::unix::is_tcp;
 use crate::error::{Error, TlsFailure, explained};
 use std::collections::BTreeMap;
 use std::io;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -58,7 +60,7 @@ pub async fn accept(security: Option<&Security>, mut socket: TcpStream) -> io::R
     let Some(config) = &loaded.accepts else {
         return Err(io::Error::other(TlsFailure("there is no certificate to accept with".into())));
     };
-    let remote = socket.peer_addr().ok().map(|it| it.ip());
+    let remote = remote_address(&socket)?;
     let accepted = TlsAcceptor::from(Arc::clone(config)).accept(socket).into_fallible();
     match Handshakes::of(security.options.role).run(remote, accepted).await? {
         Ok(stream) => Ok(Stream::secure(TlsStream::Server(stream), receiver)),
@@ -68,6 +70,11 @@ pub async fn accept(security: Option<&Security>, mut socket: TcpStream) -> io::R
             Err(explained(why))
         }
     }
+}
+
+/// `None` for a Unix socket. Fails for a TCP socket that was reset, which must not get the share of those.
+fn remote_address(socket: &TcpStream) -> io::Result<Option<IpAddr>> {
+    is_tcp(socket).then(|| socket.peer_addr().map(|it| it.ip())).transpose()
 }
 
 fn fault(text: &str) -> io::Error {
@@ -109,7 +116,7 @@ pub async fn secure(
     };
     let own = |name: &str| Vec::from_iter((!name.is_empty()).then(|| name.into()));
     let protocols = protocol.map_or_else(|| config.alpn_protocols.clone(), own);
-    let remote = socket.peer_addr().ok().map(|it| it.ip());
+    let remote = remote_address(&socket)?;
     let dialled = TlsConnector::from(Arc::clone(config)).with_alpn(protocols).connect(name, socket);
     let dialled = Handshakes::of(security.options.role).run(remote, dialled).await?;
     let stream = dialled.map_err(|why| match why.kind() {
@@ -265,6 +272,15 @@ mod tests {
     use crate::config::files::{Files, KeyPair};
     use crate::connection::handshakes::tests::occupy;
     use tokio::net::TcpListener;
+
+    #[tokio::test]
+    async fn a_socket_that_was_reset_is_not_taken_for_a_unix_socket() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        drop(listener);
+        socket.peek(&mut [0]).await.unwrap_err();
+        remote_address(&socket).unwrap_err();
+    }
 
     /// Chains were verified on the threads that also carry the peers.
     #[tokio::test]

@@ -45,6 +45,9 @@ pub(super) fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String>
 fn text(value: &Any<'_>) -> Option<String> {
     match value.tag() {
         Tag::Utf8String => String::from_utf8(value.data.to_vec()).ok(),
+        Tag::PrintableString | Tag::Ia5String | Tag::GeneralString if !value.data.is_ascii() => {
+            None
+        }
         Tag::PrintableString | Tag::Ia5String | Tag::TeletexString | Tag::GeneralString => {
             Some(value.data.iter().copied().map(char::from).collect())
         }

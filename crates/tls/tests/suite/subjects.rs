@@ -114,6 +114,9 @@ fn old_string_types_are_decoded_and_malformed_text_stays_distinct() {
         (attribute(CN, BMP, b"\0\xe9"), "CN=é"),
         (attribute(CN, BMP, b"\xe9"), "CN=#1e01e9"),
         (attribute(CN, UTF8, b"\xe9"), "CN=#0c01e9"),
+        (attribute(CN, PRINTABLE, b"\xe9"), "CN=#1301e9"),
+        (attribute(CN, IA5, b"\xe9"), "CN=#1601e9"),
+        (attribute(CN, GENERAL, b"\xe9"), "CN=#1b01e9"),
     ] {
         assert_eq!(certificate(&name(&[part])).subject, text);
     }

@@ -129,6 +129,19 @@ fn deny_closes_http_and_dns_before_the_bootstrap() {
     server.run("service show web").ok();
 }
 
+/// Root was refused until the bootstrap.
+#[test]
+fn deny_serves_users_before_the_bootstrap() {
+    let mut server = Server::up("acls-users", "");
+    assert_eq!(server.status("PUT /v1/catalog/register", WEB), 200);
+    server.run("user add root:pw").ok();
+    server.run("user grant-role root root").ok();
+    server.run("auth enable").ok();
+    server.restart("--consul-acl-default-policy=deny");
+    assert_eq!(server.status("PUT /v1/kv/k", ""), 403);
+    server.run("--user=root:pw service show web").ok();
+}
+
 /// A backup from before the bootstrap switched the ACLs off, and anybody could bootstrap them again.
 #[test]
 #[ignore = "long"]

@@ -8,7 +8,7 @@ use crate::harness::{
     Output, PATIENCE, Running, command, directory, output, ports, send, wait_until,
 };
 use rustix::process::Signal;
-use std::fs::File;
+use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -77,6 +77,12 @@ impl Server {
         self.status(&request, &format!(r#"{{"DefaultPolicy":"{policy}"}}"#))
     }
 
+    /// The lines of the log about that, in lower case.
+    fn changes_to_deny(&self) -> Vec<String> {
+        let log = fs::read_to_string(self.dir.join("log")).unwrap();
+        log.lines().filter(|it| it.contains("in place of allow")).map(str::to_lowercase).collect()
+    }
+
     fn instances_in_dns(&self) -> u16 {
         count_instances(self.dns, "web", PATIENCE).unwrap()
     }
@@ -105,6 +111,8 @@ fn deny_in_the_files_replaces_a_stored_allow_and_allow_does_not_replace_deny() {
     assert_eq!(server.status("PUT /v1/kv/k", ""), 403);
     assert_eq!(server.instances_in_dns(), 0);
     assert_eq!(server.set_policy("allow"), 403);
+    wait_until("it logs the change", || !server.changes_to_deny().is_empty());
+    assert!(server.changes_to_deny()[0].contains("warn"));
 
     server.restart("--consul-config-dir=allow.hcl");
     assert_eq!(server.status("PUT /v1/kv/k", ""), 403);

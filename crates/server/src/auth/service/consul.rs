@@ -28,7 +28,7 @@ use node::event::{
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use tracing::info;
+use tracing::{info, warn};
 
 /// Consul's keyspace, as one node reaches it.
 #[derive(Debug)]
@@ -319,7 +319,7 @@ impl ConsulKeyspace {
             AclStep::AwaitBootstrap => {}
             AclStep::StoreDeny => {
                 if self.change_acls(Action::SetDefaultPolicy(DefaultPolicy::Deny)).await? {
-                    info!("stored the configured default ACL policy deny in place of allow");
+                    warn!("stored the configured default ACL policy deny in place of allow");
                 }
             }
             AclStep::Bootstrap(secret) => {

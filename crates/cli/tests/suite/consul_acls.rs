@@ -123,6 +123,24 @@ fn deny_in_the_files_replaces_a_stored_allow_and_allow_does_not_replace_deny() {
     assert!(both.err.contains("is deny in Consul's files"), "{both:?}");
 }
 
+/// Each request proposed a write of its own.
+#[test]
+fn concurrent_requests_store_deny_once() {
+    let mut server = Server::up("acls-once", ALLOW);
+    assert_eq!(server.bootstrap(), 200);
+    server.restart("--consul-config-dir=deny.hcl");
+    let port = server.port;
+    let is_refused =
+        || call(port, "GET /v1/kv/k?stale", "", PATIENCE).is_some_and(|it| it.status == 403);
+    std::thread::scope(|scope| {
+        for _ in 0..64 {
+            scope.spawn(|| wait_until("it is refused", is_refused));
+        }
+    });
+    wait_until("it logs the change", || !server.changes_to_deny().is_empty());
+    assert_eq!(server.changes_to_deny().len(), 1);
+}
+
 /// Until the bootstrap the flag only caused a warning, and DNS answered also with `deny` in the files.
 #[test]
 fn deny_closes_http_and_dns_before_the_bootstrap() {

@@ -19,15 +19,16 @@ use consul::{
     Verb,
 };
 use http::{HeaderMap, HeaderValue, Uri};
+use ingress::task;
 use metadata::member::{Presence, Role};
 use model::contract::Command as _;
-use model::{BadRequest, Forbidden};
+use model::{BadRequest, Forbidden, Unavailable};
 use node::event::{
     Body, Caller, Consistency, Member, Request, RequestError, Response, ServiceResponse,
 };
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tracing::{info, warn};
 
 /// Consul's keyspace, as one node reaches it.
@@ -36,6 +37,15 @@ pub(crate) struct ConsulKeyspace {
     pub(crate) dispatcher: Dispatcher,
     tokens: Mutex<Tokens>,
     tokenless: Mutex<TokenlessAgents>,
+    /// The last attempt. The one in flight holds the lock.
+    acl_attempt: Arc<tokio::sync::Mutex<Option<AclAttempt>>>,
+}
+
+/// An attempt to set up the ACLs. Its outcome holds for the requests that had arrived when it began.
+#[derive(Clone, Copy, Debug)]
+struct AclAttempt {
+    began_at: base::Time,
+    outcome: Result<AclStep, RequestError>,
 }
 
 /// A caller of Consul's API. Only this file can choose its token, which replaces that of each query and command.
@@ -87,7 +97,12 @@ impl ConsulCaller {
 
 impl ConsulKeyspace {
     pub(crate) fn new(dispatcher: Dispatcher) -> Self {
-        Self { dispatcher, tokens: Mutex::default(), tokenless: Mutex::default() }
+        Self {
+            dispatcher,
+            tokens: Mutex::default(),
+            tokenless: Mutex::default(),
+            acl_attempt: Arc::default(),
+        }
     }
 
     pub(crate) fn tokenless(&self) -> MutexGuard<'_, TokenlessAgents> {
@@ -314,6 +329,26 @@ impl ConsulKeyspace {
             return Ok(AclStep::Serve);
         }
         // The node's own copy serves without a quorum too.
+        if self.acl_step(setup, Consistency::EVENTUAL).await? == AclStep::Serve {
+            return Ok(AclStep::Serve);
+        }
+        let arrived_at = clock::now();
+        let mut last = Arc::clone(&self.acl_attempt).lock_owned().await;
+        if let Some(attempt) = last.filter(|it| it.began_at > arrived_at) {
+            return attempt.outcome;
+        }
+        // A task holds the lock, because a proposal stays in flight when its caller times out.
+        let keyspace = Self::new(self.dispatcher.clone());
+        let attempt = task::spawn(async move {
+            let began_at = clock::now();
+            let outcome = keyspace.take_acl_step(setup).await;
+            *last = Some(AclAttempt { began_at, outcome });
+            outcome
+        });
+        attempt.await.map_err(|_| Unavailable::NoLeader)?
+    }
+
+    async fn take_acl_step(&self, setup: AclSetup) -> Result<AclStep, RequestError> {
         match self.acl_step(setup, Consistency::EVENTUAL).await? {
             AclStep::Serve => return Ok(AclStep::Serve),
             AclStep::AwaitBootstrap => {}

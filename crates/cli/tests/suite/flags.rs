@@ -170,10 +170,10 @@ fn a_protective_setting_that_is_empty_or_unknown_stops_the_start() {
             crate::harness::output(program, &words(&format!("{line} --data-dir=/dev/null/x"))).err;
         error.contains("cannot be empty") || error.contains("must be true or false")
     };
-    let with_tls = "server --auto-tls --peer-auto-tls";
+    let with_tls = "server --cert-file=c --key-file=k --peer-cert-file=c --peer-key-file=k --peer-trusted-ca-file=ca";
     let names = "encryption-key-file encryption-key-command root-password-file audit-log consul-acl-default-policy \
                  consul-config-dir dns-token-file zookeeper-config host-whitelist trusted-ca-file client-cert-auth \
-                 client-crl-file peer-trusted-ca-file peer-crl-file peer-cert-allowed-cn peer-cert-allowed-hostname";
+                 client-crl-file peer-crl-file peer-cert-allowed-cn peer-cert-allowed-hostname";
     let mut flags: Vec<String> = names.split(' ').map(|it| format!("--{it}=")).collect();
     let others = "--peer-cert-allowed-cn=, --config-file=key.yml --config-file=root.yml --consul-config-dir=acl.hcl \
                   --zookeeper-sasl-users=jaas --zookeeper-config=zoo.cfg";
@@ -207,4 +207,26 @@ fn a_protective_setting_that_is_empty_or_unknown_stops_the_start() {
         );
         assert!(!refuses("agent --join=127.0.0.1:1 --config-dir=acl.hcl", "UNRELATED"));
     }
+}
+
+#[test]
+fn an_empty_variable_that_takes_no_protection_away_is_accepted() {
+    let dir = directory("flags-harmless");
+    write(&dir, "etcd.yml", "data-dir: /dev/null/x");
+    let auto = "server --auto-tls --peer-auto-tls";
+    let mut cases = vec![
+        ("server", "TRIMARAN_ENCRYPTION_KEY_COMMAND"),
+        ("agent --join=127.0.0.1:1", "TRIMARAN_ENCRYPTION_KEY_COMMAND"),
+        ("server --config-file=etcd.yml", "ETCD_HOST_WHITELIST"),
+        (auto, "ETCD_TRUSTED_CA_FILE"),
+        (auto, "ETCD_PEER_CRL_FILE"),
+        (auto, "ETCD_PEER_CERT_ALLOWED_CN"),
+    ];
+    cases.retain(|(line, variable)| {
+        let mut program = command();
+        program.current_dir(&dir).env("TRIMARAN_ENCRYPTION_KEY_FILE", "k").env(variable, "");
+        let line = format!("{line} --data-dir=/dev/null/x");
+        crate::harness::output(program, &words(&line)).err.contains("cannot be empty")
+    });
+    assert_eq!(cases, [], "these are refused");
 }

@@ -60,9 +60,13 @@ impl KeyArgs {
 
     /// These flags, or if there are none their variables.
     pub(crate) fn or_variables(&self, environment: &dyn Environment) -> Self {
+        let given = |option| resolve_option(None, option, "ETCD_", environment);
+        let has_key =
+            given("encryption-key-file").is_some() || given("encryption-key-command").is_some();
         let value = |option| {
-            resolve_option(None, option, "ETCD_", environment)
-                .or_else(|| blank_variable(option, environment).map(|_| String::new()))
+            given(option).or_else(|| {
+                blank_variable(option, environment).filter(|_| !has_key).map(|_| String::new())
+            })
         };
         match (&self.encryption_key_file, &self.encryption_key_command) {
             (None, None) => Self {

@@ -153,10 +153,12 @@ fn key_source(args: &KeyArgs, settings: &Settings<'_>) -> Result<Option<KeySourc
     if let Some(source) = args.source()? {
         return Ok(Some(source));
     }
-    settings.refuse_empty(&None, "encryption-key-file")?;
-    settings.refuse_empty(&None, "encryption-key-command")?;
     let encryption_key_file = settings.of(&None, "encryption-key-file");
     let encryption_key_command = settings.of(&None, "encryption-key-command");
+    if encryption_key_file.is_none() && encryption_key_command.is_none() {
+        settings.refuse_empty(&None, "encryption-key-file")?;
+        settings.refuse_empty(&None, "encryption-key-command")?;
+    }
     KeyArgs { encryption_key_file, encryption_key_command }.source()
 }
 

@@ -70,14 +70,18 @@ pub(super) fn refuse_empty(
     settings.refuse_empty(&consul.dns_token_file, "dns-token-file")?;
     settings.refuse_empty(&zookeeper.zookeeper_config, "zookeeper-config")?;
     settings.refuse_empty(&args.host_whitelist, "host-whitelist")?;
-    // Templates for etcd leave all TLS settings of a plain port empty.
-    if config.client_tls.is_some() {
+    // Templates for etcd leave all TLS settings empty for a port that is plain or has a generated certificate.
+    let has_files = |options: &Option<Options>, port| {
+        options.as_ref().is_some_and(|it| {
+            it.files.authorities.is_some() || it.files.own != Some(auto_files(config, port))
+        })
+    };
+    if has_files(&config.client_tls, "client") {
         settings.refuse_empty(&tls.trusted_ca_file, "trusted-ca-file")?;
         settings.refuse_empty(&tls.client_cert_auth, "client-cert-auth")?;
         settings.refuse_empty(&tls.client_crl_file, "client-crl-file")?;
     }
-    if config.peer_tls.is_some() {
-        settings.refuse_empty(&tls.peer_trusted_ca_file, "peer-trusted-ca-file")?;
+    if has_files(&config.peer_tls, "peer") {
         settings.refuse_empty(&tls.peer_crl_file, "peer-crl-file")?;
         // Only one of the two lists can be set.
         if config.peer_names == PeerNames::default() {

@@ -150,7 +150,10 @@ impl<'a> Settings<'a> {
     /// Fails if a setting is given, but no source has a value for it.
     pub(crate) fn refuse_empty(&self, flag: &Option<String>, name: &str) -> Result<(), String> {
         let given = self.find(flag.as_deref(), name).map(|_| format!("--{name}"));
-        match given.or_else(|| blank_variable(name, self.environment)) {
+        let is_read = |variable: &String| {
+            self.file.is_none() || Flag::named(name).is_none() && variable.starts_with("TRIMARAN_")
+        };
+        match given.or_else(|| blank_variable(name, self.environment).filter(is_read)) {
             Some(origin) if self.list(flag, name).is_empty() => Err(format!(
                 "{origin} cannot be empty: the node would run without the protection that it sets\n  \
                  try: give it a value, or remove it"

@@ -191,20 +191,17 @@ fn a_protective_setting_that_is_empty_or_unknown_stops_the_start() {
 
     assert!(!refuses("server", "ETCD_TRUSTED_CA_FILE"), "the port has no TLS");
     assert!(!refuses("server --audit-log=-", "TRIMARAN_AUDIT_LOG"), "the flag has a value");
+    let with_acls = "server --listen-consul-urls=http://127.0.0.1:0 --consul-config-dir=acl.hcl";
+    write(&dir, "acl.hcl", "acl { enabled = true }");
+    assert!(refuses(&format!("{with_acls} --consul-acl-default-policy="), "UNRELATED"));
+    assert!(refuses(with_acls, "TRIMARAN_CONSUL_ACL_DEFAULT_POLICY"));
     for (key, enabled) in [("initial_management", true), ("master", true), ("master", false)] {
         write(
             &dir,
             "acl.hcl",
             &format!(r#"acl {{ enabled = {enabled} tokens {{ {key} = "" }} }}"#),
         );
-        assert_eq!(
-            refuses(
-                "server --listen-consul-urls=http://127.0.0.1:0 --consul-config-dir=acl.hcl",
-                "UNRELATED"
-            ),
-            enabled,
-            "{key}"
-        );
+        assert_eq!(refuses(with_acls, "UNRELATED"), enabled, "{key}");
         assert!(!refuses("agent --join=127.0.0.1:1 --config-dir=acl.hcl", "UNRELATED"));
     }
 }

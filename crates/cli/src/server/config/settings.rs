@@ -149,12 +149,16 @@ impl<'a> Settings<'a> {
 
     /// Fails if a setting is given, but no source has a value for it.
     pub(crate) fn refuse_empty(&self, flag: &Option<String>, name: &str) -> Result<(), String> {
-        let given = self.find(flag.as_deref(), name).map(|_| format!("--{name}"));
+        let value = self.find(flag.as_deref(), name);
+        // Consul's files yield `allow` also where they name no policy.
+        let selects_allow = value.as_ref().is_none_or(String::is_empty)
+            && self.of_consul.get(name).is_some_and(|it| it == "allow");
+        let given = value.map(|_| format!("--{name}"));
         let is_read = |variable: &String| {
             self.file.is_none() || Flag::named(name).is_none() && variable.starts_with("TRIMARAN_")
         };
         match given.or_else(|| blank_variable(name, self.environment).filter(is_read)) {
-            Some(origin) if self.list(flag, name).is_empty() => Err(format!(
+            Some(origin) if selects_allow || self.list(flag, name).is_empty() => Err(format!(
                 "{origin} cannot be empty: the node would run without the protection that it sets\n  \
                  try: give it a value, or remove it"
             )),

@@ -4,7 +4,7 @@ use crate::as_etcd::{called, words};
 use crate::certificates::{N1, authority, files, request, serving};
 use crate::consul_link::{Host, write};
 use crate::harness::zookeeper::{Client, NO_AUTH, string};
-use crate::harness::{output, ports, wait_until};
+use crate::harness::{Running, output, ports, wait_until};
 use crate::tls::certs;
 use std::fs;
 use std::path::Path;
@@ -46,6 +46,24 @@ fn flags_that_would_bypass_verify_server_hostname_are_refused() {
         agent.contains("has no TLS") && server.contains("verify_server_hostname is set"),
         "{agent}{server}"
     );
+}
+
+/// Waits until a command logs `text`. It joins a server whose certificate has only an address.
+fn join_logs(name: &str, line: &str, text: &str) {
+    let dir = authority(name, &[]);
+    write(&dir, "tls.hcl", r#"ca_file = "ca.crt" verify_server_hostname = true"#);
+    let (_server, url, _) = serving(&format!("{name}-data"), &files(&dir, &N1));
+    let line = format!("{line} --data-dir d --listen-consul-urls http://127.0.0.1:0 --join {url}");
+    let mut program = called("trimaran", &dir);
+    program.args(words(&line)).stderr(fs::File::create(dir.join("log")).unwrap());
+    let _joiner = Running::start(program);
+    wait_until(text, || fs::read_to_string(dir.join("log")).unwrap().contains(text));
+}
+
+#[test]
+fn the_servers_name_follows_the_flags_of_an_agent() {
+    let line = "agent --config-dir tls.hcl --listen-dns-urls none --consul-datacenter east --consul-domain example";
+    join_logs("names-datacenter", line, "is not for server.east.example");
 }
 
 /// A ZooKeeper client with the certificate `NAME.crt`, which a relay on `runtime` shows for it.

@@ -74,8 +74,10 @@ impl Options {
         let endpoint = |it: &String| {
             if is_verified && !it.contains("://") { format!("https://{it}") } else { it.clone() }
         };
+        let settings = settings(&args, &config)?;
         let mut rules = Rules::default();
-        rules.server_alias = is_verified.then(|| server_name(&config));
+        rules.server_alias =
+            is_verified.then(|| server_name_in(&settings.datacenter, &settings.domain));
         rules.requires_alias = config.tls.verify_server_hostname == Some(true);
         let options = Self {
             name: name(&args, &config)?,
@@ -83,7 +85,7 @@ impl Options {
             upstream: args.tls.config(&Vec::from_iter(join.iter().map(endpoint)), &rules)?,
             http: http(&args, &config)?,
             dns: dns(&args, &config)?,
-            settings: settings(&args, &config)?,
+            settings,
             review,
             data_dir,
             args,
@@ -153,7 +155,12 @@ impl Options {
 /// The name that tells the certificate of a server from that of an agent.
 pub(super) fn server_name(config: &Config) -> String {
     let datacenter = config.datacenter.as_deref().unwrap_or("dc1");
-    format!("server.{datacenter}.{}", config.domain.as_deref().unwrap_or("consul"))
+    server_name_in(datacenter, config.domain.as_deref().unwrap_or("consul"))
+}
+
+/// The same where flags can override the files.
+pub(super) fn server_name_in(datacenter: &str, domain: &str) -> String {
+    format!("server.{datacenter}.{domain}")
 }
 
 pub(super) const fn log_level(config: &Config) -> &'static str {

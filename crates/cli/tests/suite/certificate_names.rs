@@ -36,7 +36,7 @@ fn flags_that_would_bypass_verify_server_hostname_are_refused() {
     let dir = authority("names-flags", &[]);
     write(&dir, "tls.hcl", "verify_server_hostname = true");
     // The data directory cannot be made, so a start that is not refused ends too.
-    let agent = "agent --data-dir ca.crt/d --config-dir tls.hcl --join http://127.0.0.1:1";
+    let agent = "agent --data-dir ca.crt/d --config-dir tls.hcl --join HTTP://127.0.0.1:1";
     let server = "server --data-dir ca.crt/d --consul-config-dir tls.hcl --listen-consul-urls http://127.0.0.1:0 \
         --listen-client-urls https://127.0.0.1:0 --cert-file n1.crt --key-file n1.key \
         --listen-peer-urls https://127.0.0.1:0 --peer-cert-file n1.crt --peer-key-file n1.key --peer-trusted-ca-file ca.crt";

@@ -68,7 +68,8 @@ impl Options {
         let review = Review::of(&config, Role::Host)?;
         complete_tls(&mut args.tls, &config)?;
         let is_verified = config.tls.verify_outgoing == Some(true);
-        if is_verified && let Some(plain) = join.iter().find(|it| it.starts_with("http://")) {
+        let is_plain = |it: &&String| it.contains("://") && !it.starts_with("https://");
+        if is_verified && let Some(plain) = join.iter().find(is_plain) {
             return Err(format!("verify_outgoing is on, but {plain} has no TLS\n  try: https://"));
         }
         let endpoint = |it: &String| {

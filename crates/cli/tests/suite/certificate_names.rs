@@ -66,6 +66,13 @@ fn the_servers_name_follows_the_flags_of_an_agent() {
     join_logs("names-datacenter", line, "is not for server.east.example");
 }
 
+/// It trusted the system's CAs. A name is checked only after its chain was accepted.
+#[test]
+fn an_agent_with_a_certificate_in_its_flags_keeps_the_ca_of_its_files() {
+    let line = "agent --config-dir tls.hcl --listen-dns-urls none --cert n1.crt --key n1.key";
+    join_logs("names-ca", line, "is not for server.dc1.consul");
+}
+
 /// A ZooKeeper client with the certificate `NAME.crt`, which a relay on `runtime` shows for it.
 fn client(runtime: &Runtime, dir: &Path, name: &str, port: u16) -> Client {
     let [certificate, key] = ["crt", "key"].map(|end| dir.join(format!("{name}.{end}")));

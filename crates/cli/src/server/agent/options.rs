@@ -206,8 +206,10 @@ fn complete_tls(args: &mut TlsArgs, config: &Config) -> Result<(), String> {
     let text = |path: &Option<PathBuf>| path.as_deref().map(Path::display).map(|it| it.to_string());
     let servers = &config.tls.internal_rpc;
     let clients = &config.tls.https;
-    if config.tls.verify_outgoing == Some(true) && args.cacert.is_none() && args.cert.is_none() {
+    if config.tls.verify_outgoing == Some(true) && args.cacert.is_none() {
         args.cacert.clone_from(&servers.ca_file);
+    }
+    if config.tls.verify_outgoing == Some(true) && args.cert.is_none() {
         args.cert = text(&servers.cert_file);
         args.key = text(&servers.key_file);
     }

@@ -89,7 +89,8 @@ impl JoinClient {
 
     fn client(&self, endpoint: &str, logs_in: bool) -> Result<Client, SeedOutcome> {
         let build = || {
-            let mut builder = Client::builder([endpoint]).transport(transport(&self.config)?);
+            let mut builder =
+                Client::builder([endpoint]).transport(transport(&self.config, endpoint)?);
             let password =
                 self.config.root_password().map_err(|why| Failure::error(why.to_string()))?;
             if !logs_in {
@@ -220,8 +221,9 @@ fn as_others_see(found: SocketAddr, own: SocketAddr) -> SocketAddr {
 
 /// The transport to a member, with this node's own certificates. An address without a scheme is taken to be served like
 /// this node's client port.
-fn transport(config: &ServerConfig) -> Result<Transport, Failure> {
+fn transport(config: &ServerConfig, endpoint: &str) -> Result<Transport, Failure> {
     let all = [&config.client_tls, &config.peer_tls].into_iter().flatten();
+    let rules = all.clone().next().map(|it| it.rules.clone()).unwrap_or_default();
     let files: Vec<&Files> = all.map(|options| &options.files).collect();
     let own = files.iter().find_map(|files| files.own.clone());
     let authorities = files.iter().find_map(|files| files.authorities.clone());
@@ -231,7 +233,11 @@ fn transport(config: &ServerConfig) -> Result<Transport, Failure> {
         return Ok(Transport::default());
     }
     let secure = config.listen_client.iter().any(|listen| listen.secure);
-    let rules = config.peer_tls.as_ref().map(|it| it.rules.clone()).unwrap_or_default();
+    if rules.requires_alias && endpoint.trim().starts_with("http://") {
+        return Err(Failure::error(format!(
+            "verify_server_hostname is on, but {endpoint} has no TLS"
+        )));
+    }
     let files = Files { own, authorities, revoked };
     let options = Options { files, rules, role: Role::Client { verify: true } };
     Ok(Transport { secure, ..transport::from_options(options)? })

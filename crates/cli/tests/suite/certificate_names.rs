@@ -53,7 +53,8 @@ fn join_logs(name: &str, line: &str, text: &str) {
     let dir = authority(name, &[]);
     write(&dir, "tls.hcl", r#"ca_file = "ca.crt" verify_server_hostname = true"#);
     let (_server, url, _) = serving(&format!("{name}-data"), &files(&dir, &N1));
-    let line = format!("{line} --data-dir d --listen-consul-urls http://127.0.0.1:0 --join {url}");
+    let line = format!("{line} --data-dir d --listen-consul-urls http://127.0.0.1:0");
+    let line = if line.contains("--join") { line } else { format!("{line} --join {url}") };
     let mut program = called("trimaran", &dir);
     program.args(words(&line)).stderr(fs::File::create(dir.join("log")).unwrap());
     let _joiner = Running::start(program);
@@ -71,6 +72,18 @@ fn the_servers_name_follows_the_flags_of_an_agent() {
 fn an_agent_with_a_certificate_in_its_flags_keeps_the_ca_of_its_files() {
     let line = "agent --config-dir tls.hcl --listen-dns-urls none --cert n1.crt --key n1.key";
     join_logs("names-ca", line, "is not for server.dc1.consul");
+}
+
+#[test]
+fn with_verify_server_hostname_a_server_joins_only_at_the_servers_name() {
+    let [client, peer] = ports();
+    let line = format!(
+        "server --name n2 --consul-config-dir tls.hcl --listen-client-urls https://127.0.0.1:{client} --cert-file n1.crt --key-file n1.key \
+         --listen-peer-urls https://127.0.0.1:{peer} --peer-cert-file n1.crt --peer-key-file n1.key --peer-trusted-ca-file ca.crt \
+         --peer-cert-allowed-cn n1"
+    );
+    join_logs("names-join", &line, "is not for server.dc1.consul");
+    join_logs("names-plain", &format!("{line} --join http://127.0.0.1:1"), "has no TLS");
 }
 
 /// A ZooKeeper client with the certificate `NAME.crt`, which a relay on `runtime` shows for it.

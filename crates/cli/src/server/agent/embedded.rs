@@ -1,5 +1,6 @@
 //! Applies Consul's files to a server: the settings that concern the cluster, and those of its own agent.
 
+use super::options::server_name_in;
 use super::review::{Review, Role};
 use crate::server::config::settings::Settings;
 use crate::server::flags::ServerArgs;
@@ -75,6 +76,14 @@ impl Embedded {
                 return Err("acl.default_policy is deny in Consul's files, but --consul-acl-default-policy is allow\n  \
                             try: remove one of them".into());
             }
+        }
+        if self.config.tls.verify_server_hostname == Some(true)
+            && let Some(options) = &mut server.client_tls
+        {
+            // The node joins with these rules.
+            let name = server_name_in(&consul.settings.datacenter, &consul.settings.domain);
+            options.rules.server_alias = Some(name);
+            options.rules.requires_alias = true;
         }
         self.check_tls(server)
     }

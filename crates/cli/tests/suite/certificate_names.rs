@@ -3,8 +3,9 @@
 use crate::as_etcd::{called, words};
 use crate::certificates::{N1, authority, files, request, serving};
 use crate::consul_link::{Host, write};
+use crate::harness::consul::call;
 use crate::harness::zookeeper::{Client, NO_AUTH, string};
-use crate::harness::{Running, output, ports, wait_until};
+use crate::harness::{PATIENCE, Running, output, ports, wait_until};
 use crate::tls::certs;
 use std::fs;
 use std::path::Path;
@@ -140,4 +141,22 @@ fn a_node_warns_if_its_own_chain_is_too_large() {
     let (_server, _, log) = serving("names-chain-data", &files(&dir, &N1));
     let log = fs::read_to_string(log).unwrap();
     assert!(log.lines().any(|it| it.contains("n1.crt") && it.contains("5 others")), "{log}");
+}
+
+#[test]
+fn the_handshakes_of_peers_are_reported_once() {
+    let dir = authority("names-pools", &[]);
+    let peer = [
+        ("peer-cert-file", "n1.crt"),
+        ("peer-key-file", "n1.key"),
+        ("peer-client-cert-file", "n1.crt"),
+        ("peer-client-key-file", "n1.key"),
+        ("peer-trusted-ca-file", "ca.crt"),
+    ];
+    let [port] = ports();
+    let mut flags = files(&dir, &[&N1[..], &peer].concat());
+    flags.push(format!("--listen-metrics-urls=http://127.0.0.1:{port}"));
+    let _server = serving("names-pools-data", &flags);
+    let metrics = call(port, "GET /metrics", "", PATIENCE).unwrap().body;
+    assert_eq!(metrics.matches("trimaran_tls_handshakes_waiting{").count(), 2);
 }

@@ -149,8 +149,9 @@ impl Scrape {
             "Unix time at which the first trusted CA expires",
             expiry,
         );
-        let waiting =
-            all.clone().map(|(port, it)| ([("port", *port)], it.handshakes_waiting() as i64));
+        // Connections to and from peers share one pool.
+        let pools = all.clone().filter(|(port, _)| *port != "dialled_peers");
+        let waiting = pools.map(|(port, it)| ([("port", *port)], it.handshakes_waiting() as i64));
         self.labelled("trimaran_tls_handshakes_waiting", "Handshakes without a thread", waiting);
         let failures = all.flat_map(|(port, it)| {
             let files = it.reload_failures().into_iter();

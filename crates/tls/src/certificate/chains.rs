@@ -83,7 +83,8 @@ impl Roots {
         self.anchors.is_empty()
     }
 
-    /// Whether a chain for a client leads to a root, even to one that may not sign it any more.
+    /// Whether a chain for a client leads to a root, even to one that may not sign it any more. A search that
+    /// exceeds the library's limits counts too: the caller chooses the chain, and `false` admits it as a peer.
     pub(crate) fn has_signed(
         &self,
         own: &CertificateDer<'_>,
@@ -100,7 +101,15 @@ impl Roots {
                 None,
                 None,
             )
-            .is_ok()
+            .err()
+            .is_none_or(|why| {
+                matches!(
+                    why,
+                    Error::MaximumSignatureChecksExceeded
+                        | Error::MaximumPathBuildCallsExceeded
+                        | Error::MaximumNameConstraintComparisonsExceeded
+                )
+            })
         })
     }
 

@@ -189,6 +189,7 @@ fn a_protective_setting_that_is_empty_or_unknown_stops_the_start() {
     commands.retain(|line| !refuses(line, "TRIMARAN_ENCRYPTION_KEY_FILE"));
     assert_eq!((flags, variables, commands), (vec![], vec![], vec![]), "these are accepted");
 
+    assert!(refuses("server --auto-tls", "ETCD_TRUSTED_CA_FILE"));
     assert!(!refuses("server", "ETCD_TRUSTED_CA_FILE"), "the port has no TLS");
     assert!(!refuses("server --audit-log=-", "TRIMARAN_AUDIT_LOG"), "the flag has a value");
     let with_acls = "server --listen-consul-urls=http://127.0.0.1:0 --consul-config-dir=acl.hcl";
@@ -215,7 +216,7 @@ fn an_empty_variable_that_takes_no_protection_away_is_accepted() {
         ("server", "TRIMARAN_ENCRYPTION_KEY_COMMAND"),
         ("agent --join=127.0.0.1:1", "TRIMARAN_ENCRYPTION_KEY_COMMAND"),
         ("server --config-file=etcd.yml", "ETCD_HOST_WHITELIST"),
-        (auto, "ETCD_TRUSTED_CA_FILE"),
+        (auto, "ETCD_CLIENT_CRL_FILE"),
         (auto, "ETCD_PEER_CRL_FILE"),
         (auto, "ETCD_PEER_CERT_ALLOWED_CN"),
     ];

@@ -76,8 +76,11 @@ pub(super) fn refuse_empty(
             it.files.authorities.is_some() || it.files.own != Some(auto_files(config, port))
         })
     };
-    if has_files(&config.client_tls, "client") {
+    // A CA makes a port verify its clients even if its own certificate is generated.
+    if config.client_tls.is_some() {
         settings.refuse_empty(&tls.trusted_ca_file, "trusted-ca-file")?;
+    }
+    if has_files(&config.client_tls, "client") {
         settings.refuse_empty(&tls.client_cert_auth, "client-cert-auth")?;
         settings.refuse_empty(&tls.client_crl_file, "client-crl-file")?;
     }

@@ -12,9 +12,9 @@ use crate::failure::Failure;
 use crate::output::Out;
 use client::own::rebuild::Stage;
 use client::own::rebuild_plan::Kind;
-use client::own::{Rebuild, RebuildPlan};
+use client::own::{Keyspace, Rebuild, RebuildPlan};
 use diagnosis::cluster_status::ClusterStatus;
-use server::upload::{PastShard, SavedKeyspace, UploadScope};
+use server::upload::{PastShard, SavedKeyspace, UploadScope, UploadSurvey};
 use std::path::Path;
 
 /// Revisions that a keyspace is assumed not to have used since its newest copy.
@@ -74,10 +74,7 @@ pub(super) async fn run(
             .map(|it| format!("Warning: {it}. It serves them until the upload is complete.")),
     );
     let survey = saved.survey(&scope, old.unwrap_or(&saved.shape)).map_err(failure)?;
-    let allows = old.is_some() && survey.allows_by_default() && allows_by_default(context).await;
-    if old.is_some_and(|it| status.shards_of(it).any(|shard| survey.weakens(shard, allows))) {
-        lines.push(accept_weaker_acls(args)?);
-    }
+    lines.extend(check_acls(args, &survey, old, &status, context).await?);
     let size = RebuildSize::of_upload(&survey);
     let order = RebuildOrder { shape, plan, size, upload: Some((saved, scope)) };
     check_no_other(&status, Some(&order))?;
@@ -97,8 +94,19 @@ pub(super) async fn run(
     carry_out(order, &status, context, out).await
 }
 
-/// Returns a warning. `--yes` is not enough, because every restore needs that.
-fn accept_weaker_acls(args: &KeyspaceRestoreArgs) -> Result<String, Failure> {
+/// Refuses a backup with weaker ACLs, or returns a warning. `--yes` is not enough, because every restore needs that.
+async fn check_acls(
+    args: &KeyspaceRestoreArgs,
+    survey: &UploadSurvey,
+    old: Option<&Keyspace>,
+    status: &ClusterStatus,
+    context: &ClientContext,
+) -> Result<Option<String>, Failure> {
+    let Some(old) = old else { return Ok(None) };
+    let allows = survey.allows_by_default() && allows_by_default(context).await;
+    if !status.shards_of(old).any(|shard| survey.weakens(shard, allows)) {
+        return Ok(None);
+    }
     let risk = "the backup has no ACLs or weaker ones, and may open the keyspace to callers without credentials";
     if !args.allow_weaker_acls {
         return Err(Failure::error(format!(
@@ -106,7 +114,7 @@ fn accept_weaker_acls(args: &KeyspaceRestoreArgs) -> Result<String, Failure> {
              allow already, a CONSUL_HTTP_TOKEN that may read it"
         )));
     }
-    Ok(format!("Warning: {risk}."))
+    Ok(Some(format!("Warning: {risk}.")))
 }
 
 /// Whether the last rebuild has restored the same backup under this name.

@@ -68,7 +68,9 @@ impl Options {
         let review = Review::of(&config, Role::Host)?;
         complete_tls(&mut args.tls, &config)?;
         let is_verified = config.tls.verify_outgoing == Some(true);
-        let is_plain = |it: &&String| it.contains("://") && !it.starts_with("https://");
+        let is_plain = |it: &&String| {
+            it.split_once("://").is_some_and(|(scheme, _)| !["https", "unixs"].contains(&scheme))
+        };
         if is_verified && let Some(plain) = join.iter().find(is_plain) {
             return Err(format!("verify_outgoing is on, but {plain} has no TLS\n  try: https://"));
         }

@@ -73,8 +73,8 @@ async fn add(args: &MemberAddArgs, context: &ClientContext, out: Out<'_>) -> Res
     write(out, print::added(context.printer()?, name, &response))
 }
 
-/// A hexadecimal word of this length is an id, and no name.
-const FULL_ID_DIGITS: usize = 16;
+/// So many hexadecimal digits are an id and no name. Lists omit leading zeros, and a container's host name has twelve digits.
+const ID_DIGITS_MIN: usize = 13;
 
 async fn update(
     args: &MemberUpdateArgs,
@@ -83,7 +83,7 @@ async fn update(
 ) -> Result<(), Failure> {
     // A member that waits at a new address takes this call without a quorum, which the list of names needs.
     let id = match &args.words[..] {
-        [word] if word.len() == FULL_ID_DIGITS => number::member(word).ok(),
+        [word] => unambiguous_id(word),
         _ => None,
     };
     let id = if let Some(id) = id { id } else { member(&args.words, context).await? };
@@ -94,6 +94,10 @@ async fn update(
     let response = context.client.send(request).await?;
     let change = MemberChange { verb: "updated in", id };
     write(out, print::changed(context.printer()?, change, response.header, response.members))
+}
+
+fn unambiguous_id(word: &str) -> Option<u64> {
+    number::member(word).ok().filter(|_| word.len() >= ID_DIGITS_MIN)
 }
 
 /// Resolves a member argument: a hexadecimal id, as in etcdctl, or a name.
@@ -126,6 +130,13 @@ pub(crate) fn find(word: &str, known: &[Member]) -> Result<u64, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// One id in sixteen begins with a zero, and its `member update` needed a quorum.
+    #[test]
+    fn an_id_as_lists_print_it_is_known_without_the_members() {
+        assert_eq!(unambiguous_id("d7b3143461df8c4"), Some(0x0d7b_3143_461d_f8c4));
+        assert_eq!(unambiguous_id("3143461df8c4"), None);
+    }
 
     #[test]
     fn a_name_that_several_members_have_is_refused() {

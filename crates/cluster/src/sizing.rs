@@ -31,7 +31,7 @@ pub struct CopySize {
 }
 
 impl CopySize {
-    /// What is left after `taken`, and at least nothing.
+    /// Subtracts `taken` from both sizes, saturating at zero.
     #[must_use]
     pub const fn less(self, taken: Self) -> Self {
         Self {

@@ -57,7 +57,7 @@ impl Metadata {
         self.rebuilds.newest.as_ref()
     }
 
-    /// The data with which that rebuild fills its shards, if it was recorded.
+    /// The size of the data that the newest rebuild copies, if its entry had one.
     pub const fn rebuild_sizes(&self) -> Option<SpaceCheck> {
         self.rebuilds.sizes
     }

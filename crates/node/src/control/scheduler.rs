@@ -26,7 +26,7 @@ use journal::survey::Findings;
 pub(crate) struct JobScheduler {
     pub(crate) rotation: KeyRotation,
     scrub: Scrub,
-    /// What the start has left to do was done: a job has the older checkpoints, and a full disk is reported.
+    /// The first turn has run. It starts the verification of the older checkpoints, and reports a full disk.
     has_started: bool,
     /// Some group has wanted a checkpoint.
     checkpoint_wanted: bool,
@@ -406,7 +406,7 @@ fn belongs_in_round(host: &ReplicaHost, replica: &Replica) -> bool {
 /// Whether the disk is full, and a checkpoint of this group would remove garbage or release the log. Without writes it would
 /// never be due.
 fn can_free_space(host: &ReplicaHost, replica: &Replica) -> bool {
-    // Otherwise the failure of this very checkpoint would keep the disk full.
+    // A log with space needs no checkpoint to trim it, and the failure of that checkpoint would keep the disk full.
     let needs_log = !host.space.lacks_only_checkpoints();
     host.space.is_short()
         && replica.checkpoints.is_outdated(replica.machine())

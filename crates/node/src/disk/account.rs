@@ -32,7 +32,7 @@ const RETRY_TIMEOUTS: u32 = 10;
 /// would send it back at once.
 const REFUSAL_TIMEOUTS: u32 = 3_600;
 
-/// Election timeouts without a page after which an upload reserves nothing. Nothing ends one whose command was killed.
+/// The reservation of an idle upload expires after so many election timeouts. The upload itself has no timeout.
 const IDLE_UPLOAD_TIMEOUTS: u32 = 600;
 
 /// The bytes that a node has yet to write.
@@ -58,7 +58,7 @@ pub(crate) struct WantedCopy {
     pub(crate) index: Index,
     /// The local replica has fallen behind, or no other member could take its place.
     pub(crate) is_needed: bool,
-    /// It may take what a rebuild has reserved: it is a part of that, or a quorum may depend on it.
+    /// The copy may use the reservation of a rebuild, because it belongs to the rebuild or a quorum may depend on it.
     pub(crate) precedes_rebuild: bool,
 }
 
@@ -70,8 +70,8 @@ pub(crate) struct RebuildReservation {
     /// Its shards on this node.
     pub(crate) groups: BTreeSet<GroupId>,
     pub(crate) size: CopySize,
-    /// It waits for an upload, and has done nothing that cannot be undone.
-    pub(crate) may_lapse: bool,
+    /// The rebuild waits for an upload and has removed no member, so the reservation may expire.
+    pub(crate) may_expire: bool,
 }
 
 /// A copy that did not fit.
@@ -91,8 +91,9 @@ pub(crate) struct DiskAccount {
     /// The memory that the replicas leave for background work.
     pub(crate) free_memory: u64,
     rebuild: RebuildReservation,
-    /// The size that was last asked for it, and since when.
+    /// The bytes that the rebuild still needs, even if its reservation has expired.
     rebuild_need: CopySize,
+    /// When `rebuild_need` last changed.
     rebuild_advanced_at: Time,
     pending: PendingWrites,
     is_full: bool,
@@ -312,7 +313,7 @@ impl DiskAccount {
             self.rebuild_advanced_at = now;
         }
         let idle_max = self.election_timeout * IDLE_UPLOAD_TIMEOUTS;
-        let is_abandoned = new.may_lapse && now.since(self.rebuild_advanced_at) > idle_max;
+        let is_abandoned = new.may_expire && now.since(self.rebuild_advanced_at) > idle_max;
         if base::mutant!(RebuildReservesNothing, is_abandoned, true) {
             new.size = CopySize::default();
         }
@@ -457,7 +458,7 @@ mod tests {
     fn an_abandoned_upload_reserves_nothing_until_its_next_page() {
         let upload = |bytes| RebuildReservation {
             size: on_disk(bytes).size,
-            may_lapse: true,
+            may_expire: true,
             ..Default::default()
         };
         let mut account = measured(3_800, RESERVE);

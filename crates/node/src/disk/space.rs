@@ -69,7 +69,7 @@ impl DiskSpace {
         self.account.is_full() || self.log || !self.checkpoints.is_empty()
     }
 
-    /// Whether the clients and the log are known to have space, whatever the checkpoints have.
+    /// Whether the clients and the log are known to have space, even if a checkpoint has failed.
     pub(crate) const fn lacks_only_checkpoints(&self) -> bool {
         self.account.usage().is_some() && !self.account.is_full() && !self.log
     }

@@ -151,7 +151,7 @@ pub(crate) fn fill_cost(host: &ReplicaHost, replicas: usize) -> FillCost {
     }
 }
 
-/// Tells the account what the rebuild still needs. Once that is nothing, checkpoints find the second copies that have waited.
+/// Updates the reservation of the rebuild. When it ends, requests the checkpoints that resume the second copies of values.
 pub(super) fn follow_rebuild(host: &mut ReplicaHost, now: Time) {
     let as_of = host.metadata().map_or(Index::ZERO, Metadata::applied);
     let none = RebuildReservation { as_of, ..Default::default() };
@@ -181,8 +181,8 @@ fn rebuild_reservation(host: &ReplicaHost) -> Option<RebuildReservation> {
         let data = replica.machine().size();
         size = size.less(CopySize { disk: data.file_bytes(cost.copies), memory: data.small });
     }
-    let may_lapse = rebuild.stage == RebuildStage::Uploading && rebuild.plan.removed.is_empty();
-    Some(RebuildReservation { as_of: metadata.applied(), groups, size, may_lapse })
+    let may_expire = rebuild.stage == RebuildStage::Uploading && rebuild.plan.removed.is_empty();
+    Some(RebuildReservation { as_of: metadata.applied(), groups, size, may_expire })
 }
 
 /// What another replica of this shard takes at least: two checkpoints, the files of values with their garbage, and the log after them.

@@ -18,26 +18,26 @@ use std::thread;
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, oneshot};
 
-type Step = Box<dyn FnOnce() + Send>;
+type HandshakeStep = Box<dyn FnOnce() + Send>;
 
 /// An IPv4 address, or a /64 of IPv6, in which one machine can usually choose any address. `None` for a Unix socket.
-type Address = Option<IpAddr>;
+type RemoteAddress = Option<IpAddr>;
 
 /// A pool of threads. Each unfinished handshake has at most one step in it, so the listeners' limits bound its queue.
 #[derive(Default)]
 pub(super) struct Handshakes {
     threads_max: usize,
     next_number: AtomicU64,
-    queue: Mutex<Queue>,
+    queue: Mutex<StepQueue>,
     has_turns: Condvar,
 }
 
 #[derive(Default)]
-struct Queue {
+struct StepQueue {
     /// By the number of the handshake. The oldest goes first, so that under overload some finish before their timeout.
-    steps: BTreeMap<Address, BTreeMap<u64, Step>>,
+    steps: BTreeMap<RemoteAddress, BTreeMap<u64, HandshakeStep>>,
     /// The keys of `steps` that no thread is serving. One address therefore never has two threads.
-    turns: BTreeSet<Turn>,
+    turns: BTreeSet<AddressTurn>,
     /// The greatest `used` that was served. A new address begins there, so it saves up no time while it is idle.
     used: Duration,
     threads: usize,
@@ -46,21 +46,21 @@ struct Queue {
 /// The address that has used the least time goes next (start-time fair queueing). In a round robin, every cheap step would
 /// wait for a costly one of each other address.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Turn {
+struct AddressTurn {
     used: Duration,
-    address: Address,
+    address: RemoteAddress,
 }
 
-impl Queue {
-    fn push(&mut self, address: Address, number: u64, step: Step) {
+impl StepQueue {
+    fn push(&mut self, address: RemoteAddress, number: u64, step: HandshakeStep) {
         if !self.steps.contains_key(&address) {
-            self.turns.insert(Turn { used: self.used, address });
+            self.turns.insert(AddressTurn { used: self.used, address });
         }
         self.steps.entry(address).or_default().insert(number, step);
     }
 
     /// The turn must come back through [`Self::charge`].
-    fn pop(&mut self) -> Option<(Turn, Step)> {
+    fn pop(&mut self) -> Option<(AddressTurn, HandshakeStep)> {
         loop {
             let turn = self.turns.pop_first()?;
             self.used = self.used.max(turn.used);
@@ -72,9 +72,9 @@ impl Queue {
         }
     }
 
-    fn charge(&mut self, turn: Turn, took: Duration) {
+    fn charge(&mut self, turn: AddressTurn, took: Duration) {
         // With several threads, a busy address can fall behind although it had all that it could use.
-        self.turns.insert(Turn { used: self.used.max(turn.used + took), ..turn });
+        self.turns.insert(AddressTurn { used: self.used.max(turn.used + took), ..turn });
     }
 }
 
@@ -109,13 +109,13 @@ impl Handshakes {
             it => it,
         });
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
-        let ticket = Ticket { pool: self, address, number };
-        let readiness = Arc::new(Readiness::default());
+        let queued = QueuedHandshake { pool: self, address, number };
+        let readiness = Arc::new(SocketWaker::default());
         let mut handshake = Box::pin(handshake);
         loop {
             let waker = Waker::from(Arc::clone(&readiness));
             let (sender, polled) = oneshot::channel();
-            ticket.enqueue(Box::new(move || {
+            queued.enqueue(Box::new(move || {
                 let poll = handshake.as_mut().poll(&mut Context::from_waker(&waker));
                 let _ = sender.send((poll, handshake));
             }))?;
@@ -142,20 +142,20 @@ impl Handshakes {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Queue> {
+    fn lock(&self) -> MutexGuard<'_, StepQueue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// The place of one handshake in the queue. Dropping it removes the waiting step, which closes the socket.
-struct Ticket {
+struct QueuedHandshake {
     pool: &'static Handshakes,
-    address: Address,
+    address: RemoteAddress,
     number: u64,
 }
 
-impl Ticket {
-    fn enqueue(&self, step: Step) -> io::Result<()> {
+impl QueuedHandshake {
+    fn enqueue(&self, step: HandshakeStep) -> io::Result<()> {
         let Self { pool, address, number } = *self;
         let mut queue = pool.lock();
         if !queue.steps.contains_key(&address) {
@@ -173,7 +173,7 @@ impl Ticket {
     }
 }
 
-impl Drop for Ticket {
+impl Drop for QueuedHandshake {
     fn drop(&mut self) {
         if let Some(steps) = self.pool.lock().steps.get_mut(&self.address) {
             steps.remove(&self.number);
@@ -183,9 +183,9 @@ impl Drop for Ticket {
 
 /// Is notified when the socket lets a handshake go on.
 #[derive(Default)]
-struct Readiness(Notify);
+struct SocketWaker(Notify);
 
-impl Wake for Readiness {
+impl Wake for SocketWaker {
     fn wake(self: Arc<Self>) {
         self.0.notify_one();
     }
@@ -226,7 +226,7 @@ pub(super) mod tests {
     #[test]
     fn addresses_share_the_time_and_a_new_one_has_saved_none() {
         let [cheap, costly] = ["10.0.0.1", "10.0.0.2"].map(|it| it.parse().ok());
-        let mut queue = Queue::default();
+        let mut queue = StepQueue::default();
         let mut costs = Vec::new();
         for (address, served) in [(costly, 2), (cheap, 9)] {
             (0..10).for_each(|number| queue.push(address, number, Box::new(|| {})));

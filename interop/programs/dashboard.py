@@ -4,7 +4,7 @@
     dashboard.py TRIMARAN --screenshots DIR    every view, light and dark, wide and narrow, and the README's picture
     dashboard.py TRIMARAN --measure            the figures; use a release build
 
-The program has the page's files as they were when it was built. With `DASHBOARD_FILES=crates/dashboard/web` the
+The program has the page's files as they were when it was built. With `DASHBOARD_FILES=crates/io-host/dashboard/web` the
 browser gets them from that directory instead, so a change to the page needs no build.
 """
 

@@ -66,7 +66,7 @@ def _percents(values: list[float], sign: str = "") -> str:
 
 
 def measure(lab: Lab, chromium: Browser, options: argparse.Namespace) -> None:
-    files = [it.read_bytes() for it in (ROOT / "crates/dashboard/web").rglob("*") if it.is_file()]
+    files = [it.read_bytes() for it in (ROOT / "crates/io-host/dashboard/web").rglob("*") if it.is_file()]
     plain, compressed = sum(map(len, files)), sum(len(gzip.compress(it)) for it in files)
     print(f"size: {len(files)} files, {plain / 1000:.0f} kB, or {compressed / 1000:.0f} kB if each is gzipped")
     cluster = Cluster(lab)

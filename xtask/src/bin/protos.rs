@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let home = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/proto");
+    let home = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/pure-models/proto");
     let source = home.join("proto");
     let generated = home.join("generated");
     fs::remove_dir_all(&generated)?;
@@ -57,7 +57,7 @@ fn json(files: FileDescriptorSet, folder: PathBuf) -> std::io::Result<()> {
     builder.out_dir(folder).ignore_unknown_fields().build(&packages)
 }
 
-/// One `stub!` for each service: see `crates/proto/src/client.rs`.
+/// One `stub!` for each service: see `crates/pure-models/proto/src/client.rs`.
 fn stubs(files: &FileDescriptorSet) -> Result<String, std::fmt::Error> {
     let mut stubs = String::new();
     for file in &files.file {

@@ -13,10 +13,10 @@ const FILE: &str = "target/mutants/killed.txt";
 const SEED_PREFIX: &str = "seed ";
 
 /// The simulator run that last killed each mutant.
-const SEEDS: &str = "crates/sim/mutants.txt";
+const SEEDS: &str = "crates/verify/sim/mutants.txt";
 
 /// The file that declares all mutants.
-const SOURCE: &str = "crates/base/src/mutant.rs";
+const SOURCE: &str = "crates/pure-core/base/src/mutant.rs";
 
 /// Clears the record.
 pub(crate) fn begin() -> Result {

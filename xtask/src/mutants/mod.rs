@@ -12,10 +12,10 @@ use targeted::TargetedMutant;
 use xtask::Result;
 
 /// The simulator test, with one run for each mutant that it detects.
-const SIMULATOR: &str = "crates/sim/tests/suite/mutants.rs";
+const SIMULATOR: &str = "crates/verify/sim/tests/suite/mutants.rs";
 
 /// The model checker test, which reports how each protocol mutant is detected.
-const EXPLORER: &str = "crates/explore/tests/suite/mutants.rs";
+const EXPLORER: &str = "crates/verify/explore/tests/suite/mutants.rs";
 
 /// Every mutant, or every named one, must be killed by a simulator seed, the model checker or a test of its own
 /// crate. `--write` updates the table of the killing simulator runs.

@@ -18,77 +18,89 @@ pub(super) struct TargetedMutant {
 
 /// The random schedules of consensus.
 const fn schedules(protocol: &'static str, name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/consensus/tests/suite/random.rs", protocol }
+    TargetedMutant { name, test: "crates/pure-core/consensus/tests/suite/random.rs", protocol }
 }
 
 /// Behaviour specific to Zab.
 const fn zab(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/consensus/tests/suite/zab.rs", protocol: "zab" }
+    TargetedMutant { name, test: "crates/pure-core/consensus/tests/suite/zab.rs", protocol: "zab" }
 }
 
 /// What only Multi-Paxos does.
 const fn paxos(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/consensus/tests/suite/paxos.rs", protocol: "paxos" }
+    TargetedMutant {
+        name,
+        test: "crates/pure-core/consensus/tests/suite/paxos.rs",
+        protocol: "paxos",
+    }
 }
 
 /// Members that return on an empty disk.
 const fn emptied(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/suite/emptied.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/emptied.rs", protocol: "" }
 }
 
 /// Nodes whose connections are late, lost or dead.
 const fn lost(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/suite/lost.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/lost.rs", protocol: "" }
 }
 
 /// Writes that are under way when the leader changes.
 const fn writes(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/suite/writes.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/writes.rs", protocol: "" }
 }
 
 /// Every crash point of a log, across restarts.
 const fn crash_points(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/journal/tests/suite/crash_points.rs", protocol: "" }
+    TargetedMutant {
+        name,
+        test: "crates/pure-core/journal/tests/suite/crash_points.rs",
+        protocol: "",
+    }
 }
 
 /// Every flipped bit of a log at rest.
 const fn flips(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/journal/tests/suite/damage.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/pure-core/journal/tests/suite/damage.rs", protocol: "" }
 }
 
 /// Nodes that come and go, and shards that follow.
 const fn turnover(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/suite/turnover.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/turnover.rs", protocol: "" }
 }
 
 /// Keyspaces that are deleted, and made anew.
 const fn deleted(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/suite/deleted.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/deleted.rs", protocol: "" }
 }
 
 /// Shards that move while metadata is stale or a node is unreachable.
 const fn moves(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/suite/moves.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/moves.rs", protocol: "" }
 }
 
 /// A node that comes back to a shard.
 const fn returns(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/suite/returns.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/returns.rs", protocol: "" }
 }
 
 /// Disks that lose the end of their log, or go back to an older copy.
 const fn rollback(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/suite/rollback.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/rollback.rs", protocol: "" }
 }
 
 /// Permissions that are granted and revoked.
 const fn users(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/suite/users.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/users.rs", protocol: "" }
 }
 
 /// The steps of a rebuild.
 const fn rebuild(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/suite/matrix/rebuild.rs", protocol: "" }
+    TargetedMutant {
+        name,
+        test: "crates/pure-cluster/node/tests/suite/matrix/rebuild.rs",
+        protocol: "",
+    }
 }
 
 pub(super) const MUTANTS: &[TargetedMutant] = &[
@@ -100,7 +112,7 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
     rollback("DivergenceIgnored"),
     TargetedMutant {
         name: "CommitBeyondMessage",
-        test: "crates/consensus/tests/suite/paper.rs",
+        test: "crates/pure-core/consensus/tests/suite/paper.rs",
         protocol: "raft",
     },
     schedules("zab", "ZabOwnSyncEarly"),
@@ -129,33 +141,33 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
     crash_points("RecoveryDoesNotSync"),
     TargetedMutant {
         name: "RestoreReleasesKeptLog",
-        test: "crates/journal/tests/suite/retire.rs",
+        test: "crates/pure-core/journal/tests/suite/retire.rs",
         protocol: "",
     },
     flips("CorruptionTakenForTornWrite"),
     TargetedMutant {
         name: "ExpiryHitsRegrantedLease",
-        test: "crates/etcd/tests/suite/leases.rs",
+        test: "crates/pure-models/etcd/tests/suite/leases.rs",
         protocol: "",
     },
     TargetedMutant {
         name: "TruncatedResponseCached",
-        test: "crates/etcd/tests/suite/budget.rs",
+        test: "crates/pure-models/etcd/tests/suite/budget.rs",
         protocol: "",
     },
     TargetedMutant {
         name: "CheckpointBeforeLog",
-        test: "crates/node/tests/suite/checkpoints.rs",
+        test: "crates/pure-cluster/node/tests/suite/checkpoints.rs",
         protocol: "",
     },
     TargetedMutant {
         name: "RenewedAfterRevoke",
-        test: "crates/node/tests/suite/leases.rs",
+        test: "crates/pure-cluster/node/tests/suite/leases.rs",
         protocol: "",
     },
     TargetedMutant {
         name: "OvertakenReadNotRepeated",
-        test: "crates/node/tests/suite/connections.rs",
+        test: "crates/pure-cluster/node/tests/suite/connections.rs",
         protocol: "",
     },
     lost("RequestToOldProcessExecuted"),
@@ -163,7 +175,7 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
     turnover("ReplicaRemovedBeforeMove"),
     TargetedMutant {
         name: "LastReplicaHolderRemoved",
-        test: "crates/metadata/src/state/mod.rs",
+        test: "crates/pure-cluster/metadata/src/state/mod.rs",
         protocol: "",
     },
     returns("NewReplicaVotesAsOld"),
@@ -175,12 +187,12 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
     moves("ReplicaDroppedBeforeSuccessor"),
     TargetedMutant {
         name: "MemberRemovedBeforeDrain",
-        test: "crates/node/tests/suite/removal.rs",
+        test: "crates/pure-cluster/node/tests/suite/removal.rs",
         protocol: "",
     },
     TargetedMutant {
         name: "UnaskedMemberCounts",
-        test: "crates/consensus/tests/suite/members.rs",
+        test: "crates/pure-core/consensus/tests/suite/members.rs",
         protocol: "paxos",
     },
     deleted("DeletedNameReusedEarly"),

@@ -366,23 +366,34 @@ mod tests {
     #[test]
     fn a_restricted_dependency_allows_only_its_modules() {
         assert_eq!(
-            messages("crates/client-core/src/lib.rs", "use cluster::partition::Slot;").len(),
+            messages("crates/pure-cluster/client-core/src/lib.rs", "use cluster::partition::Slot;")
+                .len(),
             0
         );
-        assert_eq!(messages("crates/client-core/src/lib.rs", "use cluster::plan;").len(), 1);
-        assert_eq!(messages("crates/server/src/os/disk.rs", "use journal::wal::Wal;").len(), 1);
+        assert_eq!(
+            messages("crates/pure-cluster/client-core/src/lib.rs", "use cluster::plan;").len(),
+            1
+        );
+        assert_eq!(
+            messages("crates/io-host/server/src/os/disk.rs", "use journal::wal::Wal;").len(),
+            1
+        );
     }
 
     #[test]
     fn sibling_modules_do_not_import_each_other() {
-        let raft = "crates/consensus/src/raft/elect.rs";
+        let raft = "crates/pure-core/consensus/src/raft/elect.rs";
         assert_eq!(messages(raft, "use crate::quorum::Quorum; use super::message::Vote;").len(), 0);
         assert_eq!(messages(raft, "use crate::paxos::message::Prepare;").len(), 1);
         assert_eq!(messages(raft, "fn a() { super::super::zab::b() }").len(), 1);
         assert_eq!(
-            messages("crates/consensus/src/protocol.rs", "use crate::paxos::Paxos;").len(),
+            messages("crates/pure-core/consensus/src/protocol.rs", "use crate::paxos::Paxos;")
+                .len(),
             0
         );
-        assert_eq!(messages("crates/api/src/etcd/kv/mod.rs", "use crate::consul::A;").len(), 1);
+        assert_eq!(
+            messages("crates/pure-models/api/src/etcd/kv/mod.rs", "use crate::consul::A;").len(),
+            1
+        );
     }
 }

@@ -105,13 +105,13 @@ mod tests {
     #[test]
     fn bans_depend_on_the_crate() {
         for (path, text, count) in [
-            ("crates/base/src/a.rs", "extern crate std;", 1),
-            ("crates/base/src/a.rs", "const X: f64 = 1.0;", 1),
-            ("crates/base/src/a.rs", "#[cfg(test)] mod tests { use std::fs; }", 0),
-            ("crates/base/src/lib.rs", "", 1),
-            ("crates/base/src/lib.rs", NO_STD, 0),
-            ("crates/server/src/lib.rs", "use std::fs; mod print;", 0),
-            ("crates/server/src/a.rs", "fn a() { println!() }", 1),
+            ("crates/pure-core/base/src/a.rs", "extern crate std;", 1),
+            ("crates/pure-core/base/src/a.rs", "const X: f64 = 1.0;", 1),
+            ("crates/pure-core/base/src/a.rs", "#[cfg(test)] mod tests { use std::fs; }", 0),
+            ("crates/pure-core/base/src/lib.rs", "", 1),
+            ("crates/pure-core/base/src/lib.rs", NO_STD, 0),
+            ("crates/io-host/server/src/lib.rs", "use std::fs; mod print;", 0),
+            ("crates/io-host/server/src/a.rs", "fn a() { println!() }", 1),
             ("interop/rust/src/lib.rs", "use std::fs;", 0),
             ("xtask/src/a.rs", "fn a() { println!() }", 0),
             ("xtask/src/a.rs", "fn a() { let (b, c) = (d(), e); }", 1),

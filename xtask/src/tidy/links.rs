@@ -35,7 +35,7 @@ fn exists(tree: &RepoTree, path: &str) -> bool {
     rests.any(|rest| matches!(rest, "" | ".rs") || rest.starts_with('/'))
 }
 
-/// A name like `node/request` stands for `crates/node/src/request`, or for `crates/node/request`.
+/// A name like `node/request` stands for `crates/pure-cluster/node/src/request`, or for `crates/pure-cluster/node/request`.
 fn module_is_missing(tree: &RepoTree, name: &str) -> bool {
     let Some((krate, rest)) = name.split_once('/') else { return false };
     let places = [format!("crates/{krate}/src/{rest}"), format!("crates/{name}")];

@@ -9,9 +9,12 @@ use std::fs;
 use xtask::{Result, shell};
 
 /// The generator's input, source and output.
-const PATHS: [&str; 3] =
-    ["crates/proto/proto/", "xtask/src/bin/protos.rs", "crates/proto/generated/"];
-const CHECKSUM: &str = "crates/proto/generated/checksum.txt";
+const PATHS: [&str; 3] = [
+    "crates/pure-models/proto/proto/",
+    "xtask/src/bin/protos.rs",
+    "crates/pure-models/proto/generated/",
+];
+const CHECKSUM: &str = "crates/pure-models/proto/generated/checksum.txt";
 
 /// Generates the code and records its checksum.
 pub(crate) fn generate() -> Result {
@@ -45,8 +48,8 @@ mod tests {
 
     #[test]
     fn a_change_of_input_or_output_is_reported() {
-        let proto = "crates/proto/proto/etcd/kv.proto";
-        let code = "crates/proto/generated/client/kv.rs";
+        let proto = "crates/pure-models/proto/proto/etcd/kv.proto";
+        let code = "crates/pure-models/proto/generated/client/kv.rs";
         let known = checksum(&tree(&[(code, "b"), (proto, "a"), ("README.md", "x")]));
         let is_current = |proto_text: &str, code_text: &str| {
             let files = [(CHECKSUM, &*known), (code, code_text), (proto, proto_text)];

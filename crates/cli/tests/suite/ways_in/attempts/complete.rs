@@ -10,7 +10,7 @@ macro_rules! source {
     };
 }
 
-const SITE: &str = source!("dashboard/src/site.rs");
+const SITE: &str = source!("io-host/dashboard/src/site.rs");
 
 fn between(source: &'static str, start: &str, end: &str) -> &'static str {
     source.split_once(start).expect(start).1.split_once(end).expect(end).0
@@ -25,7 +25,7 @@ fn literals(source: &'static str, start: &str, end: &str) -> Vec<&'static str> {
 
 /// The paths of the JSON gateway by those of gRPC.
 pub(super) fn gateway_paths() -> BTreeMap<&'static str, String> {
-    let rows = literals(source!("ingress/src/gateway/methods.rs"), "\nmethods! {", "\n}");
+    let rows = literals(source!("io-net/ingress/src/gateway/methods.rs"), "\nmethods! {", "\n}");
     rows.chunks(2).map(|row| (row[1], format!("/v3/{}", row[0]))).collect()
 }
 
@@ -37,7 +37,7 @@ pub(super) fn dashboard_calls() -> Vec<&'static str> {
 /// ZooKeeper's operations by their names.
 pub(super) fn opcodes() -> &'static BTreeMap<&'static str, i32> {
     static OPCODES: LazyLock<BTreeMap<&str, i32>> = LazyLock::new(|| {
-        let list = between(source!("api/src/zookeeper/wire.rs"), "opcodes! {", "}");
+        let list = between(source!("pure-models/api/src/zookeeper/wire.rs"), "opcodes! {", "}");
         let rows = list.split(',').filter_map(|it| it.trim().split_once(" = "));
         rows.map(|(name, code)| (name, code.parse().unwrap())).collect()
     });
@@ -56,10 +56,10 @@ fn routes() -> Vec<String> {
     };
     add("/ui/api", dashboard_calls());
     add("/ui/api", literals(SITE, "match (&parts.method, call)", "\n    }"));
-    let views = source!("server/src/frontend/dashboard/views/mod.rs");
+    let views = source!("io-host/server/src/frontend/dashboard/views/mod.rs");
     add("/ui/api/view/", literals(views, "VIEW_PREFIX", "};"));
-    add("/", literals(source!("server/src/frontend/http/probes.rs"), "fn has_path", "\n}"));
-    let pages = literals(source!("proxy/src/frontend/pages.rs"), "match path {", "\n    }");
+    add("/", literals(source!("io-host/server/src/frontend/http/probes.rs"), "fn has_path", "\n}"));
+    let pages = literals(source!("io-host/proxy/src/frontend/pages.rs"), "match path {", "\n    }");
     add("", pages.into_iter().filter(|it| it.starts_with('/')).collect());
     add("", opcodes().keys().copied().filter(|it| *it != "ERROR").collect());
     add("", api::zookeeper::WORDS.into());
@@ -68,7 +68,7 @@ fn routes() -> Vec<String> {
 
 #[test]
 fn every_method_and_route_has_an_attempt() {
-    let source = source!("api/src/consul/mod.rs");
+    let source = source!("pure-models/api/src/consul/mod.rs");
     let tables =
         ["const ENDPOINTS", "const LOCAL_ENDPOINTS"].map(|it| literals(source, it, "\n];"));
     let consul: Vec<_> = tables.concat().chunks(2).map(|row| row.join(" /v1/")).collect();

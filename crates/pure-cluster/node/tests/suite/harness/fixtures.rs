@@ -20,7 +20,7 @@ pub(crate) fn releases() -> impl Iterator<Item = &'static str> {
 }
 
 pub(crate) fn folder(release: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden").join(release)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/golden").join(release)
 }
 
 /// The folder to rewrite, if that was asked for.

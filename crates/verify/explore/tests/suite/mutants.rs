@@ -86,7 +86,7 @@ fn named(world: &str) -> &'static WorldSpec {
 
 /// Writes down who is dead, for `cargo xtask mutants`, which prints the sum.
 fn killed(mutant: Mutant, by: &str) {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/mutants/killed.txt");
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/mutants/killed.txt");
     if let Ok(mut file) = std::fs::OpenOptions::new().append(true).open(file) {
         writeln!(file, "{mutant:?}\t{by}").expect("room for a line");
     }

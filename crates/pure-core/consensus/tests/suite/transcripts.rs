@@ -15,7 +15,7 @@ use std::time::Duration;
 
 #[test]
 fn cluster_output_matches_the_recorded_transcripts() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/transcripts");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/transcripts");
     let mut actual = 0;
     for kind in ProtocolKind::ALL {
         for file in files(&root.join("shared")) {

@@ -8,7 +8,7 @@ use node::state::machine::GroupMachine;
 
 macro_rules! file {
     ($name:literal) => {
-        include_bytes!(concat!("../../../../tests/golden/zookeeper/version-2/", $name))
+        include_bytes!(concat!("../../../../../tests/golden/zookeeper/version-2/", $name))
     };
 }
 

@@ -95,7 +95,7 @@ fn hunt(mutant: Mutant) -> bool {
 
 /// Writes down who is dead, for `cargo xtask mutants`, which prints the sum.
 fn killed(name: &str, by: &str) {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/mutants/killed.txt");
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/mutants/killed.txt");
     if let Ok(mut file) = std::fs::OpenOptions::new().append(true).open(file) {
         file.write_all(format!("{name}\t{by}\n").as_bytes()).expect("room for a line");
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 fn corpus() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fuzz/corpus")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/fuzz/corpus")
 }
 
 #[cfg(test)]

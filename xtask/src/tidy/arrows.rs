@@ -8,17 +8,17 @@ use super::{Diagnostic, IMPURE_CRATES, tokens};
 const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("base", &[]),
     ("consensus", &["base"]),
-    ("model", &["base", "cluster"]),
+    ("model", &["base", "placement"]),
     ("etcd", &["base", "model"]),
     ("zookeeper", &["base", "model"]),
     ("consul", &["base", "model"]),
-    ("cluster", &["base"]),
+    ("placement", &["base"]),
     ("journal", &["base"]),
     ("proto", &[]),
     ("api", &["base", "model", "etcd", "zookeeper", "consul", "agent", "proto"]),
-    ("service", &["base", "model", "etcd", "zookeeper", "consul"]),
-    ("metadata", &["base", "consensus", "cluster", "journal", "model", "service"]),
-    ("node", &["base", "consensus", "cluster", "journal", "model", "service", "metadata"]),
+    ("any-model", &["base", "model", "etcd", "zookeeper", "consul"]),
+    ("metadata", &["base", "consensus", "placement", "journal", "model", "any-model"]),
+    ("node", &["base", "consensus", "placement", "journal", "model", "any-model", "metadata"]),
     (
         "recovery",
         &[
@@ -28,7 +28,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "model",
             "etcd",
             "zookeeper",
-            "service",
+            "any-model",
             "metadata",
             "node",
             "proto",
@@ -44,7 +44,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
         &["base", "model", "consul", "agent", "api", "agent-config", "ingress", "proto", "tls"],
     ),
     ("ingress", &["proto"]),
-    ("diagnosis", &["cluster", "proto"]),
+    ("diagnosis", &["placement", "proto"]),
     ("dashboard", &["diagnosis", "ingress", "proto"]),
     (
         "server",
@@ -82,7 +82,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "zookeeper",
             "consul",
             "journal",
-            "service",
+            "any-model",
             "metadata",
             "node",
             "recovery",
@@ -104,14 +104,14 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "zookeeper",
             "consul",
             "journal",
-            "service",
+            "any-model",
             "metadata",
             "node",
             "recovery",
             "api",
         ],
     ),
-    ("client-core", &["base", "proto", "cluster"]),
+    ("client-core", &["base", "proto", "placement"]),
     ("client", &["base", "proto", "client-core", "tls"]),
     (
         "proxy",
@@ -135,7 +135,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "base",
             "agent-config",
             "agent-runtime",
-            "cluster",
+            "placement",
             "dashboard",
             "diagnosis",
             "encryption",
@@ -171,13 +171,13 @@ const TEST_DEPENDENCIES: &[(&str, &str, &str)] = &[
 const NARROW: &[(&str, &str, &[&str], &str)] = &[
     (
         "client-core",
-        "cluster",
+        "placement",
         &["partition"],
         "a caller finds the shard of a key, it plans nothing",
     ),
     (
         "diagnosis",
-        "cluster",
+        "placement",
         &["risk", "sizing"],
         "it judges a placement and a disk, it plans nothing",
     ),
@@ -205,7 +205,7 @@ const SIDEWAYS: &[(&str, &[&str], &str)] = &[
 const OUTSIDE: &[(&str, &[&str])] = &[
     ("base", &["blake3", "bytes", "crc32c", "sha2", "xxhash-rust"]),
     ("consensus", &["bytes", "thiserror"]),
-    ("cluster", &[]),
+    ("placement", &[]),
     ("client-core", &["bytes", "thiserror", "tonic"]),
     ("journal", &["bytes", "thiserror"]),
     ("model", &["bytes", "spin"]),
@@ -366,12 +366,15 @@ mod tests {
     #[test]
     fn a_restricted_dependency_allows_only_its_modules() {
         assert_eq!(
-            messages("crates/pure-cluster/client-core/src/lib.rs", "use cluster::partition::Slot;")
-                .len(),
+            messages(
+                "crates/pure-cluster/client-core/src/lib.rs",
+                "use placement::partition::Slot;"
+            )
+            .len(),
             0
         );
         assert_eq!(
-            messages("crates/pure-cluster/client-core/src/lib.rs", "use cluster::plan;").len(),
+            messages("crates/pure-cluster/client-core/src/lib.rs", "use placement::plan;").len(),
             1
         );
         assert_eq!(

@@ -230,7 +230,7 @@ fn the_busiest_shard_is_listed_first_and_each_request_is_counted_once() {
         runtime.block_on(clients[0].get("").prefix().into_future()).expect("it is read");
         let top = call(&all, "shard ls --top 3").ok();
         let row: Vec<&str> = top.lines().nth(1).expect("a row").split_whitespace().collect();
-        let shard = cluster::partition::shard(b"k7", 40).to_string();
+        let shard = placement::partition::shard(b"k7", 40).to_string();
         let pages = all.iter().map(|it| page(it.trim_start_matches("http://"), "/metrics"));
         let pages: Vec<String> = pages.collect();
         let hot = "trimaran_hot_shard_requests_per_second{keyspace=\"orders\",shard=\"";

@@ -7,7 +7,7 @@
 use crate::harness::{Cluster, Node, command, send, wait_until};
 use client::Client;
 use client::wire::PutRequest;
-use cluster::partition::shard;
+use placement::partition::shard;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;

@@ -3,7 +3,7 @@
 //! Segments and checkpoints are a thirty-second of their usual size, and so is the data.
 
 use crate::harness::{Cluster, Output, PATIENCE, http, output, run, text, wait_until};
-use ::cluster::sizing::DataSize;
+use ::placement::sizing::DataSize;
 use client::Client;
 use client::wire::PutRequest;
 use std::fs::{self, File};

@@ -1,7 +1,7 @@
-//! Describes the reported cluster to [`cluster::risk`], so that commands judge it as the metadata does.
+//! Describes the reported cluster to [`placement::risk`], so that commands judge it as the metadata does.
 
 use crate::cluster_status::ClusterStatus;
-use cluster::risk::{GroupId, KeyspaceId, KeyspaceLayout, Layout, NodeId, ShardLayout};
+use placement::risk::{GroupId, KeyspaceId, KeyspaceLayout, Layout, NodeId, ShardLayout};
 use proto::trimaranpb::Shard;
 
 impl ClusterStatus {

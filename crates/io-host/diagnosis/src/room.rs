@@ -4,8 +4,8 @@
 //! ever. Only a caller that has asked all members knows every shard's size, and can say so beforehand.
 
 use crate::cluster_status::ClusterStatus;
-use cluster::risk::NodeId;
-use cluster::sizing::{CopySize, Shortfall};
+use placement::risk::NodeId;
+use placement::sizing::{CopySize, Shortfall};
 use proto::trimaranpb::{self as wire, Shard};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,14 +4,14 @@ use crate::rebuild::{RebuildPlan, RebuildUpdate, Shortfall, SpaceCheck};
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
+pub use any_model::ServiceKind;
 use base::{GroupId, Index, KeyspaceId, NodeId};
-pub use cluster::partition::Partition;
-use cluster::plan::PlanError;
 use consensus::kind::ProtocolKind;
 use core::fmt;
 use model::Shards;
 use model::acl_memory::SeenAcls;
-pub use service::ServiceKind;
+pub use placement::partition::Partition;
+use placement::plan::PlanError;
 
 /// A keyspace other than `default`.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -89,7 +89,7 @@ pub enum Presence {
 pub struct Site {
     /// Its failure domain, at most [`ZONE_BYTES_MAX`] bytes. A member without a name here fails alone.
     pub zone: String,
-    /// Its share of the shards relative to other members, 1 to [`cluster::place::WEIGHT_MAX`].
+    /// Its share of the shards relative to other members, 1 to [`placement::place::WEIGHT_MAX`].
     pub weight: u32,
 }
 

@@ -6,11 +6,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::codec::{Reader, Writer};
 use base::{GroupId, Index, KeyspaceId, NodeId};
-pub use cluster::sizing::{DataSize, Shortfall};
 use core::fmt;
 use model::codec::{Codec, Read};
 use model::transfer::{Fingerprint, TransferCursor};
 use model::{record, variants};
+pub use placement::sizing::{DataSize, Shortfall};
 
 /// The longest key that a [`CopyProgress`] may have. The metadata keeps the earlier progress instead of a longer one.
 pub const CURSOR_BYTES_MAX: usize = 1 << 10;

@@ -1,4 +1,4 @@
-//! The traits that a data model implements. `service/counter` is the smallest example.
+//! The traits that a data model implements. `any-model/counter` is the smallest example.
 //!
 //! A method has a default only if a data model without sessions, history to free or several shards needs nothing else.
 //! Rights and bounds have none.

@@ -3,6 +3,7 @@
 
 use crate::input::{parts, sealed_chunk, with_crc};
 use crate::shard::{self, KEYSPACE};
+use any_model::{ServiceKind, State};
 use base::checksum::content_id;
 use base::codec::Reader;
 use base::{GroupId, KeyspaceId};
@@ -13,7 +14,6 @@ use journal::record::Owner;
 use metadata::state::Metadata;
 use model::contract::DataModel;
 use model::machine::Machine;
-use service::{ServiceKind, State};
 
 /// Where the common header of files ends with its owner.
 const OWNER: std::ops::Range<usize> = 40..64;
@@ -53,7 +53,7 @@ pub(crate) fn run(input: &[u8]) -> Option<()> {
         ServiceKind::Etcd => restore_data::<etcd::Data>(&chunks),
         ServiceKind::ZooKeeper => restore_data::<zookeeper::Data>(&chunks),
         ServiceKind::Consul => restore_data::<consul::Data>(&chunks),
-        ServiceKind::Counter => restore_data::<service::counter::Data>(&chunks),
+        ServiceKind::Counter => restore_data::<any_model::counter::Data>(&chunks),
     };
     data.iter().for_each(|state| shard::assert_restorable(state, KEYSPACE));
     let keyspace = KeyspaceId(contents.group.0);

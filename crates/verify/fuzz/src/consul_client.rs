@@ -3,6 +3,7 @@
 use crate::input::parts;
 use crate::shard::{self, KEYSPACE};
 use agent::{Agent, Caller, Options, Output};
+use any_model::{ServiceKind, ServiceResponse, State};
 use api::consul::{Call, Cluster, Context, Exchange, Reply, Served, Step, WaitEnd, route};
 use api::consul::{Description, Local, is_local, link, node_at, route_local};
 use api::dns::{DATAGRAM_BYTES_MAX, Findings, LOOKUPS_MAX, Outcome, Resolution, Transport, strip};
@@ -11,7 +12,6 @@ use base::consistency::Freshness;
 use bytes::Bytes;
 use consul::Permit;
 use consul::{Query, Response};
-use service::{ServiceKind, ServiceResponse, State};
 use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,6 +2,7 @@
 
 use crate::input::{parts, with_crc};
 use crate::shard::{self, KEYSPACE};
+use any_model::{Command, Filter, Query, ServiceKind, State};
 use base::codec::Reader;
 use bytes::Bytes;
 use consensus::members::Members;
@@ -10,7 +11,6 @@ use metadata::state::change::Change;
 use model::codec::Codec;
 use node::peer::hello::Hello;
 use node::peer::summary::reencode;
-use service::{Command, Filter, Query, ServiceKind, State};
 
 /// The input is a frame, a handshake without its checksum, or the body of a membership entry.
 pub(crate) fn frames(input: &[u8]) -> Option<()> {

@@ -1,12 +1,12 @@
 //! A state machine without a node, and the checks that hold for all its states, requests and responses.
 
+use any_model::{Command, Query, Restore, ServiceKind, ServiceResponse, State};
 use base::KeyspaceId;
 use base::codec::Reader;
 use bytes::Bytes;
 use metadata::state::Metadata;
 use model::Envelope;
 use model::codec::Codec;
-use service::{Command, Query, Restore, ServiceKind, ServiceResponse, State};
 use std::fmt::Debug;
 
 /// The keyspace of the entries in `tests/golden`.

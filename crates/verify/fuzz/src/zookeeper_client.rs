@@ -3,9 +3,9 @@
 
 use crate::input::parts;
 use crate::shard::{self, KEYSPACE};
+use any_model::{Change, ServiceKind, ServiceResponse, State};
 use api::zookeeper::{Connection, Peer, Settings, Step};
 use bytes::Bytes;
-use service::{Change, ServiceKind, ServiceResponse, State};
 use std::sync::Arc;
 
 pub(crate) fn run(input: &[u8]) -> Option<()> {

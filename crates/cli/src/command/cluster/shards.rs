@@ -5,8 +5,8 @@ use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use client::own::{KeyspacesResponse, ListKeyspacesRequest};
 use client::wire::{Member, MemberListRequest};
-use cluster::sizing::Shortfall;
 use diagnosis::cluster_status::ClusterStatus;
+use placement::sizing::Shortfall;
 use std::time::Duration;
 use tokio::time::timeout;
 

@@ -3,9 +3,9 @@
 use crate::failure::Failure;
 use client::own::Shard;
 use client::wire::Member;
-use cluster::place::{Node, NodeId, Placed, domains};
-use cluster::plan::plan;
 use diagnosis::cluster_status::ClusterStatus;
+use placement::place::{Node, NodeId, Placed, domains};
+use placement::plan::plan;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 

@@ -3,9 +3,9 @@
 use super::args::RingArgs;
 use super::node::Spec;
 use crate::failure::Failure;
-use cluster::map::ShardMap;
-use cluster::place::{Node, NodeId, Placed};
-use cluster::plan::{Plan, plan};
+use placement::map::ShardMap;
+use placement::place::{Node, NodeId, Placed};
+use placement::plan::{Plan, plan};
 use std::collections::BTreeMap;
 
 /// The placement of a keyspace before and after nodes join or leave.

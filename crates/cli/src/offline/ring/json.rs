@@ -1,8 +1,8 @@
 //! Formats a placement plan as JSON.
 
 use super::change::RingChange;
-use cluster::place::Placed;
-use cluster::plan::{Plan, ReplicaCopy};
+use placement::place::Placed;
+use placement::plan::{Plan, ReplicaCopy};
 use serde_json::{Value, json};
 
 pub(super) fn json(change: &RingChange) -> String {

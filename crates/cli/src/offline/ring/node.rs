@@ -1,6 +1,6 @@
 //! Parses a node argument of `ring`.
 
-use cluster::place::WEIGHT_MAX;
+use placement::place::WEIGHT_MAX;
 
 /// `NAME[@ZONE][:WEIGHT]`.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -2,8 +2,8 @@
 //! fair share.
 
 use super::change::{RingChange, RingMember, load};
-use cluster::place::{NodeId, Placed};
-use cluster::plan::Plan;
+use placement::place::{NodeId, Placed};
+use placement::plan::Plan;
 use sim_view::picture::svg_header;
 use std::fmt::Write;
 

@@ -1,9 +1,9 @@
 //! Formats a placement plan as text: the load of each node and the moves.
 
 use super::change::{NodeLoad, RingChange, RingMember, load};
-use cluster::map::slot;
-use cluster::place::{Excess, Placed};
-use cluster::plan::Plan;
+use placement::map::slot;
+use placement::place::{Excess, Placed};
+use placement::plan::Plan;
 use std::fmt::Write;
 
 /// Above this count only totals are printed; JSON lists every shard.

@@ -3,7 +3,7 @@
 use super::settings::Settings;
 use crate::args::duration;
 use crate::server::flags::ServerArgs;
-use cluster::place::WEIGHT_MAX;
+use placement::place::WEIGHT_MAX;
 use server::config::{RepairPolicy, Site, VOTERS_MAX, ZONE_BYTES_MAX};
 use std::time::Duration;
 

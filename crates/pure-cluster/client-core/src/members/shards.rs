@@ -5,7 +5,7 @@
 use super::member::MemberKey;
 use alloc::collections::BTreeMap;
 use alloc::{boxed::Box, vec, vec::Vec};
-use cluster::partition::{Partition, shard};
+use placement::partition::{Partition, shard};
 use proto::trimaranpb::Keyspace;
 
 /// What a member says about the shards of a keyspace.

@@ -15,8 +15,8 @@ use alloc::vec::Vec;
 use base::limits::REPLICAS_USUAL;
 use base::limits::VOTERS_MAX;
 use base::{Index, KeyspaceId, NodeId};
-use cluster::plan::PlanError;
 use model::acl_memory::{AclMemory, SeenAcls};
+use placement::plan::PlanError;
 
 impl Metadata {
     /// Applies a keyspace change. Returns the response if the change has one.

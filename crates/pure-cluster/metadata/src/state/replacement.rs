@@ -72,7 +72,7 @@ mod tests {
     use super::super::keyspaces::tests::{GROUP, assign, keyspaces, nodes};
     use super::*;
     use crate::state::change::Change;
-    use cluster::risk::Risk;
+    use placement::risk::Risk;
 
     const OLD: NodeId = NodeId(1);
     const NEW: NodeId = NodeId(9);

@@ -1,6 +1,6 @@
 //! Enumerates short sequences of changes on five members. Each change may have been planned from any earlier state.
 //!
-//! A naive model, which does not use `cluster::risk`, checks that no shard loses its majority, that no repair is refused,
+//! A naive model, which does not use `placement::risk`, checks that no shard loses its majority, that no repair is refused,
 //! and that a naive planner can afterwards finish every move and every departure.
 
 use crate::harness::{GROUP, apply, cluster, join, keyspace, replicate, unlist};

@@ -21,9 +21,9 @@ use crate::replica::write::pending::WriteOrigin;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::{GroupId, Incarnation, NodeId, Time};
-use cluster::risk::Risk;
 use metadata::state::Metadata;
 use metadata::state::change::Change;
+use placement::risk::Risk;
 
 /// For how many election timeouts no other process may have been heard under the member's id.
 const OLD_DISK_SILENCE_ELECTIONS: u32 = 2;

@@ -15,9 +15,9 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{GroupId, Index, Time};
-use cluster::sizing::{CopySize, REFUSED_MAX};
 use core::time::Duration;
 use journal::disk::{DiskOp, DiskUsage, RESERVE_FILE};
+use placement::sizing::{CopySize, REFUSED_MAX};
 
 /// The reserve takes at most one part in so many of the file system.
 const RESERVE_PARTS: u64 = 8;

@@ -10,9 +10,9 @@ use crate::peer::wire::Offer;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use base::{ChunkId, Index, NodeId, Time};
-use cluster::sizing::CopySize;
 use core::time::Duration;
 use journal::checkpoint::{Chunk, Contents};
+use placement::sizing::CopySize;
 
 /// The limit on chunks that are being requested or saved at one time.
 const CHUNKS_IN_FLIGHT_MAX: usize = 8;

@@ -10,10 +10,10 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::time::earliest;
 use base::{GroupId, NodeId, Time};
-use cluster::sizing::Headroom;
 use consensus::members::Members;
 use consensus::quorum::Quorum;
 use core::time::Duration;
+use placement::sizing::Headroom;
 
 /// Log bytes reserved for votes and other small records while no segment can be created.
 const RESERVE_BYTES: u64 = 4 << 10;

@@ -12,6 +12,7 @@ pub use crate::request::{Body, MemberChange, Request, StateQuery, WatchOpen};
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
+pub use any_model::{Change, Command, Events, Filter, Query, ServiceResponse};
 use base::cipher::{Key, KeyId};
 use base::{ClusterId, GroupId, Incarnation, Index, KeyspaceId, NodeId, RequestId, WatchKey};
 use bytes::Bytes;
@@ -32,7 +33,6 @@ pub use model::{
     BadRequest, Consistency, Forbidden, KeyRange, Need, RequestError, Summary, Unavailable,
     UnknownOutcome,
 };
-pub use service::{Change, Command, Events, Filter, Query, ServiceResponse};
 pub use start_status::{LinkStatus, Progress, StartStatus};
 
 /// An input to a lane.
@@ -614,7 +614,7 @@ pub enum Note {
         /// Its group.
         group: GroupId,
         /// What this node lacks.
-        shortfall: cluster::sizing::Shortfall,
+        shortfall: placement::sizing::Shortfall,
         /// A rebuild has reserved room, which the copy may get afterwards.
         is_reserved: bool,
     },

@@ -12,10 +12,10 @@ use crate::peer::heartbeat::MemoryHealth;
 use crate::replica::Replica;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use any_model::State;
 use base::limits::STATE_BYTES_MAX;
 use base::{GroupId, NodeId};
 use model::quota::{Shortage, Space, is_history_too_large};
-use service::State;
 
 /// The limits that a node was started with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -12,11 +12,11 @@ use crate::replica::Replica;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::{GroupId, Index, NodeId, Time};
-use cluster::sizing::{CopySize, DataSize, FIXED_SEGMENTS, Headroom};
 use metadata::rebuild::RebuildStage;
 use metadata::state::Metadata;
 use model::quota::is_history_worth_freeing;
 use model::{Summary, Unavailable};
+use placement::sizing::{CopySize, DataSize, FIXED_SEGMENTS, Headroom};
 
 /// A rebuild may write one part in so many of the headroom per heartbeat interval.
 const HEADROOM_PARTS: u64 = 16;

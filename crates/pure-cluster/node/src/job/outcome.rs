@@ -9,7 +9,6 @@ use alloc::format;
 use alloc::vec::Vec;
 use base::{ChunkId, GroupId, Index, NodeId, RequestId};
 use bytes::Bytes;
-use cluster::place::Placed;
 use journal::checkpoint::{Chunk, Contents, Slot, SlotFiles};
 use journal::disk::{DiskError, DiskUsage};
 use journal::keyring::DataKey;
@@ -17,6 +16,7 @@ use journal::record::Owner;
 use journal::survey::Findings;
 use metadata::keyspace::{KeyspaceError, NewKeyspace};
 use metadata::rebuild::{RebuildPlan, SpaceCheck};
+use placement::place::Placed;
 
 /// The result of a job.
 #[derive(Clone, Debug)]

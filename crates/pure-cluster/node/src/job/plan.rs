@@ -4,11 +4,11 @@ use super::outcome::{Outcome, Unplanned};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, RequestId};
-use cluster::place::{Node, Placed};
-use cluster::plan::{PlanError, plan};
-use cluster::sizing::{CopySize, DataSize, Headroom};
 use metadata::keyspace::KeyspaceError;
 use metadata::rebuild::{Shortfall, SpaceCheck};
+use placement::place::{Node, Placed};
+use placement::plan::{PlanError, plan};
+use placement::sizing::{CopySize, DataSize, Headroom};
 
 /// The input of a placement job.
 #[derive(Clone, Debug)]

@@ -68,7 +68,7 @@ impl Lane {
     /// violation. For tests and the simulator.
     pub fn validate(&self) {
         // The items of a new shard may refer to later ones.
-        let is_complete = |it: &&service::State| it.rebuild_state().phase != ShardPhase::Filling;
+        let is_complete = |it: &&any_model::State| it.rebuild_state().phase != ShardPhase::Filling;
         let replicas = self.host.groups.range(GroupId::DEFAULT..);
         replicas
             .filter_map(|(_, it)| it.machine().service())

@@ -19,6 +19,7 @@ use crate::request::{Body, Request, StateQuery};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
+use any_model::Query;
 use base::consistency::Level;
 use base::{GroupId, KeyspaceId, RequestId, Time, mutant};
 use core::time::Duration;
@@ -28,7 +29,6 @@ use metadata::users::{Caller, Identity, Need, Users, UsersChange, UsersQuery};
 use model::contract::Response as _;
 use model::session::fingerprint_keys;
 use model::{Access, Forbidden, Unavailable, Version};
-use service::Query;
 
 /// A node trusts an unconfirmed copy of the users for this long. Watches end within a second after that.
 const RIGHTS_AGE_MAX: Duration = Duration::from_secs(4);

@@ -22,6 +22,7 @@ use crate::request::{Body, Request, StateQuery};
 use crate::state::budget::{TurnBudget, WorkKind};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use any_model::{Command, Query, State};
 use base::consistency::Freshness;
 use base::limits::ENTRY_BYTES_MAX;
 use base::{GroupId, NodeId, RequestId, Time};
@@ -36,7 +37,6 @@ use model::machine::entry::{encode_fence, encode_rebuild, encode_refusal};
 use model::machine::rebuild::{RebuildAction, RebuildState, RebuildStep, ShardPhase};
 use model::quota::{Admission, AlarmEffect};
 use model::{BadRequest, Consistency, RequestError, Summary, Unavailable};
-use service::{Command, Query, State};
 
 /// The response if it is known at once; `Ok(None)` if the request was admitted and is answered later.
 pub(crate) type ExecuteResult = Result<Option<Response>, RequestError>;

@@ -8,9 +8,9 @@ use crate::peer::wire::PeerCall;
 use crate::request::{Request, WatchOpen};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use any_model::sharding::MissingReferences;
 use base::{GroupId, KeyspaceId, RequestId, Time, WatchKey};
 use model::session::ConnectionId;
-use service::sharding::MissingReferences;
 
 /// Set in the id of every subrequest, and in no id of a client's request.
 const SUBREQUEST: u64 = 1 << 63;

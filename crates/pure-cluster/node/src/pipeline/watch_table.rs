@@ -25,6 +25,8 @@ use crate::request::rights::closed;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use any_model::ServiceKind;
+use any_model::purpose::RequestPurpose;
 use base::consistency::Freshness;
 use base::limits::WATCHES_MAX;
 use base::{GroupId, KeyspaceId, RequestId, Time, WatchKey, mutant};
@@ -33,8 +35,6 @@ use metadata::protection::Protection;
 use metadata::users::Users;
 use model::contract::{Filter as _, NotRetained};
 use model::{BadRequest, Forbidden, Unavailable};
-use service::ServiceKind;
-use service::purpose::RequestPurpose;
 
 /// How many watches one turn authorizes again: all of them in less than a second.
 const CHECKS_PER_TURN: usize = WATCHES_MAX / 8;

@@ -23,7 +23,6 @@ use alloc::vec::Vec;
 use base::GroupId;
 use base::{ChunkId, Index, NodeId, Time};
 use bytes::Bytes;
-use cluster::sizing::CopySize;
 use consensus::coordinator::ElectionCoordinator;
 use consensus::entry::Place;
 use consensus::members::Members;
@@ -31,6 +30,7 @@ use core::time::Duration;
 use journal::checkpoint::{Chunk, Contents, Slot, SlotFiles};
 use model::Version;
 use model::value::{ValueHandle, ValueNeeds};
+use placement::sizing::CopySize;
 
 /// Large writes wait while the log since the newest checkpoint is so many times what makes the next one due.
 const BEHIND_FACTOR: u64 = 4;

@@ -128,7 +128,7 @@ impl Replica {
         self.machine()
             .service()
             .filter(|_| self.reads.has_recovered())
-            .map(service::State::protection)
+            .map(any_model::State::protection)
     }
 
     /// `process` is a random number that keeps responses to an earlier process from matching requests of this one.
@@ -349,7 +349,7 @@ impl Replica {
                 let added = state.machine.large_values().bytes.saturating_sub(before);
                 checkpoints.stored.on_bytes(added.saturating_sub(entry.body.len() as u64));
             }
-            let work = state.service().map_or(0, service::State::last_work);
+            let work = state.service().map_or(0, any_model::State::last_work);
             turn.budget.charge(group, WorkKind::Entries, work);
             writes.pending.on_applied(index, entry.ballot, response, &mut writes.outcomes);
             // Before the next entry, which may discard these changes.

@@ -9,6 +9,7 @@ use crate::request::rights::check_read;
 use crate::request::snapshot::{Snapshot, Source};
 use crate::state::machine::GroupMachine;
 use crate::state::timeline::Timeline;
+use any_model::{Policy, Query, State};
 use base::codec::CodecError;
 use base::{RequestId, Time};
 use consensus::entry::{Entry, Place};
@@ -17,7 +18,6 @@ use model::machine::rebuild::{RebuildState, ShardPhase};
 use model::quota::Space;
 use model::session::{SessionLeader, Sessions};
 use model::{Limits, Unavailable};
-use service::{Policy, Query, State};
 
 /// A state machine and the position up to which it has applied the log.
 #[derive(Debug)]

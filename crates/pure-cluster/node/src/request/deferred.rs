@@ -1,8 +1,8 @@
 //! A read that needs large values which are not in memory.
 
 use super::StateQuery;
+use any_model::State;
 use model::value::ValueNeeds;
-use service::State;
 
 /// A read with the state that it was served from. So waiting changes neither its position in the log nor the values
 /// that it needs.

@@ -7,6 +7,7 @@ use super::{Body, Request, StateQuery};
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use any_model::{Command, Query, ServiceResponse};
 use base::codec::{Reader, Writer};
 use base::consistency::{Freshness, Positions};
 use base::limits::FORWARDED_BYTES_MAX;
@@ -16,7 +17,6 @@ use metadata::users::Caller;
 use model::codec::{Codec, Read, invalid, read_flags};
 use model::contract::Query as _;
 use model::{Consistency, Envelope, RequestError, Unavailable};
-use service::{Command, Query, ServiceResponse};
 
 /// Kinds of requests.
 const WRITE: u8 = 1;
@@ -283,7 +283,7 @@ mod tests {
             Request { sequence: Some((7, 8)), user_since: 2, wall_ms: 9, ..write.clone() },
             Request { caller: Caller::Anonymous, session_keys: Some(4), ..write },
             Request { caller: Caller::Node, ..new(Body::Fence(6)) },
-            new(Body::Write(service::counter::Command::Add(-1).into())),
+            new(Body::Write(any_model::counter::Command::Add(-1).into())),
             read(lease(true)),
             read(lease(false)),
             read(etcd::Query::Leases),

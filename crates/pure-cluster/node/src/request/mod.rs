@@ -25,9 +25,9 @@ use model::contract::{Command as _, Operation, Query as _};
 use model::machine::rebuild::RebuildStep;
 use model::servers::Reconfiguration;
 
+use any_model::{Command, Filter, Query, ServiceKind};
 use model::{Consistency, Envelope, Version};
 use poll::Poll;
-use service::{Command, Filter, Query, ServiceKind};
 
 /// A request. It keeps this shape from the API to the replica, here or at another node.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -1,10 +1,10 @@
 //! The request with which a node gets the changes of a shard that it does not hold, and its response.
 
 use alloc::vec::Vec;
+use any_model::{Change, Filter};
 use base::codec::{Reader, Writer};
 use base::{Index, NodeId, Revision};
 use model::codec::{Codec, Read, invalid, read_number};
-use service::{Change, Filter};
 
 /// A request for the next changes of a shard.
 #[derive(Clone, PartialEq, Eq, Debug)]

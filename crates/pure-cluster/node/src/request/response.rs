@@ -7,6 +7,8 @@ use crate::request::snapshot::Snapshot;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
+use any_model::connection::WatchReport;
+use any_model::{Events, ServiceResponse};
 use base::consistency::{Freshness, Positions};
 use base::{ClusterIdentity, GroupId, Index, NodeId, Revision, WatchKey};
 use consensus::entry::Place;
@@ -21,8 +23,6 @@ use metadata::version::{Supported, Version, VersionReport};
 use model::servers::ServerList;
 use model::value::ValueNeeds;
 pub use model::{BadRequest, RequestError, Summary};
-use service::connection::WatchReport;
-use service::{Events, ServiceResponse};
 
 /// The term that clients see where no replica gave one.
 pub const NO_TERM: u64 = 1;
@@ -166,12 +166,12 @@ pub struct Status {
     pub learner: bool,
     /// This node's disk is full.
     pub disk_full: bool,
-    /// The free bytes that its disk should have, by the rule of [`cluster::sizing`].
+    /// The free bytes that its disk should have, by the rule of [`placement::sizing`].
     pub disk_needed: u64,
     /// Bytes that its disk lacks for the copy with which a replica must catch up; 0 if no copy was refused.
     pub disk_missing: u64,
     /// What copies and rebuilds may use; `None` if its disk is not measured.
-    pub spare: Option<cluster::sizing::CopySize>,
+    pub spare: Option<placement::sizing::CopySize>,
     /// The present size of its reserve.
     pub disk_reserve: u64,
     /// Members whose disks are full, if they are so many that writes which need space are refused.
@@ -266,9 +266,9 @@ pub struct ShardStatus {
     /// The part of `bytes` that counts towards that.
     pub stored: u64,
     /// Its data without the history.
-    pub live: cluster::sizing::DataSize,
+    pub live: placement::sizing::DataSize,
     /// What another replica of its shard would take.
-    pub copy: cluster::sizing::CopySize,
+    pub copy: placement::sizing::CopySize,
     /// The node whose memory limit has raised an alarm.
     pub out_of_memory: Option<NodeId>,
     /// What the ACLs of its data model protect; `None` if the replica cannot tell yet.

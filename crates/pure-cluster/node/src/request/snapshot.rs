@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use any_model::{ServiceKind, StateSnapshot};
 use base::codec::{Reader, Writer};
 use base::{Ballot, Index, NodeId, Revision};
 use bytes::Bytes;
@@ -10,7 +11,6 @@ use consensus::entry::Place;
 use consensus::kind::ProtocolKind;
 use model::codec::{Read, invalid, read_flags};
 use model::value::{ValueHandle, ValueNeeds};
-use service::{ServiceKind, StateSnapshot};
 
 /// The state of a keyspace at one log position. Chunks are encoded lazily, preferably on a separate thread.
 #[derive(Clone, Debug)]

@@ -7,10 +7,10 @@ use crate::request::snapshot::Source;
 use crate::state::read::read;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use any_model::{ServiceKind, State};
 use base::codec::CodecError;
 use base::{GroupId, Incarnation, Index, KeyspaceId, NodeId, Revision, mutant};
 use bytes::Bytes;
-use cluster::sizing::DataSize;
 use consensus::entry::{Entry, EntryKind};
 use metadata::state::change::Change;
 use metadata::state::{LocalNode, Metadata};
@@ -19,7 +19,7 @@ use model::machine::entry;
 use model::machine::rebuild::RebuildState;
 use model::value::ValueNeeds;
 use model::{BadRequest, Metered, Summary, Version, WriteNumber};
-use service::{ServiceKind, State};
+use placement::sizing::DataSize;
 
 /// The state machine of one group.
 #[derive(Clone, Debug)]

@@ -4,9 +4,9 @@ use crate::request::StateQuery;
 use crate::request::deferred::DeferredRead;
 use crate::request::response::Response;
 use alloc::boxed::Box;
+use any_model::State;
 use model::value::ValueNeeds;
 use model::{BadRequest, Metered, Unavailable};
-use service::State;
 
 /// Reads the state of a shard. The error names large values that must be read first.
 pub(crate) fn try_read(

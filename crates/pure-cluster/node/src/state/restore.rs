@@ -2,6 +2,7 @@
 
 use crate::state::machine::GroupMachine;
 use alloc::sync::Arc;
+use any_model::{Restore, ServiceKind};
 use base::codec::CodecError;
 use base::{GroupId, Index, KeyspaceId};
 use bytes::Bytes;
@@ -9,7 +10,6 @@ use core::fmt;
 use metadata::state::Metadata;
 use model::chunk::{SnapshotError, refuse_if};
 use model::value::ValueChunk;
-use service::{Restore, ServiceKind};
 
 /// A state that is being rebuilt from chunks.
 #[derive(Debug)]

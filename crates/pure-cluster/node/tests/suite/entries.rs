@@ -53,7 +53,7 @@ fn steps_of_rebuilds_keep_their_bytes_and_their_versions() {
         (RebuildAction::ShortenLockDelay(9), &[5, 9], Version::V2),
         (RebuildAction::SealAndDetach, &[6], Version::V2),
     ];
-    let state = service::State::new(ServiceKind::Etcd, KeyspaceId::default());
+    let state = any_model::State::new(ServiceKind::Etcd, KeyspaceId::default());
     for (action, bytes, version) in samples {
         let step = RebuildStep { rebuild: Index(7), action };
         let body = entry::encode_rebuild(&Envelope::default(), &step);

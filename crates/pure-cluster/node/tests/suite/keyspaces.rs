@@ -6,8 +6,6 @@ use crate::harness::pair;
 use crate::harness::plain;
 use base::{KeyspaceId, WatchKey};
 use bytes::Bytes;
-use cluster::partition::shard;
-use cluster::plan::PlanError;
 use consensus::kind::ProtocolKind;
 use etcd::{
     Command, DeleteRange, KeyRange, KvError, LeaseGrant, LeaseQuery, OpResult, Put, Query,
@@ -24,6 +22,8 @@ use node::event::{
     Body, Caller, Consistency, Event, Filter, MemberChange, Request, RequestError, Response,
     ServiceResponse, StateQuery, WatchEvent, WatchOpen,
 };
+use placement::partition::shard;
+use placement::plan::PlanError;
 use recovery::rescue;
 use recovery::rescue::{RescueOptions, Survivor};
 

@@ -2,6 +2,7 @@
 //! data, and `node` knows nothing of it.
 
 use crate::harness::{Cluster, about, pair, plain};
+use any_model::counter::Command::Add;
 use base::{GroupId, KeyspaceId, Revision, WatchKey};
 use etcd::{Command, Query};
 use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
@@ -11,7 +12,6 @@ use node::event::{
     Body, Caller, Event, Events, Filter, Request, RequestError, Response, ServiceResponse,
     WatchEvent, WatchOpen,
 };
-use service::counter::Command::Add;
 
 const VISITS: &str = "visits";
 
@@ -41,7 +41,7 @@ fn add(cluster: &mut Cluster, at: usize, more: i64) -> i64 {
 }
 
 fn read(cluster: &mut Cluster, at: usize) -> i64 {
-    sum(&cluster.answer(at, of_counter(Body::Read(service::counter::Query.into()))))
+    sum(&cluster.answer(at, of_counter(Body::Read(any_model::counter::Query.into()))))
 }
 
 fn sum(response: &Response) -> i64 {
@@ -63,7 +63,7 @@ fn a_counter_is_replicated_and_watched() {
         caller,
         keyspace,
         shard: None,
-        filter: Filter::Counter(service::counter::WatchFilter),
+        filter: Filter::Counter(any_model::counter::WatchFilter),
         from,
         credit: 9,
     };

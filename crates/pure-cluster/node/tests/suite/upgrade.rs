@@ -3,6 +3,7 @@
 //! All nodes here are one build, and differ in the versions that they support. `cargo xtask upgrade` runs two builds.
 
 use crate::harness::{Cluster, about, options, plain, revision};
+use any_model::counter::{Command, Query};
 use base::{GroupId, Index, KeyspaceId, NodeId};
 use journal::disk::{Disk, DiskDone, DiskOp};
 use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
@@ -13,7 +14,6 @@ use node::event::{
 };
 use node::lane::Lane;
 use node::lane::boot::{BootOptions, RepairPolicy};
-use service::counter::{Command, Query};
 use std::time::Duration;
 
 const OLD: Supported = Supported::BUILD;
@@ -101,7 +101,7 @@ fn read(cluster: &mut Cluster, at: usize) -> i64 {
 
 /// Whether some node's log holds an entry that the old release could not decode.
 fn has_new_entry(cluster: &Cluster) -> bool {
-    let state = service::State::new(ServiceKind::Counter, KeyspaceId(COUNTER.0));
+    let state = any_model::State::new(ServiceKind::Counter, KeyspaceId(COUNTER.0));
     cluster.nodes.iter().flatten().any(|node| {
         let indexes = 1..=node.lane.applied(COUNTER).unwrap_or_default().0;
         let mut entries = indexes.filter_map(|index| node.lane.entry(COUNTER, Index(index)));

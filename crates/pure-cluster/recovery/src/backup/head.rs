@@ -2,6 +2,7 @@
 
 use super::error::BackupError;
 use alloc::vec::Vec;
+use any_model::ServiceKind;
 use base::checksum::crc32c;
 use base::codec::{Reader, Writer};
 use base::{Ballot, ClusterId, Index, KeyspaceId, NodeId, Revision};
@@ -9,7 +10,6 @@ use bytes::Bytes;
 use consensus::entry::Place;
 use consensus::kind::ProtocolKind;
 use journal::reserved::{put_reserved, take_newer};
-use service::ServiceKind;
 
 /// Bytes of the head.
 pub(super) const HEAD_BYTES: usize = 112;

@@ -1,6 +1,7 @@
 //! Tests that backups round-trip and that other input is rejected.
 
 use super::*;
+use any_model::State;
 use base::checksum::{Digest, Sha256};
 use base::{Ballot, ClusterId, Index, KeyspaceId, NodeId};
 use bytes::Bytes;
@@ -9,7 +10,6 @@ use etcd::{Command, Machine, Put};
 use model::Envelope;
 use model::machine::entry::encode;
 use node::request::snapshot::{Snapshot, Source};
-use service::State;
 
 const KEYSPACE: KeyspaceId = KeyspaceId(1);
 

@@ -1,5 +1,6 @@
 //! Turns a shard of a backup into the pages that fill the new shards of a keyspace in a running cluster.
 
+use any_model::State;
 use base::{Index, KeyspaceId, Revision};
 use etcd::KvError;
 use model::Envelope;
@@ -7,7 +8,6 @@ use model::Shards;
 use model::machine::entry::encode_rebuild;
 use model::machine::rebuild::{RebuildAction, RebuildStep};
 use model::transfer::{Fingerprint, TransferCursor, TransferPage};
-use service::State;
 
 /// The most bytes of a page, unless one key is larger.
 const PAGE_BYTES: u64 = 256 << 10;

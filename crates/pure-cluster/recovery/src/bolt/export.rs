@@ -10,6 +10,7 @@ use crate::backup::Encoder;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use any_model::StateSnapshot;
 use base::checksum::SHA256_BYTES;
 use base::{Index, KeyspaceId, Revision};
 use bytes::Bytes;
@@ -24,7 +25,6 @@ use model::value::ValueNeeds;
 use node::request::snapshot::{Snapshot, Source};
 use prost::Message;
 use proto::mvccpb::KeyValue;
-use service::StateSnapshot;
 
 /// The size of the parts in which the file is made.
 const PART_BYTES: usize = 256 << 10;

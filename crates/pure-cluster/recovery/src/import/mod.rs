@@ -15,6 +15,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use any_model::State;
 use base::cipher::MasterKeys;
 use base::limits::VOTERS_MAX;
 use base::{ClusterId, GroupId, Incarnation, Index, KeyspaceId, NodeId, Revision, Time};
@@ -45,7 +46,6 @@ use node::request::snapshot::Source;
 use node::state::FIRST_ERA;
 use node::state::machine::GroupMachine;
 use node::state::restore::StateRestore;
-use service::State;
 
 /// The slot of a group's only checkpoint in a new data directory.
 const SLOT: Slot = Slot::A;

@@ -7,6 +7,7 @@ use alloc::format;
 use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::vec::Vec;
+use any_model::State;
 use base::{Ballot, GroupId, Index};
 use consensus::contract::Stable;
 use consensus::entry::{Entry, Place};
@@ -16,7 +17,6 @@ use metadata::keyspace::ServiceKind;
 use model::value::{LoadedValue, ValueHandle, ValueNeeds};
 use node::disk::restore::Restored;
 use node::state::machine::GroupMachine;
-use service::State;
 
 /// A checkpointed state and the log after it. In a rescue, uncommitted entries count too.
 #[derive(Clone, Debug)]

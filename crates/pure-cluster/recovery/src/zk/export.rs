@@ -5,12 +5,12 @@ use super::error::ZkError;
 use crate::backup::Found;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use any_model::{ServiceKind, State};
 use base::{GroupId, Index, Revision};
 use bytes::BufMut;
 use model::contract::DataModel;
 use node::state::machine::GroupMachine;
 use node::state::restore::{StateRestore, StateRestoreError};
-use service::{ServiceKind, State};
 use zookeeper::{Acls, Data, Mode, Stat, StoredZnode};
 
 /// A tree as ZooKeeper gets it: without sessions and ephemeral znodes, one epoch later.

@@ -43,7 +43,7 @@ pub struct Contents {
     pub chunks: Vec<Chunk>,
     /// The chunks of its large values, which belong to neither slot ([`super::ValueFiles`]).
     pub values: Vec<Chunk>,
-    /// The group's data model, as numbered by `service`; 0 for the metadata group.
+    /// The group's data model, as numbered by `any-model`; 0 for the metadata group.
     pub service: u8,
     /// The group's protocol, as numbered by `consensus`.
     pub protocol: u8,

@@ -4,7 +4,7 @@ use super::error::SeveralShards;
 use super::key_range::KeyRange;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use cluster::partition::{Partition, shard};
+use placement::partition::{Partition, shard};
 
 /// How a keyspace is spread over shards, which are numbered from 0 on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

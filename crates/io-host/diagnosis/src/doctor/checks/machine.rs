@@ -4,7 +4,7 @@ use super::disks::{HALTING_SECONDS, SLOW_SECONDS};
 use crate::doctor::finding::{Finding, Found, Severity};
 use crate::memory::{needed_for, quota_for};
 use crate::size::size;
-use cluster::sizing::DataSize;
+use placement::sizing::DataSize;
 use std::time::Duration;
 
 /// A node writes its log while it serves clients and peers.

@@ -2,7 +2,7 @@
 
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
-use cluster::risk::{GroupId, NodeId, Risk};
+use placement::risk::{GroupId, NodeId, Risk};
 use proto::etcdserverpb::Member;
 use std::collections::BTreeSet;
 

@@ -16,9 +16,9 @@ use alloc::vec::Vec;
 use base::codec::{CodecError, Reader, Writer};
 use base::limits::{GROUPS_MAX, KEYSPACES_MAX, MEMBERS_MAX};
 use base::{GroupId, Index, KeyspaceId, NodeId};
-use cluster::risk::ShardLayout;
 use consensus::kind::ProtocolKind;
 use model::codec::invalid;
+use placement::risk::ShardLayout;
 
 /// The first group id after the built-in groups.
 const FIRST_GROUP: GroupId = GroupId(GroupId::DEFAULT.0 + 1);

@@ -16,8 +16,8 @@ use crate::version::Version;
 use alloc::vec::Vec;
 use base::limits::REPLICAS_USUAL;
 use base::{Index, NodeId};
-use cluster::plan::PlanError;
-use cluster::risk::{KeyspaceLayout, Layout, Risk, Risks};
+use placement::plan::PlanError;
+use placement::risk::{KeyspaceLayout, Layout, Risk, Risks};
 
 impl Metadata {
     /// The risks of this state if these members are up. A node that is no member never counts.

@@ -11,7 +11,7 @@ use crate::version::Version;
 use alloc::vec::Vec;
 use base::limits::REPLICAS_USUAL;
 use base::{GroupId, NodeId};
-use cluster::plan::PlanError;
+use placement::plan::PlanError;
 
 impl Metadata {
     pub(in crate::state) fn v1_may_leave(&self, node: NodeId) -> Result<(), MemberError> {

@@ -16,12 +16,12 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::limits::VOTERS_MAX;
 use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
-use cluster::place::{Node, Placed};
 use metadata::keyspace::{Keyspace, KeyspaceError, NewKeyspace, Shard};
 use metadata::member::{Member, Presence};
 use metadata::rebuild::{DataSize, RebuildKind, RebuildPlan};
 use metadata::state::change::Change;
 use model::Version;
+use placement::place::{Node, Placed};
 
 /// A requested keyspace whose shards are not placed yet.
 #[derive(Debug)]

@@ -23,11 +23,11 @@ use crate::replica::Replica;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{GroupId, Index, NodeId, Time};
-use cluster::place::{Node, Placed, domains};
 use metadata::keyspace::Shard;
 use metadata::member::Presence;
 use metadata::state::change::Change;
 use metadata::state::{Keyspaces, Metadata};
+use placement::place::{Node, Placed, domains};
 
 /// How many leaderships a node hands over to their preferred leaders in one heartbeat interval.
 const HANDOVERS_MAX: usize = 32;

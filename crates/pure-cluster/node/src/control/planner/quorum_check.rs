@@ -7,9 +7,9 @@ use super::{Planner, PlannerStep, PlannerView};
 use crate::event::{Member, MemberError, Response, Unavailable};
 use alloc::vec::Vec;
 use base::{NodeId, RequestId, Time};
-use cluster::risk::Risk;
 use metadata::member::Role;
 use metadata::state::change::Change;
+use placement::risk::Risk;
 
 /// An admitted request for a change that may take votes away.
 #[derive(Debug)]

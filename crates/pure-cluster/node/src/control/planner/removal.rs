@@ -18,9 +18,9 @@ use crate::event::{MemberError, Note, Response};
 use crate::replica::log::pending_changes::pending_changes;
 use alloc::vec::Vec;
 use base::{NodeId, RequestId, Time};
-use cluster::risk::Risk;
 use metadata::member::{ListingState, Member, Role};
 use metadata::state::change::Change;
+use placement::risk::Risk;
 
 /// Election timeouts of silence after which a member counts as dead. A restart takes less.
 const DEAD_AFTER: u32 = 2;

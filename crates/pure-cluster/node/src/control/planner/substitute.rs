@@ -7,9 +7,9 @@ use super::PlannerView;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::NodeId;
-use cluster::place::Placed;
 use metadata::keyspace::Shard;
 use metadata::member::{Member, Presence};
+use placement::place::Placed;
 
 /// Chooses substitutes for the holders that shards have lost.
 pub(super) struct Substitutes<'a> {
@@ -106,7 +106,7 @@ impl<'a> Substitutes<'a> {
         let others = nodes.iter().filter_map(|node| self.view.metadata.member(*node));
         let in_zone = others.filter(|it| !zone.is_empty() && it.site.zone == *zone).count();
         let load = self.load.get(&member.id).copied().unwrap_or_default();
-        let scale = u64::from(cluster::place::WEIGHT_MAX);
+        let scale = u64::from(placement::place::WEIGHT_MAX);
         (in_zone, load * scale / u64::from(member.site.weight.max(1)))
     }
 }

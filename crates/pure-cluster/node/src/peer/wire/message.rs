@@ -8,16 +8,16 @@ use crate::state::timeline::Timeline;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
+use any_model::Query;
 use base::codec::CodecError;
 use base::{Ballot, ChunkId, Era, GroupId, Incarnation, Index, NodeId};
 use bytes::Bytes;
-use cluster::sizing::Headroom;
 use consensus::entry::Place;
 use consensus::message::ProtocolMessage;
 use consensus::repair::LogReport;
 use model::session::SessionStatus;
 use model::{BadRequest, RequestError, Unavailable, UnknownOutcome};
-use service::Query;
+use placement::sizing::Headroom;
 
 /// One message in a frame, with the identity of the sending replica.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -10,11 +10,11 @@ use crate::peer::round_trip::Stamp;
 use crate::state::timeline::Timeline;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use any_model::Query;
 use base::codec::{CodecError, Reader, Writer};
 use base::limits::{ENTRY_BYTES_MAX, FRAME_BYTES_MAX};
 use base::{Ballot, ChunkId, Era, GroupId, Incarnation, Index, NodeId, Time};
 use bytes::Bytes;
-use cluster::sizing::{CopySize, Headroom};
 use consensus::entry::Place;
 use consensus::message::ProtocolMessage;
 use consensus::repair::LogReport;
@@ -26,7 +26,7 @@ pub(crate) use message::{
 };
 use metadata::codec::{put_members, put_strings, take_members, take_strings};
 use model::codec::Codec;
-use service::Query;
+use placement::sizing::{CopySize, Headroom};
 
 const KIND_MESSAGE: u8 = 1;
 const KIND_FORWARD: u8 = 2;
@@ -398,7 +398,7 @@ fn take_headroom(body: &mut Reader) -> Result<Headroom, CodecError> {
     let disk = body.varint()?;
     let memory = body.varint()?;
     let mut refused = leaders::take_all(body, |it| it.varint().map(GroupId))?;
-    refused.truncate(cluster::sizing::REFUSED_MAX);
+    refused.truncate(placement::sizing::REFUSED_MAX);
     Ok(Headroom { spare: CopySize { disk, memory }, refused })
 }
 

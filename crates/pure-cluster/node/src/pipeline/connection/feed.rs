@@ -13,12 +13,12 @@ use crate::request::poll::{Poll, PollMode};
 use crate::request::{Body, Request};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
+use any_model::connection::Subscriptions;
+use any_model::{Change, ServiceResponse};
 use base::{GroupId, Index, KeyspaceId, Revision, Time, mutant};
 use core::time::Duration;
 use model::contract::{Change as _, NotRetained};
 use model::session::ConnectionId;
-use service::connection::Subscriptions;
-use service::{Change, ServiceResponse};
 
 /// The most that waits for later turns, and for how many election timeouts. The responses wait behind it.
 const CHANGE_BYTES_MAX: u64 = 64 << 20;

@@ -26,6 +26,8 @@ use crate::state::budget::WorkKind;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use any_model::connection::{Notice, WatchReport};
+use any_model::{Change, ServiceResponse};
 use base::time::earliest;
 use base::{KeyspaceId, Revision, Time, invariant, mutant, sometimes};
 use bytes::Bytes;
@@ -35,8 +37,6 @@ use model::contract::{Change as _, Response as _};
 use model::session::ConnectionId;
 use model::{BadRequest, KeyRange, RequestError, Unavailable};
 use queue::RequestQueue;
-use service::connection::{Notice, WatchReport};
-use service::{Change, ServiceResponse};
 use session::SessionKeeper;
 
 /// No request of a connection begins while its client has yet to receive more than this.
@@ -209,7 +209,7 @@ impl Clients {
         feed.users += usize::from(!core::mem::replace(&mut client.uses_feed, true));
         client.place.into_iter().for_each(|place| feed.cancel((place, id)));
         // A read that another node has served may have been overtaken by changes.
-        let is_too_old = |it: &service::Query| it.sets_watches() || revision < client.notified;
+        let is_too_old = |it: &any_model::Query| it.sets_watches() || revision < client.notified;
         let is_overtaken = mutant!(OvertakenReadNotRepeated, feed.has_passed(revision), false);
         if is_overtaken && client.queue.query().is_some_and(is_too_old) {
             sometimes!(OvertakenReadRepeated);
@@ -465,7 +465,7 @@ impl Clients {
             };
             let is_before_gap = client.place.is_some_and(|place| feed.has_passed(place));
             feed.subscriptions.has(id)
-                || is_before_gap && client.queue.query().is_some_and(service::Query::sets_watches)
+                || is_before_gap && client.queue.query().is_some_and(any_model::Query::sets_watches)
         });
     }
 

@@ -8,13 +8,13 @@ use crate::request::{Body, Request, StateQuery};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
+use any_model::Query;
 use base::consistency::Positions;
 use base::prng::Prng;
 use base::{GroupId, Index, Time, invariant, mutant, sometimes};
 use core::time::Duration;
 use metadata::users::Caller;
 use model::{BadRequest, RequestError, Unavailable};
-use service::Query;
 
 /// The pause before a request is tried again.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(20);

@@ -5,10 +5,10 @@
 //! successful renewal. Then the client gives up first, even if it never learns that its connection was closed.
 
 use super::queue::RETRY_PAUSE;
+use any_model::Query;
+use any_model::connection::HeldSession;
 use base::{Time, mutant};
 use core::time::Duration;
-use service::Query;
-use service::connection::HeldSession;
 
 /// A client that was heard is renewed after a sixth of its timeout, or after this time if that is shorter.
 const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(2);

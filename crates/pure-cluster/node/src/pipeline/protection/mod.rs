@@ -8,11 +8,11 @@ use crate::host::ReplicaHost;
 use crate::request::Request;
 use crate::request::rights::closed;
 use alloc::vec::Vec;
+use any_model::purpose::RequestPurpose;
 use base::Time;
 use metadata::protection::{AccessConfig, Protection};
 use metadata::users::{Caller, Users};
 use model::Forbidden;
-use service::purpose::RequestPurpose;
 
 /// Combines this node's configuration with what it knows of its cluster.
 #[derive(Debug, Default)]

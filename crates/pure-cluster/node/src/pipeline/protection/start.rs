@@ -9,10 +9,10 @@ use crate::pipeline::authorizer::users_are_trusted;
 use crate::pipeline::router::list_keyspaces;
 use crate::pipeline::subrequests::{Continuation, Subrequests};
 use crate::request::{Body, Request};
+use any_model::Query;
 use base::{GroupId, Time};
 use metadata::protection::Protection;
 use metadata::users::Users;
-use service::Query;
 
 /// The check of one start. It runs while [`metadata::state::LocalNode::protection`] is `None`.
 #[derive(Debug, Default)]

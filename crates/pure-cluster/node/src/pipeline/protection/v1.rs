@@ -5,12 +5,12 @@
 use crate::host::ReplicaHost;
 use crate::request::{Body, Request, StateQuery};
 use alloc::vec::Vec;
+use any_model::ServiceKind;
 use base::{GroupId, KeyspaceId, Time};
 use metadata::keyspace::KeyspaceChange;
 use metadata::protection::Protection;
 use metadata::state::change::Change;
 use model::Version;
-use service::ServiceKind;
 
 /// The level of a cluster whose data has ACLs, or may have some.
 pub(super) const WITH_ACLS: Protection = Protection::ClosedExceptEtcd;

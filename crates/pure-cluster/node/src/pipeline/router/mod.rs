@@ -33,6 +33,7 @@ use alloc::collections::BTreeMap;
 use alloc::collections::btree_map::Entry;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use any_model::sharding::Merge;
 use base::consistency::{Freshness, Positions};
 use base::limits::LOADED_VALUES_BYTES_MAX;
 use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
@@ -42,7 +43,6 @@ use paused::PausedRequests;
 use quiescent::{QuiescentRead, QuiescentReads, ReadWaiter};
 use references::ReferenceResolver;
 use remote::RemoteCalls;
-use service::sharding::Merge;
 use uploads::Uploads;
 
 /// Set in the id of a keyspace that a user has created, and not in the id of a single shard.

@@ -1,4 +1,4 @@
-//! Creates and verifies references from one shard to state in another, such as a session ([`service::sharding`]).
+//! Creates and verifies references from one shard to state in another, such as a session ([`any_model::sharding`]).
 //!
 //! A key may be attached to a lease that another shard stores, and no entry is atomic across two logs. So the write
 //! waits until the lease was found there and its own shard has stored a reference to it. The leader of that shard then
@@ -9,10 +9,10 @@ use crate::event::{Response, Served};
 use crate::host::ReplicaHost;
 use crate::pipeline::subrequests::{Continuation, ReferringWrite, Subrequests};
 use crate::request::{Body, Request};
+use any_model::sharding::{self, MissingReferences, ReferenceStep, References};
 use base::{GroupId, Time};
 use core::time::Duration;
 use model::{Shards, Unavailable};
-use service::sharding::{self, MissingReferences, ReferenceStep, References};
 
 /// How often the leader of a shard verifies its references.
 const VERIFY_EVERY: Duration = Duration::from_secs(1);

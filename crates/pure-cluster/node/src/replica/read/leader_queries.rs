@@ -4,8 +4,8 @@
 use crate::peer::wire::CallId;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use any_model::Query;
 use base::{NodeId, RequestId};
-use service::Query;
 
 /// The queries of one group.
 #[derive(Debug)]

@@ -24,6 +24,7 @@ use crate::request::StateQuery;
 use crate::state::budget::WorkKind;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
+use any_model::Query;
 use base::consistency::Freshness;
 use base::time::earliest;
 use base::{NodeId, RequestId, Time};
@@ -33,7 +34,6 @@ use core::time::Duration;
 use model::contract::Query as _;
 use model::machine::rebuild::ShardPhase;
 use model::session::{SessionOutcome, SessionStatus};
-use service::Query;
 
 /// The reads of one group.
 #[derive(Debug)]

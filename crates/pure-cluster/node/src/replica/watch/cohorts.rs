@@ -8,8 +8,8 @@
 use super::feeds::{Cursors, FeedId, Feeds};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
+use any_model::Events;
 use base::{Revision, WatchKey};
-use service::Events;
 
 /// Names a cohort; never used twice.
 pub(super) type CohortId = u64;

@@ -11,12 +11,12 @@ use super::index::RangeIndex;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use any_model::{Change, Events, Filter};
 use base::Revision;
 use base::limits::{WATCH_BATCH_BYTES_MAX, WATCH_BATCH_REVISIONS_MAX};
 use core::borrow::Borrow;
 use core::ops::Range;
 use model::contract::{Change as _, Filter as _, Page};
-use service::{Change, Events, Filter};
 
 /// Names a feed; never used twice.
 pub(super) type FeedId = u64;

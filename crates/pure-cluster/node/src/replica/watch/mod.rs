@@ -21,6 +21,7 @@ use crate::replica::turn::TurnContext;
 use crate::request::poll::Poll;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use any_model::{Change, Events, Filter, State};
 use base::GroupId;
 use base::limits::{WATCH_BACKLOG_BYTES_MAX, WATCH_BATCH_REVISIONS_MAX};
 use base::{RequestId, Revision, Time, WatchKey, sometimes};
@@ -31,7 +32,6 @@ use model::RequestError;
 use model::contract::{Change as _, Filter as _, NotRetained, Page};
 use model::value::ValueNeeds;
 use polls::{Answer, Polls};
-use service::{Change, Events, Filter, State};
 
 /// Visiting this many changes costs as much as notifying one watch.
 const VISITS_PER_WORK: usize = 16;

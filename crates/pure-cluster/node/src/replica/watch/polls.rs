@@ -7,11 +7,11 @@ use super::feeds::{CHANGE_COST, page};
 use crate::request::poll::{HistoryGap, Poll, PollMode, PollResponse};
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
+use any_model::{Change, Events, Filter, State};
 use base::limits::{WATCH_BACKLOG_BYTES_MAX, WATCH_BATCH_REVISIONS_MAX};
 use base::{NodeId, RequestId, Revision, Time};
 use core::time::Duration;
 use model::contract::{Change as _, Filter as _, NotRetained, Page};
-use service::{Change, Events, Filter, State};
 
 /// Revisions in one response to a node that follows the changes. It gets one response per round trip.
 const POLL_REVISIONS_MAX: usize = 16 * WATCH_BATCH_REVISIONS_MAX;

@@ -16,10 +16,10 @@ use crate::event::{Action, NO_TERM, Queues, RequestError, WatchEvent};
 use crate::request::poll::{HistoryGap, Poll, PollMode, PollResponse};
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
+use any_model::{Events, Filter};
 use base::{Index, NodeId, Revision, Time, WatchKey};
 use model::Unavailable;
 use model::contract::{Change as _, Filter as _, NotRetained, Page};
-use service::{Events, Filter};
 
 /// Reads of history that the relay of one shard has in flight.
 const HISTORY_READS_MAX: usize = 16;

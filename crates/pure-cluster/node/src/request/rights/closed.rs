@@ -3,11 +3,11 @@
 //! The matches have no wildcard, so that a new request does not compile until it has a purpose.
 
 use crate::request::{Body, MemberChange, Request, StateQuery};
+use any_model::purpose::RequestPurpose;
 use metadata::keyspace::KeyspaceChange;
 use metadata::protection::Protection;
 use metadata::users::{Caller, Users, UsersQuery};
 use model::{Forbidden, Need};
-use service::purpose::RequestPurpose;
 
 /// Checks a request of a caller who is no administrator.
 pub(crate) fn check(level: Protection, purpose: RequestPurpose) -> Result<(), Forbidden> {

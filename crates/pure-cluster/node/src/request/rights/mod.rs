@@ -11,6 +11,8 @@ use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
 use alloc::collections::btree_map::Entry;
 use alloc::vec::Vec;
+use any_model::ServiceKind;
+use any_model::purpose::RequestPurpose;
 use base::KeyspaceId;
 use base::checksum::hash64;
 use bytes::Bytes;
@@ -19,8 +21,6 @@ use model::contract::{Command as _, Filter, Operation};
 use model::digest::digest;
 use model::session::has_mark;
 use model::{Access, Forbidden, KeyRange, Need, RequestError};
-use service::ServiceKind;
-use service::purpose::RequestPurpose;
 
 /// The capacity of the permission cache.
 const CACHE_MAX: usize = 1024;

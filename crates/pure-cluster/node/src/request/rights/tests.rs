@@ -3,6 +3,7 @@
 use super::Rights;
 use crate::request::response::RequestError;
 use crate::request::{Body, Request, StateQuery};
+use any_model::request::{Command, KeyRange};
 use base::KeyspaceId;
 use base::codec::Reader;
 use base::prng::Prng;
@@ -11,7 +12,6 @@ use metadata::users::{
     Access, Caller, Permission, Scope, Users, UsersChange, UsersError, UsersQuery, UsersResponse,
 };
 use model::Forbidden;
-use service::request::{Command, KeyRange};
 
 const HERE: KeyspaceId = KeyspaceId::DEFAULT;
 

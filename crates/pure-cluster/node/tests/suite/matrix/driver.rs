@@ -154,7 +154,7 @@ impl Client {
         self,
         site: &mut Site,
         key: &str,
-    ) -> Result<Vec<service::Command>, Response> {
+    ) -> Result<Vec<any_model::Command>, Response> {
         let (take, release) = match self.keyspace {
             Keyspace::Default | Keyspace::OneShard | Keyspace::ManyShards => {
                 let grant = etcd::Command::LeaseGrant(etcd::LeaseGrant { id: 0, ttl_s: 600 });
@@ -203,7 +203,7 @@ impl Client {
     pub(super) fn run(
         self,
         site: &mut Site,
-        command: service::Command,
+        command: any_model::Command,
     ) -> Result<ServiceResponse, Response> {
         self.send(site, self.request(Body::Write(command)))
     }
@@ -280,13 +280,13 @@ impl Client {
 /// The value of a lock. Consul's clients send it again when they release the lock.
 const HOLDER: &str = "holder";
 
-fn on_pair(verb: consul::Verb, key: &str, session: Option<consul::Uuid>) -> service::Command {
+fn on_pair(verb: consul::Verb, key: &str, session: Option<consul::Uuid>) -> any_model::Command {
     let pair = consul::Target::Pair { key: key.into(), value: HOLDER.into(), flags: 0, session };
     let ops = vec![consul::Op::new(verb, pair)];
     consul::Command::from(consul::Action::Txn { ops, wants_rows: false }).into()
 }
 
-pub(super) fn on_znode(session: Attachment, op: zookeeper::Op) -> service::Command {
+pub(super) fn on_znode(session: Attachment, op: zookeeper::Op) -> any_model::Command {
     let transactions = vec![vec![op]];
     zookeeper::Command::Write { session, credentials: [].into(), time_ms: 0, transactions }.into()
 }

@@ -125,7 +125,8 @@ fn a_reshape_keeps_keys_locks_and_numbered_writes(site: &mut Site) {
         site.cluster.run(|it| it.watched.contains(&ended));
         for mut command in release {
             // Its client connects again after a rebuild.
-            if let service::Command::ZooKeeper(zookeeper::Command::Close { session }) = &mut command
+            if let any_model::Command::ZooKeeper(zookeeper::Command::Close { session }) =
+                &mut command
             {
                 *session = client.resume(site, session.id).unwrap();
             }
@@ -367,7 +368,8 @@ fn is_fenced(site: &mut Site, keyspace: Keyspace) -> bool {
     let Response::Snapshot(mut snapshot) = site.cluster.answer(at, request) else {
         panic!("no snapshot")
     };
-    let mut restore = service::Restore::new(service::ServiceKind::Etcd, base::KeyspaceId(group.0));
+    let mut restore =
+        any_model::Restore::new(any_model::ServiceKind::Etcd, base::KeyspaceId(group.0));
     std::iter::from_fn(|| snapshot.next_chunk()).for_each(|chunk| restore.add(&chunk).unwrap());
     let fence = metadata(&site.cluster).users().fence();
     fence > 0 && restore.finish().unwrap().fence() == fence

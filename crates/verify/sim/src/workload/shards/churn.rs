@@ -13,6 +13,7 @@ use crate::record::{Violation, name};
 use crate::workload::pending::{Pending, Sent};
 use crate::workload::{Driver, Signal, Workload, generate};
 use crate::world::{Message, Observed, World};
+use any_model::counter::Command::Add;
 use base::prng::Prng;
 use base::{GroupId, KeyspaceId, RequestId};
 use core::time::Duration;
@@ -23,7 +24,6 @@ use metadata::keyspace::{
 use model::{BadRequest, RequestError};
 use node::event;
 use node::event::{Body, Request, Response, ServiceResponse, StateQuery};
-use service::counter::Command::Add;
 use std::collections::BTreeSet;
 
 /// How the names of these keyspaces begin.
@@ -295,7 +295,7 @@ impl ChurnWorkload {
         let keyspace = KeyspaceId::named(tenant.map_or("", |tenant| tenant.name.as_str()));
         match tenant.map(|tenant| tenant.service) {
             Some(ServiceKind::Counter) => {
-                generate::request(keyspace, Body::Read(service::counter::Query.into()))
+                generate::request(keyspace, Body::Read(any_model::counter::Query.into()))
             }
             _ => generate::keys_of(keyspace),
         }

@@ -11,6 +11,7 @@ use crate::record::{Violation, name};
 use crate::workload::pending::{Pending, Sent};
 use crate::workload::{Driver, Signal, Workload, generate, permissions};
 use crate::world::{Message, Observed, World};
+use any_model::State;
 use base::prng::Prng;
 use base::{GroupId, Index, KeyspaceId};
 use consensus::kind::ProtocolKind;
@@ -27,7 +28,6 @@ use model::machine::rebuild::RebuildAction;
 use model::transfer::{Fingerprint, TransferCursor, TransferPage};
 use node::event::{Body, Request, Response};
 use node::request::export::Upload;
-use service::State;
 use std::collections::BTreeMap;
 
 const RESTORED: &str = "restored";
@@ -298,7 +298,7 @@ fn backup(number: u64) -> (Vec<TransferPage>, Fingerprint) {
             lease: Some(0),
             want_previous: false,
         };
-        let body = service::Command::from(Command::Put(put))
+        let body = any_model::Command::from(Command::Put(put))
             .encode(&Envelope { keyspace: KeyspaceId::DEFAULT, ..Envelope::default() });
         drop(state.apply(Index(key), 0, &body, &|| false));
     }

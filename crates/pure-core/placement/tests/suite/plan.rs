@@ -3,8 +3,8 @@
 
 use base::NodeId;
 use base::prng::Prng;
-use cluster::place::{Node, Placed};
-use cluster::plan::{Plan, PlanError, plan};
+use placement::place::{Node, Placed};
+use placement::plan::{Plan, PlanError, plan};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 

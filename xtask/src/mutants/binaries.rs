@@ -29,7 +29,7 @@ impl TestBinaries {
         let mut lines = BTreeSet::from([format!("{BUILD} {CRATES} --test suite")]);
         let unit = files.filter(|file| file.contains("/src/"));
         // Separately, because `--lib` applies to every selected crate.
-        let packages = unit.map(|file| folder(file).trim_start_matches("crates/"));
+        let packages = unit.filter_map(|file| folder(file).rsplit('/').next());
         lines.extend(packages.map(|package| format!("{BUILD} --lib -p {package}")));
         let mut built = Vec::new();
         for line in lines {

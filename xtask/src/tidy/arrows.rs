@@ -2,7 +2,11 @@
 
 use super::metadata::{DependencyKind, Package};
 use super::tree::{RepoTree, SourceFile};
-use super::{Diagnostic, IMPURE_CRATES, tokens};
+use super::{Diagnostic, is_pure, tokens};
+
+/// The folders of `crates/`, from the bottom up. A crate may use those of its own group and of earlier ones.
+const GROUPS: &[&str] =
+    &["pure-core", "pure-models", "pure-cluster", "io-net", "io-host", "verify", "cli"];
 
 /// The allowed dependencies of each crate. All others are rejected.
 const DEPENDENCIES: &[(&str, &[&str])] = &[
@@ -237,8 +241,7 @@ const OUTSIDE: &[(&str, &[&str])] = &[
 /// Checks the dependency tables of a manifest.
 pub(super) fn manifest(package: &Package) -> Vec<Diagnostic> {
     let from = package.name.as_str();
-    let path = format!("{}/Cargo.toml", home(from));
-    let error = |message| Diagnostic::error(&path, 1, "arrows", message);
+    let error = |message| Diagnostic::error(&package.manifest, 1, "arrows", message);
     if from == "bench" {
         return Vec::new(); // It may measure any crate, and no crate may import it.
     }
@@ -256,14 +259,42 @@ pub(super) fn manifest(package: &Package) -> Vec<Diagnostic> {
         }
         let message =
             || format!("`{from}` may not link `{to}`: its external crates are restricted");
-        (!may_link(from, to, dependency.kind)).then(message)
+        (!may_link(package, to, dependency.kind)).then(message)
     });
     refused.map(error).collect()
 }
 
-fn may_link(from: &str, to: &str, kind: DependencyKind) -> bool {
-    let Some(linked) =
-        row(OUTSIDE, from).or((!IMPURE_CRATES.contains(&from)).then_some(&["bytes"]))
+/// Checks that no crate uses one of a higher group, not even in its tests.
+pub(super) fn groups(packages: &[Package]) -> Vec<Diagnostic> {
+    let mut found = Vec::new();
+    for from in packages.iter().filter(|it| it.manifest.starts_with("crates/")) {
+        let mut report =
+            |message| found.push(Diagnostic::error(&from.manifest, 1, "arrows", message));
+        if group(from).is_none() {
+            report(format!("`{}` is in none of the groups {GROUPS:?}", from.name));
+            continue;
+        }
+        for to in packages {
+            let is_used = from.dependencies.iter().any(|it| it.ours && it.name == to.name);
+            if is_used && group(to) > group(from) {
+                report(format!(
+                    "`{}` may not import `{}`, which is in a higher group",
+                    from.name, to.name
+                ));
+            }
+        }
+    }
+    found
+}
+
+/// The position of the package's group in [`GROUPS`].
+fn group(package: &Package) -> Option<usize> {
+    let folder = package.manifest.split('/').nth(1)?;
+    GROUPS.iter().position(|it| *it == folder)
+}
+
+fn may_link(from: &Package, to: &str, kind: DependencyKind) -> bool {
+    let Some(linked) = row(OUTSIDE, &from.name).or(is_pure(&from.manifest).then_some(&["bytes"]))
     else {
         return true;
     };
@@ -324,19 +355,33 @@ fn row<'a>(table: &[(&str, &'a [&'a str])], name: &str) -> Option<&'a [&'a str]>
     table.iter().find(|(key, _)| *key == name).map(|(_, value)| *value)
 }
 
-fn home(crate_name: &str) -> String {
-    if crate_name == "xtask" { crate_name.to_string() } else { format!("crates/{crate_name}") }
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::tree::tree;
-    use super::{DependencyKind, Package, imports, manifest};
+    use super::{DependencyKind, Package, groups, imports, manifest};
     use crate::tidy::metadata::Dependency;
 
+    fn package(group: &str, name: &str, dependencies: Vec<Dependency>) -> Package {
+        let manifest = format!("crates/{group}/{name}/Cargo.toml");
+        Package { name: name.into(), manifest, dependencies, enables: Vec::new() }
+    }
+
     fn refused(from: &str, to: &str, kind: DependencyKind, ours: bool) -> bool {
-        let dependencies = vec![Dependency { name: to.into(), kind, ours }];
-        !manifest(&Package { name: from.into(), dependencies, enables: Vec::new() }).is_empty()
+        let group = if from == "server" { "io-host" } else { "pure-core" };
+        !manifest(&package(group, from, vec![Dependency { name: to.into(), kind, ours }]))
+            .is_empty()
+    }
+
+    #[test]
+    fn a_crate_uses_no_higher_group() {
+        let findings = |group| {
+            let used = Dependency { name: "b".into(), kind: DependencyKind::Dev, ours: true };
+            groups(&[package(group, "a", vec![used]), package("io-net", "b", Vec::new())]).len()
+        };
+        assert_eq!(findings("io-host"), 0);
+        assert_eq!(findings("io-net"), 0);
+        assert_eq!(findings("pure-core"), 1);
+        assert_eq!(findings("io-unknown"), 1);
     }
 
     #[test]

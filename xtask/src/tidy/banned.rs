@@ -3,7 +3,7 @@
 use super::metadata::Package;
 use super::tokens::Token;
 use super::tree::RepoTree;
-use super::{Diagnostic, IMPURE_CRATES};
+use super::{Diagnostic, is_pure};
 use std::collections::BTreeSet;
 use xtask::{Result, shell};
 
@@ -16,7 +16,7 @@ pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
     let mut found = Vec::new();
     for source in tree.sources() {
         let file = source.file;
-        let pure = file.path.starts_with("crates/") && !IMPURE_CRATES.contains(&source.crate_name);
+        let pure = is_pure(&file.path);
         let mut report =
             |line, message| found.push(Diagnostic::error(&file.path, line, "banned", message));
         if pure && source.module.is_empty() && !file.text.contains(NO_STD) {
@@ -74,7 +74,7 @@ fn skip_group(tokens: &[Token]) -> Option<&[Token]> {
 pub(super) fn features(package: &Package) -> Option<Diagnostic> {
     package.enables.iter().find(|feature| feature.rsplit('/').next() == Some("mutants"))?;
     let message = "only `cargo xtask mutants` may enable the feature `mutants`".into();
-    Some(Diagnostic::error(&format!("crates/{}/Cargo.toml", package.name), 1, "banned", message))
+    Some(Diagnostic::error(&package.manifest, 1, "banned", message))
 }
 
 /// Checks that `cargo test --workspace` can use the libraries that `cargo run` has built. One more feature in one library

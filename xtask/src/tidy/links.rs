@@ -38,11 +38,15 @@ fn exists(tree: &RepoTree, path: &str) -> bool {
 /// A name like `node/request` stands for `crates/pure-cluster/node/src/request`, or for `crates/pure-cluster/node/request`.
 fn module_is_missing(tree: &RepoTree, name: &str) -> bool {
     let Some((krate, rest)) = name.split_once('/') else { return false };
-    let places = [format!("crates/{krate}/src/{rest}"), format!("crates/{name}")];
-    !name.contains([' ', '*', '{'])
-        && !krate.is_empty()
-        && tree.file(&format!("crates/{krate}/Cargo.toml")).is_some()
-        && !places.iter().any(|path| exists(tree, path))
+    if name.contains([' ', '*', '{']) {
+        return false;
+    }
+    let homes = tree.files.iter().filter_map(|file| file.path.strip_suffix("/Cargo.toml"));
+    let mut homes = homes.filter(|home| home.starts_with("crates/"));
+    let Some(home) = homes.find(|home| home.rsplit('/').next() == Some(krate)) else {
+        return false;
+    };
+    !exists(tree, &format!("{home}/src/{rest}")) && !exists(tree, &format!("{home}/{rest}"))
 }
 
 fn link_exists(tree: &RepoTree, from: &RepoFile, link: &str) -> bool {

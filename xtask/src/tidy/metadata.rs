@@ -1,11 +1,14 @@
 //! Reads the dependencies and features of the workspace's packages from `cargo metadata`.
 
 use serde_json::Value;
+use std::path::Path;
 use xtask::{Result, shell};
 
 #[derive(Default)]
 pub(super) struct Package {
     pub(super) name: String,
+    /// The path of its manifest, from the root.
+    pub(super) manifest: String,
     pub(super) dependencies: Vec<Dependency>,
     /// The features that it enables in dependencies or through its own features, except through `mutants`.
     pub(super) enables: Vec<String>,
@@ -34,8 +37,11 @@ fn package(value: &Value) -> Package {
     let own = value.get("features").and_then(Value::as_object).into_iter().flatten();
     let own = own.filter(|(name, _)| *name != "mutants").map(|(_, enables)| Some(enables));
     let enables = own.chain(dependencies().map(|it| it.get("features"))).flat_map(list);
+    let manifest =
+        Path::new(value.get("manifest_path").and_then(Value::as_str).unwrap_or_default());
     Package {
         name: short_name(value),
+        manifest: manifest.strip_prefix(shell::root()).unwrap_or(manifest).display().to_string(),
         dependencies: dependencies().map(dependency).collect(),
         enables: enables.filter_map(Value::as_str).map(String::from).collect(),
     }

@@ -15,27 +15,11 @@ mod tree;
 use std::fmt;
 use xtask::Result;
 
-/// The crates that may use a clock, sockets, files, threads, the environment or randomness. All others are pure.
-const IMPURE_CRATES: &[&str] = &[
-    "agent-config",
-    "agent-runtime",
-    "bench",
-    "cli",
-    "client",
-    "dashboard",
-    "diagnosis",
-    "encryption",
-    "explore",
-    "fuzz",
-    "ingress",
-    "proto",
-    "proxy",
-    "server",
-    "sim",
-    "sim-view",
-    "tls",
-    "xtask",
-];
+/// Whether the file belongs to a crate that may use no clock, socket, file, thread, environment or randomness.
+fn is_pure(path: &str) -> bool {
+    // The optional features of `proto` use the standard library. The pure crates need none of them.
+    path.starts_with("crates/pure-") && !path.starts_with("crates/pure-models/proto/")
+}
 
 /// A violation of a rule.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -80,6 +64,7 @@ pub(crate) fn run() -> Result {
     found.extend(packages.iter().flat_map(arrows::manifest));
     found.extend(packages.iter().filter_map(banned::features));
     found.extend(tree.files.iter().flat_map(text::check));
+    found.extend(arrows::groups(&packages));
     found.extend(arrows::imports(&tree));
     found.extend(banned::check(&tree));
     found.extend(cycles::check(&tree));

@@ -10,10 +10,11 @@ use client::wire::{
 use client::{Cause, Client, Transport};
 use diagnosis::address::address_of;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use server::config::{self, ProtocolKind, ServerConfig, Version};
 use startup::{ClusterListing, Lookup, Seed, SeedOutcome};
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tls::{Files, Options, Role};
 
@@ -178,10 +179,7 @@ impl JoinClient {
 
     /// Returns the earlier value.
     pub(super) fn set_added_at(&self, endpoint: Option<String>) -> Option<String> {
-        std::mem::replace(
-            &mut self.added_at.lock().unwrap_or_else(PoisonError::into_inner),
-            endpoint,
-        )
+        std::mem::replace(&mut self.added_at.lock(), endpoint)
     }
 
     /// Removes the member that this node has added, if it ends without a data directory for it.

@@ -1,13 +1,13 @@
 //! Reports the progress and CPU cost of a simulation on stderr, so that stdout depends only on the seed.
 
 use crate::output;
+use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 use serde_json::{Value, json};
 use sim::record::counts::Counts;
 use sim::swarm::Progress;
 use std::fmt;
 use std::io::IsTerminal;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Measures the CPU time of this process.
@@ -98,7 +98,7 @@ impl Ticker {
 
     /// Updates the line, at most once per `TICK`.
     pub(super) fn show(&self, show: impl FnOnce() -> String) {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         if self.terminal && last.elapsed() >= TICK {
             *last = Instant::now();
             output::write_stderr(format_args!("\r\x1b[K{}", show()));

@@ -3,8 +3,9 @@
 use crate::probe::Prober;
 use agent::{Outcome, Probe};
 use consul::Health;
+use parking_lot::Mutex;
 use std::future::pending;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
@@ -25,10 +26,6 @@ enum State {
 }
 
 impl ProbeThread {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Makes one attempt. Dropping the future cancels it. One that a stop has ended has no outcome.
     pub(crate) async fn run(&self, probe: Probe, owner: u64) -> Outcome {
         let mut attempt = JoinSet::new();
@@ -43,7 +40,7 @@ impl ProbeThread {
     }
 
     fn spawn(&self, into: &mut JoinSet<Outcome>, probe: Probe, owner: u64) -> std::io::Result<()> {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         if matches!(*state, State::Unused) {
             let runtime = Builder::new_multi_thread()
                 .worker_threads(1)
@@ -61,7 +58,7 @@ impl ProbeThread {
 
     /// Ends all attempts. It blocks.
     pub(crate) fn stop(&self) {
-        let state = std::mem::replace(&mut *self.state(), State::Stopped);
+        let state = std::mem::replace(&mut *self.0.lock(), State::Stopped);
         if let State::Running(runtime, _) = state {
             // A runtime must not be waited for on a thread of another one.
             std::thread::scope(|scope| _ = scope.spawn(|| runtime.shutdown_timeout(STOP_TIMEOUT)));

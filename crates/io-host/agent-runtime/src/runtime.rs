@@ -17,10 +17,11 @@ use futures_util::future::{AbortHandle, BoxFuture, abortable};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use ingress::task;
 use model::{RequestError, Unavailable};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedMutexGuard, Semaphore, watch};
 use tokio::task::spawn_blocking;
@@ -175,7 +176,7 @@ impl Runtime {
     }
 
     fn lock(&self) -> MutexGuard<'_, Agent> {
-        self.agent.lock().unwrap_or_else(PoisonError::into_inner)
+        self.agent.lock()
     }
 
     /// Asks the process that holds the agent to stop.
@@ -214,7 +215,7 @@ impl Runtime {
 
     /// Looks at what it has learned.
     pub fn learned<T>(&self, look: impl FnOnce(&Learned) -> T) -> T {
-        look(&self.learned.lock().unwrap_or_else(PoisonError::into_inner))
+        look(&self.learned.lock())
     }
 
     /// Changes what it has learned, and saves the part that outlasts a restart.
@@ -233,7 +234,7 @@ impl Runtime {
             if persistent != old.persistent(&runtime.config) {
                 runtime.store.save_learned(&persistent).map_err(|why| why.to_string())?;
             }
-            *runtime.learned.lock().unwrap_or_else(PoisonError::into_inner) = new;
+            *runtime.learned.lock() = new;
             drop(changing);
             Ok(())
         };

@@ -18,12 +18,13 @@ use base::cipher::{MasterKeys, UnsealError, is_sealed, seal_file, unseal_file};
 use base::codec::Reader;
 use consul::{Node, Uuid};
 use model::codec::Codec;
+use parking_lot::Mutex;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::net::IpAddr;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::{error, fmt};
 
 const MAGIC: &[u8] = b"TRIMAGNT\x01";
@@ -155,7 +156,7 @@ impl Store {
         let store = Self { directory, keys: Arc::new(Mutex::new(keys)) };
         SECRET_FILES
             .iter()
-            .try_for_each(|name| store.load(store.keys().as_ref(), name).map(drop))?;
+            .try_for_each(|name| store.load(store.keys.lock().as_ref(), name).map(drop))?;
         Ok(store)
     }
 
@@ -178,7 +179,7 @@ impl Store {
     /// # Errors
     /// A file cannot be replaced. Each is under the old key or the new one.
     pub fn seal_under(&self, new: &MasterKeys) -> Result<(), StoreError> {
-        let mut keys = self.keys();
+        let mut keys = self.keys.lock();
         let mut former =
             keys.take().map(|old| [vec![old.current], old.former].concat()).unwrap_or_default();
         former.retain(|it| *it != new.current);
@@ -200,10 +201,6 @@ impl Store {
         Ok(())
     }
 
-    fn keys(&self) -> MutexGuard<'_, Option<MasterKeys>> {
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The plaintext of a file. A damaged one gives bytes that do not decode.
     fn load(&self, keys: Option<&MasterKeys>, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
         let path = self.directory.join(name);
@@ -218,7 +215,7 @@ impl Store {
     }
 
     fn save(&self, name: &str, content: &impl Codec, is_durable: bool) -> Result<(), StoreError> {
-        match (&*self.keys(), encode(content)) {
+        match (&*self.keys.lock(), encode(content)) {
             (Some(keys), plain) => {
                 self.replace(name, &seal_file(&keys.current, name, &plain), is_durable)
             }
@@ -228,7 +225,7 @@ impl Store {
 
     pub(crate) fn load_registry(&self) -> Result<Registry, StoreError> {
         let path = self.directory.join(REGISTRY);
-        let Some(bytes) = self.load(self.keys().as_ref(), REGISTRY)? else {
+        let Some(bytes) = self.load(self.keys.lock().as_ref(), REGISTRY)? else {
             return Ok(Registry::default());
         };
         let advice = "the file is damaged, or another version has written it\n  try: remove it, and register again the \
@@ -243,7 +240,7 @@ impl Store {
 
     /// Without them the checks start as new ones do.
     pub(crate) fn load_statuses(&self) -> Vec<SavedStatus> {
-        self.load(self.keys().as_ref(), STATUSES)
+        self.load(self.keys.lock().as_ref(), STATUSES)
             .ok()
             .flatten()
             .and_then(|it| decode(&it))
@@ -258,7 +255,7 @@ impl Store {
 
     pub(crate) fn load_learned(&self) -> Result<Learned, StoreError> {
         let path = self.directory.join(LEARNED);
-        let Some(bytes) = self.load(self.keys().as_ref(), LEARNED)? else {
+        let Some(bytes) = self.load(self.keys.lock().as_ref(), LEARNED)? else {
             return Ok(Learned::default());
         };
         let advice = "the file is damaged, or another version has written it\n  try: remove it, and set again the \

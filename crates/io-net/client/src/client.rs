@@ -9,7 +9,8 @@ use crate::members::pool::MemberSlot;
 use crate::timeouts::Timeouts;
 use base::consistency::{Consistency, SessionToken};
 use client_core::{Policy, Profile, Writers};
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 /// The keyspace that every cluster has.
 const DEFAULT: &str = "default";

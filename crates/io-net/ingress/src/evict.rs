@@ -2,9 +2,9 @@
 //! ones. One address gets three quarters of the places, and then evicts only its own tasks.
 
 use crate::network::Network;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep_until};
@@ -108,7 +108,7 @@ impl EvictOldest {
 
     /// Cancels all tasks with lower numbers.
     pub fn evict_before(&self, number: u64) {
-        let mut running = self.lock();
+        let mut running = self.running.lock();
         while let Some((&older, _)) = running.all.range(..number).next() {
             running.remove(older);
         }
@@ -120,7 +120,7 @@ impl EvictOldest {
         loop {
             let left = self.left.notified();
             let until = {
-                let mut running = self.lock();
+                let mut running = self.running.lock();
                 let has_share = running.tasks.has_share(from, self.max);
                 let is_full = has_share || running.all.len() >= self.max;
                 let oldest = running.all.iter().find(|(_, task)| !has_share || task.from == from);
@@ -152,10 +152,6 @@ impl EvictOldest {
             }
         }
     }
-
-    fn lock(&self) -> MutexGuard<'_, Running> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Running {
@@ -179,7 +175,7 @@ struct WaitGuard<'a>(&'a EvictOldest, Option<Network>);
 
 impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
-        self.0.lock().waiting.remove(self.1);
+        self.0.running.lock().waiting.remove(self.1);
     }
 }
 
@@ -191,7 +187,7 @@ struct RunGuard<'a> {
 
 impl Drop for RunGuard<'_> {
     fn drop(&mut self) {
-        self.of.lock().remove(self.number);
+        self.of.running.lock().remove(self.number);
         self.of.left.notify_one();
     }
 }

@@ -8,10 +8,11 @@ use crate::failure::Failure;
 use crate::output::note;
 use hdrhistogram::Histogram;
 use ingress::task;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The significant digits of a recorded latency.
@@ -79,7 +80,7 @@ impl Workload {
                     let start = wait_until(due).await;
                     let outcome = request(number).await;
                     let took = start.elapsed();
-                    stats.lock().unwrap_or_else(PoisonError::into_inner).add(took, outcome);
+                    stats.lock().add(took, outcome);
                 }
             })
         };
@@ -89,7 +90,7 @@ impl Workload {
             client.await.map_err(|error| Failure::error(error.to_string()))?;
         }
         reporter.abort();
-        Ok(std::mem::take(&mut *stats.lock().unwrap_or_else(PoisonError::into_inner)))
+        Ok(std::mem::take(&mut *stats.lock()))
     }
 
     /// The number of the next request, and when it is due.

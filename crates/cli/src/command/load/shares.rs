@@ -2,8 +2,8 @@
 
 use client::Level;
 use client::wire::{Member, ResponseHeader};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The number of responses for each name.
 pub(super) type Counts = BTreeMap<String, u64>;
@@ -22,7 +22,7 @@ struct Tally {
 impl Shares {
     /// Counts a response. Its header names the node, also behind a proxy. A write has no level.
     pub(super) fn add(&self, header: Option<&ResponseHeader>, level: Option<Level>) {
-        let mut tally = self.tally();
+        let mut tally = self.0.lock();
         *tally.by_member.entry(header.map_or(0, |it| it.member_id)).or_default() += 1;
         let Some(level) = level else { return };
         match tally.by_level.iter_mut().find(|(known, _)| *known == level) {
@@ -35,7 +35,7 @@ impl Shares {
     pub(super) fn nodes(&self, members: &[Member]) -> Counts {
         let named = || members.iter().filter(|member| !member.name.is_empty());
         let mut counts: Counts = named().map(|member| (member.name.clone(), 0)).collect();
-        for (id, count) in &self.tally().by_member {
+        for (id, count) in &self.0.lock().by_member {
             let name = named().find(|member| member.id == *id).map(|member| member.name.clone());
             *counts.entry(name.unwrap_or_else(|| format!("{id:x}"))).or_default() += count;
         }
@@ -43,11 +43,7 @@ impl Shares {
     }
 
     pub(super) fn levels(&self) -> Counts {
-        self.tally().by_level.iter().map(|(level, count)| (level.to_string(), *count)).collect()
-    }
-
-    fn tally(&self) -> MutexGuard<'_, Tally> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().by_level.iter().map(|(level, count)| (level.to_string(), *count)).collect()
     }
 }
 

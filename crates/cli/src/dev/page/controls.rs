@@ -13,12 +13,13 @@ use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Either, Full, Limited};
 use hyper::body::Incoming;
+use parking_lot::{Mutex, MutexGuard};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::io;
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
@@ -134,7 +135,7 @@ impl Controls {
     /// Whether the cluster has no users, or the token is root's. If no node can tell, the last answer holds.
     async fn is_allowed(&self, state: &DevState, token: Option<&HeaderValue>) -> bool {
         let session = self.session(token).await.filter(|it| it.is_confirmed);
-        let mut known = self.access.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.access.lock();
         if let Some(Session { has_users, user, .. }) = session {
             known.has_users = has_users;
             if user.as_deref() == Some(CLIENT) {
@@ -169,7 +170,7 @@ impl Controls {
 
     /// The process of the load, if it still runs.
     fn load(&self) -> MutexGuard<'_, Option<Child>> {
-        let mut load = self.load.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut load = self.load.lock();
         load.take_if(|child| !matches!(child.try_wait(), Ok(None)));
         load
     }

@@ -1,7 +1,7 @@
 //! Rate-limits each log call site, so that a remotely triggered event cannot fill a disk.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tracing::callsite::Identifier;
 
@@ -27,7 +27,7 @@ struct CallSite {
 impl Limit {
     /// Whether a line may be logged; if so, how many before it were not.
     pub(super) fn admit(&self, place: Identifier, now: Instant) -> Option<u64> {
-        let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut places = self.places.lock();
         let place =
             places.entry(place).or_insert(CallSite { credit: BURST, credited: now, suppressed: 0 });
         let passed = now.saturating_duration_since(place.credited).as_secs() / INTERVAL.as_secs();

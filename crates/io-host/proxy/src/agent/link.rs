@@ -21,11 +21,12 @@ use http::{HeaderMap, HeaderValue, Method};
 use ingress::forwarded::CALLER_ADDRESS;
 use model::codec::Codec;
 use model::{Forbidden, RequestError, Unavailable};
+use parking_lot::{Mutex, MutexGuard};
 use proto::cause::Cause;
 use std::convert::Infallible;
 use std::future::pending;
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 use tracing::warn;
 
@@ -76,7 +77,7 @@ impl Link {
     }
 
     pub(super) fn tokens(&self) -> MutexGuard<'_, Tokens> {
-        self.tokens.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tokens.lock()
     }
 
     /// This secret, or else that of the default token.

@@ -28,8 +28,9 @@ use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use ingress::gateway::ResponseBody;
 pub use link::Tokens;
 use link::{DnsSource, Link};
+use parking_lot::{Mutex, MutexGuard};
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
@@ -239,7 +240,7 @@ impl HostAgent {
     }
 
     fn permits(&self) -> MutexGuard<'_, Permits> {
-        self.permits.lock().unwrap_or_else(PoisonError::into_inner)
+        self.permits.lock()
     }
 
     async fn permit(&self, secret: String, writes: bool) -> Result<Permit, Reply> {

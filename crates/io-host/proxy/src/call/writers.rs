@@ -14,10 +14,10 @@ use client_core::{CallPlan, Placement, Repeat, WriteAction, WriteEvent, Writers,
 use http::uri::PathAndQuery;
 use http::{HeaderValue, Method};
 use ingress::frame::encode;
+use parking_lot::Mutex;
 use proto::cause::Cause;
 use proto::metadata::Number;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError};
 use tonic::{Code, Status};
 
 /// No session has this id, and to destroy an unknown one succeeds.
@@ -59,7 +59,7 @@ pub(crate) async fn write(
     if head.headers.contains_key(NUMBER) {
         return Ok(Box::pin(write.send(cluster, head, numbered)).await?.0);
     }
-    let writers = || writers.0.lock().unwrap_or_else(PoisonError::into_inner);
+    let writers = || writers.0.lock();
     let shard = cluster.members.lock().shard_number(head.keyspace_name(), numbered.shard);
     let owner = PoolKey { shard: shard.unwrap_or_default(), caller: head.caller() };
     let begun = now();

@@ -11,10 +11,11 @@ use h2::{Ping, PingPong};
 use http::uri::PathAndQuery;
 use http::{Request, StatusCode, Uri};
 use ingress::task;
+use parking_lot::Mutex;
 use proto::metadata::IDENTITY;
 use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tls::{Security, Target};
 use tokio::time::{sleep, timeout};
@@ -176,7 +177,7 @@ impl Member {
                 return Ok(open);
             }
             let new = self.dial(window).await.map_err(|why| why.to_string())?;
-            pool.connections.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::clone(&new));
+            pool.connections.lock().push(Arc::clone(&new));
             Ok(new)
         };
         // Boxed, so that the future of every call stays small.
@@ -249,7 +250,7 @@ impl Connection {
 
 impl Pool {
     fn find(&self) -> Option<Arc<Connection>> {
-        let mut all = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.connections.lock();
         all.retain(|it| !it.is_closed.load(Relaxed));
         let found = all.iter().find(|it| Arc::strong_count(it) <= MEMBER_STREAMS_MAX)?;
         found.was_used.store(true, Relaxed);

@@ -5,11 +5,12 @@ use crate::bounds::FEED_UPDATES_MAX;
 use crate::budget::Account;
 use crate::upstream::head::{Caller, Head};
 use ingress::task;
+use parking_lot::Mutex;
 use prost::Message;
 use proto::etcdserverpb::WatchCreateRequest;
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, broadcast};
 
 type Publisher = broadcast::Sender<Arc<Update>>;
@@ -63,7 +64,7 @@ impl Feeds {
         mut source: Box<Source>,
         next: i64,
     ) -> Result<Subscription, Box<Source>> {
-        let mut feeds = self.lock();
+        let mut feeds = self.feeds.lock();
         if let Some((sender, feed)) = feeds.get(key) {
             // First subscribe, then read `next`; the feed does it the other way round.
             let subscription = Subscription { updates: sender.subscribe(), feed: Arc::clone(feed) };
@@ -78,13 +79,9 @@ impl Feeds {
         let published = Arc::clone(&feed);
         task::spawn(async move {
             published.publish(&mut source, &sender).await;
-            feeds.lock().remove(&key);
+            feeds.feeds.lock().remove(&key);
         });
         Ok(Subscription { updates, feed })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<FeedKey, (Publisher, Arc<Feed>)>> {
-        self.feeds.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,9 +4,10 @@ use base::{GroupId, RequestId};
 use futures_util::task::AtomicWaker;
 use model::UnknownOutcome;
 use node::event::{NO_TERM, RequestError, Response, Served};
+use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
 use std::mem;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::Waker;
 use tokio::sync::oneshot;
 
@@ -46,7 +47,7 @@ impl ResponseQueue {
     /// Moves all responses into `taken`, which must be empty. Later responses wake `waker`.
     pub(crate) fn take(&self, taken: &mut Vec<(RequestId, LaneResponse)>, waker: &Waker) {
         self.waker.register(waker);
-        mem::swap(&mut *self.lock(), taken);
+        mem::swap(&mut *self.queue.lock(), taken);
         if !taken.is_empty() {
             self.count.dec_by(length(taken));
         }
@@ -54,7 +55,7 @@ impl ResponseQueue {
 
     /// Returns true if the queue was empty, in which case the caller must wake the connection.
     fn add(&self, id: RequestId, response: LaneResponse) -> bool {
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
         queue.push((id, response));
         self.count.inc();
         queue.len() == 1
@@ -63,15 +64,11 @@ impl ResponseQueue {
     pub(crate) fn wake(&self) {
         self.waker.wake();
     }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<(RequestId, LaneResponse)>> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for ResponseQueue {
     fn drop(&mut self) {
-        self.count.dec_by(length(&self.lock()));
+        self.count.dec_by(length(&self.queue.lock()));
     }
 }
 

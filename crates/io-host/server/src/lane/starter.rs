@@ -4,9 +4,9 @@ use crate::config::ServerConfig;
 use crate::error::ServerError;
 use crate::os::{clock, record};
 use base::Time;
+use parking_lot::{Mutex, MutexGuard};
 use startup::{ProcessIdentity, Startup};
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 use tracing::warn;
 
@@ -35,7 +35,7 @@ impl Starter {
     }
 
     pub(crate) fn machine(&self) -> MutexGuard<'_, Startup> {
-        self.machine.lock().unwrap_or_else(PoisonError::into_inner)
+        self.machine.lock()
     }
 
     /// Gives the machine an input, with the time.
@@ -47,7 +47,7 @@ impl Starter {
 
     /// Writes the record as it is now, so that no write undoes a later one, and returns whether it is durable. It blocks.
     pub(crate) fn store(&self) -> bool {
-        let data_dir = self.data_dir.lock().unwrap_or_else(PoisonError::into_inner);
+        let data_dir = self.data_dir.lock();
         let newest = self.machine().record().clone();
         let stored = record::store(&data_dir, &newest);
         stored

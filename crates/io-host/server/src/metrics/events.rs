@@ -3,8 +3,8 @@
 use crate::os::clock;
 use dashboard::report::FailoverRecord;
 use node::event::{Failover, FailoverCause, Note, Reason, RepairStep, ReplacementObstacle};
+use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
 
 /// How many events each queue keeps; older ones are in the log.
 const KEPT: usize = 1024;
@@ -28,13 +28,12 @@ impl Events {
         if let Note::MemberRemoved { node, name } = note {
             // Readers look up the names of current members themselves.
             let id = node.to_string();
-            let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut kept = self.0.lock();
             let named = kept.iter_mut().flatten().filter(|event| event.text.contains(&id));
             named.for_each(|event| event.text = event.text.replace(&id, name));
         }
         let Some((code, text)) = describe(note) else { return };
-        let [of_node, of_moves, of_shards] =
-            &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let [of_node, of_moves, of_shards] = &mut *self.0.lock();
         let kept = match note {
             Note::Lead { group, .. }
             | Note::AwaitsVoters { group, .. }
@@ -57,7 +56,7 @@ impl Events {
 
     /// The newest ones, in their order.
     pub(crate) fn newest(&self, count: usize) -> Vec<RecordedEvent> {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.0.lock();
         let mut all: Vec<_> =
             kept.iter().flat_map(|it| it.range(it.len().saturating_sub(count)..)).collect();
         all.sort_by_key(|event| event.at_ms);
@@ -77,7 +76,7 @@ impl Failovers {
         let Failover { group, term, from, to, cause, detected, elected, outage } = *failover;
         let [detected_us, elected_us, outage_us] =
             [detected, elected, outage].map(|it| it.as_micros() as u64);
-        let [of_cluster, of_shards] = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let [of_cluster, of_shards] = &mut *self.0.lock();
         let kept = if group > base::GroupId::DEFAULT { of_shards } else { of_cluster };
         if kept.len() == Self::KEPT {
             kept.pop_front();
@@ -101,7 +100,7 @@ impl Failovers {
     }
 
     pub(crate) fn all(&self) -> Vec<FailoverRecord> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().flatten().cloned().collect()
+        self.0.lock().iter().flatten().cloned().collect()
     }
 }
 

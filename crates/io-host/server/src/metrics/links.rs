@@ -1,12 +1,13 @@
 //! Tracks which peers are connected, for etcd's metrics of them.
 
 use base::NodeId;
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 type Labels = [(&'static str, String); 2];
 
@@ -22,16 +23,16 @@ struct Link {
 
 impl Links {
     pub(super) fn add(&self, peer: NodeId) {
-        self.lock().entry(peer).or_default();
+        self.0.lock().entry(peer).or_default();
     }
 
     pub(super) fn remove(&self, peer: NodeId) {
-        self.lock().remove(&peer);
+        self.0.lock().remove(&peer);
     }
 
     /// Ignores an unknown node: its id is untrusted and must not become a label.
     pub(crate) fn set(&self, peer: NodeId, is_up: bool) {
-        if let Some(link) = self.lock().get_mut(&peer) {
+        if let Some(link) = self.0.lock().get_mut(&peer) {
             link.disconnections += u64::from(link.is_up && !is_up);
             link.is_up = is_up;
         }
@@ -39,7 +40,7 @@ impl Links {
 
     /// The peers whose link is up.
     pub(crate) fn connected(&self) -> Vec<NodeId> {
-        self.lock().iter().filter(|(_, link)| link.is_up).map(|(peer, _)| *peer).collect()
+        self.0.lock().iter().filter(|(_, link)| link.is_up).map(|(peer, _)| *peer).collect()
     }
 
     /// Adds the present values to one scrape.
@@ -49,7 +50,7 @@ impl Links {
         let active = Family::<Labels, Gauge>::default();
         let lost = Family::<Labels, Counter>::default();
         known.get_or_create(&labels(me)).set(1);
-        for (peer, link) in &*self.lock() {
+        for (peer, link) in &*self.0.lock() {
             known.get_or_create(&labels(*peer)).set(1);
             active.get_or_create(&labels(*peer)).set(link.is_up.into());
             lost.get_or_create(&labels(*peer)).inc_by(link.disconnections);
@@ -57,9 +58,5 @@ impl Links {
         to.register("etcd_network_known_peers", "This member and its peers: 1", known);
         to.register("etcd_network_active_peers", "Whether a peer is connected", active);
         to.register("etcd_network_disconnected_peers", "Links to a peer that were lost", lost);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Link>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

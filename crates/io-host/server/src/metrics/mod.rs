@@ -19,6 +19,7 @@ use base::NodeId;
 use calls::CallMeters;
 
 use node::event::{KeyspaceLoad, Status};
+use parking_lot::Mutex;
 use prometheus_client::encoding::text;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -28,8 +29,8 @@ use prometheus_client::registry::Registry;
 pub(crate) use queues::{InboxDepth, LiveMetrics, PeerMeter, class_name};
 use recent::RecentLoad;
 use scrape::Scrape;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tls::Security;
 
@@ -136,7 +137,7 @@ impl Metrics {
 
     /// Records the current leader and counts changes.
     pub(crate) fn leads(&self, leader: NodeId) {
-        let mut known = self.leader.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut known = self.leader.lock();
         if known.replace(leader) != Some(leader) {
             self.leader_changes.inc();
         }

@@ -1,8 +1,9 @@
 //! Remembers that a node of another cluster has dialled this one, so that `status` and `doctor` can name both clusters.
 
 use base::ClusterId;
+use parking_lot::Mutex;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// For how long an attempt is reported. A node that keeps running dials more often.
@@ -14,14 +15,12 @@ pub(crate) struct OtherCluster(Arc<Mutex<Option<(ClusterId, IpAddr, Instant)>>>)
 
 impl OtherCluster {
     pub(crate) fn record(&self, cluster: ClusterId, from: IpAddr) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some((cluster, from, Instant::now()));
+        *self.0.lock() = Some((cluster, from, Instant::now()));
     }
 
     /// The entry for the errors of the member's status, if there was an attempt lately.
     pub(crate) fn report(&self) -> Option<String> {
-        let (ClusterId(cluster), from, at) =
-            (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
+        let (ClusterId(cluster), from, at) = (*self.0.lock())?;
         (at.elapsed() < REPORTED_FOR).then(|| {
             format!("a node of another cluster, {cluster:x}, dials this member from {from}")
         })

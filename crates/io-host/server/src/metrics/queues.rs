@@ -4,14 +4,15 @@ use base::NodeId;
 use base::consistency::Level;
 use ingress::budget::Meter;
 use node::event::{Class, RequestError};
+use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 type Number = Gauge<u64, AtomicU64>;
@@ -302,7 +303,7 @@ impl LiveMetrics {
 
     /// The newest round-trip time of each peer.
     pub(crate) fn last_round_trips(&self) -> MutexGuard<'_, BTreeMap<NodeId, Duration>> {
-        self.last_round_trips.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last_round_trips.lock()
     }
 
     /// The gauge that says whether DNS keeps this node from dialling a peer.

@@ -1,9 +1,9 @@
 //! Remembers what the node served in each of the last seconds, for the dashboard's charts.
 
 use dashboard::series::{LiveHistogram, SECONDS_KEPT, Sample};
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 /// The counts of the present second, and the samples of those before.
 #[derive(Debug, Default)]
@@ -20,7 +20,7 @@ impl RecentLoad {
         let requests = self.requests.take();
         let syncs = self.syncs.take();
         let errors = self.errors.swap(0, Ordering::Relaxed);
-        let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut samples = self.samples.lock();
         if samples.len() > SECONDS_KEPT {
             samples.pop_front();
         }
@@ -29,6 +29,6 @@ impl RecentLoad {
 
     /// The samples, the oldest first.
     pub(crate) fn samples(&self) -> Vec<Sample> {
-        self.samples.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+        self.samples.lock().iter().cloned().collect()
     }
 }

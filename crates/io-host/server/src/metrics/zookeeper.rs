@@ -5,10 +5,11 @@ use crate::os::clock;
 use api::zookeeper::{ClientStats, Report, Traffic};
 use base::Time;
 use node::event::{ClientOutput, ServiceResponse};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The counters of all connections.
 #[derive(Debug)]
@@ -37,7 +38,7 @@ pub(crate) struct ClientMeter<'a> {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 impl ZooKeeperMeters {

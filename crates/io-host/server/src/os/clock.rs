@@ -1,10 +1,10 @@
 //! The only clock and the only source of random numbers.
 
 use base::{NodeId, Time};
+use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hasher, RandomState};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Keeps running while the machine is suspended. Otherwise a resumed leader would assume that it still leads.
@@ -52,21 +52,17 @@ pub(crate) struct PeerClocks {
 
 impl PeerClocks {
     pub(crate) fn report(&self, peer: NodeId, wall_ms: u64) {
-        self.reports().insert(peer, Moment { wall_ms, ..Moment::now() });
+        self.reports.lock().insert(peer, Moment { wall_ms, ..Moment::now() });
     }
 
     pub(crate) fn forget(&self, peer: NodeId) {
-        self.reports().remove(&peer);
+        self.reports.lock().remove(&peer);
     }
 
     /// What the peer's clock shows at `now`, if it has reported since this node started.
     pub(crate) fn wall_ms(&self, peer: NodeId, now: Moment) -> Option<u64> {
-        let last = *self.reports().get(&peer)?;
+        let last = *self.reports.lock().get(&peer)?;
         Some(last.wall_ms.saturating_add(now.uptime_ms.saturating_sub(last.uptime_ms)))
-    }
-
-    fn reports(&self) -> MutexGuard<'_, BTreeMap<NodeId, Moment>> {
-        self.reports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

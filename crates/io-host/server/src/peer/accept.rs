@@ -15,10 +15,11 @@ use base::NodeId;
 use ingress::evict::EvictOldest;
 use node::event::Class;
 use node::peer::hello::Hello;
+use parking_lot::Mutex;
 use startup::LinkRefusal;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tls::Stream;
 use tokio::io::{AsyncRead, BufReader};
@@ -201,7 +202,7 @@ impl PeerAcceptor {
     }
 
     fn stream_of(&self, hello: &Hello) -> Arc<InboundStream> {
-        let mut streams = self.streams.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut streams = self.streams.lock();
         // Remove streams without an open connection.
         streams.retain(|_, stream| Arc::strong_count(stream) > 1);
         let stream = streams.entry((hello.node, hello.class)).or_insert_with(|| {

@@ -6,7 +6,8 @@ use crate::lane::inbox::Inbox;
 use crate::lane::item::InboxItem;
 use base::NodeId;
 use node::event::{Class, Event};
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 #[derive(Debug)]
 pub(super) struct LinkMonitor {
@@ -95,7 +96,7 @@ impl LinkMonitor {
 
     /// Applies a change and notifies the lane under the lock, which keeps notifications in order.
     fn change(&self, change: impl FnOnce(&mut LinkState) -> Option<bool>) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         if let Some(up) = change(&mut state)
             && state.reported != Some(up)
         {

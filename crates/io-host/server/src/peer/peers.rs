@@ -14,10 +14,11 @@ use bytes::Bytes;
 use node::event::{Class, Connections};
 use node::lane::boot::Peer;
 use node::peer::hello::Hello;
+use parking_lot::{Mutex, RwLock};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tls::Target;
 use tokio::sync::{Notify, mpsc, watch};
@@ -223,13 +224,13 @@ impl PeerConnections {
 
     /// Replaces the set of peers. Those with unchanged URLs keep their connections.
     pub(crate) fn replace(&self, peers: Vec<Peer>) {
-        *self.of_lane.lock().unwrap_or_else(PoisonError::into_inner) = peers;
+        *self.of_lane.lock() = peers;
         self.relocate();
     }
 
     /// Closes all connections, and dials again.
     pub(crate) fn relink(&self) {
-        for remote in self.remotes.read().unwrap_or_else(PoisonError::into_inner).values() {
+        for remote in self.remotes.read().values() {
             remote.retired.send_replace(true);
         }
         self.relocate();
@@ -237,12 +238,12 @@ impl PeerConnections {
 
     /// Dials each peer where it is now.
     pub(crate) fn relocate(&self) {
-        let of_lane = self.of_lane.lock().unwrap_or_else(PoisonError::into_inner);
+        let of_lane = self.of_lane.lock();
         let peers = self
             .starter
             .as_ref()
             .map_or_else(|| of_lane.clone(), |it| it.machine().locate(&of_lane));
-        let mut remotes = self.remotes.write().unwrap_or_else(PoisonError::into_inner);
+        let mut remotes = self.remotes.write();
         let mut before = std::mem::take(&mut *remotes);
         for peer in peers {
             let is_same = before.get(&peer.id).is_some_and(|remote| {
@@ -271,18 +272,18 @@ impl PeerConnections {
 
     /// The number of peers.
     pub(super) fn count(&self) -> usize {
-        self.remotes.read().unwrap_or_else(PoisonError::into_inner).len()
+        self.remotes.read().len()
     }
 
     /// The peer with this id.
     pub(super) fn get(&self, id: NodeId) -> Option<Arc<RemoteNode>> {
-        self.remotes.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
+        self.remotes.read().get(&id).cloned()
     }
 
     /// Checks that the certificate is valid for node `id`. An unknown node is checked against the hosts of all known
     /// peers.
     pub(super) fn admit(&self, id: NodeId, peer: Option<&tls::Peer>) -> Result<(), String> {
-        let remotes = self.remotes.read().unwrap_or_else(PoisonError::into_inner);
+        let remotes = self.remotes.read();
         let known = remotes.get(&id).filter(|remote| !remote.urls.is_empty());
         let candidates = known.map_or_else(|| remotes.values().collect(), |remote| vec![remote]);
         let urls = candidates.into_iter().flat_map(|remote| &remote.urls);
@@ -295,7 +296,7 @@ impl PeerConnections {
         if let Some(remote) = self.get(id) {
             return Some(remote);
         }
-        let mut remotes = self.remotes.write().unwrap_or_else(PoisonError::into_inner);
+        let mut remotes = self.remotes.write();
         let unknown = remotes.values().filter(|remote| remote.urls.is_empty()).count();
         (unknown < UNKNOWN_NODES_MAX).then(|| {
             let peer = Peer::new(id, String::new(), Vec::new());

@@ -9,8 +9,9 @@ use crate::lane::event_loop::Execution;
 use crate::metrics::PeerMeter;
 use bytes::Bytes;
 use node::event::Class;
+use parking_lot::Mutex;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tls::Sending;
 use tokio::sync::Notify;
 
@@ -45,7 +46,7 @@ impl SendQueue {
     /// Sends a frame, or drops it if the queue is full or closed. With inline execution and an empty queue it is
     /// written immediately; otherwise [`Self::send_loop`] writes it in a batch.
     pub(super) fn push(&self, execution: Execution, frame: Bytes) {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         let bytes = waiting.queue.bytes().saturating_add(frame.len());
         if waiting.connection.is_none() || bytes > PEER_QUEUE_BYTES_MAX {
             waiting.lost += 1;
@@ -95,7 +96,7 @@ impl SendQueue {
 
     /// Attaches a new connection and discards frames queued for the previous one.
     pub(super) fn open(&self, connection: &Arc<Sending>) {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         *waiting = SendState {
             connection: Some(Arc::clone(connection)),
             gap: true,
@@ -106,7 +107,7 @@ impl SendQueue {
 
     /// Detaches the connection. Returns how many frames were lost since it was opened.
     pub(super) fn close(&self) -> u64 {
-        let gone = std::mem::take(&mut *self.lock());
+        let gone = std::mem::take(&mut *self.waiting.lock());
         let unsent = gone.queue.len() as u64;
         self.meter.lost(unsent);
         self.meter.waits(0);
@@ -126,7 +127,7 @@ impl SendQueue {
     async fn write_out(&self, connection: &Sending) -> io::Result<()> {
         loop {
             connection.writable().await?;
-            let mut waiting = self.lock();
+            let mut waiting = self.waiting.lock();
             let outcome = self.write(&mut waiting);
             self.meter.waits(waiting.queue.bytes());
             match outcome {
@@ -134,10 +135,6 @@ impl SendQueue {
                 outcome => return outcome,
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, SendState> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -204,11 +201,11 @@ mod tests {
             "what was sent before"
         );
         send_queue.push(Execution::Inline, Bytes::from_static(b"first"));
-        assert!(send_queue.lock().queue.is_empty(), "written by who had it");
+        assert!(send_queue.waiting.lock().queue.is_empty(), "written by who had it");
         let large = Bytes::from(vec![7; FRAME_BYTES_MAX]);
         // More than the system keeps for a connection that is not read.
         let mut pushed = 0;
-        while send_queue.lock().lost == 0 {
+        while send_queue.waiting.lock().lost == 0 {
             send_queue.push(Execution::Inline, large.clone());
             pushed += 1;
         }
@@ -223,11 +220,11 @@ mod tests {
             why = send_queue.send_loop(&connection) => panic!("{why}"),
             () = reading => {}
         }
-        assert!(send_queue.lock().queue.is_empty());
+        assert!(send_queue.waiting.lock().queue.is_empty());
         assert_eq!(notifications(&inbox), [Notification::Lost, Notification::Capacity(true)]);
         assert_eq!(send_queue.close(), 1);
         send_queue.push(Execution::Inline, Bytes::from_static(b"behind"));
-        assert!(send_queue.lock().queue.is_empty());
+        assert!(send_queue.waiting.lock().queue.is_empty());
     }
 
     #[tokio::test]

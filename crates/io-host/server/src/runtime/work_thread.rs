@@ -10,10 +10,11 @@ use crate::os::threads::{Breakdown, Handle};
 use journal::disk::{Disk, DiskOp};
 use node::event::Event;
 use node::job::Job;
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 /// The threads that read large values. A disk serves several reads at a time.
@@ -31,7 +32,7 @@ pub(crate) fn start_readers(
         let mut disk = disk.new_handle();
         let inbox = Arc::clone(inbox);
         let waiting = Arc::clone(&waiting);
-        let next = move || waiting.lock().unwrap_or_else(PoisonError::into_inner).recv();
+        let next = move || waiting.lock().recv();
         threads::spawn("read", breakdown.clone(), move || {
             while let Ok(mut job) = next() {
                 while let Some(op) = job.next_op() {

@@ -4,9 +4,10 @@
 use crate::metrics::LiveMetrics;
 use ingress::evict::EvictOldest;
 use ingress::network::Network;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
@@ -82,7 +83,7 @@ impl ClientSlots {
     /// Takes a slot if this address may have another one.
     fn take(&self, from: IpAddr) -> bool {
         let from = Network::from(from);
-        let mut taken = self.lock();
+        let mut taken = self.taken.lock();
         let own = taken.by_address.get(&from).copied().unwrap_or_default();
         let may_use_reserve = own < RESERVE_PER_ADDRESS;
         if taken.all >= if may_use_reserve { self.max } else { self.max - self.max / 8 } {
@@ -95,15 +96,11 @@ impl ClientSlots {
 
     fn release(&self, from: IpAddr) {
         let from = Network::from(from);
-        let mut taken = self.lock();
+        let mut taken = self.taken.lock();
         taken.all -= 1;
         if let Some(own @ 2..) = taken.by_address.remove(&from) {
             taken.by_address.insert(from, own - 1);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, TakenSlots> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -207,7 +204,7 @@ mod tests {
         let take_all = |last: u8| (0..).take_while(|_| slots.take([10, 0, 0, last].into())).count();
         assert_eq!([1, 2, 3, 4, 5].map(take_all), [140, 8, 8, 4, 0]);
         (0..140).for_each(|_| slots.release([10, 0, 0, 1].into()));
-        assert_eq!((take_all(5), slots.lock().by_address.len()), (120, 4));
+        assert_eq!((take_all(5), slots.taken.lock().by_address.len()), (120, 4));
     }
 
     #[test]

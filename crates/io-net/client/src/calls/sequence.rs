@@ -7,7 +7,6 @@ use crate::error::Error;
 use crate::members::metadata::{CallMetadata, MemberConnection};
 use client_core::{CallFailure, CallPlan, Placement, Repeat, WriteAction, WriteEvent, no_op_write};
 use proto::metadata::NUMBER;
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use tonic::{Response, Status};
 
@@ -29,7 +28,7 @@ impl Client {
         if self.plain {
             return Ok(self.run_write(once, self.key_metadata(), &call).await.1?);
         }
-        let writers = || self.context.writers.lock().unwrap_or_else(PoisonError::into_inner);
+        let writers = || self.context.writers.lock();
         let owner = self.shard_number(key).await?;
         let mut write = writers().begin(now(), owner);
         loop {

@@ -6,10 +6,10 @@ use client_core::{
     Attempt, AttemptError, Call, CallAction, CallEvent, CallFailure, CallPlan, Discovery,
     DiscoveryAction, DiscoveryEvent, Failure, Link, Members, Policy, Profile, Target,
 };
+use parking_lot::{Mutex, MutexGuard};
 use std::future::poll_fn;
 use std::hash::{BuildHasher, RandomState};
 use std::pin::{Pin, pin};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use tokio::time::timeout_at;
 
@@ -38,7 +38,7 @@ impl<L: Link> SharedMembers<L> {
 
     /// The members, for one step.
     pub fn lock(&self) -> MutexGuard<'_, Members<L>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Runs `send` at members until it succeeds, or the plan allows no further attempt. It gets the end of its attempt.

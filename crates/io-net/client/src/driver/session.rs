@@ -4,7 +4,7 @@
 //! repeated linearizably. That shows all that is left of the session, so its positions replace those of the shards it read.
 
 use base::consistency::SessionToken;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
 
 /// What one session has seen of one keyspace.
 #[derive(Debug, Default)]
@@ -26,12 +26,12 @@ impl SessionState {
     /// The token for the next `session` read; `None` before the first response.
     #[must_use]
     pub fn token(&self) -> Option<SessionToken> {
-        self.lock().all.clone()
+        self.0.lock().all.clone()
     }
 
     /// Adds what `token` has seen. A token of another cluster or keyspace replaces the present one.
     pub fn merge(&self, token: SessionToken) {
-        let mut tokens = self.lock();
+        let mut tokens = self.0.lock();
         if tokens.is_under_repair {
             merge(&mut tokens.during_repair, token.clone());
         }
@@ -41,19 +41,15 @@ impl SessionState {
     /// Begins a repair, unless one is running.
     #[must_use]
     pub fn begin_repair(&self) -> Option<SessionRepair<'_>> {
-        let is_running = std::mem::replace(&mut self.lock().is_under_repair, true);
+        let is_running = std::mem::replace(&mut self.0.lock().is_under_repair, true);
         (!is_running).then(|| SessionRepair(self))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Tokens> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl SessionRepair<'_> {
     /// Ends the repair with the token of its read.
     pub fn finish(self, read: SessionToken) {
-        let mut tokens = self.0.lock();
+        let mut tokens = self.0.0.lock();
         let Tokens { all, during_repair, .. } = &mut *tokens;
         all.iter_mut().for_each(|it| it.positions.forget_shards_of(&read.positions));
         during_repair.take().into_iter().chain([read]).for_each(|token| merge(all, token));
@@ -62,7 +58,7 @@ impl SessionRepair<'_> {
 
 impl Drop for SessionRepair<'_> {
     fn drop(&mut self) {
-        let mut tokens = self.0.lock();
+        let mut tokens = self.0.0.lock();
         tokens.is_under_repair = false;
         tokens.during_repair = None;
     }

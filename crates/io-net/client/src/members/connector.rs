@@ -2,10 +2,11 @@
 //! discards the reason.
 
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tls::{Options, Security, Stream, Target, TlsFailure};
@@ -73,11 +74,11 @@ pub(crate) struct RejectionReason(Arc<Mutex<Option<String>>>);
 impl RejectionReason {
     /// Takes the reason. The member processed nothing that was sent over that connection.
     pub(crate) fn take(&self) -> Option<String> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.lock().take()
     }
 
     fn set(&self, why: String) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(why);
+        *self.0.lock() = Some(why);
     }
 }
 

@@ -1,11 +1,11 @@
 //! Holds the credentials of a client, and authenticates with its password.
 
 use client_core::Login;
+use parking_lot::{Mutex, MutexGuard};
 use proto::cause::Cause;
 use proto::client::AuthClient;
 use proto::etcdserverpb::AuthenticateRequest;
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tonic::Status;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
@@ -44,7 +44,7 @@ impl SharedLogin {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Login<AsciiMetadataValue>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Whether another call is replacing a token, which other members may still accept.

@@ -1,8 +1,9 @@
 //! Counts many small charges of one connection against a budget. Most of them take no lock.
 
 use super::account::{Account, Reservation};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// What the server or the proxy keeps in a pool.
 pub trait Owner: Default {
@@ -101,7 +102,7 @@ impl<O: Owner> Pool<O> {
 impl<O> Pool<O> {
     /// The sum of its charges.
     pub fn charged(&self) -> usize {
-        let balance = self.lock();
+        let balance = self.balance.lock();
         balance.ceiling - Slack::unpack(self.slack.load(Relaxed)).up as usize
     }
 
@@ -111,7 +112,7 @@ impl<O> Pool<O> {
         if from == to || self.slack.fetch_update(Relaxed, Relaxed, within).is_ok() {
             return true;
         }
-        let mut balance = self.lock();
+        let mut balance = self.balance.lock();
         let Balance { ceiling, reserved } = &mut *balance;
         let before = *ceiling - Slack::unpack(self.slack.swap(0, Relaxed)).up as usize;
         let after = before + to - from;
@@ -132,10 +133,6 @@ impl<O> Pool<O> {
         *ceiling = charged + up as usize;
         self.slack.store(Slack { up, down: small(charged.saturating_sub(floor)) }.pack(), Relaxed);
         fits
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Balance> {
-        self.balance.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

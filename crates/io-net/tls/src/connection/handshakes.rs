@@ -7,12 +7,13 @@
 //! runtime has polled the next caller.
 
 use crate::config::options::Role;
+use parking_lot::{Condvar, Mutex};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv6Addr};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -95,7 +96,7 @@ impl Handshakes {
 
     /// How many handshakes wait for a thread.
     pub(super) fn waiting(&self) -> usize {
-        self.lock().steps.values().map(BTreeMap::len).sum()
+        self.queue.lock().steps.values().map(BTreeMap::len).sum()
     }
 
     /// Runs a handshake with `remote` to its end. Fails if it panics, or if no thread can be started.
@@ -128,22 +129,18 @@ impl Handshakes {
     }
 
     fn serve(&self) {
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
         loop {
             let Some((turn, step)) = queue.pop() else {
-                queue = self.has_turns.wait(queue).unwrap_or_else(PoisonError::into_inner);
+                self.has_turns.wait(&mut queue);
                 continue;
             };
             drop(queue);
             let began = Instant::now();
             let _ = catch_unwind(AssertUnwindSafe(step));
-            queue = self.lock();
+            queue = self.queue.lock();
             queue.charge(turn, began.elapsed());
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, StepQueue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -157,7 +154,7 @@ struct QueuedHandshake {
 impl QueuedHandshake {
     fn enqueue(&self, step: HandshakeStep) -> io::Result<()> {
         let Self { pool, address, number } = *self;
-        let mut queue = pool.lock();
+        let mut queue = pool.queue.lock();
         if !queue.steps.contains_key(&address) {
             if queue.threads < pool.threads_max.min(queue.steps.len() + 1) {
                 match thread::Builder::new().name("handshakes".into()).spawn(|| pool.serve()) {
@@ -175,7 +172,7 @@ impl QueuedHandshake {
 
 impl Drop for QueuedHandshake {
     fn drop(&mut self) {
-        if let Some(steps) = self.pool.lock().steps.get_mut(&self.address) {
+        if let Some(steps) = self.pool.queue.lock().steps.get_mut(&self.address) {
             steps.remove(&self.number);
         }
     }
@@ -248,7 +245,7 @@ pub(super) mod tests {
         let _other = occupy(pool, "2::1");
         let third = start(pool, "10.0.0.3", || {});
         assert_eq!(pool.waiting(), 2);
-        assert_eq!(pool.lock().threads, 2);
+        assert_eq!(pool.queue.lock().threads, 2);
         drop((second, third));
         assert_eq!(pool.waiting(), 0);
     }

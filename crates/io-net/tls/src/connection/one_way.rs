@@ -3,9 +3,10 @@
 
 use crate::connection::stream::Stream;
 use crate::error::explained;
+use parking_lot::{Mutex, MutexGuard};
 use rustls::Connection;
 use std::io::{self, IoSlice, Read, Write};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio_rustls::TlsStream;
@@ -131,7 +132,7 @@ impl Receiving {
 }
 
 fn lock(session: &SharedSession) -> MutexGuard<'_, Connection> {
-    session.lock().unwrap_or_else(PoisonError::into_inner)
+    session.lock()
 }
 
 struct SocketWriter<'a>(&'a OwnedWriteHalf);

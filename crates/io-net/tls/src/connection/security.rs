@@ -9,11 +9,12 @@ use crate::connection::stream::{Peer, Stream};
 use crate::connection::target::Target;
 use crate::connection::unix::is_tcp;
 use crate::error::{Error, TlsFailure, explained};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -138,7 +139,7 @@ impl Security {
     /// The authorities that are trusted, if a file names them.
     #[must_use]
     pub fn authorities(&self) -> Vec<Certificate> {
-        let read = self.state();
+        let read = self.read.lock();
         read.contents.authorities.as_deref().map(Certificate::read_pem).unwrap_or_default()
     }
 
@@ -153,7 +154,7 @@ impl Security {
     /// Whether this side has a certificate that no server could present.
     #[must_use]
     pub fn is_for_clients_only(&self) -> bool {
-        let own = self.options.files.own(&self.state().contents).ok().flatten();
+        let own = self.options.files.own(&self.read.lock().contents).ok().flatten();
         own.is_some_and(|(chain, _)| {
             chain.iter().filter_map(|it| Certificate::read(it)).any(|it| !it.is_for_servers)
         })
@@ -162,7 +163,7 @@ impl Security {
     /// The earliest expiry in this side's certificate chain, in seconds since 1970.
     #[must_use]
     pub fn expires(&self) -> Option<i64> {
-        let read = self.state();
+        let read = self.read.lock();
         let (chain, _) = self.options.files.own(&read.contents).ok()??;
         chain.iter().filter_map(|it| Some(Certificate::read(it)?.not_after)).min()
     }
@@ -180,13 +181,13 @@ impl Security {
     /// Whether every certificate is refused, because the revocation list cannot be loaded.
     #[must_use]
     pub fn refuses_all(&self) -> bool {
-        self.state().list_failures >= LIST_FAILURES_MAX
+        self.read.lock().list_failures >= LIST_FAILURES_MAX
     }
 
     /// For the files `certificate`, `crl` and `ca`: whether their last reload failed.
     #[must_use]
     pub fn reload_failures(&self) -> [(&'static str, bool); 3] {
-        let state = self.state();
+        let state = self.read.lock();
         FilePart::ALL.map(|part| (part.name(), state.errors.iter().any(|(it, _)| *it == part)))
     }
 
@@ -210,7 +211,7 @@ impl Security {
     /// revocation. No lock is held while a file is read.
     fn refresh(&self) {
         let (before, failures_before) = {
-            let state = self.state();
+            let state = self.read.lock();
             (state.contents.clone(), state.list_failures)
         };
         let mut contents = before.clone();
@@ -239,7 +240,7 @@ impl Security {
             // These contents have been loaded before.
             loaded = self.options.load(&contents, is_unusable).ok();
         }
-        let mut state = self.state();
+        let mut state = self.read.lock();
         if state.contents != before {
             // A concurrent reload was faster.
             return;
@@ -259,10 +260,6 @@ impl Security {
         } else {
             info!(of, "reloaded the changed certificates");
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, ReloadState> {
-        self.read.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -23,6 +23,7 @@ use model::servers::Reconfiguration;
 use node::event::{
     Body, Caller, Command, KeyRange, MemberChange, Need, Request, StateQuery, WatchOpen,
 };
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,9 +32,9 @@ use std::io::{self, Write};
 use std::net::IpAddr;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
 /// Bytes of the lines that wait to be written.
@@ -331,7 +332,7 @@ impl Audit {
             return self.lost.add();
         }
         let line = || line(self.lost.unreported.swap(0, Ordering::Relaxed));
-        let budget = || self.budget.lock().unwrap_or_else(PoisonError::into_inner);
+        let budget = || self.budget.lock();
         let line = match source {
             Some(source) => budget().spend(source, clock::now(), line),
             None => Some(line()),

@@ -12,9 +12,10 @@ use base::limits::USER_NAME_BYTES_MAX;
 use bytes::Bytes;
 use ingress::network::Network;
 use ingress::task::Workers;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -164,7 +165,7 @@ impl Logins {
         let _turn = self.await_turn(&who, &slot).await?;
         let parts = [name.as_bytes(), hash.as_deref().unwrap_or_default(), password.as_bytes()];
         let key = content_id(format!("{} {parts:?}", self.salt).as_bytes());
-        let known = self.remembered().get(&key).copied();
+        let known = self.remembered.lock().get(&key).copied();
         let is_right = match known
             .filter(|(_, at)| memory == Memory::Remember && at.elapsed() < REMEMBERED_FOR)
         {
@@ -179,7 +180,7 @@ impl Logins {
                 is_right
             }
         };
-        is_right.then(|| _ = self.failures().remove(&who)).ok_or(LoginError::WrongPassword)
+        is_right.then(|| _ = self.failures.lock().remove(&who)).ok_or(LoginError::WrongPassword)
     }
 
     /// Applies the same rate limit to a proof that was checked elsewhere. Its result may be shown only if this succeeds.
@@ -192,8 +193,9 @@ impl Logins {
         let from = Network::from(from);
         // Its own counter, because a right proof must not reset that of the user's password.
         let who = Claimant { name: format!("\0{:?}", content_id(name.as_bytes())), from };
-        let record =
-            || if is_right { _ = self.failures().remove(&who) } else { self.fail(who.clone()) };
+        let record = || {
+            if is_right { _ = self.failures.lock().remove(&who) } else { self.fail(who.clone()) }
+        };
         // It needs no hash, so it joins the queue of those only while there is a pause.
         if self.pause(&who) <= Instant::now() {
             record();
@@ -235,13 +237,9 @@ impl Logins {
         self.workers.run(same).await.ok_or(Status::STOPPED)?.map_err(|why| broken(&why))
     }
 
-    fn remembered(&self) -> MutexGuard<'_, HashMap<ChunkId, (bool, Instant)>> {
-        self.remembered.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Wrong passwords make room for right ones, and never the other way round.
     fn remember(&self, key: ChunkId, is_right: bool) {
-        let mut remembered = self.remembered();
+        let mut remembered = self.remembered.lock();
         if remembered.len() >= REMEMBERED_MAX {
             remembered.retain(|_, (is_right, at)| *is_right && at.elapsed() < REMEMBERED_FOR);
         }
@@ -252,12 +250,12 @@ impl Logins {
 
     /// The earliest time of the next attempt for this user and address.
     fn pause(&self, who: &Claimant) -> Instant {
-        self.failures().get(who).map_or_else(Instant::now, |failures| failures.until)
+        self.failures.lock().get(who).map_or_else(Instant::now, |failures| failures.until)
     }
 
     fn fail(&self, who: Claimant) {
         let now = Instant::now();
-        let mut failures = self.failures();
+        let mut failures = self.failures.lock();
         if failures.len() >= FAILURES_MAX {
             failures.retain(|_, it| now < it.until + PAUSE);
         }
@@ -268,18 +266,10 @@ impl Logins {
         }
     }
 
-    fn failures(&self) -> MutexGuard<'_, HashMap<Claimant, Failures>> {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn queues(&self) -> MutexGuard<'_, HashMap<Network, AddressQueue>> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Joins the queue of this address, unless it is full.
     fn enqueue(&self, from: Network) -> Result<QueueSlot<'_>, Status> {
         let waits = self.waiting.try_acquire().map_err(|_| Status::TOO_MANY_LOGINS)?;
-        let mut queues = self.queues();
+        let mut queues = self.queues.lock();
         let new = || AddressQueue { turn: Arc::new(Semaphore::new(1)), waiting: 0 };
         let queue = queues.entry(from).or_insert_with(new);
         if queue.waiting >= WAITING_FROM_ONE_MAX {
@@ -292,7 +282,7 @@ impl Logins {
 
 impl Drop for QueueSlot<'_> {
     fn drop(&mut self) {
-        let mut queues = self.logins.queues();
+        let mut queues = self.logins.queues.lock();
         if let Some(queue) = queues.get_mut(&self.from) {
             queue.waiting -= 1;
             if queue.waiting == 0 {
@@ -373,7 +363,7 @@ mod tests {
         assert!(
             tokio::time::timeout(Duration::from_millis(20), check("right", &new)).await.is_err()
         );
-        assert_eq!(logins.failures().len(), 1);
+        assert_eq!(logins.failures.lock().len(), 1);
     }
 
     /// A thousand wrong SASL passwords were checked in eight seconds.

@@ -19,11 +19,12 @@ use keys::JwtKeys;
 use metadata::protection::Protection;
 use metadata::users::Identity;
 use node::event::Caller;
+use parking_lot::RwLock;
 use proto::cause::Cause;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
@@ -137,8 +138,7 @@ impl Authenticator {
 
     /// Installs new settings from the lane and clears the token cache.
     pub(crate) fn set(&self, identity: Identity) {
-        *self.state.write().unwrap_or_else(PoisonError::into_inner) =
-            AuthState { identity, tokens: HashMap::new() };
+        *self.state.write() = AuthState { identity, tokens: HashMap::new() };
         self.changed.notify_one();
     }
 
@@ -205,7 +205,7 @@ impl Authenticator {
         let name = Bytes::from(claims.username);
         let revision = claims.revision;
         let caller = Caller::User { name: name.clone(), since: revision };
-        let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.write();
         if state.tokens.len() >= TOKENS_MAX {
             state.tokens.retain(|_, token| token.expires_ms.load(Ordering::Relaxed) > now);
         }
@@ -249,8 +249,8 @@ impl Authenticator {
         }
     }
 
-    fn state(&self) -> std::sync::RwLockReadGuard<'_, AuthState> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> parking_lot::RwLockReadGuard<'_, AuthState> {
+        self.state.read()
     }
 
     /// Issues a token for a user who logged in at this auth revision.

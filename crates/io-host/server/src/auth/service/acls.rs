@@ -23,7 +23,8 @@ use model::{BadRequest, Forbidden, Unavailable, UnknownOutcome};
 use node::event::{
     Body, Consistency, Request, RequestError, Response, ServiceResponse, StateQuery,
 };
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 use tracing::{info, warn};
@@ -66,13 +67,9 @@ impl AclKeeper {
         Self { dispatcher, checked: Mutex::default(), attempt: Arc::default() }
     }
 
-    fn checked(&self) -> MutexGuard<'_, Option<CheckedStates>> {
-        self.checked.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Makes the stored ACLs as strict as they must be, as far as this node can. Returns the step that is left.
     pub(crate) async fn set_up(&self) -> Result<AclStep, RequestError> {
-        let checked = *self.checked();
+        let checked = *self.checked.lock();
         if let Some(checked) = checked
             && (!self.dispatcher.settings.acls.denies() || Box::pin(self.stores_deny()).await?)
         {
@@ -84,7 +81,7 @@ impl AclKeeper {
 
     /// Whether the last check still holds, as far as this node has seen.
     pub(crate) fn is_checked(&self) -> bool {
-        self.checked().is_some()
+        self.checked.lock().is_some()
     }
 
     async fn stores_deny(&self) -> Result<bool, RequestError> {
@@ -98,11 +95,11 @@ impl AclKeeper {
         let state = read_state(&self.dispatcher, Consistency::EVENTUAL).await?;
         let mut step = self.dispatcher.settings.acls.step(&state);
         if !matches!(step, AclStep::Serve(_)) {
-            *self.checked() = None;
+            *self.checked.lock() = None;
             step = self.attempt().await?;
         }
         if let AclStep::Serve(checked) = step {
-            *self.checked() = Some(checked);
+            *self.checked.lock() = Some(checked);
         }
         Ok(step)
     }
@@ -131,7 +128,7 @@ impl AclKeeper {
         bytes: usize,
     ) -> Result<PlacedResponse, RequestError> {
         for _ in 0..ATTEMPTS_MAX {
-            let known = *self.checked();
+            let known = *self.checked.lock();
             let checked = match known {
                 Some(checked) => checked,
                 None => match Box::pin(self.check()).await? {
@@ -140,7 +137,7 @@ impl AclKeeper {
                 },
             };
             match submit(&self.dispatcher, request.clone().in_group(checked.group), bytes).await {
-                Err(RequestError::Bad(BadRequest::NoSuchShard)) => *self.checked() = None,
+                Err(RequestError::Bad(BadRequest::NoSuchShard)) => *self.checked.lock() = None,
                 Ok(it) if request.consistency.is_weak() && it.at.index < checked.since => {
                     request = request.with(Consistency::LINEARIZABLE);
                 }
@@ -204,7 +201,7 @@ impl AclKeeper {
         if placed.response.refusal().is_some() {
             return Ok(placed);
         }
-        *self.checked() = None;
+        *self.checked.lock() = None;
         for _ in 0..ATTEMPTS_MAX {
             // The entry is written even if the memory agrees, so that no earlier report can follow it.
             if let Ok(state) = read_state(dispatcher, Consistency::LINEARIZABLE).await

@@ -26,8 +26,8 @@ use node::event::{
     Body, Caller, Consistency, Member, Request, RequestError, Response, ServiceResponse,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Consul's keyspace, as one node reaches it.
 #[derive(Debug)]
@@ -96,11 +96,7 @@ impl ConsulKeyspace {
     }
 
     pub(crate) fn tokenless(&self) -> MutexGuard<'_, TokenlessAgents> {
-        self.tokenless.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn tokens(&self) -> MutexGuard<'_, Tokens> {
-        self.tokens.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tokenless.lock()
     }
 
     /// The caller of a request, as far as this node remembers. Pass it to [`Self::confirm`] before using it.
@@ -148,7 +144,7 @@ impl ConsulKeyspace {
 
     fn holder_of(&self, call: &Call, text: String) -> ConsulCaller {
         let secret = Secret::of(&text);
-        let holder = self.tokens().guess(&secret);
+        let holder = self.tokens.lock().guess(&secret);
         ConsulCaller::of_token(call, CallerToken { text, secret, holder })
     }
 
@@ -162,7 +158,7 @@ impl ConsulKeyspace {
     ) -> Result<(), RequestError> {
         let Some(token) = &caller.token else { return Ok(()) };
         let verdict = self.check(token.secret, writes).await;
-        let holder = verdict.clone().unwrap_or_else(|_| self.tokens().guess(&token.secret));
+        let holder = verdict.clone().unwrap_or_else(|_| self.tokens.lock().guess(&token.secret));
         if holder != token.holder {
             *caller = ConsulCaller::of_token(&caller.call, CallerToken { holder, ..token.clone() });
         }
@@ -181,14 +177,14 @@ impl ConsulKeyspace {
             now: clock::now(),
             wall_ms: clock::wall_ms(),
         };
-        let mut step = self.tokens().begin(&check);
+        let mut step = self.tokens.lock().begin(&check);
         loop {
             let level = match step {
                 TokenStep::Lookup(level) => level,
                 TokenStep::Done(verdict) => return verdict,
             };
             let result = self.look_up(secret, level).await;
-            step = self.tokens().on_lookup(&check, level, result);
+            step = self.tokens.lock().on_lookup(&check, level, result);
         }
     }
 

@@ -7,7 +7,7 @@ use crate::os::clock;
 use api::setup::{NoKeyspace, Setup, SetupStep};
 use base::KeyspaceId;
 use node::event::{Body, Consistency, Response, ServiceResponse, StateQuery};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
@@ -57,22 +57,22 @@ impl KeyspaceSetup {
 
     /// Creates the keyspace unless it exists, with the rights of the caller, who is anonymous if there is no `call`.
     pub(crate) async fn prepare(&self, call: Option<&Call>) -> Result<(), NoKeyspace> {
-        if let Some(result) = self.state().known(clock::now()) {
+        if let Some(result) = self.state.lock().known(clock::now()) {
             return result;
         }
         let _attempting = self.attempting.lock().await;
-        if let Some(result) = self.state().known(clock::now()) {
+        if let Some(result) = self.state.lock().known(clock::now()) {
             return result;
         }
         // It is large, and most requests do not need it.
         let result = Box::pin(self.attempt(call)).await;
-        self.state().on_ended(clock::now(), result);
+        self.state.lock().on_ended(clock::now(), result);
         result.inspect_err(|why| warn!(%why, "cannot serve the clients of a keyspace"))
     }
 
     /// Notes that the keyspace was deleted. The next client creates it again.
     pub(crate) fn on_deleted(&self) {
-        self.state().on_deleted();
+        self.state.lock().on_deleted();
     }
 
     /// Keeps the stored list of the members current, at the times when it `is_needed`.
@@ -92,7 +92,7 @@ impl KeyspaceSetup {
 
     async fn attempt(&self, call: Option<&Call>) -> Result<(), NoKeyspace> {
         let exists = self.keyspace.exists(&self.dispatcher).await;
-        let step = self.state().on_searched(exists);
+        let step = self.state.lock().on_searched(exists);
         let listing = match step {
             SetupStep::Create(listing) => {
                 self.keyspace.create(&self.dispatcher, call).await.map(|()| listing)?
@@ -124,9 +124,5 @@ impl KeyspaceSetup {
             }
         }
         Some(false)
-    }
-
-    fn state(&self) -> MutexGuard<'_, Setup> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -24,7 +24,7 @@ use ingress::forwarded::VIA;
 use ingress::gateway::RequestBody;
 use model::{BadRequest, Forbidden, Unavailable};
 use node::event::RequestError;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -109,7 +109,7 @@ impl ConsulService {
                 return respond(reply, None);
             }
             if (caller.call().caller(), caller.has_no_rights()) != (&guessed.0, guessed.1) {
-                let mut shares = late_shares.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut shares = late_shares.lock();
                 share = service.share_of(&caller, &origin, &mut shares);
             }
             let ended = service.serve(&caller, &share, request).await.unwrap_or_else(Ended::from);

@@ -8,9 +8,10 @@ use crate::transport::budget::pool::Charge;
 use api::etcd::error::Status;
 use bytes::Bytes;
 use h2::RecvStream;
+use parking_lot::Mutex;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 /// The request messages of one call. The call's task fills it, and its service takes from a clone.
@@ -42,7 +43,7 @@ impl MessageStream {
     /// Buffers what arrives while `call` runs.
     pub(crate) async fn fill_during<T>(&self, mut call: Pin<&mut impl Future<Output = T>>) -> T {
         poll_fn(|context| {
-            self.lock().fill(context);
+            self.0.lock().fill(context);
             call.as_mut().poll(context)
         })
         .await
@@ -53,7 +54,7 @@ impl MessageStream {
         &self,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Bytes, Status>>> {
-        let mut input = self.lock();
+        let mut input = self.0.lock();
         match input.take() {
             Ok(Some(message)) => Poll::Ready(Some(Ok(message))),
             Ok(None) if input.source.is_none() => Poll::Ready(input.error.take().map(Err)),
@@ -69,10 +70,6 @@ impl MessageStream {
                 Poll::Ready(Some(Err(why)))
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Input> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -12,9 +12,10 @@ use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use ingress::gateway::RequestBody;
+use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long the headers of a request may take.
@@ -35,16 +36,10 @@ pub(in crate::frontend) async fn serve(
     let shares = Mutex::new(Shares::new(budgets, Arc::clone(&stream.traffic)));
     let traffic = Arc::clone(&stream.traffic);
     let mut watchdog = Watchdog::new();
-    let stalled = poll_fn(|context| {
-        watchdog.poll_stalled(
-            context,
-            &traffic,
-            &shares.lock().unwrap_or_else(PoisonError::into_inner),
-        )
-    });
+    let stalled = poll_fn(|context| watchdog.poll_stalled(context, &traffic, &shares.lock()));
     let service = service_fn(|request: Request<Incoming>| {
         let (parts, body) = request.into_parts();
-        let mut shares = shares.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shares = shares.lock();
         let (share, response) =
             routes.route(&client, &mut shares, parts, RequestBody::of_http1(body));
         let is_admitted = slot.admit(share.is_some());

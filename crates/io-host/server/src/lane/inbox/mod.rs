@@ -12,8 +12,8 @@ use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX};
 use base::{NodeId, Time};
 use bytes::Bytes;
 use node::event::{Class, Event};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::VecDeque;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Semaphore;
 
 /// Limits for an inline turn. Above them, or under load, the lane's thread is woken, and everything that arrives
@@ -191,7 +191,7 @@ impl Inbox {
     }
 
     fn lock(&self) -> MutexGuard<'_, InboxState> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 }
 

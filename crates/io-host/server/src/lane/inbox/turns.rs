@@ -6,8 +6,9 @@ use crate::error::ServerError;
 use crate::lane::event_loop::{EventLoop, Execution, LoopControl};
 use crate::os::clock;
 use base::Time;
+use parking_lot::MutexGuard;
 use std::collections::VecDeque;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::panicking;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -40,7 +41,7 @@ impl Inbox {
     /// loop for long.
     fn turn(&self) {
         let panic_guard = PanicGuard(self);
-        let mut driven = self.event_loop.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut driven = self.event_loop.lock();
         let Some(Driven { event_loop, batch }) = &mut *driven else { return };
         self.take(batch);
         let outcome = event_loop.turn(batch);
@@ -88,13 +89,11 @@ impl Inbox {
                 return None;
             }
             queue.asleep = Some(Sleep { until });
-            queue = match longest {
-                None => self.waker.wait(queue).unwrap_or_else(PoisonError::into_inner),
-                Some(longest) => {
-                    let woken = self.waker.wait_timeout(queue, longest);
-                    woken.unwrap_or_else(PoisonError::into_inner).0
-                }
-            };
+            if let Some(longest) = longest {
+                self.waker.wait_for(&mut queue, longest);
+            } else {
+                self.waker.wait(&mut queue);
+            }
             queue.asleep = None;
         }
     }
@@ -104,7 +103,7 @@ impl Inbox {
         *self.lock() = InboxState { closed: true, ..InboxState::default() };
         self.frame_capacity.iter().for_each(Semaphore::close);
         // Dropping the event loop fails all pending requests.
-        let driven = self.event_loop.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let driven = self.event_loop.lock().take();
         drop(driven);
     }
 }
@@ -130,7 +129,7 @@ impl LaneEnd {
     pub(crate) fn new(inbox: &Arc<Inbox>, event_loop: impl EventLoop + 'static) -> Self {
         inbox.lock().deadline = event_loop.deadline();
         let driven = Driven { event_loop: Box::new(event_loop), batch: VecDeque::new() };
-        *inbox.event_loop.lock().unwrap_or_else(PoisonError::into_inner) = Some(driven);
+        *inbox.event_loop.lock() = Some(driven);
         Self(Arc::clone(inbox))
     }
 
@@ -331,7 +330,7 @@ mod tests {
         let lane = Sleeping::with(|_| vec![Then::Stop]);
         lane.bring(Execution::Inline);
         assert!(lane.lane.join().unwrap().is_ok());
-        assert!(lane.inbox.event_loop.lock().unwrap().is_none());
+        assert!(lane.inbox.event_loop.lock().is_none());
         let lane = Sleeping::with(|_| vec![Then::Panic]);
         let broken = catch_unwind(AssertUnwindSafe(|| lane.bring(Execution::Inline)));
         assert!(broken.is_err());

@@ -15,9 +15,10 @@ use crate::transport::traffic::Traffic;
 use api::etcd::watch::WATCH_BYTES;
 use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUEST_OVERHEAD_BYTES_MAX, WATCHES_MAX};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -167,7 +168,7 @@ impl Shares {
     pub(crate) fn hold_scarce_memory(&self) -> bool {
         let mut all = self.unauthenticated.values().chain(self.users.values());
         all.any(|share| share.calls.account.is_scarce() || share.holds_scarce_output())
-            || self.late.iter().any(|it| it.lock().is_ok_and(|it| it.hold_scarce_memory()))
+            || self.late.iter().any(|it| it.lock().hold_scarce_memory())
     }
 }
 

@@ -25,7 +25,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// What `--version` prints after the name. The allocator tells an installed program from a development build.
-const VERSION: &str = if cfg!(feature = "jemalloc") {
+const VERSION: &str = if ingress::allocator::IS_JEMALLOC {
     concat!(env!("CARGO_PKG_VERSION"), " (jemalloc)")
 } else {
     concat!(env!("CARGO_PKG_VERSION"), " (system allocator)")

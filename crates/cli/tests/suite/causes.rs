@@ -1,7 +1,7 @@
 //! The cause of an error on its way from a member, through a proxy, to the client.
 
 use crate::harness::Cluster;
-use crate::proxy::proxy;
+use crate::harness::proxy::proxy;
 use client::wire::{AuthRoleAddRequest, LeaseRevokeRequest, PutRequest};
 use client::{CallEffect, Cause, Client, Error, RetryAdvice};
 use proto::client::{AuthClient, KvClient, LeaseClient};

@@ -3,10 +3,10 @@
 use crate::harness::agent::Agent;
 use crate::harness::consul::{Response, count_instances, send};
 use crate::harness::http::Request;
+use crate::harness::proxy::proxy;
 use crate::harness::{
     Cluster, Output, PATIENCE, Running, command, directory, output, ports, run, text, wait_until,
 };
-use crate::proxy::proxy;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 use std::fs;

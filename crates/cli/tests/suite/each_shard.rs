@@ -1,8 +1,8 @@
 //! Deletions and watches over all shards of a keyspace, and the load of shards.
 
 use crate::harness::http::page;
+use crate::harness::proxy::proxy;
 use crate::harness::{Cluster, Output, PATIENCE, Running, command, run, text, wait_until};
-use crate::proxy::proxy;
 use client::wire::{AuthUserChangePasswordRequest, WatchCreateRequest};
 use client::{Client, Code, Error, Event, ShardWatch};
 use std::collections::{BTreeMap, BTreeSet};

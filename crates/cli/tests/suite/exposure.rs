@@ -3,8 +3,8 @@
 use crate::harness::agent::Agent;
 use crate::harness::consul::Response;
 use crate::harness::http::{Request, page};
+use crate::harness::proxy::proxy;
 use crate::harness::{Output, Running, command, directory, etcdctl, output, ports, wait_until};
-use crate::proxy::proxy;
 use serde_json::{Value, json};
 use std::fs::{self, File};
 

@@ -1,9 +1,9 @@
 //! Listeners for one keyspace, used by an etcdctl that knows nothing of keyspaces.
 
+use crate::harness::proxy::proxy;
 use crate::harness::{
     Output, Running, command, directory, etcdctl, output, ports, run, text, wait_until,
 };
-use crate::proxy::proxy;
 
 fn words<'a>(endpoint: &'a str, line: &'a str) -> Vec<&'a str> {
     ["--endpoints", endpoint, "--command-timeout=60s"].into_iter().chain(line.split(' ')).collect()

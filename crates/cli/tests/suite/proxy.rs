@@ -3,6 +3,7 @@
 use crate::as_etcd::words;
 use crate::certificates::{N1, authority, call, files, serving};
 use crate::harness::http::page;
+use crate::harness::proxy::proxy;
 use crate::harness::{Cluster, Running, command, directory, ports, run, send, text, wait_until};
 use proto::client::{MaintenanceClient, WatchClient};
 use proto::etcdserverpb::watch_request::RequestUnion;
@@ -13,15 +14,6 @@ use std::net::TcpStream;
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::transport::Channel;
-
-/// A proxy on a free port, and its URL.
-pub(crate) fn proxy(flags: &[String]) -> (Running, String) {
-    let mut program = command();
-    program.args(["proxy", "--listen=127.0.0.1:0"]).args(flags);
-    let mut running = Running::start(program);
-    let url = running.line().strip_prefix("proxy listens on ").expect("it listens").to_owned();
-    (running, url)
-}
 
 /// Both proxies have the name of a user who may do everything.
 #[test]

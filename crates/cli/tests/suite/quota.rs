@@ -1,8 +1,8 @@
 //! A full keyspace is visible, and the remedy that `doctor` prints works.
 
 use crate::dashboard::view_when;
+use crate::harness::proxy::proxy;
 use crate::harness::{Cluster, Output, consul, run, wait_until, zookeeper};
-use crate::proxy::proxy;
 use std::time::Duration;
 
 const QUOTA_FLAG: [&str; 2] = ["--with", "quota-backend-bytes=2000000"];

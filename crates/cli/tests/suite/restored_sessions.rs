@@ -1,7 +1,7 @@
 //! Sessions that began before a restore: those of the proxy, of the client library and of a session file.
 
+use crate::harness::proxy::proxy;
 use crate::harness::{PATIENCE, Running, command, directory, output, ports, run, text, wait_until};
-use crate::proxy::proxy;
 use client::{Client, Level};
 use proto::client::KvClient;
 use proto::etcdserverpb::RangeRequest;

@@ -5,6 +5,7 @@ pub(crate) mod consul;
 pub(crate) mod disk;
 pub(crate) mod http;
 pub(crate) mod network;
+pub(crate) mod proxy;
 pub(crate) mod zookeeper;
 
 use rustix::process::{Pid, Signal, kill_process};

@@ -2,8 +2,8 @@
 
 use super::driver::{KEY, Keyspace};
 use crate::harness::agent::Agent;
+use crate::harness::proxy::proxy;
 use crate::harness::{Cluster, Running, run, text, wait_until};
-use crate::proxy::proxy;
 use serde_json::Value;
 use std::path::Path;
 

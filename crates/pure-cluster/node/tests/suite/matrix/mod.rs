@@ -25,7 +25,7 @@ mod transitions;
 use driver::{Client, Keyspace};
 use site::{History, Site, WayIn};
 
-/// Makes a module with one test for each history, for each of these rows. Only the first history is in the quick tier.
+/// Makes a module with one test for each history, for each of these rows. All histories but the first are long.
 macro_rules! rows {
     ($($row:ident),* $(,)?) => {$(
         mod $row {

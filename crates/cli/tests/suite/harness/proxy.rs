@@ -1,0 +1,12 @@
+//! Starts `trimaran proxy`.
+
+use super::{Running, command};
+
+/// A proxy on a free port, and its URL.
+pub(crate) fn proxy(flags: &[String]) -> (Running, String) {
+    let mut program = command();
+    program.args(["proxy", "--listen=127.0.0.1:0"]).args(flags);
+    let mut running = Running::start(program);
+    let url = running.line().strip_prefix("proxy listens on ").expect("it listens").to_owned();
+    (running, url)
+}

@@ -323,7 +323,10 @@ impl<L: Link, E: AttemptError> Call<L, E> {
     /// Directs later calls to other members, and has the shard map fetched again if another one may lead now.
     fn avoid(&self, target: &Target<L>, state: MemberState, members: &mut Members<L>) {
         let route = &self.round.route;
-        if route.is_sticky && target.reason != ChosenAs::Balanced {
+        // No success of a balanced call restores a state, and only listed members get probes.
+        let can_recover =
+            target.reason != ChosenAs::Balanced || route.holders().contains(&target.key);
+        if route.is_sticky && can_recover {
             members.set_state(target.key, state);
         }
         if let Some(map) = &route.map

@@ -51,7 +51,7 @@ impl CallRoute {
         self.map.as_ref()?.shards.get(self.shard)
     }
 
-    fn holders(&self) -> &[MemberKey] {
+    pub(super) fn holders(&self) -> &[MemberKey] {
         self.shard().map_or(&[], |it| &it.holders)
     }
 
@@ -72,10 +72,15 @@ impl CallRoute {
             }
             (_, policy) => policy.unwrap_or_default(),
         };
-        let has_holder = self.holders().iter().any(|key| members.is_available(now, *key));
-        let configured = members.configured;
+        // A holder that has failed waits for the probe that follows the next listing.
+        let is_serving_holder =
+            |key, state| state == MemberState::Serving && self.holders().contains(&key);
+        let has_holder = members.entries.iter().any(|(key, entry)| {
+            is_serving_holder(*key, entry.state) && entry.load.is_available(now)
+        });
+        let configured = MemberKey(members.configured);
         let wanted =
-            |key| if has_holder { self.holders().contains(&key) } else { key.0 < configured };
+            |key, state| if has_holder { is_serving_holder(key, state) } else { key < configured };
         members.order(now, policy, ChosenAs::Balanced, wanted)
     }
 
@@ -103,10 +108,10 @@ impl CallRoute {
         let reason = if self.is_balanced { ChosenAs::Balanced } else { ChosenAs::Any };
         let policy = members.policy.unwrap_or_default();
         let holders = self.holders();
-        let mut order = members.order(now, policy, reason, |key| holders.contains(&key));
+        let mut order = members.order(now, policy, reason, |key, _| holders.contains(&key));
         if order.len() < members.entries.len() {
             let policy = if order.is_empty() { policy } else { Policy::Random };
-            order.extend(members.order(now, policy, reason, |key| !holders.contains(&key)));
+            order.extend(members.order(now, policy, reason, |key, _| !holders.contains(&key)));
             order.sort_by_key(|it| !members.is_available(now, it.key));
         }
         order

@@ -123,3 +123,41 @@ fn an_agent_takes_a_survivor_only_if_no_remembered_server_lists_a_majority() {
         assert_eq!(urls(members), ["https://1", trusted]);
     }
 }
+
+/// Makes the first attempt of a call, which fails at the URL `dead`.
+fn first_attempt(
+    plan: &CallPlan<'_>,
+    dead: &str,
+    members: &mut Members<String>,
+) -> Attempt<String> {
+    let mut call = Call::<_, Cause>::new(START, plan, members);
+    let action = call.step(START, CallEvent::Tick, members);
+    let Some(CallAction::Send(attempt)) = action else { panic!("{action:?}") };
+    if attempt.target.url() == dead {
+        call.step(START, CallEvent::Failed(&attempt, Failure::Silent), members);
+    }
+    call.step(START, CallEvent::Cancelled, members);
+    attempt
+}
+
+/// Weak reads went to it again and again, until it was ejected.
+#[test]
+fn a_holder_that_has_failed_gets_no_weak_read_until_it_answers_a_probe() {
+    let members = &mut members(LIBRARY);
+    let follower = &mut Discovery::follow(Interest::default());
+    let mut mapper =
+        Discovery::once(Interest { keyspace: Some(DEFAULT_KEYSPACE), ..Interest::default() });
+    let plan = CallPlan::new(Placement::Spread, Repeat::WeakRead);
+    let dead = "https://2";
+    for _ in 0..2 {
+        round(follower, members, listed(&[1, 2, 3]), |id| Some(ProbeAnswer::Member(id)));
+        mapper.step(
+            START,
+            DiscoveryEvent::Mapped(ShardLayout::Single(1)),
+            members,
+            &mut Vec::new(),
+        );
+        let reads = (0..100).map(|_| first_attempt(&plan, dead, members));
+        assert_eq!(reads.filter(|it| it.target.url() == dead).count(), 1);
+    }
+}

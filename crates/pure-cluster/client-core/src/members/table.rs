@@ -189,11 +189,11 @@ impl<L: Link> Members<L> {
         now: Time,
         policy: Policy,
         reason: ChosenAs,
-        wanted: impl Fn(MemberKey) -> bool,
+        wanted: impl Fn(MemberKey, MemberState) -> bool,
     ) -> Vec<Target<L>> {
         let mut candidates = Vec::new();
         for (key, entry) in &mut self.entries {
-            if entry.is_trusted() && wanted(*key) {
+            if entry.is_trusted() && wanted(*key, entry.state) {
                 candidates
                     .push(Candidate::new(entry.target(*key, reason), entry.load.consider(now)));
             }
@@ -206,8 +206,8 @@ impl<L: Link> Members<L> {
     pub(crate) fn sticky_order(&mut self, now: Time, is_plain: bool) -> Vec<Target<L>> {
         let end = if is_plain { MemberKey(self.configured) } else { self.next_key };
         let alias = self.alias;
-        let mut order =
-            self.order(now, Policy::Random, ChosenAs::Any, |key| key < end && Some(key) != alias);
+        let mut order = self
+            .order(now, Policy::Random, ChosenAs::Any, |key, _| key < end && Some(key) != alias);
         if self.profile != Profile::Proxy {
             order.sort_by_key(|it| !self.is_configured(it.key));
         }

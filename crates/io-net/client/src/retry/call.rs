@@ -47,7 +47,8 @@ impl Client {
     /// The plan of a call that any member serves equally well.
     pub(crate) fn plan(&self, repeat: Repeat) -> CallPlan<'_> {
         let plan = CallPlan::new(Placement::Sticky, repeat);
-        CallPlan { keyspace: self.context.keyspace(), is_plain: self.plain, ..plan }
+        let timeout = Some(self.timeouts.command);
+        CallPlan { keyspace: self.context.keyspace(), timeout, is_plain: self.plain, ..plan }
     }
 
     /// The shard of a call on `key`.

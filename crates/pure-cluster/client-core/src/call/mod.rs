@@ -76,6 +76,7 @@ pub struct Call<L, E> {
     repeat: Repeat,
     /// The calls of a proxy have none.
     ends_at: Option<Time>,
+    timeout: Option<Duration>,
     begun: Time,
     round: Round<L>,
     next: Option<NextAttempt>,
@@ -92,13 +93,14 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         members.balancer.begin_call();
         let ends_at = match members.profile {
             Profile::Library { timeout, .. } if !plan.repeat.is_one_round() => {
-                plan.deadline.or(Some(now + timeout))
+                plan.deadline.or(Some(now + plan.timeout.unwrap_or(timeout)))
             }
             _ => None,
         };
         Self {
             repeat: plan.repeat,
             ends_at,
+            timeout: plan.timeout,
             begun: now,
             round: Round::new(now, plan, members),
             next: Some(NextAttempt { at: now, is_hedge: false }),
@@ -176,6 +178,7 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         members: &mut Members<L>,
     ) -> Option<Time> {
         let Profile::Library { timeout, dial } = members.profile else { return None };
+        let timeout = self.timeout.unwrap_or(timeout);
         let has_choice =
             members.configured > 1 || !self.round.route.is_plain && members.has_choice();
         let Some(ends_at) = self.ends_at else {

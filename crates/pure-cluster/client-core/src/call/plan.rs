@@ -3,6 +3,7 @@
 use crate::members::cache::DEFAULT_KEYSPACE;
 use crate::members::shards::ShardChoice;
 use base::Time;
+use core::time::Duration;
 
 /// When a call may be sent again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,6 +52,8 @@ pub struct CallPlan<'a> {
     pub keyspace: &'a [u8],
     /// Its shard.
     pub shard: ShardChoice<'a>,
+    /// The time for a library's call, in place of that in its profile. Its attempts get shares of it.
+    pub timeout: Option<Duration>,
     /// The end of a library's call, if that is not one timeout after its start.
     pub deadline: Option<Time>,
     /// Whether it goes only to the configured endpoints.
@@ -67,6 +70,7 @@ impl<'a> CallPlan<'a> {
             repeat,
             keyspace: DEFAULT_KEYSPACE,
             shard,
+            timeout: None,
             deadline: None,
             is_plain: false,
         }

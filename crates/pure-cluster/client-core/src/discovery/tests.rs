@@ -161,3 +161,18 @@ fn a_holder_that_has_failed_gets_no_weak_read_until_it_answers_a_probe() {
         assert_eq!(reads.filter(|it| it.target.url() == dead).count(), 1);
     }
 }
+
+/// A slow read with a long timeout was cut off by the client's timeout again and again.
+#[test]
+fn an_attempt_gets_its_time_from_the_timeout_of_its_own_call() {
+    for timeout in [TIMEOUT / 10, TIMEOUT * 10] {
+        for repeat in [Repeat::Read, Repeat::IfDeclined] {
+            let plan =
+                CallPlan { timeout: Some(timeout), ..CallPlan::new(Placement::Strong, repeat) };
+            assert_eq!(
+                first_attempt(&plan, "", &mut members(LIBRARY)).until,
+                Some(START + timeout)
+            );
+        }
+    }
+}

@@ -1,7 +1,7 @@
 //! Makes the requests by which the core discovers members and shards.
 
 use crate::client::Client;
-use crate::driver::{PROXIED, now, refusing_member};
+use crate::driver::{PROXIED, instant, now, refusing_member};
 use crate::error::Error;
 use crate::members::pool::MemberSlot;
 use client_core::{
@@ -13,9 +13,9 @@ use proto::client::{ClusterClient, MaintenanceClient};
 use proto::etcdserverpb::{MemberListRequest, StatusRequest};
 use proto::trimaranpb::ListKeyspacesRequest;
 use std::future::pending;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::{sleep_until, timeout};
 
 /// The client follows the members until this is dropped.
 pub(crate) type Following = oneshot::Sender<()>;
@@ -54,7 +54,15 @@ impl Client {
     fn spawn_discovery(&self, discovery: Discovery) -> Following {
         let (following, released) = oneshot::channel();
         let client = self.clone();
-        tokio::spawn(async move { client.discover(discovery, released).await });
+        tokio::spawn(async move {
+            if let Some(start) = discovery.deadline().filter(|at| now() < *at) {
+                sleep_until(instant(start)).await;
+            }
+            // A program that has dropped its client meanwhile needs no members.
+            if Arc::strong_count(&client.members) > 1 {
+                _ = client.discover(discovery, released).await;
+            }
+        });
         following
     }
 

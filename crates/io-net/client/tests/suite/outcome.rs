@@ -224,3 +224,20 @@ fn builder_rejects_an_empty_endpoint_list() {
     let error = Client::builder(none).timeout(TIMEOUT).build().expect_err("nobody was named");
     assert!(matches!(error, Error::BadEndpoint { .. }), "{error:?}");
 }
+
+/// It learned of no other member while it was idle, and was stranded when its endpoint failed.
+#[tokio::test]
+async fn a_client_with_one_endpoint_lists_the_members_without_a_further_call() {
+    let (methods, mut heard) = tokio::sync::mpsc::unbounded_channel();
+    let member = Member::new(move |method, _| {
+        _ = methods.send(method.to_owned());
+        told(&RangeResponse::default())
+    });
+    let client =
+        Client::builder([member.await.address]).timeout(PATIENT).build().expect("a client");
+    client.get("k").await.expect("it is answered");
+    for expected in ["Range", "MemberList"] {
+        let method = tokio::time::timeout(PATIENT, heard.recv()).await.expect("a call comes");
+        assert_eq!(method.as_deref(), Some(expected));
+    }
+}

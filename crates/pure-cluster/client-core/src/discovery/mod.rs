@@ -20,6 +20,10 @@ use core::time::Duration;
 /// The pause after a client was not allowed to list the members. Each refusal is a line in a member's audit log.
 const REFUSED_PAUSE: Duration = Duration::from_secs(60);
 
+/// A library with one endpoint lists the members this long after its first success, because it has no other way to the
+/// cluster. A command that makes one call has exited by then.
+const FIRST_LISTING_DELAY: Duration = Duration::from_millis(500);
+
 /// Calls before a library first fetches a shard map. For a short-lived client, that costs more than an extra hop.
 const CALLS_BEFORE_MAP: u32 = 16;
 
@@ -130,8 +134,15 @@ impl Discovery {
     /// One round, if it is due after a call. Otherwise nothing is allocated.
     pub fn if_due<L>(now: Time, interest: Interest<'_>, members: &mut Members<L>) -> Option<Self> {
         let claim = interest.claim(now, true, members);
-        let phase = DiscoveryPhase::Claimed(claim);
-        (claim.lists || claim.extends_token).then(|| Self { phase, ..Self::once(interest) })
+        let needs_others = interest.keyspace.is_none() && members.configured == 1;
+        let phase = if claim.lists || claim.extends_token {
+            DiscoveryPhase::Claimed(claim)
+        } else if needs_others && members.cache.claim_first_listing() {
+            DiscoveryPhase::Waiting { until: now + FIRST_LISTING_DELAY }
+        } else {
+            return None;
+        };
+        Some(Self { phase, ..Self::once(interest) })
     }
 
     /// One round, for a call that cannot begin without the shard map.
@@ -154,7 +165,7 @@ impl Discovery {
         Self { follows: true, phase, ..Self::once(interest) }
     }
 
-    /// When it needs a tick. A new one needs it at once.
+    /// When it needs a tick.
     #[must_use]
     pub const fn deadline(&self) -> Option<Time> {
         match self.phase {

@@ -60,9 +60,24 @@ fn a_follower_learns_of_replacements_without_calls_and_with_an_expired_token() {
 fn a_lasting_client_lists_the_members_at_once_and_only_once() {
     let members = &mut members(LIBRARY);
     let lasting = Interest { is_lasting: true, ..Interest::default() };
-    assert!(Discovery::if_due(START, Interest::default(), members).is_none());
-    assert!(Discovery::if_due(START, lasting, members).is_some());
+    let mut planned = Discovery::if_due(START, Interest::default(), members).unwrap();
+    assert_eq!(Discovery::if_due(START, lasting, members).unwrap().deadline(), Some(START));
     assert!(Discovery::if_due(START, lasting, members).is_none());
+    let mut out = Vec::new();
+    planned.step(planned.deadline().unwrap(), DiscoveryEvent::Tick, members, &mut out);
+    assert!(out.is_empty() && planned.deadline().is_none());
+}
+
+/// It knew no other member until it made a call after five seconds.
+#[test]
+fn a_client_with_one_endpoint_lists_the_members_soon_but_not_with_its_first_call() {
+    let members = &mut members(LIBRARY);
+    let planned = &mut Discovery::if_due(START, Interest::default(), members).unwrap();
+    assert_eq!(planned.deadline(), Some(START + super::FIRST_LISTING_DELAY));
+    assert!(Discovery::if_due(START, Interest::default(), members).is_none());
+    round(planned, members, listed(&[1, 2]), |id| Some(ProbeAnswer::Member(id)));
+    assert_eq!(urls(members), ["https://1", "https://2"]);
+    assert_eq!(planned.deadline(), None);
 }
 
 /// Every renewal waited for it first, until a lock was lost.

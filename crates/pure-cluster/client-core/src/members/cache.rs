@@ -34,6 +34,7 @@ pub(crate) struct DiscoveryCache {
     created_at: Time,
     /// When the members were last requested. A pause puts it in the future.
     pub(crate) listed_at: Option<Time>,
+    is_first_listing_planned: bool,
     maps: BTreeMap<Vec<u8>, CachedMap>,
     /// When each auth token, by its hash, was last used at every member.
     tokens: BTreeMap<u64, Time>,
@@ -52,7 +53,13 @@ pub(crate) struct CachedMap {
 
 impl DiscoveryCache {
     pub(super) const fn new(now: Time) -> Self {
-        Self { created_at: now, listed_at: None, maps: BTreeMap::new(), tokens: BTreeMap::new() }
+        Self {
+            created_at: now,
+            listed_at: None,
+            is_first_listing_planned: false,
+            maps: BTreeMap::new(),
+            tokens: BTreeMap::new(),
+        }
     }
 
     pub(crate) fn map(&self, keyspace: &[u8]) -> Option<&Arc<ShardMap>> {
@@ -86,6 +93,11 @@ impl DiscoveryCache {
             self.listed_at = Some(now);
         }
         is_due
+    }
+
+    /// Whether the caller is the one to plan the first listing.
+    pub(crate) const fn claim_first_listing(&mut self) -> bool {
+        self.listed_at.is_none() && !core::mem::replace(&mut self.is_first_listing_planned, true)
     }
 
     /// Counts a call. No map is due before `calls_min` of them.

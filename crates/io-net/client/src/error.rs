@@ -118,6 +118,18 @@ impl Error {
         matches!(self, Self::Rejected { cause, .. } | Self::Unavailable { cause, .. } if *cause == wanted)
     }
 
+    /// The cause by which the client core decides about another call.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn call_cause(&self) -> Cause {
+        match self {
+            Self::Rejected { cause, .. } | Self::Unavailable { cause, .. } => *cause,
+            Self::Unreachable { .. } => Cause::Unreachable,
+            Self::UnknownOutcome { .. } => Cause::OutcomeUnknown,
+            _ => Cause::Rejected,
+        }
+    }
+
     /// Maps a cross-shard error on a queue to [`Error::Scattered`].
     pub(crate) fn of_queue(self) -> Self {
         if self.has_cause(Cause::SeveralShards) { Self::Scattered } else { self }

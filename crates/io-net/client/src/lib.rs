@@ -43,6 +43,8 @@ pub use recipes::each_shard::token::WatchToken;
 pub use recipes::each_shard::watch::{ShardEvents, ShardWatch, WatchEachShard};
 pub use recipes::lease::Lease;
 pub use recipes::lock::{Leaders, Lock, LockRequest};
+#[doc(hidden)]
+pub use retry::call::through_outage;
 pub use retry::read::Served;
 #[doc(hidden)]
 pub use timeouts::Timeouts;

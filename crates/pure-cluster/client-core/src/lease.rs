@@ -3,14 +3,12 @@
 //! A holder must never count on a lease for longer than the cluster keeps it. All times therefore count from a request:
 //! the cluster starts counting later.
 
+use crate::call::outage::RETRY_PAUSE;
 use base::Time;
 use core::time::Duration;
 
 /// Renewals per TTL. All but one may be lost.
 const RENEWALS: u32 = 3;
-
-/// The pause after a call for a lease or a lock has failed.
-pub const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// The period for which a lease is certainly valid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -20,11 +20,12 @@ mod watch;
 mod writer;
 
 pub use call::failure::{AttemptError, CallFailure, Failure, NO_LEADER, UNREACHABLE};
+pub use call::outage::{RETRY_PAUSE, repetition_time};
 pub use call::plan::{CallPlan, Placement, Repeat};
 pub use call::{Attempt, Call, CallAction, CallEvent, RETRY_TIME};
 pub use discovery::identity::IdentitySurvey;
 pub use discovery::{Credentials, Discovery, DiscoveryAction, DiscoveryEvent, Interest};
-pub use lease::{LeaseValidity, RETRY_PAUSE, Renewal, RenewalAction, RenewalEvent};
+pub use lease::{LeaseValidity, Renewal, RenewalAction, RenewalEvent};
 pub use login::{Login, Relogin};
 pub use members::balancer::ExtraAttempts;
 pub use members::cache::{DEFAULT_KEYSPACE, DISCOVERY_INTERVAL};

@@ -13,7 +13,7 @@ use client::own::{
     CreateKeyspaceRequest, DataSize, EndUploadRequest, Keyspace, KeyspacesResponse,
     ListKeyspacesRequest, Rebuild, RebuildPlan, UploadRequest,
 };
-use client::{Cause, Error};
+use client::{Call, Error, through_outage};
 use diagnosis::cluster_status::{ClusterStatus, STAGING};
 use diagnosis::health::lock_delay;
 use diagnosis::size::span;
@@ -299,8 +299,8 @@ pub(super) async fn carry_out(
         && let Err(why) = upload(saved, scope, &rebuild, context).await
     {
         // If the end of the upload has arrived after all, the switch may be first.
-        let cancel = || context.client.send(CancelRebuildRequest { rebuild: rebuild.id });
-        if let Err(Error::Rejected { cause, .. }) = with_retries(cancel).await
+        let cancel = CancelRebuildRequest { rebuild: rebuild.id };
+        if let Err(Error::Rejected { cause, .. }) = send_patiently(cancel, context).await
             && cause.is_denial()
         {
             return Err(Failure::error(format!(
@@ -352,39 +352,23 @@ async fn begin(
     ours.ok_or_else(|| Failure::error(format!("it is not known whether the rebuild of {name} will begin\n  try: the same command again")))
 }
 
-/// Repeats a call that may be repeated, while it gets no final answer.
-async fn with_retries<T, F: Future<Output = Result<T, Error>>>(
-    call: impl Fn() -> F,
-) -> Result<T, Error> {
-    let began = Instant::now();
-    let mut reported_at = began;
-    loop {
-        let result = call().await;
-        if let Some(why) =
-            result.as_ref().err().filter(|_| reported_at.elapsed() >= PROGRESS_INTERVAL * 5)
-        {
+/// Sends a request that is safe to repeat, and says why it waits during an outage.
+async fn send_patiently<C: Call + Clone>(
+    request: C,
+    context: &ClientContext,
+) -> Result<C::Response, Error> {
+    let mut reported_at = Instant::now();
+    let report = |why: &Error| {
+        if reported_at.elapsed() >= PROGRESS_INTERVAL * 5 {
             reported_at = Instant::now();
             note!("waiting: {why}");
         }
-        match result {
-            Err(
-                Error::Unreachable { .. }
-                | Error::Unavailable { .. }
-                | Error::UnknownOutcome { .. },
-            ) if began.elapsed() < RETRY_TIMEOUT => {}
-            Err(Error::Rejected { cause: Cause::TooManyRequests, .. })
-                if began.elapsed() < RETRY_TIMEOUT => {}
-            result => return result,
-        }
-        sleep(POLL_INTERVAL).await;
-    }
+    };
+    through_outage(RETRY_TIMEOUT, || context.client.send(request.clone()), report).await
 }
 
 async fn list(name: &str, context: &ClientContext) -> Result<KeyspacesResponse, Failure> {
-    let listed = with_retries(|| {
-        context.client.send(ListKeyspacesRequest { serializable: false, lock_lifetimes: false })
-    })
-    .await;
+    let listed = send_patiently(ListKeyspacesRequest::default(), context).await;
     listed.map_err(|why| Failure::error(format!("it is not known whether {name} has its old or its new shards: {why}\n  try: trimaran keyspace ls")))
 }
 
@@ -407,7 +391,7 @@ async fn upload(
     let mut reported_at = Instant::now();
     while let Some(page) = read.recv().await {
         let request = UploadRequest { rebuild: rebuild.id, page: page.bytes };
-        match with_retries(|| context.client.send(request.clone())).await {
+        match send_patiently(request, context).await {
             // It was cancelled, or another command has completed the same upload.
             Err(Error::Rejected { code: client::Code::FailedPrecondition, .. }) => return Ok(()),
             result => result?,
@@ -422,7 +406,7 @@ async fn upload(
         reader.await.map_err(|why| Failure::error(why.to_string()))?.map_err(failure)?;
     let end =
         EndUploadRequest { rebuild: rebuild.id, items: fingerprint.items, sum: fingerprint.sum };
-    Ok(with_retries(|| context.client.send(end)).await.map(drop)?)
+    Ok(send_patiently(end, context).await.map(drop)?)
 }
 
 /// Waits until a rebuild is done, and returns the keyspaces then.

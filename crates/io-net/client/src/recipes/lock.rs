@@ -15,6 +15,7 @@ use crate::keys::entry::{Entry, copy};
 use crate::keys::get::{Get, GetResponse};
 use crate::keys::watch::{Event, WatchRequest};
 use crate::recipes::lease::Lease;
+use crate::retry::call::through_outage;
 use base::consistency::Consistency;
 use bytes::Bytes;
 use client_core::RETRY_PAUSE;
@@ -128,20 +129,13 @@ impl LockRequest {
         let put = client.put(key, &self.value).lease(lease).when(Condition::absent(key));
         // Covering the whole queue makes the transaction fail if the queue spans several shards.
         let put = put.otherwise(self.queue.oldest());
-        loop {
-            match put.clone().await {
-                Ok(response) if response.succeeded => return Ok(response.revision),
-                // An earlier attempt has created it.
-                Ok(_) => {
-                    let own = client.get_current(key).await?;
-                    return own.entry().map(|it| it.create_revision).ok_or(Error::LeaseLost);
-                }
-                Err(Error::Unavailable { .. } | Error::UnknownOutcome { .. }) => {
-                    tokio::time::sleep(RETRY_PAUSE).await;
-                }
-                Err(why) => return Err(why),
-            }
+        let response = through_outage(Duration::MAX, || put.clone(), |_| {}).await?;
+        if response.succeeded {
+            return Ok(response.revision);
         }
+        // An earlier attempt has created it.
+        let own = client.get_current(key).await?;
+        own.entry().map(|it| it.create_revision).ok_or(Error::LeaseLost)
     }
 
     /// Creates the key, waits until it is the oldest, and returns its create revision.

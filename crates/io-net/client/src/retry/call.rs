@@ -1,13 +1,14 @@
 //! Plans calls, and makes each attempt at a member.
 
 use crate::client::Client;
-use crate::driver::{Failure, within};
+use crate::driver::{Failure, now, within};
 use crate::error::{Error, never_sent};
 use crate::members::metadata::{CallMetadata, MemberConnection};
 use crate::members::pool::MemberSlot;
 use base::Time;
 use client_core::{
     CallFailure, CallPlan, Interest, Placement, Relogin, Repeat, ShardChoice, Target,
+    repetition_time,
 };
 use proto::cause::Cause;
 use proto::metadata::SESSION;
@@ -74,6 +75,26 @@ impl Client {
             self.session.merge(token);
         }
         Ok((response, target))
+    }
+}
+
+/// Repeats a call that is safe to repeat, for at most `limit`. `report` gets each error that leads to a repetition.
+pub async fn through_outage<T, F: IntoFuture<Output = Result<T, Error>>>(
+    limit: Duration,
+    call: impl Fn() -> F,
+    mut report: impl FnMut(&Error),
+) -> Result<T, Error> {
+    let gives_up_at = now() + limit;
+    loop {
+        let error = match call().await {
+            Ok(response) => return Ok(response),
+            Err(error) => error,
+        };
+        let Some(at) = repetition_time(now(), error.call_cause(), gives_up_at) else {
+            return Err(error);
+        };
+        report(&error);
+        sleep(at - now()).await;
     }
 }
 

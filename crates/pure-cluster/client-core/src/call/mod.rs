@@ -5,6 +5,7 @@
 //! an attempt from the caller. A member that hangs must not use up the time of a call that can go elsewhere.
 
 pub(crate) mod failure;
+pub(crate) mod outage;
 pub(crate) mod plan;
 mod round;
 #[cfg(test)]

@@ -12,6 +12,7 @@
 extern crate alloc;
 
 mod call;
+mod copy;
 mod discovery;
 mod lease;
 mod login;
@@ -23,6 +24,7 @@ pub use call::failure::{AttemptError, CallFailure, Failure, NO_LEADER, UNREACHAB
 pub use call::outage::{RETRY_PAUSE, repetition_time};
 pub use call::plan::{CallPlan, Placement, Repeat};
 pub use call::{Attempt, Call, CallAction, CallEvent, RETRY_TIME};
+pub use copy::{CopyAttempt, CopySearch};
 pub use discovery::identity::IdentitySurvey;
 pub use discovery::{Credentials, Discovery, DiscoveryAction, DiscoveryEvent, Interest};
 pub use lease::{LeaseValidity, Renewal, RenewalAction, RenewalEvent};

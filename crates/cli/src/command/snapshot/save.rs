@@ -6,9 +6,10 @@ use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::note;
 use client::{Client, Snapshot};
+use client_core::{CopyAttempt, CopySearch};
 use diagnosis::size::size;
 use server::backup::{self, Backup, DEFAULT, DIRECTORY, Head, ShardOf};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, TryLockError};
 
 use std::os::unix::fs::OpenOptionsExt;
@@ -16,9 +17,6 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-
-/// After this many failed connections in a row, a member is skipped for further shards. A frozen one fails by a timeout.
-const CONNECTS_MAX: u32 = 2;
 
 /// How often an encrypted backup begins, if members fail in the middle of their shards.
 const BEGINNINGS_MAX: u32 = 4;
@@ -33,6 +31,7 @@ pub(super) struct Partial {
 }
 
 /// A backup that was written.
+#[derive(Default)]
 pub(super) struct Saved {
     pub(super) path: PathBuf,
     /// The version that the server has sent with the data; etcd 3.5 sends none.
@@ -164,20 +163,15 @@ struct Saving<'a> {
     directory: Vec<u8>,
     /// A part was cut off, and the file cannot be truncated.
     must_begin_again: bool,
-    server_version: String,
-    partial: Vec<Partial>,
-    missing: Vec<ShardOf>,
-    last_error: String,
+    /// The result so far.
+    saved: Saved,
     /// The revision of the list of keyspaces, if a later one may name more.
     partial_list: Option<u64>,
     /// The number of parts in the file.
     count: u64,
     /// The clients of the members, by URL.
     members: BTreeMap<String, Client>,
-    /// The members that have failed, which are tried last.
-    silent: BTreeSet<String>,
-    /// The number of failed connections to each member.
-    unreachable: BTreeMap<String, u32>,
+    search: CopySearch,
 }
 
 impl<'a> Saving<'a> {
@@ -207,15 +201,11 @@ impl<'a> Saving<'a> {
             output: BackupOutput::new(file, path, recipients),
             directory: Default::default(),
             must_begin_again: false,
-            server_version: Default::default(),
-            partial: Default::default(),
-            missing: Default::default(),
-            last_error: Default::default(),
+            saved: Saved::default(),
             partial_list: Default::default(),
             count: Default::default(),
             members: Default::default(),
-            silent: Default::default(),
-            unreachable: Default::default(),
+            search: CopySearch::default(),
         })
     }
 
@@ -230,23 +220,21 @@ impl<'a> Saving<'a> {
         written?;
         let contents = self.output.finish().map_err(|why| self.fault(&why))?;
         // A majority may have come back since the list was read.
-        if let Some(revision) = self.partial_list.filter(|_| self.partial.is_empty()) {
-            self.partial.push(Partial { what: "the list of keyspaces".to_owned(), revision });
+        if let Some(revision) = self.partial_list.filter(|_| self.saved.partial.is_empty()) {
+            self.saved.partial.push(Partial { what: "the list of keyspaces".to_owned(), revision });
         }
-        let Self { path, server_version, partial, missing, last_error, .. } = self;
-        Ok(Saved { path: path.into(), server_version, contents, partial, missing, last_error })
+        Ok(Saved { contents, ..self.saved })
     }
 
     async fn write_parts(&mut self, format: FileFormat) -> Result<(), Failure> {
         let only = self.context.keyspace.as_deref();
         if format == FileFormat::Etcd {
-            self.append(self.context.client.etcd_snapshot().await?, only.unwrap_or(DEFAULT))
+            self.append(self.context.client.etcd_snapshot().await, only.unwrap_or(DEFAULT))
                 .await??;
         } else if only == Some(DEFAULT) || !self.shards(only).await? {
             // A backup of only `default` is a single part.
             self.back_to(0)?;
-            let client = self.context.client.clone();
-            self.receive(&client, DEFAULT_GROUP, true, DEFAULT).await?;
+            self.receive(DEFAULT_GROUP, DEFAULT).await?;
         }
         Ok(())
     }
@@ -254,8 +242,7 @@ impl<'a> Saving<'a> {
     /// Saves the metadata group, then all keyspaces or only the requested one. Returns false if there is only
     /// `default`, in an open cluster without users.
     async fn shards(&mut self, only: Option<&str>) -> Result<bool, Failure> {
-        let client = self.context.client.clone();
-        let head = self.receive(&client, DIRECTORY.0, true, "the directory").await?;
+        let head = self.receive(DIRECTORY.0, "the directory").await?;
         let directory = head.filter(|head| head.keyspace == DIRECTORY);
         let partial = directory.as_ref().filter(|head| head.partial && only != Some(DEFAULT));
         self.partial_list = partial.map(|head| head.revision.0);
@@ -272,15 +259,14 @@ impl<'a> Saving<'a> {
             }
             None if shards.is_empty() && !is_protected => return Ok(false),
             Some(_) => {}
-            None => drop(self.receive(&client, DEFAULT_GROUP, true, DEFAULT).await?),
+            None => drop(self.receive(DEFAULT_GROUP, DEFAULT).await?),
         }
-        let alone = self.partial_list.is_some();
         for shard in &shards {
-            self.shard(shard, alone).await?;
+            self.shard(shard).await?;
         }
-        if only.is_some() && self.missing.len() == shards.len() {
+        if only.is_some() && self.saved.missing.len() == shards.len() {
             let names = super::shard_names(&shards);
-            let why = &self.last_error;
+            let why = &self.saved.last_error;
             return Err(Failure::error(format!(
                 "nothing was saved: no member provided {names} ({why})\n  try: trimaran status"
             )));
@@ -292,53 +278,42 @@ impl<'a> Saving<'a> {
 
     /// Saves a shard from any of its replicas, or records that it is missing. The shard is complete if some replica
     /// reaches a majority.
-    async fn shard(&mut self, shard: &ShardOf, alone: bool) -> Result<(), Failure> {
+    async fn shard(&mut self, shard: &ShardOf) -> Result<(), Failure> {
         let what = format!("shard {} of {}", shard.number, shard.keyspace);
         let mut why = None;
         let begin = self.output.length;
-        // A holder waits some seconds for a leader before it refuses. That is worth it only if another one could do better.
-        let has_choice = !alone && self.holders_to_ask(shard).len() > 1;
-        for partial in [false, true].into_iter().skip(usize::from(!has_choice)) {
-            for holder in self.holders_to_ask(shard) {
-                let client = match self.members.get(&holder) {
-                    Some(client) => client.clone(),
-                    None => self.context.of(&holder)?,
-                };
-                self.members.insert(holder.clone(), client.clone());
-                let mut received = self.try_receive(&client, shard.group.0, partial, &what).await?;
-                // A holder of release 0.1 takes no tunnel from a socket. The member that was named relays the shard.
-                if received.as_ref().is_err_and(client::Error::is_denied) {
-                    self.back_to(begin)?;
-                    let named = self.context.client.clone();
-                    received = self.try_receive(&named, shard.group.0, partial, &what).await?;
-                }
-                let Err(error) = received else {
-                    self.unreachable.remove(&holder);
-                    return Ok(());
-                };
-                note!("{what}: no copy from {holder}: {error}");
-                if matches!(error, client::Error::Unreachable { .. }) {
-                    *self.unreachable.entry(holder.clone()).or_default() += 1;
-                }
-                why = Some(error.to_string());
-                self.silent.insert(holder);
+        let group = shard.group.0;
+        self.search.begin(shard.holders.clone(), self.partial_list.is_none());
+        while let Some(CopyAttempt { holder, accepts_partial }) = self.search.next_attempt() {
+            let client = match self.members.get(&holder) {
+                Some(client) => client.clone(),
+                None => self.context.of(&holder)?,
+            };
+            self.members.insert(holder.clone(), client.clone());
+            let mut received =
+                self.append(client.snapshot(group, accepts_partial).await, &what).await?;
+            // A holder of release 0.1 takes no tunnel from a socket. The member that was named relays the shard.
+            if received.as_ref().is_err_and(client::Error::is_denied) {
                 self.back_to(begin)?;
+                let relayed = self.context.client.snapshot(group, accepts_partial).await;
+                received = self.append(relayed, &what).await?;
             }
+            let Err(error) = received else {
+                self.search.on_served(holder);
+                return Ok(());
+            };
+            note!("{what}: no copy from {holder}: {error}");
+            why = Some(error.to_string());
+            self.search.on_failed(holder, error.call_cause());
+            self.back_to(begin)?;
         }
-        if why.is_some() || self.missing.is_empty() {
-            self.last_error = why.unwrap_or_else(|| "none of its replicas is reachable".to_owned());
+        if why.is_some() || self.saved.missing.is_empty() {
+            self.saved.last_error =
+                why.unwrap_or_else(|| "none of its replicas is reachable".to_owned());
         }
-        self.missing.push(shard.clone());
+        self.saved.missing.push(shard.clone());
         self.count += 1;
         self.output.write(&backup::missing(shard.group)).map_err(|why| self.fault(&why))
-    }
-
-    /// The holders that are not given up. Those that have failed come last.
-    fn holders_to_ask(&self, shard: &ShardOf) -> Vec<String> {
-        let mut holders = shard.holders.clone();
-        holders.retain(|holder| self.unreachable.get(holder) < Some(&CONNECTS_MAX));
-        holders.sort_by_key(|holder| self.silent.contains(holder));
-        holders
     }
 
     fn back_to(&mut self, end: u64) -> Result<(), Failure> {
@@ -351,43 +326,29 @@ impl<'a> Saving<'a> {
         self.output.truncate(end).map_err(|why| self.fault(&why))?;
         if end == 0 {
             self.count = 0;
-            self.partial.clear();
-            self.missing.clear();
+            self.saved.partial.clear();
+            self.saved.missing.clear();
             self.directory.clear();
         }
         Ok(())
     }
 
-    /// Appends the backup of a group to the file. Returns its header, or `None` if the server is not Trimaran.
-    async fn receive(
-        &mut self,
-        client: &Client,
-        group: u64,
-        partial: bool,
-        what: &str,
-    ) -> Result<Option<Head>, Failure> {
-        Ok(self.try_receive(client, group, partial, what).await??)
+    /// Appends the named member's copy of a group. Returns its header, or `None` if the server is not Trimaran.
+    async fn receive(&mut self, group: u64, what: &str) -> Result<Option<Head>, Failure> {
+        let opened = self.context.client.snapshot(group, true).await;
+        Ok(self.append(opened, what).await??)
     }
 
-    /// Like `receive`. The inner error is the member's, so another one may succeed; the outer one is that of the file.
-    async fn try_receive(
-        &mut self,
-        client: &Client,
-        group: u64,
-        partial: bool,
-        what: &str,
-    ) -> Result<Result<Option<Head>, client::Error>, Failure> {
-        match client.snapshot(group, partial).await {
-            Ok(snapshot) => self.append(snapshot, what).await,
-            Err(why) => Ok(Err(why)),
-        }
-    }
-
+    /// The inner error is the member's, so another one may succeed; the outer one is that of the file.
     async fn append(
         &mut self,
-        mut snapshot: Snapshot,
+        opened: Result<Snapshot, client::Error>,
         what: &str,
     ) -> Result<Result<Option<Head>, client::Error>, Failure> {
+        let mut snapshot = match opened {
+            Ok(snapshot) => snapshot,
+            Err(why) => return Ok(Err(why)),
+        };
         let mut received = 0;
         let mut reported_at = Instant::now();
         let mut head = None;
@@ -411,10 +372,10 @@ impl<'a> Saving<'a> {
                 note!("{what}: {done} of {all}");
             }
         }
-        snapshot.server_version().clone_into(&mut self.server_version);
+        snapshot.server_version().clone_into(&mut self.saved.server_version);
         self.count += 1;
         if let Some(head) = head.filter(|head| head.partial && head.keyspace != DIRECTORY) {
-            self.partial.push(Partial { what: what.to_owned(), revision: head.revision.0 });
+            self.saved.partial.push(Partial { what: what.to_owned(), revision: head.revision.0 });
         }
         Ok(Ok(head))
     }

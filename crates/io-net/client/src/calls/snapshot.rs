@@ -2,14 +2,12 @@
 
 use crate::client::Client;
 use crate::error::Error;
+use crate::members::metadata::MemberConnection;
 use base::checksum::{Digest, SHA256_BYTES, Sha256};
-use proto::client::BackupsClient;
-use proto::client::MaintenanceClient;
-use proto::etcdserverpb::StatusRequest;
-use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
+use proto::cause::Cause;
+use proto::client::{BackupsClient, MaintenanceClient};
+use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse, StatusRequest};
 use proto::trimaranpb::SaveRequest;
-use tokio::time::timeout;
-use tonic::transport::Channel;
 use tonic::{Code, Response, Status, Streaming};
 
 /// The length before the checksum is a multiple of this.
@@ -33,21 +31,21 @@ pub struct SnapshotPart {
 }
 
 impl Client {
-    /// Starts a backup of a group from the preferred member: 0 is the metadata group, 1 the keyspace `default`. With
+    /// Starts a backup of a group from an endpoint: 0 is the metadata group, 1 the keyspace `default`. With
     /// `partial`, a member that cannot reach a quorum sends its local state and records that in the file header. An etcd
     /// server sends its own snapshot instead.
     pub async fn snapshot(&self, group: u64, partial: bool) -> Result<Snapshot, Error> {
         self.save(SaveRequest { group, partial, etcd_format: false }).await
     }
 
-    /// Starts a snapshot in etcd's format from the preferred member. It has the client's keyspace, which must have one shard, and
+    /// Starts a snapshot in etcd's format from an endpoint. It has the client's keyspace, which must have one shard, and
     /// for `default` the users.
     pub async fn etcd_snapshot(&self) -> Result<Snapshot, Error> {
         self.save(SaveRequest { etcd_format: true, ..SaveRequest::default() }).await
     }
 
     async fn save(&self, request: SaveRequest) -> Result<Snapshot, Error> {
-        let channel = self.context.metadata.on(self.preferred_channel().await?);
+        let channel = self.live_connection().await?;
         match BackupsClient::new(channel.clone()).save(request).await {
             Err(why) if why.code() == Code::Unimplemented => {
                 Snapshot::of(MaintenanceClient::new(channel).snapshot(SnapshotRequest {}).await)
@@ -56,26 +54,19 @@ impl Client {
         }
     }
 
-    /// Connects and logs in.
-    async fn preferred_channel(&self) -> Result<Channel, Error> {
-        let unreachable = |tried: String| Error::Unreachable { tried };
-        let Some(slot) = self.members.lock().preferred() else {
-            return Err(unreachable(String::new()));
+    /// Connects to an endpoint and logs in. A backup has no timeout, and a frozen member accepts connections.
+    async fn live_connection(&self) -> Result<MemberConnection, Error> {
+        let ping = |connection: MemberConnection| async move {
+            // Any response shows that the member runs, also an error.
+            _ = MaintenanceClient::new(connection.clone()).status(StatusRequest {}).await;
+            Ok(Response::new(connection))
         };
-        let channel = match timeout(self.timeouts.dial, slot.channel()).await {
-            Ok(Ok(channel)) => channel,
-            Ok(Err(why)) => return Err(unreachable(format!("{}: {why}", slot.name))),
-            Err(_) => {
-                return Err(unreachable(format!("{}: no connection in time", slot.name)));
+        self.clone().plain().read(ping).await.map_err(|error| match error {
+            Error::Unavailable { cause: Cause::OutcomeUnknown, text } => {
+                Error::Unreachable { tried: text }
             }
-        };
-        // A frozen member accepts the connection. Any response shows that it runs, also an error.
-        let mut maintenance = MaintenanceClient::new(self.context.metadata.on(channel.clone()));
-        if timeout(self.timeouts.command, maintenance.status(StatusRequest {})).await.is_err() {
-            return Err(unreachable(format!("{}: no response in time", slot.name)));
-        }
-        self.context.metadata.login.ensure(&channel).await.map_err(Error::of)?;
-        Ok(channel)
+            error => error,
+        })
     }
 }
 

@@ -105,12 +105,6 @@ impl<L: Link> Members<L> {
         self.balancer.extra
     }
 
-    /// The endpoint that has served last, or else the first one.
-    #[must_use]
-    pub fn preferred(&self) -> Option<Arc<L>> {
-        Some(Arc::clone(&self.entries.get(&self.preferred?)?.link))
-    }
-
     /// The position of a shard in its keyspace; `None` while the keyspace has no map.
     #[must_use]
     pub fn shard_number(&self, keyspace: &[u8], shard: ShardChoice<'_>) -> Option<usize> {

@@ -153,7 +153,7 @@ impl<'a> Api<'a> {
             result.map_err(|fault| api.on_fault(fault, is_read))
         };
         match members.call(CallPlan::new(Placement::Sticky, Repeat::IfDeclined), send).await {
-            Ok(body) => Ok(body),
+            Ok(served) => Ok(served.value),
             Err(CallFailure::Unreachable(tried)) => {
                 Err(client::Error::Unreachable { tried }.into())
             }

@@ -14,6 +14,7 @@ use crate::upstream::head::{CONSUL_KEYSPACE, CONSUL_TOKEN, Head, KEYSPACE};
 use crate::upstream::http::{HttpRequest, Refusal, collect};
 use crate::upstream::member::Traffic;
 use bytes::Bytes;
+use client::Consistency;
 use client::driver::Failure;
 use client_core::{CallPlan, Placement, Repeat};
 use futures_util::stream::{Stream, StreamExt};
@@ -121,16 +122,14 @@ async fn forward(
     } else if let Some(blocking) = Blocking::of(&request.path) {
         block(cluster, &head, &request, blocking).await?
     } else {
-        let plan = match parameter(&request.path, "stale") {
-            Some(_) => CallPlan::new(Placement::Spread, Repeat::WeakRead),
-            None => CallPlan::new(Placement::Strong, Repeat::Read),
-        };
+        let is_stale = parameter(&request.path, "stale").is_some();
+        let levels = if is_stale { Consistency::EVENTUAL } else { Consistency::LINEARIZABLE };
         let head = &head;
         let request = &request;
-        Box::pin(cluster.run(head, plan, |member| async move {
+        let attempts = Box::pin(cluster.run(head, CallPlan::read(levels), |member| async move {
             member.request(Traffic::Calls, head, request.clone()).await
-        }))
-        .await?
+        }));
+        attempts.await?.value
     };
     if reply.status.is_success() {
         cluster.maybe_refresh(&head);
@@ -162,5 +161,5 @@ async fn block(
             result => result,
         }
     });
-    attempts.await
+    Ok(attempts.await?.value)
 }

@@ -106,7 +106,7 @@ impl Link {
         // A repetition does no harm: the state refuses an update that comes late.
         let plan = CallPlan::new(Placement::Sticky, Repeat::Urgent);
         let send = |member: Target<Member>, _| async move { attempt(&member, head, request).await };
-        let answer = members.call(plan, send).await.map_err(|failure| match failure {
+        let served = members.call(plan, send).await.map_err(|failure| match failure {
             CallFailure::Unreachable(why) => CallError::Unavailable(why),
             CallFailure::Refused(status) | CallFailure::Unknown { status, .. } => {
                 CallError::Unavailable(status.message().into())
@@ -115,7 +115,7 @@ impl Link {
         if matches!(call, Call::Heartbeat { .. }) {
             members.lock().heard_at = Some(now());
         }
-        answer
+        served.value
     }
 
     /// When a server has last answered a heartbeat, also with a refusal.

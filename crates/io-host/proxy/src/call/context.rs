@@ -9,15 +9,14 @@ use crate::upstream::head::{GATEWAY, Head, KEYSPACE};
 use crate::watch::feeds::Feeds;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use client::Consistency;
-use client::driver::SessionState;
-use client_core::UNREACHABLE;
+use client::driver::{SessionState, random_seed};
+use client_core::{UNREACHABLE, Writers};
 use http::header::CONTENT_LENGTH;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use ingress::budget::Budget;
 use ingress::forwarded;
 use proto::cause::Cause;
-use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -77,10 +76,10 @@ impl Shared {
             )),
             memory,
             allowance: ALLOWANCE_BYTES.min(config.buffer_bytes / 4 / config.connections_max.max(1)),
-            writers: SharedWriters::default(),
+            writers: Writers::new(random_seed(), true).into(),
             keyspace: keyspace.transpose()?,
             consistency: config.consistency,
-            id: RandomState::new().hash_one(0).into(),
+            id: random_seed().into(),
         }))
     }
 

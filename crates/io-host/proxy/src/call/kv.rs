@@ -125,8 +125,5 @@ fn read_plan<'a>(head: &Head, key: &'a [u8], serializable: bool) -> CallPlan<'a>
         None if serializable => Consistency::EVENTUAL,
         None => Consistency::LINEARIZABLE,
     };
-    let is_strong = levels.first().level == Level::Linearizable;
-    let placement = if is_strong { Placement::Strong } else { Placement::Spread };
-    let repeat = if levels.is_weak() { Repeat::WeakRead } else { Repeat::Read };
-    CallPlan::new(placement, repeat).on_key(key)
+    CallPlan::read(levels).on_key(key)
 }

@@ -112,5 +112,5 @@ async fn open(
     let attempt = |member: Target<Member>| async move {
         member.open(traffic, head, request.bytes.clone(), true).await
     };
-    cluster.run(head, plan, attempt).await
+    Ok(cluster.run(head, plan, attempt).await?.value)
 }

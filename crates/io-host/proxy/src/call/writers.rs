@@ -7,9 +7,9 @@ use crate::upstream::cluster::Cluster;
 use crate::upstream::exchange::Reply;
 use crate::upstream::head::{Caller, Head, NUMBER};
 use crate::upstream::http::HttpRequest;
-use crate::upstream::member::Traffic;
+use crate::upstream::member::{Member, Traffic};
 use bytes::Bytes;
-use client::driver::{now, random_seed};
+use client::driver::{ServedCall, now};
 use client_core::{CallPlan, Placement, Repeat, WriteAction, WriteEvent, Writers, no_op_write};
 use http::uri::PathAndQuery;
 use http::{HeaderValue, Method};
@@ -17,7 +17,6 @@ use ingress::frame::encode;
 use parking_lot::Mutex;
 use proto::cause::Cause;
 use proto::metadata::Number;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use tonic::{Code, Status};
 
 /// No session has this id, and to destroy an unknown one succeeds.
@@ -32,19 +31,12 @@ pub(crate) enum Write {
 }
 
 /// The idle writers, by caller and shard.
-#[derive(Debug)]
-pub(crate) struct SharedWriters(Mutex<Writers<PoolKey>>);
+pub(crate) type SharedWriters = Mutex<Writers<PoolKey>>;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct PoolKey {
+pub(crate) struct PoolKey {
     shard: usize,
     caller: Caller,
-}
-
-impl Default for SharedWriters {
-    fn default() -> Self {
-        Self(Writers::new(random_seed(), true).into())
-    }
 }
 
 /// Forwards a write to the shard of `key`.
@@ -57,13 +49,12 @@ pub(crate) async fn write(
 ) -> Result<Reply, Status> {
     let numbered = CallPlan::new(Placement::Strong, Repeat::Numbered).on_key(key);
     if head.headers.contains_key(NUMBER) {
-        return Ok(Box::pin(write.send(cluster, head, numbered)).await?.0);
+        return Ok(Box::pin(write.send(cluster, head, numbered)).await?.value);
     }
-    let writers = || writers.0.lock();
     let shard = cluster.members.lock().shard_number(head.keyspace_name(), numbered.shard);
     let owner = PoolKey { shard: shard.unwrap_or_default(), caller: head.caller() };
     let begun = now();
-    let mut progress = writers().begin(begun, owner);
+    let mut progress = writers.lock().begin(begun, owner);
     loop {
         let mut result = match progress.action {
             WriteAction::Register(number) => {
@@ -84,12 +75,12 @@ pub(crate) async fn write(
             }
         };
         let event = match (&mut result, progress.action) {
-            (Ok((reply, _)), WriteAction::SendOnce) if !reply.status.is_success() => {
+            (Ok(served), WriteAction::SendOnce) if !served.value.status.is_success() => {
                 WriteEvent::Failed(Cause::Rejected)
             }
-            (Ok((reply, attempts)), _) => {
-                let is_echoed = reply.headers.remove(NUMBER).is_some();
-                WriteEvent::Served { is_echoed, attempts: *attempts }
+            (Ok(served), _) => {
+                let is_echoed = served.value.headers.remove(NUMBER).is_some();
+                WriteEvent::Served { is_echoed, attempts: served.attempts }
             }
             // Every refusal of Consul's API has this code, whatever its cause is.
             (Err(status), WriteAction::Register(_)) if status.code() == Code::PermissionDenied => {
@@ -97,24 +88,21 @@ pub(crate) async fn write(
             }
             (Err(status), _) => WriteEvent::Failed(Cause::of(status)),
         };
-        match progress.step(begun, event, &mut writers()) {
+        match progress.step(begun, event, &mut writers.lock()) {
             Some(next) => progress = next,
-            None => return Ok(result?.0),
+            None => return Ok(result?.value),
         }
     }
 }
 
 impl Write {
-    /// Returns the reply and the number of attempts.
     async fn send(
         &self,
         cluster: &Cluster,
         head: &Head,
         plan: CallPlan<'_>,
-    ) -> Result<(Reply, u32), Status> {
-        let attempts = &AtomicU32::new(0);
+    ) -> Result<ServedCall<Reply, Member>, Status> {
         let reply = cluster.run(head, plan, |member| async move {
-            attempts.fetch_add(1, Relaxed);
             match self {
                 Self::Etcd(message) => member.unary(head, message.clone()).await,
                 Self::Consul(request) => {
@@ -122,7 +110,7 @@ impl Write {
                 }
             }
         });
-        Ok((reply.await?, attempts.load(Relaxed)))
+        reply.await
     }
 
     /// A write of the same caller to the same shard that changes nothing.

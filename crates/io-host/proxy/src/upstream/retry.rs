@@ -5,7 +5,7 @@ use super::exchange::Reply;
 use super::head::Head;
 use super::member::Member;
 use bytes::Bytes;
-use client::driver::Failure;
+use client::driver::{Failure, ServedCall};
 use client_core::{CallFailure, CallPlan, Repeat, Target, UNREACHABLE};
 use proto::cause::Cause;
 use tonic::{Code, Status};
@@ -22,8 +22,9 @@ impl Cluster {
         message: Bytes,
     ) -> Result<Reply, Status> {
         let message = &message;
-        self.run(head, plan, |member| async move { member.unary(head, message.clone()).await })
-            .await
+        let send =
+            |member: Target<Member>| async move { member.unary(head, message.clone()).await };
+        Ok(self.run(head, plan, send).await?.value)
     }
 
     /// Runs `attempt` at members until one succeeds, or the plan allows no further attempt.
@@ -32,15 +33,13 @@ impl Cluster {
         head: &Head,
         plan: CallPlan<'_>,
         attempt: impl Fn(Target<Member>) -> F,
-    ) -> Result<T, Status>
+    ) -> Result<ServedCall<T, Member>, Status>
     where
         F: Future<Output = Result<T, Failure>>,
     {
         let plan = CallPlan { keyspace: head.keyspace_name(), ..plan };
-        self.members
-            .call(plan, |member, _| attempt(member))
-            .await
-            .map_err(|why| status(why, plan.repeat))
+        let result = self.members.call(plan, |member, _| attempt(member)).await;
+        result.map_err(|why| status(why, plan.repeat))
     }
 }
 

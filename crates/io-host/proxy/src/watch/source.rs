@@ -96,7 +96,7 @@ impl Source {
             let created = source.next().await?;
             Ok::<_, Failure>((source, created))
         };
-        cluster.run(head, plan, attempt).await
+        Ok(cluster.run(head, plan, attempt).await?.value)
     }
 
     /// The next update. It is cancel safe.

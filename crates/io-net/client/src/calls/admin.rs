@@ -3,6 +3,8 @@
 use crate::calls::send::Call;
 use crate::client::Client;
 use crate::error::Error;
+use crate::retry::call::metadata_value;
+use client_core::Repeat;
 use proto::client::{
     AuthClient, BackupsClient, ClusterClient, EncryptionClient, EventsClient, KeyspacesClient,
     KvClient, LeaseClient, MaintenanceClient, UpgradesClient,
@@ -12,15 +14,16 @@ use proto::metadata::{IDENTITY, PROTOCOL};
 use proto::{etcdserverpb as wire, trimaranpb as own};
 use tonic::Response;
 
-/// Implements [`Call`]. Each row begins with the method of [`Client`] that makes its attempts: `read` or `write`.
+/// Implements [`Call`]. Each row begins with the [`Repeat`] of its call: `SlowRead` if it does no harm twice, and
+/// otherwise `IfDeclined`.
 macro_rules! calls {
-    ($($(#[$doc:meta])* $how:ident $stub:ident::$method:ident($request:ty) -> $response:ty;)+) => {$(
+    ($($(#[$doc:meta])* $repeat:ident $stub:ident::$method:ident($request:ty) -> $response:ty;)+) => {$(
         $(#[$doc])*
         impl Call for $request {
             type Response = $response;
 
             async fn send(self, client: &Client) -> Result<$response, Error> {
-                client.$how(rpc!($stub::$method(Clone::clone(&self)))).await
+                client.unary(Repeat::$repeat, rpc!($stub::$method(Clone::clone(&self)))).await
             }
         }
     )+};
@@ -28,107 +31,107 @@ macro_rules! calls {
 
 calls! {
     /// Lists the members. Unless it is `linearizable`, it works without a leader.
-    read ClusterClient::member_list(wire::MemberListRequest) -> wire::MemberListResponse;
+    SlowRead ClusterClient::member_list(wire::MemberListRequest) -> wire::MemberListResponse;
     /// Adds a member. Its node must be started afterwards.
-    write ClusterClient::member_add(wire::MemberAddRequest) -> wire::MemberAddResponse;
+    IfDeclined ClusterClient::member_add(wire::MemberAddRequest) -> wire::MemberAddResponse;
     /// Removes a member permanently.
-    write ClusterClient::member_remove(wire::MemberRemoveRequest) -> wire::MemberRemoveResponse;
+    IfDeclined ClusterClient::member_remove(wire::MemberRemoveRequest) -> wire::MemberRemoveResponse;
     /// Updates a member's peer URLs.
-    write ClusterClient::member_update(wire::MemberUpdateRequest) -> wire::MemberUpdateResponse;
+    IfDeclined ClusterClient::member_update(wire::MemberUpdateRequest) -> wire::MemberUpdateResponse;
     /// Promotes a learner to a voter.
-    write ClusterClient::member_promote(wire::MemberPromoteRequest) -> wire::MemberPromoteResponse;
+    IfDeclined ClusterClient::member_promote(wire::MemberPromoteRequest) -> wire::MemberPromoteResponse;
 
     /// Grants a lease. The server picks the id if none is given. Unlike [`Client::lease`], it is not renewed.
-    write LeaseClient::lease_grant(wire::LeaseGrantRequest) -> wire::LeaseGrantResponse;
+    IfDeclined LeaseClient::lease_grant(wire::LeaseGrantRequest) -> wire::LeaseGrantResponse;
     /// Revokes a lease and deletes its keys.
-    write LeaseClient::lease_revoke(wire::LeaseRevokeRequest) -> wire::LeaseRevokeResponse;
+    IfDeclined LeaseClient::lease_revoke(wire::LeaseRevokeRequest) -> wire::LeaseRevokeResponse;
     /// Returns the remaining TTL of a lease and its attached keys.
-    read LeaseClient::lease_time_to_live(wire::LeaseTimeToLiveRequest) -> wire::LeaseTimeToLiveResponse;
+    SlowRead LeaseClient::lease_time_to_live(wire::LeaseTimeToLiveRequest) -> wire::LeaseTimeToLiveResponse;
     /// Lists all leases.
-    read LeaseClient::lease_leases(wire::LeaseLeasesRequest) -> wire::LeaseLeasesResponse;
+    SlowRead LeaseClient::lease_leases(wire::LeaseLeasesRequest) -> wire::LeaseLeasesResponse;
 
     /// Drops the history before a revision.
-    write KvClient::compact(wire::CompactionRequest) -> wire::CompactionResponse;
+    IfDeclined KvClient::compact(wire::CompactionRequest) -> wire::CompactionResponse;
     /// Releases unused space on the responding member.
-    write MaintenanceClient::defragment(wire::DefragmentRequest) -> wire::DefragmentResponse;
+    IfDeclined MaintenanceClient::defragment(wire::DefragmentRequest) -> wire::DefragmentResponse;
     /// Hashes the responding member's history up to `revision` (0 is the newest).
-    read MaintenanceClient::hash_kv(wire::HashKvRequest) -> wire::HashKvResponse;
+    SlowRead MaintenanceClient::hash_kv(wire::HashKvRequest) -> wire::HashKvResponse;
     /// Transfers leadership. The request must go to the leader.
-    write MaintenanceClient::move_leader(wire::MoveLeaderRequest) -> wire::MoveLeaderResponse;
+    IfDeclined MaintenanceClient::move_leader(wire::MoveLeaderRequest) -> wire::MoveLeaderResponse;
 
     /// Enables authentication.
-    write AuthClient::auth_enable(wire::AuthEnableRequest) -> wire::AuthEnableResponse;
+    IfDeclined AuthClient::auth_enable(wire::AuthEnableRequest) -> wire::AuthEnableResponse;
     /// Disables authentication.
-    write AuthClient::auth_disable(wire::AuthDisableRequest) -> wire::AuthDisableResponse;
+    IfDeclined AuthClient::auth_disable(wire::AuthDisableRequest) -> wire::AuthDisableResponse;
     /// Whether authentication is enabled.
-    read AuthClient::auth_status(wire::AuthStatusRequest) -> wire::AuthStatusResponse;
+    SlowRead AuthClient::auth_status(wire::AuthStatusRequest) -> wire::AuthStatusResponse;
     /// Adds a user.
-    write AuthClient::user_add(wire::AuthUserAddRequest) -> wire::AuthUserAddResponse;
+    IfDeclined AuthClient::user_add(wire::AuthUserAddRequest) -> wire::AuthUserAddResponse;
     /// The roles of a user.
-    read AuthClient::user_get(wire::AuthUserGetRequest) -> wire::AuthUserGetResponse;
+    SlowRead AuthClient::user_get(wire::AuthUserGetRequest) -> wire::AuthUserGetResponse;
     /// All users.
-    read AuthClient::user_list(wire::AuthUserListRequest) -> wire::AuthUserListResponse;
+    SlowRead AuthClient::user_list(wire::AuthUserListRequest) -> wire::AuthUserListResponse;
     /// Deletes a user.
-    write AuthClient::user_delete(wire::AuthUserDeleteRequest) -> wire::AuthUserDeleteResponse;
+    IfDeclined AuthClient::user_delete(wire::AuthUserDeleteRequest) -> wire::AuthUserDeleteResponse;
     /// Changes a user's password.
-    write AuthClient::user_change_password(wire::AuthUserChangePasswordRequest) -> wire::AuthUserChangePasswordResponse;
+    IfDeclined AuthClient::user_change_password(wire::AuthUserChangePasswordRequest) -> wire::AuthUserChangePasswordResponse;
     /// Grants a role to a user.
-    write AuthClient::user_grant_role(wire::AuthUserGrantRoleRequest) -> wire::AuthUserGrantRoleResponse;
+    IfDeclined AuthClient::user_grant_role(wire::AuthUserGrantRoleRequest) -> wire::AuthUserGrantRoleResponse;
     /// Revokes a role from a user. The revocation is in effect everywhere when this returns.
-    write AuthClient::user_revoke_role(wire::AuthUserRevokeRoleRequest) -> wire::AuthUserRevokeRoleResponse;
+    IfDeclined AuthClient::user_revoke_role(wire::AuthUserRevokeRoleRequest) -> wire::AuthUserRevokeRoleResponse;
     /// Adds a role.
-    write AuthClient::role_add(wire::AuthRoleAddRequest) -> wire::AuthRoleAddResponse;
+    IfDeclined AuthClient::role_add(wire::AuthRoleAddRequest) -> wire::AuthRoleAddResponse;
     /// What a role permits in this keyspace.
-    read AuthClient::role_get(wire::AuthRoleGetRequest) -> wire::AuthRoleGetResponse;
+    SlowRead AuthClient::role_get(wire::AuthRoleGetRequest) -> wire::AuthRoleGetResponse;
     /// All roles.
-    read AuthClient::role_list(wire::AuthRoleListRequest) -> wire::AuthRoleListResponse;
+    SlowRead AuthClient::role_list(wire::AuthRoleListRequest) -> wire::AuthRoleListResponse;
     /// Deletes a role.
-    write AuthClient::role_delete(wire::AuthRoleDeleteRequest) -> wire::AuthRoleDeleteResponse;
+    IfDeclined AuthClient::role_delete(wire::AuthRoleDeleteRequest) -> wire::AuthRoleDeleteResponse;
     /// Grants a role a permission in this keyspace.
-    write AuthClient::role_grant_permission(wire::AuthRoleGrantPermissionRequest) -> wire::AuthRoleGrantPermissionResponse;
+    IfDeclined AuthClient::role_grant_permission(wire::AuthRoleGrantPermissionRequest) -> wire::AuthRoleGrantPermissionResponse;
     /// Revokes a permission from a role.
-    write AuthClient::role_revoke_permission(wire::AuthRoleRevokePermissionRequest) -> wire::AuthRoleRevokePermissionResponse;
+    IfDeclined AuthClient::role_revoke_permission(wire::AuthRoleRevokePermissionRequest) -> wire::AuthRoleRevokePermissionResponse;
 
     /// Lists the keyspaces other than `default`, and what the responding member holds of them. If it is
     /// `serializable`, it may be stale, but needs no leader.
-    read KeyspacesClient::list(own::ListKeyspacesRequest) -> own::KeyspacesResponse;
+    SlowRead KeyspacesClient::list(own::ListKeyspacesRequest) -> own::KeyspacesResponse;
     /// Creates a keyspace. The response lists all keyspaces.
-    write KeyspacesClient::create(own::CreateKeyspaceRequest) -> own::KeyspacesResponse;
+    IfDeclined KeyspacesClient::create(own::CreateKeyspaceRequest) -> own::KeyspacesResponse;
     /// Deletes a keyspace, with everything in it.
-    write KeyspacesClient::remove(own::RemoveKeyspaceRequest) -> own::KeyspacesResponse;
+    IfDeclined KeyspacesClient::remove(own::RemoveKeyspaceRequest) -> own::KeyspacesResponse;
     /// Marks a member as draining, so that its shards move away, or clears the mark.
-    write KeyspacesClient::drain(own::DrainRequest) -> own::KeyspacesResponse;
+    IfDeclined KeyspacesClient::drain(own::DrainRequest) -> own::KeyspacesResponse;
     /// Begins or ends the maintenance of a member. Meanwhile it keeps its vote and its shards, however long it is down.
-    write KeyspacesClient::offline(own::OfflineRequest) -> own::KeyspacesResponse;
+    IfDeclined KeyspacesClient::offline(own::OfflineRequest) -> own::KeyspacesResponse;
     /// Sets the number of replicas of each shard of a keyspace.
-    write KeyspacesClient::replicate(own::ReplicateRequest) -> own::KeyspacesResponse;
+    IfDeclined KeyspacesClient::replicate(own::ReplicateRequest) -> own::KeyspacesResponse;
     /// Sets the bytes that the shards of a keyspace may hold together. 0 selects the members' `--quota-backend-bytes`.
-    write KeyspacesClient::set_quota(own::SetQuotaRequest) -> own::KeyspacesResponse;
+    IfDeclined KeyspacesClient::set_quota(own::SetQuotaRequest) -> own::KeyspacesResponse;
     /// Assigns the shard of `group` to `members`.
-    write KeyspacesClient::place(own::PlaceRequest) -> own::KeyspacesResponse;
+    IfDeclined KeyspacesClient::place(own::PlaceRequest) -> own::KeyspacesResponse;
     /// Begins to give a keyspace new shards. The response has the rebuild.
-    write KeyspacesClient::begin_rebuild(own::BeginRebuildRequest) -> own::KeyspacesResponse;
+    IfDeclined KeyspacesClient::begin_rebuild(own::BeginRebuildRequest) -> own::KeyspacesResponse;
     /// Places those shards without beginning anything. It fails if they would not fit on the members.
-    read KeyspacesClient::check_rebuild(own::CheckRebuildRequest) -> own::KeyspacesResponse;
+    SlowRead KeyspacesClient::check_rebuild(own::CheckRebuildRequest) -> own::KeyspacesResponse;
     /// Gives those shards a part of a backup.
-    read KeyspacesClient::upload(own::UploadRequest) -> own::UploadResponse;
+    SlowRead KeyspacesClient::upload(own::UploadRequest) -> own::UploadResponse;
     /// Says that they have all parts.
-    read KeyspacesClient::end_upload(own::EndUploadRequest) -> own::KeyspacesResponse;
+    SlowRead KeyspacesClient::end_upload(own::EndUploadRequest) -> own::KeyspacesResponse;
     /// Cancels a rebuild, unless the keyspace has switched to its new shards.
-    read KeyspacesClient::cancel_rebuild(own::CancelRebuildRequest) -> own::KeyspacesResponse;
+    SlowRead KeyspacesClient::cancel_rebuild(own::CancelRebuildRequest) -> own::KeyspacesResponse;
     /// Ends the delay of locks that follows a restore or a recovery of a keyspace.
-    read KeyspacesClient::allow_locks(own::AllowLocksRequest) -> own::AllowLocksResponse;
-    read KeyspacesClient::open(own::OpenClusterRequest) -> own::OpenClusterResponse;
+    SlowRead KeyspacesClient::allow_locks(own::AllowLocksRequest) -> own::AllowLocksResponse;
+    SlowRead KeyspacesClient::open(own::OpenClusterRequest) -> own::OpenClusterResponse;
     /// Tells the responding member that a complete backup was stored.
-    read BackupsClient::confirm(own::ConfirmBackupRequest) -> own::ConfirmBackupResponse;
+    SlowRead BackupsClient::confirm(own::ConfirmBackupRequest) -> own::ConfirmBackupResponse;
     /// Returns the cluster version, and the versions that each member supports.
-    read UpgradesClient::status(own::UpgradeStatusRequest) -> own::UpgradeStatusResponse;
+    SlowRead UpgradesClient::status(own::UpgradeStatusRequest) -> own::UpgradeStatusResponse;
     /// Raises the cluster version, if every member supports the new one. This cannot be undone.
-    write UpgradesClient::finish(own::FinishUpgradeRequest) -> own::FinishUpgradeResponse;
+    IfDeclined UpgradesClient::finish(own::FinishUpgradeRequest) -> own::FinishUpgradeResponse;
     /// Changes the keys of the responding member's data directory.
-    write EncryptionClient::rotate(own::RotateKeysRequest) -> own::EncryptionState;
+    IfDeclined EncryptionClient::rotate(own::RotateKeysRequest) -> own::EncryptionState;
     /// Returns the recent events of the responding member.
-    read EventsClient::recent(own::RecentEventsRequest) -> own::RecentEventsResponse;
+    SlowRead EventsClient::recent(own::RecentEventsRequest) -> own::RecentEventsResponse;
 }
 
 /// Lists, raises or clears alarms.
@@ -136,11 +139,9 @@ impl Call for wire::AlarmRequest {
     type Response = wire::AlarmResponse;
 
     async fn send(self, client: &Client) -> Result<Self::Response, Error> {
-        let call = rpc!(MaintenanceClient::alarm(self));
-        match self.action() {
-            AlarmAction::Get => client.read(call).await,
-            AlarmAction::Activate | AlarmAction::Deactivate => client.write(call).await,
-        }
+        let is_read = self.action() == AlarmAction::Get;
+        let repeat = if is_read { Repeat::SlowRead } else { Repeat::IfDeclined };
+        client.unary(repeat, rpc!(MaintenanceClient::alarm(self))).await
     }
 }
 
@@ -163,12 +164,11 @@ impl Call for wire::StatusRequest {
     async fn send(self, client: &Client) -> Result<MemberStatus, Error> {
         let call = |connection| async move {
             let response = MaintenanceClient::new(connection).status(self).await?;
-            let text = |key: &str| Some(response.metadata().get(key)?.to_str().ok()?.to_owned());
-            let protocol = text(PROTOCOL);
-            let identity = text(IDENTITY);
+            let protocol = metadata_value(&response, PROTOCOL);
+            let identity = metadata_value(&response, IDENTITY);
             Ok(Response::new(MemberStatus { response: response.into_inner(), protocol, identity }))
         };
-        client.read(call).await
+        client.unary(Repeat::SlowRead, call).await
     }
 }
 
@@ -177,7 +177,7 @@ impl Client {
     #[doc(hidden)]
     pub async fn auth_token(&self) -> Result<Option<String>, Error> {
         // Every attempt begins with the login.
-        self.read(|_| async { Ok(Response::new(())) }).await?;
+        self.unary(Repeat::SlowRead, |_| async { Ok(Response::new(())) }).await?;
         Ok(self.context.metadata.token().and_then(|it| Some(it.to_str().ok()?.to_owned())))
     }
 }

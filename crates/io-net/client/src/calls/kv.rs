@@ -31,10 +31,7 @@ impl Call for PutRequest {
     type Response = PutResponse;
 
     async fn send(self, client: &Client) -> Result<PutResponse, Error> {
-        let call = |channel| {
-            let request = require_leader(self.clone());
-            async move { stub(channel).put(request).await }
-        };
+        let call = |to| async { stub(to).put(require_leader(self.clone())).await };
         client.write_key(&self.key, call).await
     }
 }
@@ -43,10 +40,7 @@ impl Call for DeleteRangeRequest {
     type Response = DeleteRangeResponse;
 
     async fn send(self, client: &Client) -> Result<DeleteRangeResponse, Error> {
-        let call = |channel| {
-            let request = require_leader(self.clone());
-            async move { stub(channel).delete_range(request).await }
-        };
+        let call = |to| async { stub(to).delete_range(require_leader(self.clone())).await };
         client.write_key(&self.key, call).await
     }
 }
@@ -68,10 +62,7 @@ impl Call for AtLevel<RangeRequest> {
     async fn send(self, client: &Client) -> Result<Self::Response, Error> {
         let Self { mut request, consistency } = self;
         request.serializable = consistency.first().level == Level::Eventual;
-        let call = |channel| {
-            let request = read_request(request.clone(), consistency);
-            async move { stub(channel).range(request).await }
-        };
+        let call = |to| async { stub(to).range(read_request(request.clone(), consistency)).await };
         client.read_key(&request.key, consistency, call).await
     }
 }
@@ -91,10 +82,7 @@ impl Call for AtLevel<TxnRequest> {
     async fn send(self, client: &Client) -> Result<Self::Response, Error> {
         let Self { mut request, mut consistency } = self;
         if let Some(key) = written(&request) {
-            let call = |channel| {
-                let request = require_leader(request.clone());
-                async move { stub(channel).txn(request).await }
-            };
+            let call = |to| async { stub(to).txn(require_leader(request.clone())).await };
             return Ok((client.write_key(key, call).await?, None));
         }
         // etcd knows no levels, and reads from its own state if all ranges say so.
@@ -108,10 +96,7 @@ impl Call for AtLevel<TxnRequest> {
                 range.serializable = consistency.first().level == Level::Eventual;
             }
         }
-        let call = |channel| {
-            let request = read_request(request.clone(), consistency);
-            async move { stub(channel).txn(request).await }
-        };
+        let call = |to| async { stub(to).txn(read_request(request.clone(), consistency)).await };
         let key = first_read(&request).unwrap_or_default();
         let (response, served) = client.read_key(key, consistency, call).await?;
         Ok((response, Some(served)))

@@ -3,7 +3,7 @@
 use crate::calls::send::Call;
 use crate::client::Client;
 use crate::error::Error;
-use client_core::Interest;
+use client_core::{Interest, Repeat};
 use proto::client::LeaseClient;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
@@ -14,16 +14,18 @@ use tonic::{Response, Status};
 impl Client {
     /// Grants a lease, and retries even if that may leave an unused one to expire.
     pub(crate) async fn lease_grant_retried(&self, ttl: i64) -> Result<LeaseGrantResponse, Error> {
-        self.read(rpc!(LeaseClient::lease_grant(LeaseGrantRequest { ttl, id: 0 }))).await
+        let request = LeaseGrantRequest { ttl, id: 0 };
+        self.unary(Repeat::SlowRead, rpc!(LeaseClient::lease_grant(request))).await
     }
 
     /// Revokes a lease. If the outcome is unknown, it retries until the lease is gone.
     pub(crate) async fn lease_revoke_retried(&self, id: i64) -> Result<(), Error> {
-        let unknown = match self.send(LeaseRevokeRequest { id }).await {
+        let request = LeaseRevokeRequest { id };
+        let unknown = match self.send(request).await {
             Err(unknown @ Error::UnknownOutcome { .. }) => unknown,
             outcome => return outcome.map(drop).map_err(Error::of_lease),
         };
-        let again = self.read(rpc!(LeaseClient::lease_revoke(LeaseRevokeRequest { id }))).await;
+        let again = self.unary(Repeat::SlowRead, rpc!(LeaseClient::lease_revoke(request))).await;
         match again.map_err(Error::of_lease) {
             Ok(_) | Err(Error::LeaseLost) => Ok(()),
             Err(_) => Err(unknown),
@@ -45,7 +47,7 @@ impl Call for LeaseKeepAliveRequest {
             let lost = || Status::unavailable("the stream ended without a response");
             response.map(Response::new).ok_or_else(lost)
         };
-        let response = client.read(call).await?;
+        let response = client.unary(Repeat::SlowRead, call).await?;
         client.maybe_discover(Interest { is_lasting: true, ..Interest::default() });
         Ok(response)
     }

@@ -2,80 +2,63 @@
 
 use crate::calls::kv::{require_leader, stub};
 use crate::client::Client;
-use crate::driver::now;
+use crate::driver::{ServedCall, now};
 use crate::error::Error;
-use crate::members::metadata::{CallMetadata, MemberConnection};
+use crate::members::metadata::MemberConnection;
+use crate::retry::call::RpcResult;
 use client_core::{CallFailure, CallPlan, Placement, Repeat, WriteAction, WriteEvent, no_op_write};
 use proto::metadata::NUMBER;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use tonic::{Response, Status};
 
 impl Client {
     /// Writes one or more keys of the shard of `key`.
-    pub(crate) async fn write_key<T, F>(
+    pub(crate) async fn write_key<T, F: Future<Output = RpcResult<T>>>(
         &self,
         key: &[u8],
         call: impl Fn(MemberConnection) -> F,
-    ) -> Result<T, Error>
-    where
-        F: Future<Output = Result<Response<T>, Status>>,
-    {
+    ) -> Result<T, Error> {
         let shard = self.shard_of(key);
-        let once =
-            CallPlan { placement: Placement::Strong, shard, ..self.plan(Repeat::IfDeclined) };
+        let once = CallPlan { shard, ..CallPlan::new(Placement::Strong, Repeat::IfDeclined) };
         let deadline = Some(now() + self.timeouts.command);
         let numbered = CallPlan { repeat: Repeat::Numbered, deadline, ..once };
         if self.plain {
-            return Ok(self.run_write(once, self.key_metadata(), &call).await.1?);
+            return Ok(self.run(once, &self.key_metadata(), &call).await?.value.into_inner());
         }
-        let writers = || self.context.writers.lock();
+        let writers = &self.context.writers;
         let owner = self.shard_number(key).await?;
-        let mut write = writers().begin(now(), owner);
+        let mut write = writers.lock().begin(now(), owner);
         loop {
-            let (event, result) = match write.action {
-                WriteAction::SendOnce => self.run_write(once, self.key_metadata(), &call).await,
+            let result = match write.action {
+                WriteAction::SendOnce => self.run(once, &self.key_metadata(), &call).await,
                 WriteAction::Send(number) => {
-                    self.run_write(numbered, self.key_metadata().numbered(number), &call).await
+                    self.run(numbered, &self.key_metadata().numbered(number), &call).await
                 }
                 WriteAction::Register(number) => {
                     let no_op = |to| async { stub(to).txn(require_leader(no_op_write(key))).await };
                     let metadata = self.shard_metadata().numbered(number);
-                    let (event, result) = self.run_write(numbered, metadata, &no_op).await;
-                    write = write
-                        .step(now(), event, &mut writers())
-                        .ok_or_else(|| unsent(result.err()))?;
+                    let result = self.run(numbered, &metadata, &no_op).await;
+                    let next = write.step(now(), write_event(&result), &mut writers.lock());
+                    write = next.ok_or_else(|| unsent(result.err()))?;
                     continue;
                 }
             };
-            match write.step(now(), event, &mut writers()) {
+            match write.step(now(), write_event(&result), &mut writers.lock()) {
                 Some(next) => write = next,
-                None => return Ok(result?),
+                None => return Ok(result?.value.into_inner()),
             }
         }
     }
+}
 
-    async fn run_write<T, F>(
-        &self,
-        plan: CallPlan<'_>,
-        metadata: CallMetadata,
-        call: &impl Fn(MemberConnection) -> F,
-    ) -> (WriteEvent, Result<T, CallFailure<Status>>)
-    where
-        F: Future<Output = Result<Response<T>, Status>>,
-    {
-        let attempts = AtomicU32::new(0);
-        let counted = |connection| {
-            attempts.fetch_add(1, Relaxed);
-            call(connection)
-        };
-        match self.run(plan, &metadata, &counted).await {
-            Ok((response, _)) => {
-                let is_echoed = response.metadata().contains_key(NUMBER);
-                let event = WriteEvent::Served { is_echoed, attempts: attempts.load(Relaxed) };
-                (event, Ok(response.into_inner()))
-            }
-            Err(failure) => (WriteEvent::Failed(failure.cause()), Err(failure)),
+fn write_event<T, L>(
+    result: &Result<ServedCall<Response<T>, L>, CallFailure<Status>>,
+) -> WriteEvent {
+    match result {
+        Ok(served) => {
+            let is_echoed = served.value.metadata().contains_key(NUMBER);
+            WriteEvent::Served { is_echoed, attempts: served.attempts }
         }
+        Err(failure) => WriteEvent::Failed(failure.cause()),
     }
 }
 

@@ -4,6 +4,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::members::metadata::MemberConnection;
 use base::checksum::{Digest, SHA256_BYTES, Sha256};
+use client_core::Repeat;
 use proto::cause::Cause;
 use proto::client::{BackupsClient, MaintenanceClient};
 use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse, StatusRequest};
@@ -61,7 +62,7 @@ impl Client {
             _ = MaintenanceClient::new(connection.clone()).status(StatusRequest {}).await;
             Ok(Response::new(connection))
         };
-        self.clone().plain().read(ping).await.map_err(|error| match error {
+        self.clone().plain().unary(Repeat::SlowRead, ping).await.map_err(|error| match error {
             Error::Unavailable { cause: Cause::OutcomeUnknown, text } => {
                 Error::Unreachable { tried: text }
             }

@@ -135,7 +135,8 @@ async fn open(
     request: &WatchCreateRequest,
     generation: &AtomicU64,
 ) -> Result<OpenStream, CallFailure<Status>> {
-    let mut plan = CallPlan { shard: client.shard_of(&request.key), ..client.plan(Repeat::Stream) };
+    let shard = client.shard_of(&request.key);
+    let mut plan = CallPlan { shard, ..CallPlan::new(Placement::Sticky, Repeat::Stream) };
     // Any member relays a watch and follows a change of leader at once, whereas this client needs a ping to notice a
     // frozen one. Only the watches of all shards are too many for one member.
     if client.shard.is_some() && client.shard_number(&request.key).await.is_ok() {
@@ -151,9 +152,9 @@ async fn open(
         let responses = WatchClient::new(connection).watch(ReceiverStream::new(receiver)).await;
         Ok(Response::new((requests, responses.map_err(resumable)?.into_inner())))
     };
-    let (opened, at) = client.run(plan, metadata, &call).await?;
-    let (requests, responses) = opened.into_inner();
-    Ok(OpenStream { at, responses, requests })
+    let opened = client.run(plan, metadata, &call).await?;
+    let (requests, responses) = opened.value.into_inner();
+    Ok(OpenStream { at: opened.member, responses, requests })
 }
 
 /// A server that stops may cancel its streams with a text of its own.

@@ -17,6 +17,17 @@ use tokio::time::timeout_at;
 #[derive(Debug)]
 pub struct SharedMembers<L>(Mutex<Members<L>>);
 
+/// The result of a call that has succeeded.
+#[derive(Debug)]
+pub struct ServedCall<T, L> {
+    /// What the successful attempt has returned.
+    pub value: T,
+    /// Where that attempt went.
+    pub member: Target<L>,
+    /// How many attempts the call has begun.
+    pub attempts: u32,
+}
+
 /// Cancels its call when the caller drops the future.
 struct RunningCall<'a, L: Link, E: AttemptError> {
     call: Call<L, E>,
@@ -46,7 +57,7 @@ impl<L: Link> SharedMembers<L> {
         &self,
         plan: CallPlan<'_>,
         send: impl Fn(Target<L>, Option<Time>) -> F,
-    ) -> Result<T, CallFailure<E>>
+    ) -> Result<ServedCall<T, L>, CallFailure<E>>
     where
         F: Future<Output = Result<T, Failure<E>>>,
     {
@@ -66,7 +77,9 @@ impl<L: Link> SharedMembers<L> {
         // Only an attempt that begins beside another one is allocated.
         let mut inline = pin!(None);
         let mut others = Vec::new();
+        let mut attempts = 0;
         loop {
+            attempts += u32::from(matches!(action, Some(CallAction::Send(_))));
             match action {
                 Some(CallAction::Fail(failure)) => return Err(failure),
                 Some(CallAction::Send(first)) if inline.is_none() => inline.set(Some(start(first))),
@@ -77,7 +90,7 @@ impl<L: Link> SharedMembers<L> {
             action = match within(running.call.deadline(), ended).await {
                 Some((attempt, Ok(value))) => {
                     running.step(CallEvent::Served(&attempt));
-                    return Ok(value);
+                    return Ok(ServedCall { value, member: attempt.target, attempts });
                 }
                 Some((attempt, Err(failure))) => running.step(CallEvent::Failed(&attempt, failure)),
                 None => running.step(CallEvent::Tick),

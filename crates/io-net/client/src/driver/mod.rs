@@ -5,7 +5,7 @@ mod members;
 mod session;
 
 pub use clock::{instant, now, within};
-pub use members::{SharedMembers, random_seed};
+pub use members::{ServedCall, SharedMembers, random_seed};
 pub use session::{SessionRepair, SessionState};
 
 /// Why an attempt of a gRPC call failed.

@@ -53,9 +53,9 @@ impl CallMetadata {
         self.login.lock().token().cloned()
     }
 
-    /// A copy with the sequence number of a write.
-    pub(crate) fn numbered(&self, number: Number) -> Self {
-        Self { number: number.to_string().parse().ok(), ..self.clone() }
+    /// Adds the sequence number of a write.
+    pub(crate) fn numbered(self, number: Number) -> Self {
+        Self { number: number.to_string().parse().ok(), ..self }
     }
 
     /// Asks for a session token. It sends none, because only `session` reads need one, and a token that a restore has

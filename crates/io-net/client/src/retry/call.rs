@@ -1,7 +1,7 @@
 //! Plans calls, and makes each attempt at a member.
 
 use crate::client::Client;
-use crate::driver::{Failure, now, within};
+use crate::driver::{Failure, ServedCall, now, within};
 use crate::error::{Error, never_sent};
 use crate::members::metadata::{CallMetadata, MemberConnection};
 use crate::members::pool::MemberSlot;
@@ -13,6 +13,7 @@ use client_core::{
 use proto::cause::Cause;
 use proto::metadata::SESSION;
 use std::pin::pin;
+use std::str::FromStr;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tonic::{Response, Status};
@@ -21,23 +22,18 @@ use tonic::{Response, Status};
 /// round trip. Pings detect this too, but only after most callers have timed out.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 
-impl Client {
-    /// Tries the members in turn until one responds. Only for calls that are safe to repeat.
-    pub(crate) async fn read<T, F>(&self, call: impl Fn(MemberConnection) -> F) -> Result<T, Error>
-    where
-        F: Future<Output = Result<Response<T>, Status>>,
-    {
-        let plan = self.plan(Repeat::SlowRead);
-        Ok(self.run(plan, &self.context.metadata, &call).await?.0.into_inner())
-    }
+/// What a method of a stub returns.
+pub(crate) type RpcResult<T> = Result<Response<T>, Status>;
 
-    /// Sends a write so that it takes effect at most once.
-    pub(crate) async fn write<T, F>(&self, call: impl Fn(MemberConnection) -> F) -> Result<T, Error>
-    where
-        F: Future<Output = Result<Response<T>, Status>>,
-    {
-        let plan = self.plan(Repeat::IfDeclined);
-        Ok(self.run(plan, &self.context.metadata, &call).await?.0.into_inner())
+impl Client {
+    /// Makes a call that any member serves equally well.
+    pub(crate) async fn unary<T, F: Future<Output = RpcResult<T>>>(
+        &self,
+        repeat: Repeat,
+        call: impl Fn(MemberConnection) -> F,
+    ) -> Result<T, Error> {
+        let plan = CallPlan::new(Placement::Sticky, repeat);
+        Ok(self.run(plan, &self.context.metadata, &call).await?.value.into_inner())
     }
 
     /// The metadata of calls on keys. Each adds to the session, or a later `session` read could miss a write.
@@ -45,37 +41,34 @@ impl Client {
         self.shard_metadata().in_session()
     }
 
-    /// The plan of a call that any member serves equally well.
-    pub(crate) fn plan(&self, repeat: Repeat) -> CallPlan<'_> {
-        let plan = CallPlan::new(Placement::Sticky, repeat);
-        let timeout = Some(self.timeouts.command);
-        CallPlan { keyspace: self.context.keyspace(), timeout, is_plain: self.plain, ..plan }
-    }
-
     /// The shard of a call on `key`.
     pub(crate) fn shard_of<'a>(&self, key: &'a [u8]) -> ShardChoice<'a> {
         self.shard.map_or(ShardChoice::Key(key), |it| ShardChoice::Number(it.number))
     }
 
-    /// Runs a call. Also returns the member that responded.
-    pub(crate) async fn run<T, F>(
+    /// Runs a call in this client's keyspace, with its timeout.
+    pub(crate) async fn run<T, F: Future<Output = RpcResult<T>>>(
         &self,
         plan: CallPlan<'_>,
         metadata: &CallMetadata,
         call: &impl Fn(MemberConnection) -> F,
-    ) -> Result<(Response<T>, Target<MemberSlot>), CallFailure<Status>>
-    where
-        F: Future<Output = Result<Response<T>, Status>>,
-    {
+    ) -> Result<ServedCall<Response<T>, MemberSlot>, CallFailure<Status>> {
+        let timeout = Some(self.timeouts.command);
+        let plan =
+            CallPlan { keyspace: self.context.keyspace(), timeout, is_plain: self.plain, ..plan };
         let send = |target, until| attempt(target, until, plan.repeat, metadata, call);
-        let (response, target) = self.members.call(plan, send).await?;
+        let served = self.members.call(plan, send).await?;
         self.maybe_discover(Interest::default());
-        let token = response.metadata().get(SESSION).and_then(|it| it.to_str().ok());
-        if let Some(Ok(token)) = token.map(str::parse) {
+        if let Some(token) = metadata_value(&served.value, SESSION) {
             self.session.merge(token);
         }
-        Ok((response, target))
+        Ok(served)
     }
+}
+
+/// Parses one value in the metadata of a response.
+pub(crate) fn metadata_value<V: FromStr, T>(response: &Response<T>, key: &str) -> Option<V> {
+    response.metadata().get(key)?.to_str().ok()?.parse().ok()
 }
 
 /// Repeats a call that is safe to repeat, for at most `limit`. `report` gets each error that leads to a repetition.
@@ -99,47 +92,41 @@ pub async fn through_outage<T, F: IntoFuture<Output = Result<T, Error>>>(
 }
 
 /// Sends a call to one member, logging in as needed.
-async fn attempt<T, F>(
+async fn attempt<T, F: Future<Output = RpcResult<T>>>(
     slot: Target<MemberSlot>,
     until: Option<Time>,
     repeat: Repeat,
     metadata: &CallMetadata,
     call: &impl Fn(MemberConnection) -> F,
-) -> Result<(Response<T>, Target<MemberSlot>), Failure>
-where
-    F: Future<Output = Result<Response<T>, Status>>,
-{
+) -> Result<Response<T>, Failure> {
     let connected = within(until, pin!(slot.channel())).await;
     let connected = connected.unwrap_or_else(|| Err("no connection in time".to_owned()));
     let channel = connected.map_err(Failure::Unsent)?;
     let begun = Instant::now();
     let responses = slot.responses();
     let mut is_logging_in = false;
-    let outcome = within(
-        until,
-        pin!(async {
-            let mut relogin = Relogin::default();
-            // A login at a member that hangs must hold up only the calls that were refused.
-            let mut skips_login = repeat != Repeat::Stream && metadata.login.is_renewing();
-            let mut generation = 0;
-            loop {
-                if !std::mem::take(&mut skips_login) {
-                    is_logging_in = true;
-                    generation = metadata.login.ensure(&channel).await?;
-                    is_logging_in = false;
-                }
-                let status = match call(metadata.until(until, channel.clone())).await {
-                    // The owner of a stream handles refusals, since they may also come later.
-                    Err(status) if repeat != Repeat::Stream => status,
-                    outcome => return outcome,
-                };
-                let cause = Cause::of(&status);
-                let pause = relogin.on_error(cause, generation, &mut metadata.login.lock());
-                sleep(pause.ok_or(status)?).await;
+    let exchange = async {
+        let mut relogin = Relogin::default();
+        // A login at a member that hangs must hold up only the calls that were refused.
+        let mut skips_login = repeat != Repeat::Stream && metadata.login.is_renewing();
+        let mut generation = 0;
+        loop {
+            if !std::mem::take(&mut skips_login) {
+                is_logging_in = true;
+                generation = metadata.login.ensure(&channel).await?;
+                is_logging_in = false;
             }
-        }),
-    )
-    .await;
+            let status = match call(metadata.until(until, channel.clone())).await {
+                // The owner of a stream handles refusals, since they may also come later.
+                Err(status) if repeat != Repeat::Stream => status,
+                outcome => return outcome,
+            };
+            let cause = Cause::of(&status);
+            let pause = relogin.on_error(cause, generation, &mut metadata.login.lock());
+            sleep(pause.ok_or(status)?).await;
+        }
+    };
+    let outcome = within(until, pin!(exchange)).await;
     let Some(outcome) = outcome else {
         if begun.elapsed() >= SILENCE_MAX {
             slot.disconnect_if_silent(responses).await;
@@ -151,7 +138,7 @@ where
     };
     slot.record_response();
     let status = match outcome {
-        Ok(response) => return Ok((response, slot)),
+        Ok(response) => return Ok(response),
         Err(status) => status,
     };
     let unsent = never_sent(&status).then(|| status.message().to_owned());

@@ -5,8 +5,8 @@ use crate::driver::{PROXIED, instant, now, refusing_member};
 use crate::error::Error;
 use crate::members::pool::MemberSlot;
 use client_core::{
-    Discovery, DiscoveryAction, DiscoveryEvent, Interest, MemberListing, MemberProbe, ProbeAnswer,
-    Repeat, ShardLayout,
+    CallPlan, Discovery, DiscoveryAction, DiscoveryEvent, Interest, MemberListing, MemberProbe,
+    Placement, ProbeAnswer, Repeat, ShardLayout,
 };
 use proto::cause::RetryAdvice;
 use proto::client::{ClusterClient, MaintenanceClient};
@@ -97,13 +97,13 @@ impl Client {
             let request = MemberListRequest { linearizable: false };
             ClusterClient::new(connection).member_list(request).await
         };
-        let plan = self.plan(Repeat::SlowRead);
-        let (response, source) = self.run(plan, &self.context.metadata, &list).await?;
+        let plan = CallPlan::new(Placement::Sticky, Repeat::SlowRead);
+        let served = self.run(plan, &self.context.metadata, &list).await?;
         // A call that went past a proxy would lose its keyspace.
-        if response.metadata().contains_key(PROXIED) {
+        if served.value.metadata().contains_key(PROXIED) {
             return Ok(MemberListing::default());
         }
-        Ok(MemberListing::new(response.into_inner(), Some(source.key)))
+        Ok(MemberListing::new(served.value.into_inner(), Some(served.member.key)))
     }
 
     async fn fetch_layout(&self) -> Result<ShardLayout, Error> {

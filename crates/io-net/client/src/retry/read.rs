@@ -1,16 +1,15 @@
 //! Reads keys at a consistency level: weak reads are spread over the members, and hedged if they are late.
 
 use crate::client::Client;
-use crate::driver::now;
+use crate::driver::{ServedCall, now};
 use crate::error::Error;
 use crate::members::metadata::MemberConnection;
-use base::Time;
+use crate::retry::call::{RpcResult, metadata_value};
 use base::consistency::{Consistency, Level};
-use client_core::{CallPlan, Placement, Repeat};
+use client_core::CallPlan;
 use proto::cause::Cause;
 use proto::metadata::{AGE, CONSISTENCY, SESSION};
 use std::time::Duration;
-use tonic::{Response, Status};
 
 /// How a read was served.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,57 +27,37 @@ impl Client {
     ///
     /// etcd ignores the levels and reads linearizably, unless `call` sets `serializable`. It may do so only if
     /// `consistency` begins with `eventual`.
-    pub(crate) async fn read_key<T, F>(
+    pub(crate) async fn read_key<T, F: Future<Output = RpcResult<T>>>(
         &self,
         key: &[u8],
         consistency: Consistency,
         call: impl Fn(MemberConnection) -> F,
-    ) -> Result<(T, Served), Error>
-    where
-        F: Future<Output = Result<Response<T>, Status>>,
-    {
-        let deadline = now() + self.timeouts.command;
-        match self.read_at_level(key, consistency, deadline, &call).await {
-            Err(error) if error.has_cause(Cause::SessionObsolete) => {
+    ) -> Result<(T, Served), Error> {
+        let deadline = Some(now() + self.timeouts.command);
+        let call = &call;
+        let read = |levels| async move {
+            let metadata = self.key_metadata().reading(levels, &self.session);
+            let plan = CallPlan { shard: self.shard_of(key), deadline, ..CallPlan::read(levels) };
+            self.run(plan, &metadata, call).await
+        };
+        self.maybe_discover(self.map_interest());
+        let is_eventual = consistency.first().level == Level::Eventual;
+        let mut assumed = if is_eventual { Level::Eventual } else { Level::Linearizable };
+        let ServedCall { value: response, member, .. } = match read(consistency).await {
+            Err(failure) if failure.cause() == Cause::SessionObsolete => {
                 let repair = self.session.begin_repair();
-                let read = self.read_at_level(key, Consistency::LINEARIZABLE, deadline, &call);
-                let (response, served) = Box::pin(read).await?;
-                let token = response.metadata().get(SESSION).and_then(|it| it.to_str().ok());
-                if let Some((repair, Ok(token))) = repair.zip(token.map(str::parse)) {
+                let served = Box::pin(read(Consistency::LINEARIZABLE)).await?;
+                if let Some((repair, token)) = repair.zip(metadata_value(&served.value, SESSION)) {
                     repair.finish(token);
                 }
-                Ok((response.into_inner(), served))
+                assumed = Level::Linearizable;
+                served
             }
-            result => result.map(|(response, served)| (response.into_inner(), served)),
-        }
-    }
-
-    async fn read_at_level<T, F>(
-        &self,
-        key: &[u8],
-        consistency: Consistency,
-        deadline: Time,
-        call: &impl Fn(MemberConnection) -> F,
-    ) -> Result<(Response<T>, Served), Error>
-    where
-        F: Future<Output = Result<Response<T>, Status>>,
-    {
-        let metadata = self.key_metadata().reading(consistency, &self.session);
-        let preferred = consistency.first().level;
-        self.maybe_discover(self.map_interest());
-        let is_strong = preferred == Level::Linearizable;
-        let plan = CallPlan {
-            placement: if is_strong { Placement::Strong } else { Placement::Spread },
-            shard: self.shard_of(key),
-            deadline: Some(deadline),
-            ..self.plan(if consistency.is_weak() { Repeat::WeakRead } else { Repeat::Read })
+            result => result?,
         };
-        let (response, target) = self.run(plan, &metadata, call).await?;
-        let text = |key| response.metadata().get(key).and_then(|it| it.to_str().ok());
-        let assumed = if preferred == Level::Eventual { preferred } else { Level::Linearizable };
-        let level = text(CONSISTENCY).and_then(|it| it.parse().ok()).unwrap_or(assumed);
-        let age = text(AGE).and_then(|it| it.parse().ok()).map(Duration::from_millis);
+        let level = metadata_value(&response, CONSISTENCY).unwrap_or(assumed);
+        let age = metadata_value(&response, AGE).map(Duration::from_millis);
         let age = if level == Level::Linearizable { Some(Duration::ZERO) } else { age };
-        Ok((response, Served { endpoint: target.name.clone(), level, age }))
+        Ok((response.into_inner(), Served { endpoint: member.name.clone(), level, age }))
     }
 }

@@ -3,6 +3,7 @@
 use crate::members::cache::DEFAULT_KEYSPACE;
 use crate::members::shards::ShardChoice;
 use base::Time;
+use base::consistency::{Consistency, Level};
 use core::time::Duration;
 
 /// When a call may be sent again.
@@ -74,6 +75,14 @@ impl<'a> CallPlan<'a> {
             deadline: None,
             is_plain: false,
         }
+    }
+
+    /// For a read that accepts these levels.
+    #[must_use]
+    pub fn read(levels: Consistency) -> Self {
+        let is_strong = levels.first().level == Level::Linearizable;
+        let placement = if is_strong { Placement::Strong } else { Placement::Spread };
+        Self::new(placement, if levels.is_weak() { Repeat::WeakRead } else { Repeat::Read })
     }
 
     /// The same in the shard of `key`.

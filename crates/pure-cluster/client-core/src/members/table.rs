@@ -185,7 +185,7 @@ impl<L: Link> Members<L> {
         reason: ChosenAs,
         wanted: impl Fn(MemberKey, MemberState) -> bool,
     ) -> Vec<Target<L>> {
-        let mut candidates = Vec::new();
+        let mut candidates = Vec::with_capacity(self.entries.len());
         for (key, entry) in &mut self.entries {
             if entry.is_trusted() && wanted(*key, entry.state) {
                 candidates

@@ -1,14 +1,18 @@
 //! Collects the settings of a [`Client`] and constructs it.
 
-use crate::client::Client;
+use crate::client::{Client, KeyspaceContext};
+use crate::driver::SharedMembers;
 use crate::error::Error;
 use crate::members::connector::Transport;
 use crate::members::login::SharedLogin;
+use crate::members::metadata::CallMetadata;
+use crate::members::pool::MemberSlot;
 use crate::timeouts::{TIMEOUT_MAX, Timeouts};
 use base::consistency::Consistency;
-use client_core::Policy;
+use client_core::{Policy, Profile};
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 use tls::{Files, KeyPair, Options, Security};
 
@@ -126,14 +130,29 @@ impl Builder {
         }
         let command = self.timeout.unwrap_or(Timeouts::default().command);
         let timeouts = Timeouts { command, dial: self.connect_timeout.unwrap_or(command * 2 / 5) };
-        let mut client = Client::of(&self.endpoints, timeouts, transport, self.policy)?;
-        client.consistency = self.consistency;
-        if let Some(token) = &self.token {
-            let bad = |_| Error::BadSetting { text: "the token has invalid characters".to_owned() };
-            client = client.as_user(SharedLogin::of_token(Some(token.parse().map_err(bad)?)));
-        } else if let Some((name, password)) = self.user {
-            client = client.as_user(SharedLogin::new(name, password));
+        if self.endpoints.is_empty() {
+            let why = "no endpoint was given".to_owned();
+            return Err(Error::BadEndpoint { endpoint: String::new(), why });
         }
+        let slots =
+            self.endpoints.iter().map(|it| MemberSlot::new(it.trim(), &timeouts, &transport));
+        let slots = slots.collect::<Result<_, _>>()?;
+        let bad = |_| Error::BadSetting { text: "the token has invalid characters".to_owned() };
+        let login = match (self.token, self.user) {
+            (Some(token), _) => SharedLogin::of_token(Some(token.parse().map_err(bad)?)),
+            (None, Some((name, password))) => SharedLogin::new(name, password),
+            (None, None) => SharedLogin::default(),
+        };
+        let profile = Profile::Library { timeout: command, dial: timeouts.dial };
+        let client = Client {
+            members: Arc::new(SharedMembers::new(slots, profile, self.policy)),
+            timeouts,
+            context: KeyspaceContext::new(None, CallMetadata::new(login)),
+            session: Arc::default(),
+            plain: false,
+            consistency: self.consistency,
+            shard: None,
+        };
         match &self.keyspace {
             Some(name) => client.in_keyspace(name),
             None => Ok(client),

@@ -2,13 +2,11 @@
 
 use crate::driver::{SessionState, SharedMembers, random_seed};
 use crate::error::Error;
-use crate::members::connector::Transport;
-use crate::members::login::SharedLogin;
 use crate::members::metadata::CallMetadata;
 use crate::members::pool::MemberSlot;
 use crate::timeouts::Timeouts;
 use base::consistency::{Consistency, SessionToken};
-use client_core::{Policy, Profile, Writers};
+use client_core::Writers;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
@@ -54,7 +52,7 @@ pub(crate) struct KeyspaceContext {
 }
 
 impl KeyspaceContext {
-    fn new(name: Option<String>, metadata: CallMetadata) -> Arc<Self> {
+    pub(crate) fn new(name: Option<String>, metadata: CallMetadata) -> Arc<Self> {
         Arc::new(Self { name, metadata, writers: Writers::new(random_seed(), false).into() })
     }
 
@@ -64,30 +62,6 @@ impl KeyspaceContext {
 }
 
 impl Client {
-    pub(crate) fn of(
-        endpoints: &[String],
-        timeouts: Timeouts,
-        transport: Transport,
-        policy: Option<Policy>,
-    ) -> Result<Self, Error> {
-        if endpoints.is_empty() {
-            let why = "no endpoint was given".to_owned();
-            return Err(Error::BadEndpoint { endpoint: String::new(), why });
-        }
-        let slots = endpoints.iter().map(|it| MemberSlot::new(it.trim(), &timeouts, &transport));
-        let slots = slots.collect::<Result<_, _>>()?;
-        let profile = Profile::Library { timeout: timeouts.command, dial: timeouts.dial };
-        Ok(Self {
-            members: Arc::new(SharedMembers::new(slots, profile, policy)),
-            timeouts,
-            context: KeyspaceContext::new(None, CallMetadata::default()),
-            session: Arc::default(),
-            plain: false,
-            consistency: Consistency::default(),
-            shard: None,
-        })
-    }
-
     /// The metadata that names the keyspace and the shard.
     pub(crate) fn shard_metadata(&self) -> CallMetadata {
         self.context.metadata.clone().in_shard(self.shard.map(|shard| shard.group))
@@ -118,12 +92,6 @@ impl Client {
     #[must_use]
     pub fn plain(self) -> Self {
         Self { plain: true, ..self }
-    }
-
-    /// Returns a client that authenticates as this user. It logs in on demand.
-    pub(crate) fn as_user(&self, login: SharedLogin) -> Self {
-        let metadata = self.context.metadata.user(login);
-        Self { context: KeyspaceContext::new(self.context.name.clone(), metadata), ..self.clone() }
     }
 
     /// Returns a client for another keyspace, with the same connections and a new session. A name that cannot be sent

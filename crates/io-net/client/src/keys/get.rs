@@ -83,10 +83,8 @@ impl Get {
     }
 
     async fn send(self) -> Result<GetResponse, Error> {
-        let (response, served) = self
-            .client
-            .send(AtLevel { request: self.request, consistency: self.client.consistency })
-            .await?;
+        let request = AtLevel { request: self.request, consistency: self.client.consistency };
+        let (response, served) = self.client.send(request).await?;
         Ok(GetResponse {
             entries: response.kvs.into_iter().map(Entry::from).collect(),
             count: u64::try_from(response.count).unwrap_or_default(),

@@ -86,10 +86,8 @@ impl Txn {
             let read = self.client.get(&condition.key).count_only();
             self = self.then(read);
         }
-        let (response, served) = self
-            .client
-            .send(AtLevel { request: self.request, consistency: self.consistency })
-            .await?;
+        let request = AtLevel { request: self.request, consistency: self.consistency };
+        let (response, served) = self.client.send(request).await?;
         let revision = revision(response.header);
         let responses = if is_empty { Vec::new() } else { response.responses };
         let gets = responses.into_iter().filter_map(|op| match op.response? {

@@ -8,7 +8,6 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
 use tls::{Options, Security, Stream, Target, TlsFailure};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::Uri;
@@ -50,37 +49,18 @@ impl Transport {
     }
 }
 
-/// TCP keepalive settings: idle time, probe interval and probe count.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Probes {
-    pub(crate) after: Duration,
-    pub(crate) pause: Duration,
-    pub(crate) count: u32,
-}
-
 /// Opens connections to one member.
 #[derive(Clone, Debug)]
 pub(crate) struct Connector {
     pub(crate) target: Arc<Target>,
     pub(crate) transport: Transport,
-    pub(crate) probes: Probes,
+    pub(crate) keepalive: TcpKeepalive,
     pub(crate) rejection: RejectionReason,
 }
 
-/// Why the last connection was closed before its first response, if known.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct RejectionReason(Arc<Mutex<Option<String>>>);
-
-impl RejectionReason {
-    /// Takes the reason. The member processed nothing that was sent over that connection.
-    pub(crate) fn take(&self) -> Option<String> {
-        self.0.lock().take()
-    }
-
-    fn set(&self, why: String) {
-        *self.0.lock() = Some(why);
-    }
-}
+/// Why the last connection was closed before its first response, if known. The member processed nothing that was sent
+/// over it.
+type RejectionReason = Arc<Mutex<Option<String>>>;
 
 impl Service<Uri> for Connector {
     type Response = TokioIo<MonitoredStream>;
@@ -92,13 +72,9 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, _: Uri) -> Self::Future {
-        let Self { target, transport, probes, rejection } = self.clone();
+        let Self { target, transport, keepalive, rejection } = self.clone();
         Box::pin(async move {
             let stream = transport.dial(&target).await?;
-            let keepalive = TcpKeepalive::new()
-                .with_time(probes.after)
-                .with_interval(probes.pause)
-                .with_retries(probes.count);
             if tls::unix::is_tcp(stream.socket()) {
                 SockRef::from(stream.socket()).set_tcp_keepalive(&keepalive)?;
             }
@@ -127,16 +103,13 @@ impl AsyncRead for MonitoredStream {
             && let Some(rejection) = self.rejection.take()
         {
             let received = buffer.filled().get(before..).unwrap_or_default();
-            match outcome {
-                Err(why) => {
-                    if let Some(fault) = TlsFailure::of(why) {
-                        rejection.set(fault.to_string());
-                    }
-                }
-                Ok(()) if !self.stream.is_secure() && tls::needs_tls(received) => {
-                    rejection.set("it needs TLS: write https://".to_owned());
-                }
-                Ok(()) => {}
+            let reason = match outcome {
+                Err(why) => TlsFailure::of(why).map(|fault| fault.to_string()),
+                Ok(()) if self.stream.is_secure() || !tls::needs_tls(received) => None,
+                Ok(()) => Some("it needs TLS: write https://".to_owned()),
+            };
+            if reason.is_some() {
+                *rejection.lock() = reason;
             }
         }
         outcome

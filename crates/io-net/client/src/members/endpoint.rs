@@ -1,8 +1,9 @@
 //! Parses a member's address into a dialer.
 
 use crate::error::Error;
-use crate::members::connector::{Connector, Probes, RejectionReason, Transport};
+use crate::members::connector::{Connector, Transport};
 use crate::timeouts::Timeouts;
+use socket2::TcpKeepalive;
 use std::sync::Arc;
 use std::time::Duration;
 use tls::{Options, Security, Target};
@@ -33,9 +34,9 @@ impl Dialer {
         Ok(self.endpoint.connect_with_connector(self.connector.clone()).await?)
     }
 
-    /// Why the member rejected the last connection.
+    /// Why the member rejected the last connection without processing any request.
     pub(crate) fn rejection(&self) -> Option<String> {
-        self.connector.rejection.take()
+        self.connector.rejection.lock().take()
     }
 }
 
@@ -75,14 +76,14 @@ pub(crate) fn parse(
         }
         given => given.clone(),
     };
-    let probes = Probes { after: PING_INTERVAL, pause: PING_TIMEOUT, count: PROBES };
-    let target = Arc::new(Target::new(if text.starts_with("unix") && text.contains("://") {
-        text
-    } else {
-        &url
-    }));
+    let keepalive = TcpKeepalive::new()
+        .with_time(PING_INTERVAL)
+        .with_interval(PING_TIMEOUT)
+        .with_retries(PROBES);
+    let is_socket = text.starts_with("unix") && text.contains("://");
+    let target = Arc::new(Target::new(if is_socket { text } else { &url }));
     let transport = Transport { security, ..transport.clone() };
-    let connector = Connector { target, transport, probes, rejection: RejectionReason::default() };
+    let connector = Connector { target, transport, keepalive, rejection: Arc::default() };
     Ok(Dialer { endpoint, connector, lookup_timeout: timeouts.dial })
 }
 

@@ -32,6 +32,11 @@ pub(crate) struct CallMetadata {
 }
 
 impl CallMetadata {
+    /// For calls with these credentials in the keyspace `default`.
+    pub(crate) fn new(login: SharedLogin) -> Self {
+        Self { login: Arc::new(login), ..Self::default() }
+    }
+
     /// A copy for another keyspace; `None` if `name` is not a valid metadata value.
     pub(crate) fn keyspace(&self, name: &str) -> Option<Self> {
         let keyspace = Some(name.parse().ok()?);
@@ -41,11 +46,6 @@ impl CallMetadata {
     /// Names the shard with this group, if any.
     pub(crate) fn in_shard(self, group: Option<u64>) -> Self {
         Self { group: group.map(MetadataValue::from), ..self }
-    }
-
-    /// A copy with these credentials.
-    pub(crate) fn user(&self, login: SharedLogin) -> Self {
-        Self { login: Arc::new(login), ..self.clone() }
     }
 
     /// The token of the last login.

@@ -14,7 +14,7 @@ pub(crate) struct MemberSlot {
     pub(crate) name: String,
     timeouts: Timeouts,
     transport: Transport,
-    dialer: Dialer,
+    pub(crate) dialer: Dialer,
     channel: tokio::sync::Mutex<Option<Channel>>,
     /// Counts responses on all connections to it, plus connections dropped as unresponsive.
     responses: AtomicU64,
@@ -61,11 +61,6 @@ impl MemberSlot {
         let channel = self.dialer.connect().await.map_err(|error| root_cause(&*error))?;
         *held = Some(channel.clone());
         Ok(channel)
-    }
-
-    /// Why the member rejected the last connection without processing any request.
-    pub(crate) fn rejection(&self) -> Option<String> {
-        self.dialer.rejection()
     }
 
     pub(crate) fn responses(&self) -> u64 {

@@ -142,7 +142,7 @@ async fn attempt<T, F: Future<Output = RpcResult<T>>>(
         Err(status) => status,
     };
     let unsent = never_sent(&status).then(|| status.message().to_owned());
-    let unsent = unsent.or_else(|| slot.rejection());
+    let unsent = unsent.or_else(|| slot.dialer.rejection());
     if unsent.is_some() || Cause::of(&status) == Cause::Transport {
         slot.disconnect().await;
     }

@@ -94,12 +94,8 @@ impl Client {
             return Err(Error::BadWatchToken { why: "shards share no revision; use a token" });
         }
         let clients = self.shard_clients().await?;
-        let cluster = self
-            .send(StatusRequest {})
-            .await?
-            .response
-            .header
-            .map_or(0, |header| header.cluster_id);
+        let status = self.send(StatusRequest {}).await?.response;
+        let cluster = status.header.map_or(0, |header| header.cluster_id);
         let groups = clients.iter().filter_map(|it| Some(it.shard?.group));
         let ids: Vec<u8> = [cluster].into_iter().chain(groups).flat_map(u64::to_le_bytes).collect();
         let keyspace = hash64(&ids);

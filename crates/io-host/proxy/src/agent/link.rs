@@ -5,9 +5,8 @@ use crate::upstream::head::{CONSUL_KEYSPACE, CONSUL_TOKEN, Head, KEYSPACE};
 use crate::upstream::http::{HttpRequest, Refusal};
 use crate::upstream::member::{Member, Traffic};
 use agent::{Call, CallError, Owner};
-use agent_runtime::Servers;
 use agent_runtime::dns::Source;
-use agent_runtime::{Learned, Runtime};
+use agent_runtime::{Learned, Runtime, Servers};
 use api::consul::{Settings, link};
 use client::driver::{Failure, instant, now};
 use client_core::{
@@ -21,7 +20,7 @@ use http::{HeaderMap, HeaderValue, Method};
 use ingress::forwarded::CALLER_ADDRESS;
 use model::codec::Codec;
 use model::{Forbidden, RequestError, Unavailable};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use proto::cause::Cause;
 use std::convert::Infallible;
 use std::future::pending;
@@ -52,7 +51,7 @@ impl std::fmt::Debug for Tokens {
 pub(super) struct Link {
     client: Client,
     path: PathAndQuery,
-    tokens: Mutex<Tokens>,
+    pub(super) tokens: Mutex<Tokens>,
     /// The configured endpoints.
     join: Vec<String>,
 }
@@ -76,13 +75,9 @@ impl Link {
         }
     }
 
-    pub(super) fn tokens(&self) -> MutexGuard<'_, Tokens> {
-        self.tokens.lock()
-    }
-
     /// This secret, or else that of the default token.
     pub(super) fn or_default(&self, secret: String) -> String {
-        if secret.is_empty() { self.tokens().default.clone() } else { secret }
+        if secret.is_empty() { self.tokens.lock().default.clone() } else { secret }
     }
 
     fn head(&self, secret: String) -> Result<Head, CallError> {
@@ -128,7 +123,7 @@ impl Link {
         let cluster = &self.client.shared.cluster;
         let call = &Call::Servers { node: node.into() };
         let perform = |action: DiscoveryAction<Member>| async move {
-            let secret = self.tokens().agent.clone();
+            let secret = self.tokens.lock().agent.clone();
             let DiscoveryAction::Probe(probe) = action else {
                 return Some(self.list_members(secret, call, runtime).await);
             };
@@ -208,10 +203,10 @@ async fn attempt<T: Codec>(
 
 impl Servers for Link {
     fn call(&self, owner: Owner, call: Call) -> BoxFuture<'_, Result<Response, CallError>> {
+        let tokens = self.tokens.lock();
         let secret = match owner {
-            Owner::Agent => self.tokens().agent.clone(),
-            Owner::Files if self.tokens().default.is_empty() => self.tokens().agent.clone(),
-            Owner::Files => String::new(),
+            Owner::Files if !tokens.default.is_empty() => String::new(),
+            Owner::Agent | Owner::Files => tokens.agent.clone(),
             Owner::Token(secret) => secret,
         };
         Box::pin(async move { self.send(secret, &call).await })
@@ -220,7 +215,7 @@ impl Servers for Link {
 
 impl Source for DnsSource {
     fn read(&self, _: IpAddr, read: Read) -> BoxFuture<'_, Result<Response, RequestError>> {
-        let secret = self.0.tokens().dns.clone();
+        let secret = self.0.tokens.lock().dns.clone();
         Box::pin(async move {
             self.0.send(secret, &Call::Read { read, is_stale: true }).await.map_err(|why| match why
             {

@@ -28,7 +28,7 @@ use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use ingress::gateway::ResponseBody;
 pub use link::Tokens;
 use link::{DnsSource, Link};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -141,7 +141,7 @@ impl HostAgent {
 
     /// Changes its tokens.
     pub fn set_tokens(&self, change: impl FnOnce(&mut Tokens)) {
-        change(&mut self.link.tokens());
+        change(&mut self.link.tokens.lock());
         self.runtime.hurry();
     }
 
@@ -188,7 +188,7 @@ impl HostAgent {
         if let Ok(name) = HeaderValue::try_from(&self.node) {
             head.headers.insert(AGENT_HEADER, name);
         }
-        let default = self.link.tokens().default.clone();
+        let default = self.link.tokens.lock().default.clone();
         let is_needed = !default.is_empty() && secret_in(head, request).is_empty();
         if let (true, Ok(default)) = (is_needed, HeaderValue::try_from(default)) {
             head.headers.insert(CONSUL_TOKEN, default);
@@ -229,18 +229,12 @@ impl HostAgent {
                 self.runtime.change(change, caller).await
             }
             Local::Control(control) => {
-                permit
-                    .await?
-                    .writes(Resource::Agent, &self.node)
-                    .then_some(())
-                    .ok_or(Refusal::Denied)?;
+                if !permit.await?.writes(Resource::Agent, &self.node) {
+                    return Err(Refusal::Denied.into());
+                }
                 self.control(control).await.map_or_else(Reply::done, |why| Reply::error(500, why))
             }
         })
-    }
-
-    fn permits(&self) -> MutexGuard<'_, Permits> {
-        self.permits.lock()
     }
 
     async fn permit(&self, secret: String, writes: bool) -> Result<Permit, Reply> {
@@ -255,17 +249,18 @@ impl HostAgent {
             last_heard,
             wall_ms: wall_ms(),
         };
-        if let Some(verdict) = self.permits().recent(&check) {
+        if let Some(verdict) = self.permits.lock().recent(&check) {
             return verdict;
         }
-        let limit = if self.permits().knows(&check) { REFRESH_TIMEOUT } else { LOOKUP_TIMEOUT };
+        let limit =
+            if self.permits.lock().knows(&check) { REFRESH_TIMEOUT } else { LOOKUP_TIMEOUT };
         let call = Call::Read {
             read: Read::OwnRights { node: self.node.clone(), writes },
             is_stale: false,
         };
         let result = timeout(limit, self.link.send(secret, &call)).await;
-        self.permits()
-            .on_result(&check, result.unwrap_or(Err(CallError::Unavailable(String::new()))))
+        let result = result.unwrap_or(Err(CallError::Unavailable(String::new())));
+        self.permits.lock().on_result(&check, result)
     }
 
     /// Returns the text of an error.

@@ -170,12 +170,8 @@ impl Frontend {
         let _ = socket.set_nodelay(true);
         let _ = SockRef::from(&socket)
             .set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_TIME));
-        let (socket, protocol) = match timeout(
-            HANDSHAKE_TIMEOUT,
-            Socket::accept(self.security.as_deref(), socket),
-        )
-        .await
-        {
+        let handshake = Socket::accept(self.security.as_deref(), socket);
+        let (socket, protocol) = match timeout(HANDSHAKE_TIMEOUT, handshake).await {
             Ok(Ok(socket)) => socket,
             Ok(Err(why)) if TlsFailure::of(&why).is_some() => {
                 return warn!(%from, %why, "refused a client");
@@ -324,13 +320,9 @@ impl Frontend {
         let account = Arc::clone(&client.account);
         let reserve =
             Arc::new(move |bytes| Some(Box::new(account.try_charge(bytes).ok()?) as Reserved));
-        gateway
-            .serve(
-                parts,
-                body,
-                Allowance { reserve, message_bytes_max: REQUEST_BYTES_MAX, too_large: None },
-            )
-            .await
+        let allowance =
+            Allowance { reserve, message_bytes_max: REQUEST_BYTES_MAX, too_large: None };
+        gateway.serve(parts, body, allowance).await
     }
 
     async fn send_page(

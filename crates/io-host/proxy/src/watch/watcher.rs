@@ -104,13 +104,12 @@ impl Watcher {
                     .join(key, source, next)
                     .map_or_else(Input::Own, Input::Shared),
                 Some(current) => current,
-                None => match Box::pin(self.resume()).await? {
-                    Ok(source) => {
-                        *input = Some(Input::Own(Box::new(source)));
-                        continue;
-                    }
-                    Err(refusal) => return Ok(Arc::new(refusal)),
-                },
+                None => {
+                    // The cursor drops the repeated confirmation, and a refusal ends the watch.
+                    let (source, created) = Box::pin(self.resume()).await?;
+                    *input = Some(Input::Own(Box::new(source)));
+                    return Ok(Arc::new(created));
+                }
             };
             let update = loop {
                 tokio::select! {
@@ -125,30 +124,27 @@ impl Watcher {
         }
     }
 
-    /// Opens the watch again. The inner error is a member's refusal, for example because the user has lost its right.
-    async fn resume(&self) -> Result<Result<Source, Update>, Status> {
+    /// Opens the watch again. The update may be a member's refusal, for example because the user has lost its right.
+    async fn resume(&self) -> Result<(Source, Update), Status> {
         let Context { cluster, wants_leader, .. } = &*self.context;
         if *wants_leader && cluster.members.lock().has_lost_leader(now()) {
             return Err(Cause::NoLeader.unavailable(NO_LEADER));
         }
         cluster.metrics.resumptions.inc();
         sleep(RESUME_PAUSE).await;
-        // A watch outlives its token. Clients resume after this code, and then send a new token.
-        let expired = || {
-            Cause::OutcomeUnknown
-                .unavailable("trimaran proxy: the watch needs a new auth token to resume")
+        let opened = self.open().await;
+        let is_expired = match &opened {
+            Err(status) => status.code() == Code::Unauthenticated,
+            Ok((_, created)) => created.last().is_some_and(|it| {
+                it.canceled && Cause::of_cancel_reason(&it.cancel_reason) == Cause::InvalidToken
+            }),
         };
-        match self.open().await {
-            Err(status) if status.code() == Code::Unauthenticated => Err(expired()),
-            Err(status) => Err(status),
-            Ok((source, created)) => match created.last().filter(|it| it.canceled) {
-                Some(it) if Cause::of_cancel_reason(&it.cancel_reason) == Cause::InvalidToken => {
-                    Err(expired())
-                }
-                Some(_) => Ok(Err(created)),
-                None => Ok(Ok(source)),
-            },
+        if is_expired {
+            // A watch outlives its token. Clients resume after this code, and then send a new token.
+            let text = "trimaran proxy: the watch needs a new auth token to resume";
+            return Err(Cause::OutcomeUnknown.unavailable(text));
         }
+        opened
     }
 
     /// Creates the watch at a member that has a leader. It waits for one, unless the client wants the error.

@@ -17,7 +17,7 @@ use futures_util::future::{AbortHandle, BoxFuture, abortable};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use ingress::task;
 use model::{RequestError, Unavailable};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -175,10 +175,6 @@ impl Runtime {
         }))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Agent> {
-        self.agent.lock()
-    }
-
     /// Asks the process that holds the agent to stop.
     pub fn ask_to_stop(&self) {
         self.stop_asked.notify_one();
@@ -191,12 +187,12 @@ impl Runtime {
 
     /// Looks at the agent.
     pub fn inspect<T>(&self, look: impl FnOnce(&Agent) -> T) -> T {
-        look(&self.lock())
+        look(&self.agent.lock())
     }
 
     /// Changes the agent, and lets it act on that.
     fn alter<T>(&self, change: impl FnOnce(&mut Agent) -> T) -> T {
-        let result = change(&mut self.lock());
+        let result = change(&mut self.agent.lock());
         self.woken.notify_one();
         result
     }
@@ -278,11 +274,8 @@ impl Runtime {
             for output in outputs {
                 match output {
                     Output::Call { id, owner, call } => {
-                        running.push(
-                            within_limit(servers, owner, call)
-                                .map(move |it| Done::Call(id, it))
-                                .boxed(),
-                        );
+                        let result = within_limit(servers, owner, call);
+                        running.push(result.map(move |it| Done::Call(id, it)).boxed());
                     }
                     Output::Probe { attempt, owner, probe } => {
                         let (run, handle) = abortable(self.probes.run(*probe, owner.number()));
@@ -302,10 +295,10 @@ impl Runtime {
             }
             tokio::select! {
                 Some(done) = running.next() => match done {
-                    Done::Call(id, result) => self.lock().on_result(id, result, self.clock.now()),
+                    Done::Call(id, result) => self.agent.lock().on_result(id, result, self.clock.now()),
                     Done::Attempt(attempt, outcome) => {
                         attempts.remove(&attempt);
-                        outcome.into_iter().for_each(|it| self.lock().on_outcome(attempt, it, self.clock.now()));
+                        outcome.into_iter().for_each(|it| self.agent.lock().on_outcome(attempt, it, self.clock.now()));
                     }
                 },
                 () = self.woken.notified() => {}
@@ -316,7 +309,7 @@ impl Runtime {
 
     /// Returns what to do, and the time until the next poll.
     fn poll(&self, attempts: usize) -> (Vec<Output>, Duration) {
-        let mut agent = self.lock();
+        let mut agent = self.agent.lock();
         let outputs = agent.poll(self.clock.now());
         self.metrics.update(&agent, attempts);
         let progress = Progress {
@@ -345,7 +338,7 @@ impl Runtime {
             return;
         }
         last.changes = self.status_changes.load(Ordering::Acquire);
-        let statuses = self.lock().statuses(self.clock.now(), wall_ms());
+        let statuses = self.agent.lock().statuses(self.clock.now(), wall_ms());
         if std::mem::replace(&mut last.was_empty, statuses.is_empty()) && statuses.is_empty() {
             return;
         }
@@ -364,7 +357,7 @@ impl Runtime {
     /// Ends the probes, and saves the statuses for the next start. It blocks.
     pub fn close(&self) {
         self.probes.stop();
-        let statuses = self.lock().statuses(self.clock.now(), wall_ms());
+        let statuses = self.agent.lock().statuses(self.clock.now(), wall_ms());
         if !statuses.is_empty() {
             _ = self.store.save_statuses(statuses);
         }
@@ -415,7 +408,7 @@ impl Runtime {
         caller: Caller,
         _turn: OwnedMutexGuard<()>,
     ) -> Result<Ticket, Reply> {
-        let registry = self.lock().plan(&change, &caller, self.clock.now())?;
+        let registry = self.agent.lock().plan(&change, &caller, self.clock.now())?;
         let store = self.store.clone();
         let save = move || (store.save_registry(&registry), registry);
         let (saved, registry) = spawn_blocking(save).await.map_err(stopped)?;
@@ -483,7 +476,7 @@ impl Runtime {
             // The work goes on if the request is cancelled.
             let _turn = turn;
             let (view, permit) = &*request;
-            let seen = runtime.lock().view(permit, &view.wanted);
+            let seen = runtime.agent.lock().view(permit, &view.wanted);
             (view.render)(&seen)
         };
 

@@ -154,9 +154,9 @@ impl Store {
     /// A file cannot be read, or needs another key.
     pub fn open(directory: PathBuf, keys: Option<MasterKeys>) -> Result<Self, StoreError> {
         let store = Self { directory, keys: Arc::new(Mutex::new(keys)) };
-        SECRET_FILES
-            .iter()
-            .try_for_each(|name| store.load(store.keys.lock().as_ref(), name).map(drop))?;
+        for name in SECRET_FILES {
+            store.load(name)?;
+        }
         Ok(store)
     }
 
@@ -202,10 +202,11 @@ impl Store {
     }
 
     /// The plaintext of a file. A damaged one gives bytes that do not decode.
-    fn load(&self, keys: Option<&MasterKeys>, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
+    fn load(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
+        let keys = self.keys.lock();
         let path = self.directory.join(name);
         match read(&path).map_err(|why| failure(&path, why))? {
-            Some(bytes) if is_sealed(&bytes) => match unseal_file(keys, name, &bytes) {
+            Some(bytes) if is_sealed(&bytes) => match unseal_file(keys.as_ref(), name, &bytes) {
                 Ok(opened) => Ok(Some(opened.plain)),
                 Err(UnsealError::Damaged | UnsealError::Forged) => Ok(Some(Vec::new())),
                 Err(why) => Err(failure(&path, why)),
@@ -223,14 +224,17 @@ impl Store {
         }
     }
 
+    /// The content of a file, if it exists. `remedy` says how to get back what a damaged one had.
+    fn decoded<T: Codec>(&self, name: &str, remedy: &str) -> Result<Option<T>, StoreError> {
+        let Some(bytes) = self.load(name)? else { return Ok(None) };
+        let why = "the file is damaged, or another version has written it";
+        let advice =
+            format!("{why}\n  try: remove it, and {remedy} that are not in the configuration");
+        decode(&bytes).map(Some).ok_or_else(|| failure(&self.directory.join(name), advice))
+    }
+
     pub(crate) fn load_registry(&self) -> Result<Registry, StoreError> {
-        let path = self.directory.join(REGISTRY);
-        let Some(bytes) = self.load(self.keys.lock().as_ref(), REGISTRY)? else {
-            return Ok(Registry::default());
-        };
-        let advice = "the file is damaged, or another version has written it\n  try: remove it, and register again the \
-            services and checks that are not in the configuration";
-        decode(&bytes).ok_or_else(|| failure(&path, advice))
+        Ok(self.decoded(REGISTRY, "register again the services and checks")?.unwrap_or_default())
     }
 
     /// The file has the secrets of tokens, so only its owner can read it.
@@ -240,11 +244,7 @@ impl Store {
 
     /// Without them the checks start as new ones do.
     pub(crate) fn load_statuses(&self) -> Vec<SavedStatus> {
-        self.load(self.keys.lock().as_ref(), STATUSES)
-            .ok()
-            .flatten()
-            .and_then(|it| decode(&it))
-            .unwrap_or_default()
+        self.load(STATUSES).ok().flatten().and_then(|it| decode(&it)).unwrap_or_default()
     }
 
     /// If they cannot be saved, the old ones must not hold either.
@@ -254,13 +254,9 @@ impl Store {
     }
 
     pub(crate) fn load_learned(&self) -> Result<Learned, StoreError> {
-        let path = self.directory.join(LEARNED);
-        let Some(bytes) = self.load(self.keys.lock().as_ref(), LEARNED)? else {
+        let Some(learned) = self.decoded(LEARNED, "set again the tokens")? else {
             return Ok(Learned::default());
         };
-        let advice = "the file is damaged, or another version has written it\n  try: remove it, and set again the \
-                      tokens that are not in the configuration";
-        let learned = decode(&bytes).ok_or_else(|| failure(&path, advice))?;
         let text = read(&self.directory.join(CLUSTER)).ok().flatten().unwrap_or_default();
         Ok(Learned { cluster: ClusterIdentity::parse(&text), ..learned })
     }

@@ -5,7 +5,7 @@ use consul::{Read, Response};
 use futures_util::future::BoxFuture;
 use ingress::task;
 use model::RequestError;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -84,10 +84,6 @@ struct Good {
     fetched: Instant,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
-}
-
 impl Freshness {
     /// One hour is long enough to repair the servers, and short enough for addresses not to have new owners.
     pub const STALE_MAX: Duration = Duration::from_secs(3600);
@@ -135,7 +131,7 @@ impl Cache {
     ) -> Result<Found, LookupError> {
         let arrived = Instant::now();
         let slot = self.slot(lookup);
-        let known = lock(&slot.known).clone();
+        let known = slot.known.lock().clone();
         if let Some(result) = self.freshness.current(&known, arrived) {
             return result;
         }
@@ -154,7 +150,7 @@ impl Cache {
         let mut refresh = Box::pin(refresh);
         let patience = if is_unreachable { Duration::ZERO } else { PATIENCE };
         timeout(patience, &mut refresh).await.unwrap_or_else(|_| {
-            lock(&slot.known).is_late = true;
+            slot.known.lock().is_late = true;
             self.is_failing.store(true, Relaxed);
             task::spawn(refresh);
             Ok(stale)
@@ -163,7 +159,7 @@ impl Cache {
 
     /// Names that do not exist are forgotten first: anybody can ask for any number of them.
     fn slot(&self, lookup: &Lookup) -> Arc<Slot> {
-        let mut slots = lock(&self.slots);
+        let mut slots = self.slots.lock();
         if self.rows.load(Relaxed) > ROWS_MAX {
             self.rows.store(0, Relaxed);
             slots.clear();
@@ -172,7 +168,7 @@ impl Cache {
             return Arc::clone(slot);
         }
         if slots.len() >= SLOTS_MAX {
-            slots.retain(|_, it| lock(&it.known).good.as_ref().is_some_and(|it| it.rows > 0));
+            slots.retain(|_, it| it.known.lock().good.as_ref().is_some_and(|it| it.rows > 0));
             if slots.len() >= SLOTS_MAX - SLOTS_MAX / 8 {
                 self.rows.store(0, Relaxed);
                 slots.clear();
@@ -189,7 +185,7 @@ impl Cache {
         arrived: Instant,
     ) -> Result<Found, LookupError> {
         let _reading = slot.reading.lock().await;
-        let known = lock(&slot.known).clone();
+        let known = slot.known.lock().clone();
         if let Some(result) = self.freshness.current(&known, arrived) {
             return result;
         }
@@ -215,7 +211,7 @@ impl Cache {
                 self.freshness.stale(&new).ok_or(failure.map_or(LookupError::Unknown, |it| it.1))
             }
         };
-        *lock(&slot.known) = new;
+        *slot.known.lock() = new;
         result
     }
 

@@ -28,7 +28,7 @@ const fn inline_rows_max(transport: Transport) -> usize {
 pub struct Resolver {
     cache: Arc<Cache>,
     settings: Arc<Settings>,
-    metrics: Metrics,
+    pub(super) metrics: Metrics,
     /// They build large answers. The many connections of TCP must not keep UDP waiting.
     udp_workers: Workers,
     tcp_workers: Workers,
@@ -60,10 +60,6 @@ impl Resolver {
         Self { cache, settings, metrics, udp_workers: workers(), tcp_workers: workers() }
     }
 
-    pub(super) const fn metrics(&self) -> &Metrics {
-        &self.metrics
-    }
-
     /// The response to a packet, if it gets one.
     pub(super) async fn respond(
         &self,
@@ -74,26 +70,22 @@ impl Resolver {
         let query = packet.to_vec();
         let outcome = match Resolution::begin(packet, transport, &self.settings) {
             Ok(resolution) => {
-                let answer =
-                    timeout(ANSWER_TIMEOUT, self.answer(&resolution, &query, from, transport))
-                        .await;
-                answer
-                    .ok()
-                    .flatten()
-                    .unwrap_or_else(|| resolution.respond(&Findings::new(0), wall_ms()))
+                let answer = self.answer(&resolution, &query, from, transport);
+                let answer = timeout(ANSWER_TIMEOUT, answer).await.ok().flatten();
+                answer.unwrap_or_else(|| resolution.respond(&Findings::new(0), wall_ms()))
             }
             Err(outcome) => outcome,
         };
         match outcome {
             Outcome::Response { bytes, code, is_truncated } => {
-                self.metrics().answered(code);
+                self.metrics.answered(code);
                 if is_truncated {
-                    self.metrics().truncated("size");
+                    self.metrics.truncated("size");
                 }
                 Some(bytes)
             }
             Outcome::Dropped(reason) => {
-                self.metrics().dropped(reason);
+                self.metrics.dropped(reason);
                 None
             }
         }

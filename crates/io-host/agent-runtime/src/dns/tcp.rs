@@ -62,7 +62,7 @@ pub async fn receive(socket: &mut TcpStream, resolver: &Resolver) -> Option<Vec<
     let whole = async {
         let length = usize::from(socket.read_u16().await.ok()?);
         if length > DATAGRAM_BYTES_MAX {
-            resolver.metrics().dropped("oversized");
+            resolver.metrics.dropped("oversized");
             return None;
         }
         let mut query = vec![0; length];

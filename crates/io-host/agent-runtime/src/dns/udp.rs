@@ -28,7 +28,7 @@ const FORGED_PORTS: [u16; 6] = [0, 7, 13, 17, 19, 37];
 /// Answers the queries that arrive on a socket.
 pub async fn serve(socket: UdpSocket, resolver: Arc<Resolver>) {
     let resolver = &*resolver;
-    let metrics = resolver.metrics();
+    let metrics = &resolver.metrics;
     let respond = |mut packet: Vec<u8>, from: SocketAddr| async move {
         let response =
             resolver.respond(&mut packet, from.ip().to_canonical(), Transport::Udp).await;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use consul::Health;
 use h2::client::SendRequest;
 use http::{HeaderMap, Request, StatusCode, header};
+use ingress::frame::encode;
 use percent_encoding::percent_decode;
 use prost::Message;
 use proto::health::health_check_response::ServingStatus;
@@ -43,9 +44,7 @@ async fn call(
 ) -> Fallible<ServingStatus> {
     let mut sender = sender.ready().await?;
     let (response, mut output) = sender.send_request(request, false)?;
-    let message = HealthCheckRequest { service: service.into() }.encode_to_vec();
-    let length = u32::try_from(message.len())?.to_be_bytes();
-    output.send_data([[0].as_slice(), &length, &message].concat().into(), true)?;
+    output.send_data(encode(&HealthCheckRequest { service: service.into() }), true)?;
     let (head, mut body) = response.await?.into_parts();
     if head.status != StatusCode::OK {
         return Err(format!("unexpected HTTP status {}", head.status).into());

@@ -4,7 +4,7 @@
 //! from tokio's blocking pool, which has other work and delays the shutdown.
 
 use super::output::Fallible;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -42,7 +42,7 @@ impl Default for Resolver {
 impl Resolver {
     /// The addresses of `name`, with port 0. The caller must enforce a timeout.
     pub(super) async fn resolve(&self, name: &str, owner: u64) -> Fallible<Vec<SocketAddr>> {
-        let running = lock(&self.running).get(name).cloned();
+        let running = self.running.lock().get(name).cloned();
         let mut answer = match running {
             Some(answer) => answer,
             None => {
@@ -57,7 +57,7 @@ impl Resolver {
     }
 
     fn share(&self, owner: u64) -> Arc<Semaphore> {
-        let mut shares = lock(&self.shares);
+        let mut shares = self.shares.lock();
         shares.get(&owner).and_then(Weak::upgrade).unwrap_or_else(|| {
             let share = Arc::new(Semaphore::new(THREADS_PER_OWNER_MAX));
             shares.retain(|_, it| it.strong_count() > 0);
@@ -68,7 +68,7 @@ impl Resolver {
 
     /// Starts a lookup, unless another attempt has done that in the meantime.
     fn start(&self, name: &str, permits: [OwnedSemaphorePermit; 2]) -> io::Result<Answer> {
-        let mut running = lock(&self.running);
+        let mut running = self.running.lock();
         if let Some(answer) = running.get(name) {
             return Ok(answer.clone());
         }
@@ -78,17 +78,13 @@ impl Resolver {
         let key = name.to_owned();
         std::thread::Builder::new().name("lookup".into()).spawn(move || {
             let result = look_up(&key).map_err(|why| format!("lookup {key}: {why}"));
-            lock(&all).remove(&key);
+            all.lock().remove(&key);
             drop(permits);
             sender.send_replace(Some(result));
         })?;
         running.insert(name.to_owned(), answer.clone());
         Ok(answer)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }
 
 #[cfg(test)]
@@ -117,7 +113,7 @@ mod tests {
     async fn hanging_lookups_of_one_owner_leave_threads_for_others() {
         let resolver = resolver();
         (0..600).for_each(|at| abandon(&resolver, &format!("hang{at}"), 1));
-        assert_eq!(lock(&resolver.running).len(), THREADS_PER_OWNER_MAX);
+        assert_eq!(resolver.running.lock().len(), THREADS_PER_OWNER_MAX);
         assert_eq!(resolver.resolve("good", 2).await.unwrap().len(), 1);
     }
 
@@ -133,7 +129,7 @@ mod tests {
     async fn threads_and_shares_are_bounded_for_any_number_of_owners() {
         let resolver = resolver();
         (0..600).for_each(|owner| abandon(&resolver, &format!("hang{owner}"), owner));
-        assert_eq!(lock(&resolver.running).len(), THREADS_MAX);
-        assert_eq!(lock(&resolver.shares).len(), THREADS_MAX + 1);
+        assert_eq!(resolver.running.lock().len(), THREADS_MAX);
+        assert_eq!(resolver.shares.lock().len(), THREADS_MAX + 1);
     }
 }

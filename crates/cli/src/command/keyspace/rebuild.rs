@@ -224,7 +224,7 @@ pub(super) async fn status_after_elections(
     let began = Instant::now();
     loop {
         let status = super::collect_status(context, true).await?;
-        let is_led = status.keyspace(name).is_none_or(|it| check_led(&status, it).is_ok());
+        let is_led = status.keyspace(name).is_none_or(|it| require_leaders(&status, it).is_ok());
         if is_led || began.elapsed() >= ELECTION_WAIT {
             return Ok(status);
         }
@@ -233,7 +233,7 @@ pub(super) async fn status_after_elections(
 }
 
 /// Fails if a shard has no leader: a rebuild must first stop the writes of every shard.
-pub(super) fn check_led(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(), Failure> {
+pub(super) fn require_leaders(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(), Failure> {
     let name = &keyspace.name;
     match keyspace.shards.len() - status.led(keyspace) {
         0 => Ok(()),

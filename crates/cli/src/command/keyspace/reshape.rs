@@ -1,8 +1,8 @@
 //! `keyspace set --shards`, `--partition` and `--protocol`.
 
 use super::rebuild::{
-    RebuildOrder, carry_out, check_led, check_no_other, check_room, consent_to, counted,
-    first_group, shape_of, size_to_copy, status_after_elections,
+    RebuildOrder, carry_out, check_no_other, check_room, consent_to, counted, first_group,
+    require_leaders, shape_of, size_to_copy, status_after_elections,
 };
 use super::{partition, set_quota, unknown};
 use crate::args::KeyspaceSetArgs;
@@ -80,7 +80,7 @@ fn order(
     }
     let order = RebuildOrder { shape, plan, size, upload: None };
     check_no_other(status, Some(&order))?;
-    check_led(status, old)?;
+    require_leaders(status, old)?;
     let others = status.keyspaces.iter().filter(|it| !it.name.ends_with(STAGING));
     let left = GROUPS_MAX.saturating_sub(others.map(|it| it.shards.len()).sum());
     if order.shape.shards as usize > left {

@@ -1,8 +1,8 @@
 //! `keyspace restore`.
 
 use super::rebuild::{
-    RebuildOrder, RebuildSize, carry_out, check_led, check_no_other, check_room, consent_to,
-    counted, describe_loss, first_group, shape_of, status_after_elections, unchanged,
+    RebuildOrder, RebuildSize, carry_out, check_no_other, check_room, consent_to, counted,
+    describe_loss, first_group, require_leaders, shape_of, status_after_elections, unchanged,
 };
 use crate::args::{IdentityArgs, KeyspaceRestoreArgs, LossArgs};
 use crate::command::consul::policy::allows_by_default;
@@ -43,7 +43,7 @@ pub(super) async fn run(
     let scope = UploadScope { past: past(args, &saved)?, only: None };
     let status = status_after_elections(name, context).await?;
     let old = status.keyspace(name);
-    old.map(|it| check_led(&status, it)).transpose()?;
+    old.map(|it| require_leaders(&status, it)).transpose()?;
     let mut shape = shape_of(old.unwrap_or(&saved.shape));
     shape.name.clone_from(name);
     let mut plan =

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use core::fmt;
 use metadata::bootstrap::MemberSpec;
 use node::event::{Joining, StartStatus};
+use proto::cause::condition::BEFORE_REMEDY;
 
 /// One thing to do. The driver performs all of a batch in their order, and waits for none.
 #[derive(Clone, PartialEq, Debug)]
@@ -33,11 +34,20 @@ pub enum StartAction {
     /// Close all links, so that new handshakes compare the identities.
     Relink,
     /// Tell the operator.
-    Log(String),
+    Log(LogLevel, String),
     /// Stop the lane if it runs, boot it by this plan, and call [`crate::Startup::on_booted`].
     Boot(BootPlan),
     /// Stop the lane if it runs. This machine does nothing more.
     End(End),
+}
+
+/// How urgent a line of the log is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LogLevel {
+    /// The node goes on by itself.
+    Info,
+    /// The operator may have to act.
+    Warning,
 }
 
 /// How to boot the lane.
@@ -90,6 +100,6 @@ pub struct StartProblem {
 
 impl fmt::Display for StartProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}; try: {}", self.what, self.remedy)
+        write!(f, "{}{BEFORE_REMEDY}{}", self.what, self.remedy)
     }
 }

@@ -1,6 +1,6 @@
 //! What all states of a start share: the configuration, the record, the known addresses and the output.
 
-use crate::action::{End, StartAction};
+use crate::action::{End, LogLevel, StartAction};
 use crate::config::{Lookup, StartConfig};
 use crate::message::Introduction;
 use crate::record::{StartRecord, StartState};
@@ -95,10 +95,10 @@ impl StartContext {
         self.decision = Some(StartAction::End(end));
     }
 
-    pub(crate) fn log(&mut self, line: String) {
+    pub(crate) fn log(&mut self, level: LogLevel, line: String) {
         if !self.logged.contains_key(&line) && self.logged.len() < LOG_LINES_MAX {
             self.logged.insert(line.clone(), self.now);
-            self.out.push(StartAction::Log(line));
+            self.out.push(StartAction::Log(level, line));
         }
     }
 

@@ -22,7 +22,7 @@ mod record;
 mod search;
 mod view;
 
-pub use action::{BootPlan, End, StartAction, StartProblem};
+pub use action::{BootPlan, End, LogLevel, StartAction, StartProblem};
 pub use config::{
     AdmittedPeers, DEFAULT_TOKEN, Lookup, MayFound, RESTORED_FROM, Return, Seed, StartConfig,
     StartPolicy, server_name,

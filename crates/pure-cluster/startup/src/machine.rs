@@ -1,6 +1,6 @@
 //! Passes each input to the state that handles it, and orders the output: nothing is acted on before it is stored.
 
-use crate::action::{BootPlan, End, StartAction, StartProblem};
+use crate::action::{BootPlan, End, LogLevel, StartAction, StartProblem};
 use crate::config::{Lookup, Return, StartConfig, overlap};
 use crate::context::{ProcessIdentity, StartContext};
 use crate::member::{LinkRefusal, RunningMember};
@@ -547,7 +547,7 @@ impl Startup {
 
     fn begin_round(&mut self) {
         for problem in self.problems() {
-            self.cx.log(problem.to_string());
+            self.cx.log(LogLevel::Warning, problem.to_string());
         }
         let cx = &mut self.cx;
         cx.expire();

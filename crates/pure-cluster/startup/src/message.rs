@@ -3,6 +3,7 @@
 //! Release 0.1 knows the fields up to [`Question::asks_if_removed`] and [`Answer::is_removed`], and skips the others.
 
 use alloc::collections::BTreeMap;
+use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::codec::Reader;
@@ -94,6 +95,9 @@ pub struct Answer {
     /// Whether the member was asked to stop.
     #[prost(bool, tag = "12")]
     pub is_stopping: bool,
+    /// How an operator admits the refused node, if one can. The refusal repeats it, because release 0.1 shows only that.
+    #[prost(string, tag = "13")]
+    pub remedy: String,
 }
 
 /// What a process says of itself, in questions, answers and the handshakes of links.
@@ -251,6 +255,13 @@ pub struct ClusterListing {
 }
 
 impl Answer {
+    /// Refuses the node. The remedy may be empty.
+    pub fn refuse(&mut self, what: &str, remedy: String) {
+        self.refusal =
+            if remedy.is_empty() { what.into() } else { format!("{what}\n  try: {remedy}") };
+        self.remedy = remedy;
+    }
+
     /// The listing of the cluster with this id, if the node is a member of it.
     pub(crate) fn listing(&self, cluster: ClusterId) -> Option<ClusterListing> {
         let members = self.members.iter();

@@ -44,6 +44,8 @@ pub(crate) struct Monitor {
     pub(crate) entry: Arc<Entry<CheckDefinition>>,
     pub(crate) status: Health,
     pub(crate) output: String,
+    /// Whether the output is the agent's notice of an expired TTL, and no result.
+    has_expired: bool,
     /// The end of its TTL, or the beginning of its next attempt.
     due: Option<Time>,
     attempt: Option<AttemptId>,
@@ -119,6 +121,7 @@ impl Monitor {
             entry: Arc::clone(entry),
             status: check.status,
             output: String::new(),
+            has_expired: false,
             due,
             attempt: None,
             streak: Streak::default(),
@@ -149,16 +152,19 @@ impl Monitor {
         };
         self.status = status;
         self.output = output;
+        self.has_expired = false;
         news
     }
 
     fn expire(&mut self, now: Time) -> News {
         let output = match self.output.as_str() {
             "" => "TTL expired".into(),
-            last if last.starts_with("TTL expired") => last.into(),
+            last if self.has_expired => last.into(),
             last => format!("TTL expired (last output before timeout follows): {last}"),
         };
-        self.set(Health::Critical, output, now)
+        let news = self.set(Health::Critical, output, now);
+        self.has_expired = true;
+        news
     }
 }
 
@@ -223,6 +229,7 @@ impl Monitors {
         }
         new.valid_until = new.valid_until.max(old.valid_until);
         new.set(old.status, old.output, now);
+        new.has_expired = old.has_expired;
         new
     }
 
@@ -322,7 +329,7 @@ impl Monitors {
             SavedStatus {
                 id: it.definition().id.clone(),
                 status: it.status,
-                output: if has_ttl { it.output.clone() } else { String::new() },
+                output: if has_ttl && !it.has_expired { it.output.clone() } else { String::new() },
                 until_ms: wall_ms.saturating_add(it.valid_until.millis_since(now)),
             }
         };

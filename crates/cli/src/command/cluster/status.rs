@@ -90,9 +90,10 @@ pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHeal
             Err(url) => node.misrouted_url = url,
         }
         if node.member.id == source
-            && let Some(problem) = node.awaited_admission()
+            && let Some(error) = node.awaited_admission()
         {
-            return Err(Failure::error(problem.replace("; try: ", "\n  try: ")));
+            let remedy = error.remedy.unwrap_or_default();
+            return Err(Failure::error(format!("{}\n  try: {remedy}", error.problem)));
         }
         nodes.push(node);
     }

@@ -31,9 +31,6 @@ const RESPONSE_BYTES_MAX: usize = 1 << 30;
 /// A connection is replaced after this time, together with its login, whose token may expire.
 const CONNECTION_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// The body of the 404 from a member without a listener for Consul's clients.
-const NO_PAGE: &str = "404 page not found";
-
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'/');
 
 /// A client of the API. It stays with one endpoint until that fails.
@@ -284,7 +281,7 @@ fn refusal(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Fault {
     match (status, headers.get("x-consul-reason").map(HeaderValue::as_bytes)) {
         (_, Some(b"unavailable")) => Fault::Unavailable(text),
         (_, Some(b"unknown-outcome")) => Fault::Unknown(text),
-        (StatusCode::NOT_FOUND, _) if text == NO_PAGE => Fault::NotServed,
+        _ if Cause::is_no_page(status.as_u16(), body) => Fault::NotServed,
         (StatusCode::FORBIDDEN, _) => Fault::Final(Failure::error(format!(
             "{text}\n  try: --token SECRET or CONSUL_HTTP_TOKEN, or --user NAME"
         ))),

@@ -2,7 +2,6 @@
 //! `cluster_status`, `size` and `upgrade`.
 
 mod clusters;
-mod condition;
 pub mod exposure;
 mod keyspace;
 mod node;
@@ -11,13 +10,12 @@ mod quorum;
 use crate::cluster_status::{ClusterStatus, DEFAULT, METADATA};
 use crate::upgrade::Upgrade;
 pub use clusters::Responder;
-pub(crate) use condition::MemberCondition;
-pub use condition::REFUSES_OWN_CERTIFICATE;
 use exposure::{AwaitedBootstrap, ClusterExposure};
 pub use keyspace::{HealthState, KeyspaceHealth, lock_delay};
 use keyspace::{default, leaderless_metadata, sharded};
 pub use node::NodeHealth;
 use node::leader;
+use proto::cause::condition::{MemberCondition, StatusError};
 pub use quorum::FLEXIBLE_PROTOCOL;
 use std::collections::BTreeMap;
 
@@ -240,9 +238,12 @@ fn errors(nodes: &[NodeHealth]) -> Vec<String> {
     let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for node in nodes {
         for error in node.status.iter().flat_map(|status| &status.errors) {
-            let named = nodes.iter().fold(error.clone(), |text, it| {
-                text.replace(&format!("memberID:{} ", it.member.id), &format!("{} ", it.name()))
-            });
+            let mut named = error.clone();
+            if let MemberCondition::Alarm { member, kind } = StatusError::read(error).condition
+                && let Some(raiser) = nodes.iter().find(|it| it.member.id == member)
+            {
+                named = format!("{} alarm:{kind}", raiser.name());
+            }
             all.entry(named).or_default().push(node.name());
         }
     }

@@ -1,8 +1,8 @@
 //! Describes the health of one member: whether it responds, and which leader it follows.
 
-use super::condition::MemberCondition;
 use crate::address::is_loopback;
 use crate::cluster_status::Liveness;
+use proto::cause::condition::{MemberCondition, StatusError};
 use proto::etcdserverpb::{Member, StatusResponse};
 
 /// A member and the status that it reported.
@@ -93,16 +93,20 @@ impl NodeHealth {
         self.reports(MemberCondition::Diverged)
     }
 
+    /// The errors that its status lists.
+    pub(crate) fn errors(&self) -> impl Iterator<Item = StatusError<'_>> {
+        self.status.iter().flat_map(|status| &status.errors).map(|it| StatusError::read(it))
+    }
+
     /// Whether its status lists this condition.
-    pub(crate) fn reports(&self, condition: MemberCondition) -> bool {
-        let mut errors = self.status.iter().flat_map(|status| &status.errors);
-        errors.any(|error| MemberCondition::of(error) == condition)
+    pub(crate) fn reports(&self, condition: MemberCondition<'_>) -> bool {
+        self.errors().any(|error| error.condition == condition)
     }
 
     /// Its error, if it has no leader because its cluster has yet to admit it. It then lists only the members of its own file.
-    pub fn awaited_admission(&self) -> Option<&String> {
-        let status = self.status.as_ref().filter(|it| it.leader == 0)?;
-        status.errors.iter().find(|it| MemberCondition::of(it) == MemberCondition::AwaitsAdmission)
+    pub fn awaited_admission(&self) -> Option<StatusError<'_>> {
+        self.errors()
+            .find(|it| it.condition == MemberCondition::AwaitsAdmission && self.has_no_leader())
     }
 
     /// Whether it responds and knows no leader.

@@ -14,6 +14,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
+use proto::cause::Cause;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
@@ -73,7 +74,7 @@ impl Pages {
                 let text = "trimaran proxy does not serve Consul's API; run `trimaran agent` on this host\n";
                 (StatusCode::NOT_IMPLEMENTED, "text/plain", text.to_owned())
             }
-            _ => (StatusCode::NOT_FOUND, "text/plain", "404 page not found\n".to_owned()),
+            _ => (StatusCode::NOT_FOUND, "text/plain", Cause::NO_PAGE.to_owned()),
         };
         let mut response = Response::new(body);
         *response.status_mut() = status;

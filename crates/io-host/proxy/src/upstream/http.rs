@@ -24,10 +24,6 @@ pub(crate) const UNAVAILABLE: &str = "unavailable";
 /// It may have had its effect.
 pub(crate) const UNKNOWN_OUTCOME: &str = "unknown-outcome";
 
-/// The body of the 404 from a member without a listener for Consul's clients. A client would take that for a missing
-/// key.
-const NO_PAGE: &[u8] = b"404 page not found\n";
-
 /// A request without its headers.
 #[derive(Clone, Debug)]
 pub(crate) struct HttpRequest {
@@ -79,7 +75,8 @@ impl Member {
         if reply.status.is_success() {
             return Ok(reply);
         }
-        if reply.status == StatusCode::NOT_FOUND && reply.frame.bytes == NO_PAGE {
+        // A client would take this 404 for a missing key.
+        if Cause::is_no_page(reply.status.as_u16(), &reply.frame.bytes) {
             let text = format!(
                 "trimaran agent: {} does not serve Consul's API; it needs --listen-consul-urls",
                 self.url()

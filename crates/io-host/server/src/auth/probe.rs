@@ -20,7 +20,7 @@ use node::event::{
 };
 use node::lane::boot::ProtocolKind;
 use proto::etcdserverpb::RangeRequest;
-use startup::admission_remedy;
+use startup::{StartProblem, admission_remedy};
 
 /// The probes of one listener.
 #[derive(Clone, Debug)]
@@ -92,7 +92,7 @@ impl Probe {
     }
 
     /// Changes the members for a peer that asks to join. The error is the refusal for that peer.
-    pub(crate) async fn change_for_peer(&self, change: MemberChange) -> Result<(), String> {
+    pub(crate) async fn change_for_peer(&self, change: MemberChange) -> Result<(), StartProblem> {
         let mut outcome = self.change_members(change.clone()).await;
         // A peer that has not left by itself comes back only if the cluster lets anybody add members.
         if outcome == Err(Failure::MEMBER_NOT_FOUND) {
@@ -104,16 +104,21 @@ impl Probe {
             (Err(why), MemberChange::Admit(Server { number, peer_url, .. }))
                 if why == Failure::MEMBER_ID_TAKEN =>
             {
-                Err(format!(
-                    "the server at {peer_url} was removed, or server.{number} has another address, and a file changes \
-                     neither\n  try: `reconfig -add`; or `member update`; or, {}",
-                    admission_remedy(std::slice::from_ref(&peer_url))
-                ))
+                let what = format!(
+                    "the server at {peer_url} was removed, or server.{number} has another address, and a file changes neither"
+                );
+                let remedy = format!(
+                    "`reconfig -add`; or `member update`; or, {}",
+                    admission_remedy(&[peer_url])
+                );
+                Err(StartProblem { what, remedy })
             }
             (Err(why), MemberChange::Readmit { peer_urls, .. }) => {
-                Err(format!("{}\n  try: {}", why.text, admission_remedy(&peer_urls)))
+                Err(StartProblem { what: why.text.into(), remedy: admission_remedy(&peer_urls) })
             }
-            (outcome, _) => outcome.map_err(|why| why.text.into()),
+            (outcome, _) => {
+                outcome.map_err(|why| StartProblem { what: why.text.into(), remedy: String::new() })
+            }
         }
     }
 

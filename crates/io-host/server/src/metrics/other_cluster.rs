@@ -2,6 +2,7 @@
 
 use base::ClusterId;
 use parking_lot::Mutex;
+use proto::cause::condition::OTHER_CLUSTER;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,8 +22,7 @@ impl OtherCluster {
     /// The entry for the errors of the member's status, if there was an attempt lately.
     pub(crate) fn report(&self) -> Option<String> {
         let (ClusterId(cluster), from, at) = (*self.0.lock())?;
-        (at.elapsed() < REPORTED_FOR).then(|| {
-            format!("a node of another cluster, {cluster:x}, dials this member from {from}")
-        })
+        (at.elapsed() < REPORTED_FOR)
+            .then(|| format!("{OTHER_CLUSTER}, {cluster:x}, dials this member from {from}"))
     }
 }

@@ -9,11 +9,11 @@ use super::admission;
 use super::handshake::{HandshakeError, JOINING, read_hello, receive, send};
 use super::peers::HELLO_TIMEOUT;
 use crate::auth::probe::Probe;
-use crate::config::Member;
 use crate::lane::starter::Starter;
 use crate::transport::certificates::PeerTls;
 use base::NodeId;
 use base::limits::{MEMBERS_MAX, URL_BYTES_MAX, URLS_MAX};
+use config::Member;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use model::servers::Server;
 use node::peer::hello::Hello;
@@ -142,8 +142,10 @@ impl Answerer {
         };
         if let Some(probe) = &self.probe {
             answer.is_stopping = probe.dispatcher.node_view().is_stopping();
-            if let Some(change) = change {
-                answer.refusal = probe.change_for_peer(change).await.err().unwrap_or_default();
+            if let Some(change) = change
+                && let Err(problem) = probe.change_for_peer(change).await
+            {
+                answer.refuse(&problem.what, problem.remedy);
             }
         }
         // The node that asked may have given up, which is no fault of its own.

@@ -4,7 +4,7 @@ use crate::error::ServerError;
 use crate::lane::item::InboxItem;
 use crate::lane::starter::Starter;
 use crate::os::clock;
-use crate::os::layout::files_in;
+use data_dir::files_in;
 use crate::peer::question::ask;
 use crate::peer::{PeerConnections, admission};
 use crate::transport::certificates::PeerTls;
@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use node::event::Event;
 use node::lane::boot::BOOTSTRAPPED_FILE;
-use startup::{ASK_TIMEOUT, BootPlan, End, Lookup, Question, SeedOutcome, StartAction};
+use startup::{ASK_TIMEOUT, BootPlan, End, LogLevel, Lookup, Question, SeedOutcome, StartAction};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
@@ -99,8 +99,8 @@ impl StartDriver {
             StartAction::Boot(plan) => return Some(Next::Boot(plan)),
             StartAction::End(end) => return Some(Next::End(end)),
             StartAction::Ask { url, question } => self.ask(url, question),
-            StartAction::Log(line) if line.contains("try: ") => warn!("{line}"),
-            StartAction::Log(line) => info!("{line}"),
+            StartAction::Log(LogLevel::Warning, line) => warn!("{line}"),
+            StartAction::Log(LogLevel::Info, line) => info!("{line}"),
             StartAction::Relink => self.peers.as_ref()?.relink(),
             StartAction::Redial => self.peers.as_ref()?.relocate(),
             StartAction::UpdateLane(start_status) => self

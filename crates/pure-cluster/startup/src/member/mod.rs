@@ -4,7 +4,7 @@ mod moving;
 mod newcomers;
 mod peers;
 
-use crate::action::{StartAction, StartProblem};
+use crate::action::{LogLevel, StartAction, StartProblem};
 use crate::config::{DEFAULT_TOKEN, MayFound, RESTORED_FROM, are_local, overlap};
 use crate::context::StartContext;
 use crate::message::{
@@ -104,11 +104,14 @@ impl RunningMember {
         } else {
             cx.enter(StartState::Moving(self.progress(cx)));
         }
-        cx.log(format!(
-            "this member was at {}, and asks its peers whether it may run at {}",
-            self.urls(cx).join(","),
-            urls.join(",")
-        ));
+        cx.log(
+            LogLevel::Info,
+            format!(
+                "this member was at {}, and asks its peers whether it may run at {}",
+                self.urls(cx).join(","),
+                urls.join(",")
+            ),
+        );
         self.moving = Some(PendingMove::new(cx, self.origin.node, urls));
     }
 
@@ -365,7 +368,7 @@ impl RunningMember {
                     && self.urls(cx).contains(url)
                     && self.leaderless_for(cx) >= EXPLAIN_AFTER
                 {
-                    cx.log(format!("nothing listens at this member's peer URL {url}; try: advertise an address on which it listens"));
+                    cx.log(LogLevel::Warning, format!("nothing listens at this member's peer URL {url}; try: advertise an address on which it listens"));
                 }
                 self.peers.on_probe(cx, url, None);
             }
@@ -468,9 +471,9 @@ impl RunningMember {
                 "{url} knows that the member has moved on with another directory"
             )));
         } else if matches!(report.check, CopyCheck::Superseded | CopyCheck::Stale) {
-            cx.log(format!("{url} knows another directory of this member, so writes may be lost; try: stop this node, keep both directories, and run `trimaran doctor`"));
+            cx.log(LogLevel::Warning, format!("{url} knows another directory of this member, so writes may be lost; try: stop this node, keep both directories, and run `trimaran doctor`"));
         } else if report.check == CopyCheck::Untrusted {
-            cx.log(format!("{url} does not accept the certificate for this member's address until its configuration names that"));
+            cx.log(LogLevel::Info, format!("{url} does not accept the certificate for this member's address until its configuration names that"));
         } else if cx.config.peer_urls.iter().all(|it| is_wildcard(it))
             && !answer.peer_url.is_empty()
             && !is_wildcard(&answer.peer_url)
@@ -488,14 +491,14 @@ impl RunningMember {
             MoveDecision::Wait => {}
             MoveDecision::Refuse(why) => cx.enter(StartState::Refused(why)),
             MoveDecision::Stay => {
-                cx.log(format!(
+                cx.log(LogLevel::Info, format!(
                     "this member keeps its peer URLs; `trimaran member update` changes them to {}",
                     urls.join(",")
                 ));
                 self.begin_run(cx);
             }
             MoveDecision::Admit => {
-                cx.log("this member is admitted; if it has left a directory at its old address, delete that".into());
+                cx.log(LogLevel::Info, "this member is admitted; if it has left a directory at its old address, delete that".into());
                 cx.record.arrived = self.progress(cx);
                 cx.record.configured.clone_from(&cx.config.peer_urls);
                 self.begin_run(cx);

@@ -65,30 +65,27 @@ pub(super) fn answer(
     }
     let list = urls.join(",");
     let remedy = admission_remedy(urls);
-    answer.refusal = match question.number {
-        Some(number) if lacks_address => unknown_address(number),
-        Some(number) if question.former_id.is_some() => format!(
-            "no member has the peer URL {list}, and no file brings the removed server.{number} back\n  try: `reconfig -add`; or, with --learner for an observer, {remedy}"
+    match question.number {
+        // `member add` would not tell a server with a wildcard in its own line which member it is.
+        Some(number) if lacks_address => answer.refuse(
+            &format!("this member does not know the address of server.{number}"),
+            "add its line to a member's zoo.cfg, or use `reconfig -add`".into(),
         ),
-        Some(number) => format!(
-            "server.{number} waits to be admitted\n  try: add its line to a member's zoo.cfg; or use `reconfig -add`; or, with --learner for an observer, {remedy}"
+        Some(number) if question.former_id.is_some() => answer.refuse(
+            &format!("no member has the peer URL {list}, and no file brings the removed server.{number} back"),
+            format!("`reconfig -add`; or, with --learner for an observer, {remedy}"),
         ),
-        None if question.asks_to_join => {
-            format!("this server waits to be admitted\n  try: {remedy}")
-        }
-        None => format!(
-            "no member has the peer URL {list}\n  try: for a new member, {remedy}; for one that has lost its disk, \
-             trimaran member update NAME --peer-urls {list}; then start this node with an empty directory"
+        Some(number) => answer.refuse(
+            &format!("server.{number} waits to be admitted"),
+            format!("add its line to a member's zoo.cfg; or use `reconfig -add`; or, with --learner for an observer, {remedy}"),
         ),
-    };
+        None if question.asks_to_join => answer.refuse("this server waits to be admitted", remedy),
+        None => answer.refuse(
+            &format!("no member has the peer URL {list}"),
+            format!("for a new member, {remedy}; for one that has lost its disk, trimaran member update NAME --peer-urls {list}; then start this node with an empty directory"),
+        ),
+    }
     None
-}
-
-/// The refusal for a server whose own line has a wildcard. `member add` would not tell it which member it is.
-fn unknown_address(number: u64) -> String {
-    format!(
-        "this member does not know the address of server.{number}\n  try: add its line to a member's zoo.cfg, or use `reconfig -add`"
-    )
 }
 
 /// Says how an administrator admits the node at these peer URLs.

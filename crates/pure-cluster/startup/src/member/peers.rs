@@ -1,6 +1,6 @@
 //! Remembers where the other members are and how far they have come, and judges who claims to be one of them.
 
-use crate::action::{StartAction, StartProblem};
+use crate::action::{LogLevel, StartAction, StartProblem};
 use crate::config::overlap;
 use crate::context::StartContext;
 use crate::message::{Announcement, CopyCheck, Credential, MemberAddress, are_valid};
@@ -312,7 +312,7 @@ pub(super) fn follow(
     if known.urls() != address.urls {
         known.moved_to.clone_from(&address.urls);
         let line = format!("member {} has moved to {}", known.name, address.urls.join(","));
-        cx.log(line);
+        cx.log(LogLevel::Info, line);
         cx.is_dirty = true;
         cx.out.push(StartAction::Redial);
     }

@@ -3,7 +3,7 @@
 mod founders;
 mod place;
 
-use crate::action::{BootPlan, End, StartAction, StartProblem};
+use crate::action::{BootPlan, End, LogLevel, StartAction, StartProblem};
 use crate::config::{DEFAULT_TOKEN, MayFound, RESTORED_FROM, are_local, overlap};
 use crate::context::StartContext;
 use crate::message::{Answer, AskOutcome, ClusterListing, Introduction, Question, SeedOutcome};
@@ -20,6 +20,7 @@ use model::servers::{address_of, is_wildcard};
 use node::event::{Joining, Member};
 use node::lane::boot::Origin;
 use node::peer::hello::Hello;
+use proto::cause::condition::AWAITS_ADMISSION;
 
 /// How long a node listens for its earlier cluster before it founds one: three rounds of a member's questions.
 const LISTEN_TIME: Duration = Duration::from_millis(1500);
@@ -225,7 +226,7 @@ impl Search {
                     && self.listing().is_none()
                     && cx.now.since(self.began) >= REFUSAL_TIMEOUT
                 {
-                    cx.log(format!("the member at {} looks for a peer at this address; try: if that is this node's cluster, add that member to --join (retry_join)", urls.join(",").escape_debug()));
+                    cx.log(LogLevel::Warning, format!("the member at {} looks for a peer at this address; try: if that is this node's cluster, add that member to --join (retry_join)", urls.join(",").escape_debug()));
                 }
                 return;
             }
@@ -244,19 +245,21 @@ impl Search {
         match outcome {
             AskOutcome::Answered { hello, answer } => self.on_answer(cx, url, hello, answer),
             // A busy peer hangs up on a slow handshake too.
-            AskOutcome::Rejected(why) | AskOutcome::Silent(why) => self.on_failure(cx, url, why),
-            AskOutcome::Vacant => self.on_failure(cx, url, "connection refused"),
+            AskOutcome::Rejected(why) | AskOutcome::Silent(why) => {
+                self.on_failure(cx, LogLevel::Info, url, why)
+            }
+            AskOutcome::Vacant => self.on_failure(cx, LogLevel::Info, url, "connection refused"),
         }
     }
 
-    fn on_failure(&mut self, cx: &mut StartContext, address: &str, why: &str) {
+    fn on_failure(&mut self, cx: &mut StartContext, level: LogLevel, address: &str, why: &str) {
         if self.refused_since.is_none() {
             self.failure = format!("{address}: {why}");
         }
         match self.past {
-            Past::Nothing => cx.log(format!("cannot join the cluster yet: {address}: {why}")),
-            Past::Removed(_) => cx.log(format!("cannot come back yet: {address}: {why}")),
-            Past::Founder(_) if self.callers.get(address) == Some(&false) => cx.log(format!(
+            Past::Nothing => cx.log(level, format!("cannot join the cluster yet: {address}: {why}")),
+            Past::Removed(_) => cx.log(level, format!("cannot come back yet: {address}: {why}")),
+            Past::Founder(_) if self.callers.get(address) == Some(&false) => cx.log(LogLevel::Warning, format!(
                 "this node founds no cluster while the member at {address} calls it and cannot be asked: {why}; try: let it reach that member, or stop that"
             )),
             // Its links say whom it cannot reach.
@@ -266,11 +269,11 @@ impl Search {
 
     fn on_refusal(&mut self, cx: &mut StartContext, url: &str, why: &str) {
         if matches!(self.past, Past::Founder(_)) {
-            return cx.log(format!("cannot join the cluster of {url}: {why}"));
+            return cx.log(LogLevel::Warning, format!("cannot join the cluster of {url}: {why}"));
         }
         // Its remedy would be wrong for a node that is about to add itself.
         if self.have_seeds_answered(cx) || !self.uses_seeds(cx.now) {
-            self.on_failure(cx, url, why);
+            self.on_failure(cx, LogLevel::Warning, url, why);
         }
         // A node that has yet to add itself is no member, and is told so.
         if !cx.config.policy.has_seeds || self.listing().is_some() {
@@ -320,12 +323,10 @@ impl Search {
             }
             None if answer.refusal.is_empty() => {}
             None => {
-                if answer.has_begun
-                    && let Some((_, remedy)) = answer.refusal.split_once("\n  try: ")
-                {
-                    // `diagnosis` knows the problem by its first words.
-                    let what = format!("this server waits for admission to the cluster of {url}");
-                    self.admission_problem = Some(StartProblem { what, remedy: remedy.into() });
+                if answer.has_begun && !answer.remedy.is_empty() {
+                    let what = format!("{AWAITS_ADMISSION} to the cluster of {url}");
+                    self.admission_problem =
+                        Some(StartProblem { what, remedy: answer.remedy.clone() });
                 }
                 self.on_refusal(cx, url, &answer.refusal);
             }
@@ -413,7 +414,7 @@ impl Search {
             self.on_heard(cx);
             self.join(cx, listing, joining, token);
         } else if matches!(&self.past, Past::Founder(origin) if origin.cluster != listing.cluster) {
-            cx.log(format!(
+            cx.log(LogLevel::Warning, format!(
                 "the cluster at {url} takes this node for one of its members, but has other peers or another token; try: if it is \
                  this node's cluster, stop this node, empty {}, and start it with that cluster's token and present members in \
                  --initial-cluster or zoo.cfg; otherwise remove the member there", cx.config.data_dir));
@@ -457,11 +458,11 @@ impl Search {
     ) {
         let had_listing = self.listing().is_some();
         match &outcome {
-            SeedOutcome::Unreachable(why) => self.on_failure(cx, &endpoint, why),
+            SeedOutcome::Unreachable(why) => self.on_failure(cx, LogLevel::Info, &endpoint, why),
             SeedOutcome::Denied(why) => return fail(cx, why),
             SeedOutcome::Listed(_) => self.on_heard(cx),
             SeedOutcome::Unavailable { why, members } => {
-                self.on_failure(cx, &endpoint, why);
+                self.on_failure(cx, LogLevel::Info, &endpoint, why);
                 // A founder that waits for the others has no users, and its members have published nothing.
                 if members
                     .as_ref()
@@ -536,7 +537,7 @@ impl Search {
                 fail(cx, &self.failure);
             }
         } else if cx.record.state == StartState::Joining && waited >= REFUSAL_TIMEOUT {
-            cx.log(format!(
+            cx.log(LogLevel::Warning, format!(
                 "this node has heard that its cluster exists, and founds no other; try: start it with --join HOST:PORT \
                  (retry_join), the client address of a member; or, to give that cluster up, stop all its members and empty {}",
                 cx.config.data_dir
@@ -578,7 +579,7 @@ impl Search {
         match policy.permission {
             MayFound::Listed => boot(cx, BootPlan::AsConfigured),
             MayFound::OnSignal if lookup.is_signalled => {
-                cx.log("no cluster can be joined, and the bootstrap signal is given: starting as an initial member".into());
+                cx.log(LogLevel::Info, "no cluster can be joined, and the bootstrap signal is given: starting as an initial member".into());
                 boot(cx, BootPlan::AsConfigured);
             }
             MayFound::Alone => found(cx, &cx.config.peer_urls.clone()),
@@ -586,12 +587,11 @@ impl Search {
                 let new = Vec::from_iter(self.new_servers.iter().cloned());
                 match founders::collect(&cx.config.peer_urls.concat(), count, lookup, &new) {
                     Founders::Known(urls) => found(cx, &urls),
-                    Founders::Wait(why) => cx.log(format!("no cluster runs at the join addresses; waiting: {why}")),
+                    Founders::Wait(why) => cx.log(LogLevel::Info, format!("no cluster runs at the join addresses; waiting: {why}")),
                     Founders::Refuse(why) => cx.end(End::NoCluster(why)),
                 }
             }
-            MayFound::Invited if !policy.has_seeds => cx.log(
-"waiting for a server with bootstrap_expect to call; try: -retry-join HOST to join a cluster, or -bootstrap-expect N to start one".into()),
+            MayFound::Invited if !policy.has_seeds => cx.log(LogLevel::Warning, "waiting for a server with bootstrap_expect to call; try: -retry-join HOST to join a cluster, or -bootstrap-expect N to start one".into()),
             MayFound::OnSignal | MayFound::Never | MayFound::Invited => {}
         }
     }

@@ -2,8 +2,10 @@
 //!
 //! etcd's clients recognize an error by its code and text, so neither may change, and neither says whether a write may
 //! have happened. An error therefore also names its [`Cause`] in the trailer [`CAUSE`](crate::metadata::CAUSE). No
-//! decision reads a text: `texts` finds the cause of an error that arrives without the trailer.
+//! decision reads a text: `texts` finds the cause of an error that arrives without the trailer, and [`condition`]
+//! reads the errors in a member's status.
 
+pub mod condition;
 mod texts;
 
 /// What a failed call has done to the keys.

@@ -46,6 +46,15 @@ const fn texts(by_code: Cause) -> &'static [(&'static str, Cause)] {
 }
 
 impl Cause {
+    /// The body of the 404 for a path that a port does not serve. It is etcd's, and that of release 0.1.
+    pub const NO_PAGE: &str = "404 page not found\n";
+
+    /// Whether an HTTP response says that the port does not serve the path. Consul's 404 for a missing key does not.
+    #[must_use]
+    pub fn is_no_page(status: u16, body: &[u8]) -> bool {
+        status == 404 && body == Self::NO_PAGE.as_bytes()
+    }
+
     /// The cause of a cancelled watch. Its stream goes on, so there is no trailer.
     #[must_use]
     pub fn of_cancel_reason(reason: &str) -> Self {

@@ -3,7 +3,8 @@
 use crate::cluster_status::Liveness;
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
-use crate::health::{HealthState, INCOMPLETE_REMEDY, MemberCondition, NodeHealth, SPLIT_REMEDY};
+use crate::health::{HealthState, INCOMPLETE_REMEDY, NodeHealth, SPLIT_REMEDY};
+use proto::cause::condition::{MemberCondition, StatusError};
 use std::collections::BTreeMap;
 
 /// A member that lags by more entries is not about to catch up.
@@ -94,17 +95,17 @@ pub(super) fn names(cluster: &ClusterFacts) -> Found {
 
 /// Addresses that lead to different clusters, and members that the nodes of another cluster dial.
 pub(super) fn clusters(cluster: &ClusterFacts) -> Found {
-    let dialled = cluster.responding().flat_map(|(node, status)| {
-        let reports = status
-            .errors
-            .iter()
-            .filter(|error| MemberCondition::of(error) == MemberCondition::OtherCluster);
-        reports.map(|error| format!("{}: {error}", node.name()))
-    });
+    let mut problems = Vec::from_iter(cluster.health.split());
+    for node in &cluster.health.nodes {
+        for error in node.errors().filter(|it| it.condition == MemberCondition::OtherCluster) {
+            problems.push(format!("{}: {}", node.name(), error.problem));
+        }
+    }
     let impact = "each cluster with a quorum accepts writes that the other never receives";
-    let all = cluster.health.split().into_iter().chain(dialled);
     Some(
-        all.map(|problem| Finding::new(Severity::Critical, problem, impact, SPLIT_REMEDY))
+        problems
+            .into_iter()
+            .map(|it| Finding::new(Severity::Critical, it, impact, SPLIT_REMEDY))
             .collect(),
     )
 }
@@ -154,57 +155,65 @@ pub(super) fn without_leader(cluster: &ClusterFacts) -> Found {
 
 /// The errors that members report about themselves. Alarms and leaders have checks of their own.
 pub(super) fn errors(cluster: &ClusterFacts) -> Found {
-    let own = |error: &&String| {
-        use MemberCondition::{Alarm, NoLeader, OtherCluster};
-        !matches!(MemberCondition::of(error), Alarm | NoLeader | OtherCluster)
-    };
-    let enough = cluster.health.state < HealthState::NoLeader;
-    let findings = cluster.responding().flat_map(|(node, status)| {
-        status.errors.iter().filter(own).map(|error| {
-            // A member names the remedy itself if that depends on its configuration.
-            let (error, own_remedy) = error.split_once("; try: ").unwrap_or((error, ""));
-            let problem = format!("{}: {error}", node.name());
-            let condition = MemberCondition::of(error);
-            let (impact, remedy) = if !own_remedy.is_empty() {
-                ("the cluster cannot resolve this by itself", own_remedy.to_owned())
-            } else if condition == MemberCondition::DiskStalled {
-                let impact = "it acknowledges no writes, so they depend on the other disks";
-                (impact, format!("{LOOK}{}", if enough { STOP } else { "" }))
-            } else if condition == MemberCondition::NoSpace {
-                let remedy = "free space on its disk, or enlarge it. If all disks are full: delete keys, then \
-                              trimaran compaction and trimaran defrag. If deletions are refused too, only more space helps";
-                ("it stores no more data", remedy.to_owned())
-            } else if node.has_diverged() {
-                let impact = "other members have voted with older data or on empty disks, so the cluster \
-                              has lost acknowledged writes; this member may have the only copy";
-                let remedy = "keep its data directory. Stop it, and read its writes with: trimaran \
-                              unsafe-recover DIR --into NEW (see docs/guides/damage.md)";
-                (impact, remedy.to_owned())
-            } else if condition == MemberCondition::LogDamaged && !enough {
-                let remedy = "start all other members. If most have lost data, waiting does not help: keep \
-                              all data directories, and see docs/guides/damage.md";
-                ("its repair needs a leader that the others elect", remedy.to_owned())
-            } else if condition == MemberCondition::RefusesOwnCertificate {
-                let impact =
-                    "open connections between nodes go on, but new ones may fail: restart no node";
-                (impact, "its log says why; while a CA is replaced, trust both".to_owned())
-            } else if condition == MemberCondition::NoVote && !enough {
-                let remedy = "start all other members. If most were emptied, waiting does not help: recover from a remaining \
-                              directory or a backup (docs/guides/lost-majority.md); or, for a new and empty cluster, stop \
-                              all members, empty them all, and only then start them";
-                ("only a leader that the others elect can give it one", remedy.to_owned())
-            } else if condition == MemberCondition::NoVote {
-                let remedy = "start all other members: they replace a member that has lost its disk. If this \
-                              persists, its log and `trimaran events` at that member say why";
-                ("it adds no fault tolerance", remedy.to_owned())
-            } else {
-                let remedy = "check its disk, and run: trimaran events";
-                ("it may not count towards a quorum until this is resolved", remedy.to_owned())
-            };
-            Finding::new(Severity::Critical, problem, impact, remedy)
-        })
-    });
-    Some(findings.collect())
+    let is_led = cluster.health.state < HealthState::NoLeader;
+    let mut findings = Vec::new();
+    for node in &cluster.health.nodes {
+        findings.extend(node.errors().filter_map(|error| judge_error(node, error, is_led)));
+    }
+    Some(findings)
+}
+
+fn judge_error(node: &NodeHealth, error: StatusError<'_>, is_led: bool) -> Option<Finding> {
+    let problem = format!("{}: {}", node.name(), error.problem);
+    let finding =
+        |impact, remedy: &str| Some(Finding::new(Severity::Critical, problem, impact, remedy));
+    if let Some(remedy) = error.remedy {
+        return finding("the cluster cannot resolve this by itself", remedy);
+    }
+    match error.condition {
+        MemberCondition::Alarm { .. }
+        | MemberCondition::NoLeader
+        | MemberCondition::OtherCluster => None,
+        MemberCondition::DiskStalled => finding(
+            "it acknowledges no writes, so they depend on the other disks",
+            &format!("{LOOK}{}", if is_led { STOP } else { "" }),
+        ),
+        MemberCondition::NoSpace => finding(
+            "it stores no more data",
+            "free space on its disk, or enlarge it. If all disks are full: delete keys, then \
+             trimaran compaction and trimaran defrag. If deletions are refused too, only more space helps",
+        ),
+        _ if node.has_diverged() => finding(
+            "other members have voted with older data or on empty disks, so the cluster \
+             has lost acknowledged writes; this member may have the only copy",
+            "keep its data directory. Stop it, and read its writes with: trimaran \
+             unsafe-recover DIR --into NEW (see docs/guides/damage.md)",
+        ),
+        MemberCondition::LogDamaged if !is_led => finding(
+            "its repair needs a leader that the others elect",
+            "start all other members. If most have lost data, waiting does not help: keep \
+             all data directories, and see docs/guides/damage.md",
+        ),
+        MemberCondition::RefusesOwnCertificate => finding(
+            "open connections between nodes go on, but new ones may fail: restart no node",
+            "its log says why; while a CA is replaced, trust both",
+        ),
+        MemberCondition::NoVote if !is_led => finding(
+            "only a leader that the others elect can give it one",
+            "start all other members. If most were emptied, waiting does not help: recover from a remaining \
+             directory or a backup (docs/guides/lost-majority.md); or, for a new and empty cluster, stop \
+             all members, empty them all, and only then start them",
+        ),
+        MemberCondition::NoVote => finding(
+            "it adds no fault tolerance",
+            "start all other members: they replace a member that has lost its disk. If this \
+             persists, its log and `trimaran events` at that member say why",
+        ),
+        _ => finding(
+            "it may not count towards a quorum until this is resolved",
+            "check its disk, and run: trimaran events",
+        ),
+    }
 }
 
 /// Members that answer and are still marked as offline.

@@ -2,9 +2,9 @@
 
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
-use crate::health::MemberCondition;
 use crate::memory::{needed_for, quota_for};
 use crate::size::size;
+use proto::cause::condition::MemberCondition;
 use proto::trimaranpb::{Held, Keyspace};
 use std::collections::BTreeSet;
 
@@ -126,8 +126,12 @@ fn keyspace_alarms(cluster: &ClusterFacts) -> Vec<Finding> {
 
 /// Active alarms. All members report the same ones for `default`.
 pub(super) fn alarms(cluster: &ClusterFacts) -> Found {
-    let errors = cluster.responding().flat_map(|(_, status)| &status.errors);
-    let mut alarms: BTreeSet<(u64, &str)> = errors.filter_map(|error| alarm(error)).collect();
+    let mut alarms = BTreeSet::new();
+    for error in cluster.health.nodes.iter().flat_map(|node| node.errors()) {
+        if let MemberCondition::Alarm { member, kind } = error.condition {
+            alarms.insert((member, kind));
+        }
+    }
     if let Some(held) = cluster.health.cluster_status.as_ref().and_then(|it| it.of(DEFAULT_GROUP)) {
         alarms.remove(&(held.out_of_memory, "NOSPACE"));
     }
@@ -155,12 +159,6 @@ pub(super) fn alarms(cluster: &ClusterFacts) -> Found {
         Finding::new(Severity::Critical, problem, impact, remedy)
     };
     Some(alarms.into_iter().map(finding).chain(keyspace_alarms(cluster)).collect())
-}
-
-/// Parses the member and the kind from `memberID:7 alarm:NOSPACE`.
-fn alarm(error: &str) -> Option<(u64, &str)> {
-    let (id, kind) = error.strip_prefix("memberID:")?.split_once(" alarm:")?;
-    Some((id.parse().ok()?, kind.trim()))
 }
 
 /// Keyspaces whose fullest shard is near its quota. The history of `default` does not count if it is compacted automatically.

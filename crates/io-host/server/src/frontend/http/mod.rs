@@ -38,7 +38,7 @@ use proto::trimaranpb::exposure::Level;
 use std::sync::Arc;
 use tower_service::Service;
 
-const NOT_FOUND: (StatusCode, &str) = (StatusCode::NOT_FOUND, "404 page not found\n");
+const NOT_FOUND: (StatusCode, &str) = (StatusCode::NOT_FOUND, Cause::NO_PAGE);
 
 /// The routes that only client ports have. A new route goes here, and into `proto::access`. While authentication is enabled, it runs only for a
 /// caller with a valid token or certificate. What that user may do is checked by the lane: get data with the route's

@@ -15,26 +15,15 @@ use alloc::vec::Vec;
 use base::{Index, NodeId, Revision};
 use core::time::Duration;
 use etcd::Alarm;
+use proto::cause::condition::{
+    DISK_FULL, DISK_STALLED, DISK_TOO_SMALL, DIVERGED, LOG_DAMAGED, NO_VOTE,
+};
 use proto::etcdserverpb as wire;
-
-/// What `Status` says of a disk that is full.
-const DISK_FULL: &str = "the disk of this member is full";
-const DISK_TOO_SMALL: &str = "the disk of this member has no room to catch up";
-
-const DISK_STALLED: &str = "the disk has not answered for";
 
 const LACKS_VALUE: &str =
     "a shard has stopped on this member: a write needs a large value that it cannot read";
 
 const VALUES_UNREADABLE: &str = "this member cannot read some large values";
-
-const HEALING: &str =
-    "this member lost part of its log and is left out of quorums until the log is repaired";
-
-const DIVERGED: &str =
-    "this member has stopped serving, because it holds writes that the others lack";
-
-const NON_VOTING: &str = "this member has no vote: its data directory is new";
 
 /// What `HashKV` shows as the last compaction before there was one.
 const NEVER_COMPACTED: i64 = -1;
@@ -161,7 +150,9 @@ fn size(bytes: u64) -> i64 {
 
 fn errors(status: &NodeStatus) -> Vec<String> {
     if let Some(why) = &status.diverged {
-        return Vec::from([format!("{DIVERGED}: {why}")]);
+        return Vec::from([format!(
+            "{DIVERGED}, because it holds writes that the others lack: {why}"
+        )]);
     }
     let leaderless = status.leader.is_none().then(|| Status::NO_LEADER.text.to_string());
     let disk_full = status.disk_full.then(|| DISK_FULL.to_string());
@@ -170,9 +161,12 @@ fn errors(status: &NodeStatus) -> Vec<String> {
         (megabytes > 0).then(|| format!("{DISK_TOO_SMALL}: at least {megabytes} MB are missing"));
     let stalled = status.disk_stalled.map(|it| format!("{DISK_STALLED} {} s", it.as_secs()));
     let alarms = status.alarms.iter().map(alarm::text);
-    let healing = status.healing.as_ref().map(|what| format!("{HEALING}: {what}"));
+    let healing = status.healing.as_ref().map(|what| {
+        format!("{LOG_DAMAGED} and is left out of quorums until the log is repaired: {what}")
+    });
     // A repair and a learner's role already explain the missing vote.
-    let non_voting = (status.non_voting && !status.learner).then(|| NON_VOTING.to_string());
+    let non_voting = (status.non_voting && !status.learner)
+        .then(|| format!("{NO_VOTE}: its data directory is new"));
     let healing = healing.or(non_voting);
     let unreadable = status.has_unreadable_values.then_some(VALUES_UNREADABLE);
     let lacks_value = status.lacks_value.then_some(LACKS_VALUE).or(unreadable).map(String::from);

@@ -134,7 +134,7 @@ fn perform(fleet: &mut Fleet<'_>, phase: Phase, action: StartAction) {
             relocate(fleet, node);
         }
         StartAction::Redial => relocate(fleet, node),
-        StartAction::Log(line) => fleet.log(node, &line),
+        StartAction::Log(_, line) => fleet.log(node, &line),
         StartAction::Boot(plan) => boot(fleet, node, plan),
         StartAction::End(end) => {
             fleet.log(node, &format!("ends: {end:?}"));

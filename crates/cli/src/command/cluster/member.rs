@@ -100,6 +100,11 @@ fn unambiguous_id(word: &str) -> Option<u64> {
     number::member(word).ok().filter(|_| word.len() >= ID_DIGITS_MIN)
 }
 
+/// Whether an argument is this member's name or id. An id is a number, with or without leading zeros.
+pub(crate) fn is_called(member: &Member, word: &str) -> bool {
+    number::member(word) == Ok(member.id) || !word.is_empty() && member.name == word
+}
+
 /// Resolves a member argument: a hexadecimal id, as in etcdctl, or a name.
 pub(crate) async fn member(words: &[String], context: &ClientContext) -> Result<u64, Failure> {
     let [word] = words else { return Err(Failure::arguments("member ID is not provided")) };
@@ -111,7 +116,7 @@ pub(crate) fn find(word: &str, known: &[Member]) -> Result<u64, Failure> {
     if let Some(id) = id.filter(|id| known.iter().any(|member| member.id == *id)) {
         return Ok(id);
     }
-    let named = Vec::from_iter(known.iter().filter(|it| !word.is_empty() && it.name == word));
+    let named = Vec::from_iter(known.iter().filter(|it| is_called(it, word)));
     if named.len() > 1 {
         let describe = |it: &&Member| format!("{:x} at {}", it.id, it.peer_urls.join(","));
         let all = Vec::from_iter(named.iter().map(describe)).join(", ");
@@ -136,6 +141,16 @@ mod tests {
     fn an_id_as_lists_print_it_is_known_without_the_members() {
         assert_eq!(unambiguous_id("d7b3143461df8c4"), Some(0x0d7b_3143_461d_f8c4));
         assert_eq!(unambiguous_id("3143461df8c4"), None);
+    }
+
+    /// `shard recover --stopped` compared ids as text.
+    #[test]
+    fn an_id_names_its_member_with_and_without_leading_zeros() {
+        let member = Member { id: 0x0d7b_3143_461d_f8c4, ..Member::default() };
+        for word in ["d7b3143461df8c4", "0d7b3143461df8c4", "0D7B3143461DF8C4"] {
+            assert!(is_called(&member, word), "{word}");
+        }
+        assert!(!is_called(&member, ""));
     }
 
     #[test]

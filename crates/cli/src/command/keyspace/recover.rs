@@ -7,6 +7,7 @@ use super::rebuild::{
 use super::restore::{find, plan_of, warnings, with_backup};
 use super::unknown;
 use crate::args::ShardRecoverArgs;
+use crate::command::cluster::member::is_called;
 use crate::command::context::ClientContext;
 use crate::command::snapshot::failure;
 use crate::failure::Failure;
@@ -16,7 +17,7 @@ use client::own::{Keyspace, LostShard, Shard};
 use client::wire::{Member, MemberListRequest};
 use diagnosis::cluster_status::{ClusterStatus, Liveness, recency};
 use diagnosis::size::size;
-use server::upload::{SavedKeyspace, ShardSubset, UploadScope};
+use offline::upload::{SavedKeyspace, ShardSubset, UploadScope};
 use std::collections::BTreeSet;
 
 const OF_METADATA: &str = "the metadata and `default` are not recovered in a running cluster\n  try: start their voters; if those are lost for good: trimaran unsafe-recover --help";
@@ -133,9 +134,7 @@ fn obstacle(
     names: &str,
 ) -> Option<String> {
     // Those that an earlier recovery has removed may be named again.
-    let is_named = |it: &&Member| {
-        args.stopped.iter().any(|word| *word == it.name || *word == format!("{:x}", it.id))
-    };
+    let is_named = |it: &&Member| args.stopped.iter().any(|word| is_called(it, word));
     let stopped: BTreeSet<u64> = status.members.iter().filter(is_named).map(|it| it.id).collect();
     if lost.iter().any(|it| it.source.is_none()) && !args.allow_missing_shards {
         Some("a shard would start empty\n  try: --from BACKUP, or --allow-missing-shards".into())

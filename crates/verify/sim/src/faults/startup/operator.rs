@@ -185,15 +185,21 @@ pub(super) fn await_service(fleet: &mut Fleet<'_>, nodes: &[usize]) -> EpisodeRe
 pub(super) fn maybe_confirm(fleet: &mut Fleet<'_>, node: usize) {
     let id = fleet.world.hosts.at(node).id;
     let url = fleet.at(node).url.clone();
-    let command = format!("member update {:016x} --peer-urls {url}", id.0);
     let Some(process) = fleet.process(node) else { return };
-    if process.startup.problems().iter().any(|it| it.remedy.contains(&command))
+    if process.startup.problems().iter().any(|it| advises_update(&it.remedy, id.0, &url))
         && process.startup.confirm_move(id, &[url])
     {
         fleet.log(node, "confirm its move");
         fleet.world.counts.confirmed_moves += 1;
         process::poll(fleet, node);
     }
+}
+
+/// Whether a remedy has a `member update` of this member to this URL. Like the command, it reads the id as a number.
+fn advises_update(remedy: &str, id: u64, url: &str) -> bool {
+    let Some((_, arguments)) = remedy.split_once("member update ") else { return false };
+    let Some((member, urls)) = arguments.split_once(" --peer-urls ") else { return false };
+    u64::from_str_radix(member, 16) == Ok(id) && urls.starts_with(url)
 }
 
 /// Ends all faults, and requires the first cluster to become whole without a command.

@@ -185,7 +185,15 @@ impl<'a> Operator<'a> {
     /// Sends a request once.
     fn call(&mut self, node: usize, request: Request) -> Outcome<Option<Response>> {
         let id = self.world.request(node, request);
-        self.run_until(self.world.now() + self.world.params.request_timeout * 2, id)
+        let response =
+            self.run_until(self.world.now() + self.world.params.request_timeout * 2, id)?;
+        let counts = &mut self.world.counts;
+        match response {
+            None | Some(Response::Error(RequestError::Unknown(_))) => counts.unknown += 1,
+            Some(Response::Error(_)) => counts.failed += 1,
+            Some(_) => counts.ok += 1,
+        }
+        Ok(response)
     }
 
     /// Repeats a request at any node until it gets a response that `is_final`.

@@ -39,7 +39,7 @@ const LAGGING_SILENCE_MAX: Duration = Duration::from_secs(30);
 /// The metadata leader asks the other voters about silent members once in so many ticks.
 const PROBE_TICKS: u32 = 4;
 
-/// Keeps [`ReplicaHost::connectivity`] current, suspects silent peers, and has silent connections replaced.
+/// Keeps [`ReplicaHost::net`] current, suspects silent peers, and has silent connections replaced.
 #[derive(Debug)]
 pub(crate) struct FailureDetector {
     pub(crate) redial: Redial,
@@ -62,21 +62,21 @@ impl FailureDetector {
         }
         self.ticks = self.ticks.wrapping_add(1);
         let silent = host
-            .connectivity
+            .net
+            .links
             .monitored()
-            .filter(|peer| host.peers.has(*peer) && !host.connectivity.hears(now, *peer));
+            .filter(|peer| host.net.peers.has(*peer) && !host.net.links.hears(now, *peer));
         let silent: Vec<NodeId> = silent.collect();
         host.wake_if(now, |replica| {
             !silent.is_empty() && replica.log.participants().iter().any(|id| silent.contains(id))
         });
-        self.suspicions.retain(|peer| host.connectivity.monitors(peer));
+        self.suspicions.retain(|peer| host.net.links.monitors(peer));
         // Until the first sync is measured, the disk is assumed to be slow.
-        self.suspicions.on_sync(host.stall.latency(now, host.election_timeout()));
+        self.suspicions.on_sync(host.disk.stall.latency(now, host.election_timeout()));
         self.suspect_silent_peers(host, now, out);
         report_delays(host, now, out);
         send_heartbeats(host, now, out);
-        let heard =
-            host.connectivity.neighbours().map(|peer| (peer, host.connectivity.hears(now, peer)));
+        let heard = host.net.links.neighbours().map(|peer| (peer, host.net.links.hears(now, peer)));
         for (peer, connections) in self.redial.tick(now, heard) {
             out.push(Action::Connect { peer, connections });
         }
@@ -84,10 +84,10 @@ impl FailureDetector {
 
     /// Runs at every timeout of the lane, before the tick if one is due.
     pub(crate) fn on_timeout(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
-        self.suspicions.check_own_pause(now, host.connectivity.deadline());
+        self.suspicions.check_own_pause(now, host.net.links.deadline());
         let leads_others =
             |Replica { log, .. }: &Replica| log.leads() && !log.members().is_alone(log.me);
-        if host.connectivity.is_tick_late(now) && host.groups.awake().any(leads_others) {
+        if host.net.links.is_tick_late(now) && host.groups.awake().any(leads_others) {
             host.delays.late_heartbeats += 1;
         }
         if self.suspicions.deadline().is_some_and(|due| due <= now) {
@@ -127,9 +127,9 @@ impl FailureDetector {
         from: NodeId,
         stamp: Stamp,
     ) {
-        let round_trip = host.round_trips.on_stamp(now, from, stamp);
-        if host.connectivity.monitors(from) {
-            self.suspicions.check_own_pause(now, host.connectivity.deadline());
+        let round_trip = host.net.round_trips.on_stamp(now, from, stamp);
+        if host.net.links.monitors(from) {
+            self.suspicions.check_own_pause(now, host.net.links.deadline());
             self.suspicions.on_stamp(now, from, stamp, round_trip);
         }
     }
@@ -145,14 +145,14 @@ impl FailureDetector {
         out: &mut Vec<Action>,
     ) {
         let NodeHeartbeat { hears, disk, .. } = node;
-        host.connectivity.on_heartbeat(now, from, hears);
-        if host.connectivity.on_node_state(now, from, node) {
+        host.net.links.on_heartbeat(now, from, hears);
+        if host.net.links.on_node_state(now, from, node) {
             host.send_heartbeat(now, from, Vec::new());
         }
         self.redial.on_heartbeat(now, from, hears);
-        host.space.on_heartbeat(from, disk.full);
+        host.disk.space.on_heartbeat(from, disk.full);
         host.quotas.on_heartbeat(from, node.memory);
-        host.stall.on_heartbeat(from, disk.stalled);
+        host.disk.stall.on_heartbeat(from, disk.stalled);
         for (group, activity, heartbeat) in groups {
             if group == GroupId::METADATA
                 && !heartbeat.leads
@@ -182,14 +182,14 @@ impl FailureDetector {
         {
             out.push(Action::Connect { peer, connections });
         }
-        host.send(peer, PeerMessage::Lost { class });
+        host.net.send(peer, PeerMessage::Lost { class });
         host.wake_if(now, |replica| replica.log.participants().contains(&peer));
         host.for_replicas(Selection::Awake, now, out, |it, turn| {
             it.on_requests_lost(turn, peer, class)
         });
         if class == Class::Bulk {
             // The peer may have restarted. Its next heartbeat names its process.
-            host.round_trips.forget(peer);
+            host.net.round_trips.forget(peer);
         }
         on_capacity(host, now, peer, class, true, out);
     }
@@ -203,17 +203,17 @@ pub(crate) fn on_link(
     up: bool,
     out: &mut Vec<Action>,
 ) -> bool {
-    if host.connectivity.is_up(peer) != Some(up) {
+    if host.net.links.is_up(peer) != Some(up) {
         out.push(Action::Note(Note::Link { peer, up }));
     }
-    if !host.connectivity.link(peer, up) {
+    if !host.net.links.link(peer, up) {
         return false;
     }
     host.wake_if(now, |replica| !up && replica.log.participants().contains(&peer));
     host.for_replicas(Selection::Awake, now, out, |replica, turn| replica.on_link(turn, peer, up));
     if !up {
-        host.round_trips.forget(peer);
-        host.loads.forget(peer);
+        host.net.round_trips.forget(peer);
+        host.disk.loads.forget(peer);
     }
     true
 }
@@ -227,7 +227,7 @@ pub(crate) fn on_capacity(
     free: bool,
     out: &mut Vec<Action>,
 ) {
-    host.connectivity.on_capacity(peer, class, free);
+    host.net.links.on_capacity(peer, class, free);
     if free && class == Class::Bulk {
         host.for_replicas(Selection::Awake, now, out, |replica, _| replica.log.dirty = true);
     }
@@ -240,13 +240,13 @@ fn probe_indirectly(host: &mut ReplicaHost, now: Time) {
         return;
     };
     let nodes: Vec<NodeId> =
-        host.peers.ids().filter(|it| host.connectivity.is_silent(now, *it)).collect();
+        host.net.peers.ids().filter(|it| host.net.links.is_silent(now, *it)).collect();
     if nodes.is_empty() {
         return;
     }
     for voter in replica.log.members().voters() {
-        if host.connectivity.reaches(now, voter) {
-            host.send(voter, PeerMessage::LivenessQuery { nodes: nodes.clone() });
+        if host.net.links.reaches(now, voter) {
+            host.net.send(voter, PeerMessage::LivenessQuery { nodes: nodes.clone() });
         }
     }
 }
@@ -259,9 +259,9 @@ pub(crate) fn on_liveness_query(
     mut nodes: Vec<NodeId>,
 ) {
     nodes.iter().for_each(|node| host.monitor(now, *node));
-    nodes.retain(|node| host.connectivity.reaches(now, *node));
+    nodes.retain(|node| host.net.links.reaches(now, *node));
     if !nodes.is_empty() {
-        host.send(from, PeerMessage::LivenessResponse { nodes });
+        host.net.send(from, PeerMessage::LivenessResponse { nodes });
     }
 }
 
@@ -269,12 +269,15 @@ pub(crate) fn on_liveness_query(
 fn monitor_peers(host: &mut ReplicaHost, now: Time, with_quiescent: bool) {
     let Some(Replica { log, .. }) = host.groups.get(GroupId::METADATA) else { return };
     let voters = log.members().voters();
-    let leaders = log.leader().filter(|it| host.reaches(now, *it)).zip(host.default_leader(now));
+    let leaders = log
+        .leader()
+        .filter(|it| host.net.reaches(now, *it))
+        .zip(host.leaders().default_leader(now));
     let mut peers: Vec<NodeId> = match leaders {
-        _ if log.leads() => host.peers.ids().collect(),
+        _ if log.leads() => host.net.peers.ids().collect(),
         // The voters that this node knows may all have been replaced while it was away.
-        None if voters.iter().all(|it| *it == log.me || host.connectivity.is_silent(now, *it)) => {
-            host.peers.ids().collect()
+        None if voters.iter().all(|it| *it == log.me || host.net.links.is_silent(now, *it)) => {
+            host.net.peers.ids().collect()
         }
         Some((metadata, (default, _))) if !voters.contains(&log.me) => {
             Vec::from([metadata, default])
@@ -282,12 +285,17 @@ fn monitor_peers(host: &mut ReplicaHost, now: Time, with_quiescent: bool) {
         _ => voters.into_iter().chain(log.leader()).collect(),
     };
     // A removed member is told by the nodes that hear it, and learns that they hear it.
-    peers.extend(host.peers.ids().filter(|peer| host.metadata().is_some_and(|it| !it.has(*peer))));
+    peers.extend(
+        host.net
+            .peers
+            .ids()
+            .filter(|peer| host.metadata().is_some_and(|it| !it.members().has(*peer))),
+    );
     let others = |it: &Replica| {
         let is_member = it.log.sender.group > GroupId::DEFAULT
             || it.log.sender.group == GroupId::DEFAULT
                 && (!it.is_dormant
-                    || host.connectivity.default_lead(now).is_none_or(|(_, lead)| lead.includes));
+                    || host.net.links.default_lead(now).is_none_or(|(_, lead)| lead.includes));
         if is_member { it.log.participants() } else { Vec::new() }
     };
     if with_quiescent {
@@ -297,17 +305,17 @@ fn monitor_peers(host: &mut ReplicaHost, now: Time, with_quiescent: bool) {
     }
     peers.sort_unstable();
     peers.dedup();
-    for peer in peers.into_iter().filter(|peer| host.peers.has(*peer)) {
-        host.connectivity.monitor(now, peer);
+    for peer in peers.into_iter().filter(|peer| host.net.peers.has(*peer)) {
+        host.net.links.monitor(now, peer);
     }
-    host.connectivity.expire_monitors(now);
-    host.connectivity.progress.retain(|node, _| host.peers.has(*node));
-    host.connectivity.emptied.retain(|node| host.peers.has(*node));
+    host.net.links.expire_monitors(now);
+    host.net.links.progress.retain(|node, _| host.net.peers.has(*node));
+    host.net.links.emptied.retain(|node| host.net.peers.has(*node));
 }
 
 /// Ticks the replicas that are awake, and sends each neighbour one heartbeat for the groups that they share.
 pub(crate) fn send_heartbeats(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
-    let neighbours = host.connectivity.neighbours().filter(|peer| host.peers.has(*peer));
+    let neighbours = host.net.links.neighbours().filter(|peer| host.net.peers.has(*peer));
     let mut groups: BTreeMap<NodeId, Vec<GroupHeartbeat>> =
         neighbours.map(|peer| (peer, Vec::new())).collect();
     let mut add = |replica: &Replica, (activity, heartbeat)| {
@@ -328,8 +336,8 @@ pub(crate) fn send_heartbeats(host: &mut ReplicaHost, now: Time, out: &mut Vec<A
     });
     let urls = urls_to_advertise(host);
     for (peer, groups) in groups {
-        if let Some(urls) = urls.as_ref().filter(|_| !host.connectivity.hears(now, peer)).cloned() {
-            host.send(peer, PeerMessage::MemberAddress { node: host.own.me, urls });
+        if let Some(urls) = urls.as_ref().filter(|_| !host.net.links.hears(now, peer)).cloned() {
+            host.net.send(peer, PeerMessage::MemberAddress { node: host.own.me, urls });
         }
         host.send_heartbeat(now, peer, groups);
     }
@@ -340,11 +348,12 @@ pub(crate) fn send_heartbeats(host: &mut ReplicaHost, now: Time, out: &mut Vec<A
 fn send_leader_address(host: &mut ReplicaHost, to: NodeId) {
     let leader = host.groups.get(GroupId::METADATA).and_then(|it| it.log.leader());
     let may_be_new = |node: &NodeId| {
-        *node != to && host.metadata().is_some_and(|it| it.roles_changed() > base::Index::ZERO)
+        *node != to
+            && host.metadata().is_some_and(|it| it.members().roles_changed() > base::Index::ZERO)
     };
-    if let Some(leader) = leader.filter(may_be_new).and_then(|it| host.peers.get(it)) {
+    if let Some(leader) = leader.filter(may_be_new).and_then(|it| host.net.peers.get(it)) {
         let address = PeerMessage::MemberAddress { node: leader.id, urls: leader.urls.clone() };
-        host.send(to, address);
+        host.net.send(to, address);
     }
 }
 
@@ -353,19 +362,20 @@ fn urls_to_advertise(host: &ReplicaHost) -> Option<Vec<String>> {
     let me = host.own.me;
     let bootstrap = &host.own.bootstrap;
     let initial = bootstrap.members.iter().find(|it| it.id == me);
-    let urls = &host.metadata()?.member(me).or(initial)?.peer_urls;
+    let urls = &host.metadata()?.members().get(me).or(initial)?.peer_urls;
     let moved = initial.is_none_or(|initial| initial.peer_urls != *urls);
     (bootstrap.joined.is_some() || moved).then(|| urls.clone())
 }
 
 /// Reports a disk that has stalled, and followers that have begun to lag.
 fn report_delays(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
-    let reading_since = host.values.reading_since(now, host.election_timeout() / 10);
-    let ReplicaHost { stall, connectivity, groups, .. } = host;
+    let reading_since = host.disk.values.reading_since(now, host.election_timeout() / 10);
+    let stall = &mut host.disk.stall;
+    let connectivity = &mut host.net.links;
     out.extend(stall.on_read_tick(now, reading_since).map(Action::Note));
     let silent_for = stall.on_tick(now, |peer| connectivity.reaches(now, peer));
     out.extend(silent_for.map(|silent_for| Action::Note(Note::DiskStalled { silent_for })));
-    let behind = groups.awake().flat_map(|replica| replica.lagging_voters(now));
+    let behind = host.groups.awake().flat_map(|replica| replica.lagging_voters(now));
     // On a congested link heartbeats are late too: that does not end a lag.
     let lagged = |peer| {
         connectivity.lagging.contains(&peer)

@@ -147,7 +147,9 @@ impl ControlPlane {
                 let role = if is_observer { Role::Learner } else { Role::Standby };
                 let member = Member { listing, ..new_member(host, role, Vec::from([peer_url])) };
                 // Nodes dial the member of an entry before they apply it, and a removed server asks again and again.
-                if let Some(Err(why)) = host.metadata().map(|it| it.check_new_member(&member)) {
+                if let Some(Err(why)) =
+                    host.metadata().map(|it| it.members().check_new_member(&member))
+                {
                     return Ok(Some(Response::Unchanged(why)));
                 }
                 Change::Join(member)
@@ -164,8 +166,8 @@ impl ControlPlane {
             MemberChange::Readmit { former, peer_urls } => {
                 // A node vouches only for a peer that has left by itself. An administrator's removal must hold.
                 let may_return = |it: &Metadata| {
-                    it.gone(former) == Some(&peer_urls)
-                        && (request.caller != Caller::Node || it.has_retired(former))
+                    it.members().gone(former) == Some(&peer_urls)
+                        && (request.caller != Caller::Node || it.members().has_retired(former))
                 };
                 if !host.metadata().is_some_and(may_return) {
                     return Ok(Some(Response::Unchanged(MemberError::Unknown)));
@@ -283,7 +285,7 @@ impl ControlPlane {
     ) {
         for kept in all {
             let group = kept.contents.group;
-            host.space.on_checkpoint(group);
+            host.disk.space.on_checkpoint(group);
             // A node that may have lost a disk does not know how it has voted.
             self.shards.start_replica(host, now, kept, !self.repair.may_vote(), out);
             self.repair.on_new_replica(host, now, group, out);
@@ -301,7 +303,7 @@ impl ControlPlane {
         duty: impl FnOnce(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerStep>),
     ) {
         let Some(metadata) = host.metadata() else { return };
-        let changing = metadata.transitions().map(|(node, _)| node);
+        let changing = metadata.members().transitions().map(|(node, _)| node);
         let view = PlannerView {
             now,
             host,
@@ -351,7 +353,8 @@ impl ControlPlane {
 fn run_step(host: &mut ReplicaHost, now: Time, step: PlannerStep, out: &mut Vec<Action>) {
     // The node may have learned of the users while the request waited.
     if let PlannerStep::Prepare(id, _) | PlannerStep::Respond(id, _) = step
-        && let Some(Err(why)) = host.users().map(|it| check_change(it, host.requests.caller(id)))
+        && let Some(Err(why)) =
+            host.groups.users().map(|it| check_change(it, host.requests.caller(id)))
     {
         return host.requests.fail(id, why);
     }
@@ -376,7 +379,7 @@ fn run_step(host: &mut ReplicaHost, now: Time, step: PlannerStep, out: &mut Vec<
             host.with_replica(now, out, group, |it, turn| it.transfer_leadership(turn, Some(to)));
         }
         PlannerStep::Respond(id, response) => {
-            host.requests.complete(id, host.served_locally(GroupId::METADATA), response)
+            host.requests.complete(id, host.groups.served_locally(GroupId::METADATA), response)
         }
         PlannerStep::Monitor(nodes) => nodes.into_iter().for_each(|node| host.monitor(now, node)),
         PlannerStep::Note(note) => out.push(Action::Note(note)),
@@ -400,10 +403,9 @@ fn announce(
 /// While this node's disk is full, transfers its leaderships to members that have space. The target is random:
 /// one that is far behind cannot take over, and the next attempt should ask another.
 fn move_leaders_off_full_disk(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
-    let reachable =
-        host.connectivity.neighbours().filter(|peer| host.connectivity.reaches(now, *peer));
-    host.space.on_tick(reachable.collect());
-    if !host.space.should_hand_over(now, host.election_timeout()) {
+    let reachable = host.net.links.neighbours().filter(|peer| host.net.links.reaches(now, *peer));
+    host.disk.space.on_tick(reachable.collect());
+    if !host.disk.space.should_hand_over(now, host.election_timeout()) {
         return;
     }
     let random = host.prng.next();

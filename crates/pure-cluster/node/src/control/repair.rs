@@ -160,12 +160,16 @@ impl Repair {
         out: &mut Vec<Action>,
     ) {
         self.conclude_eligibility(host, now, out);
-        let peers: Vec<_> =
-            host.peers.ids().filter(|peer| self.eligibility.awaits_answer_from(*peer)).collect();
-        peers.into_iter().for_each(|peer| host.send(peer, PeerMessage::IncarnationQuery));
+        let peers: Vec<_> = host
+            .net
+            .peers
+            .ids()
+            .filter(|peer| self.eligibility.awaits_answer_from(*peer))
+            .collect();
+        peers.into_iter().for_each(|peer| host.net.send(peer, PeerMessage::IncarnationQuery));
         if self.eligibility == Eligibility::Lost {
-            let peers: Vec<_> = host.peers.ids().collect();
-            peers.into_iter().for_each(|peer| host.send(peer, PeerMessage::ReplacementRequest));
+            let peers: Vec<_> = host.net.peers.ids().collect();
+            peers.into_iter().for_each(|peer| host.net.send(peer, PeerMessage::ReplacementRequest));
         }
     }
 
@@ -196,7 +200,7 @@ impl Repair {
         let replica = host.groups.get(GroupId::METADATA);
         let may_answer = self.damage.is_none() && !host.start_status.is_listening;
         let Some(replica) = replica.filter(|_| may_answer) else { return };
-        if host.metadata().is_some_and(|it| it.all().next().is_some() && !it.has(from)) {
+        if host.metadata().is_some_and(|it| !it.members().is_empty() && !it.members().has(from)) {
             return;
         }
         let known = replica.machine().incarnation(from).or_else(|| {
@@ -205,7 +209,7 @@ impl Repair {
                 _ => None,
             })
         });
-        host.send(from, PeerMessage::IncarnationResponse { asked, known });
+        host.net.send(from, PeerMessage::IncarnationResponse { asked, known });
     }
 
     /// Handles a peer's answer.
@@ -274,10 +278,10 @@ impl Repair {
             // An older copy of the directory lacks the shards that the node has got since.
             if complete && ShardReconciler::has_all(host) {
                 host.for_all_replicas(now, out, |it, turn| it.step(turn, Input::PersistVote));
-                *stage = RepairStage::PersistingVotes(host.wal.last_lsn());
+                *stage = RepairStage::PersistingVotes(host.disk.wal.last_lsn());
             }
         }
-        if matches!(*stage, RepairStage::PersistingVotes(lsn) if lsn <= host.durable()) {
+        if matches!(*stage, RepairStage::PersistingVotes(lsn) if lsn <= host.disk.durable()) {
             *stage = RepairStage::RemovingMarker;
             out.push(Action::Job(Job::healed()));
         }
@@ -299,8 +303,12 @@ impl Repair {
 pub(super) fn request_progress(host: &mut ReplicaHost) {
     for Replica { healing, log, .. } in host.groups.awake() {
         let Some(healing) = healing else { continue };
-        for peer in host.peers.ids() {
-            host.outgoing.send(log.sender, peer, PeerMessage::PositionQuery { ctx: healing.ctx() });
+        for peer in host.net.peers.ids() {
+            host.net.outgoing.send(
+                log.sender,
+                peer,
+                PeerMessage::PositionQuery { ctx: healing.ctx() },
+            );
         }
     }
 }

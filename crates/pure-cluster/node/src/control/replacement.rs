@@ -63,12 +63,14 @@ impl Replacements {
         let log = host.groups.get(GroupId::METADATA).map(|replica| &replica.log);
         let log = log.filter(|log| log.protocol().status().serves);
         let Some((log, metadata)) = log.zip(host.metadata()) else { return };
-        if !metadata.has(from) || metadata.incarnation(from) == Some(incarnation) {
+        if !metadata.members().has(from)
+            || metadata.members().incarnation(from) == Some(incarnation)
+        {
             return;
         }
         let unsettled = unsettled_groups(metadata, from);
         let has_fixed_members = !log.members().is_majority();
-        unsettled.iter().for_each(|group| host.track_leader(now, *group));
+        unsettled.iter().for_each(|group| host.tracked_leaders.track(now, *group));
         let first = Request { incarnation, repeated: now, quiet_since: now, has_duplicate: false };
         let known = self.requests.get(&from).filter(|it| it.incarnation == incarnation);
         let mut request = Request { repeated: now, ..known.copied().unwrap_or(first) };
@@ -85,7 +87,7 @@ impl Replacements {
         };
         self.requests.insert(from, request);
         if let Some(obstacle) = obstacle {
-            host.send(from, PeerMessage::ReplacementRefused(obstacle));
+            host.net.send(from, PeerMessage::ReplacementRefused(obstacle));
         }
     }
 
@@ -106,11 +108,11 @@ impl Replacements {
         node: NodeId,
         unsettled: &[GroupId],
     ) -> Option<GroupId> {
-        let is_up = |other| host.reaches(now, other) && !self.requests.contains_key(&other);
+        let is_up = |other| host.net.reaches(now, other) && !self.requests.contains_key(&other);
         // The local replica may have been removed while this node was down, and then knows no leader for ever.
         let is_in_doubt = |group: &GroupId| {
-            host.has_leader(now, *group) != Some(true)
-                && !matches!(host.remote_lead(now, *group), RemoteLead::Led { .. })
+            host.leaders().has_leader(now, *group) != Some(true)
+                && !matches!(host.leaders().remote_lead(now, *group), RemoteLead::Led { .. })
         };
         for risk in host.metadata()?.risks_of_losing(node, is_up) {
             if let Risk::NoMajority(group) = risk {

@@ -9,6 +9,7 @@
 
 use crate::event::{Action, EncryptionStatus, Note, Rotation, RotationProgress};
 use crate::host::ReplicaHost;
+use crate::host::space::pending_writes;
 use crate::job::Job;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
@@ -99,7 +100,8 @@ impl KeyRotation {
 
     /// Under a new data key no chunk can be kept, so a disk that is nearly full would stop all writes.
     fn refusal(&self, host: &ReplicaHost, rotation: &Rotation) -> Option<String> {
-        let needed = host.pending_writes().largest_checkpoint + host.wal.segment_bytes();
+        let needed = pending_writes(&host.groups, &host.disk).largest_checkpoint
+            + host.disk.wal.segment_bytes();
         if self.keys.master().is_none() {
             Some("the node has started without a key".into())
         } else if !rotation.renews_data_key {
@@ -107,7 +109,7 @@ impl KeyRotation {
         } else if self.keys.former().len() + 1 >= KEYS_MAX {
             Some("too many rotations are under way".into())
         } else {
-            let account = &host.space.account;
+            let account = &host.disk.space.account;
             let free = account.recovery_bytes().saturating_sub(account.rebuild().size.disk);
             (free < needed).then(|| {
                 format!("a new data key needs {needed} free bytes, and the disk can spare {free}")
@@ -142,8 +144,8 @@ impl KeyRotation {
             self.progress = self
                 .progress
                 .filter(|_| keys.is_rotating() && keys.current() == self.keys.current());
-            host.wal.set_keys(&keys);
-            host.values.files = ValueFiles::new(host.own.owner, &keys);
+            host.disk.wal.set_keys(&keys);
+            host.disk.values.files = ValueFiles::new(host.own.owner, &keys);
             self.keys = keys;
         }
         match result {
@@ -164,11 +166,11 @@ impl KeyRotation {
         let Some(Task::Survey { is_final }) = self.task.take() else { return BTreeSet::new() };
         self.survey_at = now + host.election_timeout() / 2;
         let left_bytes =
-            found.checkpoint_bytes + found.quarantined_bytes + host.wal.former_key_bytes();
+            found.checkpoint_bytes + found.quarantined_bytes + host.disk.wal.former_key_bytes();
         if base::mutant!(
             KeyDroppedEarly,
             left_bytes == 0 && is_final,
-            host.wal.former_key_bytes() == 0
+            host.disk.wal.former_key_bytes() == 0
         ) {
             base::sometimes!(KeyRotated);
             self.store(self.keys.without_former(), false, out);
@@ -192,7 +194,7 @@ impl KeyRotation {
             .slots
             .iter()
             .map(|(group, _)| *group)
-            .chain(host.wal.groups_under_former_keys())
+            .chain(host.disk.wal.groups_under_former_keys())
             .collect()
     }
 }

@@ -12,7 +12,7 @@ use crate::control::failure_detector::send_heartbeats;
 use crate::disk::checkpoints::is_clearly_less;
 use crate::event::{Action, Class, Note};
 use crate::host::ReplicaHost;
-use crate::host::space::{garbage_bytes, unsaved_file_bytes};
+use crate::host::space::{garbage_bytes, has_garbage, pending_writes, unsaved_file_bytes};
 use crate::job::{FailedWrite, Job, Measurement, Outcome, Verification};
 use crate::peer::wire::PeerMessage;
 use crate::replica::Replica;
@@ -63,17 +63,17 @@ impl JobScheduler {
                 out.push(Action::Job(Job::verify(Verification::new(host.own.owner, older))));
             }
             resume_failed_checkpoints(host, now, out);
-            if host.space.is_short() {
+            if host.disk.space.is_short() {
                 out.push(Action::Note(Note::DiskFull { why: measured_as_full(host) }));
             }
         }
         while let Some(load) =
-            host.loads.next(|node| host.connectivity.has_capacity(node, Class::Checkpoints))
+            host.disk.loads.next(|node| host.net.links.has_capacity(node, Class::Checkpoints))
         {
             out.push(Action::Job(Job::load(load)));
         }
-        if host.space.may_log(now)
-            && let Some(ops) = host.wal.next_maintenance()
+        if host.disk.space.may_log(now)
+            && let Some(ops) = host.disk.wal.next_maintenance()
         {
             start_maintenance(host, now, ops, out);
         }
@@ -81,15 +81,16 @@ impl JobScheduler {
             it.checkpoints.is_due(it.machine()) || it.checkpoints.stored.lacks_fallback()
         });
         // A round goes on after a failure, because another group may free the space.
-        let is_wanted = self.checkpoint_wanted || host.space.is_short() && self.cleanup_at <= now;
-        if (host.space.may_checkpoint(now) && is_wanted || !self.round.is_empty())
+        let is_wanted =
+            self.checkpoint_wanted || host.disk.space.is_short() && self.cleanup_at <= now;
+        if (host.disk.space.may_checkpoint(now) && is_wanted || !self.round.is_empty())
             && !host.groups.awake().any(|it| it.checkpoints.stored.is_writing())
         {
             self.start_checkpoint(host, now, out);
         }
-        if host.space.account.is_measurement_due(now) {
+        if host.disk.space.account.is_measurement_due(now) {
             let is_idle = host.groups.awake().all(|it| it.checkpoints.is_idle());
-            let change = host.space.account.begin_measurement(now, is_idle);
+            let change = host.disk.space.account.begin_measurement(now, is_idle);
             out.push(Action::Job(Job::measure(Measurement::after(change))));
         }
         self.scrub.advance(host, now, out);
@@ -107,16 +108,16 @@ impl JobScheduler {
                         && it.checkpoints.is_idle()
                 }
             };
-            if is_due || self.checkpoint_wanted || host.space.is_short() {
+            if is_due || self.checkpoint_wanted || host.disk.space.is_short() {
                 let wanted = host.groups.iter().filter(|(_, replica)| is_wanted(replica));
                 self.round.extend(wanted.map(|(group, _)| group));
             }
             let has_work = is_due || !self.round.is_empty();
             // Small writes go on while the disk is full, and must not cause one round after another.
-            self.checkpoint_wanted = is_due || has_work && !host.space.is_short();
+            self.checkpoint_wanted = is_due || has_work && !host.disk.space.is_short();
             self.cleanup_at = now + host.election_timeout();
-            if !has_work && host.space.is_short() {
-                host.space.no_checkpoint_needed();
+            if !has_work && host.disk.space.is_short() {
+                host.disk.space.no_checkpoint_needed();
                 report_free_space(host, out);
             }
         }
@@ -148,23 +149,23 @@ impl JobScheduler {
         outcome: Outcome,
         out: &mut Vec<Action>,
     ) {
-        let was_full = host.space.is_short();
+        let was_full = host.disk.space.is_short();
         match outcome {
             Outcome::Maintenance => {
-                host.wal.on_maintenance(Ok(()));
-                host.space.on_log(host.wal.is_disk_full());
+                host.disk.wal.on_maintenance(Ok(()));
+                host.disk.space.on_log(host.disk.wal.is_disk_full());
             }
             Outcome::DiskFull { wanted, why } => {
                 self.on_disk_full(host, control, now, wanted, why, out)
             }
             Outcome::Measured(usage) => on_measured(host, now, usage, out),
             Outcome::ValuesRead { job, values } => {
-                host.values.on_read(now, host.election_timeout(), job, values)
+                host.disk.values.on_read(now, host.election_timeout(), job, values)
             }
             Outcome::Checked(checked) => self.scrub.on_done(host, now, Some(checked), out),
             Outcome::Checkpoint(kept, values) => {
                 let group = kept.contents.group;
-                host.space.on_checkpoint(group);
+                host.disk.space.on_checkpoint(group);
                 self.cleanup_at = now + host.election_timeout();
                 host.with_replica(now, out, group, |it, turn| it.on_checkpoint(turn, kept, values));
             }
@@ -183,7 +184,7 @@ impl JobScheduler {
                 }
             }
             Outcome::Loaded { group, to, id, slot, plain } => {
-                host.loads.on_read();
+                host.disk.loads.on_read();
                 host.with_replica(now, out, group, |it, turn| {
                     if plain.is_none() {
                         it.checkpoints.on_unreadable(turn, slot, id);
@@ -205,12 +206,12 @@ impl JobScheduler {
             }
             Outcome::Fetched(kept) => {
                 let group = kept.contents.group;
-                host.space.on_checkpoint(group);
+                host.disk.space.on_checkpoint(group);
                 host.with_replica(now, out, group, |replica, turn| replica.on_fetched(turn, kept));
             }
             Outcome::Installed { group, result } => {
                 if result.is_ok() {
-                    host.space.on_checkpoint(group);
+                    host.disk.space.on_checkpoint(group);
                 }
                 host.with_replica(now, out, group, |replica, turn| replica.install(turn, result));
             }
@@ -258,9 +259,9 @@ impl JobScheduler {
         // The next survey finds the others again. An attempt would only fill the disk.
         groups.retain(|group| {
             let bytes = host.groups.get(*group).map_or(0, |it| it.checkpoints.stored.last_bytes());
-            host.space.account.has_room_for(bytes)
+            host.disk.space.account.has_room_for(bytes)
         });
-        if host.space.may_checkpoint(now) {
+        if host.disk.space.may_checkpoint(now) {
             self.round.extend(groups);
         }
     }
@@ -275,28 +276,30 @@ impl JobScheduler {
         why: DiskError,
         out: &mut Vec<Action>,
     ) {
-        let was_full = host.space.is_short();
+        let was_full = host.disk.space.is_short();
         let timeout = host.election_timeout();
         if let FailedWrite::Checkpoint { group, bytes } = wanted {
             host.with_replica(now, out, group, |it, _| it.checkpoints.stored.on_no_space(bytes));
         }
         // Everything else is small, and the node cannot go on without it.
         let frees_space = match wanted {
-            FailedWrite::Checkpoint { .. } => host.has_garbage() || host.is_log_exhausted(),
+            FailedWrite::Checkpoint { .. } => {
+                has_garbage(&host.groups, &host.disk) || host.disk.is_log_exhausted()
+            }
             // A quota refuses a segment although the account has seen room for it.
             FailedWrite::Maintenance => {
-                let account = &host.space.account;
-                host.is_log_exhausted()
+                let account = &host.disk.space.account;
+                host.disk.is_log_exhausted()
                     || account.usage().is_some_and(|it| it.free < account.slack_bytes())
             }
             FailedWrite::ValueCopy => false,
             _ => true,
         };
-        host.space.account.on_no_space(frees_space);
+        host.disk.space.account.on_no_space(frees_space);
         match wanted {
             FailedWrite::Maintenance => {
-                host.wal.on_maintenance(Err(why.clone()));
-                host.space.on_log_full(now, timeout);
+                host.disk.wal.on_maintenance(Err(why.clone()));
+                host.disk.space.on_log_full(now, timeout);
             }
             FailedWrite::Keys => self.rotation.on_stored(host, Err(why.clone()), out),
             FailedWrite::ValueCopy => self.scrub.on_done(host, now, None, out),
@@ -307,7 +310,7 @@ impl JobScheduler {
                     // The error is reported again, because it may say that copies of values were removed.
                     out.push(Action::Note(Note::DiskFull { why: why.clone() }));
                 }
-                host.space.on_checkpoint_full(group, now, timeout);
+                host.disk.space.on_checkpoint_full(group, now, timeout);
                 control.shards.cancel_creation(group);
             }
             FailedWrite::Save(group) | FailedWrite::Install(group) => {
@@ -316,12 +319,12 @@ impl JobScheduler {
                     turn.space.on_fetch_full(now, timeout);
                     replica.checkpoints.on_disk_full(replica.machine().applied(), installing);
                 });
-                if was_full || !host.space.is_short() {
+                if was_full || !host.disk.space.is_short() {
                     out.push(Action::Note(Note::DiskFull { why: why.clone() }));
                 }
             }
         }
-        if !was_full && host.space.is_short() {
+        if !was_full && host.disk.space.is_short() {
             report_full_disk(host, now, why, out);
         }
     }
@@ -331,25 +334,26 @@ impl JobScheduler {
 fn resume_failed_checkpoints(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
     let may_not_fit = |it: &&Replica| {
         let bytes = it.checkpoints.stored.last_bytes() + it.checkpoints.stored.since();
-        it.checkpoints.has_changed_size(it.machine()) && !host.space.account.has_room_for(bytes)
+        it.checkpoints.has_changed_size(it.machine())
+            && !host.disk.space.account.has_room_for(bytes)
     };
     let groups = host.groups.awake().filter(may_not_fit).map(|it| it.log.sender.group);
     for group in Vec::from_iter(groups) {
         host.with_replica(now, out, group, |it, _| it.checkpoints.stored.request());
-        host.space.on_checkpoint_full(group, now, Duration::ZERO);
+        host.disk.space.on_checkpoint_full(group, now, Duration::ZERO);
     }
 }
 
 /// Starts work on the files of the log, unless it would create one that the account has no room for.
 fn start_maintenance(host: &mut ReplicaHost, now: Time, ops: Vec<DiskOp>, out: &mut Vec<Action>) {
     if let [DiskOp::Create { file, size, .. }] = ops.as_slice()
-        && !host.space.account.admits_segment(*size, host.is_log_exhausted())
+        && !host.disk.space.account.admits_segment(*size, host.disk.is_log_exhausted())
     {
         let what = format!("create {file} of {size} bytes");
         let why = DiskError { what, why: "the space that is left is reserved".into(), full: true };
-        let was_full = host.space.is_short();
-        host.wal.on_maintenance(Err(why.clone()));
-        host.space.on_log_full(now, host.election_timeout());
+        let was_full = host.disk.space.is_short();
+        host.disk.wal.on_maintenance(Err(why.clone()));
+        host.disk.space.on_log_full(now, host.election_timeout());
         if !was_full {
             report_full_disk(host, now, why, out);
         }
@@ -359,18 +363,19 @@ fn start_maintenance(host: &mut ReplicaHost, now: Time, ops: Vec<DiskOp>, out: &
 }
 
 fn on_measured(host: &mut ReplicaHost, now: Time, usage: Option<DiskUsage>, out: &mut Vec<Action>) {
-    let was_full = host.space.is_short();
-    let pending = host.pending_writes();
-    if host.space.account.on_measured(now, usage, pending) {
-        host.space.on_reserve_removed();
+    let was_full = host.disk.space.is_short();
+    let pending = pending_writes(&host.groups, &host.disk);
+    if host.disk.space.account.on_measured(now, usage, pending) {
+        host.disk.space.on_reserve_removed();
     }
-    if !was_full && host.space.is_short() {
+    if !was_full && host.disk.space.is_short() {
         report_full_disk(host, now, measured_as_full(host), out);
     }
 }
 
 fn measured_as_full(host: &ReplicaHost) -> DiskError {
-    let what = format!("{} bytes are free", host.space.account.usage().map_or(0, |it| it.free));
+    let what =
+        format!("{} bytes are free", host.disk.space.account.usage().map_or(0, |it| it.free));
     DiskError { what, why: "the next checkpoint and the reserve need more".into(), full: true }
 }
 
@@ -378,7 +383,7 @@ fn measured_as_full(host: &ReplicaHost) -> DiskError {
 fn report_full_disk(host: &mut ReplicaHost, now: Time, why: DiskError, out: &mut Vec<Action>) {
     out.push(Action::Note(Note::DiskFull { why }));
     send_heartbeats(host, now, out);
-    host.space.should_hand_over(now, host.election_timeout());
+    host.disk.space.should_hand_over(now, host.election_timeout());
     host.for_all_replicas(now, out, |it, turn| it.transfer_leadership(turn, None));
 }
 
@@ -399,30 +404,33 @@ fn fits_only_in_place(usage: Option<DiskUsage>, replica: &Replica) -> bool {
 fn belongs_in_round(host: &ReplicaHost, replica: &Replica) -> bool {
     let Replica { checkpoints, log, .. } = replica;
     let group = log.sender.group;
-    let is_useful = checkpoints.is_outdated(replica.machine()) || host.wal.is_held_back_by(group);
+    let is_useful =
+        checkpoints.is_outdated(replica.machine()) || host.disk.wal.is_held_back_by(group);
     let is_worth_its_cost = || {
         checkpoints.cost(replica.machine())
-            <= host.wal.bytes_kept_by(group).max(host.wal.segment_bytes())
+            <= host.disk.wal.bytes_kept_by(group).max(host.disk.wal.segment_bytes())
     };
     is_useful
-        && (checkpoints.is_due(replica.machine()) || host.space.is_short() || is_worth_its_cost())
+        && (checkpoints.is_due(replica.machine())
+            || host.disk.space.is_short()
+            || is_worth_its_cost())
 }
 
 /// Whether the disk is full, and a checkpoint of this group would remove garbage or release the log. Without writes it would
 /// never be due.
 fn can_free_space(host: &ReplicaHost, replica: &Replica) -> bool {
     // A log with space needs no checkpoint to trim it, and the failure of that checkpoint would keep the disk full.
-    let needs_log = !host.space.lacks_only_checkpoints();
-    host.space.is_short()
+    let needs_log = !host.disk.space.lacks_only_checkpoints();
+    host.disk.space.is_short()
         && replica.checkpoints.is_outdated(replica.machine())
         && (garbage_bytes(replica) > 0
             || replica.checkpoints.has_shrunk(replica.machine())
-            || needs_log && host.wal.is_held_back_by(replica.log.sender.group))
+            || needs_log && host.disk.wal.is_held_back_by(replica.log.sender.group))
 }
 
 /// Reports that a disk which was full has space again, if it has.
 fn report_free_space(host: &ReplicaHost, out: &mut Vec<Action>) {
-    if !host.space.is_short() {
+    if !host.disk.space.is_short() {
         base::sometimes!(DiskSpaceFreed);
         out.push(Action::Note(Note::DiskHasSpace));
     }
@@ -433,6 +441,6 @@ fn can_go_elsewhere(host: &ReplicaHost, group: GroupId) -> bool {
     let Some(metadata) = host.metadata() else { return false };
     metadata.keyspaces().shard(group).is_some_and(|shard| {
         shard.complete_holders().all(|it| it != host.own.me)
-            && metadata.all().any(|it| !shard.nodes.contains(&it.id))
+            && metadata.members().all().any(|it| !shard.nodes.contains(&it.id))
     })
 }

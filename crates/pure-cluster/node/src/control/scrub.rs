@@ -47,7 +47,7 @@ impl Scrub {
 
     /// Starts the next job, if one is due.
     pub(super) fn advance(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
-        for chunk in host.values.suspects.drain(..).filter(|it| !it.must_move()) {
+        for chunk in host.disk.values.suspects.drain(..).filter(|it| !it.must_move()) {
             self.urgent.insert((chunk.group, chunk.id), Arc::downgrade(&chunk));
         }
         let timeout = host.election_timeout();
@@ -62,7 +62,7 @@ impl Scrub {
             let first = (now.0 as usize).checked_rem(self.pass.len()).unwrap_or(0);
             self.pass.rotate_left(first);
         }
-        let is_short = host.space.is_short();
+        let is_short = host.disk.space.is_short();
         if !is_short {
             self.urgent.append(&mut self.postponed);
         }
@@ -79,22 +79,22 @@ impl Scrub {
                     self.postponed.insert((chunk.group, chunk.id), next);
                     continue;
                 }
-                if replica.checkpoints.stored.is_writing_without(host.wal.key().id()) {
+                if replica.checkpoints.stored.is_writing_without(host.disk.wal.key().id()) {
                     self.urgent.insert((chunk.group, chunk.id), next);
                     return;
                 }
                 replica.checkpoints.is_being_scrubbed = true;
                 let copies = replica.checkpoints.copies;
                 // Second copies must leave the clients their space. Repairs and rotations only replace files.
-                let fits = u64::from(chunk.bytes) <= host.space.spare_bytes();
+                let fits = u64::from(chunk.bytes) <= host.disk.space.spare_bytes();
                 let writes_missing = is_urgent && (fits || copies == Copies::One);
                 if writes_missing && copies == Copies::Two {
-                    host.space.account.spend(u64::from(chunk.bytes));
+                    host.disk.space.account.spend(u64::from(chunk.bytes));
                 }
                 self.running = Some(chunk.group);
                 self.next_chunk = now + timeout * CHUNK_TIMEOUTS;
                 out.push(Action::Job(Job::check(ChunkCheck::new(
-                    &host.values.files,
+                    &host.disk.values.files,
                     chunk,
                     copies,
                     writes_missing,
@@ -124,9 +124,9 @@ impl Scrub {
                 .map(|file| Action::Note(Note::ValuesDamaged { file, is_repaired: is_intact })),
         );
         if is_intact {
-            host.values.damaged.remove(&chunk);
+            host.disk.values.damaged.remove(&chunk);
         } else {
-            host.values.damaged.insert(&chunk);
+            host.disk.values.damaged.insert(&chunk);
         }
         self.written += if is_intact && !is_incomplete { missing } else { 0 };
         if self.written > 0 && self.urgent.is_empty() {
@@ -135,7 +135,7 @@ impl Scrub {
             }));
         }
         // A checkpoint knows whether a chunk is worth its missing copy, or should rather move.
-        let may_complete = is_incomplete && u64::from(chunk.bytes) <= host.space.spare_bytes();
+        let may_complete = is_incomplete && u64::from(chunk.bytes) <= host.disk.space.spare_bytes();
         let needs_checkpoint =
             if is_intact { may_complete && !chunk.must_move() } else { chunk.request_move() };
         if needs_checkpoint && let Some(replica) = host.wake(now, chunk.group) {

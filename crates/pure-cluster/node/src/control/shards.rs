@@ -117,7 +117,7 @@ impl ShardReconciler {
             let is_current = base::mutant!(BootstrapFromStaleMetadata, is_current, true);
             let obsolete = obsolete_replicas(host, is_current);
             self.forget_deleted(host);
-            host.forget_deleted();
+            host.groups.forget_deleted();
             if is_current {
                 self.create_missing(host, is_damaged);
             }
@@ -156,10 +156,10 @@ impl ShardReconciler {
     /// Drops the votes and log records of deleted shards, once their checkpoints, which need the records, are gone.
     fn forget_deleted(&mut self, host: &mut ReplicaHost) {
         self.retained_votes.retain(|group, _| {
-            let deleted = host.metadata().is_some_and(|it| it.keyspaces().is_gone(*group));
+            let deleted = host.groups.is_gone(*group);
             let forget = deleted && !self.clearing.contains(group);
             if forget {
-                host.wal.delete(*group);
+                host.disk.wal.delete(*group);
             }
             !forget
         });
@@ -196,7 +196,7 @@ impl ShardReconciler {
             };
             let record = Record { group, incarnation, era: FIRST_ERA, kind, body };
             let retained = RetainedVote { incarnation, promise };
-            let waits_for = Some(host.wal.append(record));
+            let waits_for = Some(host.disk.wal.append(record));
             self.creating
                 .insert(group, Creation { founders, service, protocol, retained, waits_for });
         }
@@ -209,12 +209,12 @@ impl ShardReconciler {
             return;
         }
         let begin = |(group, creation): (&GroupId, &mut Creation)| {
-            creation.waits_for.take_if(|lsn| *lsn <= host.durable())?;
+            creation.waits_for.take_if(|lsn| *lsn <= host.disk.durable())?;
             Some(creation.first_checkpoint(*group))
         };
         let batch: Vec<_> = self.creating.iter_mut().filter_map(begin).take(AT_ONCE).collect();
         if !batch.is_empty() {
-            out.push(Action::Job(Job::create(&host.own.owner, host.wal.key(), batch)));
+            out.push(Action::Job(Job::create(&host.own.owner, host.disk.wal.key(), batch)));
         }
     }
 
@@ -247,7 +247,7 @@ impl ShardReconciler {
         let first = Members::new(Voters::majority([]));
         let state = restored(GroupMachine::new(group, service), kept, None, Vec::new());
         let vote = retained.promise.as_ref().map(|(_, body)| body.clone());
-        let stable = Stable { vote, durable: host.durable(), ..Stable::default() };
+        let stable = Stable { vote, durable: host.disk.durable(), ..Stable::default() };
         let new = NewReplica { group, state, stable, first, non_voting, healing: false, retained };
         match host.factory.replica(new, &mut host.prng, now) {
             Ok(replica) => host.groups.insert(group, replica),
@@ -281,11 +281,11 @@ impl ShardReconciler {
         for id in host.requests.of(group) {
             host.requests.fail(id, why);
         }
-        if host.metadata().is_some_and(|it| it.keyspaces().is_gone(group)) {
+        if host.groups.is_gone(group) {
             watches.on_gone(host, |it| it == group, replica.log.term(), out);
         } else {
             watches.relay(group, &mut replica.watches);
-            host.on_shown(group, replica.machine().applied());
+            host.groups.on_shown(group, replica.machine().applied());
         }
         replica.checkpoints.stored.value_chunks.in_use().for_each(|it| it.mark_deleted());
         let (retained, machine) = replica.into_parts();
@@ -300,7 +300,7 @@ impl ShardReconciler {
     pub(crate) fn on_cleared(&mut self, host: &mut ReplicaHost, groups: BTreeSet<GroupId>) {
         for group in groups {
             self.clearing.remove(&group);
-            host.wal.release(group, Index(u64::MAX));
+            host.disk.wal.release(group, Index(u64::MAX));
         }
     }
 }
@@ -320,7 +320,7 @@ fn obsolete_replicas(host: &ReplicaHost, is_current: bool) -> Vec<GroupId> {
     let keyspaces = metadata.keyspaces();
     let has_moved = |(group, replica): &(GroupId, &Replica)| {
         // A node that leaves the cluster is needed until every group has notified it.
-        let Some(shard) = keyspaces.shard(*group).filter(|_| metadata.has(me)) else {
+        let Some(shard) = keyspaces.shard(*group).filter(|_| metadata.members().has(me)) else {
             return false;
         };
         // A replica that has lost its log does not know since when it exists.
@@ -361,5 +361,5 @@ pub(crate) fn is_stale_sender(
     let assigned = shard.and_then(|shard| shard.since(from)).map_or(0, |since| since.0);
     // Either the local metadata or the group's log may be behind.
     let named = host.groups.get(group).map_or(0, |replica| replica.log.members().incarnation(from));
-    incarnation.0 < assigned.max(named) || metadata.incarnation(from) == Some(incarnation)
+    incarnation.0 < assigned.max(named) || metadata.members().incarnation(from) == Some(incarnation)
 }

@@ -10,4 +10,5 @@ pub(crate) mod loads;
 pub mod restore;
 pub(crate) mod space;
 pub(crate) mod stall;
+pub(crate) mod storage;
 pub(crate) mod values;

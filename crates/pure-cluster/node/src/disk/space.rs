@@ -13,6 +13,7 @@ use base::{GroupId, NodeId, Time};
 use consensus::members::Members;
 use consensus::quorum::Quorum;
 use core::time::Duration;
+use model::Unavailable;
 use placement::sizing::Headroom;
 
 /// Log bytes reserved for votes and other small records while no segment can be created.
@@ -20,13 +21,15 @@ const RESERVE_BYTES: u64 = 4 << 10;
 
 /// The largest backoff factor for checkpoint retries. A checkpoint may write for minutes before it runs out of space.
 const BACKOFF_MAX: u32 = 8;
+/// A rebuild may write one part in so many of the headroom per heartbeat interval.
+const HEADROOM_PARTS: u64 = 16;
 
 /// The operations that ran out of disk space, and the peers whose disks are full.
 #[derive(Debug)]
 pub(crate) struct DiskSpace {
     pub(crate) account: DiskAccount,
     /// What rebuilds have written through this node in the present heartbeat interval.
-    pub(crate) background_bytes: u64,
+    background_bytes: u64,
     /// A log file could not be created.
     log: bool,
     log_due: Option<Time>,
@@ -85,6 +88,27 @@ impl DiskSpace {
         } else {
             self.account.spare().less(self.account.rebuild().size).disk
         }
+    }
+
+    /// Admits a page of a rebuild, whose holders have so much `headroom`.
+    ///
+    /// What they report is some heartbeats old. So only a small part of it may be used in each interval, and a copy slows down
+    /// before it reaches the clients' share.
+    pub(crate) const fn admit_page(
+        &mut self,
+        bytes: u64,
+        headroom: u64,
+    ) -> Result<(), Unavailable> {
+        if self.background_bytes > headroom / HEADROOM_PARTS {
+            return Err(Unavailable::TooManyRequests);
+        }
+        self.background_bytes += bytes;
+        Ok(())
+    }
+
+    /// Begins the next of those intervals.
+    pub(crate) const fn renew_page_budget(&mut self) {
+        self.background_bytes = 0;
     }
 
     /// The bytes that a checkpoint may write to move values. The old files stay until the checkpoint after it, which moves more.

@@ -9,34 +9,26 @@ use alloc::vec::Vec;
 use base::{GroupId, Time};
 use core::cmp::Reverse;
 
-impl ReplicaHost {
-    /// The memory of all backlogs.
-    pub(crate) fn backlog_bytes(&self) -> usize {
-        self.groups.iter().map(|(_, it)| backlog_bytes(it)).sum()
-    }
-
-    /// Tells the logs what to keep. The largest backlogs are dropped until the others fit: a part of one is of no use. Runs once
-    /// per heartbeat interval, before the replicas tick and evict.
-    pub(crate) fn share_backlog(&mut self, now: Time) {
-        let may_keep = |it: &Replica| !it.quiescence.has_begun() || backlog_bytes(it) > 0;
-        let replicas = self.groups.iter().filter(|(_, it)| may_keep(it));
-        let mut groups: Vec<GroupId> = replicas.map(|(group, _)| group).collect();
-        groups.sort_by_cached_key(|group| Reverse(self.groups.get(*group).map(backlog_bytes)));
-        let budget = self.factory.backlog_bytes;
-        let mut total = self.backlog_bytes();
-        for group in groups {
-            // The backlog of a quiescent group does not grow.
-            if total < budget && self.groups.get(group).is_some_and(|it| it.quiescence.has_begun())
-            {
-                continue;
-            }
-            let Some(replica) = self.wake(now, group) else { continue };
-            if total < budget {
-                replica.log.keep_backlog();
-            } else {
-                total -= backlog_bytes(replica);
-                replica.log.drop_backlog();
-            }
+/// Tells the logs what to keep. The largest backlogs are dropped until the others fit: a part of one is of no use. Runs once
+/// per heartbeat interval, before the replicas tick and evict.
+pub(crate) fn share_backlog(host: &mut ReplicaHost, now: Time) {
+    let may_keep = |it: &Replica| !it.quiescence.has_begun() || backlog_bytes(it) > 0;
+    let replicas = host.groups.iter().filter(|(_, it)| may_keep(it));
+    let mut groups: Vec<GroupId> = replicas.map(|(group, _)| group).collect();
+    groups.sort_by_cached_key(|group| Reverse(host.groups.get(*group).map(backlog_bytes)));
+    let budget = host.factory.backlog_bytes;
+    let mut total = host.groups.backlog_bytes();
+    for group in groups {
+        // The backlog of a quiescent group does not grow.
+        if total < budget && host.groups.get(group).is_some_and(|it| it.quiescence.has_begun()) {
+            continue;
+        }
+        let Some(replica) = host.wake(now, group) else { continue };
+        if total < budget {
+            replica.log.keep_backlog();
+        } else {
+            total -= backlog_bytes(replica);
+            replica.log.drop_backlog();
         }
     }
 }

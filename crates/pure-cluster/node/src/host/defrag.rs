@@ -11,54 +11,67 @@ use alloc::vec::Vec;
 use base::{GroupId, RequestId, Time};
 use model::Unavailable;
 
-impl ReplicaHost {
+/// The defragmentation of a node.
+#[derive(Debug, Default)]
+pub(crate) struct Defragmentation {
+    /// The admitted requests that wait for its end.
+    waiting: Vec<RequestId>,
+}
+
+impl Defragmentation {
     /// Begins a defragmentation. It goes on if the caller leaves.
-    pub(crate) fn defragment(
+    pub(crate) fn begin(
         &mut self,
+        host: &mut ReplicaHost,
         now: Time,
         id: RequestId,
         request: &Request,
     ) -> Result<(), RequestError> {
-        self.requests.admit(now, id, request, request.group(), size_of::<Response>())?;
-        self.defrag_requests.push(id);
-        for replica in self.groups.all_mut() {
+        host.requests.admit(now, id, request, request.group(), size_of::<Response>())?;
+        self.waiting.push(id);
+        for replica in host.groups.all_mut() {
             replica.checkpoints.defragment(replica.machine().applied());
         }
-        self.wake_if(now, |it| it.checkpoints.is_defragmenting());
+        host.wake_if(now, |it| it.checkpoints.is_defragmenting());
         Ok(())
     }
 
     /// Replies if no replica has garbage left. Runs once per heartbeat interval.
-    pub(crate) fn complete_defragmentation(&mut self) {
-        if self.defrag_requests.is_empty()
-            || self.groups.iter().any(|(_, it)| it.checkpoints.is_defragmenting())
+    pub(crate) fn complete(&mut self, host: &mut ReplicaHost) {
+        if self.waiting.is_empty()
+            || host.groups.iter().any(|(_, it)| it.checkpoints.is_defragmenting())
         {
             return;
         }
-        for id in core::mem::take(&mut self.defrag_requests) {
-            let served = self.served_locally(GroupId::METADATA);
-            self.requests.complete(id, served, Response::Done);
+        for id in core::mem::take(&mut self.waiting) {
+            let served = host.groups.served_locally(GroupId::METADATA);
+            host.requests.complete(id, served, Response::Done);
         }
     }
 
     /// Takes the defragmentations out of the `expired` requests: they may take as long as their callers wait, unless a value cannot
     /// be moved.
-    pub(crate) fn extend_defragmentation(&mut self, now: Time, expired: &mut BTreeSet<RequestId>) {
-        if self.defrag_requests.is_empty() {
+    pub(crate) fn extend(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        expired: &mut BTreeSet<RequestId>,
+    ) {
+        if self.waiting.is_empty() {
             return;
         }
-        let is_blocked = self.groups.iter().any(|(_, it)| {
+        let is_blocked = host.groups.iter().any(|(_, it)| {
             it.checkpoints.is_defragmenting() && it.checkpoints.has_unreadable_values()
         });
-        let due: Vec<_> = self.defrag_requests.extract_if(.., |id| expired.remove(id)).collect();
+        let due: Vec<_> = self.waiting.extract_if(.., |id| expired.remove(id)).collect();
         for id in due {
-            if !self.requests.has(id) {
-                self.requests.finish(id);
+            if !host.requests.has(id) {
+                host.requests.finish(id);
             } else if is_blocked {
-                self.requests.fail(id, Unavailable::ValueUnreadable);
+                host.requests.fail(id, Unavailable::ValueUnreadable);
             } else {
-                self.requests.extend(now, id);
-                self.defrag_requests.push(id);
+                host.requests.extend(now, id);
+                self.waiting.push(id);
             }
         }
     }

@@ -1,18 +1,26 @@
 //! Holds the replicas of a lane and tracks which need work. A node may have hundreds, so quiescent replicas and those
 //! untouched in a turn cost nothing.
 
+use crate::event::Served;
+use crate::peer::connectivity::Connectivity;
 use crate::peer::heartbeat::Activity;
 use crate::replica::Replica;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use base::{GroupId, NodeId, Time};
+use base::consistency::Freshness;
+use base::{GroupId, Index, KeyspaceId, Time};
 use consensus::coordinator::Heartbeat;
+use consensus::entry::Place;
 use core::ops::RangeFrom;
+use metadata::keyspace::Keyspace;
 use metadata::state::Metadata;
+use metadata::users::Users;
+use model::machine::entry::is_conclusion;
+use model::machine::rebuild::{RebuildState, ShardPhase};
 
 /// The replicas of a lane.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Groups {
     all: Replicas,
     /// The replicas that are not quiescent, each with its timer on the node's clock. A timer may be early, but never
@@ -28,11 +36,13 @@ pub(crate) struct Groups {
     quiescent: BTreeMap<GroupId, Time>,
     /// Quiescent leaders with a follower that missed the announcement.
     unannounced: BTreeSet<GroupId>,
+    /// For each group, the highest index that this process has shown to clients other than from a present replica.
+    shown: BTreeMap<GroupId, Index>,
 }
 
 /// A map from group to replica, as two sorted vectors. Every message looks up a replica, and a binary search of the ids takes
 /// about half the instructions of a lookup in a B-tree.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Replicas {
     groups: Vec<GroupId>,
     /// Boxed, so that an insertion moves little.
@@ -83,15 +93,10 @@ pub(crate) enum Selection {
 impl Groups {
     /// All replicas start awake.
     pub(crate) fn new(all: BTreeMap<GroupId, Replica>) -> Self {
-        let awake = all.keys().map(|group| (*group, None)).collect();
-        let touched = all.keys().copied().collect();
-        let writing = BTreeSet::new();
-        let quiescent = BTreeMap::new();
-        let unannounced = BTreeSet::new();
-        let due = BTreeSet::new();
-        let (groups, replicas) = all.into_iter().map(|(group, it)| (group, Box::new(it))).unzip();
-        let all = Replicas { groups, replicas };
-        let mut groups = Self { all, awake, due, touched, writing, quiescent, unannounced };
+        let mut groups = Self::default();
+        for (group, replica) in all {
+            groups.insert(group, replica);
+        }
         groups.end_turn(Time::ZERO);
         groups
     }
@@ -104,6 +109,89 @@ impl Groups {
     pub(crate) fn metadata(&self) -> Option<&Metadata> {
         // The metadata group has the lowest id. Any other replica returns `None`.
         self.all.replicas.first()?.machine().metadata()
+    }
+
+    pub(crate) fn users(&self) -> Option<&Users> {
+        self.metadata().map(Metadata::users)
+    }
+
+    /// A keyspace other than `default`, if this node knows of it.
+    pub(crate) fn keyspace(&self, id: KeyspaceId) -> Option<&Keyspace> {
+        self.metadata()?.keyspaces().get(id)
+    }
+
+    /// Whether this node has a replica that the group keeps current. A standby's replica of `default` is not.
+    pub(crate) fn holds(&self, group: GroupId) -> bool {
+        self.get(group).is_some_and(|it| !it.is_dormant || it.log.leads())
+    }
+
+    /// Whether a replica has the data with which its shard began. One that lags behind a rebuild has none or only a part.
+    pub(crate) fn is_filled(&self, replica: &Replica) -> bool {
+        let RebuildState { rebuild, phase, .. } = replica.machine().rebuild_state();
+        let is_expected = || {
+            self.metadata()
+                .is_some_and(|it| it.rebuilds().fills(it.keyspaces(), replica.log.sender.group))
+        };
+        if rebuild > Index::ZERO { !phase.is_new() } else { !is_expected() }
+    }
+
+    /// The end of the log of a replica that can stand for its lost shard: it knows no leader, and its log has all the data
+    /// with which the shard began.
+    pub(crate) fn end_of_survivor(&self, replica: &Replica) -> Option<Place> {
+        let has_all_items = || {
+            self.is_filled(replica)
+                || replica.machine().rebuild_state().phase == ShardPhase::Filled
+                || replica.unapplied_entries().any(|it| is_conclusion(&it.body))
+        };
+        (replica.log.leader().is_none() && has_all_items()).then(|| replica.log_end())
+    }
+
+    /// The position of a response that shows this node's state of a group as it is.
+    pub(crate) fn served_locally(&self, group: GroupId) -> Option<Served> {
+        let replica = self.get(group)?;
+        Some(replica.log.served(replica.machine().applied(), Freshness::UNKNOWN))
+    }
+
+    /// The highest index of a group that clients have seen from other nodes or from a removed replica, if any.
+    pub(crate) fn shown(&self, group: GroupId) -> Option<Index> {
+        self.shown.get(&group).copied()
+    }
+
+    /// Clients may have seen a group at this index.
+    pub(crate) fn on_shown(&mut self, group: GroupId, index: Index) {
+        let shown = self.shown.entry(group).or_default();
+        *shown = index.max(*shown);
+    }
+
+    /// Forgets what was shown of deleted shards.
+    pub(crate) fn forget_deleted(&mut self) {
+        if let Some(metadata) =
+            self.all.get(GroupId::METADATA).and_then(|it| it.machine().metadata())
+        {
+            self.shown.retain(|group, _| !metadata.keyspaces().is_gone(*group));
+        }
+    }
+
+    /// Whether the local replica knows who leads the group. One that is arriving or has been removed does not.
+    pub(crate) fn is_informed(&self, group: GroupId) -> bool {
+        let is_member =
+            |it: &Replica| it.log.leader().is_some() || it.log.members().votes(it.log.me);
+        self.holds(group) && self.get(group).is_some_and(is_member)
+    }
+
+    /// The memory of all backlogs.
+    pub(crate) fn backlog_bytes(&self) -> usize {
+        self.iter().map(|(_, it)| it.log.protocol().backlog_bytes()).sum()
+    }
+
+    /// Whether the metadata says that a shard was deleted.
+    pub(crate) fn is_gone(&self, group: GroupId) -> bool {
+        self.metadata().is_some_and(|it| it.keyspaces().is_gone(group))
+    }
+
+    /// Whether this node leads a group, as far as it knows.
+    pub(crate) fn leads(&self, group: GroupId) -> bool {
+        self.get(group).is_some_and(|it| it.log.leads())
     }
 
     /// Accesses a replica without waking it, for changes that create no work.
@@ -222,12 +310,12 @@ impl Groups {
         self.all.remove(group)
     }
 
-    /// Wakes and touches a replica. `heard` returns the time of a node's last heartbeat.
+    /// Wakes and touches a replica.
     pub(crate) fn wake(
         &mut self,
         now: Time,
         group: GroupId,
-        heard: impl Fn(NodeId) -> Option<Time>,
+        links: &Connectivity,
     ) -> Option<&mut Replica> {
         if self.touched.binary_search(&group).is_ok() {
             return self.all.get_mut(group);
@@ -235,7 +323,8 @@ impl Groups {
         if self.quiescent.remove(&group).is_some() {
             base::sometimes!(Woken);
             let Replica { log, quiescence, .. } = self.all.get_mut(group)?;
-            quiescence.wake(now, log.leader().filter(|_| !log.leads()).and_then(heard));
+            quiescence
+                .wake(now, log.leader().filter(|_| !log.leads()).and_then(|it| links.heard(it)));
             self.awake.insert(group, None);
         }
         self.get_mut(group)
@@ -245,7 +334,7 @@ impl Groups {
     pub(crate) fn wake_if(
         &mut self,
         now: Time,
-        heard: impl Fn(NodeId) -> Option<Time>,
+        links: &Connectivity,
         wakes: impl Fn(&Replica) -> bool,
     ) {
         let due = |(group, until): (&GroupId, &Time)| {
@@ -254,7 +343,7 @@ impl Groups {
         };
         let due: Vec<GroupId> = self.quiescent.iter().filter_map(due).collect();
         for group in due {
-            self.wake(now, group, &heard);
+            self.wake(now, group, links);
         }
     }
 

@@ -5,19 +5,23 @@
 //! none. One message carries the questions for all groups of a peer, and wakes none of them.
 
 use super::ReplicaHost;
+use crate::host::groups::Groups;
+use crate::peer::network::Network;
 use crate::peer::wire::{LeaderReport, PeerMessage};
 use crate::replica::Replica;
-use crate::request::response::KeyspaceStatus;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
+use core::time::Duration;
 
 /// How often a group's holders are asked in one election timeout. A report is valid for that timeout.
 const QUERIES_PER_ELECTION: u32 = 4;
 
 /// The tracked groups: at most all groups of the cluster.
-#[derive(Debug, Default)]
-pub(crate) struct Leaders {
+#[derive(Debug)]
+pub(crate) struct TrackedLeaders {
+    election_timeout: Duration,
+    request_timeout: Duration,
     tracked: BTreeMap<GroupId, Tracked>,
 }
 
@@ -41,7 +45,18 @@ pub(crate) enum RemoteLead<'a> {
     Leaderless { newest: Option<(Time, &'a LeaderReport)> },
 }
 
-impl Leaders {
+impl TrackedLeaders {
+    pub(super) const fn new(election_timeout: Duration, request_timeout: Duration) -> Self {
+        Self { election_timeout, request_timeout, tracked: BTreeMap::new() }
+    }
+
+    /// Tracks the leader of a group for as long as a request may take.
+    pub(crate) fn track(&mut self, now: Time, group: GroupId) {
+        let until = now + self.request_timeout;
+        let new = || Tracked { since: now, until, next_query: now, reports: BTreeMap::new() };
+        self.tracked.entry(group).or_insert_with(new).until = until;
+    }
+
     pub(crate) fn on_reports(&mut self, now: Time, from: NodeId, reports: Vec<LeaderReport>) {
         for report in reports {
             let Some(tracked) = self.tracked.get_mut(&report.group) else { continue };
@@ -64,18 +79,39 @@ impl Leaders {
     }
 }
 
-impl ReplicaHost {
-    /// Tracks the leader of a group for as long as a request may take.
-    pub(crate) fn track_leader(&mut self, now: Time, group: GroupId) {
-        let until = now + self.requests.timeout();
-        let new = || Tracked { since: now, until, next_query: now, reports: BTreeMap::new() };
-        self.leaders.tracked.entry(group).or_insert_with(new).until = until;
+/// Says who leads a group, from the local replica, the heartbeats or the reports of other nodes.
+pub(crate) struct Leaders<'a> {
+    pub(super) me: NodeId,
+    pub(super) groups: &'a Groups,
+    pub(super) net: &'a Network,
+    pub(super) remote: &'a TrackedLeaders,
+}
+
+impl<'a> Leaders<'a> {
+    /// The leader of `default` and its term, as far as this node knows them.
+    pub(crate) fn default_leader(&self, now: Time) -> Option<(NodeId, u64)> {
+        match self.groups.get(GroupId::DEFAULT).filter(|_| self.groups.holds(GroupId::DEFAULT)) {
+            Some(Replica { log, .. }) => Some((log.leader()?, log.term())),
+            None => self.net.links.default_lead(now).map(|(node, lead)| (node, lead.term)),
+        }
+    }
+
+    /// Whether a group has a leader; `None` if that is unknown.
+    pub(crate) fn has_leader(&self, now: Time, group: GroupId) -> Option<bool> {
+        if self.groups.is_informed(group) {
+            return self.groups.get(group).map(|it| it.log.leader().is_some());
+        }
+        match self.remote_lead(now, group) {
+            RemoteLead::Unknown => None,
+            RemoteLead::Led { .. } => Some(true),
+            RemoteLead::Leaderless { .. } => Some(false),
+        }
     }
 
     /// The leader of a tracked group. Of the reports that name one, the newest term counts, and then the leader's own word.
-    pub(crate) fn remote_lead(&self, now: Time, group: GroupId) -> RemoteLead<'_> {
-        let Some(tracked) = self.leaders.tracked.get(&group) else { return RemoteLead::Unknown };
-        let timeout = self.election_timeout();
+    pub(crate) fn remote_lead(&self, now: Time, group: GroupId) -> RemoteLead<'a> {
+        let Some(tracked) = self.remote.tracked.get(&group) else { return RemoteLead::Unknown };
+        let timeout = self.remote.election_timeout;
         let valid = tracked.reports.iter().filter(|(_, (at, _))| now.since(*at) < timeout);
         let best = valid.clone().max_by_key(|(source, (_, it))| {
             (it.leader.is_some(), it.term, it.leader == Some(**source))
@@ -99,7 +135,7 @@ impl ReplicaHost {
         let mut all = self.holders(now, group);
         if let RemoteLead::Led { source, report, .. } = self.remote_lead(now, group) {
             let known = report.leader.into_iter().chain([source]);
-            all.splice(..0, known.filter(|node| *node != self.own.me));
+            all.splice(..0, known.filter(|node| *node != self.me));
         }
         all
     }
@@ -109,7 +145,7 @@ impl ReplicaHost {
     fn holders(&self, now: Time, group: GroupId) -> Vec<NodeId> {
         let mut all = Vec::new();
         let mut add = |node: NodeId| {
-            if node != self.own.me && !all.contains(&node) {
+            if node != self.me && !all.contains(&node) {
                 all.push(node);
             }
         };
@@ -118,81 +154,47 @@ impl ReplicaHost {
             // The same nodes vote in the metadata group. A node that has just joined does not know them yet.
             let voters = self.groups.get(GroupId::METADATA).map(|it| it.log.members().voters());
             let voters = voters.filter(|it| !it.is_empty());
-            voters.unwrap_or_else(|| self.peers.ids().collect()).into_iter().for_each(add);
-        } else if let Some(shard) = self.metadata().and_then(|it| it.keyspaces().shard(group)) {
+            voters.unwrap_or_else(|| self.net.peers.ids().collect()).into_iter().for_each(add);
+        } else if let Some(shard) =
+            self.groups.metadata().and_then(|it| it.keyspaces().shard(group))
+        {
             add(shard.leader);
             shard.nodes.iter().for_each(|node| add(*node));
             shard.holders.iter().for_each(|holder| add(holder.node));
         }
         all
     }
+}
 
-    /// Sends the questions that are due. Runs once per heartbeat interval.
-    pub(crate) fn query_leaders(&mut self, now: Time) {
-        let timeout = self.election_timeout();
-        let mut due = Vec::new();
-        self.leaders.tracked.retain(|group, tracked| {
-            if tracked.next_query <= now {
-                tracked.next_query = now + timeout / QUERIES_PER_ELECTION;
-                tracked.reports.retain(|_, (at, _)| now.since(*at) < timeout);
-                due.push(*group);
-            }
-            now < tracked.until
-        });
-        let mut queries: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
-        for group in due {
-            let asked = match self.remote_lead(now, group) {
-                RemoteLead::Led { source, at, report }
-                    if report.leader == Some(source) && now.since(at) < timeout / 2 =>
-                {
-                    Vec::from([source])
-                }
-                _ => self.holders(now, group),
-            };
-            asked.into_iter().for_each(|node| queries.entry(node).or_default().push(group));
+/// Sends the questions that are due. Runs once per heartbeat interval.
+pub(crate) fn query_leaders(host: &mut ReplicaHost, now: Time) {
+    let timeout = host.election_timeout();
+    let mut due = Vec::new();
+    host.tracked_leaders.tracked.retain(|group, tracked| {
+        if tracked.next_query <= now {
+            tracked.next_query = now + timeout / QUERIES_PER_ELECTION;
+            tracked.reports.retain(|_, (at, _)| now.since(*at) < timeout);
+            due.push(*group);
         }
-        for (node, groups) in queries {
-            if self.peers.has(node) {
-                // Calls go only to nodes that are heard.
-                self.monitor(now, node);
-                self.send(node, PeerMessage::LeadersQuery { groups });
+        now < tracked.until
+    });
+    let mut queries: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
+    for group in due {
+        let asked = match host.leaders().remote_lead(now, group) {
+            RemoteLead::Led { source, at, report }
+                if report.leader == Some(source) && now.since(at) < timeout / 2 =>
+            {
+                Vec::from([source])
             }
-        }
-    }
-
-    /// Answers another node's questions. A group of which this node has no replica is reported without a leader.
-    pub(crate) fn on_leaders_query(&mut self, now: Time, from: NodeId, groups: &[GroupId]) {
-        let reports = groups.iter().map(|group| self.leader_report(now, *group)).collect();
-        self.send(from, PeerMessage::LeadersResponse { reports });
-    }
-
-    /// What the local replica of a group says of it.
-    pub(super) fn leader_report(&self, now: Time, group: GroupId) -> LeaderReport {
-        let Some(replica @ Replica { log, .. }) =
-            self.groups.get(group).filter(|_| self.holds(group))
-        else {
-            return LeaderReport {
-                group,
-                last_contact: KeyspaceStatus::NO_CONTACT,
-                ..LeaderReport::default()
-            };
+            _ => host.leaders().holders(now, group),
         };
-        let keyspace = self.metadata().and_then(|it| it.keyspaces().of_shard(group));
-        let is_only_shard = keyspace.is_none_or(|it| it.shards.len() == 1);
-        // A quiescent group sends no messages, and relies on the heartbeats of the leader's node.
-        let contact = match log.leader() {
-            Some(_) if log.leads() => now,
-            Some(leader) => self.connectivity.heard(leader).unwrap_or(log.lead_since),
-            None => log.lead_since,
-        };
-        LeaderReport {
-            group,
-            leader: log.leader(),
-            term: log.term(),
-            last_contact: now.since(contact),
-            alarm: self.alarm(replica),
-            has_acls: replica.protection().map(|it| it.has_acls),
-            voters: if is_only_shard { log.members().voters() } else { Vec::new() },
+        asked.into_iter().for_each(|node| queries.entry(node).or_default().push(group));
+    }
+    for (node, groups) in queries {
+        if host.net.peers.has(node) {
+            // Calls go only to nodes that are heard.
+            host.monitor(now, node);
+            host.net.send(node, PeerMessage::LeadersQuery { groups });
         }
     }
 }

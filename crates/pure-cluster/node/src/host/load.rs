@@ -67,43 +67,31 @@ impl LoadMeter {
     }
 
     /// Counts a request that is addressed to a local replica, unless it is the cluster's own.
-    pub(super) fn count(&mut self, groups: &Groups, now: Time, request: &Request, load: Load) {
+    pub(crate) fn count(&mut self, groups: &Groups, now: Time, request: &Request, load: Load) {
         if matches!(request.caller, Caller::Node) {
             return;
         }
         self.0.entry(GroupId(request.keyspace.0)).or_default().add(now, load);
         if self.0.len() >= COUNTERS_MAX {
-            self.0.retain(|group, _| {
-                groups.metadata().is_none_or(|it| !it.keyspaces().is_gone(*group))
-            });
+            self.0.retain(|group, _| !groups.is_gone(*group));
         }
     }
 
     /// This node's part of each keyspace, `default` first.
-    pub(super) fn keyspace_loads(
+    pub(crate) fn keyspace_loads(
         &self,
         replicas: &Groups,
         quotas: &Quotas,
         now: Time,
     ) -> Vec<KeyspaceLoad> {
-        let default = self.keyspace_load(
-            replicas,
-            quotas,
-            now,
-            "default".into(),
-            [GroupId::DEFAULT].into_iter(),
-        );
-        let others =
-            replicas.metadata().into_iter().flat_map(|it| it.keyspaces().all()).map(|it| {
-                self.keyspace_load(
-                    replicas,
-                    quotas,
-                    now,
-                    it.name.clone(),
-                    it.shards.iter().map(|shard| shard.group),
-                )
-            });
-        core::iter::once(default).chain(others).collect()
+        let load_of = |name: &str, groups: Vec<GroupId>| {
+            self.keyspace_load(replicas, quotas, now, name.into(), groups)
+        };
+        let mut all = Vec::from([load_of("default", Vec::from([GroupId::DEFAULT]))]);
+        for keyspace in replicas.metadata().into_iter().flat_map(|it| it.keyspaces().all()) {
+            all.push(load_of(&keyspace.name, keyspace.shards.iter().map(|it| it.group).collect()));
+        }
+        all
     }
 
     fn keyspace_load(
@@ -112,10 +100,10 @@ impl LoadMeter {
         quotas: &Quotas,
         now: Time,
         name: String,
-        groups: impl Iterator<Item = GroupId>,
+        groups: Vec<GroupId>,
     ) -> KeyspaceLoad {
         let mut load = KeyspaceLoad { name, ..KeyspaceLoad::default() };
-        for (number, group) in groups.enumerate() {
+        for (number, group) in groups.into_iter().enumerate() {
             if let Some(leader) = replicas.get(group).filter(|it| it.log.leads()) {
                 let state = leader.machine().summary();
                 load.keys += state.keys;

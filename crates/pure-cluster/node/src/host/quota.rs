@@ -7,6 +7,7 @@
 //! burst cannot pass between two measurements.
 
 use super::groups::Groups;
+use crate::disk::space::DiskSpace;
 use crate::event::{Action, Note};
 use crate::peer::heartbeat::MemoryHealth;
 use crate::replica::Replica;
@@ -15,7 +16,8 @@ use alloc::vec::Vec;
 use any_model::State;
 use base::limits::STATE_BYTES_MAX;
 use base::{GroupId, NodeId};
-use model::quota::{Shortage, Space, is_history_too_large};
+use model::Summary;
+use model::quota::{Shortage, Space, is_history_too_large, is_history_worth_freeing};
 
 /// The limits that a node was started with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -43,7 +45,7 @@ pub(crate) struct Quotas {
     /// The groups that had an alarm at the last tick.
     alarmed: BTreeSet<GroupId>,
     /// The groups that this node leads, and must compact because disks are full.
-    pub(super) on_full_disks: BTreeSet<GroupId>,
+    on_full_disks: BTreeSet<GroupId>,
 }
 
 impl Quotas {
@@ -119,12 +121,12 @@ impl Quotas {
     }
 
     /// Whether the leader of a group compacts its history when space is short. Otherwise only clients do.
-    pub(super) fn compacts(&self, groups: &Groups, group: GroupId) -> bool {
+    fn compacts(&self, groups: &Groups, group: GroupId) -> bool {
         self.limits.has_retention || is_sharded(groups, group)
     }
 
     /// The groups that this node leads and that have more history than one of their holders has memory for.
-    pub(crate) fn with_too_much_history(&self, groups: &Groups) -> Vec<GroupId> {
+    fn with_too_much_history(&self, groups: &Groups) -> Vec<GroupId> {
         if self.history_max.is_none() && self.short_peers.is_empty() {
             return Vec::new();
         }
@@ -136,6 +138,26 @@ impl Quotas {
             .range(GroupId::DEFAULT..)
             .filter(|(group, it)| it.log.leads() && self.compacts(groups, *group));
         led.filter(|(_, it)| has_too_much(it)).map(|(group, _)| group).collect()
+    }
+
+    /// The groups that this node leads and must compact, because their history takes too much memory or is in the way on
+    /// a full disk. A deletion frees nothing before that.
+    pub(super) fn find_compactions(&mut self, groups: &Groups, space: &DiskSpace) -> Vec<GroupId> {
+        self.on_full_disks.clear();
+        if space.account.usage().is_some() && space.is_any_full() {
+            for (group, replica @ Replica { log, .. }) in groups.range(GroupId::DEFAULT..) {
+                let Summary { bytes, history, .. } = replica.machine().summary();
+                // Writes must have stopped: one full member must not cost the others their history.
+                let is_needed =
+                    self.compacts(groups, group) && !space.is_enough(log.me, group, log.members());
+                if is_needed && log.leads() && is_history_worth_freeing(bytes, history) {
+                    self.on_full_disks.insert(group);
+                }
+            }
+        }
+        let mut compacting = self.with_too_much_history(groups);
+        compacting.extend(&self.on_full_disks);
+        compacting
     }
 
     /// The group that should write a checkpoint early, because the large values that wait for one take much of a small memory.

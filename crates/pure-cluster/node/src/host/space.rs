@@ -6,6 +6,10 @@
 
 use super::ReplicaHost;
 use crate::disk::account::{PendingWrites, RebuildReservation};
+use crate::disk::space::DiskSpace;
+use crate::disk::storage::Storage;
+use crate::event::Action;
+use crate::host::groups::Groups;
 use crate::job::FillCost;
 use crate::job::values::Copies;
 use crate::replica::Replica;
@@ -14,135 +18,92 @@ use alloc::vec::Vec;
 use base::{GroupId, Index, NodeId, Time};
 use metadata::rebuild::RebuildStage;
 use metadata::state::Metadata;
-use model::quota::is_history_worth_freeing;
-use model::{Summary, Unavailable};
-use placement::sizing::{CopySize, DataSize, FIXED_SEGMENTS, Headroom};
+use model::AlarmKind;
+use placement::sizing::{CopySize, DataSize, FIXED_SEGMENTS};
 
-/// A rebuild may write one part in so many of the headroom per heartbeat interval.
-const HEADROOM_PARTS: u64 = 16;
+/// Measures what the replicas hold. Runs once per heartbeat interval.
+pub(crate) fn measure_space(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+    host.disk.space.renew_page_budget();
+    host.disk
+        .space
+        .account
+        .forget_caught_up(|group| Some(host.groups.get(group)?.machine().applied()));
+    let compacting = host.quotas.find_compactions(&host.groups, &host.disk.space);
+    // A quiescent leader would not compact.
+    for group in compacting {
+        host.with_replica(now, out, group, |_, _| ());
+    }
+    let released = host
+        .groups
+        .iter()
+        .find(|(_, it)| it.checkpoints.can_remove_values(it.machine()))
+        .map(|(group, _)| group);
+    let unsaved = host.quotas.with_too_many_unsaved_values(&host.groups);
+    if let Some(group) =
+        unsaved.or(released).or_else(|| with_checkpoint_at_risk(&host.groups, &host.disk))
+    {
+        host.with_replica(now, out, group, |it, _| it.checkpoints.stored.request());
+    }
+    let is_heard = |peer| host.net.links.hears(now, peer);
+    host.quotas.tick(&mut host.groups, host.requests.all_growth(), is_heard, out);
+    host.disk.space.account.free_memory = host.quotas.headroom();
+    follow_rebuild(host, now);
+}
 
-impl ReplicaHost {
-    pub(crate) fn pending_writes(&self) -> PendingWrites {
-        let mut pending = PendingWrites::default();
-        let mut allowed = FIXED_SEGMENTS * self.wal.segment_bytes();
-        let mut used = self.wal.stored_bytes();
-        for (_, replica) in self.groups.iter() {
-            let stored = &replica.checkpoints.stored;
-            let copies = replica.checkpoints.copies.count() as u64;
-            allowed += replica.machine().size().disk_bytes(copies, 0);
-            used += DataSize { small: stored.key_bytes(), large: stored.value_bytes() }
-                .file_bytes(copies);
-            pending.checkpoints += unsaved_file_bytes(replica);
-            pending.largest_checkpoint = pending.largest_checkpoint.max(stored.last_bytes());
-            if stored.lacks_fallback() {
-                pending.fallbacks += stored.last_bytes();
-            }
-            pending.reserved += replica.checkpoints.reserved(replica.machine());
+pub(crate) fn pending_writes(groups: &Groups, disk: &Storage) -> PendingWrites {
+    let mut pending = PendingWrites::default();
+    let mut allowed = FIXED_SEGMENTS * disk.wal.segment_bytes();
+    let mut used = disk.wal.stored_bytes();
+    for (_, replica) in groups.iter() {
+        let stored = &replica.checkpoints.stored;
+        let copies = replica.checkpoints.copies.count() as u64;
+        allowed += replica.machine().size().disk_bytes(copies, 0);
+        used +=
+            DataSize { small: stored.key_bytes(), large: stored.value_bytes() }.file_bytes(copies);
+        pending.checkpoints += unsaved_file_bytes(replica);
+        pending.largest_checkpoint = pending.largest_checkpoint.max(stored.last_bytes());
+        if stored.lacks_fallback() {
+            pending.fallbacks += stored.last_bytes();
         }
-        PendingWrites { worst_case: allowed.saturating_sub(used), ..pending }
+        pending.reserved += replica.checkpoints.reserved(replica.machine());
     }
+    PendingWrites { worst_case: allowed.saturating_sub(used), ..pending }
+}
 
-    /// Whether checkpoints would remove enough to be worth the reserve. Another program may take that while it is removed.
-    pub(crate) fn has_garbage(&self) -> bool {
-        let bytes: u64 = self.groups.iter().map(|(_, it)| garbage_bytes(it)).sum();
-        bytes > self.space.account.slack_bytes() / 8
+/// Whether checkpoints would remove enough to be worth the reserve. Another program may take that while it is removed.
+pub(crate) fn has_garbage(groups: &Groups, disk: &Storage) -> bool {
+    let bytes: u64 = groups.iter().map(|(_, it)| garbage_bytes(it)).sum();
+    bytes > disk.space.account.slack_bytes() / 8
+}
+
+/// A group that should not wait until its checkpoint is worth its cost, because that may soon not fit. A large state would grow
+/// by half before a failure showed that the disk is full, and all of that would have to be deleted again.
+fn with_checkpoint_at_risk(groups: &Groups, disk: &Storage) -> Option<GroupId> {
+    // A running fetch has reserved the space that the checkpoint would take.
+    if disk.space.is_short() || !groups.awake().all(|it| it.checkpoints.is_idle()) {
+        return None;
     }
+    let is_at_risk = |it: &&Replica| {
+        it.checkpoints.stored.last_bytes() > disk.space.account.recovery_bytes()
+            && it.checkpoints.has_changed_size(it.machine())
+    };
+    groups.awake().find(is_at_risk).map(|it| it.log.sender.group)
+}
 
-    /// A group that should not wait until its checkpoint is worth its cost, because that may soon not fit. A large state would grow
-    /// by half before a failure showed that the disk is full, and all of that would have to be deleted again.
-    pub(super) fn with_checkpoint_at_risk(&self) -> Option<GroupId> {
-        // A running fetch has reserved the space that the checkpoint would take.
-        if self.space.is_short() || !self.groups.awake().all(|it| it.checkpoints.is_idle()) {
-            return None;
-        }
-        let is_at_risk = |it: &&Replica| {
-            it.checkpoints.stored.last_bytes() > self.space.account.recovery_bytes()
-                && it.checkpoints.has_changed_size(it.machine())
-        };
-        self.groups.awake().find(is_at_risk).map(|it| it.log.sender.group)
-    }
+/// The most severe alarm of a shard. Full disks count as a lack of space.
+pub(crate) fn alarm(space: &DiskSpace, replica: &Replica) -> Option<AlarmKind> {
+    let full = blocking_full_disks(space, replica);
+    replica.machine().summary().alarms_with_disks(&full).iter().map(|it| it.kind).max()
+}
 
-    /// Whether the log will soon have no room even for deletions.
-    pub(crate) fn is_log_exhausted(&self) -> bool {
-        self.wal.free_bytes() < self.wal.segment_bytes() / 4 || self.wal.waits_for_segment()
-    }
-
-    /// The room of a member for background work; `None` if it has not reported any, like a node of release 0.1.
-    pub(crate) fn headroom(&self, node: NodeId) -> Option<Headroom> {
-        if node != self.own.me {
-            return self.space.headroom_of(node).cloned();
-        }
-        let account = &self.space.account;
-        account.usage()?;
-        let disk = if self.space.is_short() { 0 } else { account.spare().disk };
-        Some(Headroom {
-            spare: CopySize { disk, ..account.spare() },
-            refused: account.refused_groups(),
-        })
-    }
-
-    /// The least headroom of these members, on disk or in memory; `u64::MAX` if none has reported any.
-    pub(crate) fn least_headroom(&self, members: impl IntoIterator<Item = NodeId>) -> u64 {
-        let headrooms = members.into_iter().filter_map(|it| self.headroom(it));
-        headrooms.map(|it| it.spare.disk.min(it.spare.memory)).min().unwrap_or(u64::MAX)
-    }
-
-    /// Admits a page of a rebuild, whose holders have so much `headroom`.
-    ///
-    /// What they report is some heartbeats old. So only a small part of it may be used in each interval, and a copy slows down
-    /// before it reaches the clients' share.
-    pub(crate) const fn admit_page(
-        &mut self,
-        bytes: u64,
-        headroom: u64,
-    ) -> Result<(), Unavailable> {
-        if self.space.background_bytes > headroom / HEADROOM_PARTS {
-            return Err(Unavailable::TooManyRequests);
-        }
-        self.space.background_bytes += bytes;
-        Ok(())
-    }
-
-    /// The groups that this node leads and compacts, whose history is in the way on a full disk. A deletion frees nothing before that.
-    ///
-    /// That is only when writes have stopped: one full member must not cost the others their history.
-    pub(super) fn with_history_on_full_disks(&self) -> BTreeSet<GroupId> {
-        let mut groups = BTreeSet::new();
-        if self.space.account.usage().is_none() || !self.space.is_any_full() {
-            return groups;
-        }
-        for (group, replica) in self.groups.range(GroupId::DEFAULT..) {
-            let Summary { bytes, history, .. } = replica.machine().summary();
-            let is_needed = self.quotas.compacts(&self.groups, group)
-                && !self.space.is_enough(self.own.me, group, replica.log.members());
-            if is_needed && replica.log.leads() && is_history_worth_freeing(bytes, history) {
-                groups.insert(group);
-            }
-        }
-        groups
-    }
-
-    /// Whether a member has found that the copy of a shard does not fit.
-    pub(crate) fn has_refused_copy(&self, node: NodeId, group: GroupId) -> bool {
-        if node == self.own.me {
-            return self.space.account.has_refused(group);
-        }
-        self.space.headroom_of(node).is_some_and(|it| it.has_refused(group))
-    }
-
-    /// Whether the disk of a member is full, as far as this node knows.
-    pub(crate) fn is_disk_full(&self, node: NodeId) -> bool {
-        if node == self.own.me { self.space.is_short() } else { self.space.is_full(node) }
-    }
-
-    /// Whether a member has a working disk and the room for another replica, as far as this node knows.
-    pub(crate) fn has_room(&self, node: NodeId) -> bool {
-        let is_memory_full = if node == self.own.me {
-            self.quotas.memory().is_full
-        } else {
-            self.quotas.is_full(node)
-        };
-        !self.is_disk_full(node) && !is_memory_full && !self.stall.has(self.own.me, node)
+/// The members whose full disks stop the writes of a group; empty if a quorum has space.
+pub(crate) fn blocking_full_disks(space: &DiskSpace, replica: &Replica) -> Vec<NodeId> {
+    let members = replica.log.members();
+    let group = replica.log.sender.group;
+    if replica.is_dormant || space.is_enough(replica.log.me, group, members) {
+        Vec::new()
+    } else {
+        space.full_of(replica.log.me, group, members)
     }
 }
 
@@ -151,7 +112,7 @@ pub(crate) fn fill_cost(host: &ReplicaHost, replicas: usize) -> FillCost {
     FillCost {
         copies: Copies::for_voters(replicas).count() as u64,
         checkpoint_bytes: host.factory.limits.checkpoint_bytes,
-        segment_bytes: host.wal.segment_bytes(),
+        segment_bytes: host.disk.wal.segment_bytes(),
     }
 }
 
@@ -160,7 +121,7 @@ pub(super) fn follow_rebuild(host: &mut ReplicaHost, now: Time) {
     let as_of = host.metadata().map_or(Index::ZERO, Metadata::applied);
     let none = RebuildReservation { as_of, ..Default::default() };
     let reservation = rebuild_reservation(host).unwrap_or(none);
-    if !host.space.account.reserve_rebuild(now, reservation) {
+    if !host.disk.space.account.reserve_rebuild(now, reservation) {
         return;
     }
     let waiting = host.groups.iter().filter(|(_, it)| it.checkpoints.may_lack_second_copies());
@@ -174,8 +135,8 @@ pub(super) fn follow_rebuild(host: &mut ReplicaHost, now: Time) {
 /// What the planner has counted on for the running rebuild, less what its shards have taken on this node.
 fn rebuild_reservation(host: &ReplicaHost) -> Option<RebuildReservation> {
     let metadata = host.metadata()?;
-    let rebuild = metadata.rebuild().filter(|it| it.can_be_cancelled())?;
-    let sizes = metadata.rebuild_sizes()?;
+    let rebuild = metadata.rebuilds().newest().filter(|it| it.can_be_cancelled())?;
+    let sizes = metadata.rebuilds().sizes()?;
     let keyspace = metadata.keyspaces().get(rebuild.target())?;
     let shards = keyspace.shards.iter().filter(|it| it.nodes.contains(&host.own.me));
     let groups: BTreeSet<GroupId> = shards.map(|it| it.group).collect();

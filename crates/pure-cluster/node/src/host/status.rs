@@ -6,16 +6,19 @@
 
 use super::ReplicaHost;
 use super::leaders::RemoteLead;
-use crate::event::{Action, Note};
-use crate::peer::wire::LeaderReport;
+use crate::event::{Action, Note, Response};
+use crate::host::leaders::query_leaders;
+use crate::host::space::alarm;
+use crate::peer::wire::{LeaderReport, PeerMessage};
 use crate::replica::Replica;
+use crate::request::Request;
 use crate::request::response::{FollowerCounts, KeyspaceStatus};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
 use core::time::Duration;
 use metadata::member::Role;
-use model::{AlarmKind, BadRequest, RequestError, Unavailable};
+use model::{BadRequest, RequestError, Unavailable};
 
 /// After this many election timeouts without a leader, a group is not in an ordinary election.
 const LEADERLESS_ELECTIONS: u32 = 2;
@@ -31,223 +34,246 @@ pub(crate) struct StatusTracker {
     awaited: BTreeMap<GroupId, Vec<NodeId>>,
 }
 
-impl ReplicaHost {
-    /// The status of a keyspace; `None` until other nodes have reported on the shards that this one does not hold.
-    pub(crate) fn keyspace_status(
+impl StatusTracker {
+    /// Reports the health of the request's keyspace: at once if this node knows it, and otherwise when others have reported.
+    pub(crate) fn on_request(
         &mut self,
+        host: &mut ReplicaHost,
         now: Time,
-        keyspace: KeyspaceId,
-    ) -> Result<Option<KeyspaceStatus>, RequestError> {
-        let groups = self.groups_of(keyspace)?;
-        for group in &groups {
-            if !self.is_informed(*group) {
-                self.track_leader(now, *group);
-            }
+        id: RequestId,
+        request: &Request,
+    ) -> Result<Option<Response>, RequestError> {
+        if let Some(status) = keyspace_status(host, now, request.keyspace)? {
+            return Ok(Some(status.into()));
         }
-        let mut all: Option<KeyspaceStatus> = None;
-        for group in groups {
-            let Some(shard) = self.shard_status(now, group) else { return Ok(None) };
-            all = Some(match all {
-                Some(all) => all.and(&shard),
-                None => shard,
-            });
-        }
-        if let Some(status) = &mut all {
-            status.lacks_vote = self.lacks_vote();
-            status.unready = self.unready_members();
-            self.hide_transitions(keyspace, status);
-        }
-        Ok(all)
+        host.requests.admit(now, id, request, GroupId::METADATA, size_of::<RequestId>())?;
+        query_leaders(host, now);
+        self.waiting.push((id, request.keyspace));
+        Ok(None)
     }
 
-    /// See [`KeyspaceStatus::lacks_vote`].
-    pub(crate) fn lacks_vote(&self) -> bool {
-        base::mutant!(ReadyWithoutVote, self.ready_as.is_none(), false)
-    }
-
-    /// See [`KeyspaceStatus::unready`].
-    fn unready_members(&self) -> Vec<NodeId> {
-        let mut unready = self.connectivity.emptied.clone();
-        if let Some(metadata) = self.metadata() {
-            let changing = metadata.transitions().map(|(node, _)| node);
-            unready.extend(changing.filter(|node| metadata.is_arriving(*node)));
-        }
-        if self.lacks_vote() {
-            unready.insert(self.own.me);
-        }
-        unready.into_iter().collect()
-    }
-
-    /// Clients take the voters of a keyspace that stands for a whole cluster for that cluster's list of members. So a
-    /// member enters and leaves them only when it has done so in all groups.
-    fn hide_transitions(&self, keyspace: KeyspaceId, status: &mut KeyspaceStatus) {
-        let Some((metadata, keyspace)) = self.metadata().zip(self.keyspace(keyspace)) else {
-            return;
-        };
-        if keyspace.service.is_sharded()
-            || !keyspace.has_automatic_replicas
-            || status.voters.is_empty()
-        {
-            return;
-        }
-        status.voters.retain(|node| !metadata.is_arriving(*node));
-        let drained = metadata.keyspaces().drained().filter_map(|node| metadata.member(node));
-        for member in drained.chain(metadata.departing()) {
-            if metadata.shown_role(member) == Role::Voter && !status.voters.contains(&member.id) {
-                status.drained_voters.push(member.id);
-            }
-        }
-    }
-
-    /// Answers an admitted request once [`Self::keyspace_status`] is known.
-    pub(crate) fn await_status(&mut self, now: Time, id: RequestId, keyspace: KeyspaceId) {
-        self.query_leaders(now);
-        self.status.waiting.push((id, keyspace));
+    /// Runs once per heartbeat interval.
+    pub(crate) fn tick(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+        query_leaders(host, now);
+        self.complete_statuses(host, now);
+        self.report_leaderless(host, now, out);
+        self.report_awaited_voters(host, now, out);
     }
 
     /// Answers the waiting requests that have an answer now.
-    pub(crate) fn complete_statuses(&mut self, now: Time) {
-        for (id, keyspace) in core::mem::take(&mut self.status.waiting) {
-            match self.keyspace_status(now, keyspace) {
+    pub(crate) fn complete_statuses(&mut self, host: &mut ReplicaHost, now: Time) {
+        for (id, keyspace) in core::mem::take(&mut self.waiting) {
+            match keyspace_status(host, now, keyspace) {
                 Ok(Some(status)) => {
-                    let served = self.served_locally(GroupId::METADATA);
-                    self.requests.complete(id, served, status.into());
+                    let served = host.groups.served_locally(GroupId::METADATA);
+                    host.requests.complete(id, served, status.into());
                 }
-                Ok(None) => self.status.waiting.push((id, keyspace)),
-                Err(why) => self.requests.fail(id, why),
+                Ok(None) => self.waiting.push((id, keyspace)),
+                Err(why) => host.requests.fail(id, why),
             }
         }
     }
 
     /// Tells the driver which named keyspaces, or the metadata, have lost or found their leaders. A keyspace has lost them if no shard is known
     /// to have a leader, and some shard is known to have none.
-    pub(crate) fn report_leaderless(&mut self, now: Time, out: &mut Vec<Action>) {
+    fn report_leaderless(&mut self, host: &ReplicaHost, now: Time, out: &mut Vec<Action>) {
         let mut leaderless = BTreeSet::new();
-        for keyspace in self.metadata().into_iter().flat_map(|it| it.keyspaces().all()) {
-            let mut known = keyspace.shards.iter().filter_map(|it| self.has_leader(now, it.group));
+        for keyspace in host.metadata().into_iter().flat_map(|it| it.keyspaces().all()) {
+            let mut known =
+                keyspace.shards.iter().filter_map(|it| host.leaders().has_leader(now, it.group));
             if known.next() == Some(false) && known.all(|is_led| !is_led) {
                 leaderless.insert(keyspace.id);
             }
         }
-        if self.groups.get(GroupId::METADATA).is_some_and(|it| it.log.leader().is_none()) {
+        if host.groups.get(GroupId::METADATA).is_some_and(|it| it.log.leader().is_none()) {
             leaderless.insert(KeyspaceId::METADATA);
         }
-        for keyspace in leaderless.symmetric_difference(&self.status.leaderless) {
+        for keyspace in leaderless.symmetric_difference(&self.leaderless) {
             let has_leader = !leaderless.contains(keyspace);
             out.push(Action::Note(Note::KeyspaceLeader { keyspace: *keyspace, has_leader }));
         }
-        self.status.leaderless = leaderless;
+        self.leaderless = leaderless;
     }
 
     /// Tells the driver which voters each group without a leader waits for, whenever that changes. The member list
     /// cannot tell an operator that: a group may still need a member that the metadata has removed.
-    pub(crate) fn report_awaited_voters(&mut self, now: Time, out: &mut Vec<Action>) {
+    fn report_awaited_voters(&mut self, host: &ReplicaHost, now: Time, out: &mut Vec<Action>) {
         let mut awaited = BTreeMap::new();
-        for Replica { log, .. } in self.groups.awake() {
+        for Replica { log, .. } in host.groups.awake() {
             let group = log.sender.group;
             let is_recent = now.since(log.lead_since) < log.election_timeout * LEADERLESS_ELECTIONS;
-            if log.leader().is_some() || is_recent || !self.holds(group) {
+            if log.leader().is_some() || is_recent || !host.groups.holds(group) {
                 continue;
             }
             let mut voters = log.members().voters();
-            voters.retain(|it| !self.reaches(now, *it) || self.connectivity.emptied.contains(it));
-            if !voters.is_empty() && self.status.awaited.get(&group) != Some(&voters) {
-                let members = voters.iter().filter_map(|it| self.metadata()?.member(*it));
+            voters.retain(|it| !host.net.reaches(now, *it) || host.net.links.emptied.contains(it));
+            if !voters.is_empty() && self.awaited.get(&group) != Some(&voters) {
+                let members = voters.iter().filter_map(|it| host.metadata()?.members().get(*it));
                 let names = members.map(|it| it.name.clone()).collect();
                 out.push(Action::Note(Note::AwaitsVoters { group, voters: voters.clone(), names }));
             }
             awaited.insert(group, voters);
         }
-        self.status.awaited = awaited;
+        self.awaited = awaited;
     }
+}
 
-    /// The most severe alarm of a shard. Full disks count as a lack of space.
-    pub(crate) fn alarm(&self, replica: &Replica) -> Option<AlarmKind> {
-        let full = self.blocking_full_disks(replica);
-        replica.machine().summary().alarms_with_disks(&full).iter().map(|it| it.kind).max()
-    }
-
-    /// The members whose full disks stop the writes of a group; empty if a quorum has space.
-    pub(crate) fn blocking_full_disks(&self, replica: &Replica) -> Vec<NodeId> {
-        let members = replica.log.members();
-        let group = replica.log.sender.group;
-        if replica.is_dormant || self.space.is_enough(self.own.me, group, members) {
-            Vec::new()
-        } else {
-            self.space.full_of(self.own.me, group, members)
+/// The status of a keyspace; `None` until other nodes have reported on the shards that this one does not hold.
+fn keyspace_status(
+    host: &mut ReplicaHost,
+    now: Time,
+    keyspace: KeyspaceId,
+) -> Result<Option<KeyspaceStatus>, RequestError> {
+    let groups = groups_of(host, keyspace)?;
+    for group in &groups {
+        if !host.groups.is_informed(*group) {
+            host.tracked_leaders.track(now, *group);
         }
     }
+    let mut all: Option<KeyspaceStatus> = None;
+    for group in groups {
+        let Some(shard) = shard_status(host, now, group) else { return Ok(None) };
+        all = Some(match all {
+            Some(all) => all.and(&shard),
+            None => shard,
+        });
+    }
+    if let Some(status) = &mut all {
+        status.lacks_vote = host.lacks_vote();
+        status.unready = unready_members(host);
+        hide_transitions(host, keyspace, status);
+    }
+    Ok(all)
+}
 
-    /// The groups of a keyspace. Only a node that follows the metadata can tell that there is no such keyspace.
-    fn groups_of(&self, keyspace: KeyspaceId) -> Result<Vec<GroupId>, RequestError> {
-        if keyspace == KeyspaceId::DEFAULT {
-            return Ok(Vec::from([GroupId::DEFAULT]));
-        }
-        let is_current = |it: &Replica| it.reads.has_recovered() && it.log.leader().is_some();
-        match self.keyspace(keyspace) {
-            Some(it) => Ok(it.shards.iter().map(|shard| shard.group).collect()),
-            None if self.groups.get(GroupId::METADATA).is_some_and(is_current) => {
-                Err(BadRequest::NoSuchKeyspace.into())
-            }
-            None => Err(Unavailable::NoLeader.into()),
+/// See [`KeyspaceStatus::unready`].
+fn unready_members(host: &ReplicaHost) -> Vec<NodeId> {
+    let mut unready = host.net.links.emptied.clone();
+    if let Some(metadata) = host.metadata() {
+        let changing = metadata.members().transitions().map(|(node, _)| node);
+        unready.extend(changing.filter(|node| metadata.members().is_arriving(*node)));
+    }
+    if host.lacks_vote() {
+        unready.insert(host.own.me);
+    }
+    unready.into_iter().collect()
+}
+
+/// Clients take the voters of a keyspace that stands for a whole cluster for that cluster's list of members. So a
+/// member enters and leaves them only when it has done so in all groups.
+fn hide_transitions(host: &ReplicaHost, keyspace: KeyspaceId, status: &mut KeyspaceStatus) {
+    let Some((metadata, keyspace)) = host.metadata().zip(host.groups.keyspace(keyspace)) else {
+        return;
+    };
+    if keyspace.service.is_sharded() || !keyspace.has_automatic_replicas || status.voters.is_empty()
+    {
+        return;
+    }
+    status.voters.retain(|node| !metadata.members().is_arriving(*node));
+    let drained = metadata.members().drained().filter_map(|node| metadata.members().get(node));
+    for member in drained.chain(metadata.members().departing()) {
+        if metadata.members().shown_role(member) == Role::Voter
+            && !status.voters.contains(&member.id)
+        {
+            status.drained_voters.push(member.id);
         }
     }
+}
 
-    /// Whether the local replica knows who leads the group. One that is arriving or has been removed does not.
-    pub(crate) fn is_informed(&self, group: GroupId) -> bool {
-        let is_member =
-            |it: &Replica| it.log.leader().is_some() || it.log.members().votes(it.log.me);
-        self.holds(group) && self.groups.get(group).is_some_and(is_member)
+/// The groups of a keyspace. Only a node that follows the metadata can tell that there is no such keyspace.
+fn groups_of(host: &ReplicaHost, keyspace: KeyspaceId) -> Result<Vec<GroupId>, RequestError> {
+    if keyspace == KeyspaceId::DEFAULT {
+        return Ok(Vec::from([GroupId::DEFAULT]));
     }
-
-    /// Whether a group has a leader; `None` if that is unknown.
-    pub(crate) fn has_leader(&self, now: Time, group: GroupId) -> Option<bool> {
-        if self.is_informed(group) {
-            return self.groups.get(group).map(|it| it.log.leader().is_some());
+    let is_current = |it: &Replica| it.reads.has_recovered() && it.log.leader().is_some();
+    match host.groups.keyspace(keyspace) {
+        Some(it) => Ok(it.shards.iter().map(|shard| shard.group).collect()),
+        None if host.groups.get(GroupId::METADATA).is_some_and(is_current) => {
+            Err(BadRequest::NoSuchKeyspace.into())
         }
-        match self.remote_lead(now, group) {
+        None => Err(Unavailable::NoLeader.into()),
+    }
+}
+
+/// The status of a keyspace that had only this shard.
+pub(crate) fn shard_status(
+    host: &ReplicaHost,
+    now: Time,
+    group: GroupId,
+) -> Option<KeyspaceStatus> {
+    let Some(replica) = host.groups.get(group).filter(|_| host.groups.is_informed(group)) else {
+        return match host.leaders().remote_lead(now, group) {
             RemoteLead::Unknown => None,
-            RemoteLead::Led { .. } => Some(true),
-            RemoteLead::Leaderless { .. } => Some(false),
-        }
-    }
-
-    /// The status of a keyspace that had only this shard.
-    pub(crate) fn shard_status(&self, now: Time, group: GroupId) -> Option<KeyspaceStatus> {
-        let Some(replica) = self.groups.get(group).filter(|_| self.is_informed(group)) else {
-            return match self.remote_lead(now, group) {
-                RemoteLead::Unknown => None,
-                RemoteLead::Led { at, report, .. } => Some(reported(report, now.since(at))),
-                RemoteLead::Leaderless { newest: Some((at, report)) } => {
-                    Some(reported(report, now.since(at)))
-                }
-                RemoteLead::Leaderless { newest: None } => {
-                    Some(reported(&LeaderReport::default(), KeyspaceStatus::NO_CONTACT))
-                }
-            };
+            RemoteLead::Led { at, report, .. } => Some(reported(report, now.since(at))),
+            RemoteLead::Leaderless { newest: Some((at, report)) } => {
+                Some(reported(report, now.since(at)))
+            }
+            RemoteLead::Leaderless { newest: None } => {
+                Some(reported(&LeaderReport::default(), KeyspaceStatus::NO_CONTACT))
+            }
         };
-        let log = &replica.log;
-        let mut unreached = log.members().voters();
-        unreached.retain(|node| *node != log.me && !self.reaches(now, *node));
-        Some(KeyspaceStatus {
-            unreached,
-            followers: log.leads().then(|| self.follower_counts(now, replica)),
-            ..reported(&self.leader_report(now, group), Duration::ZERO)
-        })
-    }
+    };
+    let log = &replica.log;
+    let mut unreached = log.members().voters();
+    unreached.retain(|node| *node != log.me && !host.net.reaches(now, *node));
+    Some(KeyspaceStatus {
+        unreached,
+        followers: log.leads().then(|| follower_counts(host, now, replica)),
+        ..reported(&leader_report(host, now, group), Duration::ZERO)
+    })
+}
 
-    fn follower_counts(&self, now: Time, replica: &Replica) -> FollowerCounts {
-        let log = &replica.log;
-        let mut reached = log.members().voters();
-        reached.retain(|node| *node != log.me && self.reaches(now, *node));
-        let mut unable = replica.lagging_voters(now);
-        unable.extend(self.stall.of(log.me, log.members()));
-        unable.extend(log.protocol().non_voting_peers());
-        unable.extend(self.unready_members());
-        let is_member = |node| self.metadata().is_some_and(|it| it.has(node));
-        let synced =
-            reached.iter().filter(|node| is_member(**node) && !unable.contains(node)).count();
-        FollowerCounts { reached: reached.len(), synced }
+fn follower_counts(host: &ReplicaHost, now: Time, replica: &Replica) -> FollowerCounts {
+    let log = &replica.log;
+    let mut reached = log.members().voters();
+    reached.retain(|node| *node != log.me && host.net.reaches(now, *node));
+    let mut unable = replica.lagging_voters(now);
+    unable.extend(host.disk.stall.of(log.me, log.members()));
+    unable.extend(log.protocol().non_voting_peers());
+    unable.extend(unready_members(host));
+    let is_member = |node| host.metadata().is_some_and(|it| it.members().has(node));
+    let synced = reached.iter().filter(|node| is_member(**node) && !unable.contains(node)).count();
+    FollowerCounts { reached: reached.len(), synced }
+}
+
+/// Answers another node's questions. A group of which this node has no replica is reported without a leader.
+pub(crate) fn on_leaders_query(
+    host: &mut ReplicaHost,
+    now: Time,
+    from: NodeId,
+    groups: &[GroupId],
+) {
+    let reports = groups.iter().map(|group| leader_report(host, now, *group)).collect();
+    host.net.send(from, PeerMessage::LeadersResponse { reports });
+}
+
+/// What the local replica of a group says of it.
+fn leader_report(host: &ReplicaHost, now: Time, group: GroupId) -> LeaderReport {
+    let Some(replica @ Replica { log, .. }) =
+        host.groups.get(group).filter(|_| host.groups.holds(group))
+    else {
+        return LeaderReport {
+            group,
+            last_contact: KeyspaceStatus::NO_CONTACT,
+            ..LeaderReport::default()
+        };
+    };
+    let keyspace = host.metadata().and_then(|it| it.keyspaces().of_shard(group));
+    let is_only_shard = keyspace.is_none_or(|it| it.shards.len() == 1);
+    // A quiescent group sends no messages, and relies on the heartbeats of the leader's node.
+    let contact = match log.leader() {
+        Some(_) if log.leads() => now,
+        Some(leader) => host.net.links.heard(leader).unwrap_or(log.lead_since),
+        None => log.lead_since,
+    };
+    LeaderReport {
+        group,
+        leader: log.leader(),
+        term: log.term(),
+        last_contact: now.since(contact),
+        alarm: alarm(&host.disk.space, replica),
+        has_acls: replica.protection().map(|it| it.has_acls),
+        voters: if is_only_shard { log.members().voters() } else { Vec::new() },
     }
 }
 

@@ -24,7 +24,7 @@ impl Lane {
     /// Cuts this node off from its peers, and ends all requests and watches.
     pub(super) fn on_diverged(&mut self, now: Time, why: String, out: &mut Vec<Action>) {
         self.control.repair.on_diverged(why, out);
-        for peer in self.host.peers.ids().collect::<Vec<NodeId>>() {
+        for peer in self.host.net.peers.ids().collect::<Vec<NodeId>>() {
             on_link(&mut self.host, now, peer, false, out);
         }
         for group in self.host.groups.iter().map(|(group, _)| group).collect::<Vec<GroupId>>() {

@@ -5,6 +5,7 @@ use crate::control::failure_detector::on_liveness_query;
 use crate::control::shards::is_stale_sender;
 use crate::event::{Action, Class, Note};
 use crate::host::groups::Selection;
+use crate::host::status::on_leaders_query;
 use crate::peer::wire;
 use crate::peer::wire::{GroupMessage, PeerCall, PeerMessage};
 use crate::pipeline::router::quiescent;
@@ -29,7 +30,7 @@ impl Lane {
         };
         self.detector.on_frame(now, from, out);
         self.control.membership.on_frame(&self.host, from);
-        if !self.host.peers.has(from) {
+        if !self.host.net.peers.has(from) {
             out.push(dropped("not a member"));
             // The sender may have joined while this node was away, or may have been removed.
             envelopes.retain(|it| {
@@ -64,12 +65,12 @@ impl Lane {
         match message {
             PeerMessage::Heartbeat { node, groups } => {
                 control.replacements.on_heartbeat(now, from, incarnation);
-                let registered = host.metadata().and_then(|it| it.incarnation(from));
+                let registered = host.metadata().and_then(|it| it.members().incarnation(from));
                 match registered.is_some_and(|it| it != incarnation) {
-                    true => host.connectivity.emptied.insert(from),
-                    false => host.connectivity.emptied.remove(&from),
+                    true => host.net.links.emptied.insert(from),
+                    false => host.net.links.emptied.remove(&from),
                 };
-                let is_new = !host.connectivity.hears(now, from);
+                let is_new = !host.net.links.hears(now, from);
                 detector.on_heartbeat(host, now, from, node, groups, out);
                 if is_new {
                     // Calls may have waited for this node.
@@ -78,15 +79,15 @@ impl Lane {
                 }
             }
             PeerMessage::Progress(progress) => {
-                if !host.connectivity.emptied.contains(&from) {
-                    host.connectivity.progress.insert(from, progress);
+                if !host.net.links.emptied.contains(&from) {
+                    host.net.links.progress.insert(from, progress);
                 }
             }
-            PeerMessage::Headroom(headroom) => host.space.on_headroom(from, headroom),
+            PeerMessage::Headroom(headroom) => host.disk.space.on_headroom(from, headroom),
             PeerMessage::Stamp(stamp) => detector.on_stamp(host, now, from, stamp),
             PeerMessage::MemberAddress { node, urls } => {
-                if node != host.own.me && !host.peers.has(node) {
-                    host.peers.on_member_address(node, urls);
+                if node != host.own.me && !host.net.peers.has(node) {
+                    host.net.peers.on_member_address(node, urls);
                 }
             }
             PeerMessage::Lost { class } => {
@@ -128,14 +129,14 @@ impl Lane {
                 router.on_quiescence_response(host, subrequests, now, from, call_id, groups);
                 self.run_subrequests(now, out);
             }
-            PeerMessage::LeadersQuery { groups } => host.on_leaders_query(now, from, &groups),
+            PeerMessage::LeadersQuery { groups } => on_leaders_query(host, now, from, &groups),
             PeerMessage::LeadersResponse { reports } => {
-                host.leaders.on_reports(now, from, reports);
-                host.complete_statuses(now);
+                host.tracked_leaders.on_reports(now, from, reports);
+                self.statuses.complete_statuses(host, now);
             }
             PeerMessage::LivenessQuery { nodes } => on_liveness_query(host, now, from, nodes),
             PeerMessage::LivenessResponse { nodes } => {
-                host.connectivity.on_heard_by_other(now, &nodes)
+                host.net.links.on_heard_by_other(now, &nodes)
             }
             PeerMessage::IncarnationQuery => control.repair.on_who_am_i(host, from, incarnation),
             PeerMessage::IncarnationResponse { asked, known } => {

@@ -102,13 +102,13 @@ impl Lane {
     /// Whether this node has a replica that the group keeps current. A standby's replica of `default` is not.
     #[must_use]
     pub fn holds(&self, group: GroupId) -> bool {
-        self.host.holds(group)
+        self.host.groups.holds(group)
     }
 
     /// Whether it has had to read a large value from its disk.
     #[must_use]
     pub const fn has_loaded_values(&self) -> bool {
-        self.host.values.has_loaded()
+        self.host.disk.values.has_loaded()
     }
 
     /// The cluster's metadata, as far as this node has applied it.
@@ -120,13 +120,13 @@ impl Lane {
     /// The durable position of its log.
     #[must_use]
     pub fn durable(&self) -> base::Lsn {
-        self.host.durable()
+        self.host.disk.durable()
     }
 
     /// The state of its link to a peer.
     #[must_use]
     pub fn link(&self, now: Time, peer: NodeId) -> LinkStatus {
-        let links = &self.host.connectivity;
+        let links = &self.host.net.links;
         let is_heard = links.reaches(now, peer);
         let is_open = links.is_up(peer) == Some(true) && !links.is_silent(now, peer);
         LinkStatus {
@@ -146,7 +146,7 @@ impl Lane {
             && replica
                 .log
                 .leader()
-                .is_some_and(|it| status.serves || self.host.connectivity.reaches(now, it))
+                .is_some_and(|it| status.serves || self.host.net.links.reaches(now, it))
             && replica.is_current()
     }
 
@@ -155,17 +155,17 @@ impl Lane {
     pub fn removed_members(&self) -> Vec<NodeId> {
         let Some(metadata) = self.host.metadata() else { return Vec::new() };
         let is_needed = |node: NodeId| {
-            self.host.peers.has(node)
-                || metadata.is_departing(node)
+            self.host.net.peers.has(node)
+                || metadata.members().is_departing(node)
                 || metadata.keyspaces().has_holder(node)
         };
-        metadata.all_gone().filter(|node| !is_needed(*node)).collect()
+        metadata.members().all_gone().filter(|node| !is_needed(*node)).collect()
     }
 
     /// The number of peers that get this node's heartbeats.
     #[must_use]
     pub fn neighbours(&self) -> usize {
-        self.host.connectivity.neighbours().count()
+        self.host.net.links.neighbours().count()
     }
 
     /// How long a peer may be silent before this node gives it up as a leader; at most the election timeout.
@@ -183,7 +183,7 @@ impl Lane {
     /// Bytes of the log that are not durable yet.
     #[must_use]
     pub fn pending_bytes(&self) -> usize {
-        self.host.wal.pending_bytes()
+        self.host.disk.wal.pending_bytes()
     }
 
     /// The number of quiescent groups.
@@ -207,7 +207,7 @@ impl Lane {
     /// Whether this node leads a group, as far as it knows.
     #[must_use]
     pub fn leads(&self, group: GroupId) -> bool {
-        self.host.groups.get(group).is_some_and(|it| it.log.leads())
+        self.host.groups.leads(group)
     }
 
     /// Whether a group has applied everything that this node may have served before its restart.
@@ -256,6 +256,6 @@ impl Lane {
     /// Whether this node says that its disk is full.
     #[must_use]
     pub fn is_disk_full(&self) -> bool {
-        self.host.space.is_short()
+        self.host.disk.space.is_short()
     }
 }

@@ -29,7 +29,11 @@ use crate::event::{
     Note, RequestError, Response, WatchEvent,
 };
 use crate::host::ReplicaHost;
+use crate::host::backlog::share_backlog;
+use crate::host::defrag::Defragmentation;
 use crate::host::groups::Selection;
+use crate::host::space::measure_space;
+use crate::host::status::StatusTracker;
 use crate::pipeline::authorizer::{Authorizer, confirm_rights, users_are_trusted};
 use crate::pipeline::connection::{Clients, Context};
 use crate::pipeline::protection::start::ClosingCheck;
@@ -59,6 +63,8 @@ pub struct Lane {
     revocations: Revocations,
     subrequests: Subrequests,
     watches: WatchTable,
+    statuses: StatusTracker,
+    defragmentation: Defragmentation,
     clients: Clients,
     detector: FailureDetector,
     scheduler: JobScheduler,
@@ -92,10 +98,12 @@ impl Lane {
         Self {
             authorizer: Authorizer::new(access),
             closing_check: ClosingCheck::default(),
-            router: Router::new(host.round_trips.own_process()),
+            router: Router::new(host.net.round_trips.own_process()),
             revocations: Revocations::default(),
             subrequests: Subrequests::default(),
             watches: WatchTable::default(),
+            statuses: StatusTracker::default(),
+            defragmentation: Defragmentation::default(),
             clients: Clients::default(),
             detector: FailureDetector::new(host.factory.timing),
             scheduler: JobScheduler::new(keys),
@@ -155,12 +163,12 @@ impl Lane {
             }
             Event::LoadValues { id, needs } => host.requests.respond(
                 id,
-                host.served_locally(GroupId::METADATA),
+                host.groups.served_locally(GroupId::METADATA),
                 Response::Values(*needs),
             ),
             Event::Forget { id } => {
                 host.requests.abandon(id);
-                host.values.forget(id);
+                host.disk.values.forget(id);
             }
             Event::Frame { from, frame } => self.on_frame(now, from, frame, out),
             Event::Disk(done) => host.on_disk(now, done, out),
@@ -173,7 +181,7 @@ impl Lane {
             Event::Link { peer, up } => {
                 if on_link(host, now, peer, up, out) && !up {
                     self.detector.suspicions.forget(peer);
-                    host.leaders.forget(peer);
+                    host.tracked_leaders.forget(peer);
                     router.remote.on_link_down(host, now, peer);
                 }
             }
@@ -216,12 +224,12 @@ impl Lane {
     /// The disk operation that the driver performs last when the node stops, after the one in flight. It lets the next
     /// start notice if the log has lost any record since.
     pub fn close(&mut self) -> Option<DiskOp> {
-        self.host.wal.close()
+        self.host.disk.wal.close()
     }
 
     /// The round-trip times to other nodes that were measured since the last call.
     pub fn take_round_trips(&mut self) -> BTreeMap<NodeId, Duration> {
-        self.host.round_trips.take()
+        self.host.net.round_trips.take()
     }
 
     /// When the driver must send [`Event::Timeout`] at the latest; `None` after the lane has halted.
@@ -230,11 +238,11 @@ impl Lane {
         if self.lifecycle == Lifecycle::Halted {
             return None;
         }
-        let ReplicaHost { connectivity, requests, wal, space, groups, budget, .. } = &self.host;
+        let ReplicaHost { net, requests, disk, groups, budget, .. } = &self.host;
         [
             requests.deadline(),
-            wal.deadline(),
-            space.deadline(),
+            disk.wal.deadline(),
+            disk.space.deadline(),
             groups.deadline(),
             budget.deadline(),
             self.detector.suspicions.deadline(),
@@ -243,22 +251,22 @@ impl Lane {
             self.clients.deadline(),
         ]
         .into_iter()
-        .fold(Some(connectivity.deadline()), earliest)
+        .fold(Some(net.links.deadline()), earliest)
     }
 
     fn on_timeout(&mut self, now: Time, out: &mut Vec<Action>) {
         self.detector.on_timeout(&mut self.host, now, out);
-        let is_tick = self.host.connectivity.tick(now);
+        let is_tick = self.host.net.links.tick(now);
         if is_tick {
-            self.host.measure_space(now, out);
-            self.host.complete_defragmentation();
-            self.host.share_backlog(now);
+            measure_space(&mut self.host, now, out);
+            self.defragmentation.complete(&mut self.host);
+            share_backlog(&mut self.host, now);
             self.detector.tick(&mut self.host, now, out);
             self.control.tick(&mut self.host, &mut self.watches, now, out);
             self.watches.tick(&mut self.host, now, out);
             let host = &mut self.host;
-            host.values.tick(now, host.requests.timeout(), host.stall.is_stalled());
-            host.values.damaged.report(out);
+            host.disk.values.tick(now, host.requests.timeout(), host.disk.stall.is_stalled());
+            host.disk.values.damaged.report(out);
             self.retry_requests(now, out);
             confirm_rights(&mut self.host, now);
             self.with_clients(now, out, Clients::tick);
@@ -274,7 +282,7 @@ impl Lane {
         }
         for (group, mut ids) in expired {
             self.router.remote.extend_polls(&mut self.host, now, &mut ids);
-            self.host.extend_defragmentation(now, &mut ids);
+            self.defragmentation.extend(&mut self.host, now, &mut ids);
             self.expire(now, group, &ids, out);
         }
     }
@@ -337,7 +345,7 @@ impl Lane {
         self.router.quiescent.end_turn(&mut self.host, now);
         self.flush_frames(out);
         let host = &mut self.host;
-        host.values.end_turn(out);
+        host.disk.values.end_turn(out);
         host.requests.forget_finished();
         host.quiesce_replicas(now, out);
         self.authorizer.publish_identity(host, out);
@@ -345,7 +353,7 @@ impl Lane {
         host.groups.end_turn(now);
         host.budget.end_turn(host.groups.metadata());
         self.control.check_shutdown(host, now, out);
-        let (leader, term) = host.default_leader(now).unzip();
+        let (leader, term) = host.leaders().default_leader(now).unzip();
         self.default_term = term.unwrap_or(self.default_term);
         if core::mem::replace(&mut self.default_leader, leader) != leader {
             out.push(Action::Note(Note::DefaultLeader(leader)));
@@ -361,8 +369,9 @@ impl Lane {
     /// Whether all groups have a leader, and the node has taken its place in the cluster.
     fn is_ready(&self) -> bool {
         let host = &self.host;
-        let is_standby = host.metadata().is_some_and(|it| it.has_role(host.own.me, Role::Standby));
-        let is_led = |group, replica: &Replica| match host.holds(group) {
+        let is_standby =
+            host.metadata().is_some_and(|it| it.members().has_role(host.own.me, Role::Standby));
+        let is_led = |group, replica: &Replica| match host.groups.holds(group) {
             true => replica.log.leader().is_some(),
             false => is_standby && self.default_leader.is_some(),
         };
@@ -371,9 +380,9 @@ impl Lane {
 
     fn flush_frames(&mut self, out: &mut Vec<Action>) {
         if self.is_isolated() {
-            self.host.outgoing.flush(&mut Vec::new());
+            self.host.net.outgoing.flush(&mut Vec::new());
         }
-        self.host.outgoing.flush(out);
+        self.host.net.outgoing.flush(out);
     }
 
     /// Stops for good. Every waiting request and watch gets an error.
@@ -384,7 +393,7 @@ impl Lane {
             .requests
             .drain()
             .into_iter()
-            .chain(self.host.values.requests())
+            .chain(self.host.disk.values.requests())
             .filter(|id| !Subrequests::is_subrequest(*id))
         {
             out.push(Action::Respond {

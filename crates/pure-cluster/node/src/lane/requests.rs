@@ -63,17 +63,17 @@ impl Lane {
                     .host
                     .groups
                     .iter()
-                    .filter(|(_, it)| it.lacks_value(&self.host.values))
+                    .filter(|(_, it)| it.lacks_value(&self.host.disk.values))
                     .count();
-                status.queues.values = self.host.values.counts(stored.sum(), stuck);
-                status.queues.backlog_bytes = self.host.backlog_bytes();
+                status.queues.values = self.host.disk.values.counts(stored.sum(), stuck);
+                status.queues.backlog_bytes = self.host.groups.backlog_bytes();
                 status.queues.part_bytes = self.router.remote.part_bytes();
                 Response::Status(status)
             }
             Ok(Some(response)) => response,
             Err(why) => Response::Error(why),
         };
-        self.host.requests.respond(id, self.host.served_locally(group), response);
+        self.host.requests.respond(id, self.host.groups.served_locally(group), response);
     }
 
     /// Takes the body out of a request that this node is to serve, and starts it.
@@ -90,7 +90,7 @@ impl Lane {
         let body = core::mem::replace(&mut request.body, Body::Status);
         let request = &*request;
         if matches!(body, Body::Read(StateQuery::Service(_))) {
-            host.count(now, request, Load { reads: 1, ..Load::default() });
+            host.meter.count(&host.groups, now, request, Load { reads: 1, ..Load::default() });
         }
         let Some(body) = router.read_quiescent(host, now, id, request, group, body)? else {
             return Ok(None);
@@ -120,23 +120,25 @@ impl Lane {
                 let repair = &control.repair;
                 execute::status(host, now, group, repair.damage(), repair.divergence())
             }
-            Body::KeyspaceStatus => execute::keyspace_status(host, now, id, request),
+            Body::KeyspaceStatus => self.statuses.on_request(host, now, id, request),
             Body::Shards { scans_sessions } => {
                 Ok(Some(execute::shards(host, now, &request.caller, scans_sessions)))
             }
-            Body::Load => Ok(Some(Response::Load(host.keyspace_loads(now)))),
+            Body::Load => {
+                Ok(Some(Response::Load(host.meter.keyspace_loads(&host.groups, &host.quotas, now))))
+            }
             Body::Watches { bytes_max } => {
                 Ok(Some(Response::Watches(self.clients.report(request.keyspace, bytes_max))))
             }
             Body::MoveLeader(to) => execute::move_leader(host, now, id, request, to, out),
-            Body::Defragment => host.defragment(now, id, request).map(|()| None),
+            Body::Defragment => self.defragmentation.begin(host, now, id, request).map(|()| None),
             Body::ChangeKeyspaces(change) => {
                 control.change_keyspaces(host, now, id, request, change, out)
             }
             Body::ChangeMembers(change) => self.change_members(now, id, request, change, out),
             Body::ChangeUsers(change) => {
                 host.requests.admit(now, id, request, group, size_of::<Response>())?;
-                let fence_before = host.users().map_or(0, |it| it.fence());
+                let fence_before = host.groups.users().map_or(0, |it| it.fence());
                 let asked = ChangeOfUsers {
                     client: id,
                     is_revocation: change.is_revocation(),
@@ -169,7 +171,9 @@ impl Lane {
         let write = subrequests.register(Continuation::MembersChanged(id));
         match control.change_members(host, now, write, request, change, out) {
             Ok(None) => {}
-            Ok(Some(refusal)) => host.requests.respond(write, host.served_locally(group), refusal),
+            Ok(Some(refusal)) => {
+                host.requests.respond(write, host.groups.served_locally(group), refusal)
+            }
             Err(why) => host.requests.reject(write, why),
         }
         Ok(None)
@@ -211,10 +215,7 @@ impl Lane {
     /// Starts the subrequests that are retried or repeated at a tick.
     pub(super) fn retry_requests(&mut self, now: Time, out: &mut Vec<Action>) {
         let Self { host, router, revocations, subrequests, control, .. } = self;
-        host.query_leaders(now);
-        host.complete_statuses(now);
-        host.report_leaderless(now, out);
-        host.report_awaited_voters(now, out);
+        self.statuses.tick(host, now, out);
         router.remote.tick(host, subrequests, now);
         router.retry_quiescent_reads(host, subrequests, now);
         router.references.verify(host, subrequests, now);

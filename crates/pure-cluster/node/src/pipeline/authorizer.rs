@@ -113,7 +113,7 @@ impl Authorizer {
         id: RequestId,
         mut request: Box<Request>,
     ) -> Result<Option<Box<Request>>, RequestError> {
-        let users = host.users().ok_or(Unavailable::NoLeader)?;
+        let users = host.groups.users().ok_or(Unavailable::NoLeader)?;
         if let (None, Some(_), Caller::User { name, .. }) =
             (request.auth_revision, request.sequence, &request.caller)
         {
@@ -234,7 +234,7 @@ impl Authorizer {
             let allow =
                 |users| self.rights.allow_keys(users, caller, session.keyspace, keys, access);
             let allowed = checked.entry((caller.clone(), access.read, access.write));
-            if !*allowed.or_insert_with(|| host.users().is_some_and(allow)) {
+            if !*allowed.or_insert_with(|| host.groups.users().is_some_and(allow)) {
                 host.requests.fail(check.id, Forbidden::Denied);
                 continue;
             }
@@ -320,7 +320,8 @@ impl Authorizer {
 
     /// Passes changed authentication settings to the driver.
     pub(crate) fn publish_identity(&mut self, host: &ReplicaHost, out: &mut Vec<Action>) {
-        let Some(users) = host.users().filter(|it| it.revision() != self.identity_revision) else {
+        let Some(users) = host.groups.users().filter(|it| it.revision() != self.identity_revision)
+        else {
             return;
         };
         self.identity_revision = users.revision();
@@ -334,14 +335,14 @@ impl Authorizer {
 
 /// Whether a keyspace is known to have more than one shard.
 fn is_sharded(host: &ReplicaHost, keyspace: KeyspaceId) -> bool {
-    host.keyspace(keyspace).is_some_and(|it| it.spread().count > 1)
+    host.groups.keyspace(keyspace).is_some_and(|it| it.spread().count > 1)
 }
 
 /// Whether this node's copy of the users was current a short time ago. Heartbeats of the leader do not prove
 /// that: they overtake entries on a narrow link, and wait in the socket of a paused process.
 pub(crate) fn users_are_fresh(host: &ReplicaHost, now: Time) -> bool {
     let Some(replica) = host.groups.get(GroupId::METADATA) else { return false };
-    let heard = || replica.log.leader().and_then(|leader| host.connectivity.heard(leader));
+    let heard = || replica.log.leader().and_then(|leader| host.net.links.heard(leader));
     let confirmed = confirmed(host);
     let confirmed = mutant!(HeartbeatConfirmsPermissions, confirmed, confirmed.max(heard()));
     mutant!(
@@ -364,7 +365,7 @@ pub(crate) fn users_are_trusted(host: &ReplicaHost) -> bool {
                     return false;
                 }
                 Change::Protect { level, .. } | Change::InheritProtection(level)
-                    if host.users().is_none_or(|it| it.protection() < level) =>
+                    if host.groups.users().is_none_or(|it| it.protection() < level) =>
                 {
                     return false;
                 }
@@ -406,12 +407,8 @@ fn required_confirmation(
             Members | Keyspaces | Drained | Rebuild | Users(UsersQuery::Right(Need::User)),
         ) => None,
         // These take effect without a log entry, so nothing checks them again.
-        Body::Defragment if host.users().is_none_or(|it| it.enabled()) => Some(now),
-        Body::MoveLeader(_)
-            if host.groups.get(GroupId::DEFAULT).is_some_and(|it| it.log.leads()) =>
-        {
-            Some(now)
-        }
+        Body::Defragment if host.groups.users().is_none_or(|it| it.enabled()) => Some(now),
+        Body::MoveLeader(_) if host.groups.leads(GroupId::DEFAULT) => Some(now),
         // Nothing checks this one again either, and it must reach the shards that the keyspace has now.
         Body::AllowLocks(_) => Some(now),
         // An old copy may lack a keyspace with ACLs.
@@ -432,7 +429,7 @@ fn confirmed(host: &ReplicaHost) -> Option<Time> {
 /// Starts a confirmation if one is due. Confirmations begin with the first user, so that rights are known at the
 /// moment when authentication is enabled.
 pub(crate) fn confirm_rights(host: &mut ReplicaHost, now: Time) {
-    if host.users().is_some_and(|it| !it.users.is_empty())
+    if host.groups.users().is_some_and(|it| !it.users.is_empty())
         && confirmed(host).is_none_or(|at| now.since(at) >= CONFIRM_AFTER)
     {
         request_confirmation(host, now);

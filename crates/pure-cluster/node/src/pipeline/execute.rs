@@ -10,7 +10,7 @@ use crate::event::{
 };
 use crate::host::ReplicaHost;
 use crate::host::quota::out_of_memory;
-use crate::host::space::copy_size;
+use crate::host::space::{alarm, blocking_full_disks, copy_size};
 use crate::replica::Replica;
 use crate::replica::read::pending::ReadOrigin;
 use crate::replica::read::weak::{ReadStart, WeakRead, is_refresh_due};
@@ -96,7 +96,12 @@ pub(crate) fn write(
             });
             started.ok_or(BadRequest::NoSuchKeyspace)??;
             host.quotas.on_admitted(growth);
-            host.count(now, request, Load { reads: 0, writes: 1, written_bytes });
+            host.meter.count(
+                &host.groups,
+                now,
+                request,
+                Load { reads: 0, writes: 1, written_bytes },
+            );
             Ok(None)
         }
         Admission::Undecided => Err(Unavailable::TooManyRequests.into()),
@@ -147,7 +152,7 @@ pub(crate) fn rebuild(
     }
     // An empty page only tests the shard, and the last steps store nothing.
     let stores_items = matches!(&step.action, RebuildAction::Fill(page) if !page.items.is_empty());
-    if stores_items && host.least_headroom(replica.log.members().voters()) == 0 {
+    if stores_items && host.disk.least_headroom(replica.log.members().voters()) == 0 {
         return Err(Unavailable::NoSpace.into());
     }
     host.quotas.on_admitted(growth);
@@ -239,17 +244,17 @@ pub(crate) fn read(
         // Without a leader, nothing records in the metadata who has fallen silent.
         if let (Response::Members(members), None) = (&mut response, replica.log.leader()) {
             members.iter_mut().for_each(|it| {
-                it.is_silent = host.connectivity.is_silent(now, it.id)
-                    || it.is_silent && !host.reaches(now, it.id)
+                it.is_silent = host.net.links.is_silent(now, it.id)
+                    || it.is_silent && !host.net.reaches(now, it.id)
             });
         }
         return Ok(Some(response));
     }
-    if request.consistency != Consistency::LINEARIZABLE && host.is_filled(replica) {
+    if request.consistency != Consistency::LINEARIZABLE && host.groups.is_filled(replica) {
         return read_weakly(host, now, id, request, group, query, out);
     }
     if matches!(query, StateQuery::Snapshot { partial: true })
-        && host.is_filled(replica)
+        && host.groups.is_filled(replica)
         && let Some(snapshot) = replica.snapshot_without_leader(now, host.requests.timeout())
     {
         check_fence(request, replica)?;
@@ -300,7 +305,7 @@ fn read_weakly(
 
 /// What a weak read must see: all that its session has seen, and all that the node of its client has shown.
 fn read_start(host: &ReplicaHost, now: Time, request: &Request, replica: &Replica) -> ReadStart {
-    let shown = request.shown.max(host.shown(replica.log.sender.group).unwrap_or_default());
+    let shown = request.shown.max(host.groups.shown(replica.log.sender.group).unwrap_or_default());
     ReadStart::new(&replica.reads.pending, now, request.session_floor()).after(shown)
 }
 
@@ -313,7 +318,7 @@ pub(crate) fn read_if_fresh(
     let (Body::Read(query), consistency) = (&request.body, request.consistency) else {
         return None;
     };
-    let replica = host.groups.get(request.group()).filter(|it| host.is_filled(it))?;
+    let replica = host.groups.get(request.group()).filter(|it| host.groups.is_filled(it))?;
     let Replica { reads, state, .. } = replica;
     if consistency == Consistency::LINEARIZABLE || is_refresh_due(&reads.pending, now, consistency)
     {
@@ -390,13 +395,13 @@ pub(crate) fn move_leader(
     to: NodeId,
     out: &mut Vec<Action>,
 ) -> ExecuteResult {
-    if !host.groups.get(GroupId::DEFAULT).is_some_and(|it| it.log.leads()) {
+    if !host.groups.leads(GroupId::DEFAULT) {
         return Err(Unavailable::NotLeader.into());
     }
     if to == host.own.me {
         return Ok(Some(Response::Done));
     }
-    if !host.peers.has(to) {
+    if !host.net.peers.has(to) {
         return Err(BadRequest::BadTransferee.into());
     }
     host.requests.admit(now, id, request, GroupId::DEFAULT, size_of::<NodeId>())?;
@@ -420,12 +425,12 @@ pub(crate) fn status(
 ) -> ExecuteResult {
     let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
     let (requests, request_bytes) = host.requests.pending();
-    let log_bytes = host.wal.pending_bytes();
-    let messages = host.outgoing.waiting();
+    let log_bytes = host.disk.wal.pending_bytes();
+    let messages = host.net.outgoing.waiting();
     let mut status = replica.status();
-    if !host.holds(group) {
+    if !host.groups.holds(group) {
         // A dormant replica may be empty or years old.
-        let (leader, term) = host.default_leader(now).unzip();
+        let (leader, term) = host.leaders().default_leader(now).unzip();
         status = Status {
             leader,
             term: term.unwrap_or(NO_TERM),
@@ -437,7 +442,7 @@ pub(crate) fn status(
     }
     status.learner = host
         .metadata()
-        .and_then(|it| Some(it.shown_role(it.member(host.own.me)?)))
+        .and_then(|it| Some(it.members().shown_role(it.members().get(host.own.me)?)))
         .map_or(status.learner, |role| role == Role::Learner);
     let supported = host.own.supported;
     let members_behind = host.metadata().map_or(0, |it| it.count_unsupporting(supported.newest));
@@ -445,19 +450,19 @@ pub(crate) fn status(
         identity: host.metadata().and_then(Metadata::identity),
         version: VersionStatus { cluster: host.version, supported, members_behind },
         quota: Some(host.quotas.quota_of(&host.groups, group)),
-        disk_full: host.space.is_short(),
-        disk_needed: host.space.account.needed_bytes(),
-        disk_missing: host.space.account.missing_bytes(now),
-        spare: host.headroom(host.own.me).map(|it| it.spare),
-        disk_reserve: host.space.account.usage().map_or(0, |it| it.reserve),
-        full_disks: host.blocking_full_disks(replica),
-        disk_wait: host.stall.wait(now),
-        lagging: host.connectivity.lagging.len(),
-        disk_stalled: host.stall.stalled(now),
+        disk_full: host.disk.space.is_short(),
+        disk_needed: host.disk.space.account.needed_bytes(),
+        disk_missing: host.disk.space.account.missing_bytes(now),
+        spare: host.disk.headroom(host.own.me).map(|it| it.spare),
+        disk_reserve: host.disk.space.account.usage().map_or(0, |it| it.reserve),
+        full_disks: blocking_full_disks(&host.disk.space, replica),
+        disk_wait: host.disk.stall.wait(now),
+        lagging: host.net.links.lagging.len(),
+        disk_stalled: host.disk.stall.stalled(now),
         stalled_disks: if replica.is_dormant {
             Vec::new()
         } else {
-            host.stall.blocking(host.own.me, replica.log.members())
+            host.disk.stall.blocking(host.own.me, replica.log.members())
         },
         healing: damage.map(Box::from),
         diverged: divergence.map(Box::from),
@@ -466,21 +471,6 @@ pub(crate) fn status(
         lacks_vote: host.lacks_vote(),
         ..status
     }))))
-}
-
-/// Reports the health of the request's keyspace, at once if this node knows it.
-pub(crate) fn keyspace_status(
-    host: &mut ReplicaHost,
-    now: Time,
-    id: RequestId,
-    request: &Request,
-) -> ExecuteResult {
-    if let Some(status) = host.keyspace_status(now, request.keyspace)? {
-        return Ok(Some(status.into()));
-    }
-    host.requests.admit(now, id, request, GroupId::METADATA, size_of::<RequestId>())?;
-    host.await_status(now, id, request.keyspace);
-    Ok(None)
 }
 
 /// The status of every replica on this node, in the order of the groups: the metadata comes first.
@@ -492,8 +482,8 @@ pub(crate) fn shards(
 ) -> Response {
     // Only a caller that may restore a keyspace needs the lifetime of its locks, which takes a scan of all sessions.
     let scans_sessions =
-        scans_sessions && host.users().is_some_and(|it| check_change(it, caller).is_ok());
-    let held = host.groups.iter().filter(|it| host.holds(it.0));
+        scans_sessions && host.groups.users().is_some_and(|it| check_change(it, caller).is_ok());
+    let held = host.groups.iter().filter(|it| host.groups.holds(it.0));
     Response::Shards(held.map(|(_, it)| shard_status(host, now, it, scans_sessions)).collect())
 }
 
@@ -510,9 +500,9 @@ fn shard_status(
     let voters = members.quorums();
     let mut reached = members.voters();
     if group == GroupId::METADATA {
-        reached.extend(host.peers.ids().filter(|id| !members.votes(*id)));
+        reached.extend(host.net.peers.ids().filter(|id| !members.votes(*id)));
     }
-    reached.retain(|id| host.reaches(now, *id));
+    reached.retain(|id| host.net.reaches(now, *id));
     let reaches = |quorum| members.are_enough(quorum, |id| reached.contains(&id));
     let reaches_quorum = reaches(Quorum::Claim) && reaches(Quorum::Commit);
     let RebuildState { phase, lock_delay_ms, .. } = replica.machine().rebuild_state();
@@ -521,7 +511,7 @@ fn shard_status(
         group,
         leader,
         term,
-        last: host.end_of_survivor(replica).unwrap_or_default(),
+        last: host.groups.end_of_survivor(replica).unwrap_or_default(),
         lock_delay_ms,
         lock_lifetime_ms: scanned.map_or(0, |it| it.report().lock_lifetime_ms),
         is_paused: matches!(phase, ShardPhase::Sealed | ShardPhase::Retired),
@@ -532,7 +522,7 @@ fn shard_status(
         reached,
         reaches_quorum,
         non_voting: replica.log.protocol().status().non_voting,
-        read_only: host.alarm(replica).is_some(),
+        read_only: alarm(&host.disk.space, replica).is_some(),
         quota: host.quotas.quota_of(&host.groups, group),
         live: replica.machine().live_size(),
         copy: copy_size(replica),
@@ -540,16 +530,17 @@ fn shard_status(
         out_of_memory: out_of_memory(replica),
         protection: replica.protection(),
         stalled: host
+            .disk
             .stall
             .of(host.own.me, members)
             .into_iter()
             .chain(
-                (replica.lacks_value(&host.values) && !host.stall.is_stalled())
+                (replica.lacks_value(&host.disk.values) && !host.disk.stall.is_stalled())
                     .then_some(host.own.me),
             )
             .collect(),
         behind: replica.lagging_voters(now),
-        full: host.space.full_of(host.own.me, group, members),
+        full: host.disk.space.full_of(host.own.me, group, members),
         weights: if voters.is_majority() { Vec::new() } else { voters.votes().to_vec() },
         quorums: (voters.least(Quorum::Claim), voters.least(Quorum::Commit)),
         load: host.meter.per_second(now, group),

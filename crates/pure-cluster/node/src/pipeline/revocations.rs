@@ -55,7 +55,7 @@ impl Revocations {
         served: Option<Served>,
         response: Response,
     ) {
-        let revision = host.users().map_or(0, Users::fence);
+        let revision = host.groups.users().map_or(0, Users::fence);
         let fenced = mutant!(RevokedBeforeFence, self.fenced, u64::MAX);
         if !matches!(response, Response::Users(_)) || fenced >= revision {
             return host.requests.complete(client, served, response);
@@ -83,7 +83,10 @@ impl Revocations {
     ) {
         let is_stuck = |it: &PendingRevocation| {
             it.revokes_until.is_none_or(|until| until <= now)
-                && it.shards.keys().all(|group| host.has_leader(now, *group) == Some(false))
+                && it
+                    .shards
+                    .keys()
+                    .all(|group| host.leaders().has_leader(now, *group) == Some(false))
         };
         let numbers: Vec<u64> =
             self.pending.iter().filter(|(_, it)| is_stuck(it)).map(|(number, _)| *number).collect();
@@ -105,7 +108,7 @@ impl Revocations {
 
     /// Completes the revocations that have missed a shard which this node leads now.
     fn fence_own_shards(&mut self, host: &ReplicaHost, subrequests: &mut Subrequests) {
-        let fence = host.users().map_or(0, Users::fence);
+        let fence = host.groups.users().map_or(0, Users::fence);
         let lacking = host.groups.iter().map(|(_, it)| it).filter(|it| {
             it.log.leads() && it.state.service().is_some() && it.state.fence() < fence
         });
@@ -144,7 +147,7 @@ impl Revocations {
         let Some(PendingRevocation { shards, .. }) = self.pending.get_mut(&number) else { return };
         let applied = *response == Response::Done;
         // "No such keyspace" proves nothing: the other node may not know of the shard yet.
-        if applied || host.metadata().is_some_and(|it| it.keyspaces().is_gone(group)) {
+        if applied || host.groups.is_gone(group) {
             shards.remove(&group);
         } else if let Some(in_flight) = shards.get_mut(&group) {
             *in_flight = false;

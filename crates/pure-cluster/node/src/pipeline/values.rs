@@ -53,7 +53,7 @@ fn complete_by(
         queued.served.take_if(|_| matches!(queued.response, Response::Error(_)));
         return Some(queued);
     };
-    let failure = host.values.suspend_response(needs, queued, deadline).err()?;
+    let failure = host.disk.values.suspend_response(needs, queued, deadline).err()?;
     Some(QueuedResponse { id, served: None, response: Response::Error(failure.into()) })
 }
 
@@ -64,7 +64,7 @@ pub(crate) fn resume(
     now: Time,
     out: &mut Vec<Action>,
 ) {
-    while let Some(Resumed { work, outcome, held: _held }) = host.values.next_resumed() {
+    while let Some(Resumed { work, outcome, held: _held }) = host.disk.values.next_resumed() {
         match (work, outcome) {
             (Suspended::Entry(group) | Suspended::Replica(group), _) => {
                 host.with_replica(now, out, group, Replica::on_values_loaded);
@@ -99,7 +99,7 @@ pub(crate) fn on_request(host: &mut ReplicaHost, to: NodeId, group: GroupId, nam
     if needs.get(&value).is_some() {
         send_value(host, to, group, &value);
     } else {
-        host.values.load_for_peer(needs, Suspended::Peer { to, group, value });
+        host.disk.values.load_for_peer(needs, Suspended::Peer { to, group, value });
     }
     true
 }
@@ -131,7 +131,7 @@ fn fill(
         Response::Changes(poll) => {
             let (changes, next) = poll.changes.as_mut().ok()?;
             changes.iter().for_each(|it| it.need_values(&mut needs));
-            if host.values.is_too_much_for_events(&needs) {
+            if host.disk.values.is_too_much_for_events(&needs) {
                 // Each watch then asks for that history with its own filter, so only those end that want all of it.
                 poll.changes = Err(HistoryGap::NotRetained { next: *next });
             } else if needs.is_met() {
@@ -153,10 +153,10 @@ fn fill(
 
 fn send_value(host: &mut ReplicaHost, to: NodeId, group: GroupId, value: &ValueHandle) {
     if let Some(loaded) =
-        value.loaded().filter(|_| host.connectivity.has_capacity(to, Class::Checkpoints))
+        value.loaded().filter(|_| host.net.links.has_capacity(to, Class::Checkpoints))
     {
-        host.outgoing.send(
-            host.factory.sender(group),
+        host.net.send_about(
+            group,
             to,
             PeerMessage::ValueResponse {
                 name: Bytes::copy_from_slice(value.name()),
@@ -169,7 +169,7 @@ fn send_value(host: &mut ReplicaHost, to: NodeId, group: GroupId, value: &ValueH
 /// Asks for each value that could not be read. Its attempts go round the replicas that are heard.
 pub(crate) fn ask_peers(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
     let mut reported = 0;
-    for PeerQuestion { group, name, attempt } in core::mem::take(&mut host.values.questions) {
+    for PeerQuestion { group, name, attempt } in core::mem::take(&mut host.disk.values.questions) {
         let state = host
             .groups
             .get(group)
@@ -183,18 +183,16 @@ pub(crate) fn ask_peers(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>
         peers.retain(|it| *it != host.own.me);
         peers.iter().for_each(|it| host.monitor(now, *it));
         peers.retain(|it| {
-            host.connectivity.hears(now, *it)
-                && host.connectivity.has_capacity(*it, Class::Checkpoints)
+            host.net.links.hears(now, *it) && host.net.links.has_capacity(*it, Class::Checkpoints)
         });
         if let Some(peer) = (attempt as usize).checked_rem(peers.len()).and_then(|at| peers.get(at))
         {
-            let stuck_at =
-                host.groups.get(group).and_then(|it| it.stuck_at(&host.values)).unwrap_or_default();
-            host.outgoing.send(
-                host.factory.sender(group),
-                *peer,
-                PeerMessage::ValueRequest { name, stuck_at },
-            );
+            let stuck_at = host
+                .groups
+                .get(group)
+                .and_then(|it| it.stuck_at(&host.disk.values))
+                .unwrap_or_default();
+            host.net.send_about(group, *peer, PeerMessage::ValueRequest { name, stuck_at });
         }
     }
 }
@@ -207,7 +205,7 @@ pub(crate) fn on_peer_value(
     name: Bytes,
     value: &[u8],
 ) {
-    if host.values.on_peer_value(group, name, value)
+    if host.disk.values.on_peer_value(group, name, value)
         && let Some(replica) = host.wake(now, group)
     {
         replica.checkpoints.stored.request();

@@ -101,7 +101,7 @@ impl WatchTable {
         }
         let purpose = open.filter.service().purpose();
         let mut request = None;
-        if let Some(users) = host.users().filter(|users| users.enabled()) {
+        if let Some(users) = host.groups.users().filter(|users| users.enabled()) {
             authorizer.authorize_watch(users, &open)?;
             if !users_are_fresh(host, now) {
                 return Err(Unavailable::RightsUnconfirmed.into());
@@ -117,7 +117,7 @@ impl WatchTable {
         let keyspace = open.keyspace;
         let group = shard_of_watch(host, &open)?;
         let fence = host.groups.get(group).map_or(0, |it| it.state.fence());
-        if is_unknown_fence(host.users(), fence) {
+        if is_unknown_fence(host.groups.users(), fence) {
             return Err(Unavailable::RightsUnconfirmed.into());
         }
         if self.all.len() >= WATCHES_MAX {
@@ -132,7 +132,7 @@ impl WatchTable {
                 .insert(key, WatchEntry { keyspace, group, is_relayed: true, request, purpose });
             return Ok(());
         }
-        if host.groups.get(group).is_some_and(|it| !host.is_filled(it)) {
+        if host.groups.get(group).is_some_and(|it| !host.groups.is_filled(it)) {
             return Err(Unavailable::Rebuilding.into());
         }
         self.watched.insert(group);
@@ -214,7 +214,7 @@ impl WatchTable {
             None => {}
         }
         let WatchEntry { group, .. } = self.all.remove(&key)?;
-        Some(term.or_else(|| Some(host.served_locally(group)?.term)).unwrap_or(NO_TERM))
+        Some(term.or_else(|| Some(host.groups.served_locally(group)?.term)).unwrap_or(NO_TERM))
     }
 
     /// What serves a watch. It gets its part of the end of the turn.
@@ -266,7 +266,7 @@ impl WatchTable {
     ) -> ExecuteResult {
         let group = GroupId(request.keyspace.0);
         let conditions = poll_conditions(host, group);
-        let is_filled = host.groups.get(group).is_some_and(|it| host.is_filled(it));
+        let is_filled = host.groups.get(group).is_some_and(|it| host.groups.is_filled(it));
         let replica =
             host.groups.get_mut(group).filter(|_| is_filled).ok_or(Unavailable::Elsewhere)?;
         let state = replica.state.service().ok_or(Unavailable::Elsewhere)?;
@@ -296,7 +296,9 @@ impl WatchTable {
         let bytes_max = self.relays.backlog_share();
         let Some(relay) = self.relays.touch(group).filter(|it| it.awaits(number)) else { return };
         let why = match (served, response) {
-            (_, Response::Changes(changes)) if is_unknown_fence(host.users(), changes.fence) => {
+            (_, Response::Changes(changes))
+                if is_unknown_fence(host.groups.users(), changes.fence) =>
+            {
                 Unavailable::RightsUnconfirmed.into()
             }
             (Some(served), Response::Changes(changes)) => {
@@ -313,7 +315,7 @@ impl WatchTable {
     /// Runs once per heartbeat interval: follows shards that have moved or were deleted, and ends long waits.
     pub(crate) fn tick(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         for group in core::mem::take(&mut self.watched) {
-            let is_held = host.holds(group);
+            let is_held = host.groups.holds(group);
             let conditions = poll_conditions(host, group);
             let Some(replica) = host.groups.get_mut(group) else { continue };
             if !is_held || replica.is_left_behind() {
@@ -326,7 +328,7 @@ impl WatchTable {
                 self.watched.insert(group);
             }
         }
-        let is_gone = |group| host.metadata().is_some_and(|it| it.keyspaces().is_gone(group));
+        let is_gone = |group| host.groups.is_gone(group);
         if self.relays.groups().any(is_gone) {
             self.on_gone(host, is_gone, NO_TERM, out);
         }
@@ -341,8 +343,9 @@ impl WatchTable {
         term: u64,
         out: &mut Vec<Action>,
     ) {
-        let is_rebuilt =
-            |watch: &WatchEntry| is_gone(watch.group) && host.keyspace(watch.keyspace).is_some();
+        let is_rebuilt = |watch: &WatchEntry| {
+            is_gone(watch.group) && host.groups.keyspace(watch.keyspace).is_some()
+        };
         self.end(is_rebuilt, term, Unavailable::Rebuilding.into(), out);
         self.fail(&is_gone, term, BadRequest::NoSuchKeyspace.into(), out);
     }
@@ -385,7 +388,7 @@ impl WatchTable {
         out: &mut Vec<Action>,
     ) {
         let mut unauthorized = self.find_unauthorized(host, authorizer, now);
-        let is_fenced = |it: &&Replica| is_unknown_fence(host.users(), it.state.fence());
+        let is_fenced = |it: &&Replica| is_unknown_fence(host.groups.users(), it.state.fence());
         for replica in host.groups.touched().take_while(|_| !self.all.is_empty()).filter(is_fenced)
         {
             let watches = self.all.iter().filter(|(_, it)| it.group == replica.log.sender.group);
@@ -411,7 +414,7 @@ impl WatchTable {
                 respond(turn.requests, replica, answers);
             }
         });
-        let served = |group| host.shown(group).unwrap_or_default();
+        let served = |group| host.groups.shown(group).unwrap_or_default();
         for closed in self.relays.end_turn(subrequests, now, host.own.me, &served, out) {
             self.all.remove(&closed);
         }
@@ -440,7 +443,7 @@ impl WatchTable {
         now: Time,
     ) -> Vec<(WatchKey, RequestError)> {
         let mut unauthorized = Vec::new();
-        let Some(users) = host.users().filter(|users| users.enabled()) else {
+        let Some(users) = host.groups.users().filter(|users| users.enabled()) else {
             let level = authorizer.enforcer.level_for(host, now, RequestPurpose::DataWithoutAcls);
             return self.find_shut_out(level);
         };
@@ -480,10 +483,11 @@ impl WatchTable {
 fn relayed_service(host: &ReplicaHost, group: GroupId, open: &WatchOpen) -> Option<ServiceKind> {
     if group == GroupId::DEFAULT {
         let is_behind = host.groups.get(group).is_some_and(Replica::is_left_behind);
-        return (!host.holds(group) || is_behind).then(ServiceKind::default);
+        return (!host.groups.holds(group) || is_behind).then(ServiceKind::default);
     }
-    let is_here = host.holds(group) && host.groups.get(group).is_some_and(Replica::is_caught_up);
-    host.keyspace(open.keyspace).filter(|_| !is_here).map(|it| it.service)
+    let is_here =
+        host.groups.holds(group) && host.groups.get(group).is_some_and(Replica::is_caught_up);
+    host.groups.keyspace(open.keyspace).filter(|_| !is_here).map(|it| it.service)
 }
 
 /// Whether the local replica of a group can expect more entries, and how long a poll may wait for them. A replica that

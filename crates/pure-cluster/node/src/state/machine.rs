@@ -238,17 +238,19 @@ impl GroupMachine {
         }
         let value = match (self, query) {
             (Self::Metadata(metadata), StateQuery::Rebuild) => {
-                Response::Rebuild(metadata.rebuild().cloned().map(Box::new))
+                Response::Rebuild(metadata.rebuilds().newest().cloned().map(Box::new))
             }
             (Self::Metadata(metadata), StateQuery::Members) => {
-                Response::Members(metadata.shown_members())
+                Response::Members(metadata.members().shown())
             }
             (Self::Metadata(metadata), StateQuery::Keyspaces) => {
                 Response::Keyspaces(metadata.keyspaces().all().cloned().collect())
             }
-            (Self::Metadata(metadata), StateQuery::Acls) => Response::Acls(metadata.acls()),
+            (Self::Metadata(metadata), StateQuery::Acls) => {
+                Response::Acls(metadata.access().acls())
+            }
             (Self::Metadata(metadata), StateQuery::Drained) => {
-                Response::Drained(metadata.keyspaces().drained().collect())
+                Response::Drained(metadata.members().drained().collect())
             }
             (Self::Metadata(metadata), StateQuery::Servers) => {
                 Response::Servers(metadata.server_list())
@@ -271,7 +273,7 @@ impl GroupMachine {
 
     /// Whether the metadata about this node is complete. Always true for a service.
     pub(crate) fn knows(&self, own: &LocalNode) -> bool {
-        self.metadata().is_none_or(|it| it.has(own.me) && it.lacks(own, true).is_none())
+        self.metadata().is_none_or(|it| it.members().has(own.me) && it.lacks(own, true).is_none())
     }
 
     /// The state of a service, if it is one and is loaded.
@@ -312,7 +314,7 @@ impl GroupMachine {
 
     /// The incarnation of a node's disk, if this is the metadata and it has one.
     pub(crate) fn incarnation(&self, node: NodeId) -> Option<Incarnation> {
-        self.metadata()?.incarnation(node)
+        self.metadata()?.members().incarnation(node)
     }
 
     /// A hash of everything applied: equal on every replica that applied as much.

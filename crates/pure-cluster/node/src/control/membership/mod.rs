@@ -77,11 +77,13 @@ impl MembershipReconciler {
         let Some(metadata) = host.metadata() else { return };
         let applied = metadata.applied();
         let is_standby = metadata
-            .member(host.own.me)
+            .members()
+            .get(host.own.me)
             .map_or(host.own.bootstrap.joined.is_some(), |it| it.role == Role::Standby);
         // A dormant replica never matches, and must act on that only while it leads.
-        let is_behind =
-            |(group, it): &(GroupId, &Replica)| it.reconciled < applied && host.holds(*group);
+        let is_behind = |(group, it): &(GroupId, &Replica)| {
+            it.reconciled < applied && host.groups.holds(*group)
+        };
         let count = if self.reconciled < applied { usize::MAX } else { 2 };
         let behind = host.groups.iter().take(count).filter(is_behind);
         let behind: Vec<_> =
@@ -127,7 +129,7 @@ impl MembershipReconciler {
         let leader = host.groups.get(GroupId::DEFAULT).filter(|it| it.log.leads());
         let Some((metadata, leader)) = host.metadata().zip(leader) else { return };
         let differs = |id| leader.log.members().learns(id) != self.repairing.contains_key(&id);
-        let is_due = metadata.with_role(Role::Standby).any(|it| differs(it.id));
+        let is_due = metadata.members().with_role(Role::Standby).any(|it| differs(it.id));
         if is_due && let Some(leader) = host.groups.get_mut(GroupId::DEFAULT) {
             leader.reconciled = Index::ZERO;
         }
@@ -151,7 +153,7 @@ impl MembershipReconciler {
     /// The peers are the members, and former members as long as a group may need them or they are heard.
     fn update_peers(&self, host: &mut ReplicaHost, out: &mut Vec<Action>) {
         if host.groups.get(GroupId::METADATA).is_some_and(|it| it.reads.has_recovered()) {
-            host.peers.remembered.clear();
+            host.net.peers.remembered.clear();
         }
         let Some((metadata, replica)) = host.metadata().zip(host.groups.get(GroupId::METADATA))
         else {
@@ -161,44 +163,47 @@ impl MembershipReconciler {
         let pending = pending_changes(&replica.log, metadata.applied());
         let joining: Vec<Member> = pending.flat_map(Change::new_members).collect();
         let mut known: BTreeMap<NodeId, PeerRef<'_>> = BTreeMap::new();
-        if !metadata.has(host.own.me) && host.peers.remembered.is_empty() {
+        if !metadata.members().has(host.own.me) && host.net.peers.remembered.is_empty() {
             // This node is about to join, or has not applied the metadata yet.
             known.extend(host.own.bootstrap.members.iter().map(|it| (it.id, it.into())));
         }
-        for member in metadata.all() {
-            let registered = metadata.incarnation(member.id);
+        for member in metadata.members().all() {
+            let registered = metadata.members().incarnation(member.id);
             known.insert(member.id, PeerRef { registered, ..member.into() });
         }
-        for peer in host.peers.remembered.iter().filter(|it| metadata.gone(it.id).is_none()) {
-            let registered = metadata.incarnation(peer.id).or(peer.registered);
+        for peer in
+            host.net.peers.remembered.iter().filter(|it| metadata.members().gone(it.id).is_none())
+        {
+            let registered = metadata.members().incarnation(peer.id).or(peer.registered);
             known.insert(peer.id, PeerRef { registered, ..peer.into() });
         }
         for member in &joining {
             known.entry(member.id).or_insert(member.into());
         }
-        if metadata.has_lost_members() {
+        if metadata.members().all_gone().next().is_some() {
             let participants = host.groups.awake().flat_map(|it| it.log.participants());
             for id in participants.chain(self.former_members.keys().copied()) {
-                if let Some(urls) = metadata.gone(id) {
+                if let Some(urls) = metadata.members().gone(id) {
                     known.entry(id).or_insert(PeerRef { id, name: "", urls, registered: None });
                 }
             }
         }
         known.remove(&host.own.me);
-        if !host.peers.are(&known) {
-            let peers = host.peers.ids().filter_map(|id| host.peers.get(id));
-            let removed = peers.filter(|it| !it.name.is_empty() && metadata.gone(it.id).is_some());
+        if !host.net.peers.are(&known) {
+            let peers = host.net.peers.ids().filter_map(|id| host.net.peers.get(id));
+            let removed =
+                peers.filter(|it| !it.name.is_empty() && metadata.members().gone(it.id).is_some());
             out.extend(removed.filter(|_| self.reports_changes).map(|it| {
                 Action::Note(Note::MemberRemoved { node: it.id, name: it.name.clone() })
             }));
             let known = known.into_iter().map(|(id, peer)| (id, peer.into())).collect();
-            out.extend(host.peers.replace(known).map(Action::Peers));
+            out.extend(host.net.peers.replace(known).map(Action::Peers));
         }
     }
 
     /// Remembers the sender of a frame if it was removed, so that the next tick notifies it.
     pub(crate) fn on_frame(&mut self, host: &ReplicaHost, from: NodeId) {
-        if host.metadata().is_some_and(|it| it.gone(from).is_some()) {
+        if host.metadata().is_some_and(|it| it.members().gone(from).is_some()) {
             self.former_members.entry(from).or_default();
         }
     }
@@ -222,7 +227,7 @@ impl MembershipReconciler {
             && let Some(replica) = host.groups.get(GroupId::METADATA)
         {
             let sender = Sender { group, ..replica.log.sender };
-            host.outgoing.send(sender, from, PeerMessage::RemovalNotice { nonce });
+            host.net.outgoing.send(sender, from, PeerMessage::RemovalNotice { nonce });
         }
     }
 
@@ -233,31 +238,32 @@ impl MembershipReconciler {
             // The successor precedes the notices, so that a node on an empty disk starts again, and does not stop for
             // good.
             if let Some(metadata) = host.metadata()
-                && let Some(successor) = metadata.successor(node)
+                && let Some(successor) = metadata.members().successor(node)
             {
-                let members = metadata.members();
-                host.send(node, PeerMessage::Successor { node: successor.id, members });
+                let members = metadata.members().all().cloned().collect();
+                host.net.send(node, PeerMessage::Successor { node: successor.id, members });
             }
             for (group, Replica { log, .. }) in host.groups.iter() {
-                let leader = log.leader().and_then(|leader| host.peers.get(leader));
+                let leader = log.leader().and_then(|leader| host.net.peers.get(leader));
                 // The node believes only members that it knows, and all leaders may have joined after it.
                 let is_current = |it: &Metadata| {
                     group == GroupId::METADATA
                         || group == GroupId::DEFAULT
-                            && host.holds(group)
+                            && host.groups.holds(group)
                             && is_settled(log)
-                            && log.members().by() >= it.roles_changed().0
+                            && log.members().by() >= it.members().roles_changed().0
                 };
                 let knows =
                     log.protocol().status().serves || host.metadata().is_some_and(is_current);
                 // The last notice stops the node, and a script takes that for the end of its removal.
-                let is_departing = host.metadata().is_some_and(|it| it.is_departing(node));
+                let is_departing =
+                    host.metadata().is_some_and(|it| it.members().is_departing(node));
                 let is_early = group == GroupId::METADATA && is_departing;
                 if knows && !is_early && !log.participants().contains(&node) {
-                    host.outgoing.send(log.sender, node, PeerMessage::RemovalNotice { nonce });
+                    host.net.outgoing.send(log.sender, node, PeerMessage::RemovalNotice { nonce });
                 } else if let Some(Peer { id, urls, .. }) = leader.filter(|it| it.id != node) {
                     let address = PeerMessage::MemberAddress { node: *id, urls: urls.clone() };
-                    host.outgoing.send(log.sender, node, address);
+                    host.net.outgoing.send(log.sender, node, address);
                 }
             }
         }
@@ -273,7 +279,7 @@ impl MembershipReconciler {
         nonce: u64,
         out: &mut Vec<Action>,
     ) {
-        let known = host.metadata().is_some_and(|it| it.gone(host.own.me).is_some());
+        let known = host.metadata().is_some_and(|it| it.members().gone(host.own.me).is_some());
         // The node asks again even after a verified notice, because the remaining groups may not hear this node.
         self.removal_claimed |= self.nonce != Some(nonce);
         if !known && self.nonce != Some(nonce) {
@@ -294,7 +300,7 @@ impl MembershipReconciler {
         if host.groups.iter().all(is_done) {
             host.halt.get_or_insert(Halt::Removed);
         } else if self.removed_at.is_some() {
-            let heard = host.peers.ids().filter(|peer| host.connectivity.hears(now, *peer));
+            let heard = host.net.peers.ids().filter(|peer| host.net.links.hears(now, *peer));
             let heard: Vec<NodeId> = heard.collect();
             host.for_all_replicas(now, out, |replica, turn| {
                 // The next voter by id: two removed nodes that chose the most up-to-date follower could pass the
@@ -322,17 +328,21 @@ impl MembershipReconciler {
         let participants = replica.log.participants();
         let initial = &host.own.bootstrap.members;
         let is_initial =
-            |node| !metadata.has(host.own.me) && initial.iter().any(|it| it.id == node);
-        let is_remembered = |node| host.peers.remembered.iter().any(|it| it.id == node);
+            |node| !metadata.members().has(host.own.me) && initial.iter().any(|it| it.id == node);
+        let is_remembered = |node| host.net.peers.remembered.iter().any(|it| it.id == node);
         let knows = |node| {
-            metadata.has(node)
+            metadata.members().has(node)
                 || is_remembered(node)
                 || participants.contains(&node)
                 || is_initial(node)
         };
-        for node in host.peers.ids().filter(|node| knows(*node)) {
+        for node in host.net.peers.ids().filter(|node| knows(*node)) {
             for (_, replica) in host.groups.iter().filter(|it| !self.removed_from.contains(&it.0)) {
-                host.outgoing.send(replica.log.sender, node, PeerMessage::VerifyRemoval { nonce });
+                host.net.outgoing.send(
+                    replica.log.sender,
+                    node,
+                    PeerMessage::VerifyRemoval { nonce },
+                );
             }
         }
     }
@@ -345,13 +355,14 @@ fn vote_progress(host: &ReplicaHost) -> Option<VoteProgress> {
     if host.votes.compared == metadata.applied() && host.votes.moving.is_empty() {
         return None;
     }
-    let wanted: BTreeSet<NodeId> = metadata.with_role(Role::Voter).map(|it| it.id).collect();
+    let wanted: BTreeSet<NodeId> =
+        metadata.members().with_role(Role::Voter).map(|it| it.id).collect();
     // A leader that is losing its vote must go on planning, although its replica of `default` is dormant.
     let is_leaving_leader =
         host.groups.get(GroupId::METADATA)?.log.leads() && !wanted.contains(&host.own.me);
     let mut moving = Vec::new();
     for group in [GroupId::METADATA, GroupId::DEFAULT] {
-        let is_current = host.holds(group) || is_leaving_leader;
+        let is_current = host.groups.holds(group) || is_leaving_leader;
         let log = &host.groups.get(group).filter(|it| is_current && is_settled(&it.log))?.log;
         moving.extend(wanted.symmetric_difference(&log.members().voters().into_iter().collect()));
     }
@@ -361,7 +372,7 @@ fn vote_progress(host: &ReplicaHost) -> Option<VoteProgress> {
 /// Marks the replica of `default` as dormant while the group does not keep it current. Once the leader confirms that,
 /// its timers stop: it may have missed the loss of its vote, and would campaign for ever.
 fn update_dormancy(host: &mut ReplicaHost, now: Time, is_standby: bool) {
-    let is_excluded = host.connectivity.default_lead(now).is_some_and(|(_, lead)| !lead.includes);
+    let is_excluded = host.net.links.default_lead(now).is_some_and(|(_, lead)| !lead.includes);
     let Some(replica) = host.groups.get_mut(GroupId::DEFAULT) else { return };
     let members = replica.log.members();
     let me = replica.log.me;
@@ -411,7 +422,7 @@ fn retired_voter(host: &ReplicaHost, now: Time, group: GroupId) -> Option<NodeId
         .members()
         .voters()
         .into_iter()
-        .find(|id| !metadata.has(*id) && !host.reaches(now, *id))
+        .find(|id| !metadata.members().has(*id) && !host.net.reaches(now, *id))
 }
 
 /// If the replica leads, proposes one change towards the wanted configuration. It promotes none of `waiting`.

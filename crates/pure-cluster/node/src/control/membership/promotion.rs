@@ -28,7 +28,7 @@ fn must_wait(host: &ReplicaHost, now: Time, group: GroupId, node: NodeId) -> boo
     let members = |group| host.groups.get(group).map(|it| it.log.members());
     if group == GroupId::METADATA {
         // A voter that `default` has replaced may not have got the entry that says so.
-        let is_excluded = host.connectivity.default_lead(now).is_some_and(|(_, it)| !it.includes);
+        let is_excluded = host.net.links.default_lead(now).is_some_and(|(_, it)| !it.includes);
         return !is_excluded && members(GroupId::DEFAULT).is_some_and(|it| !it.votes(node));
     }
     // A group of two voters needs both. So a lone voter gives the first vote away as late as possible.
@@ -52,12 +52,12 @@ pub(crate) fn awaits_replicas(host: &ReplicaHost, node: NodeId) -> bool {
 /// Whether this node sees that a learner lacks the data of `default`. etcd refuses to promote such a learner. If the
 /// node cannot tell, the promotion is accepted and waits for the data.
 pub(crate) fn lacks_data(host: &ReplicaHost, node: NodeId) -> bool {
-    let is_learner = host.metadata().is_some_and(|it| it.has_role(node, Role::Learner));
+    let is_learner = host.metadata().is_some_and(|it| it.members().has_role(node, Role::Learner));
     let Some(Replica { log, leadership, .. }) = host.groups.get(GroupId::DEFAULT) else {
         return false;
     };
     // A learner that has caught up has some entry, and the one that added it.
     let added = log.protocol().roster().since().0.max(1);
     let end = leadership.coordinator.log_end_of(node);
-    is_learner && host.holds(GroupId::DEFAULT) && end.is_some_and(|it| it.index.0 < added)
+    is_learner && host.groups.holds(GroupId::DEFAULT) && end.is_some_and(|it| it.index.0 < added)
 }

@@ -21,7 +21,7 @@ impl Readiness {
     pub(crate) fn update(&mut self, host: &mut ReplicaHost, now: Time, is_intact: bool) {
         host.ready_as = ready_role(host, is_intact);
         let is_unconfirmed = |it: &Metadata| {
-            it.member(host.own.me).is_some_and(|it| it.is_in(ListingState::Unconfirmed))
+            it.members().get(host.own.me).is_some_and(|it| it.is_in(ListingState::Unconfirmed))
         };
         if host.ready_as == Some(Role::Learner) && host.metadata().is_some_and(is_unconfirmed) {
             // A voter whose file lists this server confirms it at once, and it must then be ready as a voter.
@@ -39,8 +39,8 @@ impl Readiness {
 /// members out of their load balancers at once.
 fn ready_role(host: &ReplicaHost, is_intact: bool) -> Option<Role> {
     let metadata = host.metadata()?;
-    let role = metadata.member(host.own.me)?.role;
-    if !is_intact || metadata.is_arriving(host.own.me) {
+    let role = metadata.members().get(host.own.me)?.role;
+    if !is_intact || metadata.members().is_arriving(host.own.me) {
         return None;
     }
     if host.ready_as == Some(role) {
@@ -51,7 +51,7 @@ fn ready_role(host: &ReplicaHost, is_intact: bool) -> Option<Role> {
     let is_ready = replica.reads.has_recovered()
         && host.own.protection.is_some()
         && replica.machine().knows(&host.own)
-        && !metadata.awaits_vote(host.own.me)
+        && !metadata.members().awaits_vote(host.own.me)
         && !metadata.is_getting_replicas(host.own.me)
         && votes_in_all_its_groups(host, metadata)
         && !awaits_listed_server(host, metadata);
@@ -61,7 +61,7 @@ fn ready_role(host: &ReplicaHost, is_intact: bool) -> Option<Role> {
 /// Whether the local replicas know of their votes, and no group counts on a predecessor of this member.
 fn votes_in_all_its_groups(host: &ReplicaHost, metadata: &Metadata) -> bool {
     let me = host.own.me;
-    let is_predecessor = |node| metadata.successor(node).is_some_and(|it| it.id == me);
+    let is_predecessor = |node| metadata.members().successor(node).is_some_and(|it| it.id == me);
     let votes_in = |group| {
         host.groups.get(group).is_some_and(|replica| {
             let members = replica.log.members();
@@ -77,7 +77,7 @@ fn votes_in_all_its_groups(host: &ReplicaHost, metadata: &Metadata) -> bool {
                 || host.groups.get(shard.group).is_some_and(|it| it.log.members().votes(me))
         }
     };
-    (!metadata.has_role(me, Role::Voter)
+    (!metadata.members().has_role(me, Role::Voter)
         || votes_in(GroupId::METADATA) && votes_in(GroupId::DEFAULT))
         && metadata.keyspaces().shards().all(is_done)
 }
@@ -89,7 +89,10 @@ fn awaits_listed_server(host: &ReplicaHost, metadata: &Metadata) -> bool {
         let mut addresses = member.peer_urls.iter().map(|url| address_of(url));
         addresses.any(|address| host.own.servers.iter().any(|it| it.address() == address))
     };
-    metadata.all().any(|it| {
-        metadata.is_arriving(it.id) && it.is_up() && host.has_room(it.id) && is_in_file(it)
+    metadata.members().all().any(|it| {
+        metadata.members().is_arriving(it.id)
+            && it.is_up()
+            && host.has_room(it.id)
+            && is_in_file(it)
     })
 }

@@ -65,7 +65,11 @@ impl Replies {
     pub(crate) fn send_due(&mut self, host: &mut ReplicaHost, now: Time) {
         self.pending.retain(|id, pending| {
             if let Some(response) = pending.response(host, now) {
-                host.requests.complete(*id, host.served_locally(GroupId::METADATA), response);
+                host.requests.complete(
+                    *id,
+                    host.groups.served_locally(GroupId::METADATA),
+                    response,
+                );
             }
             host.requests.has(*id)
         });
@@ -80,7 +84,7 @@ impl PendingChange {
         let me = host.own.me;
         // A removed node may miss the last entries. It is told to stop only when no group needs it.
         if matches!(host.halt, Some(Halt::Removed)) && self.change == MemberChange::Remove(me) {
-            let others = metadata.shown_members().into_iter().filter(|it| it.id != me);
+            let others = metadata.members().shown().into_iter().filter(|it| it.id != me);
             return Some(Response::Members(others.collect()));
         }
         if !self.is_recorded {
@@ -92,7 +96,7 @@ impl PendingChange {
         }
         match base::mutant!(ReplyBeforeGroupsFollow, outcome(host, metadata, &self.change), Ok(()))
         {
-            Ok(()) => Some(Response::Members(metadata.shown_members())),
+            Ok(()) => Some(Response::Members(metadata.members().shown())),
             Err(MemberError::UnderWay) if now < self.until => None,
             Err(why) => Some(Response::Unchanged(why)),
         }
@@ -106,11 +110,15 @@ fn outcome(
     change: &MemberChange,
 ) -> Result<(), MemberError> {
     let is_complete = match *change {
-        MemberChange::Promote(node) if !metadata.has(node) => return Err(MemberError::Unknown),
-        MemberChange::Promote(node) => !metadata.is_arriving(node) && !metadata.awaits_vote(node),
-        MemberChange::Remove(node) => !metadata.is_departing(node),
+        MemberChange::Promote(node) if !metadata.members().has(node) => {
+            return Err(MemberError::Unknown);
+        }
+        MemberChange::Promote(node) => {
+            !metadata.members().is_arriving(node) && !metadata.members().awaits_vote(node)
+        }
+        MemberChange::Remove(node) => !metadata.members().is_departing(node),
         MemberChange::Drain(node)
-            if metadata.has(node) && !metadata.keyspaces().is_drained(node) =>
+            if metadata.members().has(node) && !metadata.members().is_drained(node) =>
         {
             return Err(MemberError::CalledOff);
         }
@@ -134,11 +142,12 @@ fn outcome(
 fn has_finished_drain(host: &ReplicaHost, metadata: &Metadata, node: NodeId) -> bool {
     let is_present = |it: &Member| it.is_up() && it.presence == Presence::Up;
     let can_take = |it: &Member| {
-        is_present(it) && host.has_room(it.id) && !metadata.keyspaces().is_drained(it.id)
+        is_present(it) && host.has_room(it.id) && !metadata.members().is_drained(it.id)
     };
-    let will_hand_over = metadata.has_role(node, Role::Voter)
-        && metadata.with_role(Role::Standby).any(can_take)
-        && metadata.with_role(Role::Voter).all(is_present);
-    let is_handing_over = metadata.transition(node).is_some() && !metadata.is_arriving(node);
+    let will_hand_over = metadata.members().has_role(node, Role::Voter)
+        && metadata.members().with_role(Role::Standby).any(can_take)
+        && metadata.members().with_role(Role::Voter).all(is_present);
+    let is_handing_over =
+        metadata.members().transition(node).is_some() && !metadata.members().is_arriving(node);
     !metadata.keyspaces().has_holder(node) && !will_hand_over && !is_handing_over
 }

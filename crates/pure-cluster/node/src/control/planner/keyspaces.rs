@@ -45,11 +45,12 @@ impl Planner {
     ) {
         let now = view.now;
         let host = view.host;
-        let mut unheard = nodes.iter().copied().filter(|node| !host.reaches(now, *node)).peekable();
+        let mut unheard =
+            nodes.iter().copied().filter(|node| !host.net.reaches(now, *node)).peekable();
         let is_away = |node: &NodeId| {
-            !host.peers.has(*node)
-                || host.connectivity.is_up(*node) == Some(false)
-                || host.connectivity.is_silent(now, *node)
+            !host.net.peers.has(*node)
+                || host.net.links.is_up(*node) == Some(false)
+                || host.net.links.is_silent(now, *node)
         };
         if unheard.peek().is_none() {
             steps.push(PlannerStep::Change(id, Change::Place { group, nodes }));
@@ -123,7 +124,7 @@ impl Planner {
         }
         let now = view.now;
         let mut lost = rebuild.iter().flat_map(|it| &it.lost);
-        if lost.any(|it| view.host.has_leader(now, it.group) == Some(true)) {
+        if lost.any(|it| view.host.leaders().has_leader(now, it.group) == Some(true)) {
             return Err(KeyspaceError::NotLost);
         }
         let keyspaces = view.metadata.keyspaces();
@@ -146,13 +147,14 @@ impl Planner {
             view.host.groups.get(GroupId::METADATA).map(|it: &Replica| it.log.members().voters());
         let started = view
             .metadata
+            .members()
             .all()
             .filter(|it| it.may_hold() && !view.metadata.is_replaced(it))
             .map(|it| it.id);
         let able: BTreeSet<NodeId> = voters.into_iter().flatten().chain(started).collect();
         let able = able
             .into_iter()
-            .filter(|id| !keyspaces.is_drained(*id) && !removed.contains(id))
+            .filter(|id| !view.metadata.members().is_drained(*id) && !removed.contains(id))
             .count();
         // A recovery must not fail for want of the members that it or an earlier one removes.
         let is_recovery = rebuild.as_ref().is_some_and(|it| it.kind == RebuildKind::Recover);
@@ -189,16 +191,19 @@ fn unheard_members(view: &PlannerView<'_>, unplaced: &Unplaced) -> Vec<NodeId> {
     let is_awaited = |it: &&Member| {
         it.may_hold()
             && it.presence == Presence::Up
-            && !view.host.reaches(view.now, it.id)
-            && !view.host.connectivity.is_silent(view.now, it.id)
+            && !view.host.net.reaches(view.now, it.id)
+            && !view.host.net.links.is_silent(view.now, it.id)
     };
-    view.metadata.all().filter(is_awaited).map(|it| it.id).collect()
+    view.metadata.members().all().filter(is_awaited).map(|it| it.id).collect()
 }
 
 fn member_room(view: &PlannerView<'_>, nodes: &[Node], replicas: usize) -> MemberRoom {
     let host = view.host;
     MemberRoom {
-        headrooms: nodes.iter().filter_map(|it| Some((it.id, host.headroom(it.id)?))).collect(),
+        headrooms: nodes
+            .iter()
+            .filter_map(|it| Some((it.id, host.disk.headroom(it.id)?)))
+            .collect(),
         cost: fill_cost(host, replicas),
     }
 }
@@ -217,13 +222,13 @@ enum Availability {
 
 /// The members that may hold new shards: the most available ones, and less available ones only while those are too few.
 fn candidates(view: &PlannerView<'_>, rebuild: Option<&RebuildPlan>, replicas: usize) -> Vec<Node> {
-    let availability = |node: &Node| match view.metadata.member(node.id) {
+    let availability = |node: &Node| match view.metadata.members().get(node.id) {
         Some(Member { presence: Presence::Dead, .. }) | None => Availability::Dead,
-        Some(_) if view.host.connectivity.emptied.contains(&node.id) => Availability::Emptied,
+        Some(_) if view.host.net.links.emptied.contains(&node.id) => Availability::Emptied,
         Some(Member { presence: Presence::Offline, .. }) => Availability::Offline,
         // A rebuild pauses writes until all its shards have a quorum. Other keyspaces rather keep their zones.
         Some(it) if it.is_silent && rebuild.is_some() => Availability::Silent,
-        Some(_) if view.host.is_disk_full(node.id) => Availability::Full,
+        Some(_) if view.host.disk.is_full(node.id) => Availability::Full,
         Some(_) if view.undecided.contains(&node.id) => Availability::Undecided,
         Some(_) => Availability::Up,
     };

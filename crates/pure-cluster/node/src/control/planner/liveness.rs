@@ -70,11 +70,11 @@ impl Planner {
             let is_due = if member.is_silent {
                 view.is_heard_anywhere(node)
             } else {
-                view.host.connectivity.silence_everywhere(view.now, node) >= patience
+                view.host.net.links.silence_everywhere(view.now, node) >= patience
             };
             is_due.then_some(Change::Silent { node, on: !member.is_silent })
         };
-        let changes: Vec<Change> = view.metadata.all().filter_map(change).collect();
+        let changes: Vec<Change> = view.metadata.members().all().filter_map(change).collect();
         let mut pending = pending_changes(log, view.metadata.applied());
         if !changes.is_empty() && !pending.any(|it| matches!(it, Change::Silent { .. })) {
             steps.push(PlannerStep::Announce(changes));
@@ -84,23 +84,24 @@ impl Planner {
     /// Whether a newcomer must wait for a voter to return or to be declared dead.
     pub(super) fn has_missing_voter(&self, view: &PlannerView<'_>) -> bool {
         // A machine that loses its power closes no connection, and its last heartbeat outlasts a quick join.
-        let links = &view.host.connectivity;
+        let links = &view.host.net.links;
         let is_late = |node| {
             links.has_missed_heartbeats(view.now, node) && !links.is_heard_by_others(view.now, node)
         };
         let is_missing = |it: &Member| {
             it.presence != Presence::Offline && (!view.is_heard_anywhere(it.id) || is_late(it.id))
         };
-        self.policy.replace_after.is_some() && view.metadata.with_role(Role::Voter).any(is_missing)
+        self.policy.replace_after.is_some()
+            && view.metadata.members().with_role(Role::Voter).any(is_missing)
     }
 
     pub(super) fn track_liveness(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
         let Some(log) = view.led_log() else { return self.liveness = Liveness::Following };
-        let started = || view.metadata.all().filter(|member| member.has_started());
+        let started = || view.metadata.members().all().filter(|member| member.has_started());
         // After a few replacements, the former members alone would look like an outage. So would a second member that
         // stops during its copy.
         let has_given_up =
-            |it: &Member| view.metadata.is_arriving(it.id) && !view.is_reachable(it.id);
+            |it: &Member| view.metadata.members().is_arriving(it.id) && !view.is_reachable(it.id);
         let expected =
             || started().filter(|it| !view.metadata.is_replaced(it) && !has_given_up(it));
         let members = expected().count();
@@ -124,15 +125,18 @@ impl Planner {
         };
         let Liveness::Judging(seen) = &mut self.liveness else { return };
         seen.retain(|node, (presence, _)| {
-            view.metadata.member(*node).is_some_and(|it| it.presence == *presence)
+            view.metadata.members().get(*node).is_some_and(|it| it.presence == *presence)
         });
         if pending_changes(log, view.metadata.applied())
             .any(|it| matches!(it, Change::Dead { .. } | Change::Remove { .. }))
         {
             return;
         }
-        let voters =
-            view.metadata.with_role(Role::Voter).filter(|it| it.presence != Presence::Dead);
+        let voters = view
+            .metadata
+            .members()
+            .with_role(Role::Voter)
+            .filter(|it| it.presence != Presence::Dead);
         let mut is_displacing =
             has_spare_newcomer(view) || self.policy.has_surplus(voters.count(), view.metadata);
         for member in started() {
@@ -162,8 +166,9 @@ impl Planner {
 fn has_spare_newcomer(view: &PlannerView<'_>) -> bool {
     let metadata = view.metadata;
     let runs = |it: &Member| it.has_started() && view.is_reachable(it.id);
-    let newcomers = metadata.all().filter(|it| metadata.is_newcomer(it.id) && runs(it));
-    let dead = metadata.with_role(Role::Voter).filter(|it| it.presence == Presence::Dead);
+    let newcomers =
+        metadata.members().all().filter(|it| metadata.members().is_newcomer(it.id) && runs(it));
+    let dead = metadata.members().with_role(Role::Voter).filter(|it| it.presence == Presence::Dead);
     newcomers.count() > dead.count()
 }
 
@@ -176,7 +181,7 @@ fn judge(
 ) -> Option<(Change, RepairStep)> {
     let node = member.id;
     let silent_for =
-        view.host.connectivity.silence_everywhere(view.now, node).min(view.now.since(since));
+        view.host.net.links.silence_everywhere(view.now, node).min(view.now.since(since));
     match member.presence {
         Presence::Offline => None,
         Presence::Up => (silent_for >= policy.replace_after?)

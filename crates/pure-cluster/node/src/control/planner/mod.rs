@@ -149,8 +149,8 @@ impl PlannerView<'_> {
 
     /// Whether this node reaches another, or a voter has said lately that it does.
     fn is_heard_anywhere(&self, node: NodeId) -> bool {
-        self.host.reaches(self.now, node)
-            || self.host.connectivity.is_heard_by_others(self.now, node)
+        self.host.net.reaches(self.now, node)
+            || self.host.net.links.is_heard_by_others(self.now, node)
     }
 
     /// Whether a member answers, and has its role, a working disk and the room for another replica.
@@ -160,21 +160,21 @@ impl PlannerView<'_> {
 
     /// Whether a member can take a replica of this shard, which may have been too large for it before.
     fn can_take(&self, shard: &Shard, node: NodeId) -> bool {
-        self.can_take_replica(node) && !self.host.has_refused_copy(node, shard.group)
+        self.can_take_replica(node) && !self.host.disk.has_refused_copy(node, shard.group)
     }
 
     /// Whether a shard is moving to a member that has no room for it.
     fn is_move_blocked_by(&self, shard: &Shard, node: NodeId) -> bool {
         shard.moving
             && shard.complete_holders().all(|it| it != node)
-            && (self.host.is_disk_full(node) || self.host.has_refused_copy(node, shard.group))
+            && (self.host.disk.is_full(node) || self.host.disk.has_refused_copy(node, shard.group))
     }
 
     fn has_presence(&self, node: NodeId, presence: metadata::member::Presence) -> bool {
-        self.metadata.member(node).is_some_and(|it| it.presence == presence)
+        self.metadata.members().get(node).is_some_and(|it| it.presence == presence)
     }
 
     fn is_reachable(&self, node: NodeId) -> bool {
-        node == self.host.own.me || self.host.connectivity.hears(self.now, node)
+        node == self.host.own.me || self.host.net.links.hears(self.now, node)
     }
 }

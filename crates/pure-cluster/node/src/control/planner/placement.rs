@@ -97,7 +97,8 @@ impl Planner {
         let mut assigned = Vec::new();
         let mut is_waiting = false;
         let changes = with_substitutes(view, changes, &mut is_waiting);
-        let is_maintenance = view.metadata.all().any(|it| it.presence == Presence::Offline);
+        let is_maintenance =
+            view.metadata.members().all().any(|it| it.presence == Presence::Offline);
         let explain = |(group, Placed { replicas: mut to, leader }): (GroupId, Placed)| {
             to.sort_unstable();
             let shard = keyspaces.shard(group)?;
@@ -160,12 +161,14 @@ impl Planner {
         let due = |(group, replica): (GroupId, &Replica)| {
             let since = replica.log.leads_since()?;
             let leader = view.metadata.keyspaces().shard(group)?.leader;
-            let fit = leader != me && view.host.connectivity.hears(now, leader);
-            let fit = fit && !view.host.space.is_full(leader) && !view.host.stall.has(me, leader);
+            let fit = leader != me && view.host.net.links.hears(now, leader);
+            let fit = fit
+                && !view.host.disk.space.is_full(leader)
+                && !view.host.disk.stall.has(me, leader);
             // A non-voter cannot lead, and must not block the transfer of other shards.
             let fit = fit && replica.log.members().votes(leader);
             // The copies of a new member fill its links, and requests to it would wait behind them.
-            let fit = fit && !view.metadata.is_arriving(leader);
+            let fit = fit && !view.metadata.members().is_arriving(leader);
             (fit && since + patience * 6 <= now).then_some(PlannerStep::HandOver(group, leader))
         };
         let before = steps.len();
@@ -243,7 +246,7 @@ fn with_substitutes(
     let mut changes: BTreeMap<GroupId, Placed> = planned.into_iter().collect();
     let mut substitutes = Substitutes::new(view);
     let is_late = |it: &Member| it.presence == Presence::Up && !view.can_take_replica(it.id);
-    let has_late_member = view.metadata.all().any(is_late);
+    let has_late_member = view.metadata.members().all().any(is_late);
     for keyspace in view.metadata.keyspaces().all() {
         for shard in &keyspace.shards {
             // The number of replicas may have changed while the plan was computed.
@@ -256,8 +259,11 @@ fn with_substitutes(
                 continue;
             }
             *is_waiting |= has_late_member;
-            *is_waiting |=
-                view.metadata.all().any(|it| view.host.has_refused_copy(it.id, shard.group));
+            *is_waiting |= view
+                .metadata
+                .members()
+                .all()
+                .any(|it| view.host.disk.has_refused_copy(it.id, shard.group));
             let placed = substitutes.place(shard, keyspace.replicas);
             if placed.replicas == shard.nodes {
                 changes.remove(&shard.group);
@@ -271,9 +277,9 @@ fn with_substitutes(
 
 /// The nodes that may hold shards. Those that are drained or whose presence `counts` rejects are to hold none.
 pub(super) fn holders(metadata: &Metadata, counts: impl Fn(Presence) -> bool) -> Vec<Node> {
-    let able = || metadata.all().filter(|member| member.may_hold());
+    let able = || metadata.members().all().filter(|member| member.may_hold());
     let node = |(member, domain): (&Member, u32)| {
-        let stays = !metadata.keyspaces().is_drained(member.id) && counts(member.presence);
+        let stays = !metadata.members().is_drained(member.id) && counts(member.presence);
         Node { id: member.id, weight: member.site.weight, domain, stays }
     };
     able().zip(domains(able().map(|member| member.site.zone.as_str()))).map(node).collect()
@@ -283,16 +289,17 @@ pub(super) fn holders(metadata: &Metadata, counts: impl Fn(Presence) -> bool) ->
 fn reason(view: &PlannerView<'_>, shard: &Shard, nodes: &[NodeId]) -> Reason {
     let metadata = view.metadata;
     let leaving = || shard.nodes.iter().copied().filter(|node| !nodes.contains(node));
-    let is_dead =
-        |node: &NodeId| metadata.member(*node).is_some_and(|it| it.presence == Presence::Dead);
+    let is_dead = |node: &NodeId| {
+        metadata.members().get(*node).is_some_and(|it| it.presence == Presence::Dead)
+    };
     let spread = |nodes: &[NodeId]| {
         let zones =
-            nodes.iter().filter_map(|node| Some(metadata.member(*node)?.site.zone.as_str()));
+            nodes.iter().filter_map(|node| Some(metadata.members().get(*node)?.site.zone.as_str()));
         domains(zones).into_iter().collect::<BTreeSet<u32>>().len()
     };
     if let Some(node) = leaving().find(is_dead) {
         Reason::Dead { node }
-    } else if let Some(node) = leaving().find(|node| metadata.keyspaces().is_drained(*node)) {
+    } else if let Some(node) = leaving().find(|node| metadata.members().is_drained(*node)) {
         Reason::Drained { node }
     } else if let Some(node) = leaving().find(|node| view.is_move_blocked_by(shard, *node)) {
         Reason::Full { node }

@@ -80,7 +80,7 @@ impl Planner {
     pub(super) fn vacate_members(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
         let metadata = view.metadata;
         let Some(log) = view.led_log() else { return };
-        let mut vacating = metadata.all().filter(|it| it.is_vacating()).peekable();
+        let mut vacating = metadata.members().all().filter(|it| it.is_vacating()).peekable();
         let is_step =
             |it| matches!(it, Change::Leave(_) | Change::Demote(_) | Change::Remove { .. });
         if vacating.peek().is_none() || pending_changes(log, metadata.applied()).any(is_step) {
@@ -89,7 +89,7 @@ impl Planner {
         let are_votes_settled = view.host.votes.moving(log, metadata).is_some_and(<[_]>::is_empty);
         let step = |member: &Member| {
             let node = member.id;
-            if member.role != Role::Learner && !metadata.keyspaces().is_drained(node) {
+            if member.role != Role::Learner && !metadata.members().is_drained(node) {
                 return would_drain(view, node).then_some(Change::Leave(node));
             }
             let is_needed = member.role == Role::Voter || metadata.keyspaces().has_holder(node);
@@ -115,7 +115,7 @@ impl Planner {
             return;
         }
         // The answer depends on who is alive: the member, and the other holders of its shards.
-        steps.push(PlannerStep::Monitor(view.host.peers.ids().collect()));
+        steps.push(PlannerStep::Monitor(view.host.net.peers.ids().collect()));
         match next(view, &removal) {
             RemovalStep::End(why) => {
                 return steps.push(PlannerStep::Respond(id, Response::Unchanged(why)));
@@ -144,11 +144,11 @@ fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
     let metadata = view.metadata;
     let keyspaces = view.metadata.keyspaces();
     // The local metadata may be stale, so the metadata leader decides.
-    if !metadata.has(node) || !keyspaces.has_holder(node) {
+    if !metadata.members().has(node) || !keyspaces.has_holder(node) {
         return RemovalStep::Propose(Change::Remove { node, dead: false });
     }
     // The last heartbeat of a process that has just died is still valid, but its connections are closed.
-    let heard = view.host.reaches(view.now, node);
+    let heard = view.host.net.reaches(view.now, node);
     let has_stopped_copying = is_dead(view, node) && is_only_copying(view, node);
     if base::mutant!(MemberRemovedBeforeDrain, is_dead(view, node) && !has_stopped_copying, true) {
         return if metadata.risks_of_losing(node, |it| view.is_reachable(it)).is_empty() {
@@ -162,7 +162,7 @@ fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
             RemovalStep::End(MemberError::HoldsShards)
         };
     }
-    match keyspaces.is_drained(node) {
+    match view.metadata.members().is_drained(node) {
         false if drained => RemovalStep::End(MemberError::CalledOff),
         _ if until <= view.now => RemovalStep::End(MemberError::HoldsShards),
         drained if drained || !(heard || has_stopped_copying) => RemovalStep::Wait { drained },
@@ -179,7 +179,7 @@ fn is_only_copying(view: &PlannerView<'_>, node: NodeId) -> bool {
         Risk::MajorityInDoubt(group) => {
             let shard = view.metadata.keyspaces().shard(group);
             shard.is_some_and(|it| it.complete_holders().all(|holder| holder != node))
-                && view.host.has_leader(view.now, group) == Some(true)
+                && view.host.leaders().has_leader(view.now, group) == Some(true)
         }
         _ => false,
     };
@@ -188,10 +188,10 @@ fn is_only_copying(view: &PlannerView<'_>, node: NodeId) -> bool {
 
 /// Whether the metadata would accept the drain that precedes a removal.
 fn would_drain(view: &PlannerView<'_>, node: NodeId) -> bool {
-    view.metadata.after(Change::Leave(node)).keyspaces().is_drained(node)
+    view.metadata.after(Change::Leave(node)).members().is_drained(node)
 }
 
 fn is_dead(view: &PlannerView<'_>, node: NodeId) -> bool {
-    let silence = view.host.connectivity.silence(view.now, node);
+    let silence = view.host.net.links.silence(view.now, node);
     !view.is_reachable(node) && silence >= view.host.election_timeout() * DEAD_AFTER
 }

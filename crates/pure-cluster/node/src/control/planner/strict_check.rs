@@ -26,20 +26,20 @@ pub(crate) fn refusal(host: &ReplicaHost, now: Time) -> Option<Response> {
     let stays = |it: &&Member| {
         it.role != Role::Learner && !leaving.contains(&it.id) && !metadata.is_replaced(it)
     };
-    let mut members: Vec<&Member> = metadata.all().filter(stays).collect();
+    let mut members: Vec<&Member> = metadata.members().all().filter(stays).collect();
     // A cluster of one could never grow, and a standby changes no quorum.
-    if members.len() <= 1 || members.len() >= metadata.voters_max() {
+    if members.len() <= 1 || members.len() >= metadata.members().voters_max() {
         return None;
     }
     let voters = members.len() + 1;
     let quorum = voters / 2 + 1;
-    members.retain(|it| it.has_started() || it.role == Role::Voter || host.reaches(now, it.id));
+    members.retain(|it| it.has_started() || it.role == Role::Voter || host.net.reaches(now, it.id));
     if members.len() < quorum {
         return Some(Response::Unchanged(MemberError::TooFewStarted));
     }
     // A member that this node does not monitor is neither reached nor down.
-    let links = &host.connectivity;
+    let links = &host.net.links;
     let is_down = |node| links.is_up(node) == Some(false) || links.is_silent(now, node);
-    members.retain(|it| host.reaches(now, it.id) || !is_down(it.id));
+    members.retain(|it| host.net.reaches(now, it.id) || !is_down(it.id));
     (members.len() < quorum).then(|| Response::Error(Unavailable::AtRisk.into()))
 }

@@ -78,8 +78,8 @@ impl<'a> Substitutes<'a> {
 
     fn may_keep(&self, node: NodeId) -> bool {
         let metadata = self.view.metadata;
-        metadata.member(node).is_some_and(|it| it.presence != Presence::Dead)
-            && !metadata.keyspaces().is_drained(node)
+        metadata.members().get(node).is_some_and(|it| it.presence != Presence::Dead)
+            && !metadata.members().is_drained(node)
     }
 
     /// The member in the zone with the fewest of these nodes, and there the one with the least load for its weight.
@@ -91,19 +91,19 @@ impl<'a> Substitutes<'a> {
                 && self.view.can_take(shard, it.id)
                 && !nodes.contains(&it.id)
         };
-        let able = self.view.metadata.all().filter(is_able);
+        let able = self.view.metadata.members().all().filter(is_able);
         able.min_by_key(|it| self.crowding(it, nodes)).map(|it| it.id)
     }
 
     fn most_crowded(&self, nodes: &[NodeId]) -> Option<NodeId> {
-        let members = nodes.iter().filter_map(|node| self.view.metadata.member(*node));
+        let members = nodes.iter().filter_map(|node| self.view.metadata.members().get(*node));
         members.max_by_key(|it| self.crowding(it, nodes)).map(|it| it.id)
     }
 
     /// How many of the nodes are in the member's zone, and its load for its weight.
     fn crowding(&self, member: &Member, nodes: &[NodeId]) -> (usize, u64) {
         let zone = &member.site.zone;
-        let others = nodes.iter().filter_map(|node| self.view.metadata.member(*node));
+        let others = nodes.iter().filter_map(|node| self.view.metadata.members().get(*node));
         let in_zone = others.filter(|it| !zone.is_empty() && it.site.zone == *zone).count();
         let load = self.load.get(&member.id).copied().unwrap_or_default();
         let scale = u64::from(placement::place::WEIGHT_MAX);

@@ -31,8 +31,10 @@ impl Planner {
         let Some(log) = view.led_log().filter(|_| !view.leaving) else {
             return self.full_since = None;
         };
-        if let Some(count) =
-            self.policy.voters.filter(|it| usize::from(*it) != view.metadata.voters_limit())
+        if let Some(count) = self
+            .policy
+            .voters
+            .filter(|it| usize::from(*it) != view.metadata.members().voters_limit())
         {
             if pending_changes(log, view.metadata.applied())
                 .all(|it| it != Change::LimitVoters(count))
@@ -42,11 +44,11 @@ impl Planner {
             return;
         }
         let Some(moving) = view.host.votes.moving(log, view.metadata) else { return };
-        let voters: Vec<&Member> = view.metadata.with_role(Role::Voter).collect();
+        let voters: Vec<&Member> = view.metadata.members().with_role(Role::Voter).collect();
         let has_missing_voter = self.has_missing_voter(view);
-        let has_surplus = voters.len() > view.metadata.voters_max()
+        let has_surplus = voters.len() > view.metadata.members().voters_max()
             || self.policy.has_surplus(voters.len(), view.metadata);
-        let lacks_room = |id| view.host.space.is_full_for(log.me, id, base::GroupId::DEFAULT);
+        let lacks_room = |id| view.host.disk.space.is_full_for(log.me, id, base::GroupId::DEFAULT);
         let full = voters.iter().copied().find(|it| lacks_room(it.id));
         let since = |id| self.full_since.filter(|it| it.0 == id).unwrap_or((id, view.now));
         self.full_since = full.map(|it| since(it.id));
@@ -56,7 +58,7 @@ impl Planner {
         let selection = VoterSelection { view, log, voters, full, has_missing_voter, has_surplus };
         if let Some((from, to, why)) = selection.next(moving, self.liveness.may_act()) {
             steps.push(PlannerStep::Note(Note::Repair(RepairStep::Vote { from, to, why })));
-            let after = view.metadata.roles_changed();
+            let after = view.metadata.members().roles_changed();
             steps.push(PlannerStep::Announce(Vec::from([Change::Vote { from, to, after }])));
         }
     }
@@ -100,7 +102,7 @@ impl VoterSelection<'_> {
             let of_full = || self.of_full().filter(|it| may_act && is_moving(it));
             return self.of_vacating().filter(is_moving).or_else(of_full);
         }
-        if view.metadata.has_free_vote() {
+        if view.metadata.members().has_free_vote() {
             let to = self.successor(None).map(|it| (None, Some(it.id), Reason::Missing));
             return to.or_else(|| self.of_vacating());
         }
@@ -116,11 +118,11 @@ impl VoterSelection<'_> {
         {
             return None;
         }
-        let is_drained = |it: &Member| view.metadata.keyspaces().is_drained(it.id);
+        let is_drained = |it: &Member| view.metadata.members().is_drained(it.id);
         let from = *voters
             .iter()
             .max_by_key(|it| (is_drained(it), self.in_zone_of(it, None), it.id != self.log.me))?;
-        if voters.len() > view.metadata.voters_max() {
+        if voters.len() > view.metadata.members().voters_max() {
             return self.is_possible(members::Change::Remove(from.id)).then_some((
                 Some(from.id),
                 None,
@@ -155,7 +157,9 @@ impl VoterSelection<'_> {
         let host = self.view.host;
         let needed = copy_size(host.groups.get(base::GroupId::DEFAULT)?);
         let has_room = |it: &Member| {
-            host.headroom(it.id).is_some_and(|room| needed.shortfall(it.id, room.spare).is_none())
+            host.disk
+                .headroom(it.id)
+                .is_some_and(|room| needed.shortfall(it.id, room.spare).is_none())
         };
         let to = self.successor_among(Some(from), has_room)?;
         Some((Some(from.id), Some(to.id), Reason::Full { node: from.id }))
@@ -174,28 +178,30 @@ impl VoterSelection<'_> {
         let PlannerView { host, metadata, .. } = self.view;
         // `from` may have died before the group gave it the vote, which its predecessor then still has.
         let is_leaving = |node: &NodeId| {
-            from.is_some_and(|it| it.id == *node) || !metadata.has_role(*node, Role::Voter)
+            from.is_some_and(|it| it.id == *node)
+                || !metadata.members().has_role(*node, Role::Voter)
         };
         let old = self.log.members().voters().into_iter().find(is_leaving);
         let is_fit = |it: &&Member| {
             let new = it.id;
             let change = old
                 .map_or(members::Change::Promote(new), |old| members::Change::Replace { old, new });
-            let is_kept = from.is_none() && self.has_missing_voter && metadata.is_newcomer(new);
+            let is_kept =
+                from.is_none() && self.has_missing_voter && metadata.members().is_newcomer(new);
             it.presence == Presence::Up
                 && is_eligible(it)
                 && !is_kept
                 && it.has_started()
                 && !it.is_vacating()
                 && self.view.is_reachable(new)
-                && !host.space.is_full(new)
-                && !host.has_refused_copy(new, base::GroupId::DEFAULT)
-                && !host.stall.has(host.own.me, new)
+                && !host.disk.space.is_full(new)
+                && !host.disk.has_refused_copy(new, base::GroupId::DEFAULT)
+                && !host.disk.stall.has(host.own.me, new)
                 && (old == Some(new) || self.is_possible(change))
         };
-        let mut standbys: Vec<&Member> = metadata.with_role(Role::Standby).collect();
+        let mut standbys: Vec<&Member> = metadata.members().with_role(Role::Standby).collect();
         standbys.sort_by_cached_key(|it| {
-            (metadata.keyspaces().is_drained(it.id), self.in_zone_of(it, from))
+            (metadata.members().is_drained(it.id), self.in_zone_of(it, from))
         });
         standbys.into_iter().find(is_fit)
     }

@@ -84,7 +84,7 @@ pub(super) struct Coordinator {
 impl Coordinator {
     pub(super) fn new(host: &ReplicaHost, rebuild: &Rebuild, now: Time) -> Self {
         let groups =
-            |id| host.keyspace(id).into_iter().flat_map(|it| &it.shards).map(|it| it.group);
+            |id| host.groups.keyspace(id).into_iter().flat_map(|it| &it.shards).map(|it| it.group);
         let has_switched = rebuild.stage == RebuildStage::Switched;
         Self {
             old: groups(rebuild.keyspace())
@@ -311,7 +311,7 @@ impl Coordinator {
             plan.lock_delay_ms.unwrap_or(lifetime.max(highest(|it| it.lock_delay_ms)));
         Conclusion {
             revision: Revision(revision),
-            fence: host.users().map_or(0, Users::fence),
+            fence: host.groups.users().map_or(0, Users::fence),
             lock_delay_ms,
             ends_sessions,
         }

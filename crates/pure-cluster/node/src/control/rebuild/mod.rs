@@ -54,19 +54,20 @@ impl RebuildControl {
     ) {
         let Some(metadata) = host.metadata() else { return };
         self.open_shards(host, metadata, subrequests, now);
-        if !metadata.rebuild().is_some_and(Rebuild::can_be_cancelled) {
+        if !metadata.rebuilds().newest().is_some_and(Rebuild::can_be_cancelled) {
             self.salvages = Default::default();
         }
         let leads =
             host.groups.get(GroupId::METADATA).is_some_and(|it| it.log.protocol().status().serves);
-        let seen = metadata.rebuild().map(|it| (it.id, it.stage));
+        let seen = metadata.rebuilds().newest().map(|it| (it.id, it.stage));
         if core::mem::replace(&mut self.reported, seen) != seen && leads {
-            out.extend(metadata.rebuild().map(|it| {
+            out.extend(metadata.rebuilds().newest().map(|it| {
                 Action::Note(Note::Rebuild { keyspace: it.name.clone(), stage: it.stage })
             }));
         }
         let running = metadata
-            .rebuild()
+            .rebuilds()
+            .newest()
             .filter(|it| leads && it.is_running() && it.stage != RebuildStage::Uploading);
         self.coordinator.take_if(|it| running.is_none_or(|rebuild| !it.can_continue(rebuild)));
         if let Some(rebuild) = running {
@@ -147,6 +148,6 @@ fn lock_delay_step(host: &ReplicaHost, logged: Duration, left: Duration) -> Opti
 fn has_ended(metadata: &Metadata, group: GroupId, rebuild: Index) -> bool {
     let is_undecided = |it: &Rebuild| it.id == rebuild && it.can_be_cancelled();
     metadata.applied() >= rebuild
-        && !metadata.rebuild().is_some_and(is_undecided)
+        && !metadata.rebuilds().newest().is_some_and(is_undecided)
         && metadata.keyspaces().shard(group).is_some()
 }

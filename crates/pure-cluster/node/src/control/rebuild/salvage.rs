@@ -46,7 +46,7 @@ impl Salvages {
             .get(group)
             .filter(|it| is_survivor && it.machine().is_loaded())
             .ok_or(Unavailable::Elsewhere)?;
-        let last = host.end_of_survivor(replica).ok_or(Unavailable::Elsewhere)?;
+        let last = host.groups.end_of_survivor(replica).ok_or(Unavailable::Elsewhere)?;
         self.0.retain(|known, it| *known != group || it.last == last);
         let Salvage { machine, load, .. } = self.0.entry(group).or_insert_with(|| Salvage {
             last,
@@ -59,10 +59,10 @@ impl Salvages {
         while let Some(entry) = replica.log.unapplied_entry(machine.applied().next()) {
             let needs = machine.needs(entry, &|| false);
             if !needs.is_met() {
-                load.take_if(|it| host.values.has_ended(it));
-                let load =
-                    load.get_or_insert_with(|| host.values.load(needs, Suspended::Replica(group)));
-                host.values.outcome(load).transpose()?;
+                load.take_if(|it| host.disk.values.has_ended(it));
+                let load = load
+                    .get_or_insert_with(|| host.disk.values.load(needs, Suspended::Replica(group)));
+                host.disk.values.outcome(load).transpose()?;
                 return Err(Unavailable::Elsewhere.into());
             }
             machine.apply(entry, &|| false).map_err(|_| Unavailable::Elsewhere)?;

@@ -46,7 +46,7 @@ impl MemberSources<'_> {
         let initial = addresses::first(self.bootstrap, me);
         let mut peers: BTreeMap<NodeId, Peer> = initial.into_iter().map(|it| (it.id, it)).collect();
         if let Some(metadata) = checkpoint.machine.metadata() {
-            peers.extend(metadata.all().map(|it| (it.id, it.into())));
+            peers.extend(metadata.members().all().map(|it| (it.id, it.into())));
         }
         let mut members = checkpoint.members.clone();
         let entries = salvage(disk, log, GroupId::METADATA)?;

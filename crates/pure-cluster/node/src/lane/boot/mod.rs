@@ -17,13 +17,14 @@ mod v1;
 use crate::control::eligibility::Eligibility;
 use crate::control::{ControlPlane, Repair};
 use crate::disk::restore::{Restored, restore};
+use crate::disk::storage::Storage;
 use crate::disk::values::ValueLoader;
 use crate::event::Member;
 pub use crate::event::{Joining, Peer};
+use crate::host::ReplicaHost;
 use crate::host::factory::{Factory, NewReplica};
 use crate::host::groups::Groups;
 use crate::host::quota::SpaceLimits;
-use crate::host::{HostDisk, ReplicaHost};
 use crate::job::values::listed;
 use crate::lane::Lane;
 use crate::peer::addresses::{self, Peers};
@@ -250,8 +251,8 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     let mut lane = assemble(parts, &mut states, bootstrap, options, now)?;
     find_missing_values(disk, &mut lane.host)?;
     measure_disk(disk, &mut lane.host, now);
-    lane.host.peers = Peers::new(peers.clone());
-    lane.host.peers.remembered = last_peers;
+    lane.host.net.peers = Peers::new(peers.clone());
+    lane.host.net.peers.remembered = last_peers;
     let incarnation = owner.incarnation;
     Ok(Booted { lane, cluster, me, incarnation, protocol, peers, report, damaged })
 }
@@ -282,9 +283,9 @@ fn find_missing_values(disk: &mut dyn Disk, host: &mut ReplicaHost) -> Result<()
     }
     let listing = disk.list().map_err(BootError::Disk)?;
     for chunk in chunks {
-        if !host.values.files.has(&listing, chunk.group, listed(&chunk)) {
-            host.values.damaged.insert(&chunk);
-            host.values.suspects.push(chunk);
+        if !host.disk.values.files.has(&listing, chunk.group, listed(&chunk)) {
+            host.disk.values.damaged.insert(&chunk);
+            host.disk.values.suspects.push(chunk);
         }
     }
     Ok(())
@@ -292,10 +293,10 @@ fn find_missing_values(disk: &mut dyn Disk, host: &mut ReplicaHost) -> Result<()
 
 /// Opens the account of the disk, so that one without free space takes no write before the first job has measured it.
 fn measure_disk(disk: &mut dyn Disk, host: &mut ReplicaHost, now: Time) {
-    if host.space.account.is_measurement_due(now)
+    if host.disk.space.account.is_measurement_due(now)
         && let DiskDone::Measured(usage) = disk.perform(DiskOp::Measure)
     {
-        host.space.account.open(now, usage);
+        host.disk.space.account.open(now, usage);
     }
 }
 
@@ -483,7 +484,8 @@ fn assemble(
     let groups = Groups::new(groups);
     let files = ValueFiles::new(owner, &keys);
     let values = ValueLoader::new(files, options.cache_bytes, options.data_bytes_max);
-    let disk = HostDisk { wal, values };
+    let disk =
+        Storage::new(owner.node, wal, values, options.reserve_bytes, options.timing.election);
     let host = ReplicaHost::new(own, groups, factory, disk, options.request_timeout, prng, now);
     let repair = Repair::new(eligibility, healing, divergence);
     let control = ControlPlane::new(options.repair, retained_votes, repair);

@@ -413,8 +413,7 @@ impl Clients {
             self.close(cx.out, id, CloseReason::LeaderFound);
         }
         self.close_stuck_connects(cx);
-        let is_gone =
-            |feed: &Feed| cx.host.metadata().is_some_and(|it| it.keyspaces().is_gone(feed.group));
+        let is_gone = |feed: &Feed| cx.host.groups.is_gone(feed.group);
         if self.feeds.values().any(is_gone) {
             // The keyspace was rebuilt or deleted. The clients connect again, and set their watches in its new shard.
             self.close_if(cx.out, CloseReason::Detached, |all, _, it| {
@@ -427,8 +426,8 @@ impl Clients {
     fn close_stuck_connects(&mut self, cx: &mut Context<'_>) {
         let patience = cx.host.election_timeout() * LEADERLESS_TIMEOUTS;
         let knows_leader = |it: &Client| {
-            let group = cx.host.keyspace(it.keyspace).and_then(|it| it.group(0));
-            group.and_then(|group| cx.host.has_leader(cx.now, group)) == Some(true)
+            let group = cx.host.groups.keyspace(it.keyspace).and_then(|it| it.group(0));
+            group.and_then(|group| cx.host.leaders().has_leader(cx.now, group)) == Some(true)
         };
         let late = self.connecting.iter().filter(|(_, at)| cx.now.since(**at) >= patience);
         let stuck =
@@ -528,5 +527,5 @@ impl Client {
 
 /// This node's replica of a keyspace with one shard.
 fn replica_of(host: &ReplicaHost, keyspace: KeyspaceId) -> Option<&Replica> {
-    host.groups.get(host.keyspace(keyspace)?.group(0)?)
+    host.groups.get(host.groups.keyspace(keyspace)?.group(0)?)
 }

@@ -23,7 +23,7 @@ pub(super) fn may_see(
     keyspace: KeyspaceId,
     key: &KeyRange,
 ) -> Result<bool, CloseReason> {
-    let users = host.users().filter(|it| !it.enabled() || users_are_fresh(host, now));
+    let users = host.groups.users().filter(|it| !it.enabled() || users_are_fresh(host, now));
     let need = Need::Keys(Cow::Borrowed(key), Access::READ);
     match users.map(|users| authorizer.authorize_need(users, caller, keyspace, need)) {
         Some(Ok(())) => Ok(true),
@@ -40,7 +40,8 @@ pub(super) fn deny_reads(
     why: RequestError,
 ) -> bool {
     let Request { caller, keyspace, body, .. } = request;
-    let (DENIED, Some(users), Body::Read(StateQuery::Service(query))) = (why, host.users(), body)
+    let (DENIED, Some(users), Body::Read(StateQuery::Service(query))) =
+        (why, host.groups.users(), body)
     else {
         return false;
     };

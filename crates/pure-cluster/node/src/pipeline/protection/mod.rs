@@ -29,7 +29,7 @@ impl Enforcer {
 
     /// The level by the configuration and the metadata alone.
     fn declared(&self, host: &ReplicaHost) -> Protection {
-        self.config.enforced(host.users().map_or(Protection::Closed, Users::protection))
+        self.config.enforced(host.groups.users().map_or(Protection::Closed, Users::protection))
     }
 
     /// The level that this node enforces; `None` if that depends on data which it does not know.

@@ -74,7 +74,7 @@ fn read(subrequests: &mut Subrequests, query: Query) {
 fn maybe_pass(host: &mut ReplicaHost, now: Time) -> bool {
     let is_closed = |it: &Users| it.enabled() || it.protection() == Protection::Closed;
     if host.own.protection.is_none()
-        && host.users().is_some_and(is_closed)
+        && host.groups.users().is_some_and(is_closed)
         && users_are_trusted(host)
     {
         pass(host, now);

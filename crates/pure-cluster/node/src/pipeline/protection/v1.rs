@@ -3,6 +3,7 @@
 //! Cluster version 1 records no level, so each node looks at the data. After that version, one entry records what was found.
 
 use crate::host::ReplicaHost;
+use crate::host::status::shard_status;
 use crate::request::{Body, Request, StateQuery};
 use alloc::vec::Vec;
 use any_model::ServiceKind;
@@ -26,7 +27,7 @@ fn groups(host: &ReplicaHost) -> impl Iterator<Item = GroupId> {
 pub(super) fn level(host: &ReplicaHost, now: Time) -> Option<Protection> {
     let mut level = Some(Protection::Open);
     for group in groups(host) {
-        match host.shard_status(now, group).and_then(|it| it.has_acls) {
+        match shard_status(host, now, group).and_then(|it| it.has_acls) {
             Some(true) => return Some(WITH_ACLS),
             Some(false) => {}
             None => level = None,
@@ -41,8 +42,8 @@ pub(in crate::pipeline) fn is_pending(host: &ReplicaHost, now: Time) -> bool {
     let Some(metadata) = host.metadata() else { return false };
     groups(host).any(|group| {
         let keyspace = metadata.keyspaces().of_shard(group);
-        let is_new = keyspace.is_some_and(|it| metadata.is_staging(it.id));
-        let status = host.shard_status(now, group);
+        let is_new = keyspace.is_some_and(|it| metadata.rebuilds().is_staging(it.id));
+        let status = shard_status(host, now, group);
         status.is_none_or(|it| it.has_acls.is_none() && (it.leader.is_some() || is_new))
     })
 }
@@ -53,8 +54,8 @@ pub(in crate::pipeline) fn needs_current_metadata(
     now: Time,
     request: &Request,
 ) -> bool {
-    let is_known =
-        host.groups.get(request.group()).is_some() || host.keyspace(request.keyspace).is_some();
+    let is_known = host.groups.get(request.group()).is_some()
+        || host.groups.keyspace(request.keyspace).is_some();
     let is_local = matches!(
         request.body,
         Body::Defragment | Body::Read(StateQuery::Snapshot { .. } | StateQuery::Service(_))
@@ -83,14 +84,14 @@ pub(super) fn names_staging(host: &ReplicaHost, request: &Request) -> bool {
         _ => return false,
     };
     let keyspace = metadata.keyspaces().get(id).or(metadata.keyspaces().of_shard(GroupId(id.0)));
-    keyspace.is_some_and(|it| it.service.has_acls() && metadata.is_staging(it.id))
+    keyspace.is_some_and(|it| it.service.has_acls() && metadata.rebuilds().is_staging(it.id))
 }
 
 /// Keeps the reports of other nodes current. Returns the change that ends this rule, once that is due.
 pub(crate) fn tick(host: &mut ReplicaHost, now: Time) -> Option<Change> {
     for group in groups(host).collect::<Vec<_>>() {
-        if !host.is_informed(group) {
-            host.track_leader(now, group);
+        if !host.groups.is_informed(group) {
+            host.tracked_leaders.track(now, group);
         }
     }
     let level = level(host, now)?;
@@ -98,6 +99,6 @@ pub(crate) fn tick(host: &mut ReplicaHost, now: Time) -> Option<Change> {
         && host.version >= Version::V2
         && host.groups.get(GroupId::METADATA)?.log.leads()
         // A replica without a leader may have missed the first ACL.
-        && (level == WITH_ACLS || groups(host).all(|it| host.has_leader(now, it) == Some(true)));
+        && (level == WITH_ACLS || groups(host).all(|it| host.leaders().has_leader(now, it) == Some(true)));
     is_due.then_some(Change::InheritProtection(level))
 }

@@ -121,11 +121,11 @@ impl Router {
         id: RequestId,
         request: Box<Request>,
     ) -> Result<Option<Box<Request>>, RequestError> {
-        let Some(spread) = host.keyspace(request.keyspace).map(|it| it.spread()) else {
+        let Some(spread) = host.groups.keyspace(request.keyspace).map(|it| it.spread()) else {
             subrequests.submit(list_keyspaces(), Continuation::Route { id, request });
             return Ok(None);
         };
-        if host.metadata().is_some_and(|it| it.is_staging(request.keyspace)) {
+        if host.metadata().is_some_and(|it| it.rebuilds().is_staging(request.keyspace)) {
             return Err(BadRequest::NoSuchKeyspace.into());
         }
         let Some(mut request) = self.paused.supervise(host, subrequests, now, id, request) else {
@@ -147,7 +147,7 @@ impl Router {
             (Body::Read(StateQuery::Service(query)), None) => query.route(&spread)?,
             _ => return Err(spread.refuse_keyspace().into()),
         };
-        let keyspace = host.keyspace(request.keyspace).ok_or(BadRequest::NoSuchKeyspace)?;
+        let keyspace = host.groups.keyspace(request.keyspace).ok_or(BadRequest::NoSuchKeyspace)?;
         match route {
             Route::One(shard) => {
                 let group = keyspace.group(shard).ok_or(BadRequest::NoSuchKeyspace)?;
@@ -220,7 +220,7 @@ impl Router {
             } else if is_local
                 && let Some((served, response)) = execute::read_if_fresh(host, now, &part)
             {
-                host.count(now, &part, Load { reads: 1, ..Load::default() });
+                host.meter.count(&host.groups, now, &part, Load { reads: 1, ..Load::default() });
                 self.gather_local(host, subrequests, number, served, response);
             } else {
                 subrequests.submit_to(group, (*part).clone(), Continuation::Part(number));
@@ -329,7 +329,7 @@ impl Router {
                 {
                     let (served, response) = serve(part.auth_revision.unwrap_or_default(), query);
                     part.keyspace = KeyspaceId(read.group.0);
-                    host.count(now, part, Load { reads: 1, ..Load::default() });
+                    host.meter.count(&host.groups, now, part, Load { reads: 1, ..Load::default() });
                     self.gather_local(host, subrequests, *number, served, response);
                 }
             }
@@ -372,8 +372,8 @@ impl Router {
         let Entry::Occupied(mut entry) = self.merges.entry(number) else { return };
         // The parts so far have the memory that the next one waits for, so a retry would fail in the same way.
         let blocks_itself = part == Response::Error(Unavailable::TooManyRequests.into())
-            && entry.get().merge.bytes().min(host.values.bytes_beside_cache())
-                > host.values.loaded_bytes_max / 2;
+            && entry.get().merge.bytes().min(host.disk.values.bytes_beside_cache())
+                > host.disk.values.loaded_bytes_max / 2;
         if blocks_itself || entry.get().merge.bytes() > LOADED_VALUES_BYTES_MAX {
             return host.requests.fail(entry.remove().id, BadRequest::TooLarge);
         }
@@ -404,8 +404,9 @@ impl Router {
 /// A session that has seen a later group than the keyspace has here may have seen it rebuilt. Its reads are then linearizable,
 /// which a retired shard refuses.
 fn distrust_stale_shards(host: &ReplicaHost, request: &mut Request) {
-    let newest =
-        || host.keyspace(request.keyspace).and_then(|it| it.shards.last()).map(|it| it.group);
+    let newest = || {
+        host.groups.keyspace(request.keyspace).and_then(|it| it.shards.last()).map(|it| it.group)
+    };
     if request.session.as_ref().is_some_and(|it| it.newest_group() > newest()) {
         request.session = Some(Arc::new(Positions::OVERFLOWED));
     }
@@ -420,23 +421,24 @@ fn is_plain_read(body: &Body) -> bool {
 /// keep them waiting.
 fn should_forward_default(host: &ReplicaHost, now: Time, request: &Request) -> bool {
     let group = GroupId::DEFAULT;
-    if !host.holds(group) {
+    if !host.groups.holds(group) {
         return true;
     }
     if host.can_serve(group) || is_about_replica(request) {
         return false;
     }
     // The entries that a stalled disk has not taken are in memory.
-    let is_current = !host.space.is_full_for(host.own.me, host.own.me, group)
+    let is_current = !host.disk.space.is_full_for(host.own.me, host.own.me, group)
         && host.groups.get(group).is_some_and(Replica::is_caught_up);
-    let is_isolated =
-        || host.candidates(now, group).iter().all(|node| !host.connectivity.reaches(now, *node));
+    let is_isolated = || {
+        host.leaders().candidates(now, group).iter().all(|node| !host.net.links.reaches(now, *node))
+    };
     !(request.consistency.is_weak() && (is_current || is_isolated()))
 }
 
 /// Whether this node must catch up with the metadata to know if the keyspace exists.
 pub(crate) fn is_unknown(host: &ReplicaHost, keyspace: KeyspaceId) -> bool {
-    keyspace.0 & NAMED != 0 && host.keyspace(keyspace).is_none()
+    keyspace.0 & NAMED != 0 && host.groups.keyspace(keyspace).is_none()
 }
 
 /// A linearizable read that brings this node's list of keyspaces up to date.
@@ -453,7 +455,7 @@ pub(crate) fn first_local_shard(
     if keyspace.0 & NAMED == 0 {
         return Ok(GroupId(keyspace.0));
     }
-    let shards = &host.keyspace(keyspace).ok_or(BadRequest::NoSuchKeyspace)?.shards;
+    let shards = &host.groups.keyspace(keyspace).ok_or(BadRequest::NoSuchKeyspace)?.shards;
     let mut groups = shards.iter().map(|shard| shard.group);
     Ok(groups.find(|group| host.groups.get(*group).is_some()).unwrap_or(GroupId::METADATA))
 }
@@ -465,7 +467,7 @@ fn named_shard(
     keyspace: KeyspaceId,
     group: GroupId,
 ) -> Result<usize, BadRequest> {
-    let shards = host.keyspace(keyspace).map_or(&[][..], |it| &it.shards);
+    let shards = host.groups.keyspace(keyspace).map_or(&[][..], |it| &it.shards);
     shards.iter().position(|shard| shard.group == group).ok_or(BadRequest::NoSuchShard)
 }
 
@@ -478,7 +480,7 @@ pub(crate) fn shard_of_watch(
         let is_own = open.shard.is_none_or(|group| group.0 == open.keyspace.0);
         return is_own.then_some(GroupId(open.keyspace.0)).ok_or(BadRequest::NoSuchShard.into());
     }
-    let keyspace = host.keyspace(open.keyspace).ok_or(BadRequest::NoSuchKeyspace)?;
+    let keyspace = host.groups.keyspace(open.keyspace).ok_or(BadRequest::NoSuchKeyspace)?;
     let shard = match (open.shard, keyspace.spread()) {
         (Some(group), _) => named_shard(host, open.keyspace, group)?,
         (None, spread) if spread.count == 1 => 0,

@@ -26,7 +26,10 @@ pub(crate) struct PausedRequests {
 }
 
 fn running_rebuild<'a>(host: &'a ReplicaHost, request: &Request) -> Option<&'a Rebuild> {
-    host.metadata()?.rebuild().filter(|it| it.is_running() && it.keyspace() == request.keyspace)
+    host.metadata()?
+        .rebuilds()
+        .newest()
+        .filter(|it| it.is_running() && it.keyspace() == request.keyspace)
 }
 
 fn attempt(subrequests: &mut Subrequests, supervised: SupervisedRequest) {
@@ -99,7 +102,7 @@ impl PausedRequests {
         now: Time,
     ) {
         if let Some(rebuild) =
-            host.metadata().and_then(|it| it.rebuild()).filter(|it| it.is_running())
+            host.metadata().and_then(|it| it.rebuilds().newest()).filter(|it| it.is_running())
         {
             self.recent =
                 Some((rebuild.keyspace(), now + host.election_timeout() * REOPENING_TIMEOUTS));

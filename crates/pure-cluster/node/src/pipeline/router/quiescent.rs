@@ -114,7 +114,7 @@ impl QuiescentReads {
         }
         self.last.number += 1;
         for (node, groups) in queries {
-            host.send(node, PeerMessage::QuiescenceQuery { call_id: self.last, groups });
+            host.net.send(node, PeerMessage::QuiescenceQuery { call_id: self.last, groups });
         }
         let round = ConfirmationRound { begun: now, reads, confirmed: BTreeMap::new() };
         self.rounds.insert(self.last, round);
@@ -167,5 +167,5 @@ pub(crate) fn on_query(
         host.groups.get(*group).is_some_and(|it| it.quiescent_position() == Some(*position))
     };
     let groups = groups.iter().filter(is_there).map(|(group, _)| *group).collect();
-    host.send(from, PeerMessage::QuiescenceResponse { call_id, groups });
+    host.net.send(from, PeerMessage::QuiescenceResponse { call_id, groups });
 }

@@ -90,19 +90,20 @@ impl RemoteCall {
     /// The heartbeats tell who leads `default`.
     fn track_leader(&self, host: &mut ReplicaHost, now: Time) {
         if self.group > GroupId::DEFAULT {
-            host.track_leader(now, self.group);
+            host.tracked_leaders.track(now, self.group);
         }
     }
 
     /// Sends the call to the best reachable node, if there is one.
     fn dispatch(&mut self, host: &mut ReplicaHost, now: Time, call_id: CallId) {
-        let candidates =
-            self.only_node.map_or_else(|| host.candidates(now, self.group), |it| Vec::from([it]));
+        let candidates = self
+            .only_node
+            .map_or_else(|| host.leaders().candidates(now, self.group), |it| Vec::from([it]));
         let mut usable = candidates
             .iter()
             .copied()
-            .filter(|node| !self.declined.contains(node) && host.connectivity.reaches(now, *node))
-            .filter_map(|node| Some((node, host.round_trips.process(node)?)));
+            .filter(|node| !self.declined.contains(node) && host.net.links.reaches(now, *node))
+            .filter_map(|node| Some((node, host.net.round_trips.process(node)?)));
         // A node that has not responded is asked again only if there is no other.
         let another = usable.clone().find(|(node, _)| Some(*node) != self.to);
         let chosen = another.or_else(|| usable.next());
@@ -122,24 +123,24 @@ impl RemoteCall {
         let process = self.process;
         let body = self.body.clone();
         let message = PeerMessage::RemoteRequest { call_id, process, body };
-        host.outgoing.send(host.factory.sender(self.group), to, message);
+        host.net.send_about(self.group, to, message);
     }
 
     /// Whether to dispatch it again: no node has it, or it is idempotent and its node is silent or may be cut off from
     /// the leader.
     fn needs_another_node(&self, host: &ReplicaHost, now: Time) -> bool {
-        let lead = host.remote_lead(now, self.group);
+        let lead = host.leaders().remote_lead(now, self.group);
         let Some(node) = self.to else {
             return !(self.needs_leader && matches!(lead, RemoteLead::Leaderless { .. }));
         };
         let is_other_leader = |leader: NodeId| {
-            leader != node && !self.was_sent_to(leader) && host.connectivity.reaches(now, leader)
+            leader != node && !self.was_sent_to(leader) && host.net.links.reaches(now, leader)
         };
         // A poll waits for changes, and its holder declines it when it loses the leader.
         let is_late = !self.is_poll && now.since(self.sent_at) >= host.election_timeout();
         let is_misdirected = is_late
             && matches!(lead, RemoteLead::Led { report, .. } if report.leader.is_some_and(is_other_leader));
-        self.idempotent && (!host.connectivity.hears(now, node) || is_misdirected)
+        self.idempotent && (!host.net.links.hears(now, node) || is_misdirected)
     }
 
     fn was_sent_to(&self, node: NodeId) -> bool {
@@ -156,7 +157,7 @@ impl RemoteCall {
             return;
         }
         if let Some(served) = &served {
-            host.on_shown(self.group, served.index);
+            host.groups.on_shown(self.group, served.index);
         }
         host.requests.complete(self.id, served, response);
     }
@@ -189,7 +190,7 @@ impl RemoteCalls {
     ) -> Result<(), RequestError> {
         // The local replica may have served clients before it fell behind.
         let local = host.groups.get(group).filter(|it| it.reads.serves_weak_reads());
-        let shown = host.shown(group).max(local.map(|it| it.machine().applied()));
+        let shown = host.groups.shown(group).max(local.map(|it| it.machine().applied()));
         let body = encode_request(request, now, shown.unwrap_or_default())
             .ok_or(Unavailable::Elsewhere)?;
         if body.len() > FORWARDED_BYTES_MAX {
@@ -254,9 +255,7 @@ impl RemoteCalls {
     ) {
         self.parts.expire(now, |call_id| self.sent.contains_key(&call_id));
         self.sent.retain(|call_id, call| {
-            if host.metadata().is_some_and(|it| it.keyspaces().is_gone(call.group))
-                && (call.to.is_none() || !call.is_write)
-            {
+            if host.groups.is_gone(call.group) && (call.to.is_none() || !call.is_write) {
                 // The keyspace may have new shards. If it was deleted, the next attempt finds that out.
                 call.complete(host, None, Response::Error(Unavailable::Rebuilding.into()));
                 return false;
@@ -279,7 +278,7 @@ impl RemoteCalls {
                 }
                 return false;
             }
-            let is_gone = |node| host.connectivity.silence(now, node) >= host.election_timeout();
+            let is_gone = |node| host.net.links.silence(now, node) >= host.election_timeout();
             if !call.idempotent && call.to.is_some_and(is_gone) {
                 host.requests.fail(call.id, UnknownOutcome::OutcomeLost);
                 return false;
@@ -357,13 +356,13 @@ impl RemoteCalls {
     ) {
         let is_under_way = self.executing.contains_key(&call) || self.parts.is_sending(call);
         if part == PartId::PROBE && is_under_way
-            || self.parts.must_wait(call, part, &mut host.values)
+            || self.parts.must_wait(call, part, &mut host.disk.values)
         {
             return;
         }
         let message = self.parts.part(call, part);
         let lost = || error_message(call.id, UnknownOutcome::OutcomeLost.into());
-        host.outgoing.send(host.factory.sender(group), call.peer, message.unwrap_or_else(lost));
+        host.net.send_about(group, call.peer, message.unwrap_or_else(lost));
     }
 
     /// Sends a part that has waited for large values, or the reason why there is none.
@@ -379,7 +378,7 @@ impl RemoteCalls {
         let Err(failure) = outcome else { return self.on_part_request(host, call, group, part) };
         self.parts.abandon(call);
         let message = error_message(call.id, failure.into());
-        host.outgoing.send(host.factory.sender(group), call.peer, message);
+        host.net.send_about(group, call.peer, message);
     }
 
     /// The link to a peer is down. Idempotent calls go to another node; the outcome of the others is unknown.
@@ -487,7 +486,7 @@ impl RemoteCalls {
         let bytes = if let Response::Service(it) = &response { it.bytes() as usize } else { 0 };
         if !self.parts.has_room(bytes, is_write) {
             let message = error_message(call.id, no_room(is_write, bytes > PARTED_BYTES_MAX));
-            return host.outgoing.send(host.factory.sender(group), call.peer, message);
+            return host.net.send_about(group, call.peer, message);
         }
         let response = if let Response::Error(why) = response {
             Response::Error(for_peer(why))
@@ -505,13 +504,13 @@ impl RemoteCalls {
             let first = self.parts.send(call, host.prng.next(), deadline, body, snapshot);
             first.unwrap_or_else(|| error_message(call.id, why))
         };
-        host.outgoing.send(host.factory.sender(group), call.peer, message);
+        host.net.send_about(group, call.peer, message);
     }
 }
 
 fn request_part(host: &mut ReplicaHost, call: PeerCall, group: GroupId, part: PartId) {
     let message = PeerMessage::ResponsePartRequest { call_id: call.id, part };
-    host.outgoing.send(host.factory.sender(group), call.peer, message);
+    host.net.send_about(group, call.peer, message);
 }
 
 fn error_message(call_id: CallId, why: RequestError) -> PeerMessage {

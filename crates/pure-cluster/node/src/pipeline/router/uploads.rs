@@ -42,8 +42,11 @@ impl Uploads {
                 && (it.stage == RebuildStage::Uploading
                     || it.can_be_cancelled() && request.caller == Caller::Node)
         };
-        let Some(keyspace) =
-            metadata.rebuild().filter(takes_items).and_then(|it| host.keyspace(it.target()))
+        let Some(keyspace) = metadata
+            .rebuilds()
+            .newest()
+            .filter(takes_items)
+            .and_then(|it| host.groups.keyspace(it.target()))
         else {
             return Ok(Some(Response::KeyspaceUnchanged(KeyspaceError::NoRebuild)));
         };
@@ -62,7 +65,7 @@ impl Uploads {
         }
         let holders: BTreeSet<NodeId> =
             keyspace.shards.iter().flat_map(|it| &it.nodes).copied().collect();
-        host.admit_page(bytes as u64, host.least_headroom(holders))?;
+        host.disk.space.admit_page(bytes as u64, host.disk.least_headroom(holders))?;
         host.requests.admit(now, id, request, GroupId::METADATA, bytes)?;
         for (group, items) in parts {
             let action = RebuildAction::Fill(TransferPage { items, next: None, ..page });
@@ -81,7 +84,7 @@ impl Uploads {
         request: &Request,
         keyspace: KeyspaceId,
     ) -> ExecuteResult {
-        let shards = &host.keyspace(keyspace).ok_or(BadRequest::NoSuchKeyspace)?.shards;
+        let shards = &host.groups.keyspace(keyspace).ok_or(BadRequest::NoSuchKeyspace)?.shards;
         let groups: Vec<GroupId> = shards.iter().map(|it| it.group).collect();
         host.requests.admit(now, id, request, GroupId::METADATA, size_of::<Request>())?;
         for group in groups {
@@ -115,7 +118,7 @@ impl Uploads {
         *left -= 1;
         if *left == 0 || response != Response::Done {
             self.0.remove(&id);
-            host.requests.complete(id, host.served_locally(GroupId::METADATA), response);
+            host.requests.complete(id, host.groups.served_locally(GroupId::METADATA), response);
         }
     }
 }

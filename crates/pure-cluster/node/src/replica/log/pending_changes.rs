@@ -31,7 +31,7 @@ impl VoteProgress {
     /// The nodes whose votes are moving; `None` if that is unknown, because the voters have changed since or are about
     /// to. `log` is that of the metadata group.
     pub(crate) fn moving(&self, log: &ReplicatedLog, metadata: &Metadata) -> Option<&[NodeId]> {
-        let is_known = self.compared >= metadata.roles_changed()
+        let is_known = self.compared >= metadata.members().roles_changed()
             && !pending_changes(log, metadata.applied()).any(|change| change.is_of_voters());
         is_known.then_some(&self.moving)
     }
@@ -40,7 +40,8 @@ impl VoteProgress {
 /// Whether the votes that are `moving` cannot settle before this silent member has lost its own. It may have died while
 /// it got its vote, or the groups may keep a leaving voter only because they have no quorum with the silent one.
 pub(crate) fn holds_up_votes(metadata: &Metadata, moving: &[NodeId], silent: NodeId) -> bool {
-    moving.contains(&silent) || moving.iter().all(|node| !metadata.has_role(*node, Role::Voter))
+    moving.contains(&silent)
+        || moving.iter().all(|node| !metadata.members().has_role(*node, Role::Voter))
 }
 
 /// Why the leader must not propose this membership change now: a group could not carry it out. Votes move one at a
@@ -59,15 +60,15 @@ pub(crate) fn reason_to_reject(
             return (!log.members().is_majority()).then_some(NotProposed::Fixed);
         }
         // A repeated request changes nothing, and waits for the first one.
-        Change::Promote(node) if metadata.is_arriving(node) => return None,
-        Change::Remove { node, .. } if metadata.is_departing(node) => return None,
+        Change::Promote(node) if metadata.members().is_arriving(node) => return None,
+        Change::Remove { node, .. } if metadata.members().is_departing(node) => return None,
         Change::Promote(node) => (node, members::Change::Promote(node)),
         // The node that reports it dead may be the only one that is cut off from it.
         Change::Remove { node, dead: true }
             if metadata.keyspaces().has_holder(node)
                 && base::mutant!(
                     MemberRemovedBeforeDrain,
-                    node != log.me && metadata.has(node),
+                    node != log.me && metadata.members().has(node),
                     false
                 )
                 && !turn.connectivity.is_silent(turn.now, node) =>
@@ -82,7 +83,7 @@ pub(crate) fn reason_to_reject(
     let may_go_now = |moving: &[NodeId]| {
         moving.is_empty()
             || moving.contains(&node)
-            || metadata.has_role(node, Role::Standby)
+            || metadata.members().has_role(node, Role::Standby)
             || is_silent && holds_up_votes(metadata, moving, node)
     };
     if !turn.votes.moving(log, metadata).is_some_and(may_go_now) {
@@ -99,7 +100,9 @@ pub(crate) fn reason_to_reject(
     }
     match log.protocol().would(turn.group_time, change).err()? {
         // The learner was added a moment ago, and the group does not know it yet.
-        ChangeError::Unknown(node) if metadata.has_role(node, Role::Learner) && is_promotion => {
+        ChangeError::Unknown(node)
+            if metadata.members().has_role(node, Role::Learner) && is_promotion =>
+        {
             Some(NotProposed::LearnerBehind)
         }
         ChangeError::UnderWay => Some(NotProposed::NotLeader),

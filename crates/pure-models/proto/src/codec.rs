@@ -6,7 +6,7 @@
 use prost::Message;
 use prost::bytes::{Buf, Bytes};
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
-use tonic::{Request, Response, Status};
+use tonic::{Response, Status};
 
 /// A message of any type that is about to be sent.
 pub type Outgoing = Box<dyn Encode>;
@@ -28,13 +28,7 @@ pub fn outgoing<M: Message + 'static>(message: M) -> Outgoing {
     Box::new(message)
 }
 
-/// Decodes the message of a request. A malformed one is `INTERNAL`, as gRPC's table of status codes demands.
-pub fn decode_request<M: Message + Default>(request: Request<Bytes>) -> Result<Request<M>, Status> {
-    let (metadata, extensions, bytes) = request.into_parts();
-    Ok(Request::from_parts(metadata, extensions, M::decode(bytes).map_err(internal)?))
-}
-
-/// The same for a response.
+/// Decodes the message of a response. A malformed one is `INTERNAL`, as gRPC's table of status codes demands.
 pub fn decode_response<M: Message + Default>(
     response: Response<Bytes>,
 ) -> Result<Response<M>, Status> {

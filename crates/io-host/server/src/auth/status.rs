@@ -151,8 +151,3 @@ pub(crate) fn keyspace_status(why: KeyspaceError) -> Status {
     };
     Status::new(code, why.to_string())
 }
-
-/// Converts an `api` error to a gRPC status. The numeric codes are the same.
-pub(crate) fn refusal(status: Status) -> tonic::Status {
-    status.cause.status(tonic::Code::from_i32(status.code as i32), status.text)
-}

@@ -10,7 +10,6 @@ use super::http2::unary::Method;
 use super::zookeeper;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::users;
-use crate::config::{ConsulConfig, Keepalive, ZooKeeperSettings};
 use crate::os::process::files_max;
 use crate::os::socket::tune_client;
 use crate::peer::tunnel::AdminConnection;
@@ -20,6 +19,7 @@ use crate::transport::http2::pings::Pings;
 use crate::transport::identity::Origin;
 use crate::transport::listen::{self, DnsSockets, Listener};
 use crate::transport::slots::{ConnectionSlots, Http1Slot};
+use config::{ConsulConfig, Keepalive, ZooKeeperSettings};
 
 use bytes::Bytes;
 use ingress::authority::{AuthorityRewriter, FRAME_BYTES_MAX};
@@ -75,8 +75,6 @@ pub(crate) struct ServeOptions {
     pub(crate) root_password: Option<String>,
     /// The common names and addresses of the proxies that may name their callers.
     pub(crate) trusted_proxies: Arc<[String]>,
-    /// The HTTP routes of client ports.
-    pub(crate) routes: axum::Router<Dispatcher>,
     pub(crate) zookeeper: ZooKeeperSettings,
     pub(crate) consul: ConsulConfig,
     /// The node's agent, if it serves Consul's clients.
@@ -125,10 +123,12 @@ pub(crate) async fn serve(
         &options.watch_runtime,
     );
     let context_of = |endpoint: &Endpoint| {
-        let http_routes = (!endpoint.is_for_probes()).then(|| options.routes.clone());
-        let mut http =
-            HttpRoutes::new(&dispatcher, endpoint, http_routes, Arc::clone(&options.guard));
-        http.consul = consul.clone().filter(|_| endpoint.serves_consul);
+        let http = HttpRoutes {
+            dispatcher: dispatcher.clone(),
+            endpoint: endpoint.clone(),
+            guard: Arc::clone(&options.guard),
+            consul: consul.clone().filter(|_| endpoint.serves_consul),
+        };
         ServiceContext {
             dispatcher: Arc::new(dispatcher.clone()),
             http,

@@ -5,18 +5,18 @@ use super::server_file::ReadServers;
 use super::start_driver::{Next, Seeds, StartDriver, error_of};
 use crate::auth::audit::Audit;
 use crate::auth::authenticator::Authenticator;
-use crate::config::{AuditConfig, ServerConfig};
 use crate::error::ServerError;
-use crate::frontend::http::client_routes;
 use crate::frontend::zookeeper::answer_without_lane;
 use crate::lane::starter::Starter;
 use crate::os::clock;
 use crate::os::process::raise_file_limit;
-use crate::os::record::set_aside;
 use crate::peer::question::Answerer;
 use crate::transport::certificates::TlsContexts;
 use crate::transport::listen::{self, Bound, Listeners};
 use base::ClusterId;
+use config::{AuditConfig, ServerConfig};
+use data_dir::DirectoryError;
+use data_dir::record::set_aside;
 use futures_util::future::join_all;
 use ingress::evict::EvictOldest;
 use ingress::task;
@@ -66,7 +66,7 @@ pub async fn run(
             return Err(error_of(end, &config.data_dir));
         };
         info!(directory = %path.display(), "this node was removed from its cluster, and moves its data aside");
-        set_aside(&config.data_dir, &path).map_err(|why| ServerError::Directory { path, why })?;
+        set_aside(&config.data_dir, &path).map_err(|why| DirectoryError::Io { path, why })?;
         if !returns {
             return Ok(());
         }
@@ -157,7 +157,7 @@ fn check_files(config: &ServerConfig) -> Result<(), ServerError> {
     }
     let existing = config.data_dir.ancestors().find(|it| it.exists()).unwrap_or(Path::new(""));
     access(existing.join("."), Access::WRITE_OK)
-        .map_err(|why| ServerError::Directory { path: config.data_dir.clone(), why: why.into() })
+        .map_err(|why| DirectoryError::Io { path: config.data_dir.clone(), why: why.into() }.into())
 }
 
 /// Puts a plan into the settings from which the lane boots.
@@ -192,9 +192,7 @@ async fn run_lane(
 ) -> Result<Option<Next>, ServerError> {
     let copy = config.clone();
     let start = start.clone();
-    let starting = spawn_blocking(move || {
-        Server::start_by(start, &copy, Listeners::bind(&copy)?, client_routes())
-    });
+    let starting = spawn_blocking(move || Server::start_by(start, &copy, Listeners::bind(&copy)?));
     let server = starting.await.map_err(|_| ServerError::BrokeDown("starting"))??;
     let outcome = tokio::select! {
         () = supervise(Some(&server)) => Ok(None),

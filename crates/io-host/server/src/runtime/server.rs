@@ -7,8 +7,6 @@ use crate::auth::dispatcher::exposure::OwnExposure;
 use crate::auth::gate::Gate;
 use crate::auth::probe::Probe;
 use crate::auth::service::consul::ConsulKeyspace;
-use crate::config::ServerFile;
-use crate::config::{Listen, ServerConfig, origin_in};
 use crate::error::ServerError;
 use crate::frontend;
 use crate::frontend::dashboard::{Dashboard, NodeReporter, keep_sampling};
@@ -20,8 +18,6 @@ use crate::lane::node_view::NodeView;
 use crate::lane::starter::Starter;
 use crate::metrics::Metrics;
 use crate::os::clock;
-use crate::os::disk::RealDisk;
-use crate::os::layout;
 use crate::os::socket;
 use crate::os::threads;
 use crate::os::threads::{Breakdown, Handle};
@@ -41,6 +37,11 @@ use crate::transport::listen::{Bound, Listeners};
 use agent_runtime::{Store, StoreError};
 use base::limits::STATE_BYTES_MAX;
 use base::{KeyspaceId, Time};
+use config::ServerFile;
+use config::{Listen, ServerConfig};
+use data_dir::DirectoryError;
+use data_dir::RealDisk;
+use data_dir::origin_in;
 use encryption::MasterKeys;
 use ingress::task;
 use node::event::{Action, Event};
@@ -121,27 +122,17 @@ impl Server {
 
     /// Starts a node on sockets that are bound already.
     pub fn start_on(config: &ServerConfig, listeners: Listeners) -> Result<Self, ServerError> {
-        Self::start_with(config, listeners, frontend::http::client_routes())
-    }
-
-    /// Like [`Self::start_on`], with these HTTP routes on the client ports.
-    pub(crate) fn start_with(
-        config: &ServerConfig,
-        listeners: Listeners,
-        routes: axum::Router<Dispatcher>,
-    ) -> Result<Self, ServerError> {
         let starter = Arc::new(Starter::new(config)?);
         if let Some(startup::StartAction::End(end)) = starter.machine().poll(clock::now()).pop() {
             return Err(error_of(end, &config.data_dir));
         }
-        Self::start_by(Start { starter, seeds: None }, config, listeners, routes)
+        Self::start_by(Start { starter, seeds: None }, config, listeners)
     }
 
     pub(super) fn start_by(
         Start { starter, seeds }: Start,
         config: &ServerConfig,
         mut listeners: Listeners,
-        routes: axum::Router<Dispatcher>,
     ) -> Result<Self, ServerError> {
         let transport = TlsContexts::load(config)?;
         let root_password = config.root_password()?;
@@ -185,7 +176,6 @@ impl Server {
             keepalive: config.keepalive,
             root_password,
             trusted_proxies: config.trusted_proxies.as_slice().into(),
-            routes,
             zookeeper: config.zookeeper.settings.clone(),
             consul: config.consul.clone(),
             agent: agent.clone(),
@@ -411,7 +401,7 @@ fn clear(
     starter: &Starter,
     config: &ServerConfig,
 ) -> Result<ClearedLane, ServerError> {
-    let unreadable = || ServerError::Directory {
+    let unreadable = || DirectoryError::Io {
         path: config.data_dir.clone(),
         why: io::ErrorKind::InvalidData.into(),
     };
@@ -454,12 +444,12 @@ fn open(
 ) -> Result<(RealDisk, Booted, Store), ServerError> {
     let master_keys = config.master_keys()?;
     let agent_failure = |why: StoreError| ServerError::Agent(why.to_string());
-    let agent_files = Store::open(config.data_dir.join(layout::AGENT), master_keys.clone());
+    let agent_files = Store::open(config.data_dir.join(data_dir::AGENT), master_keys.clone());
     let agent_files = agent_files.map_err(agent_failure)?;
     let mut disk = RealDisk::open(&config.data_dir)?;
     master_keys.iter().try_for_each(|it| agent_files.seal_under(it)).map_err(agent_failure)?;
 
-    crate::offline::zookeeper_start::take_over(&mut disk, config)?;
+    super::takeover::take_over(&mut disk, config)?;
     // Before the data is loaded, which may be what ends the process.
     warn_of_little_memory(config);
     let known_peers = starter.machine().known_peers();
@@ -470,7 +460,7 @@ fn open(
     );
     let booted = booted.map_err(ServerError::Boot)?;
     // A full disk must not keep the node from starting.
-    if let Err(why) = layout::mark_initialized(&config.data_dir) {
+    if let Err(why) = data_dir::mark_initialized(&config.data_dir) {
         warn!(%why, "cannot create member/wal in the data directory");
     }
     info!(

@@ -13,7 +13,7 @@ use h2::client::SendRequest;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use http_body::Frame;
-use http_body_util::{BodyExt, Full, StreamBody};
+use http_body_util::{BodyExt, StreamBody};
 use std::future::{pending, poll_fn};
 use tokio::time::timeout;
 use tonic::Status;
@@ -59,7 +59,7 @@ pub(super) async fn run(
     } else {
         // The call's status follows its response.
         responses.next().await?;
-        Full::new(first.unwrap_or_default()).boxed_unsync()
+        output::whole(first.unwrap_or_default())
     };
     let mut response = output::response(body);
     let own = head.headers.iter().filter(|(name, _)| name.as_str().starts_with(OWN_PREFIX));

@@ -12,12 +12,13 @@ mod output;
 pub use allowance::{Allowance, Reserved};
 use bytes::Bytes;
 pub use call::strip_metadata_prefix;
+use futures_util::future::BoxFuture;
 use h2::client::SendRequest;
 use http::request::Parts;
 use http::{Method, Response};
 pub use input::RequestBody;
-pub use output::ResponseBody;
 pub(crate) use output::refusal;
+pub use output::{ResponseBody, whole};
 use std::fmt;
 use std::sync::Arc;
 use tokio::io::{DuplexStream, duplex};
@@ -55,7 +56,17 @@ impl Gateway {
     }
 
     /// Serves one request that has passed [`crate::guard::Guard`]. Dropping the future or the body of its response cancels the call.
-    pub async fn serve(
+    pub fn serve(
+        self: Arc<Self>,
+        parts: Parts,
+        body: RequestBody,
+        allowance: Allowance,
+    ) -> BoxFuture<'static, Response<ResponseBody>> {
+        // Without the box, the server and the proxy would each compile the whole gateway.
+        Box::pin(self.respond(parts, body, allowance))
+    }
+
+    async fn respond(
         self: Arc<Self>,
         mut parts: Parts,
         body: RequestBody,

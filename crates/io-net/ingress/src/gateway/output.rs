@@ -26,6 +26,11 @@ const INLINE_BYTES_MAX: usize = 256 << 10;
 /// The body of a response.
 pub type ResponseBody = UnsyncBoxBody<Bytes, Infallible>;
 
+/// A body that is in memory.
+pub fn whole(bytes: Bytes) -> ResponseBody {
+    Full::new(bytes).boxed_unsync()
+}
+
 /// The responses of one call.
 pub(super) struct JsonResponses {
     body: RecvStream,
@@ -125,7 +130,7 @@ pub(super) fn response(body: ResponseBody) -> Response<ResponseBody> {
 }
 
 pub(super) fn error(why: &Status, is_stream: bool) -> Response<ResponseBody> {
-    let mut response = response(Full::new(error_json(why, is_stream)).boxed_unsync());
+    let mut response = response(whole(error_json(why, is_stream)));
     *response.status_mut() = http_status(why.code());
     let cause = HeaderValue::from_static(Cause::of(why).name());
     response.headers_mut().insert(proto::metadata::CAUSE, cause);

@@ -7,7 +7,6 @@ use api::etcd::health as etcd_api;
 use ingress::task;
 use proto::health::{HealthCheckRequest, HealthCheckResponse};
 use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 
 /// Always reports serving, and notifies watchers on shutdown.
 pub(crate) async fn check(
@@ -22,7 +21,7 @@ pub(crate) async fn watch(
     dispatcher: &Dispatcher,
     _: &Call,
     request: HealthCheckRequest,
-) -> Result<ReceiverStream<Result<HealthCheckResponse, Status>>, Status> {
+) -> Result<mpsc::Receiver<Result<HealthCheckResponse, Status>>, Status> {
     let service = request.service;
     // At most two messages are sent: the current status and the shutdown.
     let (sender, receiver) = mpsc::channel(2);
@@ -34,5 +33,5 @@ pub(crate) async fn watch(
             () = closing => drop(sender.try_send(Ok(etcd_api::watch(&service, false)))),
         }
     });
-    Ok(ReceiverStream::new(receiver))
+    Ok(receiver)
 }

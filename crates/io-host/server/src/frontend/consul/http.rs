@@ -13,7 +13,6 @@ use api::consul::{
     self as consul_api, Context, Control, Exchange, Local, NODE_NAME_BYTES_MAX, Reply,
 };
 use api::setup::NoKeyspace;
-use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use consul::Refusal;
 use futures_util::FutureExt;
@@ -21,7 +20,7 @@ use futures_util::future::{BoxFuture, ready};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use ingress::forwarded::VIA;
-use ingress::gateway::RequestBody;
+use ingress::gateway::{RequestBody, ResponseBody, whole};
 use model::{BadRequest, Forbidden, Unavailable};
 use node::event::RequestError;
 use std::sync::Arc;
@@ -77,7 +76,7 @@ impl ConsulService {
         shares: &mut Shares,
         parts: Parts,
         body: RequestBody,
-    ) -> (Option<Arc<Share>>, BoxFuture<'static, Response<Body>>) {
+    ) -> (Option<Arc<Share>>, BoxFuture<'static, Response<ResponseBody>>) {
         let mut caller = match self.keyspace.recognize(origin, &parts.headers, &parts.uri) {
             Ok(caller) => caller,
             Err(why) => {
@@ -309,12 +308,12 @@ async fn discard(mut body: RequestBody) {
 fn respond(
     Reply { status, content_type, headers, body, .. }: Reply,
     charge: Option<Charge>,
-) -> Response<Body> {
+) -> Response<ResponseBody> {
     let body = match charge {
         Some(charge) => guarded(body.into(), charge),
         None => body.into(),
     };
-    let mut response = Response::new(Body::from(body));
+    let mut response = Response::new(whole(body));
     *response.status_mut() =
         StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let all = response.headers_mut();

@@ -1,26 +1,22 @@
-//! The call `LeaseKeepAlive`. Like a watch stream it is a response body and bypasses tonic, whose buffers cost more than a renewal.
+//! The call `LeaseKeepAlive`. Like a watch stream it is a response body, and has no task of its own.
 
 use super::lease::{Renewed, renew};
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::config::bounds::CALL_BYTES;
+use crate::bounds::CALL_BYTES;
 use crate::frontend::grpc::body::MessageStream;
 use crate::frontend::grpc::frame::{decoded, outgoing};
 use crate::frontend::grpc::trailers;
 use crate::transport::budget::share::Share;
 use api::etcd::error::Status;
 use bytes::Bytes;
-use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
-use futures_util::stream::FuturesOrdered;
-use http::HeaderMap;
-use http_body::{Body as HttpBody, Frame};
+use futures_util::stream::{FuturesOrdered, Stream, StreamExt};
+use ingress::gateway::ResponseBody;
 use proto::etcdserverpb::LeaseKeepAliveRequest;
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use tonic::body::Body;
 
 /// The path of the call.
 pub(crate) const PATH: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
@@ -38,11 +34,10 @@ pub(crate) fn serve(
     call: Call,
     share: Arc<Share>,
     requests: MessageStream,
-) -> http::Response<Body> {
+) -> http::Response<ResponseBody> {
     let requests = Some(requests);
     let renewals = FuturesOrdered::new();
-    let body = KeepAliveBody { dispatcher, call, share, requests, renewals, failure: None };
-    trailers::head().map(|()| Body::new(body))
+    trailers::response(KeepAliveBody { dispatcher, call, share, requests, renewals, failure: None })
 }
 
 struct KeepAliveBody {
@@ -77,31 +72,23 @@ impl KeepAliveBody {
             }));
         }
     }
-
-    fn trailers(&self) -> HeaderMap {
-        self.failure.as_ref().map_or_else(trailers::ok, trailers::failed)
-    }
 }
 
-impl HttpBody for KeepAliveBody {
-    type Data = Bytes;
-    type Error = Infallible;
+impl Stream for KeepAliveBody {
+    type Item = Result<Bytes, Status>;
 
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.begin_renewals(context);
         loop {
             let encode = |it: Renewed| outgoing(&it?);
             match ready!(self.renewals.poll_next_unpin(context)).map(encode) {
-                Some(Ok(message)) => return Poll::Ready(Some(Ok(Frame::data(message)))),
+                Some(Ok(message)) => return Poll::Ready(Some(Ok(message))),
                 Some(Err(why)) => {
                     self.requests = None;
                     self.failure.get_or_insert(why);
                 }
                 None if self.requests.is_some() => return Poll::Pending,
-                None => return Poll::Ready(Some(Ok(Frame::trailers(self.trailers())))),
+                None => return Poll::Ready(self.failure.take().map(Err)),
             }
         }
     }

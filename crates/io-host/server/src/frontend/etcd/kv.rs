@@ -7,9 +7,9 @@ use crate::auth::dispatcher::Dispatcher;
 use api::etcd::error::Status;
 use api::etcd::kv as etcd_api;
 use api::etcd::kv::response;
+use http::Response;
 use node::event::{Body, Command};
 use proto::etcdserverpb as wire;
-use tonic::Response;
 
 pub(crate) const COMPACT_PATH: &str = "/etcdserverpb.KV/Compact";
 
@@ -21,7 +21,7 @@ pub(crate) async fn compact(
     let parsed = etcd_api::compact(request)?;
     let (response, header) = dispatcher.kv(call, parsed).await?;
     let mut response = Response::new(response::compact(response, header)?);
-    call.echo_number(response.metadata_mut().as_mut());
+    call.echo_number(response.headers_mut());
     Ok(response)
 }
 

@@ -1,6 +1,5 @@
 //! The Maintenance service.
 
-use super::snapshot;
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use api::etcd::error::Status;
@@ -11,15 +10,13 @@ use api::etcd::maintenance::downgrade;
 use api::etcd::maintenance::{self as etcd_api, HashOfKv, NodeStatus};
 use base::{KeyspaceId, Revision};
 use etcd::{AlarmChange, AlarmKind, Command, OpResult, Query};
+use http::{HeaderValue, Response};
 use metadata::users::{Need, UsersQuery};
 use node::event;
 use node::event::{Body, Consistency, Summary};
 use proto::cause::condition::REFUSES_OWN_CERTIFICATE;
 use proto::etcdserverpb as wire;
 use proto::metadata::{IDENTITY, PROTOCOL};
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::Response;
-use tonic::metadata::MetadataValue;
 
 pub(crate) async fn status(
     dispatcher: &Dispatcher,
@@ -34,10 +31,10 @@ pub(crate) async fn status(
         status.leader = health.ok().and_then(|it| it.leader);
     }
     let mut response = Response::new(status_to_wire(dispatcher, &status, header));
-    let protocol = MetadataValue::from_static(status.protocol.name());
-    response.metadata_mut().insert(PROTOCOL, protocol);
+    let protocol = HeaderValue::from_static(status.protocol.name());
+    response.headers_mut().insert(PROTOCOL, protocol);
     if let Some(identity) = status.identity.and_then(|it| it.to_string().parse().ok()) {
-        response.metadata_mut().insert(IDENTITY, identity);
+        response.headers_mut().insert(IDENTITY, identity);
     }
     Ok(response)
 }
@@ -84,14 +81,6 @@ pub(crate) async fn hash_kv(
 ) -> Result<wire::HashKvResponse, Status> {
     let (of, header) = hash_of(dispatcher, call, etcd_api::hash_kv(request)).await?;
     Ok(etcd_api::hashed_kv(of, header))
-}
-
-pub(crate) async fn snapshot(
-    dispatcher: &Dispatcher,
-    call: &Call,
-    _: wire::SnapshotRequest,
-) -> Result<ReceiverStream<Result<wire::SnapshotResponse, Status>>, Status> {
-    snapshot::for_etcd(dispatcher, call).await
 }
 
 pub(crate) async fn move_leader(

@@ -4,7 +4,6 @@
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::offline::backup::DIRECTORY;
 use crate::os::clock;
 use api::etcd::error::{Code, Status};
 use api::etcd::maintenance::snapshot::Blobs;
@@ -17,8 +16,9 @@ use metadata::users::UsersQuery;
 use model::{Need, Unavailable};
 use node::event::{RequestError, Response, StateQuery};
 use node::request::snapshot::Snapshot;
-use proto::etcdserverpb::SnapshotResponse;
+use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use proto::trimaranpb::{ConfirmBackupRequest, ConfirmBackupResponse, SaveRequest};
+use recovery::backup::DIRECTORY;
 use recovery::backup::{Encoder, Writing};
 use recovery::bolt::EtcdExport;
 use std::time::Duration;
@@ -26,7 +26,6 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
-use tokio_stream::wrappers::ReceiverStream;
 use tracing::{info, warn};
 
 /// Blobs that wait for their client.
@@ -46,7 +45,7 @@ pub(crate) async fn save(
     dispatcher: &Dispatcher,
     call: &Call,
     request: SaveRequest,
-) -> Result<ReceiverStream<BlobResult>, Status> {
+) -> Result<mpsc::Receiver<BlobResult>, Status> {
     let SaveRequest { group, partial, etcd_format } = request;
     if etcd_format {
         return export(dispatcher, call, Receipt::Confirmed).await;
@@ -86,10 +85,11 @@ enum Receipt {
 }
 
 /// Starts a snapshot that etcd's tools read.
-pub(super) async fn for_etcd(
+pub(crate) async fn for_etcd(
     dispatcher: &Dispatcher,
     call: &Call,
-) -> Result<ReceiverStream<BlobResult>, Status> {
+    _: SnapshotRequest,
+) -> Result<mpsc::Receiver<BlobResult>, Status> {
     export(dispatcher, call, Receipt::Assumed).await
 }
 
@@ -97,7 +97,7 @@ async fn export(
     dispatcher: &Dispatcher,
     call: &Call,
     mut receipt: Receipt,
-) -> Result<ReceiverStream<BlobResult>, Status> {
+) -> Result<mpsc::Receiver<BlobResult>, Status> {
     let chunk = take(dispatcher, &call.about(DIRECTORY), false).await?.next_chunk();
     let metadata =
         chunk.and_then(|chunk| Metadata::decode(&chunk).ok()).ok_or(Status::WRONG_RESPONSE)?;
@@ -161,12 +161,12 @@ fn stream(
     call: &Call,
     encoder: Box<dyn Encoder>,
     receipt: Receipt,
-) -> ReceiverStream<BlobResult> {
+) -> mpsc::Receiver<BlobResult> {
     info!(group = call.keyspace.0, "streaming a backup");
     let (blobs, sent) = mpsc::channel(BLOBS_WAITING);
 
     task::spawn(serve(BackupWriter(Some(encoder)), blobs, dispatcher.clone(), receipt, permit));
-    ReceiverStream::new(sent)
+    sent
 }
 
 async fn serve(

@@ -16,12 +16,12 @@ use api::etcd::watch::encoded_events::{EncodedEvents, Response};
 use api::etcd::watch::{StreamOut, WatchEvent, WatchStream, end_of_stream, watch_bytes};
 use base::WatchKey;
 use bytes::Bytes;
-use http_body::{Body as HttpBody, Frame};
+use futures_util::Stream;
+use ingress::gateway::ResponseBody;
 use node::event::{self, Events, Filter};
 use proto::etcdserverpb::WatchRequest;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use std::collections::{BTreeMap, VecDeque};
-use std::convert::Infallible;
 use std::mem;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -29,7 +29,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
-use tonic::body::Body;
 
 /// The path of the call.
 pub(crate) const PATH: &str = "/etcdserverpb.Watch/Watch";
@@ -49,10 +48,10 @@ pub(crate) fn serve(
     call: Call,
     pool: &Arc<Pool>,
     requests: MessageStream,
-) -> http::Response<Body> {
+) -> http::Response<ResponseBody> {
     let (events, updates) = WatchQueue::new(Some(Arc::clone(pool)));
     dispatcher.metrics().counted.streams.inc();
-    let watch_body = WatchBody {
+    trailers::response(WatchBody {
         dispatcher: dispatcher.clone(),
         call,
         opening: BTreeMap::new(),
@@ -66,8 +65,7 @@ pub(crate) fn serve(
         outgoing: WatchOutput::default(),
         taken: Vec::new(),
         progress_requested_at: None,
-    };
-    trailers::head().map(|()| Body::new(watch_body))
+    })
 }
 
 /// One watch stream. It has no task of its own: the connection's task handles its requests before anything that the
@@ -101,14 +99,10 @@ struct Opening {
     held: Vec<WatchUpdate>,
 }
 
-impl HttpBody for WatchBody {
-    type Data = Bytes;
-    type Error = Infallible;
+impl Stream for WatchBody {
+    type Item = Result<Bytes, Status>;
 
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
         this.poll_requests(context);
         while this.ticks.poll_tick(context).is_ready() {
@@ -117,7 +111,7 @@ impl HttpBody for WatchBody {
         }
         this.poll_updates(context);
         this.charge.resize(this.stream.bytes());
-        this.outgoing.next_frame()
+        this.outgoing.next_frame().map(Some)
     }
 }
 
@@ -132,7 +126,7 @@ impl WatchBody {
                 None => self.requests = None,
                 Some(Err(why)) => {
                     self.requests = None;
-                    self.outgoing.end(trailers::failed(&why));
+                    self.outgoing.end(why);
                 }
             }
         }
@@ -229,11 +223,11 @@ impl WatchBody {
                 WatchEvent::Changes { revision, encoded: event_batch.encoded() }
             }
             WatchPayload::Overflow => {
-                return self.outgoing.end(trailers::failed(&Status::WATCH_OVERFLOW));
+                return self.outgoing.end(Status::WATCH_OVERFLOW);
             }
             WatchPayload::Event(event) => match to_api(event) {
                 Ok(event) => event,
-                Err(why) => return self.outgoing.end(trailers::failed(&why)),
+                Err(why) => return self.outgoing.end(why),
             },
         };
         let header = self.call.header(self.dispatcher.header_in(term));

@@ -1,11 +1,9 @@
 //! Frames watch responses: a small prefix per watch, followed by encoded events that all recipients share.
 
+use api::etcd::error::Status;
 use api::etcd::watch::encoded_events::Response;
 use bytes::{BufMut, Bytes, BytesMut};
-use http::HeaderMap;
-use http_body::Frame;
 use prost::Message;
-use std::convert::Infallible;
 use std::mem;
 use std::task::Poll;
 
@@ -20,30 +18,21 @@ pub(super) struct WatchOutput {
     buffer: BytesMut,
     /// Events sent after `buffer`, without copying.
     shared_events: Bytes,
-    end: StreamEnd,
-}
-
-/// Progress of closing the stream.
-#[derive(Debug, Default)]
-enum StreamEnd {
-    #[default]
-    NotYet,
-    /// Trailers to send after the pending output.
-    Trailers(HeaderMap),
-    Over,
+    /// It ends the stream after the pending output.
+    failure: Option<Status>,
 }
 
 impl WatchOutput {
     /// Whether another message can join the current batch.
     pub(super) fn has_capacity(&self) -> bool {
-        matches!(self.end, StreamEnd::NotYet)
+        self.failure.is_none()
             && self.shared_events.is_empty()
             && self.buffer.len() < TOGETHER_BYTES
     }
 
     /// Ends the stream after the pending output.
-    pub(super) fn end(&mut self, trailers: HeaderMap) {
-        self.end = StreamEnd::Trailers(trailers);
+    pub(super) fn end(&mut self, why: Status) {
+        self.failure = Some(why);
     }
 
     /// Appends a message: flag, length and response, with its events last.
@@ -64,29 +53,20 @@ impl WatchOutput {
     }
 
     /// The next frame of the response body.
-    pub(super) fn next_frame(&mut self) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    pub(super) fn next_frame(&mut self) -> Poll<Result<Bytes, Status>> {
         if !self.buffer.is_empty() {
-            return Poll::Ready(Some(Ok(Frame::data(self.buffer.split().freeze()))));
+            return Poll::Ready(Ok(self.buffer.split().freeze()));
         }
         if !self.shared_events.is_empty() {
-            return Poll::Ready(Some(Ok(Frame::data(mem::take(&mut self.shared_events)))));
+            return Poll::Ready(Ok(mem::take(&mut self.shared_events)));
         }
-        match mem::replace(&mut self.end, StreamEnd::Over) {
-            StreamEnd::NotYet => {
-                self.end = StreamEnd::NotYet;
-                Poll::Pending
-            }
-            StreamEnd::Trailers(trailers) => Poll::Ready(Some(Ok(Frame::trailers(trailers)))),
-            StreamEnd::Over => Poll::Ready(None),
-        }
+        self.failure.clone().map_or(Poll::Pending, |why| Poll::Ready(Err(why)))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frontend::grpc::trailers;
-    use api::etcd::error::Status;
     use proto::etcdserverpb::WatchResponse;
 
     fn response(id: i64, events: &Bytes) -> Response {
@@ -101,16 +81,12 @@ mod tests {
     }
 
     /// What comes out by now.
-    fn frames(outgoing: &mut WatchOutput) -> Vec<Frame<Bytes>> {
+    fn frames(outgoing: &mut WatchOutput) -> Vec<Bytes> {
         let next = || match outgoing.next_frame() {
-            Poll::Ready(Some(Ok(frame))) => Some(frame),
+            Poll::Ready(Ok(frame)) => Some(frame),
             _ => None,
         };
         std::iter::from_fn(next).collect()
-    }
-
-    fn data(frames: Vec<Frame<Bytes>>) -> Vec<Bytes> {
-        frames.into_iter().map(|frame| frame.into_data().unwrap()).collect()
     }
 
     #[test]
@@ -123,11 +99,11 @@ mod tests {
         let mut pieces = Vec::new();
         for response in &all {
             if !outgoing.has_capacity() {
-                pieces.extend(data(frames(&mut outgoing)));
+                pieces.extend(frames(&mut outgoing));
             }
             outgoing.put(response.clone());
         }
-        pieces.extend(data(frames(&mut outgoing)));
+        pieces.extend(frames(&mut outgoing));
         let wanted: Vec<u8> = all.iter().flat_map(message).collect();
         assert_eq!(pieces.concat(), wanted);
         assert_eq!(pieces.len(), 5, "three heads, the second with nothing but its own");
@@ -138,16 +114,12 @@ mod tests {
     }
 
     #[test]
-    fn stream_ends_with_status_trailers_after_the_pending_data() {
-        for (end, code) in [(trailers::ok(), "0"), (trailers::failed(&Status::NO_LEADER), "14")] {
-            let mut outgoing = WatchOutput::default();
-            outgoing.put(response(1, &Bytes::new()));
-            outgoing.end(end);
-            assert!(!outgoing.has_capacity());
-            let mut frames = frames(&mut outgoing);
-            let trailers = frames.pop().unwrap().into_trailers().unwrap();
-            assert_eq!(trailers["grpc-status"], code);
-            assert_eq!(data(frames).concat(), message(&response(1, &Bytes::new())));
-        }
+    fn stream_ends_with_its_status_after_the_pending_data() {
+        let mut outgoing = WatchOutput::default();
+        outgoing.put(response(1, &Bytes::new()));
+        outgoing.end(Status::NO_LEADER);
+        assert!(!outgoing.has_capacity());
+        assert_eq!(frames(&mut outgoing).concat(), message(&response(1, &Bytes::new())));
+        assert_eq!(outgoing.next_frame(), Poll::Ready(Err(Status::NO_LEADER)));
     }
 }

@@ -1,7 +1,7 @@
 //! Reads and writes the frames of `ingress::frame` for a call, and words their errors.
 
 use super::content::ENCODING;
-use crate::config::bounds::UNAUTHENTICATED_MESSAGE_BYTES_MAX;
+use crate::bounds::UNAUTHENTICATED_MESSAGE_BYTES_MAX;
 use api::etcd::error::{Code, Status};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
@@ -87,7 +87,11 @@ impl MessageBuffer {
 
 /// Decodes a request message.
 pub(crate) fn decoded<M: Message + Default>(message: Bytes) -> Result<M, Status> {
-    M::decode(message).map_err(|why| internal(format!("grpc: error unmarshalling request: {why}")))
+    M::decode(message).map_err(undecodable)
+}
+
+fn undecodable(why: prost::DecodeError) -> Status {
+    internal(format!("grpc: error unmarshalling request: {why}"))
 }
 
 /// The error for a protocol violation.
@@ -98,11 +102,6 @@ pub(crate) fn internal(why: String) -> Status {
 /// The prefix of a message of this length.
 pub(crate) fn head(bytes: usize) -> Result<[u8; HEAD_BYTES], Status> {
     frame::head(bytes).ok_or_else(beyond_limit)
-}
-
-/// The frame of an encoded message.
-pub(crate) fn framed(message: &[u8]) -> Result<Bytes, Status> {
-    Ok([&head(message.len())?, message].concat().into())
 }
 
 /// Encodes a message.

@@ -1,9 +1,16 @@
-//! Builds the headers and trailers of gRPC responses.
+//! Builds the headers and trailers of gRPC responses, and puts them around the messages of a service.
 
 use api::etcd::error::{Code, Status};
+use bytes::Bytes;
+use futures_util::stream::{Stream, StreamExt};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
+use http_body::{Body, Frame};
+use ingress::gateway::ResponseBody;
+use std::convert::Infallible;
 use std::fmt::Write;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 
 const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
@@ -11,6 +18,35 @@ const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 
 /// An error may quote the request, so its text is cut off here.
 const TEXT_BYTES_MAX: usize = 1 << 10;
+/// The error of a handler may list shards or members before it names its remedy.
+const HANDLER_TEXT_BYTES_MAX: usize = 6 << 10;
+
+/// The response that has these framed messages. The first error ends it.
+pub(crate) fn response(
+    frames: impl Stream<Item = Result<Bytes, Status>> + Send + Unpin + 'static,
+) -> Response<ResponseBody> {
+    head().map(|()| ResponseBody::new(WithTrailers(frames)))
+}
+
+/// A body that ends with the status of its call. Its reader stops at the trailers.
+struct WithTrailers<S>(S);
+
+impl<S: Stream<Item = Result<Bytes, Status>> + Unpin> Body for WithTrailers<S> {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        let frame = match ready!(self.0.poll_next_unpin(context)) {
+            Some(Ok(data)) => Frame::data(data),
+            Some(Err(why)) => Frame::trailers(failed(&why)),
+            None => Frame::trailers(ok()),
+        };
+        Poll::Ready(Some(Ok(frame)))
+    }
+}
 
 /// The response headers.
 pub(crate) fn head() -> Response<()> {
@@ -33,13 +69,24 @@ pub(crate) fn refusal(status: &Status) -> Response<()> {
     head
 }
 
+/// The same for a call that has reached its handler.
+pub(crate) fn handler_error(status: &Status) -> Response<ResponseBody> {
+    let mut head = head();
+    head.headers_mut().extend(status_headers(status, HANDLER_TEXT_BYTES_MAX));
+    head.map(|()| ResponseBody::default())
+}
+
 /// The trailers of a failed call.
 pub(crate) fn failed(status: &Status) -> HeaderMap {
+    status_headers(status, TEXT_BYTES_MAX)
+}
+
+fn status_headers(status: &Status, text_bytes_max: usize) -> HeaderMap {
     let mut headers = HeaderMap::with_capacity(3);
     headers.insert(GRPC_STATUS, HeaderValue::from(status.code as u16));
     headers.insert(proto::metadata::CAUSE, HeaderValue::from_static(status.cause.name()));
     // Percent-encoded text is always a valid header value.
-    if let Ok(text) = HeaderValue::from_str(&encoded(&status.text)) {
+    if let Ok(text) = HeaderValue::from_str(&encoded(&status.text, text_bytes_max)) {
         headers.insert(GRPC_MESSAGE, text);
     }
     headers
@@ -53,11 +100,11 @@ pub(crate) fn not_grpc(http: StatusCode, status: &Status) -> Response<()> {
 }
 
 /// Percent-encodes a status message.
-fn encoded(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len().min(TEXT_BYTES_MAX));
+fn encoded(text: &str, bytes_max: usize) -> String {
+    let mut encoded = String::with_capacity(text.len().min(bytes_max));
     for byte in text.bytes() {
         // A UTF-8 continuation byte stays with its character.
-        if encoded.len() >= TEXT_BYTES_MAX && byte & 0xc0 != 0x80 {
+        if encoded.len() >= bytes_max && byte & 0xc0 != 0x80 {
             break;
         }
         match byte {
@@ -81,11 +128,10 @@ mod tests {
     use proto::cause::Cause;
 
     #[test]
-    fn every_cause_leaves_by_both_grpc_paths_and_a_success_has_none() {
+    fn every_cause_reaches_the_client_and_a_success_has_none() {
         for &cause in Cause::ALL {
             let status = Status { cause, ..Status::NO_LEADER };
-            let through_tonic = crate::auth::status::refusal(status.clone()).into_http::<()>();
-            for headers in [&failed(&status), through_tonic.headers()] {
+            for headers in [&failed(&status), handler_error(&status).headers()] {
                 let arrived = tonic::Status::from_header_map(headers).unwrap();
                 assert_eq!(Cause::of(&arrived), cause);
                 assert_eq!(arrived.message(), status.text);
@@ -94,10 +140,23 @@ mod tests {
         assert!(!ok().contains_key(proto::metadata::CAUSE));
     }
 
+    #[tokio::test]
+    async fn a_response_ends_with_the_status_of_its_messages() {
+        use http_body_util::BodyExt;
+        for (end, expected) in [(None, Code::Ok), (Some(Err(Status::NO_LEADER)), Code::Unavailable)]
+        {
+            let frames = [Ok(Bytes::from("message"))].into_iter().chain(end);
+            let mut body = response(futures_util::stream::iter(frames)).into_body();
+            assert_eq!(body.frame().await.unwrap().unwrap().into_data().unwrap(), "message");
+            let trailers = body.frame().await.unwrap().unwrap().into_trailers().unwrap();
+            assert_eq!(code(&trailers), expected as i32);
+        }
+    }
+
     #[test]
     fn grpc_message_is_percent_encoded() {
-        assert_eq!(encoded("etcdserver: too large"), "etcdserver: too large");
-        assert_eq!(encoded("100%\n\u{e9}"), "100%25%0A%C3%A9");
+        assert_eq!(encoded("etcdserver: too large", TEXT_BYTES_MAX), "etcdserver: too large");
+        assert_eq!(encoded("100%\n\u{e9}", TEXT_BYTES_MAX), "100%25%0A%C3%A9");
     }
 
     #[test]

@@ -1,17 +1,17 @@
 //! Serves one HTTP/1 connection.
 
+use super::probes::text;
 use super::{HttpClient, HttpRoutes};
 use crate::transport::budget::share::{Budgets, Shares};
 use crate::transport::client_socket::ClientSocket;
 use crate::transport::slots::Http1Slot;
 use crate::transport::watchdog::Watchdog;
-use axum::response::IntoResponse;
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use ingress::gateway::RequestBody;
+use ingress::gateway::{RequestBody, whole};
 use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -22,8 +22,6 @@ use std::time::Duration;
 const HEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 
 const BUFFER_BYTES_MAX: usize = 16 << 10;
-
-const NO_SLOT: (StatusCode, &str) = (StatusCode::SERVICE_UNAVAILABLE, "too many connections\n");
 
 /// Serves until the client goes, the connection is evicted, or the server stops.
 pub(in crate::frontend) async fn serve(
@@ -44,7 +42,12 @@ pub(in crate::frontend) async fn serve(
             routes.route(&client, &mut shares, parts, RequestBody::of_http1(body));
         let is_admitted = slot.admit(share.is_some());
         async move {
-            Ok::<_, Infallible>(if is_admitted { response.await } else { NO_SLOT.into_response() })
+            if !is_admitted {
+                return Ok(
+                    text(StatusCode::SERVICE_UNAVAILABLE, "too many connections\n").map(whole)
+                );
+            }
+            Ok::<_, Infallible>(response.await)
         }
     });
     let mut builder = Builder::new();

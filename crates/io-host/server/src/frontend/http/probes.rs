@@ -1,24 +1,33 @@
 //! The routes that need no user: health, version, metrics, and the problems of the start.
 
-use super::health::{self, LIVE, READY};
+use super::health::{self, HealthCheck, LIVE, READY};
 use crate::auth::probe::Probe;
 use crate::auth::service::zookeeper;
 use api::etcd::error::Status;
 use api::etcd::{STORAGE_VERSION, VERSION};
-use axum::Router;
-use axum::extract::{Extension, RawQuery, State};
-use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
 use base::KeyspaceId;
-use http::header::CONTENT_TYPE;
-use http::{HeaderMap, StatusCode};
+use bytes::Bytes;
+use http::header::{ALLOW, CONTENT_LENGTH, CONTENT_TYPE};
+use http::request::Parts;
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use proto::metadata::{IDENTITY, KEYSPACE};
 use serde::Serialize;
 use serde_json::json;
 
-/// Whether a request has come through the administration socket.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct IsAdministrator(pub(super) bool);
+type Response = http::Response<Bytes>;
+
+/// What a path asks for.
+enum Page {
+    Health,
+    Version,
+    Problems,
+    Metrics,
+    /// `kind` is `livez` or `readyz`.
+    Checks {
+        kind: &'static str,
+        checks: &'static [HealthCheck],
+    },
+}
 
 /// Whether only a probe can have this path.
 pub(super) fn has_path(path: &str) -> bool {
@@ -28,50 +37,70 @@ pub(super) fn has_path(path: &str) -> bool {
     )
 }
 
-pub(super) fn routes() -> Router<Probe> {
-    let mut routes = Router::new()
-        .route("/health", get(health))
-        .route("/version", get(version))
-        .route("/problems", post(problems))
-        .route("/metrics", get(metrics));
-    for (kind, all) in [("livez", LIVE), ("readyz", READY)] {
-        let path = format!("/{kind}");
-        let single =
-            all.chunks(1).zip(all).map(|(one, check)| (format!("{path}/{}", check.name()), one));
-        for (path, checks) in single.chain([(path.clone(), all)]) {
-            let report = async move |State(probe): State<Probe>, RawQuery(query): RawQuery| {
-                health::report(&probe, kind, checks, &query.unwrap_or_default()).await
-            };
-            routes = routes.route(&path, get(report));
-        }
+fn page_at(path: &str) -> Option<Page> {
+    let one = |kind, all: &'static [HealthCheck]| {
+        let name = path.strip_prefix(&format!("/{kind}/"))?;
+        let check = all.iter().find(|it| it.name() == name)?;
+        Some(Page::Checks { kind, checks: std::slice::from_ref(check) })
+    };
+    match path {
+        "/health" => Some(Page::Health),
+        "/version" => Some(Page::Version),
+        "/problems" => Some(Page::Problems),
+        "/metrics" => Some(Page::Metrics),
+        "/livez" => Some(Page::Checks { kind: "livez", checks: LIVE }),
+        "/readyz" => Some(Page::Checks { kind: "readyz", checks: READY }),
+        _ => one("livez", LIVE).or_else(|| one("readyz", READY)),
     }
-    routes.method_not_allowed_fallback((StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n"))
+}
+
+/// Responds to a request that no API has taken. `is_administrator`: it has come through the administration socket.
+pub(super) async fn serve(probe: Probe, parts: Parts, is_administrator: bool) -> Response {
+    let query = parts.uri.query().unwrap_or_default();
+    let page = page_at(parts.uri.path());
+    let allowed = if matches!(page, Some(Page::Problems)) { "POST" } else { "GET,HEAD" };
+    let mut response = match page {
+        None => not_found(),
+        Some(_) if !allowed.split(',').any(|it| parts.method == it) => {
+            let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
+            response.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
+            response
+        }
+        Some(Page::Health) => health(probe, &parts.headers, query).await,
+        Some(Page::Version) => version(&probe),
+        Some(Page::Problems) => text(StatusCode::OK, problems(&probe, is_administrator)),
+        Some(Page::Metrics) => metrics(&probe).await,
+        Some(Page::Checks { kind, checks }) => {
+            let (status, report) = health::report(&probe, kind, checks, query).await;
+            text(status, report)
+        }
+    };
+    if parts.method == Method::HEAD {
+        response.body_mut().clear();
+    }
+    response
 }
 
 /// Checks the keyspace that a proxy names in a header, or else the listener's. The listener of another keyspace responds with 503.
-async fn health(
-    State(mut probe): State<Probe>,
-    headers: HeaderMap,
-    RawQuery(query): RawQuery,
-) -> (StatusCode, Response) {
+async fn health(mut probe: Probe, headers: &HeaderMap, query: &str) -> Response {
     let own = probe.keyspace;
     if let Some(name) = headers.get(KEYSPACE) {
         probe.keyspace = KeyspaceId::named(&String::from_utf8_lossy(name.as_bytes()));
     }
     let outcome = match own == KeyspaceId::DEFAULT || own == probe.keyspace {
-        true => health::check_all(&probe, &query.unwrap_or_default()).await,
+        true => health::check_all(&probe, query).await,
         false => Err(Status::OTHER_KEYSPACE.text.into_owned()),
     };
     probe.dispatcher.metrics().checked(outcome.is_ok());
     match outcome {
-        Ok(()) => (StatusCode::OK, json(&json!({ "health": "true", "reason": "" }))),
+        Ok(()) => json(StatusCode::OK, &json!({ "health": "true", "reason": "" })),
         Err(why) => {
-            (StatusCode::SERVICE_UNAVAILABLE, json(&json!({ "health": "false", "reason": why })))
+            json(StatusCode::SERVICE_UNAVAILABLE, &json!({ "health": "false", "reason": why }))
         }
     }
 }
 
-async fn version(State(probe): State<Probe>) -> Response {
+fn version(probe: &Probe) -> Response {
     /// The fields have etcd's order.
     #[derive(Serialize)]
     struct Versions<'a> {
@@ -80,17 +109,17 @@ async fn version(State(probe): State<Probe>) -> Response {
         storage: &'a str,
     }
     let cluster = format!("{}.0", VERSION.rsplit_once('.').map_or(VERSION, |(minor, _)| minor));
-    let identity = probe.identity().map(|it| [(IDENTITY, it.to_string())]);
     let versions =
         Versions { etcdserver: VERSION, etcdcluster: &cluster, storage: STORAGE_VERSION };
-    (identity, json(&versions)).into_response()
+    let mut response = json(StatusCode::OK, &versions);
+    if let Some(identity) = probe.identity().and_then(|it| it.to_string().parse().ok()) {
+        response.headers_mut().insert(IDENTITY, identity);
+    }
+    response
 }
 
 /// A login needs the quorum that these problems prevent. Only the administration socket shows them.
-async fn problems(
-    State(probe): State<Probe>,
-    Extension(IsAdministrator(is_administrator)): Extension<IsAdministrator>,
-) -> String {
+fn problems(probe: &Probe, is_administrator: bool) -> String {
     if !is_administrator {
         return String::new();
     }
@@ -98,19 +127,35 @@ async fn problems(
     Vec::from_iter(problems.iter().map(ToString::to_string)).join("\n")
 }
 
-async fn metrics(State(probe): State<Probe>) -> Response {
+async fn metrics(probe: &Probe) -> Response {
     const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     let figures = match probe.dispatcher.metrics().zookeeper.is_served {
         true => zookeeper::report(&probe.dispatcher, 0).await.figures(),
         false => Vec::new(),
     };
-    let Some(text) = probe.metrics(&figures).await else {
-        return (StatusCode::SERVICE_UNAVAILABLE, "the server is stopping\n").into_response();
-    };
-    ([(CONTENT_TYPE, OPEN_METRICS)], text).into_response()
+    match probe.metrics(&figures).await {
+        Some(metrics) => response(StatusCode::OK, OPEN_METRICS, metrics.into()),
+        None => text(StatusCode::SERVICE_UNAVAILABLE, "the server is stopping\n"),
+    }
 }
 
-fn json(value: &impl Serialize) -> Response {
-    let text = serde_json::to_string(value).unwrap_or_default();
-    ([(CONTENT_TYPE, "application/json")], text).into_response()
+pub(super) fn not_found() -> Response {
+    text(StatusCode::NOT_FOUND, "404 page not found\n")
+}
+
+pub(super) fn text(status: StatusCode, text: impl Into<Bytes>) -> Response {
+    response(status, "text/plain; charset=utf-8", text.into())
+}
+
+fn json(status: StatusCode, value: &impl Serialize) -> Response {
+    response(status, "application/json", serde_json::to_vec(value).unwrap_or_default().into())
+}
+
+fn response(status: StatusCode, content_type: &'static str, body: Bytes) -> Response {
+    let length = body.len();
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response.headers_mut().insert(CONTENT_LENGTH, length.into());
+    response
 }

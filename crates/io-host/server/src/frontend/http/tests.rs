@@ -1,20 +1,13 @@
-//! What a new route gets, shown with routes that only these tests have.
+//! Which port serves a path, with whose rights, and in which slot.
 
-use crate::auth::call::Call;
-use crate::auth::dispatcher::Dispatcher;
 use crate::os::process::files_max;
 use crate::{Listeners, Server, ServerConfig};
-use axum::Router;
-use axum::extract::State;
-use axum::routing::get;
 use proto::client::AuthClient;
-use proto::etcdserverpb::{AuthUserAddRequest, AuthenticateRequest, PutRequest};
+use proto::etcdserverpb::{AuthUserAddRequest, AuthenticateRequest};
 use std::fs;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::{Semaphore, mpsc};
 
 /// A cluster of one node, whose data goes with it.
 struct TestNode {
@@ -25,7 +18,7 @@ struct TestNode {
 }
 
 impl TestNode {
-    async fn start(name: &str, has_users: bool, routes: Router<Dispatcher>) -> Self {
+    async fn start(name: &str, has_users: bool) -> Self {
         let home = std::env::temp_dir().join(format!("trimaran-{name}-{}", std::process::id()));
         fs::create_dir_all(&home).unwrap();
         fs::write(home.join("password"), "pw").unwrap();
@@ -44,7 +37,7 @@ impl TestNode {
         let listeners = Listeners::bind(&config).unwrap();
         let [client, metrics] = [&listeners.client, &listeners.metrics]
             .map(|all| all.first().unwrap().listen.address.tcp().unwrap());
-        let server = Server::start_with(&config, listeners, routes).unwrap();
+        let server = Server::start_on(&config, listeners).unwrap();
         assert!(server.ready().await);
         Self { server: Some(server), home, client, metrics }
     }
@@ -57,15 +50,14 @@ impl Drop for TestNode {
     }
 }
 
-async fn send(socket: &mut TcpStream, path: &str, token: Option<&str>) {
-    let token = token.map(|token| format!("token: {token}\r\n")).unwrap_or_default();
-    let request = format!("GET {path} HTTP/1.1\r\nhost: t\r\n{token}\r\n");
+async fn send(socket: &mut TcpStream, line: &str, headers: &str, body: &str) {
+    let request = format!("{line} HTTP/1.1\r\nhost: t\r\n{headers}\r\n{body}");
     socket.write_all(request.as_bytes()).await.unwrap();
 }
 
-async fn begin(address: SocketAddr, path: &str, token: Option<&str>) -> TcpStream {
+async fn begin(address: SocketAddr, line: &str, headers: &str, body: &str) -> TcpStream {
     let mut socket = TcpStream::connect(address).await.unwrap();
-    send(&mut socket, path, token).await;
+    send(&mut socket, line, headers, body).await;
     socket
 }
 
@@ -76,35 +68,60 @@ async fn receive(socket: &mut TcpStream) -> String {
     String::from_utf8(response).unwrap()
 }
 
-async fn over_http2(address: SocketAddr, path: &str, token: Option<&str>) -> String {
+/// The response to a request such as `GET /health`, over HTTP/1 and over HTTP/2.
+async fn over_both(
+    address: SocketAddr,
+    line: &str,
+    token: Option<&str>,
+    body: &'static str,
+) -> [String; 2] {
+    let mut headers = format!("content-length: {}\r\n", body.len());
+    let (method, path) = line.split_once(' ').unwrap();
+    let mut request = http::Request::builder().method(method).uri(format!("http://t{path}"));
+    if let Some(token) = token {
+        headers += &format!("token: {token}\r\n");
+        request = request.header("token", token);
+    }
+    let http1 = receive(&mut begin(address, line, &headers, body).await).await;
+
     let socket = TcpStream::connect(address).await.unwrap();
     let (mut client, connection) = h2::client::handshake(socket).await.unwrap();
     tokio::spawn(connection);
-    let request = http::Request::get(format!("http://t{path}"));
-    let request = token.into_iter().fold(request, |it, token| it.header("token", token));
-    let response = client.send_request(request.body(()).unwrap(), true).unwrap().0;
+    let (response, mut sending) = client.send_request(request.body(()).unwrap(), false).unwrap();
+    sending.send_data(body.into(), true).unwrap();
     let (head, mut body) = response.await.unwrap().into_parts();
-    format!("{} {}", head.status, body.data().await.unwrap().unwrap().escape_ascii())
+    let body = if body.is_end_stream() { "".into() } else { body.data().await.unwrap().unwrap() };
+    [http1, format!("{} {:?}\r\n{}", head.status, head.headers, String::from_utf8_lossy(&body))]
 }
 
-async fn put(State(dispatcher): State<Dispatcher>, call: Call) -> String {
-    let put = api::etcd::kv::put(
-        PutRequest { key: "k".into(), ..Default::default() },
-        api::etcd::kv::RequestLimits::DEFAULT,
-    )
-    .unwrap();
-    dispatcher.kv(&call, put).await.map_or_else(|why| why.text.into_owned(), |_| "written".into())
+#[tokio::test]
+async fn pages_are_found_by_method_and_path() {
+    let node = TestNode::start("pages", false).await;
+    for (line, in_head, end) in [
+        ("GET /version", "application/json", "}"),
+        ("HEAD /version", "content-length", "\r\n"),
+        ("GET /readyz/voting?exclude=voting", "200 OK", "ok\n"),
+        ("GET /livez/voting", "404", "404 page not found\n"),
+        ("GET /health/", "404", "404 page not found\n"),
+        ("HEAD /other", "404", "\r\n"),
+        ("PUT /health", "GET,HEAD", "Method Not Allowed\n"),
+        ("GET /problems", "405", "Method Not Allowed\n"),
+    ] {
+        for address in [node.client, node.metrics] {
+            for response in over_both(address, line, None, "").await {
+                assert!(
+                    response.contains(in_head) && response.ends_with(end),
+                    "{line}: {response}"
+                );
+            }
+        }
+    }
 }
 
 /// A route that was written like its neighbours acted as the node, also on the metrics port.
 #[tokio::test]
 async fn route_runs_with_the_callers_permissions_and_not_on_the_metrics_port() {
-    let node = TestNode::start(
-        "rights",
-        true,
-        Router::new().route("/put", get(put)).route("/careless", get(async || "secret")),
-    )
-    .await;
+    let node = TestNode::start("rights", true).await;
     let channel = tonic::transport::Endpoint::from_shared(format!("http://{}", node.client));
     let mut auth = AuthClient::new(channel.unwrap().connect_lazy());
     let login = |name: &str| AuthenticateRequest { name: name.into(), password: "pw".into() };
@@ -119,42 +136,31 @@ async fn route_runs_with_the_callers_permissions_and_not_on_the_metrics_port() {
         (node.client, None, "user name is empty"),
         (node.client, Some("forged"), "401 Unauthorized"),
         (node.client, Some(&*ann), "permission denied"),
-        (node.client, Some(&*root), "written"),
+        (node.client, Some(&*root), "revision"),
         (node.metrics, Some(&*root), "404 Not Found"),
     ] {
-        let http1 = receive(&mut begin(address, "/put", token).await).await;
-        for response in [http1, over_http2(address, "/put", token).await] {
+        for response in over_both(address, "POST /v3/kv/put", token, r#"{"key":"aw=="}"#).await {
             assert!(response.contains(expected), "{expected}: {response}");
         }
-    }
-    for (token, expected) in [(None, "401"), (Some("forged"), "401"), (Some(&*ann), "secret")] {
-        let response = receive(&mut begin(node.client, "/careless", token).await).await;
-        assert!(response.contains(expected), "a handler that takes no `Call`: {response}");
     }
 }
 
 /// All HTTP/1 connections shared one set of slots, in which a new one evicted the oldest.
 #[tokio::test]
 async fn long_polls_and_probes_do_not_evict_each_other() {
-    let (begun, mut has_begun) = mpsc::unbounded_channel();
-    let gate = Arc::new(Semaphore::new(0));
-    let closed = Arc::clone(&gate);
-    let poll = async move |_: Call| {
-        begun.send(()).unwrap();
-        drop(closed.acquire().await);
-        "changed"
-    };
-    let node = TestNode::start("polls", false, Router::new().route("/poll", get(poll))).await;
-    let mut long_poll = async || {
-        let socket = begin(node.client, "/poll", None).await;
-        has_begun.recv().await.unwrap();
+    let node = TestNode::start("polls", false).await;
+    // Such a request is under way until it gets its body.
+    let long_poll = async || {
+        let headers = "content-length: 1\r\nexpect: 100-continue\r\n";
+        let mut socket = begin(node.client, "POST /v3/watch", headers, "").await;
+        assert!(receive(&mut socket).await.contains("100 Continue"));
         socket
     };
     let slots = (files_max() / 16).clamp(4, 1024);
     let mut polls = vec![long_poll().await];
     let mut probes = Vec::new();
     for _ in 0..=slots {
-        let mut probe = begin(node.client, "/version", None).await;
+        let mut probe = begin(node.client, "GET /version", "", "").await;
         assert!(receive(&mut probe).await.contains("200 OK"));
         probes.push(probe);
     }
@@ -163,18 +169,18 @@ async fn long_polls_and_probes_do_not_evict_each_other() {
         polls.push(long_poll().await);
     }
     let newest = probes.last_mut().unwrap();
-    send(newest, "/livez", None).await;
+    send(newest, "GET /livez", "", "").await;
     assert!(receive(newest).await.starts_with("HTTP/1.1"), "a long poll evicted a probe");
-    gate.close();
     for poll in &mut polls {
-        assert!(receive(poll).await.ends_with("changed"), "a long poll was evicted");
+        poll.write_all(b"x").await.unwrap();
+        assert!(receive(poll).await.contains("invalid JSON"), "a long poll was evicted");
     }
 }
 
 /// Browsers use HTTP/2 with TLS. Its POSTs were taken for gRPC, so nobody could log in there.
 #[tokio::test]
 async fn dashboard_api_is_served_over_http2() {
-    let node = TestNode::start("ui", false, Router::new()).await;
+    let node = TestNode::start("ui", false).await;
     let (mut client, connection) =
         h2::client::handshake(TcpStream::connect(node.client).await.unwrap()).await.unwrap();
     tokio::spawn(connection);

@@ -1,5 +1,5 @@
-//! Serves all calls except the hot ones, by connecting their HTTP/2 streams to tonic's routes or to the Watch
-//! service, and serves plain HTTP over HTTP/2. Their messages are read and charged here, so tonic buffers nothing unseen.
+//! Serves all calls except the hot ones, by connecting their HTTP/2 streams to their handlers, and serves plain HTTP over
+//! HTTP/2. All messages are read and charged here, so a handler buffers nothing that no budget counts.
 
 use super::response::take_in_time;
 use super::routes;
@@ -7,14 +7,11 @@ use super::unary::MessageReader;
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::probe::Probe;
-use crate::auth::status::refusal;
-use crate::config::bounds::{CALL_BYTES, STREAM_BYTES, TRANSFER_TIMEOUT};
+use crate::bounds::{CALL_BYTES, STREAM_BYTES, TRANSFER_TIMEOUT};
 use crate::frontend::etcd::kv;
 use crate::frontend::etcd::{keep_alive, watch};
 use crate::frontend::grpc::body::MessageStream;
-use crate::frontend::grpc::content::ENCODING;
 use crate::frontend::grpc::deadline;
-use crate::frontend::grpc::frame;
 use crate::frontend::grpc::frame::MessageRules;
 use crate::frontend::grpc::leader;
 use crate::frontend::grpc::lists;
@@ -26,19 +23,18 @@ use crate::transport::http2::send::{Patience, guarded};
 use api::etcd::error::{Code, Status};
 use base::KeyspaceId;
 use bytes::Bytes;
-use futures_util::future::OptionFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
 use h2::server::SendResponse;
 use h2::{Reason, RecvStream};
 use http::request::Parts;
 use http::{Request, Response};
 use http_body::{Body as _, Frame};
-use http_body_util::Full;
+use ingress::gateway::ResponseBody;
 use std::future::{pending, poll_fn};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::Poll;
 use tokio::time::{Instant, timeout};
-use tonic::body::Body;
 
 /// Unary calls whose responses are large or grow with the data.
 const LARGE: [&str; 7] = [
@@ -67,7 +63,7 @@ const HEADER_BYTES: usize = 96;
 
 /// The response of a service. A future that is passed by value takes its space again in each future that it is passed
 /// through, and every call would copy all of that.
-type Responding<'a> = Pin<&'a mut (dyn Future<Output = Response<Body>> + Send + 'a)>;
+type Responding<'a> = Pin<&'a mut (dyn Future<Output = Response<ResponseBody>> + Send + 'a)>;
 
 /// One call or page request, and what is needed to serve it.
 pub(super) struct Relay {
@@ -127,15 +123,13 @@ impl Relay {
         mut self,
         request: HttpRequest,
         may_wait: bool,
-        response: impl Future<Output = axum::response::Response> + Send,
+        mut response: BoxFuture<'static, Response<ResponseBody>>,
     ) {
         let outcome = async {
             let _charge = charge(&self.share, may_wait, request.head_bytes)?;
-            let response = async { response.await.map(Body::new) };
-            self.respond(pin!(response), request.shape, None, pin!(pending())).await
+            self.respond(response.as_mut(), request.shape, None, pin!(pending())).await
         };
-        let outcome = outcome.await;
-        if let Err(why) = outcome {
+        if let Err(why) = outcome.await {
             let refusal = trailers::not_grpc(http::StatusCode::TOO_MANY_REQUESTS, &why);
             let _ = self.respond.send_response(refusal, true);
         }
@@ -168,9 +162,9 @@ impl Relay {
         // A deadline ends no stream, and a lock must leave its queue even after it.
         let call = call.until(deadline.filter(|_| !is_stream));
         let demands = Demands::of(&parts, call.keyspace, is_stream, deadline);
+        let dispatcher = Arc::clone(&self.dispatcher);
         if kind == "bidi_stream" {
             let messages = MessageStream::new(body, rules, input);
-            let dispatcher = Arc::clone(&self.dispatcher);
             let share = Arc::clone(&self.share);
             let requests = messages.clone();
             let response = pin!(async {
@@ -187,14 +181,11 @@ impl Relay {
             return Ok(Code::Canceled as i32);
         };
         if let (Err(why), Some(from)) = (&message, call.address()) {
-            self.dispatcher.gate.audit_unauthenticated(parts.uri.path(), from, why);
+            dispatcher.gate.audit_unauthenticated(path, from, why);
         }
         let message = message?;
-        lists::check(parts.uri.path(), &message)?;
-        let body = Body::new(Full::new(frame::framed(&message)?));
-        // It is large, and the streams above do not need it.
-        let mut response = Box::pin(route(Arc::clone(&self.dispatcher), call, parts, body));
-        self.serve(response.as_mut(), shape, demands).await
+        lists::check(path, &message)?;
+        self.serve(pin!(routes::serve(&dispatcher, &call, path, message)), shape, demands).await
     }
 
     /// Waits for a leader if the call requires one, and responds with `response`.
@@ -223,7 +214,7 @@ impl Relay {
         response: Responding<'_>,
         mut shape: Shape,
         deadline: Option<Instant>,
-        mut cut_off: Pin<&mut impl Future<Output = Status>>,
+        mut cut_off: Pin<&mut (dyn Future<Output = Status> + Send + '_)>,
     ) -> Result<i32, Status> {
         let share = &*self.share;
         let response = async {
@@ -244,7 +235,7 @@ impl Relay {
         let patience =
             if shape == Shape::Stream { Patience::UntilScarce } else { Patience::Limited };
         let sent = async {
-            // tonic reports its errors in a trailers-only response.
+            // The error of a handler is a trailers-only response.
             let (parts, mut body) = response.into_parts();
             let ends = body.is_end_stream();
             let code = trailers::code(&parts.headers);
@@ -283,17 +274,6 @@ impl Relay {
         };
         Ok(sent.await.unwrap_or(Code::Canceled as i32))
     }
-}
-
-/// Passes a call to its handler.
-async fn route(
-    dispatcher: Arc<Dispatcher>,
-    call: Call,
-    mut parts: Parts,
-    body: Body,
-) -> Response<Body> {
-    parts.headers.remove(ENCODING);
-    routes::serve(&dispatcher, &call, Request::from_parts(parts, body)).await
 }
 
 /// What a call's path and headers ask for.
@@ -348,12 +328,12 @@ fn head_bytes(parts: &Parts) -> usize {
 /// The next frame of a response, with its memory charged. Its size is unknown until it exists, so one that may be large
 /// is only built while the caller has memory left.
 async fn next_frame(
-    body: &mut Body,
+    body: &mut ResponseBody,
     share: &Share,
     shape: Shape,
-) -> Option<Result<Frame<Bytes>, tonic::Status>> {
+) -> Option<Result<Frame<Bytes>, Status>> {
     let memory = &share.output.account;
-    let late = || Some(Err(refusal(Status::TIMED_OUT)));
+    let late = || Some(Err(Status::TIMED_OUT));
     let wait_for = |bytes: usize| async move {
         match shape {
             Shape::Stream => memory.take(bytes).await.is_some(),
@@ -369,7 +349,7 @@ async fn next_frame(
         });
         match polled.await {
             Some(Some(Ok(frame))) => break frame,
-            Some(end) => return end,
+            Some(None) => return None,
             None if wait_for(1).await => {}
             None => return late(),
         }

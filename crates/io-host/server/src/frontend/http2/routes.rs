@@ -3,26 +3,22 @@
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::status::refusal;
 use crate::frontend::admin::{encryption, events, health, keyspaces, rebuilds, upgrades};
 use crate::frontend::etcd::recipe::{election, lock};
 use crate::frontend::etcd::{auth, cluster, kv, lease, maintenance, snapshot};
-use api::etcd::error;
+use crate::frontend::grpc::frame::{decoded, outgoing};
+use crate::frontend::grpc::trailers;
+use api::etcd::error::Status;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use futures_util::stream::{self, BoxStream, Stream, StreamExt};
+use futures_util::stream;
+use ingress::gateway::ResponseBody;
 use prost::Message;
-use proto::codec::{AnyCodec, Outgoing, decode_request, outgoing};
-use tonic::body::Body;
-use tonic::server::{Grpc, ServerStreamingService};
-use tonic::{Request, Response, Status};
+use tokio::sync::mpsc::Receiver;
 
-/// The messages of a response. A unary call has one.
-type Messages = BoxStream<'static, Result<Outgoing, Status>>;
-
-type Responding<'a> = BoxFuture<'a, Result<Response<Messages>, Status>>;
-
-type Handler = for<'a> fn(&'a Dispatcher, &'a Call, Request<Bytes>) -> Responding<'a>;
+type Response = http::Response<ResponseBody>;
+type Handler =
+    for<'a> fn(&'a Dispatcher, &'a Call, Bytes) -> BoxFuture<'a, Result<Response, Status>>;
 
 /// Defines `handler_of`. Each service has its module and name, and each method its name, kind of response and function.
 macro_rules! routes {
@@ -31,8 +27,7 @@ macro_rules! routes {
             match path {
                 $($(concat!("/", $service, "/", stringify!($method)) => Some(|dispatcher, call, request| {
                     Box::pin(async move {
-                        let message = decode_request(request)?.into_inner();
-                        $module::$function(dispatcher, call, message).await.map($kind).map_err(refusal)
+                        $module::$function(dispatcher, call, decoded(request)?).await.map($kind)
                     })
                 }),)+)+
                 _ => None,
@@ -83,9 +78,11 @@ routes! {
         Defragment => unary defragment,
         Hash => unary hash,
         HashKV => unary hash_kv,
-        Snapshot => streamed snapshot,
         MoveLeader => unary move_leader,
         Downgrade => unary downgrade,
+    }
+    snapshot = "etcdserverpb.Maintenance" {
+        Snapshot => streamed for_etcd,
     }
     election = "v3electionpb.Election" {
         Campaign => unary campaign,
@@ -137,50 +134,41 @@ routes! {
     }
 }
 
-fn unary(message: impl Message + 'static) -> Response<Messages> {
-    with_metadata(Response::new(message))
+fn unary(message: impl Message + 'static) -> Response {
+    encoded_later(Box::new(move || outgoing(&message)))
 }
 
-fn with_metadata(response: Response<impl Message + 'static>) -> Response<Messages> {
-    response.map(|message| stream::iter([Ok(outgoing(message))]).boxed())
+/// A large message is encoded only when its caller has memory left. The box lets all methods share this code.
+fn encoded_later(encode: Box<dyn FnOnce() -> Result<Bytes, Status> + Send>) -> Response {
+    trailers::response(stream::iter(std::iter::once_with(encode)))
 }
 
-fn streamed<M: Message + 'static>(
-    messages: impl Stream<Item = Result<M, error::Status>> + Send + 'static,
-) -> Response<Messages> {
-    Response::new(messages.map(|message| message.map(outgoing).map_err(refusal)).boxed())
+fn with_metadata(response: http::Response<impl Message + 'static>) -> Response {
+    let (parts, message) = response.into_parts();
+    let mut response = unary(message);
+    response.headers_mut().extend(parts.headers);
+    response
+}
+
+fn streamed(mut messages: Receiver<Result<impl Message + 'static, Status>>) -> Response {
+    trailers::response(stream::poll_fn(move |context| {
+        let next = std::task::ready!(messages.poll_recv(context));
+        next.map(|message| outgoing(&message?)).into()
+    }))
 }
 
 /// Serves a call that has one request message. `relay` has limited and decompressed it.
 pub(super) async fn serve(
     dispatcher: &Dispatcher,
     call: &Call,
-    request: http::Request<Body>,
-) -> http::Response<Body> {
-    let Some(handler) = handler_of(request.uri().path()) else {
-        return refusal(error::Status::WRONG_RESPONSE).into_http();
+    path: &str,
+    message: Bytes,
+) -> Response {
+    let outcome = match handler_of(path) {
+        Some(handler) => handler(dispatcher, call, message).await,
+        None => Err(Status::WRONG_RESPONSE),
     };
-    Grpc::new(AnyCodec)
-        .max_decoding_message_size(usize::MAX)
-        .server_streaming(BoundHandler { dispatcher, call, handler }, request)
-        .await
-}
-
-/// A handler with its other arguments, as tonic calls it.
-struct BoundHandler<'a> {
-    dispatcher: &'a Dispatcher,
-    call: &'a Call,
-    handler: Handler,
-}
-
-impl<'a> ServerStreamingService<Bytes> for BoundHandler<'a> {
-    type Response = Outgoing;
-    type ResponseStream = Messages;
-    type Future = Responding<'a>;
-
-    fn call(&mut self, request: Request<Bytes>) -> Self::Future {
-        (self.handler)(self.dispatcher, self.call, request)
-    }
+    outcome.unwrap_or_else(|why| trailers::handler_error(&why))
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! The fast path for the frequent ("hot") calls on keys, which bypass tonic.
+//! The fast path for the frequent ("hot") calls on keys, which their connection submits to the lane in batches.
 
 use crate::auth::audit::PendingAudit;
 use crate::auth::call::{Authenticated, Call};
-use crate::config::bounds::TRANSFER_TIMEOUT;
+use crate::bounds::TRANSFER_TIMEOUT;
 use crate::frontend::grpc::consistency::ConsistencyMetadata;
 use crate::frontend::grpc::deadline;
 use crate::frontend::grpc::frame::{MessageBuffer, MessageRules, decoded};

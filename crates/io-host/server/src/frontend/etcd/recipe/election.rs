@@ -9,7 +9,6 @@ use api::etcd::recipe::observer::Observer;
 use ingress::task;
 use proto::v3electionpb as wire;
 use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 
 /// Responses buffered per stream.
 const RESPONSES_WAITING: usize = 16;
@@ -50,7 +49,7 @@ pub(crate) async fn observe(
     dispatcher: &Dispatcher,
     call: &Call,
     request: wire::LeaderRequest,
-) -> Result<ReceiverStream<Observed>, Status> {
+) -> Result<mpsc::Receiver<Observed>, Status> {
     let (responses, receiver) = mpsc::channel(RESPONSES_WAITING);
     let runner = RecipeRunner::of(dispatcher, call, &request);
     let observer = Observer::new(&request.name);
@@ -64,7 +63,7 @@ pub(crate) async fn observe(
         // If the channel is full, the client still sees the stream end.
         let _ = responses.try_send(Err(end));
     });
-    Ok(ReceiverStream::new(receiver))
+    Ok(receiver)
 }
 
 pub(crate) async fn resign(

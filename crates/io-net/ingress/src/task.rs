@@ -1,6 +1,7 @@
 //! Starts the tasks of the server, the proxy and the command line.
 
 use futures_util::FutureExt;
+use std::any::Any;
 use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -13,6 +14,34 @@ use tokio::task::JoinHandle;
 /// Outside of a runtime.
 pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
     tokio::spawn(task.boxed())
+}
+
+/// The result of a task. All tasks have this type, so that they share their machinery whatever they return.
+type AnyOutput = Box<dyn Any + Send>;
+
+/// Runs a future to its end, also if its caller is cancelled. `None` after a panic, or if the runtime stops.
+pub fn uncancelled<T: Send + 'static>(
+    task: impl Future<Output = T> + Send + 'static,
+) -> impl Future<Output = Option<T>> {
+    output_of(spawn(async { Box::new(task.await) as AnyOutput }))
+}
+
+/// The same for work that blocks its thread. It starts at once.
+pub fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = Option<T>> {
+    output_of(start_blocking(&Handle::current(), Box::new(|| Box::new(work()))))
+}
+
+fn start_blocking(
+    runtime: &Handle,
+    work: Box<dyn FnOnce() -> AnyOutput + Send>,
+) -> JoinHandle<AnyOutput> {
+    runtime.spawn_blocking(work)
+}
+
+async fn output_of<T: 'static>(task: JoinHandle<AnyOutput>) -> Option<T> {
+    Some(*task.await.ok()?.downcast().ok()?)
 }
 
 /// Runs computations on further threads of a runtime, a bounded number at a time.
@@ -38,8 +67,8 @@ impl Workers {
         let permit = Arc::clone(&self.permits).acquire_owned().await.ok()?;
         let work = move || {
             let _permit = permit;
-            work()
+            Box::new(work()) as AnyOutput
         };
-        self.runtime.spawn_blocking(work).await.ok()
+        output_of(start_blocking(&self.runtime, Box::new(work))).await
     }
 }

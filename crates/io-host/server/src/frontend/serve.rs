@@ -3,6 +3,7 @@
 
 use super::consul;
 use super::endpoint::Endpoint;
+use futures_util::FutureExt;
 
 use super::http::{HttpClient, HttpRoutes, http1};
 use super::http2::connection::{Connection, ServiceContext};
@@ -141,15 +142,12 @@ pub(crate) async fn serve(
         }
     };
     let shared = context_of(&Endpoint::SOCKET);
-    tasks.spawn(serve_administrators(administrators, shared, slots.for_administrators()));
+    tasks.spawn(serve_administrators(administrators, shared, slots.for_administrators()).boxed());
     for (listener, endpoint) in listeners.http {
         let shared = context_of(&endpoint);
         let slots = slots.clone();
         tasks.spawn(listen::accept(listener, move |socket, from| {
-            let endpoint = endpoint.clone();
-            let shared = shared.clone();
-            let slots = slots.clone();
-            drop(task::spawn(serve_connection(socket, from, endpoint, shared, slots)));
+            serve_connection(socket, from, shared, slots)
         }));
     }
     zookeeper::serve(
@@ -161,9 +159,9 @@ pub(crate) async fn serve(
         &budgets,
     );
     if dispatcher.exposure.has_unverified_clients {
-        tasks.spawn(users::warn_when_open(dispatcher.clone()));
+        tasks.spawn(users::warn_when_open(dispatcher.clone()).boxed());
     }
-    tasks.spawn(users::warn_when_closed(dispatcher.clone()));
+    tasks.spawn(users::warn_when_closed(dispatcher.clone()).boxed());
     dispatcher.closing().await;
     drop((tasks, slots, consul));
     let _ = closed.recv().await;
@@ -175,13 +173,7 @@ async fn serve_administrators(
     slots: ConnectionSlots,
 ) {
     while let Some(AdminConnection { socket, from }) = connections.recv().await {
-        task::spawn(serve_connection(
-            socket,
-            from,
-            Endpoint::SOCKET,
-            shared.clone(),
-            slots.clone(),
-        ));
+        task::spawn(serve_connection(socket, from, shared.clone(), slots.clone()));
     }
 }
 
@@ -189,15 +181,15 @@ async fn serve_administrators(
 async fn serve_connection(
     socket: TcpStream,
     from: SocketAddr,
-    endpoint: Endpoint,
     shared: ServiceContext,
     slots: ConnectionSlots,
 ) {
     if tune_client(&socket).is_err() {
         return;
     }
+    let endpoint = &shared.http.endpoint;
     let closing = shared.dispatcher.closing();
-    let sniffed = timeout(HANDSHAKE_TIMEOUT, accept_and_sniff(&endpoint, socket));
+    let sniffed = timeout(HANDSHAKE_TIMEOUT, accept_and_sniff(endpoint, socket));
     let sniffed = slots.silent.run(from.ip(), sniffed);
     let (socket, start, protocol) = tokio::select! {
         sniffed = sniffed => match sniffed {
@@ -287,7 +279,7 @@ async fn serve_or_migrate(connection: Connection, shared: &ServiceContext) {
     if let Some(watching) = connection.serve(shared.dispatcher.closing()).await {
         let closing = shared.dispatcher.closing();
         // The connection keeps its slot until it ends.
-        drop(shared.watch_runtime.spawn(async move { watching.serve(closing).await.is_some() }));
+        shared.watch_runtime.spawn(async move { _ = watching.serve(closing).await }.boxed());
     }
 }
 

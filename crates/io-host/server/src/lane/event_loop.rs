@@ -4,10 +4,10 @@ use crate::error::ServerError;
 use crate::lane::item::InboxItem;
 use base::Time;
 use std::collections::VecDeque;
-use std::fmt::Debug;
+use std::fmt;
 
 /// A lane and its driver, as seen by the thread that runs them.
-pub(crate) trait EventLoop: Debug + Send {
+pub(crate) trait EventLoop: Send {
     /// Runs one turn with all items in `batch` and performs its actions.
     fn turn(&mut self, batch: &mut VecDeque<InboxItem>) -> Result<LoopControl, ServerError>;
 
@@ -16,6 +16,13 @@ pub(crate) trait EventLoop: Debug + Send {
 
     /// Whether enough is in flight that further items can be expected to batch.
     fn is_under_load(&self) -> bool;
+}
+
+// With `Debug` as a supertrait, this crate would compile the formatting of a node's whole state.
+impl fmt::Debug for dyn EventLoop {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("EventLoop")
+    }
 }
 
 /// Whether the event loop continues.

@@ -5,15 +5,15 @@ use crate::metrics::events::{Events, Failovers};
 use api::etcd::header::Header;
 use base::KeyspaceId;
 use base::{ClusterId, NodeId, Revision};
+use fnv::FnvHashMap;
 use node::event::EncryptionStatus;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// The keyspaces that are known to have no leader, and since when.
-pub(crate) type Leaderless = BTreeMap<KeyspaceId, Instant>;
+pub(crate) type Leaderless = FnvHashMap<KeyspaceId, Instant>;
 
 /// This node as clients see it. Term and revision increase independently. Both are those of `default`; a
 /// response with its own revision overrides it.
@@ -39,13 +39,13 @@ impl NodeView {
     pub(crate) fn new(cluster: ClusterId, me: NodeId, starter: Arc<Starter>) -> Self {
         // Clients take term 0 to mean an uninitialized member.
         let term = AtomicU64::new(1);
-        let revision = AtomicU64::new(0);
+        let leaderless = Leaderless::from_iter([(KeyspaceId::DEFAULT, Instant::now())]);
         Self {
             cluster,
             me,
             term,
-            revision,
-            leaderless: watch::Sender::new([(KeyspaceId::DEFAULT, Instant::now())].into()),
+            revision: AtomicU64::new(0),
+            leaderless: watch::Sender::new(leaderless),
             starter,
             stop_requests: watch::Sender::new(()),
             is_removed: watch::Sender::new(false),

@@ -6,14 +6,14 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 type Labels = [(&'static str, String); 2];
 
 /// The links to the known peers.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Links(Arc<Mutex<BTreeMap<NodeId, Link>>>);
+pub(crate) struct Links(Arc<Mutex<HashMap<NodeId, Link>>>);
 
 #[derive(Default, Debug)]
 struct Link {

@@ -3,7 +3,7 @@
 use base::{NodeId, Time};
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -47,7 +47,7 @@ impl Moment {
 #[derive(Debug, Default)]
 pub(crate) struct PeerClocks {
     /// Each peer's last report, with this node's uptime at its arrival.
-    reports: Mutex<BTreeMap<NodeId, Moment>>,
+    reports: Mutex<HashMap<NodeId, Moment>>,
 }
 
 impl PeerClocks {

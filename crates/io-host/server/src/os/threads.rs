@@ -16,10 +16,12 @@ pub(crate) fn spawn(
     breakdown: Breakdown,
     work: impl FnOnce() + Send + 'static,
 ) -> io::Result<Handle> {
-    thread::Builder::new().name(name.into()).spawn(move || {
+    // The box lets all threads share the code that starts them.
+    let work: Box<dyn FnOnce() + Send> = Box::new(move || {
         let _sentinel = Sentinel { name, breakdown };
         work();
-    })
+    });
+    thread::Builder::new().name(name.into()).spawn(work)
 }
 
 struct Sentinel {

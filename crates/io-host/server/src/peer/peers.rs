@@ -11,13 +11,13 @@ use crate::os::clock::PeerClocks;
 use crate::transport::certificates::PeerTls;
 use base::{ClusterId, Incarnation, NodeId};
 use bytes::Bytes;
+use fnv::FnvHashMap;
 use node::event::{Class, Connections};
 use node::lane::boot::Peer;
 use node::peer::hello::Hello;
 use parking_lot::{Mutex, RwLock};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tls::Target;
@@ -83,7 +83,7 @@ pub(crate) struct PeerConnections {
     /// The peers as the lane has named them.
     of_lane: Mutex<Vec<Peer>>,
     pub(super) counted: LiveMetrics,
-    remotes: RwLock<BTreeMap<NodeId, Arc<RemoteNode>>>,
+    remotes: RwLock<FnvHashMap<NodeId, Arc<RemoteNode>>>,
     /// Peers still to be dialled; bounded by the number of peers.
     new_peers: mpsc::UnboundedSender<Arc<RemoteNode>>,
 }

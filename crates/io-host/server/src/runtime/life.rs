@@ -17,7 +17,7 @@ use base::ClusterId;
 use config::{AuditConfig, ServerConfig};
 use data_dir::DirectoryError;
 use data_dir::record::set_aside;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use ingress::evict::EvictOldest;
 use ingress::task;
 use rustix::fs::{Access, access};
@@ -26,7 +26,6 @@ use std::future::pending;
 use std::path::Path;
 use std::sync::Arc;
 use tls::Security;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
@@ -94,38 +93,31 @@ async fn search(config: &ServerConfig, start: &Start) -> Result<Next, ServerErro
     if config.former_member().is_none() {
         zookeeper.clear();
     }
-    let probes = answer_probes(zookeeper, client_tls.as_ref(), config)?;
+    let mut listeners = answer_probes(zookeeper, client_tls.as_ref(), config)?;
     let answerer = &Arc::new(Answerer { starter: Arc::clone(&start.starter), tls, probe: None });
     let connections = &Arc::new(EvictOldest::new(EARLY_CONNECTIONS_MAX));
-    let mut listeners = Vec::new();
     for bound in sockets {
         let (listener, listen) = bound.register().map_err(ServerError::Threads)?;
-        listeners.push(listen::accept(listener, move |socket, from| {
-            let answerer = Arc::clone(answerer);
-            let connections = Arc::clone(connections);
-            task::spawn(async move {
-                connections
-                    .run(
-                        from.ip(),
-                        timeout(ASK_TIMEOUT, answerer.serve_early(socket, listen.secure, from)),
-                    )
-                    .await;
-            });
+        let answerer = Arc::clone(answerer);
+        let connections = Arc::clone(connections);
+        listeners.push(listen::accept(listener, move |socket, from| async move {
+            let answer = answerer.serve_early(socket, listen.secure, from);
+            connections.run(from.ip(), timeout(ASK_TIMEOUT, answer)).await
         }));
     }
     tokio::select! {
         next = driver.run(actions) => Ok(next),
-        never = async { tokio::join!(join_all(listeners), probes); pending().await } => never,
+        never = async { join_all(listeners).await; pending().await } => never,
     }
 }
 
-/// Answers `ruok` until the future is dropped. An orchestrator restarts a removed server that fails this probe, and may
+/// Answers `ruok` until the futures are dropped. An orchestrator restarts a removed server that fails this probe, and may
 /// add it only after it has passed.
 fn answer_probes(
     sockets: Vec<Bound>,
     security: Option<&Arc<Security>>,
     config: &ServerConfig,
-) -> Result<impl Future + use<>, ServerError> {
+) -> Result<Vec<BoxFuture<'static, ()>>, ServerError> {
     let connections = Arc::new(EvictOldest::new(EARLY_CONNECTIONS_MAX));
     let mut listeners = Vec::new();
     for bound in sockets {
@@ -133,17 +125,12 @@ fn answer_probes(
         let security = security.filter(|_| listen.secure).cloned();
         let settings = Arc::new(config.zookeeper.settings.clone());
         let connections = Arc::clone(&connections);
-        listeners.push(listen::accept(listener, move |socket, from| {
-            let security = security.clone();
-            let settings = Arc::clone(&settings);
-            let connections = Arc::clone(&connections);
-            task::spawn(async move {
-                let answer = answer_without_lane(socket, security.as_deref(), &settings);
-                connections.run(from.ip(), timeout(ASK_TIMEOUT, answer)).await;
-            });
+        listeners.push(listen::accept(listener, move |socket, from| async move {
+            let answer = answer_without_lane(socket, security.as_deref(), &settings);
+            connections.run(from.ip(), timeout(ASK_TIMEOUT, answer)).await
         }));
     }
-    Ok(join_all(listeners))
+    Ok(listeners)
 }
 
 /// Finds the usual reasons why a new node would not start, before a cluster adds it. It creates no data directory.
@@ -192,13 +179,13 @@ async fn run_lane(
 ) -> Result<Option<Next>, ServerError> {
     let copy = config.clone();
     let start = start.clone();
-    let starting = spawn_blocking(move || Server::start_by(start, &copy, Listeners::bind(&copy)?));
-    let server = starting.await.map_err(|_| ServerError::BrokeDown("starting"))??;
+    let starting = task::blocking(move || Server::start_by(start, &copy, Listeners::bind(&copy)?));
+    let server = starting.await.ok_or(ServerError::BrokeDown("starting"))??;
     let outcome = tokio::select! {
         () = supervise(Some(&server)) => Ok(None),
         next = server.next() => next.map(Some),
         Some(error) = server.follow_file(config, read_servers) => Err(error),
     };
-    spawn_blocking(move || server.stop()).await.map_err(|_| ServerError::BrokeDown("stopping"))?;
+    task::blocking(move || server.stop()).await.ok_or(ServerError::BrokeDown("stopping"))?;
     outcome
 }

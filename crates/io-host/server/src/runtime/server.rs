@@ -579,9 +579,8 @@ fn serve_peers(
     for bound in listeners {
         let calls = Arc::clone(&calls);
         let (listener, listen) = bound.register()?;
-        task::spawn(listen::accept(listener, move |connection, from| {
-            let calls = Arc::clone(&calls);
-            task::spawn(async move { calls.serve(connection, listen.secure, from).await });
+        task::spawn(listen::accept(listener, move |connection, from| async move {
+            calls.serve(connection, listen.secure, from).await
         }));
     }
     task::spawn(dial(peers, new_peers, clock::random()));

@@ -1,12 +1,13 @@
 //! Keeps a running node and the `server.N` lines of its `zoo.cfg` in agreement (docs/decisions/0077-server-list.md).
 
 use crate::auth::probe::Probe;
-use crate::config::{ServerConfig, ServerFile};
 use crate::error::ServerError;
 use crate::peer::question::ask;
 use api::zookeeper::wanted_line;
 use base::ClusterId;
+use config::{ServerConfig, ServerFile};
 use futures_util::future::join_all;
+use ingress::task;
 use model::servers::{Leaving, Reconfiguration, Server, ServerList};
 use node::request::MemberChange;
 use startup::{AskOutcome, Question};
@@ -16,7 +17,6 @@ use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
 use tls::Target;
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
@@ -91,7 +91,7 @@ impl<'a> FileFollower<'a> {
         let Some(path) = self.config.zookeeper.file.clone() else { return };
         let scheme = self.file.written_url.split(':').next().unwrap_or_default().to_owned();
         // This task also handles the signals, and a file system may hang.
-        let Ok(reading) = spawn_blocking(move || read_servers(&path, &scheme)).await else {
+        let Some(reading) = task::blocking(move || read_servers(&path, &scheme)).await else {
             return;
         };
         self.repetitions =

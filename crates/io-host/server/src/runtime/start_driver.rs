@@ -4,22 +4,22 @@ use crate::error::ServerError;
 use crate::lane::item::InboxItem;
 use crate::lane::starter::Starter;
 use crate::os::clock;
-use data_dir::files_in;
 use crate::peer::question::ask;
 use crate::peer::{PeerConnections, admission};
 use crate::transport::certificates::PeerTls;
 use base::Time;
+use data_dir::files_in;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use ingress::task;
 use node::event::Event;
 use node::lane::boot::BOOTSTRAPPED_FILE;
 use startup::{ASK_TIMEOUT, BootPlan, End, LogLevel, Lookup, Question, SeedOutcome, StartAction};
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 use tls::Target;
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
@@ -52,7 +52,7 @@ pub(crate) struct StartDriver {
     tls: Arc<PeerTls>,
     seeds: Option<Arc<dyn Seeds>>,
     peers: Option<Arc<PeerConnections>>,
-    asked: BTreeMap<String, Asked>,
+    asked: HashMap<String, Asked>,
     calls: FuturesUnordered<BoxFuture<'static, ()>>,
 }
 
@@ -68,7 +68,7 @@ impl StartDriver {
             tls: tls.into(),
             seeds,
             peers,
-            asked: BTreeMap::new(),
+            asked: HashMap::new(),
             calls: FuturesUnordered::new(),
         }
     }
@@ -108,7 +108,7 @@ impl StartDriver {
                 .as_ref()?
                 .inbox
                 .push(InboxItem::Event(Event::StartStatus(start_status.into()))),
-            StartAction::Store(_) => drop(spawn_blocking(move || {
+            StartAction::Store(_) => drop(task::blocking(move || {
                 let is_durable = starter.store();
                 starter.input(|it, _| it.on_stored(is_durable));
             })),

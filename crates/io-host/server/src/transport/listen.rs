@@ -1,7 +1,9 @@
 //! Binds the listening sockets and accepts connections.
 
-use crate::config::{Address, Listen, ServerConfig};
 use crate::error::ServerError;
+use config::{Address, Listen, ServerConfig};
+use futures_util::future::{BoxFuture, FutureExt};
+use ingress::task;
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -200,8 +202,17 @@ fn listen(address: SocketAddr) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// Passes every connection to `take`. Retries on all errors, because a node that stops accepting is effectively down.
-pub(crate) async fn accept(listener: Listener, take: impl Fn(TcpStream, SocketAddr)) {
+/// Starts a task for every connection, with a clone of `serve`. What that returns concerns no other connection.
+pub(crate) fn accept<F: Future + Send + 'static>(
+    listener: Listener,
+    serve: impl FnOnce(TcpStream, SocketAddr) -> F + Clone + Send + 'static,
+) -> BoxFuture<'static, ()> {
+    let take = move |socket, from| _ = task::spawn(serve.clone()(socket, from).map(drop));
+    keep_accepting(listener, Box::new(take)).boxed()
+}
+
+/// Retries on all errors, because a node that stops accepting is effectively down.
+async fn keep_accepting(listener: Listener, take: Box<dyn Fn(TcpStream, SocketAddr) + Send>) {
     let mut failing = false;
     loop {
         match listener.accept().await {

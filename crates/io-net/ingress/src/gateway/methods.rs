@@ -124,18 +124,20 @@ pub(super) fn find(path: &str) -> Option<&'static JsonMethod> {
 }
 
 fn decode<M: Message + DeserializeOwned>(json: &[u8]) -> Result<Vec<u8>, Status> {
-    let message: M = serde_json::from_slice(json).or_else(|why| {
-        let lenient = normalized(json).and_then(|json| serde_json::from_slice(&json).ok());
-        let text = || {
-            why.to_string()
-                .replace(NO_INTEGER, "expected an integer of 64 bits")
-                .chars()
-                .take(TEXT_CHARS_MAX)
-                .collect::<String>()
-        };
-        lenient.ok_or_else(|| Status::invalid_argument(format!("invalid JSON request: {}", text())))
-    })?;
-    Ok(frame::encode(&message).into())
+    decode_leniently(json, |json| Ok(frame::encode(&serde_json::from_slice::<M>(json)?).into()))
+}
+
+fn decode_leniently(
+    json: &[u8],
+    decode: fn(&[u8]) -> serde_json::Result<Vec<u8>>,
+) -> Result<Vec<u8>, Status> {
+    decode(json).or_else(|why| {
+        if let Some(Ok(frame)) = normalized(json).as_deref().map(decode) {
+            return Ok(frame);
+        }
+        let text = why.to_string().replace(NO_INTEGER, "expected an integer of 64 bits");
+        Err(Status::invalid_argument(format!("invalid JSON request: {text:.TEXT_CHARS_MAX$}")))
+    })
 }
 
 fn encode<M: Message + Default + Serialize>(message: Bytes, out: &mut Vec<u8>) -> Option<()> {

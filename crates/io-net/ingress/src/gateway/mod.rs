@@ -105,7 +105,7 @@ impl Gateway {
             .initial_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         let (sender, driver) = builder.handshake(near).await?;
-        tokio::spawn(driver);
+        crate::task::spawn(async { _ = driver.await });
         connection.insert(sender).clone().ready().await
     }
 }

@@ -3,6 +3,7 @@
 use super::allowance::{Allowance, guarded};
 use super::methods::JsonMethod;
 use crate::frame::HEAD_BYTES;
+use crate::task;
 use bytes::{Buf, Bytes};
 use h2::RecvStream;
 use http::header::CONTENT_TYPE;
@@ -62,9 +63,9 @@ impl JsonResponses {
             self.take(length).await?.ok_or_else(|| broken("it ended within a message"))?;
         let method = self.method;
         let json = match length > INLINE_BYTES_MAX {
-            true => tokio::task::spawn_blocking(move || to_json(method, message))
+            true => task::blocking(move || to_json(method, message))
                 .await
-                .map_err(broken)?,
+                .ok_or_else(|| broken("the server stops"))?,
             false => to_json(method, message),
         };
         let json = json.ok_or_else(|| Status::internal("the response has no JSON form"))?;

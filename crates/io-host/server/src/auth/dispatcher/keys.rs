@@ -2,16 +2,16 @@
 
 use super::{Dispatcher, NodeKeys};
 use crate::auth::call::Call;
-use crate::config::ServerConfig;
 use crate::lane::item::InboxItem;
 use agent_runtime::Store;
 use api::etcd::error::{Code, Status};
+use config::ServerConfig;
 use encryption::MasterKeys;
+use ingress::task;
 use metadata::users::UsersQuery;
 use node::event::{EncryptionStatus, Event, Rotation};
 use proto::trimaranpb::EncryptionState;
 use std::sync::Arc;
-use tokio::task::spawn_blocking;
 
 fn refusal(why: impl ToString) -> Status {
     Status::new(Code::FailedPrecondition, format!("trimaran: {}", why.to_string()))
@@ -59,12 +59,12 @@ impl Dispatcher {
         let turn = turn.map_err(|_| refusal("this member is changing its keys already"))?;
         let dispatcher = self.clone();
         // It goes on if the caller hangs up.
-        let rotation = ingress::task::spawn(async move {
+        let rotation = task::uncancelled(async move {
             let result = dispatcher.rotate(keys, renews_data_key).await;
             drop(turn);
             result
         });
-        rotation.await.map_err(refusal)?
+        rotation.await.ok_or(Status::STOPPED)?
     }
 
     async fn rotate(
@@ -87,7 +87,7 @@ impl Dispatcher {
             keys.agent_files.seal_under(&master).map_err(refusal)?;
             Ok(Rotation { master: master.current, renews_data_key })
         };
-        let rotation = spawn_blocking(prepare).await.map_err(refusal)??;
+        let rotation = task::blocking(prepare).await.ok_or(Status::STOPPED)??;
         let mut status = self.node_view.encryption.subscribe();
         let before = status.borrow().handled;
         self.inbox.push(InboxItem::Event(Event::RotateKeys(rotation.into())));

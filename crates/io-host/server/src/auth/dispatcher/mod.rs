@@ -9,7 +9,6 @@ use super::gate::Gate;
 use super::settings::CallSettings;
 use crate::auth::audit::PendingAudit;
 use crate::auth::status::{failure, pending_status, users_status};
-use crate::config::ServerConfig;
 use crate::lane::event_loop::Execution;
 use crate::lane::inbox::Inbox;
 use crate::lane::item::InboxItem;
@@ -27,6 +26,7 @@ use api::etcd::header::Header;
 use api::etcd::kv::KvRequest;
 use base::{KeyspaceId, RequestId, WatchKey};
 use bytes::Bytes;
+use config::ServerConfig;
 use encryption::KeySource;
 use etcd::{LeaseQuery, Query};
 use metadata::users::{Need, UsersQuery, UsersResponse};
@@ -38,6 +38,7 @@ use node::event::{
     Body, Consistency, Event, NO_TERM, Request, RequestError, Response, Served, ServiceResponse,
     StateQuery, WatchOpen,
 };
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::{Semaphore, oneshot, watch};
@@ -47,7 +48,7 @@ const KEY_LISTS_MAX: usize = 32;
 const KEY_LIST_FREE: usize = 64;
 
 /// The services' shared handle to the node.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Dispatcher {
     pub(super) inbox: Arc<Inbox>,
     node_view: Arc<NodeView>,
@@ -63,6 +64,13 @@ pub(crate) struct Dispatcher {
     pub(crate) settings: Arc<CallSettings>,
     pub(crate) exposure: Arc<exposure::OwnExposure>,
     pub(crate) peer_tls: Arc<PeerTls>,
+}
+
+// Trait objects hold a dispatcher, so a derived form would be compiled, with that of every request.
+impl fmt::Debug for Dispatcher {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Dispatcher")
+    }
 }
 
 /// What a rotation of the keys needs beside the lane.
@@ -539,11 +547,8 @@ pub(crate) mod tests {
     /// A user without rights could make the node hold a list of all keys of a lease for each of its requests.
     #[tokio::test]
     async fn concurrent_key_lookups_for_audited_revocations_are_bounded() {
-        let policy = crate::config::AuditConfig {
-            writes: true,
-            prefix: "none".into(),
-            ..Default::default()
-        };
+        let policy =
+            config::AuditConfig { writes: true, prefix: "none".into(), ..Default::default() };
         let (dispatcher, _open) =
             without_lane(&ServerConfig { audit: Some(policy), ..ServerConfig::new("", "") });
         let revoke = Body::Write(etcd::Command::LeaseRevoke { id: 7 }.into());

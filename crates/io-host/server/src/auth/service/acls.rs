@@ -112,13 +112,13 @@ impl AclKeeper {
         }
         // A task holds the lock, because a proposal stays in flight when its caller times out.
         let dispatcher = self.dispatcher.clone();
-        let attempt = task::spawn(async move {
+        let attempt = task::uncancelled(async move {
             let began_at = clock::now();
             let outcome = take_step(&dispatcher).await.map_err(without_effect);
             *last = Some(AclAttempt { began_at, outcome });
             outcome
         });
-        attempt.await.map_err(|_| Unavailable::NoLeader)?
+        attempt.await.ok_or(Unavailable::NoLeader)?
     }
 
     /// Submits a request with a token to a state whose ACLs are strict enough.

@@ -1,12 +1,12 @@
 //! Accepts the callers of the administration socket, and leads each to the member that it asks for.
 
-use crate::config::ServerConfig;
 use crate::peer::tunnel::{AdminConnection, Tunnels};
 use crate::transport::admin_socket::{
     self, NodeDescription, PREAMBLE_START, Preamble, receive, send,
 };
 use crate::transport::listen::{self, Listeners};
 use base::{KeyspaceId, NodeId};
+use config::ServerConfig;
 use diagnosis::address::address_of;
 use ingress::task;
 use metadata::protection::Protection;
@@ -55,11 +55,8 @@ pub(crate) fn serve_socket(config: &ServerConfig, listeners: &Listeners, tunnels
     let closing = tunnels.probe.dispatcher.closing();
     let callers = Semaphore::new(CALLERS_MAX);
     let service = Arc::new(SocketService { tunnels, description, callers });
-    let accepting = listen::accept(listener, move |socket, from| {
-        let service = Arc::clone(&service);
-        // An error only closes this connection.
-        task::spawn(async move { drop(service.serve(socket, from).await) });
-    });
+    let accepting =
+        listen::accept(listener, |socket, from| async move { service.serve(socket, from).await });
     task::spawn(async move {
         tokio::select! {
             () = accepting => {}

@@ -8,11 +8,12 @@ mod http;
 mod service;
 
 use crate::auth::dispatcher::Dispatcher;
-use crate::config::ConsulConfig;
 use crate::transport::listen::DnsSockets;
 use crate::transport::slots::ConnectionSlots;
 use agent_runtime::Runtime;
+use config::ConsulConfig;
 pub(crate) use embedded::open_agent;
+use futures_util::FutureExt;
 use ingress::task::Workers;
 pub(super) use service::ConsulService;
 use std::num::NonZeroUsize;
@@ -39,8 +40,8 @@ pub(super) fn start(
     dns::serve(tasks, sockets, &config, agent.clone(), dispatcher, slots, workers);
     let service = Arc::new(ConsulService::new(config, agent?, dispatcher, workers()));
     let listed = Arc::clone(&service);
-    tasks.spawn(async move { listed.setup.keep_members_listed(|| true).await });
+    tasks.spawn(async move { listed.setup.keep_members_listed(|| true).await }.boxed());
     let host = Arc::clone(&service);
-    tasks.spawn(async move { host.run_agent().await });
+    tasks.spawn(async move { host.run_agent().await }.boxed());
     Some(service)
 }

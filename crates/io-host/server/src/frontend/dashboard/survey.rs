@@ -4,7 +4,6 @@
 use super::report::report;
 use crate::auth::probe::Probe;
 use crate::frontend::etcd::cluster;
-use crate::offline::messages::to_wire;
 use crate::os::clock;
 use crate::peer::PeerConnections;
 use crate::peer::report::{REPORT_TIMEOUT, ask};
@@ -15,10 +14,10 @@ use diagnosis::summary::sort_members;
 use futures_util::future::join_all;
 use ingress::task;
 use metadata::keyspace::Keyspace;
+use recovery::messages::to_wire;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
 /// A page that asks once in an interval gets a new view each time, also if its timer is a little early.
@@ -55,7 +54,7 @@ impl Surveyor {
             return cached.view.clone();
         }
         // A task, so that a caller cannot cause one survey after the other by going away.
-        let refresh = task::spawn(async move {
+        let refresh = task::uncancelled(async move {
             let refreshed = self.refresh(last.as_ref().map_or(0, |it| it.hash_revision)).await;
             let failed = |why| CachedView {
                 view: Err(why),
@@ -64,7 +63,7 @@ impl Surveyor {
             };
             last.insert(refreshed.unwrap_or_else(failed)).view.clone()
         });
-        refresh.await.map_err(|why| why.to_string())?
+        refresh.await.ok_or("the node stops")?
     }
 
     async fn refresh(&self, hash_revision: u64) -> Result<CachedView, String> {
@@ -80,11 +79,11 @@ impl Surveyor {
         };
         let reports =
             join_all(Vec::from_iter(survey.members.iter().map(|it| report_of(it.id)))).await;
-        survey.reports = reports.into_iter().flatten().collect();
+        survey.reports.extend(reports.into_iter().flatten());
         let hash_revision = survey.common_revision().map_or(0, i64::unsigned_abs);
         let interval = survey.interval();
         // With thousands of shards this takes milliseconds, for which no client should wait.
-        let view = spawn_blocking(move || survey.view()).await.map_err(|why| why.to_string())?;
+        let view = task::blocking(move || survey.view()).await.ok_or("the node stops")?;
         Ok(CachedView {
             view: Ok(view.into()),
             valid_until: Instant::now() + interval - TOLERANCE,

@@ -24,7 +24,6 @@ use recovery::bolt::EtcdExport;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
@@ -125,8 +124,8 @@ async fn export(
     // The rights in etcd's format would be those in `default`.
     let users =
         if shard == KeyspaceId::DEFAULT { metadata.users().clone() } else { Users::default() };
-    let export = spawn_blocking(move || EtcdExport::of(snapshot, shard, &users)).await;
-    let export = export.ok().and_then(Result::ok).ok_or(Status::WRONG_RESPONSE)?;
+    let export = task::blocking(move || EtcdExport::of(snapshot, shard, &users)).await;
+    let export = export.and_then(Result::ok).ok_or(Status::WRONG_RESPONSE)?;
     Ok(stream(dispatcher, permit, call, Box::new(export), receipt))
 }
 
@@ -259,11 +258,11 @@ impl BackupWriter {
         work: impl FnOnce(&mut dyn Encoder) -> T + Send + 'static,
     ) -> Result<T, Status> {
         let mut writing = self.0.take().ok_or(Status::WRONG_RESPONSE)?;
-        let done = spawn_blocking(move || {
+        let done = task::blocking(move || {
             let done = work(&mut *writing);
             (writing, done)
         });
-        let (writing, done) = done.await.map_err(|_| Status::WRONG_RESPONSE)?;
+        let (writing, done) = done.await.ok_or(Status::WRONG_RESPONSE)?;
         self.0 = Some(writing);
         Ok(done)
     }
@@ -271,8 +270,10 @@ impl BackupWriter {
 
 impl Drop for BackupWriter {
     fn drop(&mut self) {
-        if let (Some(writing), Ok(runtime)) = (self.0.take(), Handle::try_current()) {
-            runtime.spawn_blocking(move || drop(writing));
+        if let Some(writing) = self.0.take()
+            && Handle::try_current().is_ok()
+        {
+            drop(task::blocking(move || drop(writing)));
         }
     }
 }

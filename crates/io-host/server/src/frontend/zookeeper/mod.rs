@@ -13,7 +13,7 @@ use crate::transport::listen::{self, Listener};
 use crate::transport::slots::ConnectionSlots;
 use api::zookeeper::{Settings, word_in};
 use client::Accepted;
-use ingress::task;
+use futures_util::FutureExt;
 use service::Service;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -58,21 +58,18 @@ pub(super) fn serve(
     });
     for (listener, port) in listeners {
         let service = Arc::clone(&service);
-        tasks.spawn(listen::accept(listener, move |socket, from| {
-            let service = Arc::clone(&service);
-            let port = port.clone();
-            task::spawn(async move {
-                tokio::select! {
-                    _ = serve_connection(socket, from, &port, &service) => {}
-                    () = service.dispatcher.closing() => {}
-                }
-            });
+        tasks.spawn(listen::accept(listener, move |socket, from| async move {
+            tokio::select! {
+                _ = serve_connection(socket, from, &port, &service) => {}
+                () = service.dispatcher.closing() => {}
+            }
         }));
     }
-    tasks.spawn(async move {
+    let listing = async move {
         let has_clients = || service.dispatcher.metrics().zookeeper.has_clients();
         service.setup.keep_members_listed(has_clients).await;
-    });
+    };
+    tasks.spawn(listing.boxed());
 }
 
 async fn serve_connection(

@@ -4,11 +4,11 @@ use super::service::Service;
 use crate::auth::service::zookeeper::{RootView, report};
 use crate::transport::identity::Origin;
 use api::zookeeper::{Report, Settings, answer_word, is_restricted_word, word_in};
+use ingress::task;
 use std::path::Path;
 use tls::{Security, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::task::spawn_blocking;
 
 /// An answer lists at most so many connections, sessions and ephemeral znodes.
 const LISTED_MAX: usize = 10_000;
@@ -76,7 +76,7 @@ async fn execute(word: &str, service: &Service, root: Option<RootView<'_>>) -> R
         ("wchc" | "wchp", Some(root)) => report.watches = root.watches(WATCH_BYTES_MAX).await,
         ("dirs", _) => {
             let directory = meters.files.clone();
-            report.disk_bytes = spawn_blocking(move || sizes(&directory)).await.unwrap_or_default();
+            report.disk_bytes = task::blocking(move || sizes(&directory)).await.unwrap_or_default();
         }
         _ => {}
     }

@@ -5,7 +5,7 @@
 
 use super::pool::Pool;
 use super::{Account, Budget, Limit};
-use crate::config::bounds::{
+use crate::bounds::{
     CALL_BYTES, CONNECTION_RESPONSE_BYTES_MAX, GATEWAY_BYTES_MAX, LARGE_RESPONSES_MAX,
     RESPONSE_BYTES_MAX, STREAM_BYTES, STREAM_BYTES_MAX, UNAUTHENTICATED_BYTES_MAX,
     UNAUTHENTICATED_CONNECTION_BYTES_MAX, UNAUTHENTICATED_MESSAGE_BYTES_MAX,
@@ -73,11 +73,17 @@ pub(crate) struct Share {
 pub(crate) struct Shares {
     budgets: Arc<Budgets>,
     traffic: Arc<Traffic>,
-    unauthenticated: BTreeMap<IpAddr, Arc<Share>>,
-    /// `None` is the caller while authentication is disabled.
-    users: BTreeMap<(Option<Bytes>, IpAddr), Arc<Share>>,
+    all: BTreeMap<Holder, Arc<Share>>,
     /// See [`Shares::late`].
     late: Option<Arc<Mutex<Self>>>,
+}
+
+/// Whose share it is.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Holder {
+    Unauthenticated(IpAddr),
+    /// It has no name while authentication is disabled.
+    User(Option<Bytes>, IpAddr),
 }
 
 impl Budgets {
@@ -133,13 +139,7 @@ impl BudgetSet {
 
 impl Shares {
     pub(crate) const fn new(budgets: Arc<Budgets>, traffic: Arc<Traffic>) -> Self {
-        Self {
-            budgets,
-            traffic,
-            unauthenticated: BTreeMap::new(),
-            users: BTreeMap::new(),
-            late: None,
-        }
+        Self { budgets, traffic, all: BTreeMap::new(), late: None }
     }
 
     /// Further shares of this connection, for a request whose caller is known only after a wait.
@@ -151,37 +151,39 @@ impl Shares {
 
     /// The share of the callers at an address that are not known.
     pub(crate) fn of_unauthenticated(&mut self, from: IpAddr) -> Arc<Share> {
-        share_in(&mut self.unauthenticated, from, |_| {
-            self.budgets.unauthenticated.share(None, from, &self.traffic)
-        })
+        self.share_of(Holder::Unauthenticated(from))
     }
 
     /// The share of a user at an address, or of everybody there while authentication is disabled.
     pub(crate) fn of_user(&mut self, user: Option<Bytes>, from: IpAddr) -> Arc<Share> {
         self.traffic.identify();
-        share_in(&mut self.users, (user, from), |(user, _)| {
-            self.budgets.users.share(user.as_ref(), from, &self.traffic)
-        })
+        self.share_of(Holder::User(user, from))
+    }
+
+    /// Finds or makes a share. A new one replaces those that are not in use.
+    fn share_of(&mut self, holder: Holder) -> Arc<Share> {
+        if let Some(share) = self.all.get(&holder) {
+            return Arc::clone(share);
+        }
+        self.all.retain(|_, share| share.is_in_use());
+        let share = match &holder {
+            Holder::Unauthenticated(from) => {
+                self.budgets.unauthenticated.share(None, *from, &self.traffic)
+            }
+            Holder::User(user, from) => {
+                self.budgets.users.share(user.as_ref(), *from, &self.traffic)
+            }
+        };
+        Arc::clone(self.all.entry(holder).or_insert(share))
     }
 
     /// Whether the connection holds memory for responses that others may be waiting for.
     pub(crate) fn hold_scarce_memory(&self) -> bool {
-        let mut all = self.unauthenticated.values().chain(self.users.values());
-        all.any(|share| share.calls.account.is_scarce() || share.holds_scarce_output())
+        self.all
+            .values()
+            .any(|share| share.calls.account.is_scarce() || share.holds_scarce_output())
             || self.late.iter().any(|it| it.lock().hold_scarce_memory())
     }
-}
-
-/// Finds or makes a share. A new one replaces those that are not in use.
-fn share_in<K: Ord>(
-    shares: &mut BTreeMap<K, Arc<Share>>,
-    key: K,
-    new: impl FnOnce(&K) -> Arc<Share>,
-) -> Arc<Share> {
-    if !shares.contains_key(&key) {
-        shares.retain(|_, share| share.is_in_use());
-    }
-    Arc::clone(shares.entry(key).or_insert_with_key(new))
 }
 
 impl Share {

@@ -3,16 +3,16 @@
 mod source;
 
 use crate::auth::dispatcher::Dispatcher;
-use crate::config::ConsulConfig;
 use crate::os::socket::tune_client;
 use crate::transport::listen::{self, DnsSockets, Listener};
 use crate::transport::slots::ConnectionSlots;
 use agent_runtime::Runtime;
 use agent_runtime::dns::{Freshness, Resolver, tcp, udp};
+use config::ConsulConfig;
+use futures_util::future::{BoxFuture, FutureExt};
 use ingress::evict::EvictOldest;
-use ingress::task::{self, Workers};
+use ingress::task::Workers;
 use source::Catalog;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::UdpSocket;
@@ -39,7 +39,7 @@ pub(super) fn serve(
     for DnsSockets { tcp, udp } in sockets {
         match tcp.register().and_then(|(tcp, _)| Ok((tcp, UdpSocket::from_std(udp)?))) {
             Ok((tcp, udp)) => {
-                tasks.spawn(udp::serve(udp, Arc::clone(&resolver)));
+                tasks.spawn(udp::serve(udp, Arc::clone(&resolver)).boxed());
                 tasks.spawn(accept(tcp, Arc::clone(&resolver), dispatcher.clone(), slots.clone()));
             }
             Err(why) => error!(%why, "cannot serve DNS"),
@@ -48,31 +48,25 @@ pub(super) fn serve(
 }
 
 /// The connections share the slots of all other clients.
-async fn accept(
+fn accept(
     listener: Listener,
     resolver: Arc<Resolver>,
     dispatcher: Dispatcher,
     slots: ConnectionSlots,
-) {
+) -> BoxFuture<'static, ()> {
     let open = Arc::new(EvictOldest::new(tcp::CONNECTIONS_MAX));
-    let take = move |mut socket, from: SocketAddr| {
+    listen::accept(listener, move |mut socket, from| async move {
         let from = from.ip();
-        let resolver = Arc::clone(&resolver);
-        let slots = slots.clone();
         let connection = async move {
             tune_client(&socket).ok()?;
             let query = slots.silent.run(from, tcp::receive(&mut socket, &resolver)).await??;
             let _slot = slots.client(from)?;
             tcp::serve(socket, query, from, &resolver).await
         };
-        let dispatcher = dispatcher.clone();
-        let open = Arc::clone(&open);
-        task::spawn(async move {
-            tokio::select! {
-                _ = open.run(from, connection) => {}
-                () = dispatcher.closing() => {}
-            }
-        });
-    };
-    listen::accept(listener, take).await;
+
+        tokio::select! {
+            _ = open.run(from, connection) => {}
+            () = dispatcher.closing() => {}
+        }
+    })
 }

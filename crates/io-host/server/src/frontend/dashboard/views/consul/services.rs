@@ -15,18 +15,9 @@ const CHECKS_MAX: usize = 16;
 const TAGS_MAX: usize = 32;
 
 /// How many instances have each status.
-#[derive(Default)]
-struct Counts(BTreeMap<Health, usize>);
-
-impl Counts {
-    fn add(&mut self, status: Health) {
-        *self.0.entry(status).or_default() += 1;
-    }
-
-    fn json(&self) -> Value {
-        let count = |status: Health| (status.name(), self.0.get(&status).copied().unwrap_or(0));
-        Value::from_iter([Health::Passing, Health::Warning, Health::Critical].map(count))
-    }
+fn counts_json(all: &[Health]) -> Value {
+    let count = |status: Health| (status.name(), all.iter().filter(|it| **it == status).count());
+    Value::from_iter([Health::Passing, Health::Warning, Health::Critical].map(count))
 }
 
 /// A page of the services whose names contain `search`, with their instances counted by status.
@@ -35,11 +26,12 @@ pub(crate) async fn list(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
     // In this order, an instance that is registered in between is not shown without its checks.
     let catalog = read(request, Read::Services).await?;
     let checks = read(request, Read::Checks).await?;
-    let mut all = count_by_name(&catalog, &checks);
+    let mut all = statuses_by_name(&catalog, &checks);
     all.retain(|name, _| name.contains(&search));
     let first = first_in(request, all.len(), SERVICES_IN_PAGE);
     let page = all.values().skip(first).take(SERVICES_IN_PAGE);
-    let page = page.map(|(name, counts)| json!({ "name": name, "counts": counts.json() }));
+    let page =
+        page.map(|(name, statuses)| json!({ "name": name, "counts": counts_json(statuses) }));
     Ok(json!({
         "total": all.len(),
         "first": first,
@@ -54,25 +46,24 @@ pub(crate) async fn instances(request: &ViewRequest<'_>) -> Result<Value, Refusa
     let response = read(request, Read::Instances(text_in(request, "name")?)).await?;
     let mut all: Vec<_> = response.instances().collect();
     all.sort_by_cached_key(|it| Reverse(it.status()));
-    let mut counts = Counts::default();
-    all.iter().for_each(|it| counts.add(it.status()));
+    let statuses: Vec<_> = all.iter().map(Instance::status).collect();
     let first = first_in(request, all.len(), INSTANCES_IN_PAGE);
     let page = all.iter().skip(first).take(INSTANCES_IN_PAGE);
     Ok(json!({
         "total": all.len(),
         "first": first,
         "page_length": INSTANCES_IN_PAGE,
-        "counts": counts.json(),
+        "counts": counts_json(&statuses),
         "instances": Value::from_iter(page.map(instance_json)),
         "is_filtered": response.is_filtered,
     }))
 }
 
 /// Each service by its name in lower case. The catalog ignores the case of the names of services and nodes.
-fn count_by_name<'a>(
+fn statuses_by_name<'a>(
     catalog: &'a Response,
     checks: &Response,
-) -> BTreeMap<String, (&'a str, Counts)> {
+) -> BTreeMap<String, (&'a str, Vec<Health>)> {
     let place = |node: &str, id: &str| (node.to_ascii_lowercase(), id.to_owned());
     let mut worst = HashMap::new();
     let failing = checks.rows.iter().filter_map(|row| row.check());
@@ -84,8 +75,8 @@ fn count_by_name<'a>(
     for service in catalog.rows.iter().filter_map(|row| row.service()) {
         let of = |id| worst.get(&place(&service.node, id)).copied().unwrap_or(Health::Passing);
         let entry = all.entry(service.name.to_ascii_lowercase());
-        let (_, counts) = entry.or_insert_with(|| (service.name.as_str(), Counts::default()));
-        counts.add(of("").max(of(&service.id)));
+        let (_, statuses) = entry.or_insert_with(|| (service.name.as_str(), Vec::new()));
+        statuses.push(of("").max(of(&service.id)));
     }
     all
 }

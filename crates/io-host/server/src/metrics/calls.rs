@@ -126,15 +126,13 @@ impl CallMeters {
 
     /// The metrics of the call with this path.
     pub(crate) fn of(&self, path: &str) -> &Arc<CallMeter> {
-        let parts = path.strip_prefix('/').and_then(|path| path.split_once('/'));
-        self.known
-            .iter()
-            .find(|it| {
-                parts.is_some_and(|(service, method)| {
-                    it.name.method == method && it.name.service == service
-                })
-            })
-            .unwrap_or(&self.unknown)
+        let Some((service, method)) = path.strip_prefix('/').and_then(|it| it.split_once('/'))
+        else {
+            return &self.unknown;
+        };
+        let found =
+            self.known.iter().find(|it| it.name.method == method && it.name.service == service);
+        found.unwrap_or(&self.unknown)
     }
 }
 

@@ -74,28 +74,21 @@ impl Failovers {
 
     pub(crate) fn record(&self, failover: &Failover) {
         let Failover { group, term, from, to, cause, detected, elected, outage } = *failover;
-        let [detected_us, elected_us, outage_us] =
-            [detected, elected, outage].map(|it| it.as_micros() as u64);
         let [of_cluster, of_shards] = &mut *self.0.lock();
         let kept = if group > base::GroupId::DEFAULT { of_shards } else { of_cluster };
         if kept.len() == Self::KEPT {
             kept.pop_front();
         }
-        let at_ms = clock::wall_ms();
-        let group = group.0;
-        let from = from.0;
-        let to = to.0;
-        let cause = name_cause(cause).into();
         kept.push_back(FailoverRecord {
-            at_ms,
-            group,
+            at_ms: clock::wall_ms(),
+            group: group.0,
             term,
-            from,
-            to,
-            cause,
-            detected_us,
-            elected_us,
-            outage_us,
+            from: from.0,
+            to: to.0,
+            cause: name_cause(cause).into(),
+            detected_us: detected.as_micros() as u64,
+            elected_us: elected.as_micros() as u64,
+            outage_us: outage.as_micros() as u64,
         });
     }
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 type Number = Gauge<u64, AtomicU64>;
 
 /// Names and values of labels.
-type Labels<const N: usize> = [(&'static str, String); N];
+pub(super) type Labels<const N: usize> = [(&'static str, String); N];
 
 /// Names of [`Class::ALL`].
 const CLASSES: [&str; Class::COUNT] = ["urgent", "bulk", "freight"];
@@ -37,65 +37,133 @@ pub(crate) struct InboxDepth {
     pub(crate) frame_bytes: [usize; Class::COUNT],
 }
 
-/// Metrics that are updated as events occur.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct LiveMetrics {
-    /// Responses that wait for their connections.
-    pub(crate) responses: Gauge,
-    /// The socket reads and disk operations that have fetched or installed checkpoints of other nodes.
-    pub(crate) copy_steps: Counter,
-    /// Watch streams that are open.
-    pub(crate) streams: Gauge,
-    /// Client connections: open, allowed and rejected.
-    pub(crate) connections: Gauge,
-    pub(crate) connections_max: Number,
-    pub(crate) connections_refused: Counter,
-    /// Lines of the audit log that could not be written.
-    pub(crate) audit_lost: Counter,
-    /// Consul's blocking queries that are held, and the health checks that this node runs.
-    pub(crate) consul_blocking: Gauge,
-    pub(crate) agent: agent_runtime::Metrics,
-    /// Writes that ended without a result, for lack of a leader, time or room in a queue.
-    pub(crate) proposals_failed: Counter,
-    pub(crate) slow_applies: Counter,
-    /// The seconds that the event loop has worked.
-    pub(crate) loop_busy: Counter<f64, AtomicU64>,
-    pub(crate) damaged_checkpoints: Counter,
-    /// Whether no file has plaintext, whether a data key is rotated, and the bytes that are left of that.
-    pub(crate) encrypted: Gauge,
-    pub(crate) key_rotation: Gauge,
-    pub(crate) key_rotation_left: Gauge,
-    /// The operations that this member has served, also inside transactions.
-    pub(crate) ranges: Counter,
-    pub(crate) puts: Counter,
-    pub(crate) deletes: Counter,
-    pub(crate) txns: Counter,
-    pub(crate) leases_granted: Counter,
-    pub(crate) leases_renewed: Counter,
-    /// When this member last sent a whole backup of `default`, in seconds since 1970.
-    pub(crate) last_backup: Number,
-    /// 1 while this member would not accept its own peer certificate.
-    pub(crate) peer_certificate_refused: Number,
-    pub(crate) dns: agent_runtime::dns::Metrics,
-    budget_used: Family<Labels<2>, Number>,
-    budget_max: Family<Labels<2>, Number>,
-    budget_refused: Family<Labels<2>, Counter>,
-    /// Which other cluster has dialled the peer port.
-    pub(crate) other_cluster: crate::metrics::other_cluster::OtherCluster,
-    pub(crate) links: crate::metrics::links::Links,
-    served: Family<[(&'static str, &'static str); 1], Counter>,
-    dropped: Family<Labels<1>, Counter>,
-    refused: Family<Labels<1>, Counter>,
-    peer_queue: Family<Labels<2>, Gauge>,
-    peer_lost: Family<Labels<2>, Counter>,
-    peer_failures: Family<Labels<1>, Counter>,
-    peer_sent: Family<Labels<1>, Counter>,
-    peer_received: Family<Labels<1>, Counter>,
-    peer_unresolved: Family<Labels<1>, Gauge>,
-    failure_timeouts: Family<Labels<1>, Gauge<f64, AtomicU64>>,
-    false_alarms: Family<Labels<1>, Counter>,
-    round_trips: RoundTripHistograms,
-    last_round_trips: Arc<Mutex<BTreeMap<NodeId, Duration>>>,
+/// Defines [`LiveMetrics`]. An exported field has its name in Prometheus, and its comment is its help text. A counter is named
+/// without the `_total` that it ends in.
+macro_rules! live_metrics {
+    (
+        exported { $(#[doc = $help:literal] $vis:vis $field:ident: $kind:ty = $name:literal,)+ }
+        others { $($others:tt)+ }
+    ) => {
+        /// Metrics that are updated as events occur.
+        #[derive(Clone, Debug, Default)]
+        pub(crate) struct LiveMetrics {
+            $(#[doc = $help] $vis $field: $kind,)+
+            $($others)+
+        }
+
+        impl LiveMetrics {
+            fn register_exported(&self, to: &mut Registry) {
+                $(to.register($name, $help.trim_matches([' ', '.']), self.$field.clone());)+
+            }
+        }
+    };
+}
+
+live_metrics! {
+    exported {
+        /// Responses that wait for their connections.
+        pub(crate) responses: Gauge = "trimaran_responses_queued",
+        /// Watch streams that are open.
+        pub(crate) streams: Gauge = "etcd_debugging_mvcc_watch_stream_total",
+        /// Connections of clients.
+        pub(crate) connections: Gauge = "trimaran_client_connections",
+        /// Bound of trimaran_client_connections.
+        pub(crate) connections_max: Number = "trimaran_client_connections_max",
+        /// Connections of clients that found no free slot.
+        pub(crate) connections_refused: Counter = "trimaran_client_connections_refused",
+        /// Lines of the audit log that could not be written.
+        pub(crate) audit_lost: Counter = "trimaran_audit_lines_lost",
+        /// Blocking queries that are held.
+        pub(crate) consul_blocking: Gauge = "trimaran_consul_blocking_queries",
+        /// Writes that ended without a result.
+        pub(crate) proposals_failed: Counter = "etcd_server_proposals_failed",
+        /// Turns longer than --warning-apply-duration.
+        pub(crate) slow_applies: Counter = "etcd_server_slow_apply",
+        /// Time that the event loop has worked.
+        pub(crate) loop_busy: Counter<f64, AtomicU64> = "trimaran_event_loop_busy_seconds",
+        /// Checkpoints that were found damaged.
+        pub(crate) damaged_checkpoints: Counter = "trimaran_damaged_checkpoints",
+        /// 1 if no file with data has plaintext.
+        pub(crate) encrypted: Gauge = "trimaran_encrypted",
+        /// 1 while files are written again under a new data key.
+        pub(crate) key_rotation: Gauge = "trimaran_key_rotation",
+        /// Bytes of the files that are not under that key yet.
+        pub(crate) key_rotation_left: Gauge = "trimaran_key_rotation_left_bytes",
+        /// Ranges that this member has served.
+        pub(crate) ranges: Counter = "etcd_mvcc_range",
+        /// Puts that this member has served.
+        pub(crate) puts: Counter = "etcd_mvcc_put",
+        /// Deletions that this member has served.
+        pub(crate) deletes: Counter = "etcd_mvcc_delete",
+        /// Transactions that this member has served.
+        pub(crate) txns: Counter = "etcd_mvcc_txn",
+        /// Leases that it has granted.
+        pub(crate) leases_granted: Counter = "etcd_debugging_lease_granted",
+        /// Renewals that it has served.
+        pub(crate) leases_renewed: Counter = "etcd_debugging_lease_renewed",
+        /// Unix time of the last complete backup that this process knows of; 0: none.
+        pub(crate) last_backup: Number = "trimaran_last_backup_seconds",
+        /// Whether this node would refuse its own peer certificate.
+        pub(crate) peer_certificate_refused: Number = "trimaran_peer_certificate_refused",
+        /// What clients have reserved of a budget.
+        budget_used: Family<Labels<2>, Number> = "trimaran_client_budget_used",
+        /// Bound of trimaran_client_budget_used.
+        budget_max: Family<Labels<2>, Number> = "trimaran_client_budget_max",
+        /// Calls that were refused or aborted because of a budget.
+        budget_refused: Family<Labels<2>, Counter> = "trimaran_client_budget_refused",
+        /// Reads that named their consistency, by the level that was served.
+        served: Family<[(&'static str, &'static str); 1], Counter> = "trimaran_reads_served",
+        /// Frames and messages that were dropped.
+        dropped: Family<Labels<1>, Counter> = "trimaran_messages_dropped",
+        /// Requests that the node refused.
+        refused: Family<Labels<1>, Counter> = "trimaran_requests_refused",
+        /// Bytes that wait for a connection to a peer.
+        peer_queue: Family<Labels<2>, Gauge> = "trimaran_peer_queue_bytes",
+        /// Frames dropped because the queue was full or there was no connection.
+        peer_lost: Family<Labels<2>, Counter> = "trimaran_peer_frames_lost",
+        /// Frames that were not sent.
+        peer_failures: Family<Labels<1>, Counter> = "etcd_network_peer_sent_failures",
+        /// Bytes to peers.
+        peer_sent: Family<Labels<1>, Counter> = "etcd_network_peer_sent_bytes",
+        /// Bytes from peers.
+        peer_received: Family<Labels<1>, Counter> = "etcd_network_peer_received_bytes",
+        /// Whether a peer cannot be dialled and the DNS lookup of its name fails.
+        peer_unresolved: Family<Labels<1>, Gauge> = "trimaran_peer_unresolved",
+        /// How long a peer may be silent before it is suspected to have failed.
+        failure_timeouts: Family<Labels<1>, Gauge<f64, AtomicU64>> = "trimaran_peer_failure_timeout_seconds",
+        /// Suspicions of a peer that was heard again within the election timeout.
+        false_alarms: Family<Labels<1>, Counter> = "trimaran_peer_false_alarms",
+        /// Bytes from clients.
+        pub(crate) received: Counter = "etcd_network_client_grpc_received_bytes",
+        /// Bytes to clients.
+        pub(crate) sent: Counter = "etcd_network_client_grpc_sent_bytes",
+        /// Changes of the leader.
+        pub(super) leader_changes: Counter = "etcd_server_leader_changes_seen",
+        /// Bytes of those writes.
+        pub(super) appended_bytes: Counter = "etcd_disk_wal_write_bytes",
+        /// Whether a check of /livez or /readyz passed the last time.
+        check_results: Family<Labels<2>, Gauge> = "etcd_server_healthcheck",
+        /// Runs of those checks.
+        check_counts: Family<Labels<3>, Counter> = "etcd_server_healthchecks",
+        // These two are counters in etcd, but their names lack the `_total` that a counter must have.
+        /// Health checks that were passed.
+        health_passed: Number = "etcd_server_health_success",
+        /// Health checks that were failed.
+        health_failed: Number = "etcd_server_health_failures",
+    }
+    others {
+        /// The socket reads and disk operations that have fetched or installed checkpoints of other nodes.
+        pub(crate) copy_steps: Counter,
+        /// `Lane::copied_entries`, until the node is ready.
+        pub(crate) copied_entries: Number,
+        pub(crate) agent: agent_runtime::Metrics,
+        pub(crate) dns: agent_runtime::dns::Metrics,
+        /// Which other cluster has dialled the peer port.
+        pub(crate) other_cluster: crate::metrics::other_cluster::OtherCluster,
+        pub(crate) links: crate::metrics::links::Links,
+        round_trips: RoundTripHistograms,
+        last_round_trips: Arc<Mutex<BTreeMap<NodeId, Duration>>>,
+    }
 }
 
 /// Round-trip times per peer.
@@ -111,116 +179,28 @@ impl Default for RoundTripHistograms {
 }
 
 impl LiveMetrics {
-    /// The names of counters are registered without the `_total` that they end in.
+    /// Adds all that Prometheus sees of them.
     pub(super) fn register(&self, to: &mut Registry) {
-        for (name, help, counter) in [
-            (
-                "etcd_server_proposals_failed",
-                "Writes that ended without a result",
-                &self.proposals_failed,
-            ),
-            (
-                "etcd_server_slow_apply",
-                "Turns longer than --warning-apply-duration",
-                &self.slow_applies,
-            ),
-            (
-                "trimaran_damaged_checkpoints",
-                "Checkpoints that were found damaged",
-                &self.damaged_checkpoints,
-            ),
-            ("etcd_mvcc_range", "Ranges that this member has served", &self.ranges),
-            ("etcd_mvcc_put", "Puts that this member has served", &self.puts),
-            ("etcd_mvcc_delete", "Deletions that this member has served", &self.deletes),
-            ("etcd_mvcc_txn", "Transactions that this member has served", &self.txns),
-            ("etcd_debugging_lease_granted", "Leases that it has granted", &self.leases_granted),
-            ("etcd_debugging_lease_renewed", "Renewals that it has served", &self.leases_renewed),
-        ] {
-            to.register(name, help, counter.clone());
-        }
+        self.register_exported(to);
         self.dns.register(to);
-        let busy = "Time that the event loop has worked";
-        to.register("trimaran_event_loop_busy_seconds", busy, self.loop_busy.clone());
-        let backup = "Unix time of the last complete backup that this process knows of; 0: none";
-        to.register("trimaran_last_backup_seconds", backup, self.last_backup.clone());
-        let refused = "Whether this node would refuse its own peer certificate";
-        to.register(
-            "trimaran_peer_certificate_refused",
-            refused,
-            self.peer_certificate_refused.clone(),
-        );
-        let responses = "Responses that wait for their connections";
-        to.register("trimaran_responses_queued", responses, self.responses.clone());
-        let used = "What clients have reserved of a budget";
-        to.register("trimaran_client_budget_used", used, self.budget_used.clone());
-        let max = "Bound of trimaran_client_budget_used";
-        to.register("trimaran_client_budget_max", max, self.budget_max.clone());
-        let refused = "Calls that were refused or aborted because of a budget";
-        to.register("trimaran_client_budget_refused", refused, self.budget_refused.clone());
-        let audit = "Lines of the audit log that could not be written";
-        to.register("trimaran_audit_lines_lost", audit, self.audit_lost.clone());
-        to.register(
-            "trimaran_consul_blocking_queries",
-            "Blocking queries that are held",
-            self.consul_blocking.clone(),
-        );
         self.agent.register(to);
-        let streams = "Watch streams that are open";
-        to.register("etcd_debugging_mvcc_watch_stream_total", streams, self.streams.clone());
-        let connections = "Connections of clients";
-        to.register("trimaran_client_connections", connections, self.connections.clone());
-        let max = "Bound of trimaran_client_connections";
-        to.register("trimaran_client_connections_max", max, self.connections_max.clone());
-        let refused = "Connections of clients that found no free slot";
-        let name = "trimaran_client_connections_refused";
-        to.register(name, refused, self.connections_refused.clone());
-        let served = "Reads that named their consistency, by the level that was served";
-        to.register("trimaran_reads_served", served, self.served.clone());
-        let dropped = "Frames and messages that were dropped";
-        to.register("trimaran_messages_dropped", dropped, self.dropped.clone());
-        let refused = "Requests that the node refused";
-        to.register("trimaran_requests_refused", refused, self.refused.clone());
-        self.register_encryption(to);
-        self.register_peers(to);
-    }
-
-    fn register_encryption(&self, to: &mut Registry) {
-        for (name, help, gauge) in [
-            ("trimaran_encrypted", "1 if no file with data has plaintext", &self.encrypted),
-            (
-                "trimaran_key_rotation",
-                "1 while files are written again under a new data key",
-                &self.key_rotation,
-            ),
-            (
-                "trimaran_key_rotation_left_bytes",
-                "Bytes of the files that are not under that key yet",
-                &self.key_rotation_left,
-            ),
-        ] {
-            to.register(name, help, gauge.clone());
-        }
-    }
-
-    fn register_peers(&self, to: &mut Registry) {
-        let queue = "Bytes that wait for a connection to a peer";
-        to.register("trimaran_peer_queue_bytes", queue, self.peer_queue.clone());
-        let lost = "Frames dropped because the queue was full or there was no connection";
-        to.register("trimaran_peer_frames_lost", lost, self.peer_lost.clone());
-        let failures = "Frames that were not sent";
-        to.register("etcd_network_peer_sent_failures", failures, self.peer_failures.clone());
-        to.register("etcd_network_peer_sent_bytes", "Bytes to peers", self.peer_sent.clone());
-        let unresolved = "Whether a peer cannot be dialled and the DNS lookup of its name fails";
-        to.register("trimaran_peer_unresolved", unresolved, self.peer_unresolved.clone());
-        let received = "Bytes from peers";
-        to.register("etcd_network_peer_received_bytes", received, self.peer_received.clone());
-        let name = "etcd_network_peer_round_trip_time_seconds";
         let help = "Time of a message to a peer and back, with the wait for both event loops";
-        to.register(name, help, self.round_trips.0.clone());
-        let help = "How long a peer may be silent before it is suspected to have failed";
-        to.register("trimaran_peer_failure_timeout_seconds", help, self.failure_timeouts.clone());
-        let help = "Suspicions of a peer that was heard again within the election timeout";
-        to.register("trimaran_peer_false_alarms", help, self.false_alarms.clone());
+        to.register("etcd_network_peer_round_trip_time_seconds", help, self.round_trips.0.clone());
+    }
+
+    /// Counts the result of `/health`.
+    pub(crate) fn checked(&self, healthy: bool) {
+        let counter = if healthy { &self.health_passed } else { &self.health_failed };
+        counter.inc();
+    }
+
+    /// Records the result of one check; `kind` is `livez` or `readyz`.
+    pub(crate) fn ran_check(&self, kind: &str, name: &str, passed: bool) {
+        let status = if passed { "success" } else { "error" };
+        let labels = [("name", name.into()), ("type", kind.into())];
+        self.check_results.get_or_create(&labels).set(passed.into());
+        let [name, kind] = labels;
+        self.check_counts.get_or_create(&[name, ("status", status.into()), kind]).inc();
     }
 
     /// Counts a read that named its consistency.

@@ -1,7 +1,7 @@
 //! The gauges that are read at each scrape: the node's status, its queues with their limits, and the process.
 
-use super::queues::{InboxDepth, class_name};
-use crate::config::bounds::{INBOX_FRAME_BYTES_MAX, PEER_QUEUE_BYTES_MAX};
+use super::queues::{InboxDepth, Labels, class_name};
+use crate::bounds::{INBOX_FRAME_BYTES_MAX, PEER_QUEUE_BYTES_MAX};
 use crate::os::process::{DiskUsage, ProcessStats};
 use api::etcd::VERSION;
 use api::zookeeper::Figure;
@@ -33,26 +33,21 @@ impl Scrape {
         keep_history: Option<Duration>,
     ) {
         let Status { leader, healing, diverged, state, .. } = status;
-        let protocol = [([("protocol", status.protocol.name())], 1)];
-        self.labelled("trimaran_protocol", "The consensus protocol: 1", protocol);
+        let protocol = status.protocol.name();
+        self.info("trimaran_protocol", "The consensus protocol: 1", "protocol", protocol);
         // The etcd API reports the same version for all releases.
-        let version = [([("version", env!("CARGO_PKG_VERSION"))], 1)];
-        self.labelled("trimaran_version", "The version of Trimaran: 1", version);
+        let version = env!("CARGO_PKG_VERSION");
+        self.info("trimaran_version", "The version of Trimaran: 1", "version", version);
         self.add_cluster_version(status.version);
-        self.labelled(
-            "etcd_server_version",
-            "The version of etcd's API: 1",
-            [([("server_version", VERSION)], 1)],
-        );
-        let minor =
-            [([("cluster_version", VERSION.rsplit_once('.').map_or(VERSION, |it| it.0))], 1)];
-        self.labelled("etcd_cluster_version", "The same without its patch number: 1", minor);
-        let id = Family::<OwnedLabels, Gauge>::default();
-        id.get_or_create(&vec![("server_id", format!("{:x}", me.0))]).set(1);
-        self.0.register("etcd_server_id", "The id of this member: 1", id);
+        self.info("etcd_server_version", "The version of etcd's API: 1", "server_version", VERSION);
+        let minor = VERSION.rsplit_once('.').map_or(VERSION, |it| it.0);
+        let help = "The same without its patch number: 1";
+        self.info("etcd_cluster_version", help, "cluster_version", minor);
+        let id = format!("{:x}", me.0);
+        self.info("etcd_server_id", "The id of this member: 1", "server_id", &id);
         let alarms = state.alarms_with_disks(&status.full_disks).len() as u64;
         let kept = keep_history.map_or(0, |period| period.as_secs().max(1));
-        self.numbers([
+        self.numbers(&[
             ("etcd_server_has_leader", "Whether a leader is known", leader.is_some().into()),
             ("etcd_server_is_leader", "Whether this member leads", (*leader == Some(me)).into()),
             ("etcd_server_is_learner", "Whether this member is a learner", status.learner.into()),
@@ -91,7 +86,7 @@ impl Scrape {
         let cluster = status.cluster.0.into();
         let newest = status.supported.newest.0.into();
         let behind = status.members_behind as u64;
-        self.numbers([
+        self.numbers(&[
             ("trimaran_cluster_version", "The version of the formats in use", cluster),
             ("trimaran_cluster_version_supported", "The newest that this node supports", newest),
             ("trimaran_members_not_upgraded", "Members that do not support that one", behind),
@@ -114,7 +109,7 @@ impl Scrape {
     }
 
     pub(super) fn add_process(&mut self, process: ProcessStats, disk: DiskUsage) {
-        self.numbers([
+        self.numbers(&[
             ("process_resident_memory_bytes", "Memory of the process", process.memory),
             ("process_virtual_memory_bytes", "Its address space", process.virtual_memory),
             ("trimaran_memory_limit_bytes", "Memory allowed; 0: unknown", process.memory_limit),
@@ -188,8 +183,8 @@ impl Scrape {
             ("trimaran_inbox_frame_bytes_max", "Limit for each class", INBOX_FRAME_BYTES_MAX),
             ("trimaran_peer_queue_bytes_max", "Limit for each connection", PEER_QUEUE_BYTES_MAX),
         ];
-        self.numbers(counts.map(|(name, help, count)| (name, help, count as u64)));
-        self.numbers([
+        self.numbers(&counts.map(|(name, help, count)| (name, help, count as u64)));
+        self.numbers(&[
             ("trimaran_watch_stalls", "How often a watch waited for its client", lane.watch_stalls),
             ("trimaran_watch_backlog_bytes", "Changes kept for watches", lane.watch_backlog_bytes),
         ]);
@@ -200,7 +195,7 @@ impl Scrape {
     }
 
     fn add_values(&mut self, values: ValueCounts) {
-        self.numbers([
+        self.numbers(&[
             (
                 "trimaran_value_stored_bytes",
                 "Large values, which stay on disk",
@@ -243,11 +238,12 @@ impl Scrape {
 
     /// A few series for each keyspace, and one for each of the busiest shards.
     pub(super) fn add_load(&mut self, keyspaces: &[KeyspaceLoad]) {
-        let [reads, writes, written]: [Family<OwnedLabels, Counter>; 3] = Default::default();
-        let [keys, bytes, quota, alarms, hot]: [Family<OwnedLabels, Gauge>; 5] = Default::default();
+        let [reads, writes, written]: [Family<Labels<1>, Counter>; 3] = Default::default();
+        let [keys, bytes, quota, alarms]: [Family<Labels<1>, Gauge>; 4] = Default::default();
+        let hot = Family::<Labels<2>, Gauge>::default();
         let mut active = Vec::new();
         for load in keyspaces {
-            let labels = vec![("keyspace", load.name.clone())];
+            let labels = [("keyspace", load.name.clone())];
             reads.get_or_create(&labels).inc_by(load.total.reads);
             writes.get_or_create(&labels).inc_by(load.total.writes);
             written.get_or_create(&labels).inc_by(load.total.written_bytes);
@@ -261,7 +257,7 @@ impl Scrape {
         }
         active.sort_unstable();
         for (Reverse(rate), name, shard) in active.into_iter().take(HOT_SHARDS_MAX) {
-            let labels = vec![("keyspace", name.clone()), ("shard", shard.to_string())];
+            let labels = [("keyspace", name.clone()), ("shard", shard.to_string())];
             hot.get_or_create(&labels).set(rate.cast_signed());
         }
         self.0.register("trimaran_keyspace_reads", "Reads that this member has served", reads);
@@ -281,25 +277,27 @@ impl Scrape {
         }
     }
 
-    fn numbers<const N: usize>(&mut self, gauges: [(&str, &str, u64); N]) {
-        for (name, help, value) in gauges {
+    fn numbers(&mut self, gauges: &[(&str, &str, u64)]) {
+        for &(name, help, value) in gauges {
             self.0.register(name, help, ConstGauge::new(value));
         }
     }
 
-    fn labelled<const N: usize>(
+    /// A gauge of 1 whose label has the information.
+    fn info(&mut self, name: &str, help: &str, label: &'static str, value: &str) {
+        self.labelled(name, help, [([(label, value)], 1)]);
+    }
+
+    fn labelled<'a, const N: usize>(
         &mut self,
         name: &str,
         help: &str,
-        series: impl IntoIterator<Item = (Labels<N>, i64)>,
+        series: impl IntoIterator<Item = ([(&'static str, &'a str); N], i64)>,
     ) {
         let family = Family::<Labels<N>, Gauge>::default();
         for (labels, value) in series {
-            family.get_or_create(&labels).set(value);
+            family.get_or_create(&labels.map(|(label, text)| (label, text.into()))).set(value);
         }
         self.0.register(name, help, family);
     }
 }
-
-type Labels<const N: usize> = [(&'static str, &'static str); N];
-type OwnedLabels = Vec<(&'static str, String)>;

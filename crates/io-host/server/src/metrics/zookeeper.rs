@@ -1,11 +1,11 @@
 //! Keeps the counters of ZooKeeper's clients. Each connection has its own, so that threads do not contend for them.
 
-use crate::config::{ServerConfig, ZooKeeperConfig};
 use crate::os::clock;
 use api::zookeeper::{ClientStats, Report, Traffic};
 use base::Time;
+use config::{ServerConfig, ZooKeeperConfig};
 use node::event::{ClientOutput, ServiceResponse};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -37,16 +37,12 @@ pub(crate) struct ClientMeter<'a> {
     stats: Arc<Mutex<ClientStats>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
-}
-
 impl ZooKeeperMeters {
     pub(super) fn new(config: &ServerConfig) -> Self {
         let ZooKeeperConfig { listen, listen_linearizable, .. } = &config.zookeeper;
         Self {
             is_served: !listen.is_empty() || !listen_linearizable.is_empty(),
-            files: crate::config::files_in(&config.data_dir),
+            files: data_dir::files_in(&config.data_dir),
             started: clock::now(),
             clients: Mutex::default(),
         }
@@ -54,7 +50,7 @@ impl ZooKeeperMeters {
 
     pub(crate) fn open(&self, from: SocketAddr) -> ClientMeter<'_> {
         let stats = Arc::new(Mutex::new(ClientStats::new(from, clock::wall_ms())));
-        let mut clients = lock(&self.clients);
+        let mut clients = self.clients.lock();
         clients.last_number += 1;
         let number = clients.last_number;
         clients.open.insert(number, Arc::clone(&stats));
@@ -62,15 +58,15 @@ impl ZooKeeperMeters {
     }
 
     pub(crate) fn has_clients(&self) -> bool {
-        !lock(&self.clients).open.is_empty()
+        !self.clients.lock().open.is_empty()
     }
 
     /// The counters, with those of the first `clients_max` connections.
     pub(crate) fn report(&self, clients_max: usize) -> Report {
-        let clients = lock(&self.clients);
+        let clients = self.clients.lock();
         let uptime = clock::now().since(self.started);
         let mut report = Report { traffic: clients.closed, uptime, ..Report::default() };
-        for stats in clients.open.values().map(|it| lock(it)) {
+        for stats in clients.open.values().map(|it| it.lock()) {
             report.traffic.add(&stats.contribution);
             report.connections += 1;
             report.outstanding += stats.outstanding() as u64;
@@ -83,25 +79,25 @@ impl ZooKeeperMeters {
 
     /// Resets the traffic of the node.
     pub(crate) fn reset_node(&self) {
-        let mut clients = lock(&self.clients);
+        let mut clients = self.clients.lock();
         clients.closed = Traffic::default();
-        clients.open.values().for_each(|it| lock(it).contribution = Traffic::default());
+        clients.open.values().for_each(|it| it.lock().contribution = Traffic::default());
     }
 
     /// Resets that of each connection.
     pub(crate) fn reset_clients(&self) {
-        lock(&self.clients).open.values().for_each(|it| lock(it).reset());
+        self.clients.lock().open.values().for_each(|it| it.lock().reset());
     }
 }
 
 impl ClientMeter<'_> {
     /// Counts a frame of the client, without its length.
     pub(crate) fn on_frame(&self, frame: &[u8]) {
-        lock(&self.stats).on_frame(frame, clock::now());
+        self.stats.lock().on_frame(frame, clock::now());
     }
 
     pub(crate) fn on_output(&self, output: &ClientOutput) {
-        let mut stats = lock(&self.stats);
+        let mut stats = self.stats.lock();
         match output {
             ClientOutput::Response(Ok(ServiceResponse::ZooKeeper(response))) => {
                 stats.on_response(Some(response), clock::now());
@@ -115,8 +111,8 @@ impl ClientMeter<'_> {
 
 impl Drop for ClientMeter<'_> {
     fn drop(&mut self) {
-        let mut clients = lock(&self.all.clients);
+        let mut clients = self.all.clients.lock();
         clients.open.remove(&self.number);
-        clients.closed.add(&lock(&self.stats).contribution);
+        clients.closed.add(&self.stats.lock().contribution);
     }
 }

@@ -125,7 +125,7 @@ impl EventLoop for Driver {
         }
         self.last_turn = now;
         if !*self.ready.borrow() {
-            self.metrics.copied_entries.set(self.lane.copied_entries());
+            self.metrics.counted.copied_entries.set(self.lane.copied_entries());
         }
         let ordered = self.waiting.clients.len().min(self.lane.pending_requests());
         if self.waiting.requests.len() + ordered > IDLE_REQUESTS_MAX

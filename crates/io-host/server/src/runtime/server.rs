@@ -282,7 +282,7 @@ impl Server {
     pub fn copy_progress(&self) -> u64 {
         let Some(probe) = &self.probe else { return 0 };
         let metrics = probe.dispatcher.metrics();
-        metrics.counted.copy_steps.get() + metrics.copied_entries.get()
+        metrics.counted.copy_steps.get() + metrics.counted.copied_entries.get()
     }
 
     /// Once the node is ready, follows its `zoo.cfg`, if it has one.

@@ -81,7 +81,9 @@ impl ClientSocket {
         }
         if let Poll::Ready(Ok(bytes)) = outcome {
             self.traffic.on_write(Some(*bytes));
-            self.metrics.iter().for_each(|metrics| metrics.sent(*bytes));
+            if let Some(metrics) = &self.metrics {
+                metrics.counted.sent.inc_by(*bytes as u64);
+            }
             self.pings.sent(*bytes);
             watch_runtime::yield_if_low_priority();
         }
@@ -108,7 +110,9 @@ impl AsyncRead for ClientSocket {
             ready!(this.poll_raw(context, buffer))?;
             let (_, read) = buffer.filled_mut().split_at_mut(before);
             let bytes = read.len();
-            this.metrics.iter().for_each(|metrics| metrics.received(bytes));
+            if let Some(metrics) = &this.metrics {
+                metrics.counted.received.inc_by(bytes as u64);
+            }
             let Some(authority) = this.authority.as_mut().filter(|_| bytes > 0) else { break };
             let ready = authority.rewrite(read);
             buffer.set_filled(before + ready);

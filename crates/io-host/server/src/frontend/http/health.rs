@@ -131,7 +131,7 @@ pub(super) async fn report(
             let _ = writeln!(report, "[+]{name} excluded: ok");
             continue;
         }
-        probe.dispatcher.metrics().ran_check(kind, name, outcome.is_ok());
+        probe.dispatcher.metrics().counted.ran_check(kind, name, outcome.is_ok());
         match outcome {
             Ok(()) => drop(writeln!(report, "[+]{name} ok")),
             Err(why) => {

@@ -91,7 +91,7 @@ async fn health(mut probe: Probe, headers: &HeaderMap, query: &str) -> Response 
         true => health::check_all(&probe, query).await,
         false => Err(Status::OTHER_KEYSPACE.text.into_owned()),
     };
-    probe.dispatcher.metrics().checked(outcome.is_ok());
+    probe.dispatcher.metrics().counted.checked(outcome.is_ok());
     match outcome {
         Ok(()) => json(StatusCode::OK, &json!({ "health": "true", "reason": "" })),
         Err(why) => {

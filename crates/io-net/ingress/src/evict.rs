@@ -1,9 +1,9 @@
 //! Limits concurrent tasks by cancelling the oldest, so that idle unauthenticated connections cannot lock out new
 //! ones. One address gets three quarters of the places, and then evicts only its own tasks.
 
-use crate::network::Network;
+use crate::network::{Network, Tally};
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
@@ -38,34 +38,9 @@ struct Task {
     _stays: oneshot::Sender<()>,
 }
 
-/// A count of tasks, in all and by address.
-#[derive(Debug, Default)]
-struct Tally {
-    all: usize,
-    by_address: HashMap<Network, usize>,
-}
-
-impl Tally {
-    fn add(&mut self, from: Option<Network>) {
-        self.all += 1;
-        if let Some(from) = from {
-            *self.by_address.entry(from).or_default() += 1;
-        }
-    }
-
-    fn remove(&mut self, from: Option<Network>) {
-        self.all -= 1;
-        if let Some(from) = from
-            && let Some(own @ 2..) = self.by_address.remove(&from)
-        {
-            self.by_address.insert(from, own - 1);
-        }
-    }
-
-    /// Whether this address has its share of `max`.
-    fn has_share(&self, from: Option<Network>, max: usize) -> bool {
-        from.and_then(|from| self.by_address.get(&from)).is_some_and(|own| *own >= max - max / 4)
-    }
+/// How many of so many places one address may take.
+const fn share_of(places: usize) -> usize {
+    places - places / 4
 }
 
 impl EvictOldest {
@@ -121,7 +96,7 @@ impl EvictOldest {
             let left = self.left.notified();
             let until = {
                 let mut running = self.running.lock();
-                let has_share = running.tasks.has_share(from, self.max);
+                let has_share = running.tasks.of(from) >= share_of(self.max);
                 let is_full = has_share || running.all.len() >= self.max;
                 let oldest = running.all.iter().find(|(_, task)| !has_share || task.from == from);
                 let oldest = oldest.map(|(number, task)| (*number, task.since + self.grace));
@@ -129,7 +104,7 @@ impl EvictOldest {
                     Some((_, due)) if Instant::now() < due => {
                         if waits.is_none() {
                             if running.waiting.all >= self.waiting_max
-                                || running.waiting.has_share(from, self.waiting_max)
+                                || running.waiting.of(from) >= share_of(self.waiting_max)
                             {
                                 return None;
                             }

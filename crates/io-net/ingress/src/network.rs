@@ -1,5 +1,6 @@
 //! Says which addresses count as one caller in every limit.
 
+use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 
 /// An IPv4 address, or a /64 of IPv6, because one machine can usually choose any address in it.
@@ -12,5 +13,38 @@ impl From<IpAddr> for Network {
             IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
             address => address,
         })
+    }
+}
+
+/// A count of connections or tasks, in all and by address. One without an address counts only in all.
+#[derive(Debug, Default)]
+pub struct Tally {
+    /// The sum.
+    pub all: usize,
+    pub(crate) by_address: HashMap<Network, usize>,
+}
+
+impl Tally {
+    /// Counts one more.
+    pub fn add(&mut self, from: Option<Network>) {
+        self.all += 1;
+        if let Some(from) = from {
+            *self.by_address.entry(from).or_default() += 1;
+        }
+    }
+
+    /// Undoes [`Self::add`].
+    pub fn remove(&mut self, from: Option<Network>) {
+        self.all -= 1;
+        if let Some(from) = from
+            && let Some(own @ 2..) = self.by_address.remove(&from)
+        {
+            self.by_address.insert(from, own - 1);
+        }
+    }
+
+    /// The count of one address.
+    pub fn of(&self, from: Option<Network>) -> usize {
+        from.and_then(|from| self.by_address.get(&from)).copied().unwrap_or(0)
     }
 }

@@ -1,19 +1,19 @@
 //! The one entry of all listeners: it identifies a caller, gives it its share of the budgets, and audits refusals.
 
-use super::audit::Audit;
+use super::audit::{Audit, PendingAudit};
 use super::authenticator::Authenticator;
 use super::authenticator::logins::Logins;
 use super::call::Call;
-use crate::config::ServerConfig;
 use crate::error::ServerError;
 use crate::metrics::Metrics;
 use crate::transport::budget::share::{Share, Shares};
 use crate::transport::identity::Origin;
 use api::etcd::error::Status;
+use config::ServerConfig;
 use http::HeaderMap;
 use metadata::protection::{AccessConfig, Protection};
 use metadata::users::{Need, UsersQuery};
-use node::event::{Caller, StateQuery};
+use node::event::{Caller, Request, StateQuery};
 use proto::access::RouteClass;
 use proto::cause::Cause;
 use proto::trimaranpb::exposure::Level;
@@ -26,7 +26,7 @@ use tokio::sync::watch;
 pub(crate) struct Gate {
     pub(super) authenticator: Arc<Authenticator>,
     pub(crate) access: AccessConfig,
-    logins: Logins,
+    pub(crate) logins: Logins,
     audit: Option<Arc<Audit>>,
 }
 
@@ -155,6 +155,11 @@ impl Gate {
         self.audit.as_ref()
     }
 
+    /// The record of a request, if the audit log may need one.
+    pub(crate) fn begin_audit(&self, request: &Request) -> Option<PendingAudit> {
+        self.audit()?.record(request)
+    }
+
     /// Audits a call that was refused for its token, or for the lack of one, before it became a request.
     pub(crate) fn audit_unauthenticated(&self, path: &str, from: IpAddr, why: &Status) {
         if let Some(audit) = self.audit()
@@ -167,13 +172,13 @@ impl Gate {
     /// Audits a call that was refused before it became a request, whether or not its caller is known.
     pub(super) fn audit_refusal(&self, call: &Call, operation: &str, why: &Status) {
         if why.cause != Cause::PermissionDenied {
-            return call
-                .address()
-                .into_iter()
-                .for_each(|from| self.audit_unauthenticated(operation, from, why));
+            if let Some(from) = call.address() {
+                self.audit_unauthenticated(operation, from, why);
+            }
+            return;
         }
         let request = call.read(StateQuery::Users(UsersQuery::Right(Need::Root)));
-        if let Some(mut record) = self.audit().and_then(|audit| audit.record(&request)) {
+        if let Some(mut record) = self.begin_audit(&request) {
             record.rename(operation, "");
             record.end(Err(why));
         }
@@ -184,13 +189,8 @@ impl Gate {
         if let Some(why) = tls::TlsFailure::of(why) {
             tracing::warn!(%from, %why, "refused a client");
             if let Some(audit) = self.audit() {
-                audit.refused_handshake(from.ip(), &why.to_string());
+                audit.unauthenticated("TLS handshake", from.ip(), &why.to_string());
             }
         }
-    }
-
-    /// The password checker.
-    pub(crate) const fn logins(&self) -> &Logins {
-        &self.logins
     }
 }

@@ -39,8 +39,7 @@ impl OrderedConnection {
     }
 
     pub(crate) fn request(&mut self, request: Authenticated<Request>, bytes: usize) {
-        self.audits
-            .push_back(self.dispatcher.gate.audit().and_then(|audit| audit.record(&request)));
+        self.audits.push_back(self.dispatcher.gate.begin_audit(&request));
         self.inputs.push(ClientInput::Request(request.into_inner().into()));
         self.bytes += bytes;
     }

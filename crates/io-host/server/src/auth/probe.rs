@@ -4,19 +4,16 @@
 use super::call::Call;
 use super::dispatcher::Dispatcher;
 use super::service::{ask, servers};
-use crate::metrics::events::RecordedEvent;
 use api::etcd::error::Status as Failure;
 use api::etcd::kv as etcd_api;
 use api::zookeeper::Figure;
 use base::{ClusterIdentity, KeyspaceId, NodeId, Revision};
-use dashboard::report::FailoverRecord;
 use etcd::Query;
 use metadata::keyspace::Keyspace;
 use model::servers::{Server, ServerList};
-use node::event::KeyspaceStatus;
 use node::event::{
-    Body, Caller, Consistency, KeyspaceLoad, Member, MemberChange, Response, ShardStatus,
-    StateQuery, Status,
+    Body, Caller, Consistency, KeyspaceStatus, Member, MemberChange, RequestError, Response,
+    ShardStatus, StateQuery, Status,
 };
 use node::lane::boot::ProtocolKind;
 use proto::etcdserverpb::RangeRequest;
@@ -51,26 +48,12 @@ impl Probe {
         status.map_err(|why| Failure::from(why).text.into())
     }
 
-    /// What this node has served of each keyspace; nothing if it cannot tell.
-    async fn load(&self) -> Vec<KeyspaceLoad> {
-        let request = Call::of_node(KeyspaceId::DEFAULT).request(Body::Load);
-        match self.dispatcher.request(request).await {
-            Ok((Response::Load(all), _)) => all,
-            _ => Vec::new(),
-        }
-    }
-
     /// The protocol and the members, as this node knows them. The cluster may need the new member for its quorum.
     pub(crate) async fn members(&self) -> Result<(ProtocolKind, Vec<Member>), String> {
         match self.read_locally(StateQuery::Members).await? {
             Response::Members(members) => Ok((self.node_status().await?.protocol, members)),
             _ => Err(Failure::WRONG_RESPONSE.text.into()),
         }
-    }
-
-    /// Tells the calls that wait for it that this node was removed.
-    pub(crate) fn on_removed(&self) {
-        self.dispatcher.node_view().is_removed.send_replace(true);
     }
 
     /// Whether a quorum says that this node is a member which is not leaving.
@@ -150,14 +133,8 @@ impl Probe {
 
     /// The replicas of this node; none if it cannot tell.
     pub(crate) async fn replicas(&self) -> Vec<ShardStatus> {
-        match self
-            .dispatcher
-            .request(
-                Call::of_node(KeyspaceId::DEFAULT).request(Body::Shards { scans_sessions: false }),
-            )
-            .await
-        {
-            Ok((Response::Shards(all), _)) => all,
+        match self.ask(Body::Shards { scans_sessions: false }).await {
+            Ok(Response::Shards(all)) => all,
             _ => Vec::new(),
         }
     }
@@ -165,29 +142,22 @@ impl Probe {
     /// The response to `HashKV` about `default`.
     pub(crate) async fn hash(&self, revision: Revision) -> Option<etcd::Response> {
         let hash = Call::of_node(KeyspaceId::DEFAULT).read(Query::HashKv(Some(revision)));
-        self.dispatcher
-            .etcd(hash.with(Consistency::EVENTUAL))
-            .await
-            .ok()
-            .map(|(response, _)| response)
-    }
-
-    /// This node's newest events, up to `count`, and the changes of leader that it remembers.
-    pub(crate) fn history(&self, count: usize) -> (Vec<RecordedEvent>, Vec<FailoverRecord>) {
-        let view = self.dispatcher.node_view();
-        (view.events.newest(count), view.failovers.all())
+        Some(self.dispatcher.etcd(hash.with(Consistency::EVENTUAL)).await.ok()?.0)
     }
 
     /// This node's metrics in Prometheus's text format, with these of ZooKeeper's, unless it is stopping.
     pub(crate) async fn metrics(&self, zookeeper: &[Figure]) -> Option<String> {
         let status = self.node_status().await.ok()?;
-        let load = self.load().await;
-        Some(
-            self.dispatcher
-                .metrics()
-                .text(&status, &load, self.dispatcher.inbox_depth(), zookeeper)
-                .await,
-        )
+        let load = match self.ask(Body::Load).await {
+            Ok(Response::Load(all)) => all,
+            _ => Vec::new(),
+        };
+        let waits = self.dispatcher.inbox.waits();
+        Some(self.dispatcher.metrics().text(&status, &load, waits, zookeeper).await)
+    }
+
+    async fn ask(&self, body: Body) -> Result<Response, RequestError> {
+        ask(&self.dispatcher, KeyspaceId::DEFAULT, body, Consistency::LINEARIZABLE).await
     }
 
     async fn read_locally(&self, query: StateQuery) -> Result<Response, String> {

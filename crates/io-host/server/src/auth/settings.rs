@@ -1,11 +1,11 @@
 //! The settings and the permits that all calls of a node share.
 
-use crate::config::ServerConfig;
 use api::consul::AclSetup;
 use api::etcd::kv::RequestLimits;
+use config::ServerConfig;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 
 /// Backups that are streamed at one time.
 const BACKUPS_MAX: usize = 4;
@@ -25,14 +25,14 @@ pub(crate) struct CallSettings {
     /// The path of the administrators' socket, as errors show it.
     pub(crate) admin_socket: String,
     /// Limits concurrent backups.
-    backups: Arc<Semaphore>,
+    pub(crate) backups: Arc<Semaphore>,
     /// Held during a search for a lease in all keyspaces.
-    searches: Arc<Semaphore>,
+    pub(crate) searches: Semaphore,
 }
 
 impl CallSettings {
     pub(super) fn new(config: &ServerConfig) -> Self {
-        let socket = crate::config::admin_socket(&config.data_dir);
+        let socket = data_dir::admin_socket(&config.data_dir);
         Self {
             notice_interval: config.progress_notices,
             request_limits: config.request_limits,
@@ -41,17 +41,7 @@ impl CallSettings {
             acls: config.consul.acls(),
             admin_socket: std::path::absolute(&socket).unwrap_or(socket).display().to_string(),
             backups: Arc::new(Semaphore::new(BACKUPS_MAX)),
-            searches: Arc::new(Semaphore::new(1)),
+            searches: Semaphore::new(1),
         }
-    }
-
-    /// A permit to stream a backup, if one is free.
-    pub(crate) fn try_backup_permit(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.backups).try_acquire_owned().ok()
-    }
-
-    /// The permit to search all keyspaces, if it is free.
-    pub(crate) fn try_search_permit(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.searches).try_acquire_owned().ok()
     }
 }

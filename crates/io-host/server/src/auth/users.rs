@@ -30,7 +30,7 @@ pub(crate) async fn create_root(dispatcher: &Dispatcher, password: String) {
             return;
         }
         if hash.is_none() {
-            hash = dispatcher.gate.logins().hash(password.clone()).await.ok();
+            hash = dispatcher.gate.logins.hash(password.clone()).await.ok();
         }
         if let (Some(password), Ok(secret)) = (hash.clone(), secret()) {
             let change = Body::ChangeUsers(UsersChange::Begin { password, secret });
@@ -138,7 +138,7 @@ pub(super) async fn with_password<T, F: Future<Output = Result<T, Status>>>(
         let (hash, revision) = user?;
         // An empty password is never valid. bcrypt cannot tell it from one of zero bytes.
         let hash = hash.filter(|_| attempt.password.bytes().any(|byte| byte != 0));
-        dispatcher.gate.logins().check(attempt, from, hash).await?;
+        dispatcher.gate.logins.check(attempt, from, hash).await?;
         Ok(grant(revision).await?)
     };
     let granted: Result<T, LoginError> = granted.await;

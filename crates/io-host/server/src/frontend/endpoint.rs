@@ -24,15 +24,15 @@ pub(crate) struct Endpoint {
 }
 
 impl Endpoint {
-    /// The administration socket.
-    pub(super) const SOCKET: Self = Self {
+    /// A metrics port without TLS. Every other listener serves more.
+    pub(crate) const PROBES: Self = Self {
         security: None,
         keyspace: KeyspaceId::DEFAULT,
-        serves_grpc: true,
-        serves_consul: true,
+        serves_grpc: false,
+        serves_consul: false,
         has_gateway: false,
         is_of_agent: false,
-        is_administrative: true,
+        is_administrative: false,
         dashboard: None,
     };
 

@@ -141,7 +141,13 @@ pub(crate) async fn serve(
             trusted_proxies: Arc::clone(&options.trusted_proxies),
         }
     };
-    let shared = context_of(&Endpoint::SOCKET);
+    let socket = Endpoint {
+        serves_grpc: true,
+        serves_consul: true,
+        is_administrative: true,
+        ..Endpoint::PROBES
+    };
+    let shared = context_of(&socket);
     tasks.spawn(serve_administrators(administrators, shared, slots.for_administrators()).boxed());
     for (listener, endpoint) in listeners.http {
         let shared = context_of(&endpoint);
@@ -274,15 +280,6 @@ async fn accept_and_sniff(
     Ok((socket, start, protocol))
 }
 
-/// Serves a connection, and moves it to the watch runtime at its first watch.
-async fn serve_or_migrate(connection: Connection, shared: &ServiceContext) {
-    if let Some(watching) = connection.serve(shared.dispatcher.closing()).await {
-        let closing = shared.dispatcher.closing();
-        // The connection keeps its slot until it ends.
-        shared.watch_runtime.spawn(async move { _ = watching.serve(closing).await }.boxed());
-    }
-}
-
 /// Serves HTTP/2. A connection from the network gets only probes unless it has a slot.
 async fn http2(stream: ClientSocket, from: SocketAddr, client: HttpClient, shared: ServiceContext) {
     let calls = stream.pings.calls();
@@ -292,7 +289,11 @@ async fn http2(stream: ClientSocket, from: SocketAddr, client: HttpClient, share
         Ok(Ok(stream)) => {
             let connection =
                 Connection::new(shared.clone(), client, stream, calls, traffic, probes_only);
-            serve_or_migrate(connection, &shared).await
+            if let Some(watching) = connection.serve(shared.dispatcher.closing()).await {
+                let closing = shared.dispatcher.closing();
+                // At its first watch the connection moves, and keeps its slot until it ends.
+                shared.watch_runtime.spawn(watching.serve(closing).map(drop).boxed());
+            }
         }
         Ok(Err(why)) => debug!(%from, %why, "the HTTP/2 handshake failed"),
         Err(_) => debug!(%from, "the client sent no HTTP/2 settings"),

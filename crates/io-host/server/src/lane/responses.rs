@@ -19,6 +19,12 @@ pub(crate) struct LaneResponse {
 }
 
 impl LaneResponse {
+    /// What a request gets that the lane has dropped.
+    pub(crate) const STOPPED: Self = Self {
+        served: None,
+        response: Response::Error(RequestError::Unknown(UnknownOutcome::Stopped)),
+    };
+
     /// The term of the shard that has served it. That of the metadata group is not shown: clients compare the terms of
     /// all responses, and take a member with a lower one for stale.
     pub(crate) fn term(&self) -> u64 {
@@ -118,12 +124,8 @@ impl ResponseSlot {
 
 impl Drop for ResponseSlot {
     fn drop(&mut self) {
-        let stopped = LaneResponse {
-            served: None,
-            response: Response::Error(RequestError::Unknown(UnknownOutcome::Stopped)),
-        };
         if let Some(responses) = self.responses.take()
-            && responses.add(self.id, stopped)
+            && responses.add(self.id, LaneResponse::STOPPED)
         {
             responses.wake();
         }

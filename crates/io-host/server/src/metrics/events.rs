@@ -1,26 +1,20 @@
-//! Keeps this node's recent events for operators. Each kind has a code that scripts can match.
+//! Keeps this node's recent events for operators. Each kind has a code that scripts can match. The texts refer to groups
+//! and current members by id.
 
 use crate::os::clock;
 use dashboard::report::FailoverRecord;
 use node::event::{Failover, FailoverCause, Note, Reason, RepairStep, ReplacementObstacle};
 use parking_lot::Mutex;
+use proto::trimaranpb::Event;
 use std::collections::VecDeque;
 
 /// How many events each queue keeps; older ones are in the log.
 const KEPT: usize = 1024;
 
-/// One event. The text refers to groups and current members by id.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct RecordedEvent {
-    pub(crate) at_ms: u64,
-    pub(crate) code: &'static str,
-    pub(crate) text: String,
-}
-
 /// The newest events, in their order. One failure causes thousands of events of shards and links, which would displace
 /// their cause and the moves that follow, so each of the three has a queue.
 #[derive(Debug, Default)]
-pub(crate) struct Events(Mutex<[VecDeque<RecordedEvent>; 3]>);
+pub(crate) struct Events(Mutex<[VecDeque<Event>; 3]>);
 
 impl Events {
     /// Records a note if it is of interest to operators.
@@ -51,11 +45,11 @@ impl Events {
         if kept.len() == KEPT {
             kept.pop_front();
         }
-        kept.push_back(RecordedEvent { at_ms: clock::wall_ms(), code, text });
+        kept.push_back(Event { at_ms: clock::wall_ms(), code: code.into(), text });
     }
 
     /// The newest ones, in their order.
-    pub(crate) fn newest(&self, count: usize) -> Vec<RecordedEvent> {
+    pub(crate) fn newest(&self, count: usize) -> Vec<Event> {
         let kept = self.0.lock();
         let mut all: Vec<_> =
             kept.iter().flat_map(|it| it.range(it.len().saturating_sub(count)..)).collect();

@@ -3,8 +3,9 @@
 use super::admission;
 use super::frame;
 use super::handshake::{self, HandshakeError, JOINING};
+use crate::transport::certificates::revoked;
 
-use super::peers::{HELLO_TIMEOUT, PeerConnections, RemoteNode, revoked};
+use super::peers::{HELLO_TIMEOUT, PeerConnections, RemoteNode};
 use super::question::Answerer;
 use super::report::{self, Reporter};
 use super::tunnel::{TUNNEL, Tunnels};
@@ -103,8 +104,7 @@ impl PeerAcceptor {
         let mut is_tunnel = false;
         let exchange = async {
             let security = options.tls.security.as_deref().filter(|_| secure);
-            let accepted = timeout(HELLO_TIMEOUT, tls::accept(security, socket));
-            let accepted = accepted.await.map_err(|_| HandshakeError::Slow)?;
+            let accepted = timeout(HELLO_TIMEOUT, tls::accept(security, socket)).await?;
             let mut connection = accepted.map_err(HandshakeError::before_hello)?;
             let admit = |hello: &Hello, peer: Option<&_>| self.check_caller(hello, peer, from);
             let mut hello = handshake::as_callee(&mut connection, *identity, admit).await?;
@@ -116,9 +116,7 @@ impl PeerAcceptor {
                 _ if hello.cluster != JOINING.cluster => {
                     let introduced =
                         handshake::introduce(&mut connection, starter.as_deref(), &hello, false);
-                    timeout(HELLO_TIMEOUT, introduced)
-                        .await
-                        .map_err(|_| HandshakeError::Slow)??;
+                    timeout(HELLO_TIMEOUT, introduced).await??;
                     return Ok(Some((connection, hello)));
                 }
                 Some((joins, _)) if hello.node == JOINING.node => {
@@ -157,7 +155,7 @@ impl PeerAcceptor {
         admission::check_kind(peer, &options.tls).map_err(HandshakeError::Certificate)?;
         if let Some(starter) = starter {
             let is_certified = peer.is_some() && !options.tls.is_unverified;
-            if !is_certified && self.peers.get(hello.node).is_none_or(|it| it.urls.is_empty()) {
+            if !is_certified && self.peers.member(hello.node).is_none() {
                 starter.machine().check_stranger(hello).map_err(HandshakeError::Refused)?;
             }
             let from = from.ip().to_string();

@@ -1,21 +1,22 @@
 //! Maintains outgoing peer connections: dials, performs the handshake, sends and reconnects. At the node's request,
 //! dials a standby for a connection that may be dead.
 
+use super::frame;
 use super::handshake::{self, HandshakeError};
-use super::peers::{NewPeers, PeerConnections, PeerOptions, RemoteNode, revoked};
-use super::{admission, frame};
+use super::peers::{NewPeers, PeerConnections, PeerOptions, RemoteNode};
 use crate::lane::event_loop::Execution;
 use crate::metrics::class_name;
 use crate::os::{clock, socket};
+use crate::transport::certificates::revoked;
 use base::prng::Prng;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use ingress::task;
 use node::event::{Class, Connections};
 use node::peer::hello::{Hello, HelloError};
 use std::convert::Infallible;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{io, iter};
 use tls::{Stream, Target};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::watch;
@@ -157,7 +158,7 @@ async fn resolve_and_call(
 ) -> Result<Stream, HandshakeError> {
     url.resolve(LOOKUP_TIMEOUT).await?;
     let outcome = timeout(ATTEMPT_TIMEOUT, call(peers, to, class, url)).await;
-    outcome.unwrap_or(Err(HandshakeError::Slow)).map_err(|why| match url.dns_failure() {
+    outcome.unwrap_or_else(|late| Err(late.into())).map_err(|why| match url.dns_failure() {
         Some(dns) => HandshakeError::StaleAddress { why: Box::new(why), dns },
         None => why,
     })
@@ -170,11 +171,8 @@ async fn call(
     url: &Target,
 ) -> Result<Stream, HandshakeError> {
     let PeerOptions { silence, tls } = &peers.options;
-    let mut connection = tls::dial_target(tls.for_dialling(), url).await?;
+    let mut connection = handshake::connect(tls, url).await?;
     socket::tune_peer(connection.socket(), *silence)?;
-    // The TLS handshake has already verified that the certificate covers the host.
-    admission::check(connection.peer(), tls, iter::once(url))
-        .map_err(HandshakeError::Certificate)?;
     let registered = *to.registered.borrow();
     let hello =
         Hello { registered: registered.map(Into::into), ..peers.identity.hello(to.id, class) };

@@ -1,14 +1,17 @@
 //! The handshake in which both ends of a peer connection identify themselves.
 
+use super::admission;
 use super::peers::{HELLO_TIMEOUT, LocalIdentity};
 use crate::lane::starter::Starter;
+use crate::transport::certificates::PeerTls;
 use base::{ClusterId, Incarnation, NodeId};
 use node::event::Class;
 use node::peer::hello::{Hello, HelloError};
 use prost::Message;
 use std::io;
-use tls::Stream;
+use tls::{Stream, Target};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 /// First bytes that reveal a TLS client, or the response of a TLS port to plain text.
@@ -48,7 +51,7 @@ pub(super) enum HandshakeError {
     #[error("it answers in HTTP: it needs https://, or it is a client port or a member of etcd")]
     NeedsTls,
     #[error("no handshake in time")]
-    Slow,
+    Slow(#[from] Elapsed),
     #[error("the node {0} is not a member")]
     UnknownNode(NodeId),
     #[error("{0}")]
@@ -77,6 +80,14 @@ impl HandshakeError {
             _ => Self::Io(why),
         }
     }
+}
+
+/// Connects to a peer port, and checks that its certificate is that of a node.
+pub(super) async fn connect(tls: &PeerTls, url: &Target) -> Result<Stream, HandshakeError> {
+    let connection = tls::dial_target(tls.for_dialling(), url).await?;
+    admission::check(connection.peer(), tls, std::iter::once(url))
+        .map_err(HandshakeError::Certificate)?;
+    Ok(connection)
 }
 
 /// The dialling side sends first, and gets the hello of the other. The caller applies the timeout.
@@ -116,7 +127,7 @@ pub(super) async fn as_callee(
         theirs.check(&own)?;
         Ok(theirs)
     };
-    timeout(HELLO_TIMEOUT, exchange).await.unwrap_or(Err(HandshakeError::Slow))
+    timeout(HELLO_TIMEOUT, exchange).await?
 }
 
 /// Exchanges introductions after the hellos, if both sides can, and has the other one judged. The caller applies the timeout.

@@ -25,11 +25,6 @@ struct LinkState {
 }
 
 impl LinkState {
-    /// The connections that bring votes and heartbeats.
-    const fn urgent(&mut self) -> &mut usize {
-        self.of(Class::Urgent)
-    }
-
     const fn of(&mut self, class: Class) -> &mut usize {
         let [urgent, bulk, checkpoints] = &mut self.incoming;
         match class {
@@ -48,7 +43,7 @@ impl LinkMonitor {
     pub(super) fn outgoing_opened(&self) {
         self.change(|state| {
             state.outgoing = true;
-            (*state.urgent() > 0).then_some(true)
+            (*state.of(Class::Urgent) > 0).then_some(true)
         });
     }
 
@@ -90,7 +85,7 @@ impl LinkMonitor {
             if state.incoming == [0; Class::COUNT] {
                 state.reported = None;
             }
-            (*state.urgent() == 0).then_some(false)
+            (*state.of(Class::Urgent) == 0).then_some(false)
         });
     }
 

@@ -60,17 +60,6 @@ pub(crate) struct PeerOptions {
     pub(crate) tls: PeerTls,
 }
 
-/// Waits until the certificate of the other side is revoked, if it has shown one.
-pub(super) fn revoked(peer: Option<&tls::Peer>) -> impl Future<Output = ()> + Send + use<> {
-    let peer = peer.cloned();
-    async move {
-        match peer {
-            Some(peer) => peer.revoked().await,
-            None => std::future::pending().await,
-        }
-    }
-}
-
 /// The connections to all other nodes. The set changes with membership.
 #[derive(Debug)]
 pub(crate) struct PeerConnections {
@@ -138,9 +127,6 @@ impl RemoteNode {
         // A member that has not started has no name yet, and keeps its connections when it gets one.
         let name = urls.first().filter(|_| name.is_empty()).cloned().unwrap_or(name);
         let urls = urls.iter().map(|url| Target::new(url)).collect();
-        let orders = watch::Sender::new(Connections::Keep);
-        let retired = watch::Sender::new(false);
-        let incarnation = watch::Sender::new(None);
         Self {
             id,
             name,
@@ -149,10 +135,10 @@ impl RemoteNode {
             link,
             outbound,
             received,
-            orders,
-            incarnation,
+            orders: watch::Sender::new(Connections::Keep),
+            incarnation: watch::Sender::new(None),
             registered: watch::Sender::new(registered),
-            retired,
+            retired: watch::Sender::new(false),
         }
     }
 
@@ -278,6 +264,11 @@ impl PeerConnections {
     /// The peer with this id.
     pub(super) fn get(&self, id: NodeId) -> Option<Arc<RemoteNode>> {
         self.remotes.read().get(&id).cloned()
+    }
+
+    /// The same, unless this node knows no URL of it.
+    pub(super) fn member(&self, id: NodeId) -> Option<Arc<RemoteNode>> {
+        self.get(id).filter(|remote| !remote.urls.is_empty())
     }
 
     /// Checks that the certificate is valid for node `id`. An unknown node is checked against the hosts of all known

@@ -55,7 +55,8 @@ pub(crate) async fn ask(tls: &PeerTls, target: &Target, question: &Question) -> 
             answer: receive(&mut connection, ANSWER_BYTES_MAX).await?,
         })
     };
-    let outcome = match timeout(ASK_TIMEOUT, exchange).await.unwrap_or(Err(HandshakeError::Slow)) {
+    let outcome = timeout(ASK_TIMEOUT, exchange).await;
+    let outcome = match outcome.unwrap_or_else(|late| Err(late.into())) {
         Ok(outcome) => outcome,
         Err(HandshakeError::Io(why)) if why.kind() == io::ErrorKind::ConnectionRefused => {
             AskOutcome::Vacant
@@ -73,20 +74,24 @@ pub(crate) async fn ask(tls: &PeerTls, target: &Target, question: &Question) -> 
     Reply { outcome, certificate }
 }
 
+/// Asks a question that changes nothing. `None` after [`PING_TIMEOUT`].
+async fn ping(tls: &PeerTls, url: &str) -> Option<AskOutcome> {
+    let question = Question { is_check: true, asks_for_cluster: true, ..Question::default() };
+    Some(timeout(PING_TIMEOUT, ask(tls, &Target::new(url), &question)).await.ok()?.outcome)
+}
+
 /// Those of these members that answer at a peer URL under their own ids, and are not about to stop. It returns early with `enough`.
 pub(crate) async fn ping_members(
     tls: &PeerTls,
     members: &[Member],
     enough: usize,
 ) -> BTreeSet<NodeId> {
-    let question = &Question { is_check: true, asks_for_cluster: true, ..Question::default() };
     let mut attempts = FuturesUnordered::new();
     for member in members {
         for url in &member.peer_urls {
             attempts.push(async move {
-                let reply =
-                    timeout(PING_TIMEOUT, ask(tls, &Target::new(url), question)).await.ok()?;
-                let AskOutcome::Answered { hello, answer } = reply.outcome else { return None };
+                let outcome = ping(tls, url).await?;
+                let AskOutcome::Answered { hello, answer } = outcome else { return None };
                 (hello.node == member.id && !answer.is_stopping).then_some(member.id)
             });
         }
@@ -102,13 +107,11 @@ pub(crate) async fn ping_members(
 
 /// The peer URLs of those of these participants at which a node answers.
 pub(crate) async fn running_participants(tls: &PeerTls, servers: &[Server]) -> Vec<String> {
-    let question = &Question { is_check: true, asks_for_cluster: true, ..Question::default() };
     let attempts = FuturesUnordered::new();
     for Server { peer_url, .. } in servers.iter().filter(|it| !it.is_observer).take(MEMBERS_MAX) {
         attempts.push(async move {
-            let reply =
-                timeout(PING_TIMEOUT, ask(tls, &Target::new(peer_url), question)).await.ok()?;
-            matches!(reply.outcome, AskOutcome::Answered { .. }).then(|| peer_url.clone())
+            matches!(ping(tls, peer_url).await?, AskOutcome::Answered { .. })
+                .then(|| peer_url.clone())
         });
     }
     attempts.collect::<Vec<_>>().await.into_iter().flatten().collect()
@@ -131,7 +134,7 @@ impl Answerer {
         own: Hello,
     ) -> Result<(), HandshakeError> {
         let question = timeout(HELLO_TIMEOUT, receive(connection, QUESTION_BYTES_MAX));
-        let question: Question = question.await.map_err(|_| HandshakeError::Slow)??;
+        let question: Question = question.await??;
         let certificate = connection.peer();
         let (mut answer, change) = match admission::check_kind(certificate, &self.tls) {
             Ok(()) => {

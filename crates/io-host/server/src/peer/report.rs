@@ -7,8 +7,7 @@
 //!
 //! The peer port works for this under every TLS setting, and no node needs the credentials of a user.
 
-use super::admission;
-use super::handshake::{HandshakeError, JOINING, read_hello, receive, send};
+use super::handshake::{HandshakeError, JOINING, connect, read_hello, receive, send};
 use super::peers::{HELLO_TIMEOUT, PeerConnections};
 use base::{ClusterId, NodeId};
 use dashboard::report::MemberReport;
@@ -48,13 +47,11 @@ pub(crate) async fn ask(
     member: NodeId,
     hash_revision: u64,
 ) -> Option<MemberReport> {
-    let remote = peers.get(member).filter(|remote| !remote.urls.is_empty())?;
+    let remote = peers.member(member)?;
     let own = peers.identity.hello(member, JOINING.class);
     let request = ReportRequest { cluster: own.cluster.0, hash_revision };
     let attempt = async |target: &Target| -> Result<MemberReport, HandshakeError> {
-        let mut connection = tls::dial_target(peers.options.tls.for_dialling(), target).await?;
-        admission::check(connection.peer(), &peers.options.tls, remote.urls.iter())
-            .map_err(HandshakeError::Certificate)?;
+        let mut connection = connect(&peers.options.tls, target).await?;
         send(&mut connection, Hello { cluster: JOINING.cluster, ..own }.encode(), &request).await?;
         read_hello(&mut connection).await?.check(&own)?;
         Ok(receive(&mut connection, REPORT_BYTES_MAX).await?)
@@ -72,13 +69,9 @@ pub(super) async fn answer(
     reporter: &dyn Reporter,
 ) -> Result<(), HandshakeError> {
     peers.admit(hello.node, connection.peer()).map_err(HandshakeError::Certificate)?;
-    peers
-        .get(hello.node)
-        .filter(|remote| !remote.urls.is_empty())
-        .ok_or(HandshakeError::UnknownNode(hello.node))?;
+    peers.member(hello.node).ok_or(HandshakeError::UnknownNode(hello.node))?;
     let request = timeout(HELLO_TIMEOUT, receive(connection, REQUEST_BYTES_MAX));
-    let ReportRequest { cluster, hash_revision } =
-        request.await.map_err(|_| HandshakeError::Slow)??;
+    let ReportRequest { cluster, hash_revision } = request.await??;
     let own = peers.identity.hello(hello.node, JOINING.class);
     Hello { cluster: ClusterId(cluster), ..hello }.check(&own)?;
     let respond = async {

@@ -9,18 +9,19 @@
 
 use super::admission;
 use super::handshake::{self, HandshakeError, JOINING};
-use super::peers::{PeerConnections, RemoteNode, revoked};
+use super::peers::{PeerConnections, RemoteNode};
 use crate::auth::probe::Probe;
 use crate::os::socket;
+use crate::transport::certificates::revoked;
 use base::{Incarnation, NodeId};
 use futures_util::future::select_ok;
 use metadata::member::ListingState;
 use node::event::Class;
 use node::peer::hello::Hello;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{io, iter};
 use tls::{Stream, Target};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpStream, UnixStream};
@@ -74,7 +75,7 @@ impl Tunnels {
 
     /// Tries all peer URLs of a member.
     pub(crate) async fn open(&self, member: NodeId) -> Option<Stream> {
-        let remote = self.peers.get(member).filter(|it| !it.urls.is_empty())?;
+        let remote = self.peers.member(member)?;
         let is_linked = remote.incarnation.borrow().is_some();
         let time_limit = if is_linked { OPEN_TIMEOUT } else { UNLINKED_TIMEOUT };
         let attempts =
@@ -85,10 +86,8 @@ impl Tunnels {
 
     async fn dial(&self, remote: &RemoteNode, url: &Target) -> Result<Stream, HandshakeError> {
         let PeerConnections { options, identity, starter, .. } = &*self.peers;
-        let mut connection = tls::dial_target(options.tls.for_dialling(), url).await?;
+        let mut connection = handshake::connect(&options.tls, url).await?;
         socket::tune_client(connection.socket())?;
-        admission::check(connection.peer(), &options.tls, iter::once(url))
-            .map_err(HandshakeError::Certificate)?;
         connection.write_all(&TUNNEL.encode()).await?;
         let own = identity.hello(remote.id, TUNNEL.class);
         let theirs = handshake::as_caller(&mut connection, own).await?;

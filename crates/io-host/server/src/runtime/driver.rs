@@ -219,12 +219,8 @@ impl Driver {
 
     fn count_failure(&self, id: RequestId, why: RequestError) {
         self.metrics.counted.refused(why);
-        let is_write = self
-            .waiting
-            .requests
-            .get(&id)
-            .and_then(|it| it.1.as_ref())
-            .is_some_and(|it| it.is_write);
+        let request = self.waiting.requests.get(&id);
+        let is_write = matches!(request, Some((_, Some(times))) if times.is_write);
         if is_write && matches!(why, RequestError::Unavailable(_) | RequestError::Unknown(_)) {
             self.metrics.counted.proposals_failed.inc();
         }

@@ -9,7 +9,7 @@ use crate::auth::probe::Probe;
 use crate::auth::service::consul::ConsulKeyspace;
 use crate::error::ServerError;
 use crate::frontend;
-use crate::frontend::dashboard::{Dashboard, NodeReporter, keep_sampling};
+use crate::frontend::dashboard::{Dashboard, keep_sampling};
 use crate::frontend::{ClientListeners, Endpoint, ServeOptions};
 use crate::lane::inbox::Inbox;
 use crate::lane::inbox::turns::LaneEnd;
@@ -158,18 +158,19 @@ impl Server {
             .with_certificate_users(config.client_cert_auth);
         let authenticator = Arc::new(authenticator);
         let shared = Shared { inbox, peers, node_view, authenticator, metrics };
-        let mut server = Self::start_threads(config, disk, lane, out, shared.clone())?;
+        let mut server = Self::start_threads(config, disk, lane, out, shared.clone())
+            .map_err(ServerError::Threads)?;
         let Shared { inbox, peers, node_view, authenticator, metrics } = shared;
 
         let watch_runtime = watch_runtime().map_err(ServerError::Threads)?;
         let watch_runtime = server.watch_runtime.insert(watch_runtime).handle().clone();
         let logins = Logins::new(config.password_cost, watch_runtime.clone());
         let gate = Gate::new(config, authenticator, logins, &metrics)?;
-        let dispatcher =
+        let mut dispatcher =
             Dispatcher::new(config, inbox, node_view, metrics, gate, server.closing.subscribe())
-                .with_keys(config, agent_files)
-                .with_exposure(OwnExposure::new(config, &listeners, agent.as_ref()))
-                .with_peer_tls(transport.peer.clone());
+                .with_keys(config, agent_files);
+        dispatcher.exposure = OwnExposure::new(config, &listeners, agent.as_ref()).into();
+        dispatcher.peer_tls = transport.peer.clone().into();
         let options = ServeOptions {
             guard: Arc::new(config.completed_guard()),
             watch_runtime,
@@ -213,23 +214,20 @@ impl Server {
         lane: Lane,
         out: Vec<Action>,
         shared: Shared,
-    ) -> Result<Self, ServerError> {
+    ) -> io::Result<Self> {
         let Shared { inbox, peers, node_view, authenticator, metrics } = shared;
         let (ready, is_ready) = watch::channel(false);
         let (left, has_left) = watch::channel(false);
         let (breakdown, ended) = mpsc::unbounded_channel();
         let (work, work_thread) = work_thread::start(
             disk.new_handle(),
-            Arc::clone(&inbox),
-            Arc::clone(&metrics),
+            inbox.clone(),
+            metrics.clone(),
             breakdown.clone(),
-        )
-        .map_err(ServerError::Threads)?;
-        let (reads, mut threads) =
-            work_thread::start_readers(&disk, &inbox, &breakdown).map_err(ServerError::Threads)?;
+        )?;
+        let (reads, mut threads) = work_thread::start_readers(&disk, &inbox, &breakdown)?;
         let (log, log_thread) =
-            log_thread::start(disk, Arc::clone(&inbox), Arc::clone(&metrics), breakdown.clone())
-                .map_err(ServerError::Threads)?;
+            log_thread::start(disk, Arc::clone(&inbox), Arc::clone(&metrics), breakdown.clone())?;
         let starter = Arc::clone(&node_view.starter);
         let driver = Driver {
             lane,
@@ -253,7 +251,7 @@ impl Server {
         };
         driver.on_encryption(&driver.lane.encryption());
         let end = LaneEnd::new(&inbox, driver);
-        let lane_thread = start_lane(end, breakdown).map_err(ServerError::Threads)?;
+        let lane_thread = start_lane(end, breakdown)?;
         threads.splice(..0, [lane_thread, log_thread, work_thread]);
         Ok(Self {
             inbox,
@@ -349,7 +347,7 @@ impl Server {
             next = task => next.map_err(|_| ServerError::BrokeDown("starting"))?,
         };
         if let (Next::End(End::Removed { .. }), Some(probe)) = (&next, &self.probe) {
-            probe.on_removed();
+            probe.dispatcher.node_view().is_removed.send_replace(true);
         }
         Ok(next)
     }
@@ -566,7 +564,7 @@ fn serve_peers(
     tunnels: Arc<Tunnels>,
 ) -> io::Result<()> {
     let probe = &tunnels.probe;
-    let reporter = Arc::new(NodeReporter(probe.clone()));
+    let reporter = Arc::new(probe.clone());
     let starter = Arc::clone(&probe.dispatcher.node_view().starter);
     let joins = Answerer {
         starter,
@@ -597,16 +595,7 @@ fn client_listeners(
     let beside_grpc = config.has_gateway && listeners.http.is_empty();
     let mut endpoints = Vec::new();
     let has_consul = !config.consul.listen.is_empty();
-    let probes = Endpoint {
-        security: transport.metrics.clone(),
-        keyspace: KeyspaceId::DEFAULT,
-        serves_grpc: false,
-        serves_consul: false,
-        has_gateway: false,
-        is_of_agent: false,
-        is_administrative: false,
-        dashboard: None,
-    };
+    let probes = Endpoint { security: transport.metrics.clone(), ..Endpoint::PROBES };
     let clients = Endpoint {
         security: transport.client.clone(),
         serves_consul: has_consul,

@@ -6,7 +6,6 @@
 use base::{KeyspaceId, Time};
 use bytes::Bytes;
 use metadata::users::Need;
-use model::KeyRange;
 use model::contract::{Command, Operation};
 use node::event::{Body, Caller, Request, StateQuery};
 use std::collections::VecDeque;
@@ -111,8 +110,7 @@ impl LoopTimes {
             if let Need::Keys(keys, _) = need
                 && std::mem::take(&mut is_first)
             {
-                let (KeyRange::One(start) | KeyRange::Span { start, .. } | KeyRange::From(start)) =
-                    &*keys;
+                let start = keys.start();
                 key.as_flattened_mut().iter_mut().zip(start).for_each(|(to, byte)| *to = *byte);
             }
         };
@@ -134,22 +132,17 @@ impl LoopTimes {
         } else {
             Bytes::new()
         };
-        let is_write = matches!(request.body, Body::Write(_));
-        let keyspace = request.keyspace;
-        let from = request.from;
-        let taken = self.turn_began;
-        let busy_before = self.busy;
         Some(RequestTimes {
-            is_write,
+            is_write: matches!(request.body, Body::Write(_)),
             kind,
-            keyspace,
+            keyspace: request.keyspace,
             key,
             user,
-            from,
+            from: request.from,
             bytes,
             queued,
-            taken,
-            busy_before,
+            taken: self.turn_began,
+            busy_before: self.busy,
         })
     }
 

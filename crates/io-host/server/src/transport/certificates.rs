@@ -1,7 +1,7 @@
 //! Loads and reloads a node's TLS certificates for clients, metrics and peers.
 
-use crate::config::{Listen, PeerNames, ServerConfig};
 use crate::error::ServerError;
+use config::{Listen, PeerNames, ServerConfig};
 use ingress::task;
 use std::sync::Arc;
 use tls::{Options, Role, Security};
@@ -75,6 +75,17 @@ impl TlsContexts {
         let all = [&self.client, &self.metrics, &self.peer.security, &self.peer.dialling];
         for security in all.into_iter().flatten() {
             task::spawn(Arc::clone(security).keep_fresh());
+        }
+    }
+}
+
+/// Waits until the certificate of the other side is revoked, if it has shown one.
+pub(crate) fn revoked(peer: Option<&tls::Peer>) -> impl Future<Output = ()> + Send + use<> {
+    let peer = peer.cloned();
+    async move {
+        match peer {
+            Some(peer) => peer.revoked().await,
+            None => std::future::pending().await,
         }
     }
 }

@@ -101,10 +101,7 @@ impl Origin {
     pub(crate) fn revoked(&self) -> impl Future<Output = ()> + Send + use<> {
         let Self { peer, common_name, .. } = self.clone();
         async move {
-            match peer {
-                Some(peer) => peer.revoked().await,
-                None => std::future::pending().await,
-            }
+            super::certificates::revoked(peer.as_ref()).await;
             info!(
                 name = common_name.as_deref(),
                 "a client's certificate is revoked or cannot be checked: its connection is closed"

@@ -3,9 +3,8 @@
 
 use crate::metrics::LiveMetrics;
 use ingress::evict::EvictOldest;
-use ingress::network::Network;
+use ingress::network::Tally;
 use parking_lot::Mutex;
-use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,19 +33,18 @@ pub(crate) struct ConnectionSlots {
     pub(crate) silent: Arc<EvictOldest>,
     /// Connections that ask only for health, metrics and version.
     pub(crate) probes: Arc<EvictOldest>,
-    clients: Arc<ClientSlots>,
-    counted: LiveMetrics,
+    clients: Arc<Mutex<Tally>>,
+    clients_max: usize,
+    counted: Arc<LiveMetrics>,
     /// Every connection holds one until it ends.
-    open: mpsc::Sender<()>,
+    _open: mpsc::Sender<()>,
 }
 
 /// One client's slot, released on drop.
 #[derive(Debug)]
 pub(crate) struct ConnectionSlot {
-    counted: LiveMetrics,
     from: IpAddr,
-    of: Arc<ClientSlots>,
-    _open: mpsc::Sender<()>,
+    of: ConnectionSlots,
 }
 
 /// What the requests of an HTTP/1 connection have shown it to be. It only moves down this list.
@@ -54,7 +52,7 @@ pub(crate) struct ConnectionSlot {
 enum Role {
     Silent,
     Probe,
-    Client { _slot: Box<ConnectionSlot> },
+    Client { _slot: ConnectionSlot },
 }
 
 /// The slot of an HTTP/1 connection. Clients, whose requests may wait for minutes, and probes are counted apart, so
@@ -64,44 +62,6 @@ pub(crate) struct Http1Slot {
     slots: ConnectionSlots,
     from: IpAddr,
     role: watch::Sender<Role>,
-}
-
-/// The slots of clients.
-#[derive(Debug)]
-struct ClientSlots {
-    max: usize,
-    taken: Mutex<TakenSlots>,
-}
-
-#[derive(Debug, Default)]
-struct TakenSlots {
-    all: usize,
-    by_address: HashMap<Network, usize>,
-}
-
-impl ClientSlots {
-    /// Takes a slot if this address may have another one.
-    fn take(&self, from: IpAddr) -> bool {
-        let from = Network::from(from);
-        let mut taken = self.taken.lock();
-        let own = taken.by_address.get(&from).copied().unwrap_or_default();
-        let may_use_reserve = own < RESERVE_PER_ADDRESS;
-        if taken.all >= if may_use_reserve { self.max } else { self.max - self.max / 8 } {
-            return false;
-        }
-        taken.all += 1;
-        taken.by_address.insert(from, own + 1);
-        true
-    }
-
-    fn release(&self, from: IpAddr) {
-        let from = Network::from(from);
-        let mut taken = self.taken.lock();
-        taken.all -= 1;
-        if let Some(own @ 2..) = taken.by_address.remove(&from) {
-            taken.by_address.insert(from, own - 1);
-        }
-    }
 }
 
 impl ConnectionSlots {
@@ -117,9 +77,10 @@ impl ConnectionSlots {
         let slots = Self {
             silent: Arc::new(EvictOldest::new(few).with_grace(SILENT_GRACE, files / 8)),
             probes: Arc::new(EvictOldest::new(few)),
-            clients: Arc::new(ClientSlots { max: clients, taken: Mutex::default() }),
-            counted: counted.clone(),
-            open,
+            clients: Arc::default(),
+            clients_max: clients,
+            counted: Arc::new(counted.clone()),
+            _open: open,
         };
         (slots, closed)
     }
@@ -129,7 +90,8 @@ impl ConnectionSlots {
         Self {
             silent: Arc::new(EvictOldest::new(ADMINISTRATORS_MAX)),
             probes: Arc::new(EvictOldest::new(ADMINISTRATORS_MAX)),
-            clients: Arc::new(ClientSlots { max: ADMINISTRATORS_MAX, taken: Mutex::default() }),
+            clients: Arc::default(),
+            clients_max: ADMINISTRATORS_MAX,
             ..self.clone()
         }
     }
@@ -141,14 +103,16 @@ impl ConnectionSlots {
 
     /// Acquires a client slot, if one is free for this address.
     pub(crate) fn client(&self, from: IpAddr) -> Option<ConnectionSlot> {
-        if !self.clients.take(from) {
+        let mut taken = self.clients.lock();
+        let may_use_reserve = taken.of(Some(from.into())) < RESERVE_PER_ADDRESS;
+        let reserve = if may_use_reserve { 0 } else { self.clients_max / 8 };
+        if taken.all >= self.clients_max - reserve {
             self.refuse();
             return None;
         }
-        let counted = self.counted.clone();
-        let _open = self.open.clone();
-        counted.connections.inc();
-        Some(ConnectionSlot { counted, from, of: Arc::clone(&self.clients), _open })
+        taken.add(Some(from.into()));
+        self.counted.connections.inc();
+        Some(ConnectionSlot { from, of: self.clone() })
     }
 }
 
@@ -164,8 +128,7 @@ impl Http1Slot {
         }
         let slot = is_client.then(|| self.slots.client(self.from)).flatten();
         let is_admitted = slot.is_some() || !is_client;
-        self.role
-            .send_replace(slot.map_or(Role::Probe, |slot| Role::Client { _slot: Box::new(slot) }));
+        self.role.send_replace(slot.map_or(Role::Probe, |slot| Role::Client { _slot: slot }));
         is_admitted
     }
 
@@ -188,8 +151,8 @@ impl Http1Slot {
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        self.counted.connections.dec();
-        self.of.release(self.from);
+        self.of.counted.connections.dec();
+        self.of.clients.lock().remove(Some(self.from.into()));
     }
 }
 

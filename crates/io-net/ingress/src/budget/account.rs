@@ -5,7 +5,7 @@
 
 use crate::network::Network;
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use std::collections::{HashMap, VecDeque};
@@ -127,10 +127,6 @@ impl Budget {
             turn: tokio::sync::Mutex::new(()),
         })
     }
-
-    fn lock(&self) -> MutexGuard<'_, Holdings> {
-        self.holdings.lock()
-    }
 }
 
 impl Account {
@@ -157,7 +153,7 @@ impl Account {
         let _turn = self.turn.lock().await;
         let (granted, reservation) = oneshot::channel();
         {
-            let mut holdings = self.budget.lock();
+            let mut holdings = self.budget.holdings.lock();
             if self.fits(&holdings, amount) {
                 self.book(&mut holdings, 0, amount);
                 return Some(Reservation { account: Arc::clone(self), amount });
@@ -172,12 +168,12 @@ impl Account {
     pub fn is_full(&self) -> bool {
         let Limit { total, connection } = self.budget.limit;
         let is_idle = self.budget.used.load(Relaxed) < connection.min(total / 4);
-        !is_idle && !self.fits(&self.budget.lock(), 1)
+        !is_idle && !self.fits(&self.budget.holdings.lock(), 1)
     }
 
     /// Whether this account holds something that others of its user or address may be waiting for.
     pub fn is_scarce(&self) -> bool {
-        self.held.load(Relaxed) > 0 && self.headroom(&self.budget.lock()) < self.item_max()
+        self.held.load(Relaxed) > 0 && self.headroom(&self.budget.holdings.lock()) < self.item_max()
     }
 
     /// Counts a call that was refused or aborted because of this budget.
@@ -232,7 +228,7 @@ impl Reservation {
             self.resize(amount);
             return true;
         }
-        let mut holdings = self.account.budget.lock();
+        let mut holdings = self.account.budget.holdings.lock();
         let fits = self.account.fits(&holdings, amount - self.amount);
         if fits {
             self.account.book(&mut holdings, self.amount, amount);
@@ -247,7 +243,7 @@ impl Reservation {
         if before == amount {
             return;
         }
-        let mut holdings = self.account.budget.lock();
+        let mut holdings = self.account.budget.holdings.lock();
         self.account.book(&mut holdings, before, amount);
         let granted = if amount < before { holdings.grant() } else { Vec::new() };
         drop(holdings);
@@ -312,7 +308,7 @@ mod tests {
         assert_eq!(take_all(|n| account(&budget, "ann", n as u8)).len(), TOTAL / 3 * 2);
         assert_eq!(take_all(|_| account(&budget, "", 1)).len(), TOTAL / 3 * 2);
         assert_eq!(take_all(|n| account(&budget, &n.to_string(), 1)).len(), TOTAL / 8 * 7);
-        assert!(budget.lock().held.is_empty() && budget.meter.used.get() == 0);
+        assert!(budget.holdings.lock().held.is_empty() && budget.meter.used.get() == 0);
     }
 
     #[test]

@@ -4,4 +4,4 @@ mod account;
 mod pool;
 
 pub use account::{Account, Budget, Limit, Meter, Reservation};
-pub use pool::{Charge, Owner, Pool};
+pub use pool::{Charge, Owner, Pool, guarded};

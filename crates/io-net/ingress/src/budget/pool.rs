@@ -1,6 +1,7 @@
 //! Counts many small charges of one connection against a budget. Most of them take no lock.
 
 use super::account::{Account, Reservation};
+use bytes::Bytes;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -180,6 +181,20 @@ impl<O> Drop for Charge<O> {
     fn drop(&mut self) {
         self.resize(0);
     }
+}
+
+/// Attaches `guard` to the data, so that it is dropped when the HTTP library has written or discarded the last byte.
+pub fn guarded(data: Bytes, guard: impl Send + 'static) -> Bytes {
+    struct Guarded<T> {
+        data: Bytes,
+        _guard: T,
+    }
+    impl<T> AsRef<[u8]> for Guarded<T> {
+        fn as_ref(&self) -> &[u8] {
+            &self.data
+        }
+    }
+    Bytes::from_owner(Guarded { data, _guard: guard })
 }
 
 #[cfg(test)]

@@ -1,6 +1,5 @@
 //! Charges the memory of a call to its caller's budget, which the host keeps.
 
-use bytes::Bytes;
 use std::sync::Arc;
 use tonic::Status;
 
@@ -26,18 +25,4 @@ impl Allowance {
     pub(super) fn try_reserve(&self, bytes: usize) -> Option<Reserved> {
         if bytes <= Self::FREE_BYTES { Some(Box::new(())) } else { (self.reserve)(bytes) }
     }
-}
-
-/// Attaches the memory to the data, so that it is released when the last byte has been sent.
-pub(super) fn guarded(data: Vec<u8>, reserved: Reserved) -> Bytes {
-    struct Guarded {
-        data: Vec<u8>,
-        _reserved: Reserved,
-    }
-    impl AsRef<[u8]> for Guarded {
-        fn as_ref(&self) -> &[u8] {
-            &self.data
-        }
-    }
-    Bytes::from_owner(Guarded { data, _reserved: reserved })
 }

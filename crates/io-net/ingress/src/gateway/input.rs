@@ -1,7 +1,8 @@
 //! Reads the JSON messages in the body of a request, one after the other, within the caller's allowance.
 
-use super::allowance::{Allowance, Reserved, guarded};
+use super::allowance::{Allowance, Reserved};
 use super::methods::JsonMethod;
+use crate::budget::guarded;
 use bytes::{Buf, Bytes};
 use futures_util::stream::{BoxStream, StreamExt, poll_fn};
 use h2::RecvStream;
@@ -87,7 +88,7 @@ impl JsonRequests {
         let _decoded = self.reserve(2 * json.len() + values * VALUE_BYTES)?;
         let frame = (self.method.decode)(&json)?;
         let reserved = self.reserve(frame.len())?;
-        Ok(Some(guarded(frame, reserved)))
+        Ok(Some(guarded(frame.into(), reserved)))
     }
 
     /// Reads to the end of the object that has begun. Returns its text, its number of values, and its memory.

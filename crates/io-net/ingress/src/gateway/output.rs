@@ -1,7 +1,8 @@
 //! Turns the responses and errors of a gRPC call into JSON, in the forms that etcd's gateway has.
 
-use super::allowance::{Allowance, guarded};
+use super::allowance::Allowance;
 use super::methods::JsonMethod;
+use crate::budget::guarded;
 use crate::frame::HEAD_BYTES;
 use crate::task;
 use bytes::{Buf, Bytes};
@@ -72,7 +73,7 @@ impl JsonResponses {
         drop(converting);
         let reserved =
             self.allowance.try_reserve(json.capacity()).ok_or_else(|| too_large(length))?;
-        Ok(Some(guarded(json, reserved)))
+        Ok(Some(guarded(json.into(), reserved)))
     }
 
     /// The next bytes; `None` if there are fewer.

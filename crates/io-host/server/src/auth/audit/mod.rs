@@ -7,13 +7,13 @@
 mod budget;
 
 use crate::auth::authenticator::Authenticator;
-use crate::config::AuditConfig;
 use crate::error::ServerError;
 use crate::os::clock;
 use api::etcd::error::{Code, Status};
 use base::KeyspaceId;
 use budget::{LineBudget, Source};
 use bytes::Bytes;
+use config::AuditConfig;
 use etcd::{AlarmChange, AlarmKind, Command as KvCommand};
 use metadata::keyspace::KeyspaceChange;
 use metadata::rebuild::RebuildUpdate;
@@ -161,17 +161,9 @@ impl Audit {
     ) -> (Self, Receiver<String>) {
         let (lines, written) = channel();
         let lost = Arc::new(Lost { unreported: AtomicU64::new(0), all });
-        (
-            Self {
-                policy,
-                authenticator,
-                lines,
-                waiting_bytes: Default::default(),
-                lost,
-                budget: Default::default(),
-            },
-            written,
-        )
+        let waiting_bytes = Arc::default();
+        let budget = Mutex::default();
+        (Self { policy, authenticator, lines, waiting_bytes, lost, budget }, written)
     }
 
     /// The lease that a request revokes, if its line needs the lease's keys. An unauthenticated caller must not be able to make the
@@ -285,11 +277,6 @@ impl Audit {
         self.end(record, result);
     }
 
-    /// Logs a refused TLS handshake.
-    pub(crate) fn refused_handshake(&self, from: IpAddr, why: &str) {
-        self.unauthenticated("TLS handshake", from, why);
-    }
-
     /// Logs a call or a TLS handshake that was refused before its caller was known.
     pub(crate) fn unauthenticated(&self, operation: &str, from: IpAddr, why: &str) {
         let operation = truncate(operation.as_bytes());
@@ -383,49 +370,40 @@ enum OperationKind {
 
 /// The name and kind of a request.
 fn operation(body: &Body) -> (String, OperationKind) {
+    use OperationKind::{Administration, Read, Write};
     match body {
         Body::Write(Command::Consul(command)) if command.changes_acl() => {
-            (command.name().to_owned(), OperationKind::Administration)
+            (command.name().to_owned(), Administration)
         }
-        Body::Write(command) => (describe_command(command), OperationKind::Write),
-        Body::Fence(_) => ("Fence".to_owned(), OperationKind::Administration),
-        Body::Rebuild(_) => ("Rebuild".to_owned(), OperationKind::Administration),
-        Body::Upload(upload) => (format!("Upload {}", upload.rebuild.0), OperationKind::Write),
+        Body::Write(command) => (describe_command(command), Write),
+        Body::Fence(_) => ("Fence".to_owned(), Administration),
+        Body::Rebuild(_) => ("Rebuild".to_owned(), Administration),
+        Body::Upload(upload) => (format!("Upload {}", upload.rebuild.0), Write),
         Body::AllowLocks(keyspace) => {
-            (format!("AllowLocks {}", format_keyspace(*keyspace)), OperationKind::Administration)
+            (format!("AllowLocks {}", format_keyspace(*keyspace)), Administration)
         }
-        Body::Poll(_) => ("Poll".to_owned(), OperationKind::Administration),
-        Body::Read(StateQuery::Service(_)) => ("Read".to_owned(), OperationKind::Read),
-        Body::Read(StateQuery::Snapshot { .. }) => {
-            ("Snapshot".to_owned(), OperationKind::Administration)
-        }
+        Body::Poll(_) => ("Poll".to_owned(), Administration),
+        Body::Read(StateQuery::Service(_)) => ("Read".to_owned(), Read),
+        Body::Read(StateQuery::Snapshot { .. }) => ("Snapshot".to_owned(), Administration),
         Body::Read(StateQuery::Users(UsersQuery::Administer)) => {
-            ("Authorize".to_owned(), OperationKind::Administration)
+            ("Authorize".to_owned(), Administration)
         }
-        Body::Read(StateQuery::Users(UsersQuery::Right(_))) => {
-            ("Authorize".to_owned(), OperationKind::Read)
-        }
+        Body::Read(StateQuery::Users(UsersQuery::Right(_))) => ("Authorize".to_owned(), Read),
         Body::Read(StateQuery::Users(UsersQuery::User(name) | UsersQuery::Role(name, _))) => {
-            (format!("ReadUsers {}", truncate(name)), OperationKind::Read)
+            (format!("ReadUsers {}", truncate(name)), Read)
         }
-        Body::Read(StateQuery::Users(_)) => ("ReadUsers".to_owned(), OperationKind::Read),
+        Body::Read(StateQuery::Users(_)) => ("ReadUsers".to_owned(), Read),
         Body::Read(_)
         | Body::Status
         | Body::KeyspaceStatus
         | Body::Shards { .. }
         | Body::Load
-        | Body::Watches { .. } => ("Status".to_owned(), OperationKind::Read),
-        Body::ChangeUsers(change) => (describe_users_change(change), OperationKind::Administration),
-        Body::ChangeMembers(change) => {
-            (describe_member_change(change), OperationKind::Administration)
-        }
-        Body::ChangeKeyspaces(change) => {
-            (describe_keyspace_change(change), OperationKind::Administration)
-        }
-        Body::Defragment => ("Defragment".to_owned(), OperationKind::Administration),
-        Body::MoveLeader(node) => {
-            (format!("MoveLeader {:x}", node.0), OperationKind::Administration)
-        }
+        | Body::Watches { .. } => ("Status".to_owned(), Read),
+        Body::ChangeUsers(change) => (describe_users_change(change), Administration),
+        Body::ChangeMembers(change) => (describe_member_change(change), Administration),
+        Body::ChangeKeyspaces(change) => (describe_keyspace_change(change), Administration),
+        Body::Defragment => ("Defragment".to_owned(), Administration),
+        Body::MoveLeader(node) => (format!("MoveLeader {:x}", node.0), Administration),
     }
 }
 
@@ -720,7 +698,7 @@ mod tests {
         let (audit, written) = audit();
         let from = [192, 0, 2, 1].into();
         for number in 0..5_000 {
-            audit.refused_handshake(from, "no certificate");
+            audit.unauthenticated("TLS handshake", from, "no certificate");
             audit.login(&format!("guess{number}"), from, Err(&Status::AUTH_FAILED));
         }
         let lines = written.try_iter().count() as u64;

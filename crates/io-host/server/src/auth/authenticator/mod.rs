@@ -5,7 +5,6 @@ mod keys;
 pub(crate) mod logins;
 
 use crate::auth::call::Call;
-use crate::config::TokenKind;
 use crate::error::ServerError;
 use crate::os::clock;
 use crate::os::clock::{Moment, PeerClocks};
@@ -13,6 +12,7 @@ use crate::transport::identity::Origin;
 use api::etcd::error::{Code, Status};
 use base::{ClusterId, NodeId};
 use bytes::Bytes;
+use config::TokenKind;
 use http::{HeaderMap, HeaderValue};
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, encode};
 use keys::JwtKeys;
@@ -45,7 +45,9 @@ pub(crate) struct Authenticator {
     clocks: Arc<PeerClocks>,
     /// Whether the common name of a client's certificate is a user.
     has_certificate_users: bool,
-    keys: Keys,
+    /// The operator's keys. Without them, the cluster's secret signs and verifies tokens.
+    keys: Option<JwtKeys>,
+    ttl: Duration,
     state: RwLock<AuthState>,
     changed: Notify,
     /// The level that the lane enforces without users, once it knows that.
@@ -65,14 +67,6 @@ struct VerifiedToken {
     revision: u64,
     /// Expiry, in milliseconds of uptime.
     expires_ms: AtomicU64,
-}
-
-/// The keys that sign and verify tokens.
-enum Keys {
-    /// The cluster's secret.
-    Cluster { ttl: Duration },
-    /// Keys of the operator.
-    Jwt { keys: JwtKeys, ttl: Duration },
 }
 
 /// A token's claims, with etcd's field names.
@@ -109,12 +103,20 @@ impl std::fmt::Debug for Authenticator {
 impl Authenticator {
     /// Authentication is disabled until the lane enables it.
     pub(crate) fn new(cluster: ClusterId, kind: &TokenKind) -> Result<Self, ServerError> {
+        let (keys, ttl) = match kind {
+            TokenKind::Simple(ttl) => (None, *ttl),
+            TokenKind::Jwt { method, private_key, public_key, ttl } => {
+                let keys = JwtKeys::read(method, private_key.as_deref(), public_key.as_deref());
+                (Some(keys.map_err(ServerError::Token)?), *ttl)
+            }
+        };
         Ok(Self {
             cluster,
             me: NodeId(0),
             clocks: Arc::default(),
             has_certificate_users: false,
-            keys: Keys::read(kind)?,
+            keys,
+            ttl,
             state: RwLock::default(),
             changed: Notify::new(),
             protection: watch::Sender::new(None),
@@ -133,7 +135,7 @@ impl Authenticator {
 
     /// Whether this node knows that authentication is enabled.
     pub(in crate::auth) fn is_enabled(&self) -> bool {
-        self.state().identity.enabled
+        self.state.read().identity.enabled
     }
 
     /// Installs new settings from the lane and clears the token cache.
@@ -173,7 +175,7 @@ impl Authenticator {
         headers: &HeaderMap,
         common_name: Option<&str>,
     ) -> Result<Caller, Status> {
-        if !self.state().identity.enabled {
+        if !self.state.read().identity.enabled {
             return Ok(Caller::Anonymous);
         }
         let token = headers.get("token").or_else(|| headers.get(http::header::AUTHORIZATION));
@@ -191,14 +193,14 @@ impl Authenticator {
         let text = token.as_bytes();
         let text = text.strip_prefix(b"Bearer ").unwrap_or(text);
         if let Some(caller) =
-            self.state().tokens.get(text).and_then(|token| self.reuse_token(token, now))
+            self.state.read().tokens.get(text).and_then(|token| self.reuse_token(token, now))
         {
             return Ok(caller);
         }
         if text.len() > TOKEN_BYTES_MAX {
             return Err(Status::INVALID_TOKEN);
         }
-        let verified_with = self.state().identity.clone();
+        let verified_with = self.state.read().identity.clone();
         let claims = self.verify(text).ok_or(Status::INVALID_TOKEN)?;
         let left_ms = self.time_left_ms(&claims, moment).ok_or(Status::INVALID_TOKEN)?;
         let expires_ms = now.saturating_add(left_ms);
@@ -244,22 +246,15 @@ impl Authenticator {
     /// Using a simple token extends its lifetime.
     fn extended(&self, expires_ms: u64, now: u64) -> u64 {
         match self.keys {
-            Keys::Cluster { ttl } => expires_ms.max(now.saturating_add(millis(ttl))),
-            Keys::Jwt { .. } => expires_ms,
+            None => expires_ms.max(now.saturating_add(millis(self.ttl))),
+            Some(_) => expires_ms,
         }
-    }
-
-    fn state(&self) -> parking_lot::RwLockReadGuard<'_, AuthState> {
-        self.state.read()
     }
 
     /// Issues a token for a user who logged in at this auth revision.
     pub(in crate::auth) fn token(&self, name: &str, revision: u64) -> Result<String, Status> {
-        let ttl = match &self.keys {
-            Keys::Cluster { ttl } | Keys::Jwt { ttl, .. } => *ttl,
-        };
         let now_ms = clock::wall_ms();
-        let exp = now_ms.saturating_add(millis(ttl)).div_ceil(1_000);
+        let exp = now_ms.saturating_add(millis(self.ttl)).div_ceil(1_000);
         let claims = Claims {
             username: name.to_owned(),
             revision,
@@ -269,14 +264,18 @@ impl Authenticator {
             trimaran: Some(Issue { node: format!("{:x}", self.me.0), at: now_ms / 1_000 }),
         };
         let made = match &self.keys {
-            Keys::Cluster { .. } => {
+            None => {
                 let secret = self.secret().ok_or(Status::NO_LEADER)?;
                 encode(&Header::default(), &claims, &EncodingKey::from_secret(&secret))
             }
-            Keys::Jwt { keys: JwtKeys { sign: Some(key), algorithm, .. }, .. } => {
+            Some(JwtKeys { sign: Some(key), algorithm, .. }) => {
                 encode(&Header::new(*algorithm), &claims, key)
             }
-            Keys::Jwt { .. } => return Err(verify_only()),
+            Some(_) => {
+                // The text is etcd's.
+                let text = "auth: token signing attempted with verify-only key".into();
+                return Err(Status { code: Code::Unknown, cause: Cause::LoginFailed, text });
+            }
         };
         made.map_err(|_| Status::new(Code::Internal, "the token cannot be signed"))
     }
@@ -290,11 +289,11 @@ impl Authenticator {
             validation
         };
         let token = match &self.keys {
-            Keys::Cluster { .. } => {
+            None => {
                 let key = DecodingKey::from_secret(&self.secret()?);
                 decode(token, &key, &validation(Algorithm::HS256))
             }
-            Keys::Jwt { keys, .. } => decode(token, &keys.verify, &validation(keys.algorithm)),
+            Some(keys) => decode(token, &keys.verify, &validation(keys.algorithm)),
         };
         let claims: Claims = token.ok()?.claims;
         claims.cluster.as_ref().is_none_or(|it| *it == self.cluster.to_string()).then_some(claims)
@@ -302,41 +301,19 @@ impl Authenticator {
 
     /// The signing secret. A cluster restored from a backup has none at first.
     fn secret(&self) -> Option<Vec<u8>> {
-        let AuthState { identity, .. } = &*self.state();
+        let AuthState { identity, .. } = &*self.state.read();
         let secret = [&identity.secret[..], &self.cluster.0.to_le_bytes()].concat();
         (!identity.secret.is_empty()).then_some(secret)
     }
 
     /// Whether tokens cannot be signed before the cluster has a secret.
     pub(in crate::auth) fn lacks_secret(&self) -> bool {
-        matches!(self.keys, Keys::Cluster { .. }) && self.secret().is_none()
-    }
-}
-
-impl Keys {
-    fn read(kind: &TokenKind) -> Result<Self, ServerError> {
-        match kind {
-            TokenKind::Simple(ttl) => Ok(Self::Cluster { ttl: *ttl }),
-            TokenKind::Jwt { method, private_key, public_key, ttl } => {
-                let keys = JwtKeys::read(method, private_key.as_deref(), public_key.as_deref());
-                Ok(Self::Jwt { keys: keys.map_err(ServerError::Token)?, ttl: *ttl })
-            }
-        }
+        self.keys.is_none() && self.secret().is_none()
     }
 }
 
 fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// etcd's error text.
-const fn verify_only() -> Status {
-    let text = "auth: token signing attempted with verify-only key";
-    Status {
-        code: Code::Unknown,
-        cause: Cause::LoginFailed,
-        text: std::borrow::Cow::Borrowed(text),
-    }
 }
 
 #[cfg(test)]

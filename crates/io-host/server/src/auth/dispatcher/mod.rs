@@ -14,10 +14,9 @@ use crate::lane::inbox::Inbox;
 use crate::lane::item::InboxItem;
 use crate::lane::leaders::Leaders;
 use crate::lane::node_view::NodeView;
-use crate::lane::responses::{Responder, ResponseQueue, ResponseSlot};
+use crate::lane::responses::{LaneResponse, Responder, ResponseQueue, ResponseSlot};
 use crate::lane::watch_queue::WatchQueue;
-use crate::metrics::events::RecordedEvent;
-use crate::metrics::{InboxDepth, Metrics};
+use crate::metrics::Metrics;
 use crate::os::clock;
 use crate::transport::certificates::PeerTls;
 use agent_runtime::Store;
@@ -122,11 +121,6 @@ impl Dispatcher {
         }
     }
 
-    /// Lets it dial the members with these certificates.
-    pub(crate) fn with_peer_tls(self, tls: PeerTls) -> Self {
-        Self { peer_tls: tls.into(), ..self }
-    }
-
     /// The health of a keyspace, as this node knows it. It shows no key and no user, so every front end may ask.
     pub(crate) async fn keyspace_status(
         &self,
@@ -166,6 +160,14 @@ impl Dispatcher {
         }
     }
 
+    /// Sends a request whose response says only whether it was done.
+    pub(crate) async fn perform(&self, call: &Call, body: Body) -> Result<(), Status> {
+        match self.request(call.request(body)).await?.0 {
+            Response::Done | Response::Members(_) => Ok(()),
+            other => Err(failure(&other).unwrap_or(Status::WRONG_RESPONSE)),
+        }
+    }
+
     /// Sends a request that reads or changes users.
     pub(crate) async fn users(
         &self,
@@ -196,7 +198,7 @@ impl Dispatcher {
         request: Authenticated<Request>,
         bytes: usize,
     ) -> Result<(Response, Header), RequestError> {
-        let mut record = self.gate.audit().and_then(|audit| audit.record(&request));
+        let mut record = self.gate.begin_audit(&request);
         let mut _turn = None;
         if let Some(record) = &mut record
             && let Some(lease) = self.gate.audit().and_then(|audit| audit.revoked_lease(&request))
@@ -208,13 +210,14 @@ impl Dispatcher {
             _turn = (keys.len() > KEY_LIST_FREE).then_some(turn);
             record.add_deleted(keys);
         }
-        self.exchange(request, bytes, record).await
+        let (response, served) = self.round_trip(request, bytes, record).await?;
+        Ok((response, self.header_in(served.map_or(NO_TERM, |it| it.term))))
     }
 
     /// The keys that are attached to a lease, in all shards.
     async fn keys_of(&self, keyspace: KeyspaceId, id: i64) -> Result<Vec<Bytes>, RequestError> {
         let query = Query::Lease(LeaseQuery { id, renew: false });
-        match self.exchange(Call::of_node(keyspace).read(query), 0, None).await? {
+        match self.round_trip(Call::of_node(keyspace).read(query), 0, None).await? {
             (Response::Service(response), _) => {
                 Ok(response.session_keys().unwrap_or_default().to_vec())
             }
@@ -222,28 +225,8 @@ impl Dispatcher {
         }
     }
 
-    /// Like [`Self::try_request`], for a request that revokes no lease. It says which state has responded.
-    pub(super) async fn try_served(
-        &self,
-        request: Authenticated<Request>,
-        bytes: usize,
-    ) -> Result<(Response, Option<Served>), RequestError> {
-        let record = self.gate.audit().and_then(|audit| audit.record(&request));
-        self.round_trip(request, bytes, record).await
-    }
-
-    async fn exchange(
-        &self,
-        request: Authenticated<Request>,
-        bytes: usize,
-        record: Option<PendingAudit>,
-    ) -> Result<(Response, Header), RequestError> {
-        let (response, served) = self.round_trip(request, bytes, record).await?;
-        Ok((response, self.node_view.header_in(served.map_or(NO_TERM, |it| it.term))))
-    }
-
-    /// Submits a request, awaits its response and logs the result in `record`.
-    async fn round_trip(
+    /// Submits a request, awaits its response and logs the result in `record`. Also says which state has responded.
+    pub(super) async fn round_trip(
         &self,
         request: Authenticated<Request>,
         bytes: usize,
@@ -258,11 +241,7 @@ impl Dispatcher {
             record.iter_mut().for_each(|it| it.end(Err(&Status::TOO_MANY_REQUESTS)));
             return Err(Unavailable::TooManyRequests.into());
         }
-        let mut waiting = ForgetGuard { inbox: &self.inbox, id, responded: false };
-        let outcome = responded.await;
-        waiting.responded = true;
-        let stopped = (None, Response::Error(RequestError::Unknown(UnknownOutcome::Stopped)));
-        let (served, response) = outcome.map_or(stopped, |it| (it.served, it.response));
+        let LaneResponse { served, response } = self.response_to(id, responded).await;
         if let Some(record) = &mut record {
             record.end(failure(&response).as_ref().map_or(Ok(()), Err));
         }
@@ -279,19 +258,25 @@ impl Dispatcher {
         }
         let id = RequestId(self.number());
         let (sender, responded) = oneshot::channel();
-        self.inbox.push(InboxItem::Values {
-            id,
-            needs: Box::new(needs),
-            responder: Responder::Caller(sender),
-        });
-        let mut waiting = ForgetGuard { inbox: &self.inbox, id, responded: false };
-        let outcome = responded.await;
-        waiting.responded = true;
-        match outcome.map(|it| it.response) {
-            Ok(Response::Values(loaded)) => Ok(loaded),
-            Ok(Response::Error(why)) => Err(why),
+        let responder = Responder::Caller(sender);
+        self.inbox.push(InboxItem::Values { id, needs: Box::new(needs), responder });
+        match self.response_to(id, responded).await.response {
+            Response::Values(loaded) => Ok(loaded),
+            Response::Error(why) => Err(why),
             _ => Err(UnknownOutcome::Stopped.into()),
         }
+    }
+
+    /// If the future is dropped, the lane forgets the request.
+    async fn response_to(
+        &self,
+        id: RequestId,
+        responded: oneshot::Receiver<LaneResponse>,
+    ) -> LaneResponse {
+        let forget = ForgetGuard { inbox: &self.inbox, id };
+        let outcome = responded.await;
+        std::mem::forget(forget);
+        outcome.unwrap_or(LaneResponse::STOPPED)
     }
 
     /// Adds a request to `batch`. Its response goes to `responses`.
@@ -304,13 +289,8 @@ impl Dispatcher {
     ) -> RequestId {
         let id = RequestId(self.number());
         let responder = Responder::Connection(ResponseSlot::new(id, responses));
-        batch.0.push(InboxItem::Request {
-            id,
-            request: request.into_inner().into(),
-            bytes,
-            responder,
-            queued: clock::now(),
-        });
+        let request = request.into_inner().into();
+        batch.0.push(InboxItem::Request { id, request, bytes, responder, queued: clock::now() });
         id
     }
 
@@ -324,11 +304,6 @@ impl Dispatcher {
     /// Discards the response to a submitted request.
     pub(crate) fn forget(&self, id: RequestId) {
         self.inbox.push(InboxItem::Forget(id));
-    }
-
-    /// The depth of the lane's inbox.
-    pub(crate) fn inbox_depth(&self) -> InboxDepth {
-        self.inbox.waits()
     }
 
     /// Checks that the caller has this right, for operations that the lane does not perform. The audit log names
@@ -379,7 +354,7 @@ impl Dispatcher {
         target: &str,
     ) -> (Authenticated<Request>, Option<PendingAudit>) {
         let request = call.read(StateQuery::Users(query)).with(Consistency::EVENTUAL);
-        let mut record = self.gate.audit().and_then(|audit| audit.record(&request));
+        let mut record = self.gate.begin_audit(&request);
         record.iter_mut().for_each(|it| it.rename(verb, target));
         (request, record)
     }
@@ -389,14 +364,10 @@ impl Dispatcher {
         request: Authenticated<Request>,
         record: Option<PendingAudit>,
     ) -> Result<(), Status> {
-        match self.exchange(request, 0, record).await? {
+        match self.round_trip(request, 0, record).await? {
             (Response::Users(Ok(UsersResponse::Done)), _) => Ok(()),
             _ => Err(Status::WRONG_RESPONSE),
         }
-    }
-
-    pub(crate) fn with_exposure(self, exposure: exposure::OwnExposure) -> Self {
-        Self { exposure: Arc::new(exposure), ..self }
     }
 
     /// This node's level and listeners. `None` while it cannot trust its metadata: a read of that would wait for a leader.
@@ -411,12 +382,6 @@ impl Dispatcher {
 
     pub(crate) fn metrics(&self) -> &Arc<Metrics> {
         &self.metrics
-    }
-
-    /// Recent events on this node, which any user may see.
-    pub(crate) async fn events(&self, call: &Call) -> Result<Vec<RecordedEvent>, Status> {
-        self.permit(call, Need::User, "Events", "").await?;
-        Ok(self.node_view.events.newest(usize::MAX))
     }
 
     pub(crate) fn node_view(&self) -> &NodeView {
@@ -479,14 +444,11 @@ impl Dispatcher {
 struct ForgetGuard<'a> {
     inbox: &'a Inbox,
     id: RequestId,
-    responded: bool,
 }
 
 impl Drop for ForgetGuard<'_> {
     fn drop(&mut self) {
-        if !self.responded {
-            self.inbox.push(InboxItem::Forget(self.id));
-        }
+        self.inbox.push(InboxItem::Forget(self.id));
     }
 }
 

@@ -18,7 +18,7 @@ use ingress::task;
 use metadata::keyspace::KeyspaceChange;
 use metadata::protection::Protection;
 use metadata::users::UsersChange;
-use model::acl_memory::{AclMemory, SeenAcls};
+use model::acl_memory::SeenAcls;
 use model::{BadRequest, Forbidden, Unavailable, UnknownOutcome};
 use node::event::{
     Body, Consistency, Request, RequestError, Response, ServiceResponse, StateQuery,
@@ -255,24 +255,14 @@ pub(crate) async fn remember_stored(dispatcher: &Dispatcher) -> bool {
     state.stored.is_some()
 }
 
-/// What the metadata remembers.
-pub(crate) async fn read_memory(
-    dispatcher: &Dispatcher,
-    level: Consistency,
-) -> Result<AclMemory, RequestError> {
-    match ask(dispatcher, KeyspaceId::DEFAULT, Body::Read(StateQuery::Acls), level).await? {
-        Response::Acls(memory) => Ok(memory),
-        _ => Err(BadRequest::NoSuchKeyspace.into()),
-    }
-}
-
 /// Submits a request to the keyspace, whatever ACLs that has.
 pub(super) async fn submit(
     dispatcher: &Dispatcher,
     request: Authenticated<Request>,
     bytes: usize,
 ) -> Result<PlacedResponse, RequestError> {
-    match dispatcher.try_served(request, bytes).await? {
+    let record = dispatcher.gate.begin_audit(&request);
+    match dispatcher.round_trip(request, bytes, record).await? {
         (Response::Service(ServiceResponse::Consul(response)), Some(at)) => {
             Ok(PlacedResponse { response, at })
         }
@@ -319,7 +309,10 @@ async fn take_step(dispatcher: &Dispatcher) -> Result<AclStep, RequestError> {
 /// The memory is read last: a copy of the metadata that has led to a group has all reports about the groups before it.
 async fn read_state(dispatcher: &Dispatcher, level: Consistency) -> Result<AclState, RequestError> {
     let PlacedResponse { response, at } = read_policy(dispatcher, level).await?;
-    let memory = read_memory(dispatcher, level).await.map_err(without_effect)?;
+    let memory = ask(dispatcher, KeyspaceId::DEFAULT, Body::Read(StateQuery::Acls), level).await;
+    let Response::Acls(memory) = memory.map_err(without_effect)? else {
+        return Err(BadRequest::NoSuchKeyspace.into());
+    };
     Ok(AclState { group: at.group, index: at.index, stored: default_policy_in(&response), memory })
 }
 

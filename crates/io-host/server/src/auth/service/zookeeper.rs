@@ -191,17 +191,10 @@ impl<'a> RootView<'a> {
         origin: &Origin,
         word: &str,
     ) -> Option<Self> {
-        let call = dispatcher
-            .gate
-            .authenticate(origin, &http::HeaderMap::new())
-            .ok()?
-            .about(KeyspaceId::DEFAULT)
-            .permitted_by_acl();
-        dispatcher
-            .permit(&call, Need::Root, "ZooKeeper word", word)
-            .await
-            .ok()
-            .map(|()| Self(dispatcher))
+        let call = dispatcher.gate.authenticate(origin, &http::HeaderMap::new()).ok()?;
+        let call = call.about(KeyspaceId::DEFAULT).permitted_by_acl();
+        dispatcher.permit(&call, Need::Root, "ZooKeeper word", word).await.ok()?;
+        Some(Self(dispatcher))
     }
 
     /// Counts the watches of this node's clients, and lists those that take the first `bytes_max` of memory.
@@ -213,12 +206,8 @@ impl<'a> RootView<'a> {
     pub(crate) async fn sessions(&self, most: usize) -> Vec<SessionSummary> {
         let credentials = [Identity { scheme: Scheme::Super, id: Default::default() }].into();
         let most = most as u64;
-        match read(
-            self.0,
-            Query::Sessions { from: 0, sessions_max: most, paths_max: most, credentials },
-        )
-        .await
-        {
+        let query = Query::Sessions { from: 0, sessions_max: most, paths_max: most, credentials };
+        match read(self.0, query).await {
             Some((_, Outcome::SessionPage { sessions, .. })) => sessions,
             _ => Vec::new(),
         }
@@ -233,7 +222,7 @@ pub(crate) async fn log_in(
     from: IpAddr,
 ) -> Result<Option<Call>, Status> {
     if let Proof::Sasl { is_right } = proof {
-        dispatcher.gate.logins().limit_proof(&name, from, is_right).await?;
+        dispatcher.gate.logins.limit_proof(&name, from, is_right).await?;
     }
     // A user stays that user.
     if !dispatcher.gate.is_unauthenticated(call) {

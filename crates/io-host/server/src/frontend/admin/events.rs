@@ -2,7 +2,6 @@
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::metrics::events::RecordedEvent;
 use api::etcd::error::Status;
 use proto::trimaranpb as wire;
 
@@ -11,12 +10,7 @@ pub(crate) async fn recent(
     call: &Call,
     _: wire::RecentEventsRequest,
 ) -> Result<wire::RecentEventsResponse, Status> {
-    let events = dispatcher.events(call).await?.into_iter().map(to_wire).collect();
+    dispatcher.permit(call, model::Need::User, "Events", "").await?;
+    let events = dispatcher.node_view().events.newest(usize::MAX);
     Ok(wire::RecentEventsResponse { events })
-}
-
-pub(in crate::frontend) fn to_wire(
-    RecordedEvent { at_ms, code, text }: RecordedEvent,
-) -> wire::Event {
-    wire::Event { at_ms, code: code.into(), text }
 }

@@ -5,13 +5,12 @@ use super::rebuild_messages::plan_from_wire;
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::acls::close_for_acls;
-use crate::auth::status::keyspace_status;
 use api::etcd::error::Status;
 use base::{Index, KeyspaceId};
 use metadata::keyspace::KeyspaceChange;
 use metadata::rebuild::{CancelReason, DataSize, RebuildUpdate, SpaceCheck};
 use model::transfer::Fingerprint;
-use node::event::{Body, Response};
+use node::event::Body;
 use node::request::export::Upload;
 use proto::trimaranpb as wire;
 
@@ -65,11 +64,8 @@ pub(crate) async fn upload(
     dispatcher.permit(call, model::Need::Root, "Upload", "").await?;
     let page = model::codec::decode(&request.page).map_err(|_| Status::INVALID_ITEM)?;
     let upload = Box::new(Upload { rebuild: Index(request.rebuild), page });
-    match dispatcher.request(call.request(Body::Upload(upload))).await?.0 {
-        Response::Done => Ok(wire::UploadResponse {}),
-        Response::KeyspaceUnchanged(why) => Err(keyspace_status(why)),
-        _ => Err(Status::WRONG_RESPONSE),
-    }
+    dispatcher.perform(call, Body::Upload(upload)).await?;
+    Ok(wire::UploadResponse {})
 }
 
 pub(crate) async fn end_upload(
@@ -96,9 +92,6 @@ pub(crate) async fn allow_locks(
     call: &Call,
     request: wire::AllowLocksRequest,
 ) -> Result<wire::AllowLocksResponse, Status> {
-    let allow = call.request(Body::AllowLocks(KeyspaceId::named(&request.name)));
-    match dispatcher.request(allow).await?.0 {
-        Response::Done => Ok(wire::AllowLocksResponse {}),
-        _ => Err(Status::WRONG_RESPONSE),
-    }
+    dispatcher.perform(call, Body::AllowLocks(KeyspaceId::named(&request.name))).await?;
+    Ok(wire::AllowLocksResponse {})
 }

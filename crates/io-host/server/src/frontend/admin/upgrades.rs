@@ -32,14 +32,9 @@ pub(crate) async fn finish(
     let version = u16::try_from(request.cluster_version)
         .map_err(|_| member_status(MemberError::NotUpgraded))?;
     let change = Body::ChangeMembers(MemberChange::RaiseVersion(Version(version)));
-    match dispatcher.request(call.request(change)).await?.0 {
-        event::Response::Members(_) => {
-            Box::pin(acls::remember_stored(dispatcher)).await;
-            Ok(wire::FinishUpgradeResponse {})
-        }
-        event::Response::Unchanged(why) => Err(member_status(why)),
-        _ => Err(Status::WRONG_RESPONSE),
-    }
+    dispatcher.perform(call, change).await?;
+    acls::remember_stored(dispatcher).await;
+    Ok(wire::FinishUpgradeResponse {})
 }
 
 fn to_wire(NodeVersions { id, name, supported }: NodeVersions) -> wire::MemberVersions {

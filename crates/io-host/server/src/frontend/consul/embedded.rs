@@ -4,7 +4,6 @@ use super::service::ConsulService;
 use crate::auth::service::acls::remember_stored;
 use crate::auth::service::consul::ConsulCaller;
 use crate::auth::service::members;
-use crate::config::ServerConfig;
 use crate::error::ServerError;
 use crate::os::process::files_max;
 use crate::peer::question::ping_members;
@@ -14,6 +13,7 @@ use api::consul::{
     AclStep, Control, Departure, Description, Local, Reply, default_policy_warning, link, node_at,
 };
 use api::etcd::error::{Code, Status};
+use config::ServerConfig;
 use consul::{Permit, Read, Refusal, Resource, Response, Secret};
 use futures_util::future::BoxFuture;
 use node::event::Consistency;
@@ -164,12 +164,11 @@ impl ConsulService {
                 self.agent.change(change, Caller { permit: permit.await?, owner }).await
             }
             Local::Control(control) => {
-                permit
-                    .await?
-                    .writes(Resource::Agent, &self.node)
-                    .then_some(())
-                    .ok_or(Refusal::Denied)?;
-                self.control(control).await
+                if !permit.await?.writes(Resource::Agent, &self.node) {
+                    return Err(Refusal::Denied.into());
+                }
+                self.control(control).await?;
+                Reply::done()
             }
         })
     }
@@ -199,22 +198,17 @@ impl ConsulService {
         }
     }
 
-    async fn control(&self, control: Control) -> Reply {
-        match control {
-            Control::Reload => self
-                .agent
-                .reload()
-                .await
-                .map_or_else(|why| Reply::error(500, why), |_| Reply::done()),
+    async fn control(&self, control: Control) -> Result<(), Reply> {
+        let outcome = match control {
+            Control::Reload => self.agent.reload().await.map(drop),
             // A member's own node needs none.
-            Control::SetAgentToken(_) => Reply::done(),
-            Control::SetDefaultToken(secret) => self
-                .agent
-                .learn(|it| it.default_token = secret)
-                .await
-                .map_or_else(|why| Reply::error(500, why), |()| Reply::done()),
-            Control::Leave => self.leave().await.map_or_else(|reply| reply, |()| Reply::done()),
-        }
+            Control::SetAgentToken(_) => Ok(()),
+            Control::SetDefaultToken(secret) => {
+                self.agent.learn(|it| it.default_token = secret).await
+            }
+            Control::Leave => return self.leave().await,
+        };
+        outcome.map_err(|why| Reply::error(500, why))
     }
 
     /// A server that has just begun to hang counts as alive for a while, so only those count that answer now.

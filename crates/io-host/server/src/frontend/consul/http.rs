@@ -6,7 +6,6 @@ use crate::auth::service::consul::ConsulCaller;
 use crate::os::clock;
 use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::{Share, Shares};
-use crate::transport::http2::send::guarded;
 use crate::transport::identity::Origin;
 use agent_runtime::unpredictable;
 use api::consul::{
@@ -19,6 +18,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
+use ingress::budget::guarded;
 use ingress::forwarded::VIA;
 use ingress::gateway::{RequestBody, ResponseBody, whole};
 use model::{BadRequest, Forbidden, Unavailable};

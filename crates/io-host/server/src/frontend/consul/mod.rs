@@ -8,6 +8,7 @@ mod http;
 mod service;
 
 use crate::auth::dispatcher::Dispatcher;
+use crate::auth::service::consul::{ConsulKeyspace, setup};
 use crate::transport::listen::DnsSockets;
 use crate::transport::slots::ConnectionSlots;
 use agent_runtime::Runtime;
@@ -38,7 +39,16 @@ pub(super) fn start(
     let cores = available_parallelism().map_or(1, NonZeroUsize::get);
     let workers = || Workers::new(low_priority.clone(), cores.min(WORKERS_MAX));
     dns::serve(tasks, sockets, &config, agent.clone(), dispatcher, slots, workers);
-    let service = Arc::new(ConsulService::new(config, agent?, dispatcher, workers()));
+    let agent = agent?;
+    let service = Arc::new(ConsulService {
+        keyspace: ConsulKeyspace::new(dispatcher.clone()),
+        settings: config.settings.into(),
+        servers_kept: config.servers_kept,
+        converters: workers(),
+        setup: setup(dispatcher),
+        node: agent.inspect(|it| it.node().name.clone()),
+        agent,
+    });
     let listed = Arc::clone(&service);
     tasks.spawn(async move { listed.setup.keep_members_listed(|| true).await }.boxed());
     let host = Arc::clone(&service);

@@ -1,10 +1,10 @@
 //! What a node's listeners for Consul's clients share.
 
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::service::consul::{ConsulKeyspace, setup};
+use crate::auth::service::consul::ConsulKeyspace;
 use crate::auth::service::setup::KeyspaceSetup;
-use crate::config::{ConsulConfig, ConsulSettings};
 use agent_runtime::Runtime;
+use config::ConsulSettings;
 use ingress::task::Workers;
 use std::sync::Arc;
 
@@ -23,23 +23,6 @@ pub(in crate::frontend) struct ConsulService {
 }
 
 impl ConsulService {
-    pub(super) fn new(
-        config: ConsulConfig,
-        agent: Arc<Runtime>,
-        dispatcher: &Dispatcher,
-        converters: Workers,
-    ) -> Self {
-        Self {
-            keyspace: ConsulKeyspace::new(dispatcher.clone()),
-            settings: config.settings.into(),
-            servers_kept: config.servers_kept,
-            converters,
-            setup: setup(dispatcher),
-            node: agent.inspect(|it| it.node().name.clone()),
-            agent,
-        }
-    }
-
     pub(super) const fn dispatcher(&self) -> &Dispatcher {
         &self.keyspace.dispatcher
     }

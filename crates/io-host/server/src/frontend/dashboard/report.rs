@@ -1,7 +1,7 @@
 //! Makes this node's report for the dashboards of all members, and takes the samples for it.
 
 use crate::auth::probe::Probe;
-use crate::frontend::admin::{events, keyspaces};
+use crate::frontend::admin::keyspaces;
 use crate::frontend::etcd::maintenance::{hash_in, status_to_wire};
 use crate::os::clock;
 use crate::peer::report::Reporter;
@@ -17,12 +17,9 @@ const UNUSED_METRICS: [&str; 4] = ["#", "grpc_", "etcd_network_", "trimaran_peer
 /// Adding up the size of all replicas costs more than a sample, so it is done only every so many seconds.
 const SIZE_EVERY: u64 = 5;
 
-#[derive(Debug)]
-pub(crate) struct NodeReporter(pub(crate) Probe);
-
-impl Reporter for NodeReporter {
+impl Reporter for Probe {
     fn report(&self, hash_revision: u64) -> BoxFuture<'_, Option<MemberReport>> {
-        report(&self.0, hash_revision).boxed()
+        report(self, hash_revision).boxed()
     }
 }
 
@@ -36,7 +33,7 @@ pub(super) async fn report(probe: &Probe, hash_revision: u64) -> Option<MemberRe
     let hash = hash.and_then(|response| hash_in(response, header).ok());
     let metrics = probe.metrics(&[]).await?;
     let is_used = |line: &&str| !UNUSED_METRICS.iter().any(|start| line.starts_with(start));
-    let (events, failovers) = probe.history(EVENTS_MAX);
+    let view = dispatcher.node_view();
     let round_trips = dispatcher.metrics().counted.last_round_trips().clone();
     Some(MemberReport {
         now_ms: clock::wall_ms(),
@@ -45,8 +42,8 @@ pub(super) async fn report(probe: &Probe, hash_revision: u64) -> Option<MemberRe
         keyspaces,
         metrics: metrics.split_inclusive('\n').filter(is_used).collect(),
         hash: hash.map(|(hash, header)| api::etcd::maintenance::hashed_kv(hash, header)),
-        events: events.into_iter().map(events::to_wire).collect(),
-        failovers,
+        events: view.events.newest(EVENTS_MAX),
+        failovers: view.failovers.all(),
         samples: dispatcher.metrics().recent.samples(),
         round_trips_us: round_trips
             .into_iter()

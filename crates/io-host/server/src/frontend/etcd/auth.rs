@@ -55,8 +55,7 @@ pub(crate) async fn auth_status(
     let UsersResponse::Status { enabled, revision: auth_revision } = response else {
         return Err(Status::WRONG_RESPONSE);
     };
-    let header = Some(header.wire());
-    Ok(wire::AuthStatusResponse { header, enabled, auth_revision })
+    Ok(wire::AuthStatusResponse { header: Some(header.wire()), enabled, auth_revision })
 }
 
 pub(crate) async fn authenticate(
@@ -123,8 +122,9 @@ pub(crate) async fn role_get(
     call: &Call,
     request: wire::AuthRoleGetRequest,
 ) -> Result<wire::AuthRoleGetResponse, Status> {
-    let query = UsersQuery::Role(request.role.into(), call.keyspace);
-    let (UsersResponse::Permissions(all), header) = ask(dispatcher, call, query).await? else {
+    let query = StateQuery::Users(UsersQuery::Role(request.role.into(), call.keyspace));
+    let (UsersResponse::Permissions(all), header) = dispatcher.users(call.read(query)).await?
+    else {
         return Err(Status::WRONG_RESPONSE);
     };
     let perm = all.into_iter().map(to_wire).collect();
@@ -171,7 +171,7 @@ async fn new_hash(
     hashed: &str,
 ) -> Result<Bytes, Status> {
     if !password.is_empty() || hashed.is_empty() {
-        return dispatcher.gate.logins().hash(password).await;
+        return dispatcher.gate.logins.hash(password).await;
     }
     let is_usable = |hash: &String| {
         hash.parse::<bcrypt::HashParts>().is_ok_and(|it| HASH_COSTS.contains(&it.get_cost()))
@@ -195,21 +195,13 @@ async fn names(
     call: &Call,
     query: UsersQuery,
 ) -> Result<(Vec<String>, Header), Status> {
-    match ask(dispatcher, call, query).await? {
+    match dispatcher.users(call.read(StateQuery::Users(query))).await? {
         (UsersResponse::Names(names), header) => {
             let text = |name: Bytes| String::from_utf8_lossy(&name).into_owned();
             Ok((names.into_iter().map(text).collect(), header))
         }
         _ => Err(Status::WRONG_RESPONSE),
     }
-}
-
-async fn ask(
-    dispatcher: &Dispatcher,
-    call: &Call,
-    query: UsersQuery,
-) -> Result<(UsersResponse, Header), Status> {
-    dispatcher.users(call.read(StateQuery::Users(query))).await
 }
 
 fn from_wire(keyspace: KeyspaceId, permission: authpb::Permission) -> Option<Permission> {

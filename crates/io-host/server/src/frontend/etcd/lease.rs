@@ -43,7 +43,7 @@ pub(crate) async fn lease_revoke(
     let ask = etcd_api::revoke(request);
     let (response, header) = dispatcher.kv(call, ask).await?;
     if response.result == Err(KvError::LeaseNotFound) {
-        check_not_elsewhere(dispatcher, call, id).await?;
+        check_not_elsewhere(dispatcher, call, &[id]).await?;
     }
     etcd_api::revoked(response, header)
 }
@@ -84,7 +84,7 @@ async fn ask(
 ) -> Result<(LeaseStatus, Vec<Bytes>, Header), Status> {
     let (status, keys, header) = query(dispatcher, call, ask).await?;
     if status.ttl_s == 0 {
-        Box::pin(check_not_elsewhere(dispatcher, call, ask.id)).await?;
+        Box::pin(check_not_elsewhere(dispatcher, call, &[ask.id])).await?;
     }
     Ok((status, keys, call.header(header)))
 }
@@ -103,29 +103,24 @@ async fn query(
     }
 }
 
-/// Refuses a lease that is not in this keyspace and is found in another one.
-async fn check_not_elsewhere(dispatcher: &Dispatcher, call: &Call, id: i64) -> Result<(), Status> {
-    wrong_keyspace_error(dispatcher, call, &[id]).await.map_or(Ok(()), Err)
-}
-
 /// Returns an error if another keyspace has one of these missing leases. Otherwise a client that omits the keyspace
 /// from some calls would silently lose its lease. One search at a time is enough: when many leases expire together,
 /// few are in another keyspace.
-pub(crate) async fn wrong_keyspace_error(
+pub(crate) async fn check_not_elsewhere(
     dispatcher: &Dispatcher,
     call: &Call,
     ids: &[i64],
-) -> Option<Status> {
-    let _search = dispatcher.settings.try_search_permit()?;
+) -> Result<(), Status> {
+    let Ok(_search) = dispatcher.settings.searches.try_acquire() else { return Ok(()) };
     let search = async {
         for id in ids {
             if let Some(name) = keyspace_of(dispatcher, call, *id).await {
-                return Some(name);
+                return Err(etcd_api::elsewhere(&name));
             }
         }
-        None
+        Ok(())
     };
-    timeout(SEARCH_TIME, search).await.ok()?.map(|name| etcd_api::elsewhere(&name))
+    timeout(SEARCH_TIME, search).await.unwrap_or(Ok(()))
 }
 
 /// The name of the other keyspace that has a lease.

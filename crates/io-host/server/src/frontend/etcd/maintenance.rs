@@ -59,10 +59,8 @@ pub(crate) async fn defragment(
     call: &Call,
     _: wire::DefragmentRequest,
 ) -> Result<wire::DefragmentResponse, Status> {
-    match dispatcher.request(call.request(Body::Defragment)).await? {
-        (event::Response::Done, _) => Ok(etcd_api::defragment()),
-        _ => Err(Status::WRONG_RESPONSE),
-    }
+    dispatcher.perform(call, Body::Defragment).await?;
+    Ok(etcd_api::defragment())
 }
 
 pub(crate) async fn hash(
@@ -89,10 +87,8 @@ pub(crate) async fn move_leader(
     request: wire::MoveLeaderRequest,
 ) -> Result<wire::MoveLeaderResponse, Status> {
     let to = etcd_api::move_leader(request);
-    match dispatcher.request(call.request(Body::MoveLeader(to))).await? {
-        (event::Response::Done, _) => Ok(etcd_api::moved_leader()),
-        _ => Err(Status::WRONG_RESPONSE),
-    }
+    dispatcher.perform(call, Body::MoveLeader(to)).await?;
+    Ok(etcd_api::moved_leader())
 }
 
 pub(crate) async fn downgrade(

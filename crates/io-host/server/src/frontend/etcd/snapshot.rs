@@ -151,7 +151,7 @@ fn snapshot_error(why: RequestError, partial: bool) -> Status {
 
 /// Concurrent backups are limited, because each pins a state in memory. Call it once the caller's right is checked.
 fn permit(dispatcher: &Dispatcher) -> Result<OwnedSemaphorePermit, Status> {
-    dispatcher.settings.try_backup_permit().ok_or(Status::TOO_MANY_REQUESTS)
+    dispatcher.settings.backups.clone().try_acquire_owned().map_err(|_| Status::TOO_MANY_REQUESTS)
 }
 
 fn stream(
@@ -217,18 +217,12 @@ async fn send_blobs(
         drop(held);
         for blob in encoded.ok_or(Status::WRONG_RESPONSE)? {
             // Do not pin the snapshot for a client that has stopped reading.
-            match timeout(STALL_TIMEOUT, blobs.send(Ok(blob))).await {
-                Ok(Ok(())) => {}
-                Ok(Err(_)) => {
-                    return Err(Status::new(Code::Canceled, "the client has gone"));
-                }
-                Err(_) => {
-                    return Err(Status::new(
-                        Code::DeadlineExceeded,
-                        "the backup was not read in time",
-                    ));
-                }
-            }
+            timeout(STALL_TIMEOUT, blobs.send(Ok(blob)))
+                .await
+                .map_err(|_| {
+                    Status::new(Code::DeadlineExceeded, "the backup was not read in time")
+                })?
+                .map_err(|_| Status::new(Code::Canceled, "the client has gone"))?;
         }
         cutting = next;
     }

@@ -7,10 +7,9 @@ use super::response::{UnaryResponse, take_in_time};
 use super::unary::{MessageReader, Method, Read, UnaryCall};
 use crate::auth::call::{Authenticated, Call};
 use crate::auth::dispatcher::{Batch, Dispatcher};
-use crate::config::Keepalive;
-use crate::config::bounds::CALL_BYTES;
+use crate::bounds::CALL_BYTES;
 use crate::frontend::etcd::kv::leases;
-use crate::frontend::etcd::lease::wrong_keyspace_error;
+use crate::frontend::etcd::lease::check_not_elsewhere;
 use crate::frontend::etcd::watch;
 use crate::frontend::grpc::consistency::ConsistencyMetadata;
 use crate::frontend::grpc::content;
@@ -31,6 +30,7 @@ use crate::transport::watchdog::Watchdog;
 use api::etcd::error::Status;
 use base::RequestId;
 use bytes::Bytes;
+use config::Keepalive;
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, Stream};
 use h2::server::SendResponse;
@@ -295,13 +295,7 @@ impl Connection {
             if method.is_some() { Some(Method::CLASS) } else { RouteClass::of_method(path) };
         let Some(class) = class else { return refuse_unread(counted, respond, &unknown(path)) };
         if !class.is_served_at(level) {
-            return self.refuse_closed(
-                call,
-                counted,
-                share,
-                Request::from_parts(parts, body),
-                respond,
-            );
+            return self.refuse_closed(call, counted, share, &parts, body, respond);
         }
         let Some(method) = method else {
             return self.relay(call, counted, share, Request::from_parts(parts, body), respond);
@@ -356,16 +350,17 @@ impl Connection {
         call: Call,
         counted: CountedCall,
         share: Arc<Share>,
-        request: Request<RecvStream>,
+        parts: &Parts,
+        body: RecvStream,
         respond: SendResponse<Bytes>,
     ) {
         let dispatcher = Arc::clone(&self.shared.dispatcher);
-        let path = request.uri().path();
+        let path = parts.uri.path();
         if Method::of(path) != Some(Method::Range) {
             return refuse_unread(counted, respond, &dispatcher.gate.refuse_closed(&call, path));
         }
-        let rules = MessageRules::of(request.headers(), share.message_bytes_max).ok();
-        let reader = rules.map(|rules| MessageReader::new(request.into_body(), rules, CALL_BYTES));
+        let rules = MessageRules::of(&parts.headers, share.message_bytes_max).ok();
+        let reader = rules.map(|rules| MessageReader::new(body, rules, CALL_BYTES));
         self.slow.push(Box::pin(async move {
             let why = health_error(&dispatcher, &call, &share, reader).await;
             let why =
@@ -392,12 +387,8 @@ impl Connection {
     /// Serves a request that is not gRPC. Probes use the budgets of unauthenticated callers, so no long poll can crowd them out.
     fn route_http(&mut self, parts: Parts, body: RecvStream, respond: SendResponse<Bytes>) {
         let request = HttpRequest::of(&parts);
-        let (share, response) = self.shared.http.route(
-            &self.client,
-            &mut self.shares,
-            parts,
-            RequestBody::of_http2(body),
-        );
+        let body = RequestBody::of_http2(body);
+        let (share, response) = self.shared.http.route(&self.client, &mut self.shares, parts, body);
         let is_known = share.is_some();
         if is_known && self.probes_only {
             return self.http2.abrupt_shutdown(Reason::REFUSED_STREAM);
@@ -446,21 +437,16 @@ impl Connection {
 
     fn on_read(&mut self, mut unary: UnaryCall, read: Read) {
         let Some(message) = read else { return };
-        let request = message.and_then(|message| {
-            let bytes = message.len();
-            Ok((
-                unary.decode_request(message, self.shared.dispatcher.settings.request_limits)?,
-                bytes,
-            ))
-        });
-        match request {
+        let bytes = message.as_ref().map_or(0, Bytes::len);
+        let limits = self.shared.dispatcher.settings.request_limits;
+        match message.and_then(|message| unary.decode_request(message, limits)) {
             Err(why) => {
                 let path = unary.method.path();
                 let from = unary.call.address().unwrap_or(self.client.origin.from);
                 self.shared.dispatcher.gate.audit_unauthenticated(&path, from, &why);
                 unary.refuse(&why);
             }
-            Ok((request, bytes)) => self.admit(unary, request, bytes),
+            Ok(request) => self.admit(unary, request, bytes),
         }
     }
 
@@ -499,7 +485,7 @@ impl Connection {
 
     fn enqueue(&mut self, mut unary: UnaryCall, request: LaneRequest, bytes: usize) {
         unary.leases = leases(&request);
-        unary.record = self.shared.dispatcher.gate.audit().and_then(|audit| audit.record(&request));
+        unary.record = self.shared.dispatcher.gate.begin_audit(&request);
         let id =
             self.shared.dispatcher.prepare(&mut self.requests, request, bytes, &self.responses);
         self.wait(id, unary);
@@ -522,11 +508,8 @@ impl Connection {
             return;
         }
         // Threads of the watch runtime have a lower priority than the lane.
-        let execution = if self.watches == WatchPresence::Served {
-            Execution::Deferred
-        } else {
-            Execution::Inline
-        };
+        let is_watching = self.watches == WatchPresence::Served;
+        let execution = if is_watching { Execution::Deferred } else { Execution::Inline };
         for refused in self.shared.dispatcher.submit(execution, &mut self.requests) {
             if let Some(unary) = self.waiting.remove(&refused) {
                 unary.refuse(&Status::TOO_MANY_REQUESTS);
@@ -584,10 +567,8 @@ impl Connection {
     fn look_for_leases(&mut self, unary: UnaryCall) {
         let dispatcher = Arc::clone(&self.shared.dispatcher);
         self.slow.push(Box::pin(async move {
-            let why = wrong_keyspace_error(&dispatcher, &unary.call, &unary.leases)
-                .await
-                .unwrap_or(Status::LEASE_NOT_FOUND);
-            unary.refuse(&why);
+            let found = check_not_elsewhere(&dispatcher, &unary.call, &unary.leases).await;
+            unary.refuse(&found.err().unwrap_or(Status::LEASE_NOT_FOUND));
             Slow::Ended
         }));
     }

@@ -4,17 +4,20 @@
 use super::pieces::{self, Pieces};
 use super::unary::{Method, UnaryCall};
 use crate::auth::dispatcher::Dispatcher;
-use crate::config::bounds::TRANSFER_TIMEOUT;
+use crate::bounds::TRANSFER_TIMEOUT;
 use crate::frontend::grpc::deadline;
 use crate::frontend::grpc::frame::{HEAD_BYTES, head, outgoing};
+use crate::frontend::grpc::trailers;
 use crate::metrics::LiveMetrics;
 use crate::transport::budget::{Account, Reservation};
-use crate::transport::http2::send::{Patience, guarded, send};
+use crate::transport::http2::send::{Patience, send};
 use api::etcd::error::{Code, Status};
 use api::etcd::header::{Header, pair, signed};
 use api::etcd::kv::response;
 use bytes::{Bytes, BytesMut};
 use etcd::{OpResult, Scan};
+use h2::SendStream;
+use ingress::budget::guarded;
 use node::event::{Response, ServiceResponse};
 use prost::Message;
 use proto::etcdserverpb as wire;
@@ -47,27 +50,19 @@ impl UnaryResponse {
     /// Converts the lane's response to the method's wire type.
     pub(super) fn new(method: Method, response: Response, header: Header) -> Result<Self, Status> {
         let response = match response {
-            Response::Service(ServiceResponse::Etcd(etcd::Response {
-                result: Ok(OpResult::Scan(scan)),
-                ..
-            })) => {
-                return Ok(match method {
-                    Method::RangeStream => {
-                        let header = Some(header.at(scan.revision()).wire());
-                        let more = scan.more();
-                        let count = signed(scan.count());
-                        Self::Parts(
-                            Some(scan),
-                            wire::RangeResponse { header, more, count, kvs: Vec::new() },
-                        )
-                    }
-                    _ => Self::Scan(scan, header),
-                });
-            }
             Response::Service(ServiceResponse::Etcd(response)) => response,
             Response::Error(why) => return Err(why.into()),
             _ => return Err(Status::WRONG_RESPONSE),
         };
+        if let Ok(OpResult::Scan(scan)) = response.result {
+            if method != Method::RangeStream {
+                return Ok(Self::Scan(scan, header));
+            }
+            let header = Some(header.at(scan.revision()).wire());
+            let count = signed(scan.count());
+            let rest = wire::RangeResponse { header, more: scan.more(), count, kvs: Vec::new() };
+            return Ok(Self::Parts(Some(scan), rest));
+        }
         match method {
             Method::Range => response::range(response, header).map(Self::Range),
             Method::RangeStream => {
@@ -166,28 +161,29 @@ impl UnaryResponse {
         };
         unary.large = None;
         unary.charge.resize(charged);
-        // An error means that the client has gone.
-        let _ = match self {
+        let mut delivery = Delivery { unary, stream: None };
+        let outcome = match self {
             Self::Parts(scan, rest) => {
-                send_parts(unary, scan, rest, reserved.into(), &dispatcher).await
+                delivery.send_parts(scan, rest, reserved.into(), &dispatcher).await
             }
             Self::Scan(scan, header) => {
-                send_scan(unary, *scan, header, reserved.into(), &dispatcher).await
+                delivery.send_scan(*scan, header, reserved.into(), &dispatcher).await
             }
             // The budget counts only a part of it, so it must not be copied as a whole.
             huge if bytes + unencoded > reserved.amount() => {
-                send_pieces(unary, bytes, huge.into_pieces(), reserved.into()).await
+                delivery.send_pieces(bytes, huge.into_pieces(), reserved.into()).await
             }
             whole => {
                 let frame = whole.frame();
                 drop(whole);
                 reserved.resize(bytes);
                 match frame {
-                    Ok(frame) => send_whole(unary, guarded(frame, reserved)).await,
-                    Err(why) => return unary.refuse(&why),
+                    Ok(frame) => delivery.send(frame, reserved).await,
+                    Err(why) => Err(why),
                 }
             }
         };
+        delivery.end(outcome);
     }
 }
 
@@ -245,135 +241,134 @@ fn budget_exhausted() -> Status {
     Status::new(Code::ResourceExhausted, text)
 }
 
-async fn send_whole(mut unary: UnaryCall, frame: Bytes) -> Result<(), h2::Error> {
-    let mut stream = unary.begin()?;
-    send(&mut stream, frame, &unary.share, Patience::Limited).await?;
-    unary.end(stream)
+/// A response that is sent with flow control.
+struct Delivery {
+    unary: UnaryCall,
+    /// `None` until the headers are sent, with the first data.
+    stream: Option<SendStream<Bytes>>,
 }
 
-/// Sends a message of `bytes` bytes, and encodes each part only when the client has taken the one before.
-async fn send_pieces(
-    mut unary: UnaryCall,
-    bytes: usize,
-    pieces: Pieces,
-    reserved: Arc<Reservation>,
-) -> Result<(), h2::Error> {
-    let mut buffer = match head(bytes) {
-        Ok(head) => head.to_vec(),
-        Err(why) => {
-            unary.refuse(&why);
-            return Ok(());
+impl Delivery {
+    /// `reserved` is held until the data is written.
+    async fn send(&mut self, data: Bytes, reserved: impl Send + 'static) -> Result<(), Status> {
+        let gone = |_| Status::new(Code::Canceled, "the client has gone");
+        let stream = match &mut self.stream {
+            Some(stream) => stream,
+            None => self.stream.insert(self.unary.begin().map_err(gone)?),
+        };
+        send(stream, guarded(data, reserved), &self.unary.share, Patience::Limited)
+            .await
+            .map_err(gone)
+    }
+
+    /// A message that is cut off fails the call, whatever the trailers say.
+    fn end(mut self, outcome: Result<(), Status>) {
+        match (self.stream, outcome) {
+            (Some(mut stream), Ok(())) => {
+                self.unary.counted.code = Code::Ok as i32;
+                _ = stream.send_trailers(trailers::ok());
+            }
+            (Some(mut stream), Err(why)) => {
+                self.unary.counted.code = why.code as i32;
+                _ = stream.send_trailers(trailers::failed(&why));
+            }
+            (None, outcome) => self.unary.refuse(&outcome.err().unwrap_or(Status::WRONG_RESPONSE)),
         }
-    };
-    let mut stream = unary.begin()?;
-    for piece in pieces {
-        buffer.extend_from_slice(&piece);
-        if buffer.len() >= PART_BYTES as usize {
-            let part = guarded(std::mem::take(&mut buffer).into(), Arc::clone(&reserved));
-            send(&mut stream, part, &unary.share, Patience::Limited).await?;
+    }
+
+    /// Sends a message of `bytes` bytes, and encodes each part only when the client has taken the one before.
+    async fn send_pieces(
+        &mut self,
+        bytes: usize,
+        pieces: Pieces,
+        reserved: Arc<Reservation>,
+    ) -> Result<(), Status> {
+        let mut buffer = head(bytes)?.to_vec();
+        for piece in pieces {
+            buffer.extend_from_slice(&piece);
+            if buffer.len() >= PART_BYTES as usize {
+                self.send(std::mem::take(&mut buffer).into(), Arc::clone(&reserved)).await?;
+                yield_now().await;
+            }
+        }
+        self.send(buffer.into(), reserved).await
+    }
+
+    /// A message starts with its length, so the range is read twice: once to measure it, without its large values.
+    async fn send_scan(
+        &mut self,
+        mut scan: Scan,
+        header: Header,
+        reserved: Arc<Reservation>,
+        dispatcher: &Dispatcher,
+    ) -> Result<(), Status> {
+        // Protobuf allows a message to be encoded in parts; these are in field order.
+        let header = Some(header.at(scan.revision()).wire());
+        let first = wire::RangeResponse { header, ..Default::default() };
+        let more = scan.more();
+        let count = signed(scan.count());
+        let last = wire::RangeResponse { more, count, ..Default::default() };
+        let mut bytes = first.encoded_len() + last.encoded_len();
+        let mut measured = scan.clone();
+        while let Some(part) = wire_part(measured.next_blank_part(PART_BYTES)) {
+            bytes += part.encoded_len();
             yield_now().await;
         }
-    }
-    send(&mut stream, guarded(buffer.into(), reserved), &unary.share, Patience::Limited).await?;
-    unary.end(stream)
-}
-
-/// A message starts with its length, so the range is read twice: once to measure it, without its large values.
-async fn send_scan(
-    mut unary: UnaryCall,
-    mut scan: Scan,
-    header: Header,
-    reserved: Arc<Reservation>,
-    dispatcher: &Dispatcher,
-) -> Result<(), h2::Error> {
-    // Protobuf allows a message to be encoded in parts; these are in field order.
-    let header = Some(header.at(scan.revision()).wire());
-    let first = wire::RangeResponse { header, ..Default::default() };
-    let more = scan.more();
-    let count = signed(scan.count());
-    let last = wire::RangeResponse { more, count, ..Default::default() };
-    let mut bytes = first.encoded_len() + last.encoded_len();
-    let mut measured = scan.clone();
-    while let Some(part) = wire_part(measured.next_blank_part(PART_BYTES)) {
-        bytes += part.encoded_len();
-        yield_now().await;
-    }
-    drop(measured);
-    let head = match head(bytes) {
-        Ok(head) => head,
-        Err(why) => {
-            unary.refuse(&why);
-            return Ok(());
+        drop(measured);
+        let mut buffer = BytesMut::with_capacity(HEAD_BYTES + first.encoded_len());
+        buffer.extend_from_slice(&head(bytes)?);
+        first.encode_raw(&mut buffer);
+        while let Some(part) = next_part(&mut scan, dispatcher).await? {
+            buffer.reserve(part.encoded_len());
+            part.encode_raw(&mut buffer);
+            drop(part);
+            self.send(buffer.split().freeze(), Arc::clone(&reserved)).await?;
         }
-    };
-    let mut stream = unary.begin()?;
-    let mut buffer = BytesMut::with_capacity(HEAD_BYTES + first.encoded_len());
-    buffer.extend_from_slice(&head);
-    first.encode_raw(&mut buffer);
-    loop {
-        let part = match next_part(&mut scan, dispatcher).await {
-            Ok(Some(part)) => part,
-            Ok(None) => break,
-            Err(why) => return unary.abort(stream, &why),
-        };
-        buffer.reserve(part.encoded_len());
-        part.encode_raw(&mut buffer);
-        drop(part);
-        let part = guarded(buffer.split().freeze(), Arc::clone(&reserved));
-        send(&mut stream, part, &unary.share, Patience::Limited).await?;
+        last.encode_raw(&mut buffer);
+        self.send(buffer.freeze(), reserved).await
     }
-    last.encode_raw(&mut buffer);
-    send(&mut stream, buffer.freeze(), &unary.share, Patience::Limited).await?;
-    unary.end(stream)
-}
 
-/// Sends a range as several messages. Only the last one has the header and the count.
-async fn send_parts(
-    mut unary: UnaryCall,
-    mut scan: Option<Box<Scan>>,
-    mut last: wire::RangeResponse,
-    reserved: Arc<Reservation>,
-    dispatcher: &Dispatcher,
-) -> Result<(), h2::Error> {
-    let mut stream = unary.begin()?;
-    let mut pairs = std::mem::take(&mut last.kvs).into_iter();
-    let mut next_kvs = async move || {
-        let mut kvs = Vec::new();
-        let mut bytes = 0;
-        while bytes < PART_BYTES as usize
-            && let Some(kv) = pairs.next()
-        {
-            bytes += kv.encoded_len();
-            kvs.push(kv);
-        }
-        match &mut scan {
-            Some(scan) => {
-                next_part(scan, dispatcher).await.map(|it| it.map_or(kvs, |part| part.kvs))
+    /// Sends a range as several messages. Only the last one has the header and the count.
+    async fn send_parts(
+        &mut self,
+        mut scan: Option<Box<Scan>>,
+        mut last: wire::RangeResponse,
+        reserved: Arc<Reservation>,
+        dispatcher: &Dispatcher,
+    ) -> Result<(), Status> {
+        let mut pairs = std::mem::take(&mut last.kvs).into_iter();
+        let mut next_kvs = async move || {
+            let mut kvs = Vec::new();
+            let mut bytes = 0;
+            while bytes < PART_BYTES as usize
+                && let Some(kv) = pairs.next()
+            {
+                bytes += kv.encoded_len();
+                kvs.push(kv);
             }
-            None => Ok(kvs),
-        }
-    };
-    let mut kvs = match next_kvs().await {
-        Ok(kvs) => kvs,
-        Err(why) => return unary.abort(stream, &why),
-    };
-    loop {
-        let following = match next_kvs().await {
-            Ok(kvs) => kvs,
-            Err(why) => return unary.abort(stream, &why),
+            match &mut scan {
+                Some(scan) => {
+                    next_part(scan, dispatcher).await.map(|it| it.map_or(kvs, |part| part.kvs))
+                }
+                None => Ok(kvs),
+            }
         };
-        let is_last = following.is_empty();
-        let rest = if is_last { std::mem::take(&mut last) } else { wire::RangeResponse::default() };
-        let part =
-            wire::RangeStreamResponse { range_response: Some(wire::RangeResponse { kvs, ..rest }) };
-        let frame = outgoing(&part).map_err(|_| h2::Reason::INTERNAL_ERROR)?;
-        send(&mut stream, guarded(frame, Arc::clone(&reserved)), &unary.share, Patience::Limited)
-            .await?;
-        if is_last {
-            return unary.end(stream);
+        let mut kvs = next_kvs().await?;
+        loop {
+            let following = next_kvs().await?;
+            let is_last = following.is_empty();
+            let rest =
+                if is_last { std::mem::take(&mut last) } else { wire::RangeResponse::default() };
+            let part = wire::RangeStreamResponse {
+                range_response: Some(wire::RangeResponse { kvs, ..rest }),
+            };
+            self.send(outgoing(&part)?, Arc::clone(&reserved)).await?;
+            if is_last {
+                return Ok(());
+            }
+            kvs = following;
+            yield_now().await;
         }
-        kvs = following;
-        yield_now().await;
     }
 }
 

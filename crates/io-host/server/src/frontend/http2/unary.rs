@@ -12,7 +12,6 @@ use crate::metrics::calls::CountedCall;
 use crate::transport::budget::Reservation;
 use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::Share;
-use crate::transport::http2::send::guarded;
 use crate::transport::traffic::Traffic;
 use api::etcd::error::{Code, Status};
 use api::etcd::kv::{self as etcd_api, RequestLimits};
@@ -20,6 +19,7 @@ use bytes::Bytes;
 use etcd::Query;
 use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
+use ingress::budget::guarded;
 use model::contract::Command as _;
 use node::event::{Body, Request};
 use proto::access::RouteClass;
@@ -151,22 +151,6 @@ impl UnaryCall {
         {
             let _ = stream.send_trailers(trailers::ok());
         }
-    }
-
-    /// Ends a response that was sent with flow control.
-    pub(super) fn end(mut self, mut stream: SendStream<Bytes>) -> Result<(), h2::Error> {
-        self.counted.code = Code::Ok as i32;
-        stream.send_trailers(trailers::ok())
-    }
-
-    /// Ends a response that cannot be completed. A message that is cut off fails the call, whatever the trailers say.
-    pub(super) fn abort(
-        mut self,
-        mut stream: SendStream<Bytes>,
-        why: &Status,
-    ) -> Result<(), h2::Error> {
-        self.counted.code = why.code as i32;
-        stream.send_trailers(trailers::refusal(why).into_parts().0.headers)
     }
 
     /// Whether the deadline has passed or the client has cancelled the call.

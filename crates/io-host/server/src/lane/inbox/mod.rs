@@ -3,7 +3,7 @@
 
 pub(crate) mod turns;
 
-use crate::config::bounds::INBOX_FRAME_BYTES_MAX;
+use crate::bounds::INBOX_FRAME_BYTES_MAX;
 use crate::error::ServerError;
 use crate::lane::event_loop::{EventLoop, Execution};
 use crate::lane::item::InboxItem;
@@ -12,7 +12,7 @@ use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX};
 use base::{NodeId, Time};
 use bytes::Bytes;
 use node::event::{Class, Event};
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use tokio::sync::Semaphore;
 
@@ -109,7 +109,7 @@ impl Inbox {
 
     /// Like [`Self::push`], but may run the turn inline.
     pub(crate) fn push_with(&self, execution: Execution, item: InboxItem) {
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
         if !queue.closed {
             queue.items.push_back(item);
             self.added(queue, execution);
@@ -118,7 +118,7 @@ impl Inbox {
 
     /// Queues the inputs of an ordered connection, which has charged their `bytes` to its client's budget.
     pub(crate) fn push_all(&self, items: impl Iterator<Item = InboxItem>, bytes: usize) {
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
         if !queue.closed {
             queue.items.extend(items);
             queue.request_bytes += bytes;
@@ -128,7 +128,7 @@ impl Inbox {
 
     /// Queues a request unless the queue is full.
     pub(crate) fn push_request(&self, item: InboxItem) -> Result<(), Full> {
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
         queue.admit(&item)?;
         if !queue.closed {
             queue.items.push_back(item);
@@ -139,7 +139,7 @@ impl Inbox {
 
     /// Queues a batch of requests. Those that do not fit remain in `requests`.
     pub(crate) fn push_requests(&self, execution: Execution, requests: &mut Vec<InboxItem>) {
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
         let mut taken = 0;
         while requests.get(taken).is_some_and(|request| queue.admit(request).is_ok()) {
             taken += 1;
@@ -160,7 +160,7 @@ impl Inbox {
         {
             permit.forget();
         }
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
         if let Some(waiting) = queue.frame_bytes.get_mut(class as usize) {
             *waiting += frame.len();
         }
@@ -172,14 +172,14 @@ impl Inbox {
 
     /// The queue depth, for metrics.
     pub(crate) fn waits(&self) -> InboxDepth {
-        let queue = self.lock();
+        let queue = self.queue.lock();
         let InboxState { requests, request_bytes, frame_bytes, .. } = *queue;
         InboxDepth { requests, request_bytes, frame_bytes }
     }
 
     /// Moves everything that waits into `batch`.
     pub(crate) fn take(&self, batch: &mut VecDeque<InboxItem>) {
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
         std::mem::swap(&mut queue.items, batch);
         queue.requests = 0;
         queue.request_bytes = 0;
@@ -188,10 +188,6 @@ impl Inbox {
         for (frame_capacity, bytes) in self.frame_capacity.iter().zip(taken) {
             frame_capacity.add_permits(bytes.min(INBOX_FRAME_BYTES_MAX));
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, InboxState> {
-        self.queue.lock()
     }
 }
 

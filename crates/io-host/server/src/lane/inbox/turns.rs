@@ -58,7 +58,7 @@ impl Inbox {
         deadline: Option<Time>,
         under_load: bool,
     ) {
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
         queue.running = false;
         queue.deadline = deadline;
         queue.under_load = under_load;
@@ -77,7 +77,7 @@ impl Inbox {
     /// Blocks until an item is queued or the deadline passes, then claims the loop. Returns the loop's result if it
     /// has ended.
     fn wait(&self) -> Option<Result<(), ServerError>> {
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
         loop {
             if let Some(exit) = queue.exit.take() {
                 return Some(exit);
@@ -100,7 +100,7 @@ impl Inbox {
 
     /// Closes the queue and drops the event loop.
     fn close(&self) {
-        *self.lock() = InboxState { closed: true, ..InboxState::default() };
+        *self.queue.lock() = InboxState { closed: true, ..InboxState::default() };
         self.frame_capacity.iter().for_each(Semaphore::close);
         // Dropping the event loop fails all pending requests.
         let driven = self.event_loop.lock().take();
@@ -127,7 +127,7 @@ pub(crate) struct LaneEnd(Arc<Inbox>);
 impl LaneEnd {
     /// Installs the event loop in the inbox.
     pub(crate) fn new(inbox: &Arc<Inbox>, event_loop: impl EventLoop + 'static) -> Self {
-        inbox.lock().deadline = event_loop.deadline();
+        inbox.queue.lock().deadline = event_loop.deadline();
         let driven = Driven { event_loop: Box::new(event_loop), batch: VecDeque::new() };
         *inbox.event_loop.lock() = Some(driven);
         Self(Arc::clone(inbox))
@@ -262,7 +262,7 @@ mod tests {
         }
 
         fn settle(&self) {
-            while self.inbox.lock().asleep.is_none() {
+            while self.inbox.queue.lock().asleep.is_none() {
                 std::thread::yield_now();
             }
         }

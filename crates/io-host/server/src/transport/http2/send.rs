@@ -1,6 +1,6 @@
 //! Sends response data with flow control, and gives up on a client that does not take it.
 
-use crate::config::bounds::TRANSFER_TIMEOUT;
+use crate::bounds::TRANSFER_TIMEOUT;
 use crate::transport::budget::share::Share;
 use crate::transport::traffic::Traffic;
 use bytes::Bytes;
@@ -19,20 +19,6 @@ pub(crate) enum Patience {
     Limited,
     /// For as long as others do not need the memory. A stream's client may apply backpressure.
     UntilScarce,
-}
-
-/// Attaches `guard` to the data, so that it is dropped when the library has written or discarded the last byte.
-pub(crate) fn guarded(data: Bytes, guard: impl Send + 'static) -> Bytes {
-    struct Guarded<T> {
-        data: Bytes,
-        _guard: T,
-    }
-    impl<T> AsRef<[u8]> for Guarded<T> {
-        fn as_ref(&self) -> &[u8] {
-            &self.data
-        }
-    }
-    Bytes::from_owner(Guarded { data, _guard: guard })
 }
 
 /// Sends `data` as the flow-control window allows. Resets the stream if the client is too slow.

@@ -5,7 +5,6 @@
 
 use crate::chunk::SnapshotError;
 use crate::chunk::value::{ValueHandle, ValueNeeds};
-use crate::codec::Codec;
 use crate::request::error::{BadRequest, SeveralShards};
 use crate::request::key_range::KeyRange;
 use crate::request::meter::Meter;
@@ -17,6 +16,7 @@ use crate::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
 use crate::summary::{AclCoverage, Alarm, LargeValues, Summary};
 use alloc::vec::Vec;
 use base::Revision;
+use base::codec::Codec;
 use base::codec::Reader;
 use base::prng::Prng;
 use bytes::Bytes;

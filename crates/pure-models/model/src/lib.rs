@@ -12,7 +12,6 @@
 extern crate alloc;
 
 pub mod chunk;
-pub mod codec;
 pub mod contract;
 pub mod digest;
 pub mod history;
@@ -25,6 +24,7 @@ mod summary;
 pub mod tree;
 
 pub use base::consistency::Consistency;
+pub use base::{codec, record, variants};
 pub use chunk::value;
 pub use request::acl_memory;
 pub use request::envelope::{ClientId, Envelope, WriteNumber};

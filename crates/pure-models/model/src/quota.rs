@@ -4,10 +4,10 @@
 //! place in the log. Applying that raises the alarm and uses up the write's number; it looks at no limit, so replicas with
 //! different limits stay equal (docs/decisions/0069-quota.md).
 
-use crate::codec::{Codec, Read, invalid};
 use crate::summary::{Alarm, AlarmKind};
 use alloc::vec::Vec;
 use base::NodeId;
+use base::codec::{Codec, Read, invalid};
 use base::codec::{Reader, Writer};
 
 /// History may always use `1 / HISTORY_MIN` of a limit. If data leaves less than twice that, rejecting writes is

@@ -1,8 +1,8 @@
 //! What operators set for a keyspace, and what they see of it.
 
-use crate::codec::{Codec, Read, invalid};
 use crate::request::rights::Access;
 use alloc::vec::Vec;
+use base::codec::{Codec, Read, invalid};
 use base::codec::{Reader, Writer};
 use base::{NodeId, Revision};
 use core::time::Duration;

@@ -1,5 +1,6 @@
 //! The consistency levels of reads, and session tokens (docs/reference/consistency.md). Uses only the identifiers of this crate.
 
+mod encode;
 mod level;
 mod token;
 

@@ -13,6 +13,8 @@ pub enum ProtocolKind {
     Zab = 3,
 }
 
+base::variants!(ProtocolKind { 1 => Raft, 2 => Paxos, 3 => Zab });
+
 impl ProtocolKind {
     /// Every protocol, in order.
     pub const ALL: &[Self] = &[Self::Raft, Self::Paxos, Self::Zab];

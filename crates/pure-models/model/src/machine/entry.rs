@@ -8,12 +8,12 @@
 //! ```
 
 use super::rebuild::{RebuildAction, RebuildStep};
-use crate::codec::{Codec, Read, invalid};
 use crate::contract::{Command as _, DataModel};
 use crate::quota::Refusal;
 use crate::request::envelope::Envelope;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use base::codec::{Codec, Read, invalid};
 use base::codec::{Reader, Writer};
 use bytes::Bytes;
 

@@ -11,7 +11,6 @@ mod sequences;
 pub mod snapshot;
 
 use crate::chunk::value::ValueNeeds;
-use crate::codec::{Codec, Read, invalid};
 use crate::contract::{Command, DataModel, Executed, Response};
 use crate::digest::digest;
 use crate::quota::{Admission, AlarmEffect, Refusal, Shortage, Space};
@@ -23,6 +22,7 @@ use crate::session::{Sessions, fingerprint_keys};
 use crate::summary::{Limits, Summary};
 use alloc::vec::Vec;
 use base::checksum::hash64;
+use base::codec::{Codec, Read, invalid};
 use base::{Index, KeyspaceId, Time, mutant};
 use bytes::Bytes;
 use core::ops::Deref;

@@ -5,10 +5,10 @@
 //!   new shard    Filling --> Filled: its content is final --> Open
 //! ```
 
-use crate::codec::{record, variants};
 use crate::request::transfer::{Fingerprint, TransferPage};
 use crate::request::version::Version;
 use base::{Index, Revision, mutant};
+use base::{record, variants};
 
 /// What a shard accepts. Within one rebuild it only moves forward in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]

@@ -6,12 +6,12 @@ use super::rebuild::{
 };
 use super::sequences::LastWrite;
 use crate::chunk::value::ValueNeeds;
-use crate::codec::decode;
 use crate::contract::{Command, DataModel};
 use crate::request::envelope::{ClientId, WriteNumber};
 use crate::request::error::{BadRequest, RequestError, Unavailable};
 use crate::request::meter::Meter;
 use crate::request::transfer::{ItemHome, PageBuilder, TransferCursor, TransferItem, TransferPage};
+use base::codec::decode;
 use base::{Index, Revision, mutant};
 use bytes::Bytes;
 

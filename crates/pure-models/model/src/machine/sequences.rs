@@ -12,7 +12,6 @@
 //! its in-flight command as having an unknown outcome. Only a client's very first command could thus be applied
 //! twice, so a client may start with a harmless one that confirms that its id is free.
 
-use crate::codec::{Codec, Read};
 use crate::contract::Response;
 use crate::digest::digest;
 use crate::request::envelope::{ClientId, WriteNumber};
@@ -21,6 +20,7 @@ use crate::tree::{Edit, Item, Tree};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Index;
+use base::codec::{Codec, Read};
 use base::codec::{Reader, Writer};
 use base::limits::{
     SEQUENCE_BYTES_MAX, SEQUENCE_BYTES_PER_USER_MAX, SEQUENCE_REPLY_BYTES_MAX, SEQUENCES_MAX,

@@ -3,8 +3,8 @@
 //! Within one group, only a caller with the right changes the ACLs, so the memory follows them. A removal, a restore and a
 //! recovery each give the keyspace a new group, whose ACLs must first be as strict as the remembered ones.
 
-use crate::codec::{record, variants};
 use base::{GroupId, Index};
+use base::{record, variants};
 
 /// The ACLs that a state of the keyspace had.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -5,11 +5,12 @@
 //!           | flag 1: client v, sequence v, user since v | flag 2: session keys u64
 //! ```
 
-use crate::codec::{Codec, Read, read_flags, record};
 use alloc::vec::Vec;
 use base::KeyspaceId;
 use base::checksum::hash64;
+use base::codec::{Codec, Read, read_flags};
 use base::codec::{Reader, Writer};
+use base::record;
 use bytes::Bytes;
 
 const SEQUENCE: u8 = 1;

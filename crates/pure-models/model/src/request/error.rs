@@ -1,7 +1,7 @@
 //! The errors that a request to any data model can get, sorted by who can do something about them.
 
-use crate::codec::{Codec, Read, invalid};
 use alloc::vec::Vec;
+use base::codec::{Codec, Read, invalid};
 use base::codec::{Reader, Writer};
 
 /// Why a request got no response from its data model. Only after [`RequestError::Unknown`] may it have had an effect.

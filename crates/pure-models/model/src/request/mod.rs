@@ -11,65 +11,10 @@ pub(crate) mod shards;
 pub mod transfer;
 pub(crate) mod version;
 
-use crate::codec::{Codec, Read, invalid, read_flags, read_list, write_list};
-use alloc::vec::Vec;
-use base::codec::{Reader, Writer};
-use base::consistency::{Choice, Consistency, Freshness, Level};
-use core::time::Duration;
 use key_range::KeyRange;
 use servers::{Leaving, Reconfiguration, Server};
 
-crate::variants! { KeyRange { 1 => One(key), 2 => Span { start, end }, 3 => From(start) } }
-crate::record!(Server { number, peer_url, is_observer, details });
-crate::record!(Reconfiguration { version, joining, leaving });
-crate::variants! { Leaving { 1 => These(numbers), 2 => All } }
-
-/// A list of choices. Each is a level, with its bound if it has one, and a limit in milliseconds; 0 is none.
-impl Codec for Consistency {
-    fn put(&self, out: &mut Vec<u8>) {
-        write_list(out, self.choices().iter(), |out, choice| {
-            match choice.level {
-                Level::Linearizable => out.put_u8(0),
-                Level::Session => out.put_u8(1),
-                Level::Eventual => out.put_u8(2),
-                Level::Bounded { ms } => {
-                    out.put_u8(3);
-                    out.put_varint(ms.into());
-                }
-            }
-            out.put_varint(choice.limit().map_or(0, |it| it.as_millis() as u64));
-        });
-    }
-
-    fn take(reader: &mut Reader) -> Read<Self> {
-        let choices = read_list(reader, |reader| {
-            let level = match reader.u8()? {
-                0 => Level::Linearizable,
-                1 => Level::Session,
-                2 => Level::Eventual,
-                3 => Level::bounded(Duration::from_millis(reader.varint()?)),
-                other => return invalid("consistency level", other),
-            };
-            Ok(match reader.varint()? {
-                0 => Choice::from(level),
-                ms => level.within(Duration::from_millis(ms)),
-            })
-        })?;
-        Self::list(&choices).or_else(|_| invalid("list of levels", choices.len() as u64))
-    }
-}
-
-/// Flags, and the age plus one; 0 is none.
-impl Codec for Freshness {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.put_u8(u8::from(self.linearizable) | u8::from(self.session) << 1);
-        out.put_varint(self.age_ms.map_or(0, |ms| u64::from(ms) + 1));
-    }
-
-    fn take(reader: &mut Reader) -> Read<Self> {
-        let flags = read_flags(reader, 0b11, "freshness")?;
-        let age = |ms: u64| u32::try_from(ms).or_else(|_| invalid("age", ms));
-        let age_ms = reader.varint()?.checked_sub(1).map(age).transpose()?;
-        Ok(Self { linearizable: flags & 1 != 0, session: flags & 2 != 0, age_ms })
-    }
-}
+base::variants! { KeyRange { 1 => One(key), 2 => Span { start, end }, 3 => From(start) } }
+base::record!(Server { number, peer_url, is_observer, details });
+base::record!(Reconfiguration { version, joining, leaving });
+base::variants! { Leaving { 1 => These(numbers), 2 => All } }

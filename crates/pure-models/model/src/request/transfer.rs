@@ -3,12 +3,13 @@
 //! Unlike a chunk, an item does not depend on its neighbours, so the items of one shard can be divided among several.
 
 use crate::chunk::value::ValueNeeds;
-use crate::codec::{Codec, record, variants};
 use crate::request::envelope::WriteNumber;
 use crate::request::key_range::KeyRange;
 use crate::request::shards::Shards;
 use alloc::vec::Vec;
 use base::Revision;
+use base::codec::Codec;
+use base::{record, variants};
 use bytes::Bytes;
 
 /// What decides the shard of an item.

@@ -1,8 +1,8 @@
 //! What the log and the leader know about the time of a session.
 
-use crate::codec::{Codec, Read, read_flags};
 use crate::digest::digest;
 use alloc::vec::Vec;
+use base::codec::{Codec, Read, read_flags};
 use base::codec::{Reader, Writer};
 
 /// The wildcard id that selects the keys of all sessions. No session has this id.

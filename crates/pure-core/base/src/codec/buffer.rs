@@ -132,7 +132,7 @@ impl Reader {
     }
 
     #[inline]
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], CodecError> {
+    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], CodecError> {
         let short = CodecError::Short { wanted: N, left: self.left() };
         let array = *self.ahead().first_chunk::<N>().ok_or(short)?;
         self.at += N;

@@ -1,14 +1,17 @@
-//! Encodes the fields that log entries, checkpoints and messages have in common.
+//! Gives numbers, texts and collections their usual encoding.
 //!
 //! Input is untrusted: a count is bounded by the remaining bytes, and an undefined value is an error that names its field.
 
+use super::buffer::{CodecError, Reader, Writer};
+use crate::id::{
+    ChunkId, ClusterId, ClusterIdentity, Era, GroupId, Incarnation, Index, KeyspaceId, Lsn, NodeId,
+    Revision,
+};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use base::Revision;
-use base::codec::{CodecError, Reader, Writer};
 use bytes::Bytes;
 use core::net::{IpAddr, Ipv6Addr};
 
@@ -46,96 +49,35 @@ fn footprint_of_list<T: Codec>(items: &[T]) -> usize {
     BUFFER_BYTES + items.iter().map(|it| ITEM_BYTES + it.footprint()).sum::<usize>()
 }
 
-/// Implements [`Codec`] for a struct: its fields in this order.
-#[macro_export]
-macro_rules! record {
-    ($type:ident { $($field:ident),* }) => {
-        impl $crate::codec::Codec for $type {
-            fn put(&self, out: &mut alloc::vec::Vec<u8>) {
-                $($crate::codec::Codec::put(&self.$field, out);)*
+macro_rules! little_endian {
+    ($($number:ident),*) => {$(
+        impl Codec for $number {
+            #[inline]
+            fn put(&self, out: &mut Vec<u8>) {
+                out.extend_from_slice(&self.to_le_bytes());
             }
 
-            fn take(reader: &mut base::codec::Reader) -> $crate::codec::Read<Self> {
-                Ok(Self { $($field: $crate::codec::Codec::take(reader)?),* })
-            }
-
-            fn footprint(&self) -> usize {
-                0 $(+ $crate::codec::Codec::footprint(&self.$field))*
-            }
-        }
-    };
-}
-
-/// Implements [`Codec`] for an enum: the tag of the variant, and then its fields in this order.
-#[macro_export]
-macro_rules! variants {
-    ($type:ident { $($tag:literal => $name:ident $({ $($field:ident),* })? $(($($part:ident),*))?),* $(,)? }) => {
-        impl $crate::codec::Codec for $type {
-            fn put(&self, out: &mut alloc::vec::Vec<u8>) {
-                match self {
-                    $(Self::$name $({ $($field),* })? $(($($part),*))? => {
-                        out.push($tag);
-                        $($($crate::codec::Codec::put($field, out);)*)?
-                        $($($crate::codec::Codec::put($part, out);)*)?
-                    })*
-                }
-            }
-
-            fn take(reader: &mut base::codec::Reader) -> $crate::codec::Read<Self> {
-                match reader.u8()? {
-                    $($tag => {
-                        $($(let $field = $crate::codec::Codec::take(reader)?;)*)?
-                        $($(let $part = $crate::codec::Codec::take(reader)?;)*)?
-                        Ok(Self::$name $({ $($field),* })? $(($($part),*))?)
-                    })*
-                    other => $crate::codec::invalid(concat!("kind of ", stringify!($type)), other),
-                }
+            #[inline]
+            fn take(reader: &mut Reader) -> Read<Self> {
+                reader.array().map(Self::from_le_bytes)
             }
 
             fn footprint(&self) -> usize {
-                match self {
-                    $(Self::$name $({ $($field),* })? $(($($part),*))? => $crate::codec::WORD_BYTES
-                        $($(+ $crate::codec::Codec::footprint($field))*)?
-                        $($(+ $crate::codec::Codec::footprint($part))*)?,)*
-                }
+                WORD_BYTES
             }
         }
-    };
+    )*};
 }
 
-impl Codec for i64 {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.put_u64(self.cast_unsigned());
-    }
-
-    fn take(reader: &mut Reader) -> Read<Self> {
-        reader.u64().map(u64::cast_signed)
-    }
-
-    fn footprint(&self) -> usize {
-        WORD_BYTES
-    }
-}
-
-impl Codec for i32 {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.put_u32(self.cast_unsigned());
-    }
-
-    fn take(reader: &mut Reader) -> Read<Self> {
-        reader.u32().map(u32::cast_signed)
-    }
-
-    fn footprint(&self) -> usize {
-        WORD_BYTES
-    }
-}
+little_endian!(u8, u16, u32, i32, i64);
 
 impl Codec for u64 {
+    #[inline]
     fn put(&self, out: &mut Vec<u8>) {
         out.put_varint(*self);
     }
 
+    #[inline]
     fn take(reader: &mut Reader) -> Read<Self> {
         reader.varint()
     }
@@ -145,11 +87,32 @@ impl Codec for u64 {
     }
 }
 
+macro_rules! identifiers {
+    ($($id:ident),*) => {$(
+        impl Codec for $id {
+            #[inline]
+            fn put(&self, out: &mut Vec<u8>) {
+                self.0.put(out);
+            }
+
+            #[inline]
+            fn take(reader: &mut Reader) -> Read<Self> {
+                Codec::take(reader).map(Self)
+            }
+        }
+    )*};
+}
+
+identifiers!(ChunkId, ClusterId, ClusterIdentity, Era, GroupId);
+identifiers!(Incarnation, Index, KeyspaceId, Lsn, NodeId);
+
 impl Codec for bool {
+    #[inline]
     fn put(&self, out: &mut Vec<u8>) {
         out.put_u8(u8::from(*self));
     }
 
+    #[inline]
     fn take(reader: &mut Reader) -> Read<Self> {
         Ok(read_flags(reader, 1, "boolean")? != 0)
     }
@@ -173,23 +136,12 @@ impl Codec for Revision {
     }
 }
 
-pub(crate) use {record, variants};
-
-macro_rules! identifiers {
-    ($($id:ident),*) => {$(
-        impl Codec for base::$id {
-            fn put(&self, out: &mut Vec<u8>) {
-                out.put_varint(self.0);
-            }
-
-            fn take(reader: &mut Reader) -> Read<Self> {
-                reader.varint().map(Self)
-            }
-        }
-    )*};
+/// The encoding of `value`, in a buffer of its own.
+pub fn encode(value: &impl Codec) -> Bytes {
+    let mut out = Vec::new();
+    value.put(&mut out);
+    out.into()
 }
-
-identifiers!(ClusterId, ClusterIdentity, GroupId, Incarnation, Index, Lsn, NodeId);
 
 /// Decodes a value that takes all of `bytes`.
 pub fn decode<T: Codec>(bytes: &Bytes) -> Read<T> {
@@ -200,10 +152,12 @@ pub fn decode<T: Codec>(bytes: &Bytes) -> Read<T> {
 
 /// The result is a slice of the input. Copy it before you keep it.
 impl Codec for Bytes {
+    #[inline]
     fn put(&self, out: &mut Vec<u8>) {
         out.put_bytes(self);
     }
 
+    #[inline]
     fn take(reader: &mut Reader) -> Read<Self> {
         reader.bytes()
     }
@@ -235,7 +189,7 @@ impl<const N: usize> Codec for [u8; N] {
     }
 
     fn take(reader: &mut Reader) -> Read<Self> {
-        Self::try_from(&reader.take(N)?[..]).or_else(|_| invalid("array", N as u64))
+        reader.array()
     }
 }
 
@@ -372,6 +326,7 @@ pub fn read_number(reader: &mut Reader, what: &'static str) -> Read<u64> {
 }
 
 /// Reads a byte in which only the `known` bits may be set.
+#[inline]
 pub fn read_flags(reader: &mut Reader, known: u8, what: &'static str) -> Read<u8> {
     let flags = reader.u8()?;
     if flags & !known == 0 { Ok(flags) } else { invalid(what, flags) }

@@ -100,8 +100,10 @@ impl Failure {
 
     /// The message without its label, to become part of another one.
     pub(crate) fn text(&self) -> String {
-        let words = self.words();
-        words.strip_prefix("Error: ").unwrap_or(&words).to_owned()
+        match &self.text {
+            FailureText::Plain(text) => text.clone(),
+            FailureText::Clap(_) | FailureText::Reported => self.words(),
+        }
     }
 
     /// The message, for callers that continue after the error.
@@ -139,17 +141,12 @@ impl From<client::Error> for Failure {
                 Self::arguments(text)
             }
             client::Error::Login { .. } => Self::connection(text),
-            client::Error::Unreachable { .. } => {
-                let hint = match text.contains("certificate") {
-                    true => {
-                        "--cacert FILE to verify the server; --cert FILE and --key FILE for a client certificate"
-                    }
-                    false => {
-                        "--endpoints HOST:PORT with a member that runs. `trimaran dev` starts a local cluster, and `trimaran dev ps` lists its endpoints"
-                    }
-                };
-                Self::connection(format!("{text}\n  try: {hint}"))
-            }
+            client::Error::Unreachable { has_tls_failure: true, .. } => Self::connection(format!(
+                "{text}\n  try: --cacert FILE to verify the server; --cert FILE and --key FILE for a client certificate"
+            )),
+            client::Error::Unreachable { .. } => Self::connection(format!(
+                "{text}\n  try: --endpoints HOST:PORT with a member that runs. `trimaran dev` starts a local cluster, and `trimaran dev ps` lists its endpoints"
+            )),
             client::Error::UnknownOutcome { .. } => Self::error(format!(
                 "{text}\n  try: read the key to check the outcome before you retry"
             )),

@@ -27,6 +27,5 @@ pub(crate) fn parse(text: &str) -> Result<Levels, Failure> {
 
 /// [`parse`] for clap.
 pub(super) fn parse_value(text: &str) -> Result<Consistency, String> {
-    let explain = |failure: Failure| failure.words().trim_start_matches("Error: ").to_owned();
-    parse(text).map(|levels| levels.consistency).map_err(explain)
+    parse(text).map(|levels| levels.consistency).map_err(|failure| failure.text())
 }

@@ -51,6 +51,8 @@ pub enum Error {
     Unreachable {
         /// Each endpoint with what happened there.
         tried: String,
+        /// Whether the TLS handshake with one of them failed, usually for a certificate.
+        has_tls_failure: bool,
     },
     /// The server rejected the call. Nothing was changed.
     #[error("{text}")]
@@ -201,7 +203,9 @@ fn rejection(status: &Status) -> Option<Code> {
 impl From<CallFailure<Status>> for Error {
     fn from(failure: CallFailure<Status>) -> Self {
         match failure {
-            CallFailure::Unreachable(tried) => Self::Unreachable { tried },
+            CallFailure::Unreachable { tried, has_tls_failure } => {
+                Self::Unreachable { tried, has_tls_failure }
+            }
             CallFailure::Refused(status) => Self::of(status),
             CallFailure::Unknown { member, status } => {
                 Self::UnknownOutcome { endpoint: member, text: status.message().to_owned() }

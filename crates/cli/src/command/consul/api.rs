@@ -58,6 +58,8 @@ struct Connection {
 enum Fault {
     /// The request was not sent.
     Unreachable(String),
+    /// The same, because the TLS handshake failed.
+    Handshake(String),
     /// The member does not serve this API.
     NotServed,
     /// The request had no effect.
@@ -151,8 +153,8 @@ impl<'a> Api<'a> {
         };
         match members.call(CallPlan::new(Placement::Sticky, Repeat::IfDeclined), send).await {
             Ok(served) => Ok(served.value),
-            Err(CallFailure::Unreachable(tried)) => {
-                Err(client::Error::Unreachable { tried }.into())
+            Err(CallFailure::Unreachable { tried, has_tls_failure }) => {
+                Err(client::Error::Unreachable { tried, has_tls_failure }.into())
             }
             Err(_) => Err(api.lock().await.failure.take().expect("an endpoint was reached")),
         }
@@ -166,6 +168,7 @@ impl<'a> Api<'a> {
         }
         let (cause, failure) = match fault {
             Fault::Unreachable(why) => return AttemptFailure::Unsent(why),
+            Fault::Handshake(why) => return AttemptFailure::Handshake(why),
             Fault::Final(failure) => (Cause::Rejected, failure),
             Fault::Unknown(why) if !is_read => {
                 let text = format!(
@@ -240,7 +243,8 @@ impl<'a> Api<'a> {
             false => Ok(None),
         };
         let login = login.map_err(|error| match error {
-            client::Error::Unreachable { tried } => Fault::Unreachable(tried),
+            client::Error::Unreachable { tried, has_tls_failure: true } => Fault::Handshake(tried),
+            client::Error::Unreachable { tried, .. } => Fault::Unreachable(tried),
             client::Error::Unavailable { text, .. } => Fault::Unavailable(text),
             error => Fault::Final(error.into()),
         })?;
@@ -261,6 +265,9 @@ impl<'a> Api<'a> {
         };
         match timeout(context.timeouts.dial, dial).await {
             Ok(Ok(sender)) => Ok(Connection { sender, headers, opened_at: Instant::now() }),
+            Ok(Err(why)) if TlsFailure::of(&*why).is_some() => {
+                Err(Fault::Handshake(why.to_string()))
+            }
             Ok(Err(why)) => Err(Fault::Unreachable(why.to_string())),
             Err(_) => Err(Fault::Unreachable("no connection in time".into())),
         }
@@ -271,7 +278,7 @@ impl<'a> Api<'a> {
 fn broken(why: &(dyn Error + 'static)) -> Fault {
     let cause = why.source().and_then(|it| it.downcast_ref::<std::io::Error>());
     match cause.and_then(|it| TlsFailure::of(it)) {
-        Some(failure) => Fault::Unreachable(failure.to_string()),
+        Some(failure) => Fault::Handshake(failure.to_string()),
         None => Fault::Unknown(why.to_string()),
     }
 }

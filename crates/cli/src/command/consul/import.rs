@@ -158,14 +158,9 @@ async fn store(api: &mut Api<'_>, batch: &[Difference<'_>]) -> Result<(), Failur
 
 fn interrupted(batch: &[Difference<'_>], failure: &Failure) -> Failure {
     let first = batch.first().map(|it| it.pair.key.as_str()).unwrap_or_default();
-    let why = failure.words();
-    Failure::ended(
-        failure.code,
-        format!(
-            "the import stopped at the key {first:?}; the keys before it are written, and another run skips them: {}",
-            why.trim_start_matches("Error: ")
-        ),
-    )
+    let state = "the keys before it are written, and another run skips them";
+    let text = format!("the import stopped at the key {first:?}; {state}: {}", failure.text());
+    Failure::ended(failure.code, text)
 }
 
 /// Divides items into transactions. One that exceeds the size alone is a batch of its own.

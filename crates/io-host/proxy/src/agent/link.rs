@@ -102,7 +102,7 @@ impl Link {
         let plan = CallPlan::new(Placement::Sticky, Repeat::Urgent);
         let send = |member: Target<Member>, _| async move { attempt(&member, head, request).await };
         let served = members.call(plan, send).await.map_err(|failure| match failure {
-            CallFailure::Unreachable(why) => CallError::Unavailable(why),
+            CallFailure::Unreachable { tried: why, .. } => CallError::Unavailable(why),
             CallFailure::Refused(status) | CallFailure::Unknown { status, .. } => {
                 CallError::Unavailable(status.message().into())
             }

@@ -46,7 +46,7 @@ impl Cluster {
 /// The error that the caller gets.
 fn status(failure: CallFailure<Status>, repeat: Repeat) -> Status {
     match failure {
-        CallFailure::Unreachable(why) => {
+        CallFailure::Unreachable { tried: why, .. } => {
             Cause::Unreachable.unavailable(format!("{UNREACHABLE}: {why}"))
         }
         // A write is not refused because its response has no room here.

@@ -64,7 +64,7 @@ impl Client {
         };
         self.clone().plain().unary(Repeat::SlowRead, ping).await.map_err(|error| match error {
             Error::Unavailable { cause: Cause::OutcomeUnknown, text } => {
-                Error::Unreachable { tried: text }
+                Error::Unreachable { tried: text, has_tls_failure: false }
             }
             error => error,
         })

@@ -123,7 +123,7 @@ impl WatchStream {
             Err(failure) => failure,
         };
         let input = match &failure {
-            CallFailure::Unreachable(_) => WatchInput::Unreachable,
+            CallFailure::Unreachable { .. } => WatchInput::Unreachable,
             refusal => WatchInput::Ended(refusal.cause()),
         };
         if self.step(input) == WatchAction::Fail { Err(failure.into()) } else { Ok(()) }

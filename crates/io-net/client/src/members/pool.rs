@@ -4,8 +4,10 @@ use crate::error::Error;
 use crate::members::connector::Transport;
 use crate::members::endpoint::{self, Dialer};
 use crate::timeouts::Timeouts;
-use client_core::Link;
+use client_core::{Failure, Link};
 use std::sync::atomic::{AtomicU64, Ordering};
+use tls::TlsFailure;
+use tonic::Status;
 use tonic::transport::Channel;
 
 /// One member's address and connection.
@@ -53,12 +55,13 @@ impl MemberSlot {
 
     /// An open connection. An error means that none could be opened, so that
     /// nothing was sent.
-    pub(crate) async fn channel(&self) -> Result<Channel, String> {
+    pub(crate) async fn channel(&self) -> Result<Channel, Failure<Status>> {
         let mut held = self.channel.lock().await;
         if let Some(channel) = held.as_ref() {
             return Ok(channel.clone());
         }
-        let channel = self.dialer.connect().await.map_err(|error| root_cause(&*error))?;
+        let channel =
+            self.dialer.connect().await.map_err(|error| unsent(root_cause(&*error), &*error))?;
         *held = Some(channel.clone());
         Ok(channel)
     }
@@ -84,6 +87,11 @@ impl MemberSlot {
     pub(crate) async fn disconnect(&self) {
         *self.channel.lock().await = None;
     }
+}
+
+/// The failure of an attempt whose connection could not be opened for this error.
+pub(crate) fn unsent(why: String, error: &(dyn std::error::Error + 'static)) -> Failure<Status> {
+    if TlsFailure::of(error).is_some() { Failure::Handshake(why) } else { Failure::Unsent(why) }
 }
 
 /// The innermost reason, which is the one a person can act on.

@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::driver::{Failure, ServedCall, now, within};
 use crate::error::{Error, never_sent};
 use crate::members::metadata::{CallMetadata, MemberConnection};
-use crate::members::pool::MemberSlot;
+use crate::members::pool::{MemberSlot, unsent};
 use base::Time;
 use client_core::{
     CallFailure, CallPlan, Interest, Placement, Relogin, Repeat, ShardChoice, Target,
@@ -12,7 +12,8 @@ use client_core::{
 };
 use proto::cause::Cause;
 use proto::metadata::SESSION;
-use std::pin::pin;
+use std::any::Any;
+use std::pin::{Pin, pin};
 use std::str::FromStr;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -25,15 +26,35 @@ const SILENCE_MAX: Duration = Duration::from_secs(1);
 /// What a method of a stub returns.
 pub(crate) type RpcResult<T> = Result<Response<T>, Status>;
 
+type AnyMessage = Box<dyn Any + Send>;
+type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
 impl Client {
     /// Makes a call that any member serves equally well.
-    pub(crate) async fn unary<T, F: Future<Output = RpcResult<T>>>(
+    pub(crate) async fn unary<T: Any + Send, F: Future<Output = RpcResult<T>> + Send + 'static>(
         &self,
         repeat: Repeat,
-        call: impl Fn(MemberConnection) -> F,
+        call: impl Fn(MemberConnection) -> F + Sync,
     ) -> Result<T, Error> {
-        let plan = CallPlan::new(Placement::Sticky, repeat);
-        Ok(self.run(plan, &self.context.metadata, &call).await?.value.into_inner())
+        let erased = |connection| -> BoxFuture<'static, RpcResult<AnyMessage>> {
+            let response = call(connection);
+            Box::pin(async { Ok(response.await?.map(|it| Box::new(it) as AnyMessage)) })
+        };
+        let message = self.unary_erased(repeat, &erased).await?;
+        Ok(*message.downcast().expect("the call returns its own type of message"))
+    }
+
+    /// Has no type parameters, so that the retries are compiled once, and not for each of fifty requests.
+    fn unary_erased<'a>(
+        &'a self,
+        repeat: Repeat,
+        call: &'a (dyn Fn(MemberConnection) -> BoxFuture<'static, RpcResult<AnyMessage>> + Sync),
+    ) -> BoxFuture<'a, Result<AnyMessage, Error>> {
+        Box::pin(async move {
+            let plan = CallPlan::new(Placement::Sticky, repeat);
+            let send = |connection| call(connection);
+            Ok(self.run(plan, &self.context.metadata, &send).await?.value.into_inner())
+        })
     }
 
     /// The metadata of calls on keys. Each adds to the session, or a later `session` read could miss a write.
@@ -100,8 +121,7 @@ async fn attempt<T, F: Future<Output = RpcResult<T>>>(
     call: &impl Fn(MemberConnection) -> F,
 ) -> Result<Response<T>, Failure> {
     let connected = within(until, pin!(slot.channel())).await;
-    let connected = connected.unwrap_or_else(|| Err("no connection in time".to_owned()));
-    let channel = connected.map_err(Failure::Unsent)?;
+    let channel = connected.ok_or_else(|| Failure::Unsent("no connection in time".into()))??;
     let begun = Instant::now();
     let responses = slot.responses();
     let mut is_logging_in = false;
@@ -141,13 +161,13 @@ async fn attempt<T, F: Future<Output = RpcResult<T>>>(
         Ok(response) => return Ok(response),
         Err(status) => status,
     };
-    let unsent = never_sent(&status).then(|| status.message().to_owned());
-    let unsent = unsent.or_else(|| slot.dialer.rejection());
+    let unsent = never_sent(&status).then(|| unsent(status.message().into(), &status));
+    let unsent = unsent.or_else(|| slot.dialer.rejection().map(Failure::Handshake));
     if unsent.is_some() || Cause::of(&status) == Cause::Transport {
         slot.disconnect().await;
     }
     Err(match unsent {
-        Some(why) => Failure::Unsent(why),
+        Some(failure) => failure,
         None if is_logging_in => Failure::of_login(status),
         None => Failure::of_library(status, repeat),
     })

@@ -31,6 +31,8 @@ pub trait AttemptError {
 pub enum Failure<E> {
     /// The member did not get the call.
     Unsent(String),
+    /// The same, because the TLS handshake failed.
+    Handshake(String),
     /// The call had no effect, and another member may serve it.
     Declined(E),
     /// The call may have had its effect.
@@ -46,8 +48,13 @@ pub enum Failure<E> {
 /// Why a call failed.
 #[derive(Debug)]
 pub enum CallFailure<E> {
-    /// No member got the call. The text says why, for each of them.
-    Unreachable(String),
+    /// No member got the call.
+    Unreachable {
+        /// Why, for each of them.
+        tried: String,
+        /// Whether the TLS handshake with one of them failed.
+        has_tls_failure: bool,
+    },
     /// The call was a read, or had no effect.
     Refused(E),
     /// The call was a write, and may have had its effect.
@@ -108,7 +115,7 @@ impl<E: AttemptError> Failure<E> {
             Self::Unknown(error) => {
                 error.cause() != Cause::Failed || error.code() == DEADLINE_EXCEEDED
             }
-            Self::Unsent(_) | Self::Silent | Self::Interrupted(_) => true,
+            Self::Unsent(_) | Self::Handshake(_) | Self::Silent | Self::Interrupted(_) => true,
         }
     }
 }
@@ -117,7 +124,7 @@ impl<E: AttemptError> CallFailure<E> {
     /// The cause of the whole call. That of its last error says nothing about earlier attempts of a write.
     pub fn cause(&self) -> Cause {
         match self {
-            Self::Unreachable(_) => Cause::Unreachable,
+            Self::Unreachable { .. } => Cause::Unreachable,
             Self::Refused(error) => error.cause(),
             Self::Unknown { .. } => Cause::OutcomeUnknown,
         }

@@ -245,7 +245,7 @@ impl<L: Link, E: AttemptError> Call<L, E> {
     ) -> Result<(), CallFailure<E>> {
         self.end_attempt(target.key, members);
         // A member that got nothing has had no work, so leaving it is free.
-        let is_unsent = matches!(failure, Failure::Unsent(_));
+        let is_unsent = matches!(failure, Failure::Unsent(_) | Failure::Handshake(_));
         // A member that cannot open a stream or complete a login must not stay the first choice.
         let is_stuck = matches!(&failure, Failure::Declined(error)
             if self.repeat == Repeat::Stream || error.cause().effect() == CallEffect::Unknown);
@@ -257,6 +257,7 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         }
         let name = target.link.url();
         let failures = &mut self.round.failures;
+        failures.has_tls_failure |= matches!(failure, Failure::Handshake(_));
         match failure {
             Failure::Final(error) => {
                 if let Some(load) = members.load(target.key) {
@@ -264,7 +265,9 @@ impl<L: Link, E: AttemptError> Call<L, E> {
                 }
                 return Err(self.conclude(error));
             }
-            Failure::Unsent(why) => failures.unreachable.push(format!("{name}: {why}")),
+            Failure::Unsent(why) | Failure::Handshake(why) => {
+                failures.unreachable.push(format!("{name}: {why}"))
+            }
             Failure::Declined(error) | Failure::Unknown(error) if self.repeat == Repeat::Stream => {
                 failures.unreachable.push(format!("{name}: {}", error.text()));
             }
@@ -412,7 +415,10 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         let is_unreachable = self.applied_at.is_none() && self.round.has_reached_nobody();
         match self.error.take() {
             Some(error) if !is_unreachable => self.conclude(error),
-            _ => CallFailure::Unreachable(self.round.failures.unreachable.join("; ")),
+            _ => CallFailure::Unreachable {
+                tried: self.round.failures.unreachable.join("; "),
+                has_tls_failure: self.round.failures.has_tls_failure,
+            },
         }
     }
 

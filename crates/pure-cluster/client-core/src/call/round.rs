@@ -41,6 +41,7 @@ pub(super) struct Round<L> {
 pub(super) struct RoundFailures {
     /// Why each member was unreachable.
     pub(super) unreachable: Vec<String>,
+    pub(super) has_tls_failure: bool,
     pub(super) was_declined: bool,
     /// Whether an attempt may have had its effect.
     pub(super) was_lost: bool,

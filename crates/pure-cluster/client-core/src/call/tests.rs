@@ -63,7 +63,9 @@ impl Cluster {
         let end = loop {
             let attempt = match action.take() {
                 Some(CallAction::Send(attempt)) => attempt,
-                Some(CallAction::Fail(CallFailure::Unreachable(_))) => break "unreachable".into(),
+                Some(CallAction::Fail(CallFailure::Unreachable { .. })) => {
+                    break "unreachable".into();
+                }
                 Some(CallAction::Fail(CallFailure::Refused(cause))) => {
                     break format!("refused: {cause:?}");
                 }

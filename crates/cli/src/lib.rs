@@ -18,7 +18,7 @@ use command::concurrency::lock::guard;
 use command::consul::control::Order;
 use command::context::ClientContext;
 use failure::{Failure, FailureText};
-use os::program::Program;
+use flags::Program;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
@@ -70,9 +70,7 @@ fn run(words: &[OsString]) -> Result<(), Failure> {
 
 fn as_etcd(words: &[OsString]) -> Result<(), Failure> {
     match words.first().and_then(|word| word.to_str()) {
-        Some("--version" | "-version") => {
-            output::write(&mut std::io::stdout(), Program::Etcd.version())
-        }
+        Some("--version" | "-version") => output::write(Program::Etcd.version()),
         Some(name @ ("grpc-proxy" | "gateway")) => Err(Failure::feature(format!(
             "`etcd {name}` is not implemented\n  try: trimaran proxy --help"
         ))),
@@ -81,19 +79,18 @@ fn as_etcd(words: &[OsString]) -> Result<(), Failure> {
 }
 
 fn as_consul(words: &[OsString]) -> Result<(), Failure> {
-    let out = &mut std::io::stdout();
     let asks_for_help = words.iter().any(|it| it == "-h" || it == "-help" || it == "--help");
     let Some((first, rest)) = words.split_first().filter(|_| !asks_for_help) else {
-        return output::write(out, help::CONSUL);
+        return output::write(help::CONSUL);
     };
     match &*first.to_string_lossy() {
-        "agent" => server::agent::consul::run(rest),
-        "validate" => server::agent::consul::validate(rest),
-        "keygen" if rest.is_empty() => server::agent::consul::keygen(),
+        "agent" => server::consul::run(rest),
+        "validate" => server::consul::validate(rest),
+        "keygen" if rest.is_empty() => server::consul::keygen(),
         "reload" => command::consul::control::run(Order::Reload, rest),
         "leave" => command::consul::control::run(Order::Leave, rest),
         "version" | "-v" | "-version" | "--version" if rest.is_empty() => {
-            output::write(out, Program::Consul.version())
+            output::write(Program::Consul.version())
         }
         name => Err(Failure::feature(format!(
             "this `consul` is Trimaran, and has only `agent`, `reload`, `leave`, `validate`, `keygen` and a plain `version`\n  \
@@ -104,19 +101,18 @@ fn as_consul(words: &[OsString]) -> Result<(), Failure> {
 
 fn as_etcdutl(words: &[OsString]) -> Result<(), Failure> {
     let args::Etcdutl { write_out, command, .. } = help::parse(words)?;
-    let out = &mut std::io::stdout();
     match command {
         EtcdutlCommand::Snapshot(command) => {
             // etcdutl reads no variables.
             let client = args::ClientArgs { write_out, ..args::ClientArgs::default() };
-            let context = ClientContext::resolve(&client, &args::env::NoEnv)?;
+            let context = ClientContext::resolve(&client, &args::env::FixedEnv)?;
             let command = args::RootCommand::Snapshot(args::SnapshotCommand::File(command));
-            os::block_on(command::run(&command, &context, out, command::Stdin::Readable))
+            os::block_on(command::run(&command, &context, command::Stdin::Readable))
         }
         EtcdutlCommand::Defrag { data_dir } => offline::defrag::run(&data_dir),
-        EtcdutlCommand::Version(_) => output::write(out, Program::Etcdutl.version()),
+        EtcdutlCommand::Version(_) => output::write(Program::Etcdutl.version()),
         EtcdutlCommand::Completion(args) => {
-            output::write(out, help::completion::<args::Etcdutl>(args.shell, "etcdutl"))
+            output::write(help::completion::<args::Etcdutl>(args.shell, "etcdutl"))
         }
         EtcdutlCommand::Hashkv(_) => {
             Err(Failure::unsupported("hashkv", "etcdctl endpoint hashkv --cluster"))
@@ -140,11 +136,9 @@ fn client_command(words: &[OsString]) -> Result<(), Failure> {
         let reads_once = command::reads_once(&args.command);
         context.allow_search(&args.client, &args::env::ProcessEnv, reads_once);
     }
-    let mut stdout = std::io::stdout();
     os::block_on(async {
         let hints = context.find_socket().await?;
-        let mut outcome =
-            command::run(&args.command, &context, &mut stdout, command::Stdin::Readable).await;
+        let mut outcome = command::run(&args.command, &context, command::Stdin::Readable).await;
         if let Err(Failure { text: FailureText::Plain(text), .. }) = &mut outcome {
             *text += &hints;
         }

@@ -2,7 +2,7 @@
 
 use crate::failure::Failure;
 use std::fmt::Arguments;
-use std::io::{Write, stderr};
+use std::io::{stderr, stdout};
 
 /// Writes a line to stderr. `eprintln!` panics if stderr is closed or its disk is full, which would end a held lock, a
 /// watch or a cluster.
@@ -17,11 +17,9 @@ pub(crate) fn write_stderr(text: Arguments<'_>) {
     let _ = stderr().write_fmt(text);
 }
 
-/// Where a command prints its results.
-pub(crate) type Out<'a> = &'a mut (dyn Write + Send);
-
-/// Writes a complete result and flushes it.
-pub(crate) fn write(out: Out<'_>, text: impl AsRef<[u8]>) -> Result<(), Failure> {
+/// Writes a complete result to stdout, and flushes it.
+pub(crate) fn write(text: impl AsRef<[u8]>) -> Result<(), Failure> {
+    let mut out = stdout();
     let written = out.write_all(text.as_ref()).and_then(|()| out.flush());
     written.map_err(|error| Failure::output(&error))
 }

@@ -19,8 +19,8 @@ use crate::args::{
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::help;
-use crate::os::program::Program;
-use crate::output::{Out, write};
+use crate::output::write;
+use flags::Program;
 use snapshot::restore::Purpose;
 
 /// Whether a command may read stdin.
@@ -73,7 +73,6 @@ pub(crate) const fn reads_once(command: &RootCommand) -> bool {
 pub(crate) async fn run(
     command: &RootCommand,
     context: &ClientContext,
-    out: Out<'_>,
     stdin: Stdin,
 ) -> Result<(), Failure> {
     context.format.check(command)?;
@@ -82,7 +81,7 @@ pub(crate) async fn run(
         None => Ok(None),
     };
     let merged = merge_session(None)?;
-    let outcome = dispatch(command, context, out, stdin).await;
+    let outcome = dispatch(command, context, stdin).await;
     // A command that has failed may have written before.
     outcome.and(merge_session(merged.as_ref()).map(drop))
 }
@@ -90,52 +89,49 @@ pub(crate) async fn run(
 async fn dispatch(
     command: &RootCommand,
     context: &ClientContext,
-    out: Out<'_>,
     stdin: Stdin,
 ) -> Result<(), Failure> {
     match command {
-        RootCommand::Put(args) => kv::put::run(args, context, out, stdin).await,
-        RootCommand::Get(args) => kv::get::run(args, context, out).await,
-        RootCommand::Del(args) => kv::del::run(args, context, out).await,
-        RootCommand::Watch(args) => kv::watch::run(args, context, out, stdin).await,
-        RootCommand::Txn(args) => kv::txn::run(args, context, out, stdin).await,
-        RootCommand::Lease(command) => kv::lease::run(command, context, out).await,
-        RootCommand::Lock(args) => concurrency::lock::run(args, context, out).await,
-        RootCommand::Elect(args) => concurrency::elect::run(args, context, out).await,
-        RootCommand::Service(args) => consul::service::run(args, context, out).await,
-        RootCommand::Compaction(args) => kv::compaction::run(args, context, out).await,
-        RootCommand::Alarm(command) => cluster::maintenance::alarm(command, context, out).await,
-        RootCommand::MoveLeader(args) => {
-            cluster::maintenance::move_leader(args, context, out).await
-        }
-        RootCommand::Defrag(args) => cluster::maintenance::defrag(args, context, out).await,
-        RootCommand::Status(args) => cluster::status::run(args, context, out).await,
-        RootCommand::Doctor(args) => doctor::run(args, context, out).await,
-        RootCommand::Endpoint(args) => cluster::endpoint::run(args, context, out).await,
-        RootCommand::Member(command) => cluster::member::run(command, context, out).await,
-        RootCommand::Auth(command) => users::auth(command, context, out).await,
-        RootCommand::User(command) => users::user(command, context, out).await,
-        RootCommand::Role(command) => users::role(command, context, out).await,
-        RootCommand::Keyspace(command) => keyspace::run(command, context, out).await,
-        RootCommand::Events(args) => cluster::events::run(args, context, out).await,
-        RootCommand::Node(command) => keyspace::node(command, context, out).await,
-        RootCommand::Shard(command) => keyspace::shard(command, context, out).await,
-        RootCommand::Upgrade(command) => cluster::upgrade::run(command, context, out).await,
-        RootCommand::Encryption(command) => cluster::encryption::run(command, context, out).await,
-        RootCommand::Snapshot(command) => snapshot::run(command, context, out).await,
+        RootCommand::Put(args) => kv::put::run(args, context, stdin).await,
+        RootCommand::Get(args) => kv::get::run(args, context).await,
+        RootCommand::Del(args) => kv::del::run(args, context).await,
+        RootCommand::Watch(args) => kv::watch::run(args, context, stdin).await,
+        RootCommand::Txn(args) => kv::txn::run(args, context, stdin).await,
+        RootCommand::Lease(command) => kv::lease::run(command, context).await,
+        RootCommand::Lock(args) => concurrency::lock::run(args, context).await,
+        RootCommand::Elect(args) => concurrency::elect::run(args, context).await,
+        RootCommand::Service(args) => consul::service::run(args, context).await,
+        RootCommand::Compaction(args) => kv::compaction::run(args, context).await,
+        RootCommand::Alarm(command) => cluster::maintenance::alarm(command, context).await,
+        RootCommand::MoveLeader(args) => cluster::maintenance::move_leader(args, context).await,
+        RootCommand::Defrag(args) => cluster::maintenance::defrag(args, context).await,
+        RootCommand::Status(args) => cluster::status::run(args, context).await,
+        RootCommand::Doctor(args) => doctor::run(args, context).await,
+        RootCommand::Endpoint(args) => cluster::endpoint::run(args, context).await,
+        RootCommand::Member(command) => cluster::member::run(command, context).await,
+        RootCommand::Auth(command) => users::auth(command, context).await,
+        RootCommand::User(command) => users::user(command, context).await,
+        RootCommand::Role(command) => users::role(command, context).await,
+        RootCommand::Keyspace(command) => keyspace::run(command, context).await,
+        RootCommand::Events(args) => cluster::events::run(args, context).await,
+        RootCommand::Node(command) => keyspace::node(command, context).await,
+        RootCommand::Shard(command) => keyspace::shard(command, context).await,
+        RootCommand::Upgrade(command) => cluster::upgrade::run(command, context).await,
+        RootCommand::Encryption(command) => cluster::encryption::run(command, context).await,
+        RootCommand::Snapshot(command) => snapshot::run(command, context).await,
         RootCommand::Import(args) => match consul::import::source(args)? {
-            Some(export) => consul::import::run(export, args, context, out).await,
-            None => snapshot::restore::run(Purpose::Import, &args.restore, context, out),
+            Some(export) => consul::import::run(export, args, context).await,
+            None => snapshot::restore::run(Purpose::Import, &args.restore, context),
         },
-        RootCommand::Export(args) => snapshot::export::run(args, out),
-        RootCommand::Check(command) => load::check::run(command, context, out).await,
-        RootCommand::Bench(command) => load::bench::run(command, context, out).await,
-        RootCommand::Version(_) => write(out, Program::current().version()),
+        RootCommand::Export(args) => snapshot::export::run(args),
+        RootCommand::Check(command) => load::check::run(command, context).await,
+        RootCommand::Bench(command) => load::bench::run(command, context).await,
+        RootCommand::Version(_) => write(Program::current().version()),
         RootCommand::Completion(args) => {
             let name = if Program::current() == Program::Etcdctl { "etcdctl" } else { "trimaran" };
-            write(out, help::completion::<Root>(args.shell, name))
+            write(help::completion::<Root>(args.shell, name))
         }
-        RootCommand::Options(_) => write(out, help::options::<Root>()),
+        RootCommand::Options(_) => write(help::options::<Root>()),
         RootCommand::MakeMirror(_) => Err(Failure::unsupported(
             "make-mirror",
             "etcd's own etcdctl, or `trimaran snapshot save` for one copy",

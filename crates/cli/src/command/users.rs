@@ -9,8 +9,7 @@ use crate::command::cluster::shards::cluster_status;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::os::password;
-use crate::os::program::Program;
-use crate::output::{Out, note, write};
+use crate::output::{note, write};
 use crate::print::Lines;
 use crate::print::etcdctl::users as print;
 use client::Cause;
@@ -24,15 +23,12 @@ use client::wire::{
     AuthUserGrantRoleRequest, AuthUserListRequest, AuthUserRevokeRoleRequest, ResponseHeader,
 };
 use diagnosis::cluster_status::ClusterStatus;
+use flags::Program;
 use std::ffi::OsString;
 
 const ROOT: &str = "root";
 
-pub(super) async fn auth(
-    command: &AuthCommand,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(super) async fn auth(command: &AuthCommand, context: &ClientContext) -> Result<(), Failure> {
     let client = &context.client;
     match command {
         AuthCommand::Enable => {
@@ -51,21 +47,20 @@ pub(super) async fn auth(
             for gap in status.iter().flat_map(ClusterStatus::gaps) {
                 note!("still open without a user: {gap}");
             }
-            if status.is_some_and(|it| it.keyspace(server::config::ZOOKEEPER_KEYSPACE).is_some()) {
+            if status.is_some_and(|it| it.keyspace(config::ZOOKEEPER_KEYSPACE).is_some()) {
                 note!(
                     "still open without a user: ZooKeeper's sessions and four-letter words, but no znodes"
                 );
             }
-            write(out, "Authentication Enabled\n")
+            write("Authentication Enabled\n")
         }
         AuthCommand::Disable => {
             client.send(AuthDisableRequest {}).await?;
-            write(out, "Authentication Disabled\n")
+            write("Authentication Disabled\n")
         }
         AuthCommand::Open => {
             client.send(OpenClusterRequest {}).await?;
             write(
-                out,
                 "The cluster is open while authentication is disabled: anybody can then save or delete any keyspace, whatever its ACLs\n",
             )
         }
@@ -76,7 +71,7 @@ pub(super) async fn auth(
             if format == Lines::Simple && Program::current() == Program::Trimaran {
                 text.extend(protection_line(context).await.unwrap_or_default().bytes());
             }
-            write(out, text)
+            write(text)
         }
     }
 }
@@ -103,23 +98,19 @@ async fn make_root(context: &ClientContext) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) async fn user(
-    command: &UserCommand,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(super) async fn user(command: &UserCommand, context: &ClientContext) -> Result<(), Failure> {
     let client = &context.client;
     match command {
-        UserCommand::Add(args) => add(args, context, out).await,
-        UserCommand::Get(args) => get(args, context, out).await,
+        UserCommand::Add(args) => add(args, context).await,
+        UserCommand::Get(args) => get(args, context).await,
         UserCommand::List => {
             let response = client.send(AuthUserListRequest {}).await?;
-            write(out, print::users(context.format.lines()?, &response))
+            write(print::users(context.format.lines()?, &response))
         }
         UserCommand::Delete(args) => {
             let name = one(&args.words, "user delete command requires user name as its argument")?;
             let header = client.send(AuthUserDeleteRequest { name: name.clone() }).await?.header;
-            done(context, out, header, format!("User {name} deleted"))
+            done(context, header, format!("User {name} deleted"))
         }
         UserCommand::Passwd(args) => {
             let name = one(&args.words, "user passwd command requires user name as its argument")?;
@@ -127,26 +118,26 @@ pub(super) async fn user(
             let request =
                 AuthUserChangePasswordRequest { name, password, hashed_password: String::new() };
             let header = client.send(request).await?.header;
-            done(context, out, header, "Password updated".to_owned())
+            done(context, header, "Password updated".to_owned())
         }
         UserCommand::GrantRole(args) => {
             let why = "user grant command requires user name and role name as its argument";
             let [user, role] = two(&args.words, why)?;
             let message = format!("Role {role} is granted to user {user}");
             let header = client.send(AuthUserGrantRoleRequest { user, role }).await?.header;
-            done(context, out, header, message)
+            done(context, header, message)
         }
         UserCommand::RevokeRole(args) => {
             let why = "user revoke-role requires user name and role name as its argument";
             let [name, role] = two(&args.words, why)?;
             let message = format!("Role {role} is revoked from user {name}");
             let header = client.send(AuthUserRevokeRoleRequest { name, role }).await?.header;
-            done(context, out, header, message)
+            done(context, header, message)
         }
     }
 }
 
-async fn add(args: &UserAddArgs, context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+async fn add(args: &UserAddArgs, context: &ClientContext) -> Result<(), Failure> {
     let word = one(&args.words, "user add command requires user name as its argument")?;
     let (name, password) = match word.split_once(':') {
         _ if args.no_password => (word, String::new()),
@@ -164,20 +155,20 @@ async fn add(args: &UserAddArgs, context: &ClientContext, out: Out<'_>) -> Resul
     let message = format!("User {name} created");
     let request = AuthUserAddRequest { name, password, options, hashed_password: String::new() };
     let header = context.client.send(request).await?.header;
-    done(context, out, header, message)
+    done(context, header, message)
 }
 
-async fn get(args: &UserGetArgs, context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+async fn get(args: &UserGetArgs, context: &ClientContext) -> Result<(), Failure> {
     let name = one(&args.words, "user get command requires user name as its argument")?;
     let response = context.client.send(AuthUserGetRequest { name: name.clone() }).await?;
     if !args.detail {
-        return write(out, print::user(context.format.lines()?, &name, &response));
+        return write(print::user(context.format.lines()?, &name, &response));
     }
-    write(out, format!("User: {name}\n"))?;
+    write(format!("User: {name}\n"))?;
     for name in response.roles {
         let response = context.client.send(AuthRoleGetRequest { role: name.clone() }).await?;
-        write(out, b"\n")?;
-        write(out, print::role(context.printer()?, &name, &response))?;
+        write(b"\n")?;
+        write(print::role(context.printer()?, &name, &response))?;
     }
     Ok(())
 }
@@ -198,42 +189,34 @@ fn new_password(name: &str, interactive: bool) -> Result<String, Failure> {
     Ok(password)
 }
 
-pub(super) async fn role(
-    command: &RoleCommand,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(super) async fn role(command: &RoleCommand, context: &ClientContext) -> Result<(), Failure> {
     let client = &context.client;
     match command {
         RoleCommand::Add(args) => {
             let name = one(&args.words, "role add command requires role name as its argument")?;
             let header = client.send(AuthRoleAddRequest { name: name.clone() }).await?.header;
-            done(context, out, header, format!("Role {name} created"))
+            done(context, header, format!("Role {name} created"))
         }
         RoleCommand::Get(args) => {
             let name = one(&args.words, "role get command requires role name as its argument")?;
             let response = client.send(AuthRoleGetRequest { role: name.clone() }).await?;
-            write(out, print::role(context.printer()?, &name, &response))
+            write(print::role(context.printer()?, &name, &response))
         }
         RoleCommand::List => {
             let response = client.send(AuthRoleListRequest {}).await?;
-            write(out, print::roles(context.printer()?, &response))
+            write(print::roles(context.printer()?, &response))
         }
         RoleCommand::Delete(args) => {
             let role = one(&args.words, "role delete command requires role name as its argument")?;
             let header = client.send(AuthRoleDeleteRequest { role: role.clone() }).await?.header;
-            done(context, out, header, format!("Role {role} deleted"))
+            done(context, header, format!("Role {role} deleted"))
         }
-        RoleCommand::GrantPermission(args) => grant(args, context, out).await,
-        RoleCommand::RevokePermission(args) => revoke(args, context, out).await,
+        RoleCommand::GrantPermission(args) => grant(args, context).await,
+        RoleCommand::RevokePermission(args) => revoke(args, context).await,
     }
 }
 
-async fn grant(
-    args: &GrantPermissionArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+async fn grant(args: &GrantPermissionArgs, context: &ClientContext) -> Result<(), Failure> {
     let (Some([name, access]), keys @ [_, ..]) = split::<2>(&args.words) else {
         return Err(Failure::arguments(
             "role grant command requires role name, permission type, and key [endkey] as its argument",
@@ -253,14 +236,10 @@ async fn grant(
     let message = format!("Role {name} updated");
     let request = AuthRoleGrantPermissionRequest { name, perm };
     let header = context.client.send(request).await?.header;
-    done(context, out, header, message)
+    done(context, header, message)
 }
 
-async fn revoke(
-    args: &RevokePermissionArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+async fn revoke(args: &RevokePermissionArgs, context: &ClientContext) -> Result<(), Failure> {
     let (Some([role]), keys @ [_, ..]) = split::<1>(&args.words) else {
         return Err(Failure::arguments(
             "role revoke-permission command requires role name and key [endkey] as its argument",
@@ -280,7 +259,7 @@ async fn revoke(
     let range_end = end.into();
     let request = AuthRoleRevokePermissionRequest { role, key, range_end };
     let header = context.client.send(request).await?.header;
-    done(context, out, header, message)
+    done(context, header, message)
 }
 
 /// The keys of a permission. Errors use etcdctl's wording.
@@ -329,9 +308,8 @@ fn two(words: &[String], why: &str) -> Result<[String; 2], Failure> {
 /// Prints a confirmation: a sentence or the response header, depending on the format.
 fn done(
     context: &ClientContext,
-    out: Out<'_>,
     header: Option<ResponseHeader>,
     sentence: String,
 ) -> Result<(), Failure> {
-    write(out, print::done(context.printer()?, header, &sentence))
+    write(print::done(context.printer()?, header, &sentence))
 }

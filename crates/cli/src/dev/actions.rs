@@ -12,7 +12,7 @@ use crate::args::{ClientArgs, TlsArgs};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::os::process::{Condition, Process};
-use crate::output::{Out, write};
+use crate::output::write;
 use client::wire::MemberListRequest;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
@@ -25,30 +25,24 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 const END: Duration = Duration::from_secs(30);
 
 /// Shows the nodes.
-pub(super) async fn ps(home: &ClusterDir, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn ps(home: &ClusterDir) -> Result<(), Failure> {
     let state = home.load_existing()?;
     let leader = current_leader(&state).await;
     let removed = removed(&state).await;
-    write(out, banner::table(&state, &removed, leader.as_ref()))
+    write(banner::table(&state, &removed, leader.as_ref()))
 }
 
 /// Sends SIGKILL, and reports how long writes were unavailable.
-pub(super) async fn kill(home: &ClusterDir, name: &str, out: Out<'_>) -> Result<(), Failure> {
-    lose(home, name, Signal::KILL, "killed (SIGKILL)", out).await
+pub(super) async fn kill(home: &ClusterDir, name: &str) -> Result<(), Failure> {
+    lose(home, name, Signal::KILL, "killed (SIGKILL)").await
 }
 
 /// Sends SIGSTOP, and reports how long writes were unavailable.
-pub(super) async fn pause(home: &ClusterDir, name: &str, out: Out<'_>) -> Result<(), Failure> {
-    lose(home, name, Signal::STOP, "paused (SIGSTOP)", out).await
+pub(super) async fn pause(home: &ClusterDir, name: &str) -> Result<(), Failure> {
+    lose(home, name, Signal::STOP, "paused (SIGSTOP)").await
 }
 
-async fn lose(
-    home: &ClusterDir,
-    name: &str,
-    signal: Signal,
-    done: &str,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+async fn lose(home: &ClusterDir, name: &str, signal: Signal, done: &str) -> Result<(), Failure> {
     let state = home.load_existing()?;
     let before = current_leader(&state).await;
     let name = match (name, &before) {
@@ -64,12 +58,12 @@ async fn lose(
         return Err(Failure::error(format!("{name} has already exited")));
     }
     let led = if led { "; it was the leader" } else { "" };
-    write(out, format!("{} {name} {done}{led}\n", stamp(Duration::ZERO)))?;
+    write(format!("{} {name} {done}{led}\n", stamp(Duration::ZERO)))?;
     if signal == Signal::KILL {
         process.wait_gone(END);
     }
     let left: Vec<DevNode> = running(&state).into_iter().filter(|node| node.name != name).collect();
-    downtime::report_recovery(Loss { at, before, left, size, state: &state }, out).await
+    downtime::report_recovery(Loss { at, before, left, size, state: &state }).await
 }
 
 /// A client of these nodes.
@@ -107,7 +101,7 @@ pub(super) async fn removed(state: &DevState) -> Vec<DevNode> {
 }
 
 /// Starts a node that is down and waits until it serves, if it can.
-pub(super) async fn start(home: &ClusterDir, name: &str, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn start(home: &ClusterDir, name: &str) -> Result<(), Failure> {
     let begun = Instant::now();
     let (state, member) = start_process(home, name)?;
     // Even a node that cannot serve must listen before it is called started.
@@ -116,13 +110,13 @@ pub(super) async fn start(home: &ClusterDir, name: &str, out: Out<'_>) -> Result
     }
     let QuorumSizes { elect, commit } = state.quorums();
     if running(&state).len() < elect.max(commit) {
-        return write(out, format!("{name} started; too few nodes are running for a quorum\n"));
+        return write(format!("{name} started; too few nodes are running for a quorum\n"));
     }
     if !state.faults.is_empty() {
-        return write(out, format!("{name} started; it may not serve yet: {}\n", state.faults));
+        return write(format!("{name} started; it may not serve yet: {}\n", state.faults));
     }
     ready::wait(home, std::slice::from_ref(&member)).await?;
-    write(out, format!("{} {name} serves\n", stamp(begun.elapsed())))
+    write(format!("{} {name} serves\n", stamp(begun.elapsed())))
 }
 
 fn start_process(home: &ClusterDir, name: &str) -> Result<(DevState, DevMember), Failure> {
@@ -152,14 +146,14 @@ fn start_process(home: &ClusterDir, name: &str) -> Result<(DevState, DevMember),
 }
 
 /// SIGCONT.
-pub(super) async fn resume(home: &ClusterDir, name: &str, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn resume(home: &ClusterDir, name: &str) -> Result<(), Failure> {
     let state = home.load_existing()?;
     let process = alive(home, &state, name)?;
     if process.condition() != Condition::Paused {
         return Err(Failure::error(format!("{name} is not paused")));
     }
     process.signal(Signal::CONT);
-    write(out, format!("{name} resumed\n"))
+    write(format!("{name} resumed\n"))
 }
 
 fn alive(home: &ClusterDir, state: &DevState, name: &str) -> Result<Process, Failure> {

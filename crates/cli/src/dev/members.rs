@@ -8,7 +8,7 @@ use super::downtime::stamp;
 use super::stop;
 use crate::command::cluster::removal;
 use crate::failure::Failure;
-use crate::output::{Out, write};
+use crate::output::write;
 use client::wire::MemberListRequest;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
@@ -17,21 +17,21 @@ use std::time::{Duration, Instant};
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Adds a node, and returns once it serves.
-pub(super) async fn join(home: &ClusterDir, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn join(home: &ClusterDir) -> Result<(), Failure> {
     let begun = Instant::now();
     let member = start_another(home)?;
     let DevNode { name, .. } = &member.node;
-    write(out, format!("{} {name} joins\n", stamp(Duration::ZERO)))?;
+    write(format!("{} {name} joins\n", stamp(Duration::ZERO)))?;
     if let Err(failure) = ready::wait(home, std::slice::from_ref(&member)).await {
         // A partly joined member would count in quorums.
-        let _ = remove(&home.load_existing()?, &member.node, out).await;
+        let _ = remove(&home.load_existing()?, &member.node).await;
         forget(home, name)?;
         return Err(failure);
     }
     let state = home.load_existing()?;
     let took = stamp(begun.elapsed());
     let count = state.nodes.len() - removed(&state).await.len();
-    write(out, format!("{took} {name} serves at {}; {count} nodes now\n", member.node.client()))
+    write(format!("{took} {name} serves at {}; {count} nodes now\n", member.node.client()))
 }
 
 fn start_another(home: &ClusterDir) -> Result<DevMember, Failure> {
@@ -56,12 +56,12 @@ fn start_another(home: &ClusterDir) -> Result<DevMember, Failure> {
 }
 
 /// Removes a node from the cluster, stops it, and deletes its data and log.
-pub(super) async fn leave(home: &ClusterDir, name: &str, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn leave(home: &ClusterDir, name: &str) -> Result<(), Failure> {
     let begun = Instant::now();
     let state = home.load_existing()?;
     let leaving = state.member(name)?;
     check_healed(&state)?;
-    remove(&state, &leaving.node, out).await?;
+    remove(&state, &leaving.node).await?;
     if let Some(process) = leaving.alive() {
         // A paused node must resume to learn of its removal.
         process.signal(Signal::CONT);
@@ -73,7 +73,7 @@ pub(super) async fn leave(home: &ClusterDir, name: &str, out: Out<'_>) -> Result
         1 => "1 node remains".to_owned(),
         count => format!("{count} nodes remain"),
     };
-    write(out, format!("{} {name} left; {nodes}\n", stamp(begun.elapsed())))
+    write(format!("{} {name} left; {nodes}\n", stamp(begun.elapsed())))
 }
 
 /// Faults name their nodes, so the set of nodes must not change while there are any.
@@ -85,7 +85,7 @@ fn check_healed(state: &DevState) -> Result<(), Failure> {
 }
 
 /// Removes the node from the membership, if it is a member.
-async fn remove(state: &DevState, node: &DevNode, out: Out<'_>) -> Result<(), Failure> {
+async fn remove(state: &DevState, node: &DevNode) -> Result<(), Failure> {
     let mut nodes = running(state);
     // Prefer the remaining nodes as endpoints.
     nodes.sort_by_key(|it| it == node);
@@ -95,7 +95,7 @@ async fn remove(state: &DevState, node: &DevNode, out: Out<'_>) -> Result<(), Fa
     let context = connect(&nodes)?;
     let known = context.client.send(MemberListRequest { linearizable: true }).await?.members;
     if let Some(member) = known.iter().find(|member| node.is(member)) {
-        removal::remove(member.id, &node.name, &context, out).await?;
+        removal::remove(member.id, &node.name, &context).await?;
     }
     Ok(())
 }

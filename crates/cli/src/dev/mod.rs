@@ -19,7 +19,6 @@ use args::{DevArgs, DevCommand};
 use cluster::state::ClusterDir;
 use network::commands::{heal, partition, slow};
 use std::ffi::OsString;
-use std::io::stdout;
 
 pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let args = help::parse::<DevArgs>(words)?;
@@ -36,24 +35,23 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
 }
 
 async fn run_command(command: &DevCommand, home: ClusterDir) -> Result<(), Failure> {
-    let mut out = stdout();
     match command {
-        DevCommand::Ps => actions::ps(&home, &mut out).await,
-        DevCommand::Stop => stop::from_elsewhere(&home, &mut out),
-        DevCommand::Rm => stop::remove(&home, &mut out),
-        DevCommand::Kill { node } => actions::kill(&home, node, &mut out).await,
-        DevCommand::Start { node } => actions::start(&home, node, &mut out).await,
-        DevCommand::Pause { node } => actions::pause(&home, node, &mut out).await,
-        DevCommand::Resume { node } => actions::resume(&home, node, &mut out).await,
-        DevCommand::Slow { node, delay } => slow(&home, node, delay, &mut out).await,
-        DevCommand::Partition { sides } => partition(&home, &sides.join(" "), &mut out).await,
-        DevCommand::Heal => heal(&home, &mut out).await,
+        DevCommand::Ps => actions::ps(&home).await,
+        DevCommand::Stop => stop::from_elsewhere(&home),
+        DevCommand::Rm => stop::remove(&home),
+        DevCommand::Kill { node } => actions::kill(&home, node).await,
+        DevCommand::Start { node } => actions::start(&home, node).await,
+        DevCommand::Pause { node } => actions::pause(&home, node).await,
+        DevCommand::Resume { node } => actions::resume(&home, node).await,
+        DevCommand::Slow { node, delay } => slow(&home, node, delay).await,
+        DevCommand::Partition { sides } => partition(&home, &sides.join(" ")).await,
+        DevCommand::Heal => heal(&home).await,
         DevCommand::On { node, command } => {
             let words: Vec<&str> = command.iter().map(String::as_str).collect();
-            prompt::client_command(&words, Some(node), &home, &mut out).await
+            prompt::client_command(&words, Some(node), &home).await
         }
         DevCommand::Page => page::serve(home).await,
-        DevCommand::Join => members::join(&home, &mut out).await,
-        DevCommand::Leave { node } => members::leave(&home, node, &mut out).await,
+        DevCommand::Join => members::join(&home).await,
+        DevCommand::Leave { node } => members::leave(&home, node).await,
     }
 }

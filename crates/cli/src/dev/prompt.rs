@@ -9,7 +9,7 @@ use crate::command::context::ClientContext;
 use crate::command::{self, Stdin};
 use crate::failure::Failure;
 use crate::help;
-use crate::output::{Out, note, write};
+use crate::output::{note, write};
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use rustyline::error::ReadlineError;
 use std::io::{BufRead, IsTerminal};
@@ -146,30 +146,29 @@ fn execute_line(line: &str, home: &ClusterDir, runtime: &Runtime) -> bool {
 }
 
 async fn act_on(words: &[&str], home: &ClusterDir) -> Result<(), Failure> {
-    let mut out = std::io::stdout();
     match words {
         [] => Ok(()),
-        ["help" | "?"] => write(&mut out, HELP),
-        ["ps"] => actions::ps(home, &mut out).await,
-        ["kill", node] => actions::kill(home, node, &mut out).await,
-        ["start", node] => actions::start(home, node, &mut out).await,
-        ["pause", node] => actions::pause(home, node, &mut out).await,
-        ["resume", node] => actions::resume(home, node, &mut out).await,
-        ["join"] => members::join(home, &mut out).await,
-        ["leave", node] => members::leave(home, node, &mut out).await,
+        ["help" | "?"] => write(HELP),
+        ["ps"] => actions::ps(home).await,
+        ["kill", node] => actions::kill(home, node).await,
+        ["start", node] => actions::start(home, node).await,
+        ["pause", node] => actions::pause(home, node).await,
+        ["resume", node] => actions::resume(home, node).await,
+        ["join"] => members::join(home).await,
+        ["leave", node] => members::leave(home, node).await,
         ["kill" | "start" | "pause" | "resume" | "leave", ..] => {
             Err(Failure::arguments("expected one node name, for example: kill n1"))
         }
-        ["slow", node, delay] => slow(home, node, delay, &mut out).await,
+        ["slow", node, delay] => slow(home, node, delay).await,
         ["slow", ..] => {
             Err(Failure::arguments("expected a node and a delay, for example: slow n1 50ms"))
         }
-        ["partition", sides @ ..] => partition(home, &sides.join(" "), &mut out).await,
-        ["heal"] => heal(home, &mut out).await,
+        ["partition", sides @ ..] => partition(home, &sides.join(" ")).await,
+        ["heal"] => heal(home).await,
         ["heal", ..] => Err(Failure::arguments("heal takes no arguments; it ends all faults")),
-        ["on", node, command @ ..] => client_command(command, Some(node), home, &mut out).await,
+        ["on", node, command @ ..] => client_command(command, Some(node), home).await,
         ["on"] => Err(Failure::arguments(ON_USAGE)),
-        _ if is_client_command(words) => client_command(words, None, home, &mut out).await,
+        _ if is_client_command(words) => client_command(words, None, home).await,
         [other, ..] => {
             Err(Failure::arguments(format!("unknown command {other:?}; `help` lists the commands")))
         }
@@ -185,7 +184,6 @@ pub(super) async fn client_command(
     words: &[&str],
     only: Option<&str>,
     home: &ClusterDir,
-    out: Out<'_>,
 ) -> Result<(), Failure> {
     if !is_client_command(words) {
         return Err(Failure::arguments(ON_USAGE));
@@ -214,7 +212,7 @@ pub(super) async fn client_command(
     }
     WATCHING.store(true, Ordering::Relaxed);
     let ended = tokio::select! {
-        ended = command::run(&args.command, &context, out, Stdin::Taken) => ended,
+        ended = command::run(&args.command, &context, Stdin::Taken) => ended,
         () = INTERRUPT.notified() => Ok(()),
     };
     WATCHING.store(false, Ordering::Relaxed);

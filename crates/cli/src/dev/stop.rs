@@ -5,7 +5,7 @@ use super::cluster::faults::Faults;
 use super::cluster::node::DevNode;
 use super::cluster::state::{ClusterDir, DevMember, DevState};
 use crate::failure::Failure;
-use crate::output::{Out, write};
+use crate::output::write;
 use rustix::process::Signal;
 use std::fs;
 use std::io::{self};
@@ -60,7 +60,7 @@ fn forget_processes(state: &mut DevState) {
 }
 
 /// `dev stop`: the foreground stops its own nodes; without one it is done here.
-pub(super) fn from_elsewhere(home: &ClusterDir, out: Out<'_>) -> Result<(), Failure> {
+pub(super) fn from_elsewhere(home: &ClusterDir) -> Result<(), Failure> {
     let state = home.load_existing()?;
     let running = state.nodes.iter().filter(|member| member.alive().is_some()).count();
     if let Some(foreground) = state.foreground() {
@@ -68,7 +68,7 @@ pub(super) fn from_elsewhere(home: &ClusterDir, out: Out<'_>) -> Result<(), Fail
         foreground.wait_gone(FOREGROUND_TIMEOUT);
     }
     nodes(home)?;
-    write(out, summary(running))
+    write(summary(running))
 }
 
 /// The message after stopping `count` nodes.
@@ -81,7 +81,7 @@ pub(super) fn summary(count: usize) -> String {
 }
 
 /// `dev rm`: deletes what `dev` made in the directory, and nothing else.
-pub(super) fn remove(home: &ClusterDir, out: Out<'_>) -> Result<(), Failure> {
+pub(super) fn remove(home: &ClusterDir) -> Result<(), Failure> {
     let state = home.load_existing()?;
     if state.any_alive() {
         let stop = home.command("stop");
@@ -104,12 +104,12 @@ pub(super) fn remove(home: &ClusterDir, out: Out<'_>) -> Result<(), Failure> {
     }
     // The directory stays if it holds other files.
     let _ = fs::remove_dir(&home.dir);
-    write(out, format!("deleted the dev cluster in {}\n", home.dir.display()))
+    write(format!("deleted the dev cluster in {}\n", home.dir.display()))
 }
 
 /// Deletes what one node wrote.
 pub(super) fn delete(home: &ClusterDir, node: &DevNode) -> Result<(), Failure> {
-    gone(&home.data(node), server::config::delete_data_dir)?;
+    gone(&home.data(node), data_dir::delete)?;
     gone(&home.log(node), |path| fs::remove_file(path))
 }
 

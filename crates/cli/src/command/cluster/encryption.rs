@@ -5,7 +5,7 @@ use crate::args::EncryptionCommand;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::os::key_file;
-use crate::output::{Out, note, write};
+use crate::output::{note, write};
 use crate::print;
 use client::Client;
 use client::own::{EncryptionState, ListKeyspacesRequest, RotateKeysRequest};
@@ -31,11 +31,10 @@ const FORMER_KEYS_MAX: usize = 30;
 pub(crate) async fn run(
     command: &EncryptionCommand,
     context: &ClientContext,
-    out: Out<'_>,
 ) -> Result<(), Failure> {
     match command {
-        EncryptionCommand::Keygen { file, prepend } => keygen(file, *prepend, out),
-        EncryptionCommand::Status => status(context, &members(context).await?, out).await,
+        EncryptionCommand::Keygen { file, prepend } => keygen(file, *prepend),
+        EncryptionCommand::Status => status(context, &members(context).await?).await,
         EncryptionCommand::Rotate { master_only, no_wait } => {
             let members = members(context).await?;
             let request = RotateKeysRequest { renews_data_key: !master_only };
@@ -55,7 +54,7 @@ pub(crate) async fn run(
                     }
                 }
             }
-            let shown = status(context, &members, out).await;
+            let shown = status(context, &members).await;
             match failures.is_empty() {
                 true => shown,
                 false => Err(Failure::error(format!(
@@ -67,7 +66,7 @@ pub(crate) async fn run(
     }
 }
 
-fn keygen(file: &Path, prepends: bool, out: Out<'_>) -> Result<(), Failure> {
+fn keygen(file: &Path, prepends: bool) -> Result<(), Failure> {
     let source = KeySource::File(file.into());
     let load = || source.load().map_err(|why| Failure::error(why.to_string()));
     let mut text = encryption::generate();
@@ -89,7 +88,7 @@ fn keygen(file: &Path, prepends: bool, out: Out<'_>) -> Result<(), Failure> {
     } else {
         key_file::create(file, &text)?;
     }
-    write(out, format!("Wrote the key {} to {}\n", load()?.current.id(), file.display()))?;
+    write(format!("Wrote the key {} to {}\n", load()?.current.id(), file.display()))?;
     note!("Keep a copy elsewhere: without this key, the data cannot be read.");
     Ok(())
 }
@@ -111,11 +110,11 @@ async fn state_at(client: &Client) -> Option<EncryptionState> {
         .encryption
 }
 
-async fn status(context: &ClientContext, members: &[Member], out: Out<'_>) -> Result<(), Failure> {
+async fn status(context: &ClientContext, members: &[Member]) -> Result<(), Failure> {
     let query = |it: Reached| async move { state_at(&it.client).await };
     let states = query_members(context, members, query).await;
     let all: Vec<_> = members.iter().map(|it| it.name.clone()).zip(states).collect();
-    write(out, print::status::encryption(context.format, &all))?;
+    write(print::status::encryption(context.format, &all))?;
     match all.iter().find(|(_, state)| state.is_none()) {
         Some((name, _)) => Err(Failure::error(format!("{name} does not answer"))),
         None => Ok(()),

@@ -5,7 +5,7 @@ use crate::args::env::{ProcessEnv, resolve_option};
 use crate::args::{EndpointArgs, EndpointCommand, value};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::output::{Out, note, write};
+use crate::output::{note, write};
 use crate::print::{self, EndpointHash, EndpointHealth, EndpointStatus, Format, Lines};
 use client::wire::{AlarmRequest, HashKvRequest, MemberListRequest, StatusRequest};
 use client::{Cause, Client, Error, MemberStatus};
@@ -13,11 +13,7 @@ use futures_util::future::join_all;
 use ingress::task;
 use std::time::Instant;
 
-pub(crate) async fn run(
-    args: &EndpointArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(crate) async fn run(args: &EndpointArgs, context: &ClientContext) -> Result<(), Failure> {
     let text = resolve_option(args.cluster.as_deref(), "cluster", "ETCDCTL_", &ProcessEnv);
     let invalid = |text| {
         Failure::error(format!("invalid value {text:?} for --cluster: expected true or false"))
@@ -26,9 +22,9 @@ pub(crate) async fn run(
         text.map_or(Ok(false), |text| value::boolean(&text).ok_or_else(|| invalid(text)))?;
     let endpoints = endpoints(context, cluster).await?;
     match &args.command {
-        EndpointCommand::Status(args) => status(args.protocol, context, &endpoints, out).await,
-        EndpointCommand::Health => health(context, &endpoints, out).await,
-        EndpointCommand::Hashkv(args) => hash_kv(args.rev, context, &endpoints, out).await,
+        EndpointCommand::Status(args) => status(args.protocol, context, &endpoints).await,
+        EndpointCommand::Health => health(context, &endpoints).await,
+        EndpointCommand::Hashkv(args) => hash_kv(args.rev, context, &endpoints).await,
     }
 }
 
@@ -82,7 +78,6 @@ async fn status(
     protocol: bool,
     context: &ClientContext,
     endpoints: &[String],
-    out: Out<'_>,
 ) -> Result<(), Failure> {
     let query = |client: Client| async move { client.send(StatusRequest {}).await };
     let responses = query_endpoints(context, endpoints, query).await?;
@@ -100,7 +95,7 @@ async fn status(
             }
         }
     }
-    write(out, print::statuses(context.format, context.hex, &statuses))?;
+    write(print::statuses(context.format, context.hex, &statuses))?;
     if failed { Err(Failure::reported()) } else { Ok(()) }
 }
 
@@ -108,7 +103,6 @@ async fn hash_kv(
     revision: i64,
     context: &ClientContext,
     endpoints: &[String],
-    out: Out<'_>,
 ) -> Result<(), Failure> {
     let query = move |client: Client| async move { client.send(HashKvRequest { revision }).await };
     let mut last = None;
@@ -122,15 +116,11 @@ async fn hash_kv(
             }
         }
     }
-    write(out, print::hashes(context.format, context.hex, &hashes))?;
+    write(print::hashes(context.format, context.hex, &hashes))?;
     last.map_or(Ok(()), |error| Err(Failure::error(error.to_string())))
 }
 
-async fn health(
-    context: &ClientContext,
-    endpoints: &[String],
-    out: Out<'_>,
-) -> Result<(), Failure> {
+async fn health(context: &ClientContext, endpoints: &[String]) -> Result<(), Failure> {
     let responses = query_endpoints(context, endpoints, |client| async move {
         let began = Instant::now();
         let error = trouble(&client).await;
@@ -138,7 +128,7 @@ async fn health(
     });
     let health = |(endpoint, (took, error))| EndpointHealth { endpoint, took, error };
     let all: Vec<EndpointHealth> = responses.await?.into_iter().map(health).collect();
-    write(out, print::health(context.format, &all))?;
+    write(print::health(context.format, &all))?;
     if context.format == Format::Lines(Lines::Simple) {
         for EndpointHealth { endpoint, error, .. } in &all {
             if let Some(error) = error {

@@ -4,7 +4,7 @@ use super::fan_out::{Reached, query_members};
 use crate::args::EventsArgs;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::output::{Out, write};
+use crate::output::write;
 use crate::print::{self, MemberEvent};
 use client::own::RecentEventsRequest;
 use client::wire::MemberListRequest;
@@ -15,11 +15,7 @@ use tokio::time::sleep;
 /// The polling interval of `--follow`.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-pub(crate) async fn run(
-    args: &EventsArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(crate) async fn run(args: &EventsArgs, context: &ClientContext) -> Result<(), Failure> {
     let mut printed: Vec<MemberEvent> = Vec::new();
     loop {
         let all = events(context).await?;
@@ -31,7 +27,7 @@ pub(crate) async fn run(
             let more = news.len().saturating_sub(args.limit);
             news.drain(..more);
         }
-        write(out, print::events(context.format, &news))?;
+        write(print::events(context.format, &news))?;
         if !args.follow {
             return Ok(());
         }

@@ -8,7 +8,7 @@ use crate::command::context::ClientContext;
 use crate::command::number;
 use crate::failure::Failure;
 use crate::os::admin_socket::url_of_member;
-use crate::output::{Out, note, write};
+use crate::output::{note, write};
 use crate::print;
 use client::own::ListKeyspacesRequest;
 use client::wire::alarm_request::AlarmAction;
@@ -18,11 +18,7 @@ use client::wire::{
 };
 use std::time::Instant;
 
-pub(crate) async fn alarm(
-    command: &AlarmCommand,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(crate) async fn alarm(command: &AlarmCommand, context: &ClientContext) -> Result<(), Failure> {
     let printer = context.printer()?;
     let mut response = context.client.send(AlarmRequest::default()).await?;
     if matches!(command, AlarmCommand::Disarm) {
@@ -34,7 +30,7 @@ pub(crate) async fn alarm(
             );
         }
     }
-    write(out, print::alarms(printer, &response))?;
+    write(print::alarms(printer, &response))?;
     if context.keyspace.is_none() {
         name_other_alarms(context).await;
     }
@@ -79,7 +75,6 @@ async fn disarm(raised: AlarmResponse, context: &ClientContext) -> Result<AlarmR
 pub(crate) async fn move_leader(
     args: &MoveLeaderArgs,
     context: &ClientContext,
-    out: Out<'_>,
 ) -> Result<(), Failure> {
     let [target] = args.words.as_slice() else {
         return Err(Failure::arguments("move-leader command needs 1 argument"));
@@ -109,7 +104,7 @@ pub(crate) async fn move_leader(
     };
     let response = context.of(&endpoint)?.send(MoveLeaderRequest { target_id: target }).await?;
     let sentence = format!("Leadership transferred from {leader:x} to {target:x}");
-    write(out, print::etcdctl::users::done(context.printer()?, response.header, &sentence))
+    write(print::etcdctl::users::done(context.printer()?, response.header, &sentence))
 }
 
 fn member_of(status: &StatusResponse) -> u64 {
@@ -117,11 +112,7 @@ fn member_of(status: &StatusResponse) -> u64 {
 }
 
 /// Defragments one member at a time, because each may be slow meanwhile.
-pub(crate) async fn defrag(
-    args: &DefragArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(crate) async fn defrag(args: &DefragArgs, context: &ClientContext) -> Result<(), Failure> {
     let mut failed = false;
     for endpoint in endpoints(context, args.cluster).await? {
         let began = Instant::now();
@@ -130,7 +121,7 @@ pub(crate) async fn defrag(
         match outcome {
             Ok(_) => {
                 let text = format!("Finished defragmenting etcd member[{endpoint}]. took {took}\n");
-                write(out, text)?;
+                write(text)?;
             }
             Err(error) => {
                 note!("Failed to defragment etcd member[{endpoint}]. took {took}. ({error})");

@@ -5,34 +5,30 @@ use crate::args::{MemberAddArgs, MemberCommand, MemberUpdateArgs, consistency};
 use crate::command::context::ClientContext;
 use crate::command::number;
 use crate::failure::Failure;
-use crate::output::{Out, write};
+use crate::output::write;
 use crate::print::{self, MemberChange};
 use client::Consistency;
 use client::wire::{
     Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberUpdateRequest,
 };
 
-pub(crate) async fn run(
-    command: &MemberCommand,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(crate) async fn run(command: &MemberCommand, context: &ClientContext) -> Result<(), Failure> {
     match command {
         MemberCommand::List(args) => {
             let linearizable =
                 consistency::parse(&args.consistency)?.consistency != Consistency::EVENTUAL;
             let response = context.client.send(MemberListRequest { linearizable }).await?;
-            write(out, print::members(context.format, context.hex, &response))
+            write(print::members(context.format, context.hex, &response))
         }
-        MemberCommand::Add(args) => add(args, context, out).await,
+        MemberCommand::Add(args) => add(args, context).await,
         MemberCommand::Remove(args) => {
             let id = member(&args.words, context).await?;
             let name = args.words.join(" ");
-            let ChangedMembers { header, members } = remove(id, &name, context, out).await?;
+            let ChangedMembers { header, members } = remove(id, &name, context).await?;
             let change = MemberChange { verb: "removed from", id };
-            write(out, print::changed(context.printer()?, change, header, members))
+            write(print::changed(context.printer()?, change, header, members))
         }
-        MemberCommand::Update(args) => update(args, context, out).await,
+        MemberCommand::Update(args) => update(args, context).await,
         MemberCommand::Promote(args) => {
             let id = member(&args.words, context).await?;
             let promote = async || {
@@ -42,15 +38,12 @@ pub(crate) async fn run(
             let is_done = |all: &[Member]| all.iter().any(|it| it.id == id && !it.is_learner);
             let response = repeat_until_done(context, promote, is_done).await?;
             let change = MemberChange { verb: "promoted in", id };
-            write(
-                out,
-                print::changed(context.printer()?, change, response.header, response.members),
-            )
+            write(print::changed(context.printer()?, change, response.header, response.members))
         }
     }
 }
 
-async fn add(args: &MemberAddArgs, context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+async fn add(args: &MemberAddArgs, context: &ClientContext) -> Result<(), Failure> {
     let name = match args.words.as_slice() {
         [] => return Err(Failure::arguments("member name not provided")),
         [name] => name,
@@ -70,17 +63,13 @@ async fn add(args: &MemberAddArgs, context: &ClientContext, out: Out<'_>) -> Res
         is_running: false,
     };
     let response = context.client.send(request).await?;
-    write(out, print::added(context.printer()?, name, &response))
+    write(print::added(context.printer()?, name, &response))
 }
 
 /// So many hexadecimal digits are an id and no name. Lists omit leading zeros, and a container's host name has twelve digits.
 const ID_DIGITS_MIN: usize = 13;
 
-async fn update(
-    args: &MemberUpdateArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+async fn update(args: &MemberUpdateArgs, context: &ClientContext) -> Result<(), Failure> {
     // A member that waits at a new address takes this call without a quorum, which the list of names needs.
     let id = match &args.words[..] {
         [word] => unambiguous_id(word),
@@ -93,7 +82,7 @@ async fn update(
     let request = MemberUpdateRequest { id, peer_urls: args.peer_urls.clone() };
     let response = context.client.send(request).await?;
     let change = MemberChange { verb: "updated in", id };
-    write(out, print::changed(context.printer()?, change, response.header, response.members))
+    write(print::changed(context.printer()?, change, response.header, response.members))
 }
 
 fn unambiguous_id(word: &str) -> Option<u64> {

@@ -5,7 +5,7 @@ use super::shards::{cluster_status, require_room};
 use super::status::collect_facts;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::output::{Out, note, write};
+use crate::output::{note, write};
 use crate::print::{Format, Lines};
 use client::own::{Keyspace, ListKeyspacesRequest, Shard};
 use client::wire::{Member, MemberListRequest, MemberRemoveRequest, ResponseHeader};
@@ -26,7 +26,6 @@ pub(crate) async fn remove(
     id: u64,
     name: &str,
     context: &ClientContext,
-    out: Out<'_>,
 ) -> Result<ChangedMembers, Failure> {
     let before = match context
         .client
@@ -51,7 +50,7 @@ pub(crate) async fn remove(
     }
     // Only the removal's own reply counts. The other requests fail once the removed member was the only endpoint.
     let progress = async {
-        _ = report_progress(id, name, context, out).await;
+        _ = report_progress(id, name, context).await;
         std::future::pending().await
     };
     let without = tokio::select! {
@@ -62,7 +61,7 @@ pub(crate) async fn remove(
     let list = ListKeyspacesRequest { serializable: without.is_err(), lock_lifetimes: false };
     let Ok(after) = context.client.send(list).await else { return without };
     if without.is_err() && after.drained.contains(&id) {
-        write(out, format!("{name} stays drained; to undo that: trimaran node undrain {name}\n"))?;
+        write(format!("{name} stays drained; to undo that: trimaran node undrain {name}\n"))?;
     }
     let without = without?;
     let mut lacking = 0;
@@ -73,7 +72,7 @@ pub(crate) async fn remove(
         let replicas = keyspace.replicas as usize;
         lacking += fewer.iter().filter(|it| it.nodes.len() < replicas).count();
         if fewer.iter().any(|it| it.nodes.len() >= replicas) {
-            write(out, format!("{} has fewer replicas now: {replicas}\n", keyspace.name))?;
+            write(format!("{} has fewer replicas now: {replicas}\n", keyspace.name))?;
         }
     }
     if lacking > 0 {
@@ -81,19 +80,14 @@ pub(crate) async fn remove(
             "{name} was unreachable and was removed without draining; shards that lost a replica: {lacking}\n  \
              try: trimaran status --wait\n"
         );
-        write(out, text)?;
+        write(text)?;
     }
     Ok(without)
 }
 
 /// Prints the number of remaining shards once draining has begun. It may never begin: the removal may be rejected, or
 /// be immediate because the member is dead.
-async fn report_progress(
-    id: u64,
-    name: &str,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+async fn report_progress(id: u64, name: &str, context: &ClientContext) -> Result<(), Failure> {
     while !context
         .client
         .send(ListKeyspacesRequest { serializable: false, lock_lifetimes: false })
@@ -104,11 +98,11 @@ async fn report_progress(
         sleep(POLL_INTERVAL).await;
     }
     let hint = format!("to cancel: trimaran node undrain {name}");
-    write(out, format!("draining the shards of {name} first; {hint}\n"))?;
+    write(format!("draining the shards of {name} first; {hint}\n"))?;
     let left = |cluster_status: &_| {
         Ok(Progress { line: shards_left(name, id, cluster_status), done: false })
     };
-    settle(context, out, left).await
+    settle(context, left).await
 }
 
 /// The planned members of each shard, by group.

@@ -3,7 +3,7 @@
 use super::shards::cluster_status;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::output::{Out, write};
+use crate::output::write;
 use diagnosis::cluster_status::ClusterStatus;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
@@ -41,7 +41,6 @@ pub(crate) fn shards_left(name: &str, id: u64, cluster_status: &ClusterStatus) -
 /// Polls until done, without a time limit. If the user interrupts the command, the cluster continues the operation.
 pub(crate) async fn settle(
     context: &ClientContext,
-    out: Out<'_>,
     progress: impl Fn(&ClusterStatus) -> Result<Progress, Failure>,
 ) -> Result<(), Failure> {
     let mut printed = String::new();
@@ -50,14 +49,14 @@ pub(crate) async fn settle(
         let cluster_status = cluster_status(context).await?;
         let Progress { line, done } = progress(&cluster_status)?;
         if line != printed && !line.is_empty() {
-            write(out, format!("{line}\n"))?;
+            write(format!("{line}\n"))?;
             printed = line;
             since = Some(Instant::now());
         } else if since.is_some_and(|since| since.elapsed() > STALL_TIMEOUT) {
             for stalled in cluster_status.stalled_moves() {
-                write(out, format!("{stalled}\n"))?;
+                write(format!("{stalled}\n"))?;
             }
-            write(out, stuck(&cluster_status.leaderless()))?;
+            write(stuck(&cluster_status.leaderless()))?;
             since = None;
         }
         if done {

@@ -7,7 +7,7 @@ use crate::args::ClusterStatusArgs;
 use crate::command::context::{ClientContext, SocketSearch};
 use crate::command::doctor::page::page;
 use crate::failure::{Failure, FailureText};
-use crate::output::{Out, note, write};
+use crate::output::{note, write};
 use crate::print;
 use client::Client;
 use client::own::UpgradeStatusRequest;
@@ -22,13 +22,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-pub(crate) async fn run(
-    args: &ClusterStatusArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(crate) async fn run(args: &ClusterStatusArgs, context: &ClientContext) -> Result<(), Failure> {
     let health = if args.wait { healthy(context).await } else { collect_facts(context).await? };
-    write(out, print::cluster_health(context.format, &health))?;
+    write(print::cluster_health(context.format, &health))?;
     if health.state > HealthState::Degraded { Err(Failure::unhealthy()) } else { Ok(()) }
 }
 

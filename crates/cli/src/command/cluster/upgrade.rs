@@ -4,17 +4,13 @@ use super::fan_out::{Reached, query_members};
 use crate::args::UpgradeCommand;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::output::{Out, write};
+use crate::output::write;
 use crate::print;
 use client::own::{FinishUpgradeRequest, UpgradeStatusRequest};
 use client::wire::MemberListRequest;
 use diagnosis::upgrade::Upgrade;
 
-pub(crate) async fn run(
-    command: &UpgradeCommand,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(crate) async fn run(command: &UpgradeCommand, context: &ClientContext) -> Result<(), Failure> {
     let mut status = context.client.send(UpgradeStatusRequest {}).await?;
     let upgrade = Upgrade::new(&status);
     if matches!(command, UpgradeCommand::Finish) && upgrade.is_under_way() {
@@ -29,5 +25,5 @@ pub(crate) async fn run(
     let id = |it: Reached| async move { Some(it.status.header?.member_id) };
     let reached: Vec<u64> =
         query_members(context, &members, id).await.into_iter().flatten().collect();
-    write(out, print::status::upgrade(context.format, &status, &reached))
+    write(print::status::upgrade(context.format, &status, &reached))
 }

@@ -3,7 +3,7 @@
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::os::signals::Stop;
-use crate::output::{Out, write};
+use crate::output::write;
 use client::wire::RangeRequest;
 use client::{Lock, LockRequest};
 
@@ -16,12 +16,11 @@ pub(crate) async fn claim(request: LockRequest, stopped: impl Future) -> Result<
 pub(crate) async fn stay(
     lock: &Lock,
     context: &ClientContext,
-    out: Out<'_>,
     stop: &mut Stop,
 ) -> Result<(), Failure> {
     let printer = context.printer()?;
     let own = RangeRequest { key: lock.key().to_vec().into(), ..RangeRequest::default() };
-    write(out, printer.range(&context.client.send(own).await?, None, false))?;
+    write(printer.range(&context.client.send(own).await?, None, false))?;
     tokio::select! {
         () = lock.lost() => Err(Failure::error("session expired, or its key was deleted")),
         () = stop.asked() => Ok(()),

@@ -5,7 +5,7 @@ use crate::args::ElectArgs;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::os::signals::Stop;
-use crate::output::{Out, write};
+use crate::output::write;
 use crate::print::Lines;
 use client::wire::{RangeRequest, RangeResponse};
 use std::ffi::OsStr;
@@ -15,14 +15,10 @@ use std::time::Duration;
 /// The TTL of the leader's lease, as in etcdctl.
 const TTL: Duration = Duration::from_secs(60);
 
-pub(crate) async fn run(
-    args: &ElectArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(crate) async fn run(args: &ElectArgs, context: &ClientContext) -> Result<(), Failure> {
     match (&args.words[..], args.listen) {
-        ([name], true) => listen(name, context, out).await,
-        ([name, proposal], false) => campaign(name, proposal, context, out).await,
+        ([name], true) => listen(name, context).await,
+        ([name, proposal], false) => campaign(name, proposal, context).await,
         ([_], false) => Err(Failure::arguments("no proposal argument but -l not set")),
         ([_, _], true) => Err(Failure::arguments("proposal given but -l is set")),
         _ => Err(Failure::arguments(
@@ -31,22 +27,17 @@ pub(crate) async fn run(
     }
 }
 
-async fn campaign(
-    name: &OsStr,
-    proposal: &OsStr,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+async fn campaign(name: &OsStr, proposal: &OsStr, context: &ClientContext) -> Result<(), Failure> {
     let mut stop = Stop::listen_with_terminal()?;
     let campaign = context.client.campaign(name.as_bytes(), proposal.as_bytes()).ttl(TTL);
     let leadership = claim(campaign, stop.asked()).await?;
-    let outcome = stay(&leadership, context, out, &mut stop).await;
+    let outcome = stay(&leadership, context, &mut stop).await;
     let freed = leadership.release().await;
     outcome?;
     freed.map_err(|error| Failure::from(error).while_doing("resign"))
 }
 
-async fn listen(name: &OsStr, context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+async fn listen(name: &OsStr, context: &ClientContext) -> Result<(), Failure> {
     let printer = context.printer()?;
     let mut stop = Stop::listen()?;
     let mut leaders = context.client.leaders(name.as_bytes());
@@ -65,6 +56,6 @@ async fn listen(name: &OsStr, context: &ClientContext, out: Out<'_>) -> Result<(
             }
         };
         let found = RangeResponse { header, kvs: vec![leader.into()], ..RangeResponse::default() };
-        write(out, printer.range(&found, None, false))?;
+        write(printer.range(&found, None, false))?;
     }
 }

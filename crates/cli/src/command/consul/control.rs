@@ -1,7 +1,7 @@
 //! `consul reload` and `consul leave`, with Consul's flags and variables.
 
 use super::api::Api;
-use crate::args::env::{Environment, NoEnv, ProcessEnv};
+use crate::args::env::{Environment, FixedEnv, ProcessEnv};
 use crate::args::{ClientArgs, TokenArgs, value};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
@@ -43,13 +43,13 @@ pub(crate) fn run(order: Order, words: &[OsString]) -> Result<(), Failure> {
     };
     let args = ControlArgs::try_parse_from(words.iter().map(with_two_dashes))?;
     let token = TokenArgs { token: args.token()? };
-    let context = ClientContext::resolve(&args.client(), &NoEnv)?;
+    let context = ClientContext::resolve(&args.client(), &FixedEnv(&[]))?;
     let (path, done) = match order {
         Order::Reload => ("/v1/agent/reload", "Configuration reload triggered\n"),
         Order::Leave => ("/v1/agent/leave", "Graceful leave complete\n"),
     };
     os::block_on(async { Api::new(&context, &token)?.put(path, "").await })?;
-    output::write(&mut std::io::stdout(), done)
+    output::write(done)
 }
 
 fn or_variable(flag: &Option<String>, name: &str) -> Option<String> {

@@ -5,7 +5,7 @@ use super::export::{self, Pair};
 use crate::args::{ImportArgs, RestoreArgs};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::output::{Out, note, write};
+use crate::output::{note, write};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -74,7 +74,6 @@ pub(in crate::command) async fn run(
     path: &Path,
     args: &ImportArgs,
     context: &ClientContext,
-    out: Out<'_>,
 ) -> Result<(), Failure> {
     let api = &mut Api::new(context, &args.token)?;
     let pairs = export::read(path)?;
@@ -103,12 +102,9 @@ pub(in crate::command) async fn run(
     let replaced = existing.len();
     let new = differences.len() - replaced;
     let equal = all - differences.len();
-    write(
-        out,
-        format!(
-            "Imported {all} keys of Consul and read them back: {new} new, {replaced} replaced, {equal} unchanged\n"
-        ),
-    )
+    write(format!(
+        "Imported {all} keys of Consul and read them back: {new} new, {replaced} replaced, {equal} unchanged\n"
+    ))
 }
 
 async fn compare<'a>(

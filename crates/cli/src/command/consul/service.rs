@@ -5,7 +5,7 @@ use super::members::{self, AgentState, Member};
 use crate::args::{RegisterArgs, ServiceArgs, ServiceCommand, TokenArgs};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::output::{Out, note, write};
+use crate::output::{note, write};
 use crate::print::services::{self, Instance};
 use diagnosis::address::is_loopback;
 use futures_util::future::join_all;
@@ -31,7 +31,6 @@ struct Description {
 pub(in crate::command) async fn run(
     args: &ServiceArgs,
     context: &ClientContext,
-    out: Out<'_>,
 ) -> Result<(), Failure> {
     let token = &args.token;
     let api = &mut Api::new(context, token)?;
@@ -43,24 +42,24 @@ pub(in crate::command) async fn run(
                 let instances = instances(api, &name).await?;
                 all.extend((!instances.is_empty()).then_some((name, instances)));
             }
-            write(out, services::summary(context.format, &all))
+            write(services::summary(context.format, &all))
         }
         ServiceCommand::Show { name } => match instances(api, name).await?.as_slice() {
             [] => Err(Failure::error(format!(
                 "the service {name:?} has no instance that you may read\n  try: trimaran service ls"
             ))),
-            instances => write(out, services::instances(context.format, instances)),
+            instances => write(services::instances(context.format, instances)),
         },
         ServiceCommand::Register(args) => {
             let format = context.format.lines()?;
             register(context, token, args).await?;
             let id = args.id.as_ref().unwrap_or(&args.name);
-            write(out, services::changed(format, "Registered", id))
+            write(services::changed(format, "Registered", id))
         }
         ServiceCommand::Deregister { id, node } => {
             let format = context.format.lines()?;
             deregister(context, token, id, node.as_deref()).await?;
-            write(out, services::changed(format, "Deregistered", id))
+            write(services::changed(format, "Deregistered", id))
         }
     }
 }

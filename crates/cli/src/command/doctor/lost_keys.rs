@@ -7,7 +7,7 @@ use crate::command::cluster::fan_out::{Reached, query_members};
 use crate::command::cluster::status;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::output::{Out, note, write};
+use crate::output::{note, write};
 use bytes::Bytes;
 use client::mvccpb::KeyValue;
 use client::wire::{Member, RangeRequest};
@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 /// The keys that are read at one time. A page with a lost value takes the command's timeout at each member.
 const PAGE_KEYS: i64 = 512;
 
-pub(super) async fn run(context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn run(context: &ClientContext) -> Result<(), Failure> {
     let health = status::collect_facts(context).await?;
     let Some(ClusterStatus { keyspaces, .. }) = &health.cluster_status else {
         return Err(Failure::error("no member lists the keyspaces\n  try: trimaran status"));
@@ -38,18 +38,13 @@ pub(super) async fn run(context: &ClientContext, out: Out<'_>) -> Result<(), Fai
     for keyspace in ["default"].into_iter().chain(names) {
         let readers = reached.iter().flatten().map(|it| it.in_keyspace(keyspace));
         let readers = readers.collect::<Result<Vec<_>, _>>()?;
-        lost += list(&context.client.in_keyspace(keyspace)?, &readers, keyspace, out).await?;
+        lost += list(&context.client.in_keyspace(keyspace)?, &readers, keyspace).await?;
     }
     if lost == 0 { Ok(()) } else { Err(Failure::unhealthy()) }
 }
 
 /// Prints the lost keys of one keyspace, and returns their number.
-async fn list(
-    client: &Client,
-    readers: &[Client],
-    keyspace: &str,
-    out: Out<'_>,
-) -> Result<usize, Failure> {
+async fn list(client: &Client, readers: &[Client], keyspace: &str) -> Result<usize, Failure> {
     let mut lost = 0;
     let mut is_current = true;
     let mut from = Some(Bytes::from_static(&[0]));
@@ -88,7 +83,7 @@ async fn list(
         }
         lost += keys.len();
         for KeyValue { key, .. } in keys {
-            write(out, format!("{keyspace} {}\n", key.escape_ascii()))?;
+            write(format!("{keyspace} {}\n", key.escape_ascii()))?;
         }
     }
     Ok(lost)

@@ -8,7 +8,7 @@ pub(super) mod page;
 use crate::args::DoctorArgs;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::output::{Out, note, write};
+use crate::output::{note, write};
 use crate::print;
 use crate::server::rehearsal;
 use diagnosis::doctor::{checks, start_line};
@@ -18,13 +18,9 @@ use tokio::time::sleep;
 /// How long to wait before printing a notice.
 const QUIET: Duration = Duration::from_secs(1);
 
-pub(super) async fn run(
-    args: &DoctorArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(super) async fn run(args: &DoctorArgs, context: &ClientContext) -> Result<(), Failure> {
     if args.lost_keys {
-        return lost_keys::run(context, out).await;
+        return lost_keys::run(context).await;
     }
     let report = match &args.data_dir {
         Some(dir) => checks::machine(&machine::collect_facts(dir)),
@@ -36,7 +32,7 @@ pub(super) async fn run(
             &with_wait_notice(cluster::collect_facts(context, args.trust_peer_network)).await?,
         ),
     };
-    write(out, print::report(context.format, &report))?;
+    write(print::report(context.format, &report))?;
     if report.has_urgent_finding() { Err(Failure::unhealthy()) } else { Ok(()) }
 }
 

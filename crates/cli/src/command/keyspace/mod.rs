@@ -14,7 +14,7 @@ use crate::args::{
 };
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::output::{Out, write};
+use crate::output::write;
 use crate::print;
 use client::Cause;
 use client::own::{
@@ -30,30 +30,26 @@ use tokio::time::sleep;
 /// How long `create` waits for one more shard to elect a leader. The keyspace exists even after a timeout.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) async fn run(
-    command: &KeyspaceCommand,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(super) async fn run(command: &KeyspaceCommand, context: &ClientContext) -> Result<(), Failure> {
     match command {
-        KeyspaceCommand::Create(args) => create(args, context, out).await,
+        KeyspaceCommand::Create(args) => create(args, context).await,
         KeyspaceCommand::Ls => {
             let cluster_status = cluster_status(context).await?;
             rebuild::note_state(&cluster_status);
-            write(out, print::keyspaces(context.format, &cluster_status))
+            write(print::keyspaces(context.format, &cluster_status))
         }
-        KeyspaceCommand::Restore(args) => restore::run(args, context, out).await,
-        KeyspaceCommand::Cancel { name } => rebuild::cancel(name, context, out).await,
-        KeyspaceCommand::AllowLocks { name } => rebuild::allow_locks(name, context, out).await,
-        KeyspaceCommand::Rm(args) => remove(args, context, out).await,
+        KeyspaceCommand::Restore(args) => restore::run(args, context).await,
+        KeyspaceCommand::Cancel { name } => rebuild::cancel(name, context).await,
+        KeyspaceCommand::AllowLocks { name } => rebuild::allow_locks(name, context).await,
+        KeyspaceCommand::Rm(args) => remove(args, context).await,
         KeyspaceCommand::Show { name } => {
             let cluster_status = only(cluster_status(context).await?, name)?;
             rebuild::note_state(&cluster_status);
-            write(out, print::keyspaces(context.format, &cluster_status))?;
-            write(out, print::shards(context.format, &cluster_status))
+            write(print::keyspaces(context.format, &cluster_status))?;
+            write(print::shards(context.format, &cluster_status))
         }
         KeyspaceCommand::Set(args @ KeyspaceSetArgs { name, replicas, .. }) => {
-            reshape::run(args, context, out).await?;
+            reshape::run(args, context).await?;
             let Some(replicas) = replicas else { return Ok(()) };
             context
                 .client
@@ -75,17 +71,12 @@ pub(super) async fn run(
                 ))),
                 None => Progress::there(name, there(cluster_status)),
             };
-            settle(context, out, progress).await
+            settle(context, progress).await
         }
     }
 }
 
-async fn set_quota(
-    name: &str,
-    bytes: u64,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+async fn set_quota(name: &str, bytes: u64, context: &ClientContext) -> Result<(), Failure> {
     if name == "default" {
         return Err(Failure::arguments(
             "the quota of default is the --quota-backend-bytes of the members",
@@ -93,7 +84,7 @@ async fn set_quota(
     }
     context.client.send(SetQuotaRequest { name: name.into(), bytes }).await?;
     let quota = if bytes == 0 { "--quota-backend-bytes".into() } else { size(bytes) };
-    write(out, format!("{name}: the quota is {quota}\n"))
+    write(format!("{name}: the quota is {quota}\n"))
 }
 
 /// Restricts the status to one keyspace.
@@ -109,11 +100,7 @@ fn unknown(name: &str) -> Failure {
     Failure::error(format!("keyspace {name:?} does not exist\n  try: trimaran keyspace ls"))
 }
 
-async fn create(
-    args: &KeyspaceCreateArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+async fn create(args: &KeyspaceCreateArgs, context: &ClientContext) -> Result<(), Failure> {
     let begun = Instant::now();
     let partition = args.partition.as_deref().map(partition).transpose()?;
     let KeyspaceCreateArgs { name, shards, replicas, protocol, .. } = args;
@@ -144,7 +131,7 @@ async fn create(
         if led == count {
             let shards = if count == 1 { "1 shard".to_owned() } else { format!("{count} shards") };
             let seconds = took.as_secs_f64();
-            return write(out, format!("{name}: {shards}, ready in {seconds:.2} s\n"));
+            return write(format!("{name}: {shards}, ready in {seconds:.2} s\n"));
         }
         if most_led.is_stuck(led, Instant::now()) {
             return Err(Failure::error(format!(
@@ -172,11 +159,7 @@ impl MostLed {
     }
 }
 
-async fn remove(
-    args: &KeyspaceRmArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+async fn remove(args: &KeyspaceRmArgs, context: &ClientContext) -> Result<(), Failure> {
     let cluster_status = cluster_status(context).await?;
     let keys =
         cluster_status.keyspace(&args.name).map_or(0, |keyspace| cluster_status.keys(keyspace));
@@ -197,15 +180,11 @@ async fn remove(
         )));
     }
     context.client.send(RemoveKeyspaceRequest { name: args.name.clone() }).await?;
-    write(out, format!("deleted {}\n", args.name))
+    write(format!("deleted {}\n", args.name))
 }
 
 /// `shard`.
-pub(super) async fn shard(
-    command: &ShardCommand,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(super) async fn shard(command: &ShardCommand, context: &ClientContext) -> Result<(), Failure> {
     let recovers = matches!(command, ShardCommand::Recover(_));
     let all = collect_status(context, recovers)
         .await
@@ -218,18 +197,18 @@ pub(super) async fn shard(
             };
             match top {
                 Some(count) => {
-                    write(out, print::busiest(context.format, &shown, keyspace.is_none(), *count))
+                    write(print::busiest(context.format, &shown, keyspace.is_none(), *count))
                 }
-                None => write(out, print::shards(context.format, &shown)),
+                None => write(print::shards(context.format, &shown)),
             }
         }
-        ShardCommand::Recover(args) => recover::run(args, &all, context, out).await,
+        ShardCommand::Recover(args) => recover::run(args, &all, context).await,
         ShardCommand::Rebalance { without, .. } => {
             let mut drained = all.drained.clone();
             for it in without {
                 drained.push(member(std::slice::from_ref(it), context).await?);
             }
-            write(out, rebalance::describe_plan(&all, &drained)?)?;
+            write(rebalance::describe_plan(&all, &drained)?)?;
             require_room(&all, shortfall_of_drain(&all, &drained))
         }
         ShardCommand::Move { keyspace: name, shard: number, members } => {
@@ -268,41 +247,34 @@ pub(super) async fn shard(
                 }
                 _ => Progress::there(&what, there(cluster_status)),
             };
-            settle(context, out, progress).await
+            settle(context, progress).await
         }
     }
 }
 
 /// `node`.
-pub(super) async fn node(
-    command: &NodeCommand,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(super) async fn node(command: &NodeCommand, context: &ClientContext) -> Result<(), Failure> {
     match command {
         NodeCommand::Ls => {
             let cluster_status = cluster_status(context).await?;
-            write(out, print::nodes(context.format, &cluster_status))
+            write(print::nodes(context.format, &cluster_status))
         }
         NodeCommand::Offline { node } => {
             let id = member(std::slice::from_ref(node), context).await?;
             context.client.send(OfflineRequest { member: id, on: true }).await?;
-            write(
-                out,
-                format!(
-                    "{node} keeps its vote and shards while it is down; afterwards: trimaran node online {node}\n"
-                ),
-            )
+            write(format!(
+                "{node} keeps its vote and shards while it is down; afterwards: trimaran node online {node}\n"
+            ))
         }
         NodeCommand::Online { node } => {
             let id = member(std::slice::from_ref(node), context).await?;
             context.client.send(OfflineRequest { member: id, on: false }).await?;
-            write(out, format!("{node} is replaced again if it stays silent\n"))
+            write(format!("{node} is replaced again if it stays silent\n"))
         }
         NodeCommand::Undrain { node } => {
             let id = member(std::slice::from_ref(node), context).await?;
             context.client.send(DrainRequest { member: id, on: false }).await?;
-            write(out, format!("{node} may hold shards again\n"))
+            write(format!("{node} may hold shards again\n"))
         }
         NodeCommand::Drain { node } => {
             let id = member(std::slice::from_ref(node), context).await?;
@@ -316,9 +288,9 @@ pub(super) async fn node(
             tokio::select! {
                 biased;
                 drained = drain(id, context) => drained?,
-                Err(why) = settle(context, out, progress) => return Err(why),
+                Err(why) = settle(context, progress) => return Err(why),
             }
-            write(out, format!("{node} is drained\n"))
+            write(format!("{node} is drained\n"))
         }
     }
 }

@@ -4,7 +4,7 @@ use crate::args::ConsentArgs;
 use crate::command::context::ClientContext;
 use crate::command::snapshot::failure;
 use crate::failure::Failure;
-use crate::output::{Out, note, write};
+use crate::output::{note, write};
 use base::limits::UNKNOWN_LOCK_LIFETIME_MS;
 use client::own::rebuild::Stage;
 use client::own::rebuild_plan::Kind;
@@ -17,7 +17,7 @@ use client::{Call, Error, through_outage};
 use diagnosis::cluster_status::{ClusterStatus, STAGING};
 use diagnosis::health::lock_delay;
 use diagnosis::size::span;
-use server::upload::{SavedKeyspace, UploadScope, UploadSurvey};
+use offline::upload::{SavedKeyspace, UploadScope, UploadSurvey};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -154,9 +154,8 @@ pub(super) fn consent_to(
     plan: &[String],
     risk: Option<&str>,
     consent: &ConsentArgs,
-    out: Out<'_>,
 ) -> Result<bool, Failure> {
-    write(out, format!("{}\n", plan.join("\n  ")))?;
+    write(format!("{}\n", plan.join("\n  ")))?;
     match risk {
         Some(risk) if !consent.yes && !consent.dry_run => Err(Failure::error(format!(
             "nothing was changed: {risk}\n  try: the same command with --yes"
@@ -199,7 +198,7 @@ pub(super) fn describe_loss(
         "All its leases and sessions end, and their keys and ephemeral znodes are deleted.".into(),
         format!("No lock is granted, and no key gets a lease, for {delay}."),
     ];
-    if !server::is_sharded(name) {
+    if !config::is_sharded(name) {
         lines.push("Warning: tokens and ACLs that were revoked in it may return.".into());
         lines.push("Warning: sequence numbers, versions and lock indexes may repeat. Only zxids and modify indexes keep rising.".into());
     }
@@ -286,7 +285,6 @@ pub(super) async fn carry_out(
     order: RebuildOrder,
     status: &ClusterStatus,
     context: &ClientContext,
-    out: Out<'_>,
 ) -> Result<(), Failure> {
     let began = Instant::now();
     let rebuild = match running(status).filter(|it| is_begun(&order, it, status)) {
@@ -314,14 +312,11 @@ pub(super) async fn carry_out(
     let new = listed.keyspaces.iter().find(|it| it.name == *name);
     let new = new.ok_or_else(|| Failure::error(format!("{name} was deleted")))?;
     let seconds = began.elapsed().as_secs_f64();
-    write(
-        out,
-        format!(
-            "{name} serves from its new shards: {} of {}, after {seconds:.1} s\n",
-            counted(new.shards.len(), "shard"),
-            new.protocol
-        ),
-    )?;
+    write(format!(
+        "{name} serves from its new shards: {} of {}, after {seconds:.1} s\n",
+        counted(new.shards.len(), "shard"),
+        new.protocol
+    ))?;
     if let Ok(status) = super::cluster_status(context).await {
         note_lock_delay(&status, new);
     }
@@ -490,21 +485,13 @@ fn note_lock_delay(status: &ClusterStatus, keyspace: &Keyspace) {
 }
 
 /// `keyspace allow-locks`.
-pub(super) async fn allow_locks(
-    name: &str,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(super) async fn allow_locks(name: &str, context: &ClientContext) -> Result<(), Failure> {
     context.client.send(AllowLocksRequest { name: name.into() }).await?;
-    write(out, format!("{name} grants locks\n"))
+    write(format!("{name} grants locks\n"))
 }
 
 /// `keyspace cancel`.
-pub(super) async fn cancel(
-    name: &str,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(super) async fn cancel(name: &str, context: &ClientContext) -> Result<(), Failure> {
     let listed = context
         .client
         .send(ListKeyspacesRequest { serializable: false, lock_lifetimes: false })
@@ -514,7 +501,7 @@ pub(super) async fn cancel(
         return Err(Failure::error(format!("{name} is not being rebuilt")));
     };
     match context.client.send(CancelRebuildRequest { rebuild: rebuild.id }).await {
-        Ok(_) => write(out, format!("cancelled: {name} keeps its shards and data\n")),
+        Ok(_) => write(format!("cancelled: {name} keeps its shards and data\n")),
         Err(Error::Rejected { code: client::Code::FailedPrecondition, .. }) => {
             Err(Failure::error(format!("too late: {name} has switched to its new shards")))
         }

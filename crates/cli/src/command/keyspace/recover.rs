@@ -11,7 +11,7 @@ use crate::command::cluster::member::is_called;
 use crate::command::context::ClientContext;
 use crate::command::snapshot::failure;
 use crate::failure::Failure;
-use crate::output::{Out, note};
+use crate::output::note;
 use client::own::rebuild_plan::Kind;
 use client::own::{Keyspace, LostShard, Shard};
 use client::wire::{Member, MemberListRequest};
@@ -40,7 +40,6 @@ pub(super) async fn run(
     args: &ShardRecoverArgs,
     status: &ClusterStatus,
     context: &ClientContext,
-    out: Out<'_>,
 ) -> Result<(), Failure> {
     let name = &args.name;
     if name == "default" {
@@ -100,14 +99,14 @@ pub(super) async fn run(
     let obstacle =
         over_quota(status, old).or_else(|| obstacle(args, status, &lost, &missing, &names));
     let risk = obstacle.is_none().then_some("acknowledged writes may be lost");
-    if !consent_to(&lines, risk, &args.consent, out)? {
+    if !consent_to(&lines, risk, &args.consent)? {
         obstacle.iter().for_each(|it| note!("{it}"));
         return check_room(&order, status, context).await;
     }
     if let Some(obstacle) = obstacle {
         return Err(Failure::error(format!("nothing was changed: {obstacle}")));
     }
-    let outcome = carry_out(order, status, context, out).await;
+    let outcome = carry_out(order, status, context).await;
     report_removal(&missing, status, context).await;
     outcome
 }

@@ -8,7 +8,7 @@ use super::{partition, set_quota, unknown};
 use crate::args::KeyspaceSetArgs;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::output::{Out, write};
+use crate::output::write;
 use crate::print;
 use base::limits::GROUPS_MAX;
 use client::own::{CreateKeyspaceRequest, Keyspace, RebuildPlan};
@@ -20,11 +20,7 @@ const KEYS_PER_SECOND: u64 = 50_000;
 const BYTES_PER_SECOND: u64 = 30 << 20;
 
 /// Sets the quota too: a higher one before the copy, which may need it, and a lower one only when that has succeeded.
-pub(super) async fn run(
-    args: &KeyspaceSetArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(super) async fn run(args: &KeyspaceSetArgs, context: &ClientContext) -> Result<(), Failure> {
     let KeyspaceSetArgs { name, quota, consent, .. } = args;
     let mut quota = *quota;
     if args.shards.is_some() || args.protocol.is_some() || args.partition.is_some() {
@@ -37,20 +33,20 @@ pub(super) async fn run(
         let old = status.keyspace(name).ok_or_else(|| unknown(name))?;
         if let Some(order) = order(args, &status, old)? {
             let risk = risk(old, &order.shape);
-            if !consent_to(&describe(&status, old, &order.shape, risk), risk, consent, out)? {
+            if !consent_to(&describe(&status, old, &order.shape, risk), risk, consent)? {
                 return check_room(&order, &status, context).await;
             }
             if let Some(higher) = quota.take_if(|it| *it == 0 || Some(*it) > status.quota(old)) {
-                set_quota(name, higher, context, out).await?;
+                set_quota(name, higher, context).await?;
             }
-            carry_out(order, &status, context, out).await?;
+            carry_out(order, &status, context).await?;
         } else {
             let shards = counted(old.shards.len(), "shard");
-            write(out, format!("{name} has {shards} of {} already\n", old.protocol))?;
+            write(format!("{name} has {shards} of {} already\n", old.protocol))?;
         }
     }
     let Some(bytes) = quota else { return Ok(()) };
-    set_quota(name, bytes, context, out).await
+    set_quota(name, bytes, context).await
 }
 
 /// `None` if the keyspace has these shards, and keeps them.
@@ -67,7 +63,7 @@ fn order(
         let is_rebuilt = status.rebuild.as_ref().is_some_and(|it| it.name == old.name);
         return if is_rebuilt { check_no_other(status, None).map(|()| None) } else { Ok(None) };
     }
-    if shape.shards > 1 && !server::is_sharded(&old.name) {
+    if shape.shards > 1 && !config::is_sharded(&old.name) {
         return Err(Failure::arguments(format!(
             "{} has one shard: only the keyspaces of etcd's API can have several",
             old.name

@@ -9,14 +9,13 @@ use crate::command::consul::policy::allows_by_default;
 use crate::command::context::ClientContext;
 use crate::command::snapshot::{failure, restore::progress};
 use crate::failure::Failure;
-use crate::output::Out;
 use client::own::exposure::Level;
 use client::own::rebuild::Stage;
 use client::own::rebuild_plan::Kind;
 use client::own::{Exposure, Keyspace, Rebuild, RebuildPlan, UpgradeStatusRequest};
 use client::wire::AuthStatusRequest;
 use diagnosis::cluster_status::ClusterStatus;
-use server::upload::{PastShard, SavedKeyspace, UploadScope, UploadSurvey};
+use offline::upload::{PastShard, SavedKeyspace, UploadScope, UploadSurvey};
 use std::path::Path;
 
 /// Revisions that a keyspace is assumed not to have used since its newest copy.
@@ -25,7 +24,6 @@ const DEFAULT_MARGIN: u64 = 1_000_000_000;
 pub(super) async fn run(
     args: &KeyspaceRestoreArgs,
     context: &ClientContext,
-    out: Out<'_>,
 ) -> Result<(), Failure> {
     let name = args.new_name.as_ref().unwrap_or(&args.name);
     if name == "default" {
@@ -90,10 +88,10 @@ pub(super) async fn run(
         old.is_none()
             .then(|| "No permissions are restored: if there are users, grant them again.".into()),
     );
-    if !consent_to(&lines, risk.as_deref(), &args.consent, out)? {
+    if !consent_to(&lines, risk.as_deref(), &args.consent)? {
         return check_room(&order, &status, context).await;
     }
-    carry_out(order, &status, context, out).await
+    carry_out(order, &status, context).await
 }
 
 /// Refuses a backup whose ACLs are weaker or would protect nothing, or returns a warning. `--yes` is not enough, because every

@@ -4,22 +4,18 @@ use crate::args::DelArgs;
 use crate::args::key_range::{KeyRange, RangeFlags};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::os::program::Program;
-use crate::output::{Out, note, write};
+use crate::output::{note, write};
 use crate::print;
 use client::wire::DeleteRangeRequest;
+use flags::Program;
 use std::time::Duration;
 
 /// The time that etcdctl leaves to cancel a deletion with two arguments, which may be a key with a space.
 const RANGE_DELAY: Duration = Duration::from_secs(2);
 
-pub(crate) async fn run(
-    args: &DelArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(crate) async fn run(args: &DelArgs, context: &ClientContext) -> Result<(), Failure> {
     if args.each_shard {
-        return each_shard(request(args)?, context, out).await;
+        return each_shard(request(args)?, context).await;
     }
     let printer = context.printer()?;
     let request = request(args)?;
@@ -34,19 +30,18 @@ pub(crate) async fn run(
     }
     let response = context.client.send(request).await?;
     context.limits.check_response(&response)?;
-    write(out, printer.delete(&response))
+    write(printer.delete(&response))
 }
 
 /// Reports every shard, and fails unless all have deleted their keys.
 async fn each_shard(
     DeleteRangeRequest { key, range_end, .. }: DeleteRangeRequest,
     context: &ClientContext,
-    out: Out<'_>,
 ) -> Result<(), Failure> {
     let delete = context.client.delete(key);
     let delete = if range_end.is_empty() { delete } else { delete.up_to(range_end) };
     let done = delete.each_shard().await?;
-    write(out, print::deletions(context.format, &done))?;
+    write(print::deletions(context.format, &done))?;
     let failed = done.shards.iter().filter(|it| it.is_err()).count();
     let all = done.shards.len();
     if failed == 0 {

@@ -4,17 +4,13 @@ use crate::args::key_range::{KeyRange, RangeFlags};
 use crate::args::{GetArgs, consistency};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::output::{Out, note, write};
+use crate::output::{note, write};
 use crate::print::{Lines, Printer, served};
 use client::wire::RangeRequest;
 use client::wire::range_request::{SortOrder, SortTarget};
 use client::{AtLevel, Served};
 
-pub(crate) async fn run(
-    args: &GetArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(crate) async fn run(args: &GetArgs, context: &ClientContext) -> Result<(), Failure> {
     let request = request(args)?;
     let levels = consistency::parse(&args.consistency)?;
     let printer = context.printer()?;
@@ -35,7 +31,7 @@ pub(crate) async fn run(
     context.limits.check_response(&response)?;
     let served = levels.is_reported.then_some(&served);
     note_served(printer, served);
-    write(out, printer.range(&response, served, args.print_value_only))
+    write(printer.range(&response, served, args.print_value_only))
 }
 
 /// Builds the request.

@@ -4,40 +4,36 @@ use crate::args::{KeepAliveArgs, LeaseCommand, TimeToLiveArgs};
 use crate::command::context::ClientContext;
 use crate::command::number;
 use crate::failure::Failure;
-use crate::os::program::Program;
 use crate::output::note;
-use crate::output::{Out, write};
+use crate::output::write;
 use crate::print::Lines;
 use crate::print::etcdctl::lease;
 use client::wire::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
     LeaseRevokeRequest, LeaseTimeToLiveRequest,
 };
+use flags::Program;
 use std::time::Duration;
 
 /// etcd's client renews a lease three times per TTL, so that two renewals may be lost, and at most twice a second.
 const RENEWALS_PER_TTL: u32 = 3;
 const RENEWAL_PAUSE_MIN: Duration = Duration::from_millis(500);
 
-pub(crate) async fn run(
-    command: &LeaseCommand,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(crate) async fn run(command: &LeaseCommand, context: &ClientContext) -> Result<(), Failure> {
     match command {
-        LeaseCommand::Grant { words } => grant(words, context, out).await,
-        LeaseCommand::Revoke { words } => revoke(words, context, out).await,
-        LeaseCommand::Timetolive(args) => time_to_live(args, context, out).await,
+        LeaseCommand::Grant { words } => grant(words, context).await,
+        LeaseCommand::Revoke { words } => revoke(words, context).await,
+        LeaseCommand::Timetolive(args) => time_to_live(args, context).await,
         LeaseCommand::List => {
             let printer = context.printer()?;
             let response = context.client.send(LeaseLeasesRequest {}).await;
-            write(out, lease::list(printer, &response.map_err(as_connection_failure)?))
+            write(lease::list(printer, &response.map_err(as_connection_failure)?))
         }
-        LeaseCommand::KeepAlive(args) => keep_alive(args, context, out).await,
+        LeaseCommand::KeepAlive(args) => keep_alive(args, context).await,
     }
 }
 
-async fn grant(words: &[String], context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+async fn grant(words: &[String], context: &ClientContext) -> Result<(), Failure> {
     let [ttl] = words else {
         return Err(Failure::arguments("lease grant command needs TTL argument"));
     };
@@ -46,35 +42,27 @@ async fn grant(words: &[String], context: &ClientContext, out: Out<'_>) -> Resul
     let printer = context.printer()?;
     let response = context.client.send(LeaseGrantRequest { ttl, id: 0 }).await;
     let response = response.map_err(|error| Failure::from(error).while_doing("grant lease"))?;
-    write(out, lease::grant(printer, &response))
+    write(lease::grant(printer, &response))
 }
 
-async fn revoke(words: &[String], context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+async fn revoke(words: &[String], context: &ClientContext) -> Result<(), Failure> {
     let id = id_of(words, "lease revoke command needs 1 argument")?;
     let printer = context.printer()?;
     let response = context.client.send(LeaseRevokeRequest { id }).await;
     let response = response.map_err(|error| Failure::from(error).while_doing("revoke lease"))?;
-    write(out, lease::revoke(printer, id, &response))
+    write(lease::revoke(printer, id, &response))
 }
 
-async fn time_to_live(
-    args: &TimeToLiveArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+async fn time_to_live(args: &TimeToLiveArgs, context: &ClientContext) -> Result<(), Failure> {
     let id = id_of(&args.words, "lease timetolive command needs lease ID as argument")?;
     let printer = context.printer()?;
     let request = LeaseTimeToLiveRequest { id, keys: args.keys };
     let response = context.client.send(request).await.map_err(as_connection_failure)?;
-    write(out, lease::time_to_live(printer, &response, args.keys))
+    write(lease::time_to_live(printer, &response, args.keys))
 }
 
 /// With `--once`, a missing lease exits with the connection error code, as in etcdctl.
-async fn keep_alive(
-    args: &KeepAliveArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+async fn keep_alive(args: &KeepAliveArgs, context: &ClientContext) -> Result<(), Failure> {
     let id = id_of(&args.words, "lease keep-alive command needs lease ID as argument")?;
     let printer = context.printer()?;
     loop {
@@ -90,9 +78,9 @@ async fn keep_alive(
             return Ok(());
         }
         if response.ttl <= 0 {
-            return write(out, format!("lease {id:016x} expired or revoked.\n"));
+            return write(format!("lease {id:016x} expired or revoked.\n"));
         }
-        write(out, lease::keep_alive(printer, &response))?;
+        write(lease::keep_alive(printer, &response))?;
         if args.once {
             return Ok(());
         }

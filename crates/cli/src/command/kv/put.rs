@@ -4,7 +4,7 @@ use crate::args::PutArgs;
 use crate::command::context::ClientContext;
 use crate::command::{Stdin, number};
 use crate::failure::Failure;
-use crate::output::{Out, write};
+use crate::output::write;
 use client::wire::PutRequest;
 use std::ffi::OsString;
 use std::io::Read;
@@ -13,7 +13,6 @@ use std::os::unix::ffi::OsStrExt;
 pub(crate) async fn run(
     args: &PutArgs,
     context: &ClientContext,
-    out: Out<'_>,
     stdin: Stdin,
 ) -> Result<(), Failure> {
     let request = request(args, stdin)?;
@@ -21,7 +20,7 @@ pub(crate) async fn run(
     context.limits.check_request(&request)?;
     let response = context.client.send(request).await?;
     context.limits.check_response(&response)?;
-    write(out, printer.put(&response))
+    write(printer.put(&response))
 }
 
 /// Builds the request.

@@ -5,7 +5,7 @@ use super::{LoadStats, Workload};
 use crate::args::{BenchArgs, BenchCommand};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::output::{Out, note, write};
+use crate::output::{note, write};
 use crate::print::{Format, Lines};
 use client::wire::{MemberListRequest, PutRequest, RangeRequest, StatusRequest};
 use client::{AtLevel, Client, Consistency};
@@ -20,11 +20,7 @@ const CONNECTIONS: u64 = 16;
 /// The reported quantiles.
 const QUANTILES: [(&str, f64); 4] = [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("max", 1.0)];
 
-pub(crate) async fn run(
-    command: &BenchCommand,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(crate) async fn run(command: &BenchCommand, context: &ClientContext) -> Result<(), Failure> {
     let (name, args) = match command {
         BenchCommand::Put(args) => ("put", args),
         BenchCommand::Get { load, .. } => ("get", load),
@@ -80,7 +76,7 @@ pub(crate) async fn run(
     } else {
         text(name, &stats, time, &shares)
     };
-    write(out, text)?;
+    write(text)?;
     match stats.failed.keys().next() {
         Some(why) if stats.took.is_empty() => {
             Err(Failure::error(format!("no request succeeded: {why}")))

@@ -6,7 +6,7 @@ use crate::command::cluster::endpoint::endpoints;
 use crate::command::context::ClientContext;
 use crate::command::doctor::page::page;
 use crate::failure::Failure;
-use crate::output::{Out, write};
+use crate::output::write;
 use client::wire::{CompactionRequest, DefragmentRequest};
 use futures_util::stream::{self, StreamExt};
 use std::time::Duration;
@@ -21,18 +21,14 @@ const RATE_SHARE: f64 = 0.9;
 const SLOWEST: f64 = 0.5;
 const SPREAD: f64 = 0.1;
 
-pub(crate) async fn run(
-    command: &CheckCommand,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(crate) async fn run(command: &CheckCommand, context: &ClientContext) -> Result<(), Failure> {
     match command {
-        CheckCommand::Perf(args) => perf(args, context, out).await,
-        CheckCommand::Datascale(args) => datascale(args, context, out).await,
+        CheckCommand::Perf(args) => perf(args, context).await,
+        CheckCommand::Datascale(args) => datascale(args, context).await,
     }
 }
 
-async fn perf(args: &CheckPerfArgs, context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+async fn perf(args: &CheckPerfArgs, context: &ClientContext) -> Result<(), Failure> {
     let NamedLoad { rate, clients, .. } = load(&args.load)?;
     refuse_if_taken(&args.prefix, context).await?;
     let load = Workload { clients, rate: Some(rate), time: Duration::from_secs(args.seconds) };
@@ -44,27 +40,20 @@ async fn perf(args: &CheckPerfArgs, context: &ClientContext, out: Out<'_>) -> Re
     };
     let stats = load.run(put).await?;
     let (text, passed) = judge(&stats, rate, args.seconds);
-    tidy_up(&args.prefix, &args.cleanup, context, out).await?;
-    write(out, text)?;
+    tidy_up(&args.prefix, &args.cleanup, context).await?;
+    write(text)?;
     if passed { Ok(()) } else { Err(Failure::reported()) }
 }
 
-async fn datascale(
-    args: &CheckDatascaleArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+async fn datascale(args: &CheckDatascaleArgs, context: &ClientContext) -> Result<(), Failure> {
     let NamedLoad { keys, clients, .. } = load(&args.load)?;
     refuse_if_taken(&args.prefix, context).await?;
     let before = memory(context).await?;
     let pair_bytes = 2 * DATASCALE_BYTES;
-    write(
-        out,
-        format!(
-            "Start data scale check for work load [{keys} key-value pairs, {pair_bytes} bytes per key-value, {clients} \
+    write(format!(
+        "Start data scale check for work load [{keys} key-value pairs, {pair_bytes} bytes per key-value, {clients} \
          concurrent clients].\n"
-        ),
-    )?;
+    ))?;
     let client = context.client.clone().plain();
     let put = |number: u64| {
         let key = format!("{}{number:0DATASCALE_BYTES$x}", args.prefix);
@@ -77,12 +66,12 @@ async fn datascale(
         stats.add(Duration::ZERO, outcome.map(drop));
     }
     let after = memory(context).await;
-    tidy_up(&args.prefix, &args.cleanup, context, out).await?;
+    tidy_up(&args.prefix, &args.cleanup, context).await?;
     if !stats.failed.is_empty() {
-        return write(out, errors(&stats)).and(Err(Failure::reported()));
+        return write(errors(&stats)).and(Err(Failure::reported()));
     }
     let megabytes = (after? - before) / f64::from(1 << 20);
-    write(out, format!("PASS: Approximate system memory used : {megabytes:.2} MB.\n"))
+    write(format!("PASS: Approximate system memory used : {megabytes:.2} MB.\n"))
 }
 
 /// The resident memory of the first endpoint, in bytes.
@@ -163,23 +152,18 @@ fn errors(stats: &LoadStats) -> String {
     if lines.is_empty() { lines } else { format!("FAIL: too many errors\n{lines}") }
 }
 
-async fn tidy_up(
-    prefix: &str,
-    args: &CleanupArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+async fn tidy_up(prefix: &str, args: &CleanupArgs, context: &ClientContext) -> Result<(), Failure> {
     let revision = context.client.delete(prefix).prefix().await?.revision;
     if args.auto_compact {
-        write(out, format!("Compacting with revision {revision}\n"))?;
+        write(format!("Compacting with revision {revision}\n"))?;
         context.client.send(CompactionRequest { revision, physical: true }).await?;
-        write(out, format!("Compacted with revision {revision}\n"))?;
+        write(format!("Compacted with revision {revision}\n"))?;
     }
     if args.auto_defrag {
         for endpoint in endpoints(context, false).await? {
-            write(out, format!("Defragmenting {endpoint:?}\n"))?;
+            write(format!("Defragmenting {endpoint:?}\n"))?;
             context.of(&endpoint)?.send(DefragmentRequest {}).await?;
-            write(out, format!("Defragmented {endpoint:?}\n"))?;
+            write(format!("Defragmented {endpoint:?}\n"))?;
         }
     }
     Ok(())

@@ -4,12 +4,12 @@ use super::failure;
 use crate::args::env::ProcessEnv;
 use crate::args::{ExportArgs, RestoreArgs};
 use crate::failure::Failure;
-use crate::output::{Out, note, write};
+use crate::output::{note, write};
 use crate::server as node;
-use server::zookeeper_export::{Exported, export};
+use offline::zookeeper_export::{Exported, export};
 use std::path::Path;
 
-pub(in crate::command) fn run(args: &ExportArgs, out: Out<'_>) -> Result<(), Failure> {
+pub(in crate::command) fn run(args: &ExportArgs) -> Result<(), Failure> {
     let of_file = |file: &String| {
         node::restored(&RestoreArgs {
             zookeeper_config: Some(file.clone()),
@@ -18,7 +18,7 @@ pub(in crate::command) fn run(args: &ExportArgs, out: Out<'_>) -> Result<(), Fai
     };
     let config = args.zookeeper_config.as_ref().map(of_file).transpose()?;
     // With a backup as the source, nothing else would notice that.
-    if let Some(process) = config.as_ref().and_then(|it| server::config::holder(&it.data_dir)) {
+    if let Some(process) = config.as_ref().and_then(|it| data_dir::holder(&it.data_dir)) {
         return Err(Failure::error(format!(
             "the node still runs, as {process}\n  try: stop it, and export again"
         )));
@@ -33,10 +33,7 @@ pub(in crate::command) fn run(args: &ExportArgs, out: Out<'_>) -> Result<(), Fai
     let keys = args.keys.load(&ProcessEnv).map_err(Failure::error)?;
     let Exported { file, znodes, hash, remarks } =
         export(source, others, keys.as_ref(), &target).map_err(failure)?;
-    write(
-        out,
-        format!("Exported {znodes} znodes to {}, with the hash {hash:016x}\n", file.display()),
-    )?;
+    write(format!("Exported {znodes} znodes to {}, with the hash {hash:016x}\n", file.display()))?;
     remarks.iter().for_each(|remark| note!("{remark}"));
     note!(
         "Start an ensemble only when every zoo.cfg lists all its servers, and the export on each has printed this hash. One \

@@ -11,31 +11,27 @@ use crate::args::{BackupFileCommand, FileFormat, SaveArgs, SnapshotCommand};
 use crate::args::{FileArgs, RecipientArgs};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::os::program::Program;
-use crate::output::{Out, note, write};
+use crate::output::{note, write};
 use crate::print;
 use client::own::{ConfirmBackupRequest, ListKeyspacesRequest};
 use client::wire::MemberListRequest;
-use server::backup::{self, BackupFault, ShardOf};
+use flags::Program;
+use offline::backup::{self, BackupFault, ShardOf};
 use std::path::Path;
 use tokio::time::timeout;
 
-pub(super) async fn run(
-    command: &SnapshotCommand,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(super) async fn run(command: &SnapshotCommand, context: &ClientContext) -> Result<(), Failure> {
     match command {
-        SnapshotCommand::Save(args) => save(args, context, out).await,
-        SnapshotCommand::Schedule(args) => schedule::run(args, context, out).await,
-        SnapshotCommand::File(BackupFileCommand::Status(args)) => status(args, context, out),
+        SnapshotCommand::Save(args) => save(args, context).await,
+        SnapshotCommand::Schedule(args) => schedule::run(args, context).await,
+        SnapshotCommand::File(BackupFileCommand::Status(args)) => status(args, context),
         SnapshotCommand::File(BackupFileCommand::Restore(args)) => {
-            restore::run(restore::Purpose::Restore, args, context, out)
+            restore::run(restore::Purpose::Restore, args, context)
         }
     }
 }
 
-async fn save(args: &SaveArgs, context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+async fn save(args: &SaveArgs, context: &ClientContext) -> Result<(), Failure> {
     let [path] = &args.words[..] else {
         return Err(Failure::arguments("snapshot save expects one argument <filename>"));
     };
@@ -61,9 +57,9 @@ async fn save(args: &SaveArgs, context: &ClientContext, out: Out<'_>) -> Result<
         warning if saved.missing.is_empty() => ("Partial snapshot", warning),
         warning => ("Incomplete snapshot", warning),
     };
-    write(out, format!("{kind} saved at {}\n", saved.path.display()))?;
+    write(format!("{kind} saved at {}\n", saved.path.display()))?;
     if format == FileFormat::Etcd && !saved.server_version.is_empty() {
-        write(out, format!("Server version {}\n", saved.server_version))?;
+        write(format!("Server version {}\n", saved.server_version))?;
     }
     warning.map_or(Ok(()), |warning| Err(Failure::interrupted(warning)))
 }
@@ -115,13 +111,13 @@ async fn confirm(context: &ClientContext, format: FileFormat) {
     query_members(context, &list.members, tell).await;
 }
 
-fn status(args: &FileArgs, context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+fn status(args: &FileArgs, context: &ClientContext) -> Result<(), Failure> {
     let [path] = &args.words[..] else {
         return Err(Failure::arguments("snapshot status requires exactly one argument"));
     };
     let backup =
         backup::look(Path::new(path), args.decryption.identity.as_deref()).map_err(failure)?;
-    write(out, print::snapshot_status(context.format, &backup))?;
+    write(print::snapshot_status(context.format, &backup))?;
     backup.remarks.iter().for_each(|remark| note!("{remark}"));
     if backup.missing.is_empty() {
         return Ok(());

@@ -5,12 +5,13 @@ use super::{failure, shard_names};
 use crate::args::RestoreArgs;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::output::{Out, note, write};
+use crate::output::{note, write};
 use crate::{print, server as node};
+use config::ServerFile;
+use config::ZOOKEEPER_KEYSPACE;
+use data_dir::has_node;
 use diagnosis::size::size;
-use server::backup::{self, Backup, Restored, Selection, Stage};
-use server::config::ZOOKEEPER_KEYSPACE;
-use server::config::{ServerFile, has_node};
+use offline::backup::{self, Backup, Restored, Selection, Stage};
 use std::path::Path;
 use std::time::Instant;
 
@@ -27,7 +28,6 @@ pub(in crate::command) fn run(
     purpose: Purpose,
     args: &RestoreArgs,
     context: &ClientContext,
-    out: Out<'_>,
 ) -> Result<(), Failure> {
     let config = node::restored(args)?;
     let founds = config.server_file.as_ref().is_none_or(ServerFile::is_founder);
@@ -39,12 +39,9 @@ pub(in crate::command) fn run(
     }
     if !founds {
         let name = &config.name;
-        return write(
-            out,
-            format!(
-                "Nothing to import for {name}: it is no founder, and gets the tree from the others at its start\n"
-            ),
-        );
+        return write(format!(
+            "Nothing to import for {name}: it is no founder, and gets the tree from the others at its start\n"
+        ));
     }
     // A running node asks the others. All directories of an import must name the same members from the start.
     if let Some(ServerFile { own, .. }) =
@@ -90,7 +87,7 @@ pub(in crate::command) fn run(
     let name = &config.name;
     let cluster = restored.cluster;
     let count = config.initial_cluster.len();
-    write(out, format!("Restored {contents} to {directory}, of member {name} (1 of {count}) in the new cluster {cluster}
+    write(format!("Restored {contents} to {directory}, of member {name} (1 of {count}) in the new cluster {cluster}
 "))?;
     advise(&restored, count, args, path);
     Ok(())

@@ -9,10 +9,10 @@ use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::os::key_file;
 use crate::os::signals::Stop;
-use crate::output::{Out, note, write};
+use crate::output::{note, write};
 use crate::print;
+use offline::backup::{self, Backup};
 use rustix::process::{Pid, Signal, kill_process_group};
-use server::backup::{self, Backup};
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -45,11 +45,7 @@ struct StoredBackup {
     warning: Option<String>,
 }
 
-pub(super) async fn run(
-    args: &ScheduleArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(super) async fn run(args: &ScheduleArgs, context: &ClientContext) -> Result<(), Failure> {
     if args.every.is_some_and(|every| every < INTERVAL_MIN) {
         return Err(Failure::arguments("--every must be at least 1s"));
     }
@@ -69,12 +65,12 @@ pub(super) async fn run(
     let interrupted = || Failure::interrupted("the backup was interrupted");
     tokio::select! {
         () = stop.asked() => args.every.map(drop).ok_or_else(interrupted),
-        outcome = repeat(args, context, out) => outcome,
+        outcome = repeat(args, context) => outcome,
     }
 }
 
 /// Returns only without `--every`.
-async fn repeat(args: &ScheduleArgs, context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+async fn repeat(args: &ScheduleArgs, context: &ClientContext) -> Result<(), Failure> {
     let mut retry = RETRY;
     // A complete backup that was not handed over. A new one in its place would push out older ones.
     let mut unsent: Option<(StoredBackup, Instant)> = None;
@@ -101,14 +97,12 @@ async fn repeat(args: &ScheduleArgs, context: &ClientContext, out: Out<'_>) -> R
             }
             Err(why) => Err(why),
         };
-        let Some(every) = args.every else { return write(out, outcome?) };
+        let Some(every) = args.every else { return write(outcome?) };
         let next =
             if outcome.is_ok() { due_from + every } else { (due_from + every).min(began + retry) };
         retry = if outcome.is_ok() { RETRY } else { (retry * 2).min(every) };
         // Backups go on if nobody reads the output.
-        outcome
-            .and_then(|text| write(out, text))
-            .unwrap_or_else(|failure| note!("{}", failure.words()));
+        outcome.and_then(|text| write(text)).unwrap_or_else(|failure| note!("{}", failure.words()));
         sleep_until(next).await;
     }
 }

@@ -7,7 +7,7 @@ use super::cluster::plan::QuorumSizes;
 use super::cluster::probe::{LeaderInfo, Probe, leader};
 use super::cluster::state::DevState;
 use crate::failure::Failure;
-use crate::output::{Out, write};
+use crate::output::write;
 use ingress::task;
 use outage::{LIMIT, TIMEOUT, first_write};
 use std::time::{Duration, Instant};
@@ -40,7 +40,7 @@ impl Loss<'_> {
 }
 
 /// Prints when a new leader is elected and when writes are accepted again.
-pub(super) async fn report_recovery(loss: Loss<'_>, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn report_recovery(loss: Loss<'_>) -> Result<(), Failure> {
     let side = loss.largest_side();
     let lives = |leader: &LeaderInfo| side.iter().any(|node| node.name == leader.name);
     let QuorumSizes { elect, commit } = QuorumSizes::of(loss.size, &loss.state.more);
@@ -53,13 +53,10 @@ pub(super) async fn report_recovery(loss: Loss<'_>, out: Out<'_>) -> Result<(), 
         } else {
             ("running", "`start` one")
         };
-        return write(
-            out,
-            format!(
-                "          writes are unavailable: {left} of {size} nodes are {are} and {needed} are needed; \
+        return write(format!(
+            "          writes are unavailable: {left} of {size} nodes are {are} and {needed} are needed; \
              {remedy}\n"
-            ),
-        );
+        ));
     }
     let probes: Vec<Probe> = side.iter().map(|node| Probe::new(node, TIMEOUT)).collect();
     let own = probes.clone();
@@ -74,7 +71,6 @@ pub(super) async fn report_recovery(loss: Loss<'_>, out: Out<'_>) -> Result<(), 
     {
         writes.abort();
         return write(
-            out,
             "          the outage is not measured: authentication is on, and only `dev --secure` has a user\n",
         );
     }
@@ -87,15 +83,15 @@ pub(super) async fn report_recovery(loss: Loss<'_>, out: Out<'_>) -> Result<(), 
     match (writes.await.ok().flatten(), leads) {
         (Some(took), Some(leads)) if took < led_at => {
             // The leader was observed after the first write, so the time of its election is unknown.
-            write(out, format!("{} writes accepted again; {leads}\n", stamp(took)))
+            write(format!("{} writes accepted again; {leads}\n", stamp(took)))
         }
         (took, leads) => {
             if let Some(leads) = leads {
-                write(out, format!("{} {leads}\n", stamp(led_at)))?;
+                write(format!("{} {leads}\n", stamp(led_at)))?;
             }
             match took {
-                Some(took) => write(out, format!("{} writes accepted again\n", stamp(took))),
-                None => write(out, format!("{} no write was accepted so far\n", since(loss.at))),
+                Some(took) => write(format!("{} writes accepted again\n", stamp(took))),
+                None => write(format!("{} no write was accepted so far\n", since(loss.at))),
             }
         }
     }

@@ -7,19 +7,14 @@ use crate::dev::cluster::faults::{Faults, parse_sides};
 use crate::dev::cluster::state::{ClusterDir, DevState};
 use crate::dev::downtime::{self, Loss, stamp};
 use crate::failure::Failure;
-use crate::output::{Out, write};
+use crate::output::write;
 use std::time::{Duration, Instant};
 
 /// The longest delay. A longer one cannot be told from a partition.
 const DELAY_MAX: Duration = Duration::from_secs(60);
 
 /// Delays everything that a node receives, from clients and from other nodes. A delay of zero ends that.
-pub(crate) async fn slow(
-    home: &ClusterDir,
-    name: &str,
-    delay: &str,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(crate) async fn slow(home: &ClusterDir, name: &str, delay: &str) -> Result<(), Failure> {
     let by = duration::parse(delay).map_err(Failure::arguments)?;
     if by > DELAY_MAX {
         return Err(Failure::arguments(format!(
@@ -29,14 +24,14 @@ pub(crate) async fn slow(
     home.load_existing()?.member(name)?;
     if by.is_zero() {
         change(home, |faults| faults.slow.retain(|node, _| node != name)).await?;
-        return write(out, format!("{name} is not slow any more\n"));
+        return write(format!("{name} is not slow any more\n"));
     }
     change(home, |faults| faults.slow.extend([(name.to_owned(), by)])).await?;
-    write(out, format!("{name} receives everything {} ms late\n", by.as_millis()))
+    write(format!("{name} receives everything {} ms late\n", by.as_millis()))
 }
 
 /// Replaces the partition, and reports how long writes were unavailable on its largest side.
-pub(crate) async fn partition(home: &ClusterDir, sides: &str, out: Out<'_>) -> Result<(), Failure> {
+pub(crate) async fn partition(home: &ClusterDir, sides: &str) -> Result<(), Failure> {
     let state = home.load_existing()?;
     let names: Vec<&str> = state.nodes.iter().map(|member| member.node.name.as_str()).collect();
     let sides = parse_sides(sides, &names)?;
@@ -44,18 +39,17 @@ pub(crate) async fn partition(home: &ClusterDir, sides: &str, out: Out<'_>) -> R
     let size = state.nodes.len() - removed(&state).await.len();
     let at = Instant::now();
     let state = change(home, |faults| faults.sides = sides).await?;
-    write(out, format!("{} {}\n", stamp(Duration::ZERO), state.faults))?;
-    downtime::report_recovery(Loss { at, before, left: running(&state), size, state: &state }, out)
-        .await
+    write(format!("{} {}\n", stamp(Duration::ZERO), state.faults))?;
+    downtime::report_recovery(Loss { at, before, left: running(&state), size, state: &state }).await
 }
 
 /// Ends the partition and all delays.
-pub(crate) async fn heal(home: &ClusterDir, out: Out<'_>) -> Result<(), Failure> {
+pub(crate) async fn heal(home: &ClusterDir) -> Result<(), Failure> {
     if home.load_existing()?.faults.is_empty() {
-        return write(out, "the network has no faults\n");
+        return write("the network has no faults\n");
     }
     change(home, |faults| *faults = Faults::default()).await?;
-    write(out, "the network is healed\n")
+    write("the network is healed\n")
 }
 
 /// Stores other faults, and returns once the relays of the running nodes apply them.

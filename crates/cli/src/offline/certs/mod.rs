@@ -8,7 +8,6 @@ use crate::help;
 use crate::output::write;
 use args::{CertsArgs, CertsCommand};
 use std::ffi::OsString;
-use std::io::stdout;
 use std::time::{SystemTime, UNIX_EPOCH};
 pub(crate) use store::CertStore;
 
@@ -45,7 +44,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
             format!("revoked {which}{name}: copy {} to every node\n", list.display())
         }
     };
-    write(&mut stdout(), text)
+    write(text)
 }
 
 /// A unique CA name, because a revocation list identifies its CA by name.

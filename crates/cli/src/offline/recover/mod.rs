@@ -10,9 +10,8 @@ use crate::print::{self, Format};
 use args::RecoverArgs;
 use diagnosis::address::{address_of, is_loopback, joining};
 use encryption::KeySource;
-use server::rescue::{self, Chosen, LostValues, MemberSpec, RescueFault, Survivor};
+use offline::rescue::{self, Chosen, LostValues, MemberSpec, RescueFault, Survivor};
 use std::ffi::OsString;
-use std::io::stdout;
 use std::path::Path;
 
 pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
@@ -21,7 +20,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let keys = args.keys.load(&ProcessEnv).map_err(Failure::error)?;
     let survivors = rescue::look(&args.directories, keys.as_ref()).map_err(failure)?;
     let chosen = rescue::choose(&survivors).map_err(failure)?;
-    write(&mut stdout(), print::survivors(format, &chosen))?;
+    write(print::survivors(format, &chosen))?;
     warn(&survivors, &chosen);
     let in_place = args.directories.first().filter(|_| args.in_place);
     let kept = in_place.map(|it| folder_for_old_data(it));
@@ -50,10 +49,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let into = in_place.unwrap_or(into);
     keep(into, &format!("{report}{losses}"))?;
     let dir = into.display();
-    write(
-        &mut stdout(),
-        format!("{losses}\nCreated cluster {} in {dir}. Start it:\n  {steps}\n", made.cluster),
-    )
+    write(format!("{losses}\nCreated cluster {} in {dir}. Start it:\n  {steps}\n", made.cluster))
 }
 
 /// Each recovery in place keeps the data that it has found.

@@ -13,7 +13,6 @@ use crate::output::{note, write};
 use args::RingArgs;
 use change::RingChange;
 use std::ffi::OsString;
-use std::io::stdout;
 
 pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let args = help::parse::<RingArgs>(words)?;
@@ -29,5 +28,5 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     } else {
         text::text(&change, args.key.as_deref())
     };
-    write(&mut stdout(), text)
+    write(text)
 }

@@ -8,7 +8,7 @@ use crate::args::LockArgs;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::os::signals::Stop;
-use crate::output::{Out, note};
+use crate::output::note;
 use client::Lock;
 use job::Job;
 use std::ffi::{OsStr, OsString};
@@ -24,11 +24,7 @@ const KILL_AT: u32 = 10;
 /// The longest time between SIGTERM and SIGKILL, once the lock is lost or the guard has died.
 const GRACE: Duration = Duration::from_secs(3);
 
-pub(crate) async fn run(
-    args: &LockArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(crate) async fn run(args: &LockArgs, context: &ClientContext) -> Result<(), Failure> {
     let Some(name) = &args.name else {
         let text = "lock takes a lock name argument and an optional command to execute";
         return Err(Failure::arguments(text));
@@ -48,7 +44,7 @@ pub(crate) async fn run(
             command.args(rest).envs(variables(&lock)).env_remove(guard::VARIABLE);
             under(&lock, command, &mut stop).await
         }
-        None => stay(&lock, context, out, &mut stop).await,
+        None => stay(&lock, context, &mut stop).await,
     };
     let freed = lock.release().await;
     outcome?;

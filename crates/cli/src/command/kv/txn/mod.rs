@@ -11,15 +11,15 @@ use crate::command::Stdin;
 use crate::command::context::ClientContext;
 use crate::command::kv::get::note_served;
 use crate::failure::Failure;
-use crate::output::{Out, write};
+use crate::output::write;
 use client::AtLevel;
 use client::wire::TxnRequest;
-use std::io::BufRead;
+use std::io::{self, BufRead, Write};
 
 pub(crate) async fn run(
     args: &TxnArgs,
     context: &ClientContext,
-    out: Out<'_>,
+
     stdin: Stdin,
 ) -> Result<(), Failure> {
     if !args.words.is_empty() {
@@ -30,21 +30,25 @@ pub(crate) async fn run(
     }
     let printer = context.printer()?;
     let levels = consistency::parse(&args.consistency)?;
-    let request = read(&mut std::io::stdin().lock(), out, args.interactive)?;
+    let request = read(&mut io::stdin().lock(), &mut io::stdout(), args.interactive)?;
     context.limits.check_request(&request)?;
     let (response, served) =
         context.client.send(AtLevel { request, consistency: levels.consistency }).await?;
     context.limits.check_response(&response)?;
     let served = served.as_ref().filter(|_| levels.is_reported);
     note_served(printer, served);
-    write(out, printer.txn(&response, served))
+    write(printer.txn(&response, served))
 }
 
 /// Each part ends with an empty line.
-fn read(from: &mut impl BufRead, out: Out<'_>, interactive: bool) -> Result<TxnRequest, Failure> {
+fn read(
+    from: &mut impl BufRead,
+    prompts: &mut dyn Write,
+    interactive: bool,
+) -> Result<TxnRequest, Failure> {
     let mut part = |title: &str| {
         if interactive {
-            write(out, format!("{title}:\n"))?;
+            writeln!(prompts, "{title}:").map_err(|error| Failure::output(&error))?;
         }
         lines(from)
     };

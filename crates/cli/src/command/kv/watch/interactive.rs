@@ -7,7 +7,7 @@ use crate::command::context::ClientContext;
 use crate::command::kv::txn::split;
 use crate::failure::Failure;
 use crate::help;
-use crate::output::{Out, note, write};
+use crate::output::{note, write};
 use crate::print::Printer;
 use clap::Parser;
 use client::WatchStream;
@@ -28,11 +28,7 @@ struct WatchLine {
 type WatchUpdate = Result<(WatchResponse, Vec<OsString>), client::Error>;
 
 /// Runs until a watch fails or the input ends.
-pub(super) async fn run(
-    first: &WatchArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+pub(super) async fn run(first: &WatchArgs, context: &ClientContext) -> Result<(), Failure> {
     let printer = context.printer()?;
     let mut lines = lines();
     let (updates, mut receiver) = mpsc::channel(16);
@@ -44,7 +40,7 @@ pub(super) async fn run(
         tokio::select! {
             // Print pending responses before handling the end of the input.
             biased;
-            Some(response) = receiver.recv() => show(response, printer, out)?,
+            Some(response) = receiver.recv() => show(response, printer)?,
             line = lines.recv() => match line {
                 Some(line) => execute_line(&line, context, &progress, &updates).await?,
                 None => return Err(Failure::input("error reading watch request line: EOF")),
@@ -128,8 +124,8 @@ async fn follow(
     }
 }
 
-fn show(update: WatchUpdate, printer: Printer, out: Out<'_>) -> Result<(), Failure> {
+fn show(update: WatchUpdate, printer: Printer) -> Result<(), Failure> {
     let (response, words) = update.map_err(ended)?;
-    write(out, text(&response, printer))?;
+    write(text(&response, printer))?;
     command::run_for(&response, &words)
 }

@@ -10,7 +10,7 @@ use crate::args::key_range::{KeyRange, RangeFlags};
 use crate::command::Stdin;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::output::{Out, note, write};
+use crate::output::{note, write};
 use crate::print::Printer;
 use client::Error;
 use client::wire::{WatchCreateRequest, WatchResponse};
@@ -22,12 +22,11 @@ const RANGE_END_VARIABLE: &str = "ETCDCTL_WATCH_RANGE_END";
 pub(crate) async fn run(
     args: &WatchArgs,
     context: &ClientContext,
-    out: Out<'_>,
     stdin: Stdin,
 ) -> Result<(), Failure> {
     let printer = context.printer()?;
     match (args.interactive, stdin) {
-        (true, Stdin::Readable) => return interactive::run(args, context, out).await,
+        (true, Stdin::Readable) => return interactive::run(args, context).await,
         (true, Stdin::Taken) => {
             return Err(Failure::arguments(
                 "watch -i reads stdin, so it cannot run at this prompt",
@@ -36,22 +35,18 @@ pub(crate) async fn run(
         (false, _) => (),
     }
     if args.each_shard {
-        return each_shard(args, context, out).await;
+        return each_shard(args, context).await;
     }
     let mut watch = context.client.send_watch(request(args, &ProcessEnv)?);
     loop {
         let response = watch.next().await.map_err(ended)?;
-        write(out, text(&response, printer))?;
+        write(text(&response, printer))?;
         command::run_for(&response, &args.command)?;
     }
 }
 
 /// The position is saved after a change is handled, so a watch that is killed in between repeats that change.
-async fn each_shard(
-    args: &WatchArgs,
-    context: &ClientContext,
-    out: Out<'_>,
-) -> Result<(), Failure> {
+async fn each_shard(args: &WatchArgs, context: &ClientContext) -> Result<(), Failure> {
     let printer = context.printer()?;
     let file = args.resume_file.as_deref();
     let request = request(args, &ProcessEnv)?;
@@ -61,7 +56,7 @@ async fn each_shard(
         file.map_or(Ok(()), |file| resume_file::write(file, watch.token()))?;
         let (_, response) = watch.next_response().await.map_err(ended)?;
         if !response.events.is_empty() {
-            write(out, printer.watch(&response))?;
+            write(printer.watch(&response))?;
             command::run_for(&response, &args.command)?;
         }
     }
@@ -121,11 +116,11 @@ fn ended(error: Error) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::env::tests::FakeEnv;
+    use crate::args::env::FixedEnv;
 
     #[test]
     fn watch_key_comes_from_the_environment_if_no_argument_is_given() {
-        let made = FakeEnv::of(&[("ETCDCTL_WATCH_KEY", "a"), ("ETCDCTL_WATCH_RANGE_END", "c")]);
+        let made = FixedEnv(&[("ETCDCTL_WATCH_KEY", "a"), ("ETCDCTL_WATCH_RANGE_END", "c")]);
         let range = |words: &[&str]| {
             let words = words.iter().map(OsString::from).collect();
             let args = WatchArgs { words, ..WatchArgs::default() };

@@ -17,6 +17,7 @@ use crate::failure::Failure;
 use crate::help;
 use args::{DevArgs, DevCommand};
 use cluster::state::ClusterDir;
+use futures_util::FutureExt;
 use network::commands::{heal, partition, slow};
 use std::ffi::OsString;
 
@@ -31,7 +32,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let Some(command) = &args.command else {
         return up::run(&args, &home, &runtime);
     };
-    runtime.block_on(run_command(command, home))
+    runtime.block_on(run_command(command, home).boxed_local())
 }
 
 async fn run_command(command: &DevCommand, home: ClusterDir) -> Result<(), Failure> {

@@ -10,6 +10,8 @@ use crate::command::{self, Stdin};
 use crate::failure::Failure;
 use crate::help;
 use crate::output::{note, write};
+use futures_util::FutureExt;
+use ingress::task;
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use rustyline::error::ReadlineError;
 use std::io::{BufRead, IsTerminal};
@@ -62,7 +64,7 @@ pub(super) fn stop_on_signals(home: ClusterDir, runtime: &Runtime) -> Result<(),
             signal(kind).map_err(|error| Failure::io("install signal handlers", &error))?;
         let home = home.clone();
         let terminal = terminal.clone();
-        runtime.spawn(async move {
+        task::spawn(async move {
             while signals.recv().await.is_some() {
                 if kind == SignalKind::interrupt() && WATCHING.load(Ordering::Relaxed) {
                     INTERRUPT.notify_waiters();
@@ -139,7 +141,7 @@ fn execute_line(line: &str, home: &ClusterDir, runtime: &Runtime) -> bool {
     if matches!(words, ["stop" | "exit" | "quit"]) {
         return false;
     }
-    if let Err(failure) = runtime.block_on(act_on(words, home)) {
+    if let Err(failure) = runtime.block_on(act_on(words, home).boxed_local()) {
         note!("{}", failure.words());
     }
     true

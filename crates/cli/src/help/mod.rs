@@ -42,18 +42,26 @@ const GROUPS: &[(&str, &[&str])] = &[
 
 /// Parses the arguments that follow the name of a command.
 pub(crate) fn parse<P: Parser>(words: &[impl AsRef<OsStr>]) -> Result<P, Failure> {
-    let mut command = command::<P>();
-    let mut words: Vec<_> = words.iter().map(OsString::from).collect();
-    let mut outcome = matches(&mut command, words.clone());
-    // Only after a failure: a flag may mean something else behind the name of a command.
-    if outcome.is_err() && [PROGRAM, "etcdutl"].contains(&command.get_name()) {
-        command = self::command::<P>();
-        let inner = move_names_first(&command, &mut words);
-        expand_short_switches(inner, &mut words);
-        outcome = matches(&mut command, words);
+    let mut matches = lenient_matches(P::command, words.iter().map(OsString::from).collect())?;
+    Ok(P::from_arg_matches_mut(&mut matches)
+        .map_err(|it| it.format(&mut with_help(P::command())))?)
+}
+
+/// Like `matches`, and also takes the flags before the name of a command.
+fn lenient_matches(
+    derived: fn() -> Command,
+    mut words: Vec<OsString>,
+) -> Result<ArgMatches, clap::Error> {
+    let mut command = with_help(derived());
+    let outcome = matches(&mut command, words.clone());
+    // Names move only after a failure: a flag may mean something else behind the name of a command.
+    if outcome.is_ok() || ![PROGRAM, "etcdutl"].contains(&command.get_name()) {
+        return outcome;
     }
-    let mut matches = outcome?;
-    Ok(P::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))?)
+    command = with_help(derived());
+    let inner = move_names_first(&command, &mut words);
+    expand_short_switches(inner, &mut words);
+    matches(&mut command, words)
 }
 
 /// Parses the words after the name of a command, whose switches may have a value.
@@ -158,8 +166,8 @@ fn drop_switch_value(error: &clap::Error, words: &mut Vec<OsString>) -> Option<(
     Some(())
 }
 
-fn command<P: Parser>() -> Command {
-    let command = P::command().disable_help_subcommand(true);
+fn with_help(derived: Command) -> Command {
+    let command = derived.disable_help_subcommand(true);
     let name = command.get_name().to_owned();
     if name == PROGRAM {
         with_groups(hide_client_options(with_examples(command, &name, CLIENT_OPTIONS)))

@@ -4,11 +4,11 @@ use super::{EXAMPLES, GROUPS, command, examples, parse};
 use crate::args::Root;
 use crate::dev::args::DevArgs;
 use crate::offline::{certs::args::CertsArgs, recover::args::RecoverArgs, ring::args::RingArgs};
-use crate::server::agent::AgentArgs;
-use crate::server::flags::ServerArgs;
-use crate::server::proxy::ProxyArgs;
 use crate::sim::args::SimArgs;
 use clap::{Command, Parser};
+use flags::ProxyArgs;
+use flags::ServerArgs;
+use flags::agent::AgentArgs;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -27,7 +27,7 @@ environment: `--endpoints` is `TRIMARAN_ENDPOINTS` or `ETCDCTL_ENDPOINTS`. The o
 /// The parser of a top-level command.
 fn parser(name: &str) -> Command {
     fn built<P: Parser>() -> Command {
-        let mut command = command::<P>().term_width(100);
+        let mut command = with_help(P::command()).term_width(100);
         command.build();
         command
     }

@@ -4,13 +4,33 @@ pub(crate) mod admin_socket;
 pub(crate) mod key_file;
 pub(crate) mod password;
 pub(crate) mod process;
-pub(crate) mod program;
 pub(crate) mod signals;
 
 use crate::failure::Failure;
+use futures_util::FutureExt;
+use futures_util::future::{self, LocalBoxFuture};
 
-/// Runs a future on the calling thread.
+/// Runs a future on the calling thread. It is boxed, so that all callers share one copy of the scheduler.
 pub(crate) fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(|error| Failure::io("start the runtime", &error))?.block_on(work)
+    runtime.map_err(|error| Failure::io("start the runtime", &error))?.block_on(work.boxed_local())
+}
+
+/// Runs futures concurrently, and returns their results in order. [`future::join_all`] is compiled anew for each type of
+/// future, so it gets only one.
+pub(crate) async fn join_all<T>(all: impl IntoIterator<Item: Future<Output = T>>) -> Vec<T> {
+    let mut running = Vec::new();
+    for work in all {
+        running.push(Box::pin(future::maybe_done(work)));
+    }
+    let mut erased: Vec<LocalBoxFuture<'_, ()>> = Vec::new();
+    for work in &mut running {
+        erased.push(Box::pin(work));
+    }
+    future::join_all(erased).await;
+    let mut results = Vec::new();
+    for work in &mut running {
+        results.push(work.as_mut().take_output().expect("all have ended"));
+    }
+    results
 }

@@ -2,7 +2,7 @@
 
 use super::format::{Format, Lines};
 use super::object::{Json, Object};
-use super::rows;
+use super::table::Table;
 use diagnosis::doctor::finding::{DoctorReport, Finding};
 use diagnosis::health::exposure::{ClusterExposure, ExposedListener, Power};
 use std::fmt::Write;
@@ -20,7 +20,7 @@ pub(crate) fn report(format: Format, report: &DoctorReport) -> Vec<u8> {
     let rows: Vec<_> = report.findings.iter().map(row).collect();
     let listeners = report.exposure.as_ref().map(|it| exposure(format, it)).unwrap_or_default();
     match format {
-        Format::Lines(Lines::Json) => json(report, &rows).line(),
+        Format::Lines(Lines::Json) => json(report, &Table::new(TITLES, rows)).line(),
         Format::Lines(Lines::Simple) => {
             let mut out = String::new();
             for [severity, _, problem, impact, remedy] in &rows {
@@ -30,7 +30,7 @@ pub(crate) fn report(format: Format, report: &DoctorReport) -> Vec<u8> {
             format!("{out}{gap}{listeners}{}\n", report.summary()).into_bytes()
         }
         Format::Lines(Lines::Fields | Lines::Protobuf) | Format::Table => {
-            let mut out = rows::print(format, TITLES, &rows);
+            let mut out = Table::new(TITLES, rows).print(format);
             out.extend(format!("{listeners}{}\n", report.summary()).into_bytes());
             out
         }
@@ -71,7 +71,7 @@ fn exposure(format: Format, exposure: &ClusterExposure) -> String {
     let mut out = format!("{state}\n");
     if !merged.is_empty() {
         out.push_str("what a caller without credentials can do:\n");
-        out.push_str(&String::from_utf8_lossy(&rows::print(format, LISTENER_TITLES, &merged)));
+        out.push_str(&String::from_utf8_lossy(&Table::new(LISTENER_TITLES, merged).print(format)));
     }
     if !exposure.unlisted.is_empty() {
         let names = exposure.unlisted.join(", ");
@@ -82,16 +82,16 @@ fn exposure(format: Format, exposure: &ClusterExposure) -> String {
 }
 
 /// Empty lists are included, so that scripts need not test for them.
-fn json(report: &DoctorReport, rows: &[[String; 5]]) -> Object {
+fn json(report: &DoctorReport, findings: &Table) -> Object {
     let object = Object::default()
         .with("checks", report.checks)
-        .with("findings", rows::json(TITLES, rows))
+        .with("findings", findings.json())
         .with("unknown", Json::list(report.unknown.iter().copied()));
     let Some(exposure) = &report.exposure else { return object };
-    let listeners: Vec<_> = exposure.listeners.iter().map(listener_row).collect();
+    let listeners = Table::new(LISTENER_TITLES, exposure.listeners.iter().map(listener_row));
     object
         .with("access", exposure.word())
-        .with("listeners", rows::json(LISTENER_TITLES, &listeners))
+        .with("listeners", listeners.json())
         .with("unlisted", Json::list(&exposure.unlisted))
 }
 

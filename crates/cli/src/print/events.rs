@@ -2,7 +2,7 @@
 
 use super::format::{Format, Lines};
 use super::object::Object;
-use super::table::table;
+use super::table::Table;
 use std::fmt::Write;
 
 /// An event that a member has recorded.
@@ -22,8 +22,8 @@ pub(crate) fn events(format: Format, events: &[MemberEvent]) -> Vec<u8> {
             let row = |it: &MemberEvent| {
                 [time(it.at_ms), it.node.clone(), it.code.clone(), it.text.clone()]
             };
-            let rows: Vec<_> = events.iter().map(row).collect();
-            return table(["Time", "Node", "Code", "Message"], &rows);
+            let titles = ["Time", "Node", "Code", "Message"];
+            return Table::new(titles, events.iter().map(row)).print(format);
         }
         Format::Lines(Lines::Simple) => {
             for MemberEvent { at_ms, node, code, text } in events {

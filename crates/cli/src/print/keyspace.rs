@@ -1,13 +1,13 @@
 //! Formats lists of keyspaces, shards and nodes.
 
 use super::format::Format;
-use super::rows;
+use super::table::Table;
 use client::own::{Held, Keyspace, Partition, Shard};
 use client::wire::Member;
 use client::{Error, ShardDeletions};
 use diagnosis::cluster_status::{ClusterStatus, Liveness};
 use diagnosis::size::size;
-use server::rescue::Chosen;
+use offline::rescue::Chosen;
 use std::cmp::Reverse;
 
 /// The group of the keyspace `default`.
@@ -50,8 +50,7 @@ pub(crate) fn keyspaces(format: Format, cluster_status: &ClusterStatus) -> Vec<u
             groups.map(|it| cluster_status.requests(it)).sum::<u64>().to_string(),
         ]
     };
-    let rows: Vec<_> = cluster_status.keyspaces.iter().map(row).collect();
-    rows::print(format, KEYSPACE_TITLES, &rows)
+    Table::new(KEYSPACE_TITLES, cluster_status.keyspaces.iter().map(row)).print(format)
 }
 
 /// One line for each member.
@@ -89,8 +88,7 @@ pub(crate) fn nodes(format: Format, cluster_status: &ClusterStatus) -> Vec<u8> {
     };
     let mut members: Vec<&Member> = cluster_status.members.iter().collect();
     members.sort_by_key(|it| (&it.zone, it.name.len(), &it.name));
-    let rows: Vec<_> = members.into_iter().map(row).collect();
-    rows::print(format, NODE_TITLES, &rows)
+    Table::new(NODE_TITLES, members.into_iter().map(row)).print(format)
 }
 
 /// One line for each shard.
@@ -116,7 +114,7 @@ pub(crate) fn shards(format: Format, cluster_status: &ClusterStatus) -> Vec<u8> 
         let shards = keyspace.shards.iter().enumerate();
         shards.map(move |(number, shard)| row(keyspace, number, shard))
     });
-    rows::print(format, SHARD_TITLES, &all.collect::<Vec<_>>())
+    Table::new(SHARD_TITLES, all).print(format)
 }
 
 /// One line for each of the `count` shards with the most requests.
@@ -147,7 +145,7 @@ pub(crate) fn busiest(
             size(bytes),
         ]
     };
-    rows::print(format, BUSIEST_TITLES, &all.into_iter().take(count).map(row).collect::<Vec<_>>())
+    Table::new(BUSIEST_TITLES, all.into_iter().take(count).map(row)).print(format)
 }
 
 /// One line for each shard of a deletion.
@@ -160,7 +158,7 @@ pub(crate) fn deletions(format: Format, done: &ShardDeletions) -> Vec<u8> {
         };
         [number.to_string(), deleted, error]
     });
-    rows::print(format, DELETION_TITLES, &rows.collect::<Vec<_>>())
+    Table::new(DELETION_TITLES, rows).print(format)
 }
 
 /// One line for each shard, with its newest surviving replica, if any.
@@ -178,7 +176,7 @@ pub(crate) fn survivors(format: Format, chosen: &[Chosen]) -> Vec<u8> {
         let keys = held.keys.to_string();
         [keyspace, shard, held.node.clone(), term, index, revision, keys]
     };
-    rows::print(format, SURVIVOR_TITLES, &chosen.iter().map(row).collect::<Vec<_>>())
+    Table::new(SURVIVOR_TITLES, chosen.iter().map(row)).print(format)
 }
 
 fn sorted(mut names: Vec<String>) -> Vec<String> {

@@ -6,7 +6,6 @@ mod events;
 mod format;
 mod keyspace;
 mod object;
-mod rows;
 pub(crate) mod served;
 pub(crate) mod services;
 pub(crate) mod status;

@@ -2,7 +2,7 @@
 
 use super::format::{Format, Lines};
 use super::object::{Json, Object};
-use super::rows;
+use super::table::Table;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -121,11 +121,7 @@ pub(crate) fn summary(format: Format, services: &BTreeMap<String, Vec<Instance>>
         let [passing, warning, critical] = counts.map(|it| it.to_string());
         [printable(name), passing, warning, critical, printable(&tags.join(","))]
     });
-    rows::print(
-        format,
-        ["Service", "Passing", "Warning", "Critical", "Tags"],
-        &Vec::from_iter(rows),
-    )
+    Table::new(["Service", "Passing", "Warning", "Critical", "Tags"], rows).print(format)
 }
 
 /// `service show`.
@@ -133,8 +129,11 @@ pub(crate) fn instances(format: Format, instances: &[Instance]) -> Vec<u8> {
     if format == Format::Lines(Lines::Json) {
         return Json::list(instances.iter().map(Instance::json)).line();
     }
-    let rows: Vec<_> = instances.iter().map(Instance::row).collect();
-    rows::print(format, ["ID", "Node", "Address", "Status", "Tags", "Failing check"], &rows)
+    Table::new(
+        ["ID", "Node", "Address", "Status", "Tags", "Failing check"],
+        instances.iter().map(Instance::row),
+    )
+    .print(format)
 }
 
 /// `service register` and `deregister`.

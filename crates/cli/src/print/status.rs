@@ -2,7 +2,7 @@
 
 use super::format::{Format, Lines};
 use super::object::{Json, Object};
-use super::rows;
+use super::table::Table;
 use client::own::{EncryptionState, MemberVersions, UpgradeStatusResponse};
 use diagnosis::encryption::{self, Stage};
 use diagnosis::health::{ClusterHealth, KeyspaceHealth, NodeHealth};
@@ -49,13 +49,14 @@ pub(crate) fn upgrade(format: Format, status: &UpgradeStatusResponse, reached: &
     };
     let mut nodes: Vec<_> = status.members.iter().map(row).collect();
     nodes.sort_unstable();
+    let nodes = Table::new(VERSION_TITLES, nodes);
     let upgrade = Upgrade::new(status);
     let mut out = match format {
         Format::Lines(Lines::Json) => {
             return Object::default()
                 .with("cluster_version", u64::from(upgrade.current))
                 .omit_empty("awaited", Json::list(&upgrade.awaited))
-                .omit_empty("nodes", rows::json(VERSION_TITLES, &nodes))
+                .omit_empty("nodes", nodes.json())
                 .line();
         }
         Format::Lines(Lines::Fields | Lines::Protobuf) => {
@@ -64,7 +65,7 @@ pub(crate) fn upgrade(format: Format, status: &UpgradeStatusResponse, reached: &
         Format::Lines(Lines::Simple) | Format::Table => format!("{}\n", upgrade_headline(&upgrade)),
     }
     .into_bytes();
-    out.extend(rows::print(format, VERSION_TITLES, &nodes));
+    out.extend(nodes.print(format));
     out
 }
 
@@ -82,16 +83,13 @@ pub(crate) fn encryption(format: Format, members: &[(String, Option<EncryptionSt
             left,
         ]
     };
-    let nodes: Vec<_> = members.iter().map(row).collect();
+    let nodes = Table::new(ENCRYPTION_TITLES, members.iter().map(row));
     let stages: Vec<_> =
         members.iter().map(|(name, it)| (name.clone(), Stage::of(it.as_ref()))).collect();
     let worst = stages.iter().map(|it| it.1).min().unwrap_or(Stage::Unknown).name();
     let mut out = match format {
         Format::Lines(Lines::Json) => {
-            return Object::default()
-                .with("state", worst)
-                .with("nodes", rows::json(ENCRYPTION_TITLES, &nodes))
-                .line();
+            return Object::default().with("state", worst).with("nodes", nodes.json()).line();
         }
         Format::Lines(Lines::Fields | Lines::Protobuf) => format!("\"State\" : \"{worst}\"\n\n"),
         Format::Lines(Lines::Simple) | Format::Table => {
@@ -99,7 +97,7 @@ pub(crate) fn encryption(format: Format, members: &[(String, Option<EncryptionSt
         }
     }
     .into_bytes();
-    out.extend(rows::print(format, ENCRYPTION_TITLES, &nodes));
+    out.extend(nodes.print(format));
     out
 }
 
@@ -113,8 +111,8 @@ fn upgrade_headline(upgrade: &Upgrade) -> String {
 
 /// The headline, then a line for each member and keyspace.
 pub(crate) fn cluster_health(format: Format, health: &ClusterHealth) -> Vec<u8> {
-    let nodes: Vec<_> = health.nodes.iter().map(|node| node_row(node, health)).collect();
-    let keyspaces: Vec<_> = health.keyspaces.iter().map(keyspace_row).collect();
+    let nodes = Table::new(NODE_TITLES, health.nodes.iter().map(|node| node_row(node, health)));
+    let keyspaces = Table::new(KEYSPACE_TITLES, health.keyspaces.iter().map(keyspace_row));
     let mut out = match format {
         Format::Lines(Lines::Json) => {
             let exposure = health.exposure();
@@ -125,8 +123,8 @@ pub(crate) fn cluster_health(format: Format, health: &ClusterHealth) -> Vec<u8> 
                 .omit_empty("problems", Json::list(&health.problems))
                 .with("access", exposure.word())
                 .omit_empty("open", open.join("; "))
-                .omit_empty("nodes", rows::json(NODE_TITLES, &nodes))
-                .omit_empty("keyspaces", rows::json(KEYSPACE_TITLES, &keyspaces))
+                .omit_empty("nodes", nodes.json())
+                .omit_empty("keyspaces", keyspaces.json())
                 .line();
         }
         Format::Lines(Lines::Fields | Lines::Protobuf) => format!(
@@ -138,11 +136,11 @@ pub(crate) fn cluster_health(format: Format, health: &ClusterHealth) -> Vec<u8> 
         Format::Lines(Lines::Simple) | Format::Table => format!("{}\n", headline(health)),
     }
     .into_bytes();
-    out.extend(rows::print(format, NODE_TITLES, &nodes));
+    out.extend(nodes.print(format));
     if format == Format::Lines(Lines::Simple) {
         out.push(b'\n');
     }
-    out.extend(rows::print(format, KEYSPACE_TITLES, &keyspaces));
+    out.extend(keyspaces.print(format));
     out
 }
 

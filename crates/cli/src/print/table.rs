@@ -1,24 +1,107 @@
-//! Draws tables as etcdctl does: box-drawing characters, centred titles, right-aligned cells.
+//! Formats rows with column titles in any output format.
 
-/// A table. Every row has as many cells as there are titles.
-pub(super) fn table<const N: usize>(titles: [&str; N], rows: &[[String; N]]) -> Vec<u8> {
-    let titles = titles.map(str::to_uppercase);
-    let mut widths = titles.each_ref().map(|title| width(title));
-    for row in rows {
-        for (widest, cell) in widths.iter_mut().zip(row) {
-            *widest = (*widest).max(width(cell));
+use super::format::{Format, Lines};
+use super::object::{Json, Object};
+use std::fmt::Write;
+
+/// Rows that have as many cells as there are titles.
+pub(super) struct Table {
+    titles: Vec<&'static str>,
+    rows: Vec<Vec<String>>,
+}
+
+impl Table {
+    pub(super) fn new<const N: usize>(
+        titles: [&'static str; N],
+        rows: impl IntoIterator<Item = [String; N]>,
+    ) -> Self {
+        let mut table = Self { titles: titles.into(), rows: Vec::new() };
+        for row in rows {
+            table.rows.push(row.into());
+        }
+        table
+    }
+
+    pub(super) fn drop_last_column(&mut self) {
+        self.titles.pop();
+        for row in &mut self.rows {
+            row.pop();
         }
     }
-    let mut out = rule(&widths, ["┌", "┬", "┐"]);
-    out.push_str(&line(&titles, &widths, middle));
-    if !rows.is_empty() {
-        out.push_str(&rule(&widths, ["├", "┼", "┤"]));
+
+    /// The output of Trimaran's own commands.
+    pub(super) fn print(&self, format: Format) -> Vec<u8> {
+        match format {
+            Format::Table => self.boxed().into_bytes(),
+            Format::Lines(Lines::Simple) => self.columns().into_bytes(),
+            Format::Lines(Lines::Json) => self.json().line(),
+            Format::Lines(Lines::Fields | Lines::Protobuf) => {
+                let mut out = String::new();
+                for row in &self.rows {
+                    for (title, cell) in self.titles.iter().zip(row) {
+                        let _ = writeln!(out, "\"{title}\" : {cell:?}");
+                    }
+                    out.push('\n');
+                }
+                out.into_bytes()
+            }
+        }
     }
-    for row in rows {
-        out.push_str(&line(row, &widths, |padding| padding));
+
+    /// etcdctl's format `table`, or else its `simple`.
+    pub(super) fn print_as_etcdctl(&self, format: Format) -> Vec<u8> {
+        if format == Format::Table {
+            return self.print(format);
+        }
+        self.rows.iter().map(|row| row.join(", ") + "\n").collect::<String>().into_bytes()
     }
-    out.push_str(&rule(&widths, ["└", "┴", "┘"]));
-    out.into_bytes()
+
+    /// A list with one object per row. Empty cells are omitted.
+    pub(super) fn json(&self) -> Json {
+        Json::list(self.rows.iter().map(|row| {
+            let cells = self.titles.iter().map(|title| title.to_lowercase()).zip(row);
+            cells.fold(Object::default(), |object, (title, cell)| object.omit_empty(&title, cell))
+        }))
+    }
+
+    fn head(&self) -> Vec<String> {
+        self.titles.iter().map(|title| title.to_uppercase()).collect()
+    }
+
+    fn widths(&self) -> Vec<usize> {
+        let mut widths: Vec<usize> = self.titles.iter().map(|title| width(title)).collect();
+        for row in &self.rows {
+            for (widest, cell) in widths.iter_mut().zip(row) {
+                *widest = (*widest).max(width(cell));
+            }
+        }
+        widths
+    }
+
+    /// Aligns titles and cells in columns.
+    fn columns(&self) -> String {
+        let widths = self.widths();
+        let mut out = String::new();
+        for row in std::iter::once(&self.head()).chain(&self.rows) {
+            let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
+            let _ = writeln!(out, "{}", cells.collect::<Vec<_>>().join("  ").trim_end());
+        }
+        out
+    }
+
+    /// Draws it as etcdctl does: box-drawing characters, centred titles, right-aligned cells.
+    fn boxed(&self) -> String {
+        let widths = self.widths();
+        let mut out = rule(&widths, ["┌", "┬", "┐"]);
+        out.push_str(&line(&self.head(), &widths, |padding| padding / 2));
+        if !self.rows.is_empty() {
+            out.push_str(&rule(&widths, ["├", "┼", "┤"]));
+        }
+        for row in &self.rows {
+            out.push_str(&line(row, &widths, |padding| padding));
+        }
+        out + &rule(&widths, ["└", "┴", "┘"])
+    }
 }
 
 fn width(text: &str) -> usize {
@@ -32,7 +115,7 @@ fn rule(widths: &[usize], joints: [&str; 3]) -> String {
 }
 
 /// `left` returns the part of the padding that precedes the text.
-fn line(cells: &[String], widths: &[usize], left: impl Fn(usize) -> usize) -> String {
+fn line(cells: &[String], widths: &[usize], left: fn(usize) -> usize) -> String {
     let padded = cells.iter().zip(widths).map(|(cell, widest)| {
         let padding = widest.saturating_sub(width(cell));
         let before = left(padding);
@@ -41,19 +124,14 @@ fn line(cells: &[String], widths: &[usize], left: impl Fn(usize) -> usize) -> St
     format!("│{}│\n", padded.collect::<Vec<_>>().join("│"))
 }
 
-/// Centres the text; an odd space goes to the right.
-fn middle(padding: usize) -> usize {
-    padding / 2
-}
-
 #[cfg(test)]
 mod tests {
-    use super::table;
+    use super::Table;
 
     #[test]
     fn table_centers_headers_and_right_aligns_cells() {
         let rows = [["127.0.0.1:1".to_owned(), String::new()], ["b".to_owned(), "x".to_owned()]];
-        let text = String::from_utf8(table(["endpoint", "error"], &rows)).unwrap_or_default();
+        let text = Table::new(["endpoint", "error"], rows).boxed();
         let expected = "\
 ┌─────────────┬───────┐
 │  ENDPOINT   │ ERROR │

@@ -111,7 +111,7 @@ async fn state_at(client: &Client) -> Option<EncryptionState> {
 }
 
 async fn status(context: &ClientContext, members: &[Member]) -> Result<(), Failure> {
-    let query = |it: Reached| async move { state_at(&it.client).await };
+    let query = async |it: Reached| state_at(&it.client).await;
     let states = query_members(context, members, query).await;
     let all: Vec<_> = members.iter().map(|it| it.name.clone()).zip(states).collect();
     write(print::status::encryption(context.format, &all))?;

@@ -5,12 +5,11 @@ use crate::args::env::{ProcessEnv, resolve_option};
 use crate::args::{EndpointArgs, EndpointCommand, value};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
+use crate::os::join_all;
 use crate::output::{note, write};
 use crate::print::{self, EndpointHash, EndpointHealth, EndpointStatus, Format, Lines};
 use client::wire::{AlarmRequest, HashKvRequest, MemberListRequest, StatusRequest};
 use client::{Cause, Client, Error, MemberStatus};
-use futures_util::future::join_all;
-use ingress::task;
 use std::time::Instant;
 
 pub(crate) async fn run(args: &EndpointArgs, context: &ClientContext) -> Result<(), Failure> {
@@ -53,25 +52,16 @@ pub(crate) async fn endpoints(
 }
 
 /// Queries all endpoints concurrently, and returns the responses in their order.
-pub(crate) async fn query_endpoints<T, F>(
+pub(crate) async fn query_endpoints<T>(
     context: &ClientContext,
     endpoints: &[String],
-    query: impl Fn(Client) -> F,
-) -> Result<Vec<(String, T)>, Failure>
-where
-    F: Future<Output = T> + Send + 'static,
-    T: Send + 'static,
-{
-    let mut asked = Vec::with_capacity(endpoints.len());
+    query: impl AsyncFn(Client) -> T,
+) -> Result<Vec<(String, T)>, Failure> {
+    let mut asked = Vec::new();
     for endpoint in endpoints {
-        asked.push((endpoint.clone(), task::spawn(query(context.of(endpoint)?))));
+        asked.push(query(context.of(endpoint)?));
     }
-    let mut responses = Vec::with_capacity(asked.len());
-    for (endpoint, response) in asked {
-        let response = response.await.map_err(|error| Failure::error(error.to_string()))?;
-        responses.push((endpoint, response));
-    }
-    Ok(responses)
+    Ok(endpoints.iter().cloned().zip(join_all(asked).await).collect())
 }
 
 async fn status(
@@ -79,7 +69,7 @@ async fn status(
     context: &ClientContext,
     endpoints: &[String],
 ) -> Result<(), Failure> {
-    let query = |client: Client| async move { client.send(StatusRequest {}).await };
+    let query = async |client: Client| client.send(StatusRequest {}).await;
     let responses = query_endpoints(context, endpoints, query).await?;
     let mut failed = false;
     let mut statuses = Vec::new();
@@ -104,7 +94,7 @@ async fn hash_kv(
     context: &ClientContext,
     endpoints: &[String],
 ) -> Result<(), Failure> {
-    let query = move |client: Client| async move { client.send(HashKvRequest { revision }).await };
+    let query = async |client: Client| client.send(HashKvRequest { revision }).await;
     let mut last = None;
     let mut hashes = Vec::new();
     for (endpoint, response) in query_endpoints(context, endpoints, query).await? {
@@ -121,7 +111,7 @@ async fn hash_kv(
 }
 
 async fn health(context: &ClientContext, endpoints: &[String]) -> Result<(), Failure> {
-    let responses = query_endpoints(context, endpoints, |client| async move {
+    let responses = query_endpoints(context, endpoints, async |client| {
         let began = Instant::now();
         let error = trouble(&client).await;
         (began.elapsed(), error)

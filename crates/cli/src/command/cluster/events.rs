@@ -39,9 +39,8 @@ pub(crate) async fn run(args: &EventsArgs, context: &ClientContext) -> Result<()
 /// The events of all reachable members, sorted by their timestamps. It needs no quorum.
 async fn events(context: &ClientContext) -> Result<Vec<MemberEvent>, Failure> {
     let members = context.client.send(MemberListRequest { linearizable: false }).await?.members;
-    let query = |it: Reached| async move {
-        it.client.send(RecentEventsRequest {}).await.ok().map(|it| it.events)
-    };
+    let query =
+        async |it: Reached| it.client.send(RecentEventsRequest {}).await.ok().map(|it| it.events);
     let responses = query_members(context, &members, query).await;
     let mut all = Vec::new();
     for (member, events) in members.iter().zip(responses) {

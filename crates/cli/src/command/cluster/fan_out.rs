@@ -2,11 +2,11 @@
 
 use crate::command::context::ClientContext;
 use crate::os::admin_socket::url_of_member;
+use crate::os::join_all;
 use client::wire::{Member, StatusRequest, StatusResponse};
 use client::{Client, MemberStatus};
 use diagnosis::address::address_of;
 use futures_util::StreamExt;
-use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::timeout;
 
@@ -30,20 +30,13 @@ impl Reached {
 }
 
 /// The responses in member order; `None` for a member that is unreachable or does not respond.
-pub(in crate::command) async fn query_members<T, F>(
+pub(in crate::command) async fn query_members<T>(
     context: &ClientContext,
     members: &[Member],
-    query: impl FnOnce(Reached) -> F + Clone,
-) -> Vec<Option<T>>
-where
-    F: Future<Output = Option<T>>,
-{
-    let queries = members.iter().map(|member| {
-        let reaching = reach(context, member);
-        let query = query.clone();
-        async move { query(reaching.await.ok()?).await }
-    });
-    join_all(queries).await
+    query: impl AsyncFn(Reached) -> Option<T>,
+) -> Vec<Option<T>> {
+    let query = async |member| query(reach(context, member).await.ok()?).await;
+    join_all(members.iter().map(query)).await
 }
 
 /// Tries a member's URLs, and then the endpoints, since a tunnel may be the only way to it. Fails like

@@ -10,6 +10,7 @@ use crate::failure::Failure;
 use crate::os::admin_socket::url_of_member;
 use crate::output::{note, write};
 use crate::print;
+use client::Client;
 use client::own::ListKeyspacesRequest;
 use client::wire::alarm_request::AlarmAction;
 use client::wire::{
@@ -91,9 +92,8 @@ pub(crate) async fn move_leader(
         let leader = known.iter().find(|it| it.id == leader);
         candidates.extend(leader.map(|it| url_of_member(it.id, &it.client_urls)));
     }
-    let statuses = query_endpoints(context, &candidates, |client| async move {
-        client.send(StatusRequest {}).await
-    });
+    let query = async |client: Client| client.send(StatusRequest {}).await;
+    let statuses = query_endpoints(context, &candidates, query);
     let leader = statuses.await?.into_iter().find_map(|(endpoint, response)| {
         let response = response.ok()?.response;
         (member_of(&response) == response.leader).then_some((endpoint, response.leader))

@@ -29,7 +29,7 @@ pub(crate) async fn collect_status(
 ) -> Result<ClusterStatus, Failure> {
     let members = context.client.send(MemberListRequest { linearizable: true }).await?.members;
     let time_limit = context.timeouts.dial;
-    let query = move |it: Reached| async move { report(&it, time_limit, lock_lifetimes).await };
+    let query = async |it: Reached| report(&it, time_limit, lock_lifetimes).await;
     let reports = query_members(context, &members, query).await;
     let listed = match reports.iter().flatten().find(|it| it.is_current) {
         Some(report) => report.response.clone(),

@@ -22,7 +22,7 @@ pub(crate) async fn run(command: &UpgradeCommand, context: &ClientContext) -> Re
         status = context.client.send(UpgradeStatusRequest {}).await?;
     }
     let members = context.client.send(MemberListRequest { linearizable: false }).await?.members;
-    let id = |it: Reached| async move { Some(it.status.header?.member_id) };
+    let id = async |it: Reached| Some(it.status.header?.member_id);
     let reached: Vec<u64> =
         query_members(context, &members, id).await.into_iter().flatten().collect();
     write(print::status::upgrade(context.format, &status, &reached))

@@ -7,6 +7,7 @@ use crate::command::cluster::status;
 use crate::command::consul;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
+use crate::os::join_all;
 use client::Client;
 use client::wire::{
     AuthUserGetRequest, AuthUserListRequest, HashKvRequest, HashKvResponse, Member,
@@ -14,7 +15,6 @@ use client::wire::{
 use diagnosis::doctor::facts::{ClusterFacts, Discovery, Obstacle};
 use diagnosis::doctor::metrics::MemberMetrics;
 use diagnosis::health::ClusterHealth;
-use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tls::Certificate;
@@ -74,7 +74,7 @@ async fn discovery(
     if !health.cluster_status.as_ref().is_some_and(|it| it.has_consul() && !it.is_stale) {
         return Discovery::default();
     }
-    let urls = query_members(context, members, |it: Reached| async { Some(it.url) }).await;
+    let urls = query_members(context, members, async |it: Reached| Some(it.url)).await;
     let mut context = context.clone();
     context.endpoints = urls.into_iter().flatten().collect();
     consul::discovery::find(&context).await
@@ -92,7 +92,7 @@ async fn without_roles(client: &Client) -> Option<Vec<String>> {
 
 async fn metrics(context: &ClientContext, members: &[Member]) -> BTreeMap<u64, MemberMetrics> {
     let time_limit = context.timeouts.dial;
-    let query = move |it: Reached| async move {
+    let query = async |it: Reached| {
         let asked = seconds();
         let page = page(context, &it.url, "GET /metrics");
         Some(MemberMetrics::read(&timeout(time_limit, page).await.ok()??, asked, seconds()))
@@ -121,7 +121,7 @@ async fn hashes(
         .filter_map(|node| node.status.as_ref()?.header.as_ref());
     let revision = status.map(|header| header.revision).min().unwrap_or_default();
     let time_limit = context.timeouts.dial;
-    let query = move |it: Reached| async move {
+    let query = async |it: Reached| {
         timeout(time_limit, it.client.send(HashKvRequest { revision })).await.ok()?.ok()
     };
     by_member(members, query_members(context, members, query).await)

@@ -7,13 +7,13 @@ use crate::command::cluster::fan_out::{Reached, query_members};
 use crate::command::cluster::status;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
+use crate::os::join_all;
 use crate::output::{note, write};
 use bytes::Bytes;
 use client::mvccpb::KeyValue;
 use client::wire::{Member, RangeRequest};
 use client::{Cause, Client};
 use diagnosis::cluster_status::{ClusterStatus, STAGING};
-use futures_util::future::join_all;
 use std::collections::BTreeSet;
 
 /// The keys that are read at one time. A page with a lost value takes the command's timeout at each member.
@@ -25,7 +25,7 @@ pub(super) async fn run(context: &ClientContext) -> Result<(), Failure> {
         return Err(Failure::error("no member lists the keyspaces\n  try: trimaran status"));
     };
     let members: Vec<Member> = health.nodes.iter().map(|it| it.member.clone()).collect();
-    let reached = query_members(context, &members, |it: Reached| async { Some(it.client) }).await;
+    let reached = query_members(context, &members, async |it: Reached| Some(it.client)).await;
     // The remedy is to delete the listed keys, so none may be listed that a member still has.
     if let Some((node, _)) = health.nodes.iter().zip(&reached).find(|(_, it)| it.is_none()) {
         return Err(Failure::error(format!(

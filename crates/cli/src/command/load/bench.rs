@@ -9,7 +9,7 @@ use crate::output::{note, write};
 use crate::print::{Format, Lines};
 use client::wire::{MemberListRequest, PutRequest, RangeRequest, StatusRequest};
 use client::{AtLevel, Client, Consistency};
-use ingress::task;
+use futures_util::stream::{self, StreamExt, TryStreamExt};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,7 +53,11 @@ pub(crate) async fn run(command: &BenchCommand, context: &ClientContext) -> Resu
         BenchCommand::Put(_) => load.run(put(Arc::clone(&shares))).await?,
         BenchCommand::Get { serializable, consistency, .. } => {
             note!("writing {keys} keys to read");
-            fill(args, put(Arc::default())).await?;
+            let writers = usize::try_from(args.clients).unwrap_or(1);
+            stream::iter(0..keys)
+                .map(Ok)
+                .try_for_each_concurrent(writers, put(Arc::default()))
+                .await?;
             let levels = if serializable { Consistency::EVENTUAL } else { consistency };
             let shares = Arc::clone(&shares);
             let get = move |number: u64| {
@@ -83,31 +87,6 @@ pub(crate) async fn run(command: &BenchCommand, context: &ClientContext) -> Resu
         }
         _ => Ok(()),
     }
-}
-
-/// Writes every key once.
-async fn fill<F>(
-    args: &BenchArgs,
-    put: impl Fn(u64) -> F + Clone + Send + 'static,
-) -> Result<(), Failure>
-where
-    F: Future<Output = Result<(), client::Error>> + Send,
-{
-    let writers = args.clients.min(args.keys);
-    let write = |first: u64| {
-        let put = put.clone();
-        let keys = args.keys;
-        task::spawn(async move {
-            for number in (first..keys).step_by(usize::try_from(writers).unwrap_or(usize::MAX)) {
-                put(number).await?;
-            }
-            Ok::<_, client::Error>(())
-        })
-    };
-    for writer in (0..writers).map(write).collect::<Vec<_>>() {
-        writer.await.map_err(|error| Failure::error(error.to_string()))??;
-    }
-    Ok(())
 }
 
 /// One client that balances by the policy. Without a policy, clients with separate connections, assigned to the

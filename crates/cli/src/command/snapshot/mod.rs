@@ -105,9 +105,8 @@ async fn confirm(context: &ClientContext, format: FileFormat) {
     else {
         return;
     };
-    let tell = move |it: Reached| async move {
-        timeout(time_limit, it.client.send(ConfirmBackupRequest {})).await.ok()
-    };
+    let tell =
+        async |it: Reached| timeout(time_limit, it.client.send(ConfirmBackupRequest {})).await.ok();
     query_members(context, &list.members, tell).await;
 }
 

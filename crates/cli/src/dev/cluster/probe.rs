@@ -1,10 +1,11 @@
 //! Probes the nodes of a dev cluster for status, reads and writes.
 
 use super::node::DevNode;
+use crate::os::join_all;
 use client::own::ListKeyspacesRequest;
 use client::wire::{MemberListRequest, StatusRequest, StatusResponse};
 use client::{Cause, Client, Error, Level};
-use ingress::task;
+use diagnosis::health::newest_with_leader;
 use std::time::Duration;
 
 /// A key that is never in use: it is not valid text and no tool creates it.
@@ -83,36 +84,10 @@ pub(crate) struct LeaderInfo {
 /// The leader according to the responding nodes. A status holds only ids, so the name comes from matching the
 /// responses.
 pub(crate) async fn leader(probes: &[Probe]) -> Option<LeaderInfo> {
-    let all = statuses(probes).await;
-    // The highest term is the most recent.
-    let (_, newest) = all
-        .iter()
-        .filter(|(_, status)| status.leader != 0)
-        .max_by_key(|(_, status)| status.raft_term)?;
-    let leads = |status: &StatusResponse| member_id(status) == newest.leader;
-    let (name, _) = all.iter().find(|(_, status)| leads(status))?;
-    Some(LeaderInfo { name: name.clone(), term: newest.raft_term })
-}
-
-/// The name and status of every responding node.
-pub(crate) async fn statuses(probes: &[Probe]) -> Vec<(String, StatusResponse)> {
-    let asked: Vec<_> = probes
-        .iter()
-        .cloned()
-        .map(|probe| {
-            task::spawn(async move {
-                let status = probe.status().await?;
-                Some((probe.node.name, status))
-            })
-        })
-        .collect();
-    let mut all = Vec::new();
-    for response in asked {
-        all.extend(response.await.ok().flatten());
-    }
-    all
-}
-
-fn member_id(status: &StatusResponse) -> u64 {
-    status.header.as_ref().map_or(0, |header| header.member_id)
+    let all = join_all(probes.iter().map(Probe::status)).await;
+    let newest = newest_with_leader(all.iter().flatten())?;
+    let leads =
+        |status: &StatusResponse| status.header.is_some_and(|it| it.member_id == newest.leader);
+    let at = all.iter().position(|status| status.as_ref().is_some_and(leads))?;
+    Some(LeaderInfo { name: probes.get(at)?.node.name.clone(), term: newest.raft_term })
 }

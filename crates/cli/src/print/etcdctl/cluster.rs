@@ -3,7 +3,7 @@
 use super::{fields, go, json};
 use crate::print::format::{Format, Lines, Printer};
 use crate::print::object::{Json, Object};
-use crate::print::table::table;
+use crate::print::table::Table;
 use client::wire::{
     AlarmResponse, HashKvResponse, Member, MemberListResponse, ResponseHeader, StatusResponse,
 };
@@ -37,10 +37,11 @@ const MEMBER_TITLES: [&str; 6] =
     ["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"];
 
 pub(crate) fn members(format: Format, hex: bool, response: &MemberListResponse) -> Vec<u8> {
-    let rows: Vec<[String; 6]> = response.members.iter().map(member_row).collect();
     match format {
-        Format::Table => table(MEMBER_TITLES, &rows),
-        Format::Lines(Lines::Simple) => comma_lines(&rows),
+        Format::Table | Format::Lines(Lines::Simple) => {
+            Table::new(MEMBER_TITLES, response.members.iter().map(member_row))
+                .print_as_etcdctl(format)
+        }
         Format::Lines(Lines::Json) => {
             let members = Json::list(response.members.iter().map(|it| member_json(it, hex)));
             header_json(response.header.as_ref(), hex).omit_empty("members", members).line()
@@ -126,18 +127,17 @@ const STATUS_TITLES: [&str; 17] = [
 ];
 
 pub(crate) fn statuses(format: Format, hex: bool, all: &[EndpointStatus]) -> Vec<u8> {
-    let rows: Vec<[String; 17]> = all.iter().map(status_row).collect();
-    let has_protocol = all.iter().any(|it| it.protocol.is_some());
     match format {
         Format::Lines(Lines::Json) => list_or_null(all.iter().map(status_json).collect()),
         Format::Lines(Lines::Fields) => {
             all.iter().map(|it| status_fields(it, hex)).collect::<String>().into_bytes()
         }
-        _ if has_protocol => table_or_lines(format, STATUS_TITLES, &rows),
         _ => {
-            let [titles @ .., _] = STATUS_TITLES;
-            let rows: Vec<[String; 16]> = rows.into_iter().map(|[row @ .., _]| row).collect();
-            table_or_lines(format, titles, &rows)
+            let mut table = Table::new(STATUS_TITLES, all.iter().map(status_row));
+            if all.iter().all(|it| it.protocol.is_none()) {
+                table.drop_last_column();
+            }
+            table.print_as_etcdctl(format)
         }
     }
 }
@@ -228,10 +228,8 @@ pub(crate) fn hashes(format: Format, hex: bool, all: &[EndpointHash]) -> Vec<u8>
         Format::Lines(Lines::Fields) => {
             all.iter().map(|it| hash_fields(it, hex)).collect::<String>().into_bytes()
         }
-        _ => {
-            let rows: Vec<[String; 3]> = all.iter().map(row).collect();
-            table_or_lines(format, ["endpoint", "hash", "hash revision"], &rows)
-        }
+        _ => Table::new(["endpoint", "hash", "hash revision"], all.iter().map(row))
+            .print_as_etcdctl(format),
     }
 }
 
@@ -257,11 +255,12 @@ fn list_or_null(objects: Vec<Object>) -> Vec<u8> {
     Json::from((!objects.is_empty()).then(|| Json::list(objects))).line()
 }
 
+const HEALTH_TITLES: [&str; 4] = ["endpoint", "health", "took", "error"];
+
 /// The `simple` format lists only healthy endpoints; the others go to stderr.
 pub(crate) fn health(format: Format, all: &[EndpointHealth]) -> Vec<u8> {
-    let rows: Vec<[String; 4]> = all.iter().map(health_row).collect();
     match format {
-        Format::Table => table(["endpoint", "health", "took", "error"], &rows),
+        Format::Table => Table::new(HEALTH_TITLES, all.iter().map(health_row)).print(format),
         Format::Lines(Lines::Simple | Lines::Protobuf) => {
             let well = all.iter().filter(|health| health.error.is_none());
             let line = |health: &EndpointHealth| {
@@ -330,20 +329,6 @@ pub(crate) fn alarms(printer: Printer, response: &AlarmResponse) -> Vec<u8> {
 
 fn alarm_json(alarm: &client::wire::AlarmMember) -> Object {
     Object::default().omit_empty("memberID", alarm.member_id).omit_empty("alarm", alarm.alarm)
-}
-
-/// The format `table`, or else `simple`.
-pub(super) fn table_or_lines<const N: usize>(
-    format: Format,
-    titles: [&str; N],
-    rows: &[[String; N]],
-) -> Vec<u8> {
-    if format == Format::Table { table(titles, rows) } else { comma_lines(rows) }
-}
-
-fn comma_lines<const N: usize>(rows: &[[String; N]]) -> Vec<u8> {
-    let line = |row: &[String; N]| format!("{}\n", row.join(", "));
-    rows.iter().map(line).collect::<String>().into_bytes()
 }
 
 #[cfg(test)]

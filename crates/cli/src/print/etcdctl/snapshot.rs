@@ -1,11 +1,11 @@
 //! Formats the status of a backup: etcdctl's columns for one keyspace, a row per shard for several.
 
-use super::cluster::table_or_lines;
 use super::fields;
 use crate::print::format::{Format, Lines};
 use crate::print::object::Object;
+use crate::print::table::Table;
 use diagnosis::size::size;
-use server::backup::{Backup, BackupPart};
+use offline::backup::{Backup, BackupPart};
 
 /// The remark on a partial backup.
 const PARTIAL: &str = "partial: may lack writes after this revision";
@@ -72,12 +72,11 @@ fn alone(format: Format, part: &BackupPart, backup: &Backup) -> Vec<u8> {
                 size(backup.size),
                 cell.to_owned(),
             ];
-            if version.is_some() || *partial {
-                return table_or_lines(format, titles, &[row]);
+            let mut table = Table::new(titles, [row]);
+            if version.is_none() && !partial {
+                table.drop_last_column();
             }
-            let [titles @ .., _] = titles;
-            let [row @ .., _] = row;
-            table_or_lines(format, titles, &[row])
+            table.print_as_etcdctl(format)
         }
     }
 }
@@ -106,7 +105,7 @@ fn several(format: Format, parts: &[BackupPart]) -> Vec<u8> {
             }
             out.into_bytes()
         }
-        _ => table_or_lines(format, names, &rows.collect::<Vec<_>>()),
+        _ => Table::new(names, rows).print_as_etcdctl(format),
     }
 }
 

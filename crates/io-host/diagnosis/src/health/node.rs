@@ -135,9 +135,14 @@ impl NodeHealth {
 
 /// The leader of the highest reported term, if that member responds or others hear it.
 pub(super) fn leader(nodes: &[NodeHealth]) -> Option<u64> {
-    let status = nodes.iter().filter_map(|node| node.status.as_ref());
-    let newest =
-        status.filter(|status| status.leader != 0).max_by_key(|status| status.raft_term)?;
+    let newest = newest_with_leader(nodes.iter().filter_map(|node| node.status.as_ref()))?;
     let node = nodes.iter().find(|node| node.member.id == newest.leader)?;
     (node.status.is_some() || node.liveness == Liveness::Heard).then_some(newest.leader)
+}
+
+/// The status with the highest term among those that name a leader.
+pub fn newest_with_leader<'a>(
+    all: impl Iterator<Item = &'a StatusResponse>,
+) -> Option<&'a StatusResponse> {
+    all.filter(|status| status.leader != 0).max_by_key(|status| status.raft_term)
 }

@@ -10,7 +10,7 @@ pub mod encryption;
 pub mod health;
 mod layout;
 pub mod memory;
-pub mod room;
+pub mod plan;
 pub mod size;
 pub mod summary;
 pub mod upgrade;

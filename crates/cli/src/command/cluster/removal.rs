@@ -10,7 +10,7 @@ use crate::print::{Format, Lines};
 use client::own::{Keyspace, ListKeyspacesRequest, Shard};
 use client::wire::{Member, MemberListRequest, MemberRemoveRequest, ResponseHeader};
 use client::{Cause, Error};
-use diagnosis::room::shortfall_of_drain;
+use diagnosis::plan::room::shortfall_of_drain;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::sleep;
 

@@ -1,6 +1,5 @@
 //! `keyspace`, `shard` and `node`: manage keyspaces and the placement of their shards.
 
-pub(crate) mod rebalance;
 mod rebuild;
 mod recover;
 mod reshape;
@@ -22,7 +21,8 @@ use client::own::{
     RemoveKeyspaceRequest, ReplicateRequest, SetQuotaRequest, Shard,
 };
 use diagnosis::cluster_status::ClusterStatus;
-use diagnosis::room::{shortfall_of_drain, shortfall_of_move};
+use diagnosis::plan::rebalance;
+use diagnosis::plan::room::{shortfall_of_drain, shortfall_of_move};
 use diagnosis::size::size;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
@@ -208,7 +208,7 @@ pub(super) async fn shard(command: &ShardCommand, context: &ClientContext) -> Re
             for it in without {
                 drained.push(member(std::slice::from_ref(it), context).await?);
             }
-            write(rebalance::describe_plan(&all, &drained)?)?;
+            write(rebalance::describe_plan(&all, &drained).map_err(Failure::error)?)?;
             require_room(&all, shortfall_of_drain(&all, &drained))
         }
         ShardCommand::Move { keyspace: name, shard: number, members } => {

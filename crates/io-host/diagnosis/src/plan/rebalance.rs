@@ -1,11 +1,10 @@
 //! Predicts the moves that the cluster's own planner would make, for `shard rebalance --dry-run` and `shard move`.
 
-use crate::failure::Failure;
-use client::own::Shard;
-use client::wire::Member;
-use diagnosis::cluster_status::ClusterStatus;
+use crate::cluster_status::ClusterStatus;
 use placement::place::{Node, NodeId, Placed, domains};
 use placement::plan::plan;
+use proto::etcdserverpb::Member;
+use proto::trimaranpb::Shard;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
@@ -37,7 +36,7 @@ fn by_replicas(cluster_status: &ClusterStatus) -> BTreeMap<usize, Vec<Named<'_>>
 }
 
 /// Whether the planner would move the shard of `group` again if it were on the members `to`.
-pub(super) fn would_undo(cluster_status: &ClusterStatus, group: u64, to: &[u64]) -> bool {
+pub fn would_undo(cluster_status: &ClusterStatus, group: u64, to: &[u64]) -> bool {
     let nodes = nodes(cluster_status, &cluster_status.drained);
     let shards = by_replicas(cluster_status).remove(&to.len()).unwrap_or_default();
     let Some(moved) = shards.iter().position(|(_, shard)| shard.group == group) else {
@@ -59,10 +58,7 @@ pub(super) fn would_undo(cluster_status: &ClusterStatus, group: u64, to: &[u64])
 }
 
 /// Describes the moves that the planner would make if the `drained` members held no shards.
-pub(super) fn describe_plan(
-    cluster_status: &ClusterStatus,
-    drained: &[u64],
-) -> Result<String, Failure> {
+pub fn describe_plan(cluster_status: &ClusterStatus, drained: &[u64]) -> Result<String, String> {
     let nodes = nodes(cluster_status, drained);
     let is_up =
         |node: NodeId| cluster_status.members.iter().any(|it| it.id == node.0 && !it.is_dead);
@@ -71,8 +67,7 @@ pub(super) fn describe_plan(
     let mut handovers = 0;
     for (replicas, shards) in by_replicas(cluster_status) {
         let there: Vec<Placed> = shards.iter().map(|(_, shard)| placed(shard)).collect();
-        let planned =
-            plan(&nodes, &there, replicas).map_err(|why| Failure::error(why.to_string()))?;
+        let planned = plan(&nodes, &there, replicas).map_err(|why| why.to_string())?;
         copies += planned.copies.len();
         handovers += planned.handovers.len();
         for ((name, shard), new) in shards.iter().zip(&planned.shards) {
@@ -109,9 +104,9 @@ fn names(cluster_status: &ClusterStatus, ids: &[u64]) -> String {
 #[cfg(test)]
 mod tests {
     use super::{describe_plan, would_undo};
-    use client::own::{Keyspace, Shard};
-    use client::wire::Member;
-    use diagnosis::cluster_status::ClusterStatus;
+    use crate::cluster_status::ClusterStatus;
+    use proto::etcdserverpb::Member;
+    use proto::trimaranpb::{Keyspace, Shard};
 
     fn cluster_status(held: &[&[u64]]) -> ClusterStatus {
         let member = |id: u64| Member { id, name: format!("n{id}"), ..Member::default() };

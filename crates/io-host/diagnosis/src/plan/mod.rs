@@ -1,0 +1,4 @@
+//! Predicts what a change of the placement would do, before a command asks for it. Uses `cluster_status` and `layout`.
+
+pub mod rebalance;
+pub mod room;

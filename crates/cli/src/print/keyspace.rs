@@ -5,13 +5,10 @@ use super::table::Table;
 use client::own::{Held, Keyspace, Partition, Shard};
 use client::wire::Member;
 use client::{Error, ShardDeletions};
-use diagnosis::cluster_status::{ClusterStatus, Liveness};
+use diagnosis::cluster_status::{ClusterStatus, DEFAULT};
 use diagnosis::size::size;
 use offline::rescue::Chosen;
 use std::cmp::Reverse;
-
-/// The group of the keyspace `default`.
-const DEFAULT_GROUP: u64 = 1;
 
 const KEYSPACE_TITLES: [&str; 9] = [
     "Keyspace",
@@ -56,21 +53,6 @@ pub(crate) fn keyspaces(format: Format, cluster_status: &ClusterStatus) -> Vec<u
 /// One line for each member.
 pub(crate) fn nodes(format: Format, cluster_status: &ClusterStatus) -> Vec<u8> {
     let row = |member: &Member| {
-        let state = match (
-            cluster_status.drained.contains(&member.id),
-            cluster_status.shards_at(member.id),
-        ) {
-            _ if member.is_dead => "dead",
-            _ if member.is_offline => "offline",
-            _ if member.name.is_empty() => "not started",
-            _ if !cluster_status.has_reported(member.id) => match cluster_status.liveness(member) {
-                Liveness::Silent => "unreachable",
-                Liveness::Heard | Liveness::Unknown => "cannot be queried",
-            },
-            (false, _) => "active",
-            (true, 0) => "drained",
-            (true, _) => "draining",
-        };
         let role = match member {
             Member { is_learner: true, .. } => "learner",
             Member { is_standby: true, .. } => "standby",
@@ -83,7 +65,7 @@ pub(crate) fn nodes(format: Format, cluster_status: &ClusterStatus) -> Vec<u8> {
             role.to_owned(),
             cluster_status.shards_at(member.id).to_string(),
             cluster_status.led_by(member.id).to_string(),
-            state.to_owned(),
+            cluster_status.member_state(member).to_owned(),
         ]
     };
     let mut members: Vec<&Member> = cluster_status.members.iter().collect();
@@ -97,14 +79,12 @@ pub(crate) fn shards(format: Format, cluster_status: &ClusterStatus) -> Vec<u8> 
         let held = cluster_status.of(shard.group).cloned().unwrap_or_default();
         let Held { leader, revision, keys, bytes, .. } = held;
         let leader = if leader == 0 { "-".to_owned() } else { cluster_status.name(leader) };
-        let nodes: Vec<String> =
-            shard.nodes.iter().map(|node| cluster_status.name(*node)).collect();
         [
             keyspace.name.clone(),
             number.to_string(),
             shard.group.to_string(),
             leader,
-            sorted(nodes).join(" ") + if shard.moving { " (moving)" } else { "" },
+            cluster_status.names(&shard.nodes) + if shard.moving { " (moving)" } else { "" },
             revision.to_string(),
             keys.to_string(),
             size(bytes),
@@ -127,7 +107,7 @@ pub(crate) fn busiest(
     let others = cluster_status.keyspaces.iter().flat_map(|keyspace| {
         keyspace.shards.iter().zip(0..).map(|(it, number)| (&*keyspace.name, number, it.group))
     });
-    let default = with_default.then_some(("default", 0, DEFAULT_GROUP));
+    let default = with_default.then_some(("default", 0, DEFAULT));
     let mut all: Vec<(&str, usize, u64)> = default.into_iter().chain(others).collect();
     all.sort_by_key(|(.., group)| Reverse(cluster_status.requests(*group)));
     let row = |(name, number, group): (&str, usize, u64)| {
@@ -177,11 +157,6 @@ pub(crate) fn survivors(format: Format, chosen: &[Chosen]) -> Vec<u8> {
         [keyspace, shard, held.node.clone(), term, index, revision, keys]
     };
     Table::new(SURVIVOR_TITLES, chosen.iter().map(row)).print(format)
-}
-
-fn sorted(mut names: Vec<String>) -> Vec<String> {
-    names.sort();
-    names
 }
 
 /// The part of a key that is hashed, such as `whole key` or `up to /`.

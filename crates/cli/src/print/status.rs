@@ -86,7 +86,7 @@ pub(crate) fn encryption(format: Format, members: &[(String, Option<EncryptionSt
     let nodes = Table::new(ENCRYPTION_TITLES, members.iter().map(row));
     let stages: Vec<_> =
         members.iter().map(|(name, it)| (name.clone(), Stage::of(it.as_ref()))).collect();
-    let worst = stages.iter().map(|it| it.1).min().unwrap_or(Stage::Unknown).name();
+    let worst = encryption::worst(&stages).name();
     let mut out = match format {
         Format::Lines(Lines::Json) => {
             return Object::default().with("state", worst).with("nodes", nodes.json()).line();

@@ -3,14 +3,15 @@
 use proto::etcdserverpb::Member;
 use proto::trimaranpb::{
     EncryptionState, Exposure, Held, Keyspace, KeyspacesResponse, Load, LogEnd, OpenPorts, Rebuild,
+    Shard,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The group of the cluster's metadata.
-pub(crate) const METADATA: u64 = 0;
+pub const METADATA: u64 = 0;
 
 /// The group of the keyspace `default`, which every voter holds.
-pub(crate) const DEFAULT: u64 = 1;
+pub const DEFAULT: u64 = 1;
 
 /// Until the switch, the new shards of a rebuild are listed under the name of their keyspace with this ending.
 pub const STAGING: &str = "+new";
@@ -26,7 +27,16 @@ pub enum Liveness {
     Unknown,
 }
 
+/// One member's list of keyspaces, and its replicas.
+pub struct ShardReport {
+    /// Whether a leader has confirmed the list.
+    pub is_current: bool,
+    /// What the member has answered.
+    pub response: KeyspacesResponse,
+}
+
 /// All keyspaces other than `default`, and the status of their shards.
+#[derive(Default)]
 pub struct ClusterStatus {
     /// The keyspaces, with the planned placement of their shards.
     pub keyspaces: Vec<Keyspace>,
@@ -99,28 +109,43 @@ impl ClusterStatus {
     }
 
     /// Starts from one member's metadata, without replica status.
-    pub const fn new(keyspaces: Vec<Keyspace>, members: Vec<Member>, drained: Vec<u64>) -> Self {
-        Self {
-            stalled_moves: BTreeMap::new(),
-            rebuild: None,
-            is_stale: false,
-            reporters: BTreeSet::new(),
-            liveness: BTreeMap::new(),
-            leaderless_replicas: BTreeMap::new(),
-            keyspaces,
-            members,
-            drained,
-            exposures: BTreeMap::new(),
-            open_ports: BTreeMap::new(),
-            encryption: BTreeMap::new(),
-            spare: BTreeMap::new(),
-            joining: BTreeSet::new(),
-            held: BTreeMap::new(),
-            holders: BTreeSet::new(),
-            non_voting: BTreeSet::new(),
-            reached: BTreeMap::new(),
-            loads: BTreeMap::new(),
+    pub fn new(keyspaces: Vec<Keyspace>, members: Vec<Member>, drained: Vec<u64>) -> Self {
+        Self { keyspaces, members, drained, ..Self::default() }
+    }
+
+    /// The keyspaces of `listed`, with the replicas of these reports, which are in the order of `members`.
+    pub fn merge(
+        listed: KeyspacesResponse,
+        members: Vec<Member>,
+        reports: Vec<Option<ShardReport>>,
+    ) -> Self {
+        let KeyspacesResponse { keyspaces, held, drained, rebuild, .. } = listed;
+        let mut status = Self { keyspaces, drained, rebuild, ..Self::default() };
+        status.add(held, None);
+        for (member, report) in members.iter().zip(reports) {
+            if let Some(report) = report {
+                status.add_report(member.id, report.response);
+            }
         }
+        Self { members, ..status }
+    }
+
+    /// Like [`Self::merge`], with the best list among the reports. It needs no quorum; `None` if there is no report.
+    pub fn as_reported(members: Vec<Member>, reports: Vec<Option<ShardReport>>) -> Option<Self> {
+        // A member on an empty disk lists no keyspaces.
+        let best = reports
+            .iter()
+            .flatten()
+            .max_by_key(|it| (it.is_current, it.response.keyspaces.len()))?;
+        Some(Self {
+            is_stale: !best.is_current,
+            ..Self::merge(best.response.clone(), members, reports)
+        })
+    }
+
+    /// The shards of all keyspaces.
+    pub(crate) fn shards(&self) -> impl Iterator<Item = &Shard> {
+        self.keyspaces.iter().flat_map(|keyspace| &keyspace.shards)
     }
 
     /// Adds what a member reports of itself and of its peers.
@@ -295,7 +320,7 @@ impl ClusterStatus {
 
     /// How many keys a keyspace has.
     pub fn keys(&self, keyspace: &Keyspace) -> u64 {
-        keyspace.shards.iter().filter_map(|shard| self.of(shard.group)).map(|held| held.keys).sum()
+        self.shards_of(keyspace).map(|held| held.keys).sum()
     }
 
     /// What the members that have reported serve of a group, per second.
@@ -308,7 +333,7 @@ impl ClusterStatus {
         self.load(group).reads + self.load(group).writes
     }
 
-    fn is_led(&self, group: u64) -> bool {
+    pub(crate) fn is_led(&self, group: u64) -> bool {
         self.of(group).is_some_and(|held| held.leader != 0)
     }
 
@@ -355,33 +380,36 @@ impl ClusterStatus {
 
     /// How many shards a member holds or is assigned.
     pub fn shards_at(&self, id: u64) -> usize {
-        let shards = self.keyspaces.iter().flat_map(|keyspace| &keyspace.shards);
         let at = |group| self.holders.contains(&(id, group));
-        shards.filter(|shard| at(shard.group) || shard.nodes.contains(&id)).count()
+        self.shards().filter(|shard| at(shard.group) || shard.nodes.contains(&id)).count()
     }
 
     /// The size of the shards that a member holds, without `default`.
     pub fn bytes_at(&self, id: u64) -> u64 {
-        let shards = self.keyspaces.iter().flat_map(|keyspace| &keyspace.shards);
-        let held = shards.filter(|shard| self.holds(id, shard.group));
+        let held = self.shards().filter(|shard| self.holds(id, shard.group));
         held.filter_map(|shard| self.of(shard.group)).map(|held| held.bytes).sum()
     }
 
     /// How many shards a member leads.
     pub fn led_by(&self, id: u64) -> usize {
-        let shards = self.keyspaces.iter().flat_map(|keyspace| &keyspace.shards);
-        shards.filter(|shard| self.of(shard.group).is_some_and(|held| held.leader == id)).count()
+        self.shards()
+            .filter(|shard| self.of(shard.group).is_some_and(|held| held.leader == id))
+            .count()
     }
 
     /// A member's name, or its id if it has none yet.
     pub fn name(&self, id: u64) -> String {
-        let member = self.members.iter().find(|member| member.id == id);
-        let name = member.map(|member| member.name.clone()).filter(|name| !name.is_empty());
-        name.unwrap_or_else(|| format!("{id:x}"))
+        member_name(&self.members, id)
     }
 }
 
+/// A member's name, or its id if it has none or is not listed.
+pub fn member_name(members: &[Member], id: u64) -> String {
+    let member = members.iter().find(|it| it.id == id && !it.name.is_empty());
+    member.map_or_else(|| format!("{id:x}"), |it| it.name.clone())
+}
+
 /// Orders the ends of the logs of one group: the newer log has the higher one.
-pub const fn recency(end: LogEnd) -> impl Ord + Copy {
+pub(crate) const fn recency(end: LogEnd) -> impl Ord + Copy {
     [end.round, end.proposer, end.index]
 }

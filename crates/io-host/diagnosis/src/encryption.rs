@@ -49,9 +49,14 @@ pub fn left(state: &EncryptionState) -> Option<String> {
     (left_bytes > 0).then(|| format!("{} of {}{note}", size(left_bytes), size(total_bytes)))
 }
 
+/// The stage of a cluster whose members have these names and stages.
+pub fn worst(members: &[(String, Stage)]) -> Stage {
+    members.iter().map(|(_, stage)| *stage).min().unwrap_or(Stage::Unknown)
+}
+
 /// One line about members with these names and stages. It begins with the name of the worst stage.
 pub fn headline(members: &[(String, Stage)]) -> String {
-    let worst = members.iter().map(|(_, stage)| *stage).min().unwrap_or(Stage::Unknown);
+    let worst = worst(members);
     let names: Vec<&str> =
         members.iter().filter(|it| it.1 == worst).map(|it| it.0.as_str()).collect();
     let names = names.join(", ");

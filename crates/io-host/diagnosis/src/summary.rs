@@ -1,7 +1,8 @@
 //! Says in words and counts what `status` and the dashboard show of a cluster's health.
 
+use crate::cluster_status::{ClusterStatus, Liveness};
 use crate::health::{ClusterHealth, HealthState, NodeHealth};
-use proto::etcdserverpb::Member;
+use proto::etcdserverpb::{Member, StatusResponse};
 
 /// One member in the table of `status`. What is not known is `None`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -57,18 +58,20 @@ impl ClusterHealth {
             let state = node.silence().unwrap_or_default().trim_start_matches("is ").to_owned();
             return NodeSummary { address, state, shards: None, leads: None, behind: None };
         };
-        let newest =
-            self.nodes.iter().filter_map(|node| Some(node.status.as_ref()?.raft_index)).max();
         let cluster = self.cluster_status.as_ref();
         NodeSummary {
             address,
             state: self.role(node),
             shards: cluster.map(|it| it.shards_at(*id) + usize::from(!is_standby)),
             leads: cluster.map(|it| it.led_by(*id) + usize::from(self.leader() == Some(*id))),
-            behind: newest
-                .filter(|_| !is_standby)
-                .map(|it| it.saturating_sub(status.raft_applied_index)),
+            behind: (!is_standby).then(|| self.entries_behind(status)),
         }
+    }
+
+    /// The entries of `default` that the member with this status has yet to apply.
+    pub(crate) fn entries_behind(&self, status: &StatusResponse) -> u64 {
+        let all = self.nodes.iter().filter_map(|node| node.status.as_ref());
+        all.map(|it| it.raft_index).max().unwrap_or(0).saturating_sub(status.raft_applied_index)
     }
 
     fn role(&self, node: &NodeHealth) -> String {
@@ -81,12 +84,36 @@ impl ClusterHealth {
             Some(leader) if leader == id => "leader",
             _ => "follower",
         };
-        let drained = match self.cluster_status.as_ref().filter(|it| it.drained.contains(&id)) {
-            None => "",
-            Some(cluster) if cluster.shards_at(id) == 0 => ", drained",
-            Some(_) => ", draining",
-        };
-        format!("{role}{drained}{}", if node.member.is_offline { ", offline" } else { "" })
+        let mut words = vec![role];
+        words.extend(self.cluster_status.as_ref().and_then(|it| it.drain_state(id)));
+        words.extend(node.member.is_offline.then_some("offline"));
+        words.join(", ")
+    }
+}
+
+impl ClusterStatus {
+    /// Whether a member can hold shards, or why not.
+    pub fn member_state(&self, member: &Member) -> &'static str {
+        match self.liveness(member) {
+            _ if member.is_dead => "dead",
+            _ if member.is_offline => "offline",
+            _ if member.name.is_empty() => "not started",
+            _ if self.has_reported(member.id) => self.drain_state(member.id).unwrap_or("active"),
+            Liveness::Silent => "unreachable",
+            Liveness::Heard | Liveness::Unknown => "cannot be queried",
+        }
+    }
+
+    fn drain_state(&self, id: u64) -> Option<&'static str> {
+        let state = if self.shards_at(id) == 0 { "drained" } else { "draining" };
+        self.drained.contains(&id).then_some(state)
+    }
+
+    /// The names of these members, sorted and separated by spaces.
+    pub fn names(&self, ids: &[u64]) -> String {
+        let mut names: Vec<String> = ids.iter().map(|id| self.name(*id)).collect();
+        names.sort();
+        names.join(" ")
     }
 }
 

@@ -3,19 +3,12 @@
 use super::fan_out::{Reached, query_members};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use client::own::{KeyspacesResponse, ListKeyspacesRequest};
-use client::wire::{Member, MemberListRequest};
-use diagnosis::cluster_status::ClusterStatus;
+use client::own::ListKeyspacesRequest;
+use client::wire::MemberListRequest;
+use diagnosis::cluster_status::{ClusterStatus, ShardReport};
 use placement::sizing::Shortfall;
 use std::time::Duration;
 use tokio::time::timeout;
-
-/// One member's list of keyspaces, and its replicas.
-pub(super) struct ShardReport {
-    /// Whether a leader has confirmed the list.
-    is_current: bool,
-    response: KeyspacesResponse,
-}
 
 /// Collects the shard status from all reachable members, with a current list of keyspaces.
 pub(crate) async fn cluster_status(context: &ClientContext) -> Result<ClusterStatus, Failure> {
@@ -40,7 +33,7 @@ pub(crate) async fn collect_status(
                 .await?
         }
     };
-    Ok(merge(listed, members, reports))
+    Ok(ClusterStatus::merge(listed, members, reports))
 }
 
 /// Fails if a member lacks the room for shards that are about to move.
@@ -67,36 +60,4 @@ pub(super) async fn report(
         }
     }
     None
-}
-
-/// The status by these reports, which are in the order of `members`. It needs no quorum; `None` if there is no report.
-pub(super) fn as_reported(
-    members: Vec<Member>,
-    reports: Vec<Option<ShardReport>>,
-) -> Option<ClusterStatus> {
-    // A member on an empty disk lists no keyspaces.
-    let best =
-        reports.iter().flatten().max_by_key(|it| (it.is_current, it.response.keyspaces.len()))?;
-    let is_stale = !best.is_current;
-    let mut status = merge(best.response.clone(), members, reports);
-    status.is_stale = is_stale;
-    Some(status)
-}
-
-fn merge(
-    listed: KeyspacesResponse,
-    members: Vec<Member>,
-    reports: Vec<Option<ShardReport>>,
-) -> ClusterStatus {
-    let KeyspacesResponse { keyspaces, held, drained, rebuild, .. } = listed;
-    let ids: Vec<u64> = members.iter().map(|member| member.id).collect();
-    let mut cluster_status = ClusterStatus::new(keyspaces, members, drained);
-    cluster_status.rebuild = rebuild;
-    cluster_status.add(held, None);
-    for (member, report) in ids.into_iter().zip(reports) {
-        if let Some(report) = report {
-            cluster_status.add_report(member, report.response);
-        }
-    }
-    cluster_status
 }

@@ -14,7 +14,7 @@ use client::Client;
 use client::own::UpgradeStatusRequest;
 use client::wire::{AuthStatusRequest, Member, MemberListRequest};
 use diagnosis::address::{address_of, is_loopback};
-use diagnosis::cluster_status::Liveness;
+use diagnosis::cluster_status::{ClusterStatus, Liveness};
 use diagnosis::health::{ClusterHealth, HealthState, NodeHealth, Responder};
 use diagnosis::summary::sort_members;
 use diagnosis::upgrade::Upgrade;
@@ -65,7 +65,7 @@ pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHeal
     let reports = responses
         .iter()
         .map(|it| async move { shards::report(it.as_ref().ok()?, time_limit, false).await });
-    let cluster_status = shards::as_reported(members.clone(), join_all(reports).await);
+    let cluster_status = ClusterStatus::as_reported(members.clone(), join_all(reports).await);
     let knows_leader = responses.iter().flatten().any(|it| it.status.leader != 0);
     let has_answer = responses.iter().any(Result::is_ok);
     let mut nodes = Vec::with_capacity(members.len());

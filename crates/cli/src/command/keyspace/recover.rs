@@ -15,7 +15,8 @@ use crate::output::note;
 use client::own::rebuild_plan::Kind;
 use client::own::{Keyspace, LostShard, Shard};
 use client::wire::{Member, MemberListRequest};
-use diagnosis::cluster_status::{ClusterStatus, Liveness, recency};
+use diagnosis::cluster_status::{ClusterStatus, Liveness};
+use diagnosis::plan::recovery::{SavedCopy, choose_source, is_unheard_holder, unsettled_shard};
 use diagnosis::size::size;
 use offline::upload::{SavedKeyspace, ShardSubset, UploadScope};
 use std::collections::BTreeSet;
@@ -187,13 +188,8 @@ async fn report_removal(missing: &BTreeSet<u64>, before: &ClusterStatus, context
     }
 }
 
-/// A leader needs some time to notice that it has lost its quorum. Until then its shard would be taken for a sound one.
 fn check_settled(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(), Failure> {
-    let is_in_doubt = |it: &Shard| {
-        status.of(it.group).is_some_and(|held| held.leader != 0)
-            && status.lost_holders(it).is_some()
-    };
-    let Some(number) = keyspace.shards.iter().position(is_in_doubt) else { return Ok(()) };
+    let Some(number) = unsettled_shard(status, keyspace) else { return Ok(()) };
     Err(Failure::error(format!(
         "nothing was changed: shard {number} has a leader, but most of its holders do not answer this command\n  try: again in some seconds, where all running members can be reached"
     )))
@@ -201,12 +197,8 @@ fn check_settled(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(), Fail
 
 /// A holder that only this command cannot reach is not lost, and may have the newest data.
 fn check_silent(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(), Failure> {
-    let holders: BTreeSet<u64> =
-        keyspace.shards.iter().filter_map(|it| status.lost_holders(it)).flatten().collect();
-    for member @ Member { id, name, .. } in &status.members {
-        if !holders.contains(id) || status.has_reported(*id) {
-            continue;
-        }
+    for member in status.members.iter().filter(|it| is_unheard_holder(status, keyspace, it)) {
+        let name = &member.name;
         match status.liveness(member) {
             Liveness::Silent => {}
             Liveness::Unknown => {
@@ -234,14 +226,13 @@ fn source_if_lost(
 ) -> Option<LostShardSource> {
     let shard @ Shard { group, .. } = keyspace.shards.get(number)?;
     let missing = status.lost_holders(shard)?;
-    let survivor = status.best_survivor(*group);
-    // A position in a log says nothing about another group.
-    let saved_end = saved.filter(|_| !is_foreign).and_then(|it| it.log_ends.get(group).copied());
-    let has_all = saved_end.is_some() || saved.is_some_and(|it| it.missing().is_empty());
-    let uploaded =
-        survivor.map_or(has_all, |(_, held)| saved_end.map(recency) > held.log_end.map(recency));
-    let source = match survivor {
-        _ if uploaded => Some("from the backup. All writes since it was saved are lost.".into()),
+    let log_end = saved.filter(|_| !is_foreign).and_then(|it| it.log_ends.get(group).copied());
+    let is_complete = saved.is_some_and(|it| it.missing().is_empty());
+    let plan = choose_source(status, shard, SavedCopy { log_end, is_complete });
+    let source = match status.best_survivor(*group) {
+        _ if plan.uploaded => {
+            Some("from the backup. All writes since it was saved are lost.".into())
+        }
         Some((id, held)) => Some(format!(
             "from the replica of {}, with {} at revision {} and the rest of its log. Writes that only the other holders had are lost, and one that was never acknowledged may appear.",
             status.name(id),
@@ -250,10 +241,5 @@ fn source_if_lost(
         )),
         None => None,
     };
-    Some(LostShardSource {
-        number,
-        plan: LostShard { group: *group, survivor: survivor.map_or(0, |(id, _)| id), uploaded },
-        missing,
-        source,
-    })
+    Some(LostShardSource { number, plan, missing, source })
 }

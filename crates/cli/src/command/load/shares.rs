@@ -2,6 +2,7 @@
 
 use client::Level;
 use client::wire::{Member, ResponseHeader};
+use diagnosis::cluster_status::member_name;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
@@ -33,11 +34,10 @@ impl Shares {
 
     /// The counts of all `members` by name, and of other nodes by id.
     pub(super) fn nodes(&self, members: &[Member]) -> Counts {
-        let named = || members.iter().filter(|member| !member.name.is_empty());
-        let mut counts: Counts = named().map(|member| (member.name.clone(), 0)).collect();
+        let named = members.iter().filter(|member| !member.name.is_empty());
+        let mut counts: Counts = named.map(|member| (member.name.clone(), 0)).collect();
         for (id, count) in &self.0.lock().by_member {
-            let name = named().find(|member| member.id == *id).map(|member| member.name.clone());
-            *counts.entry(name.unwrap_or_else(|| format!("{id:x}"))).or_default() += count;
+            *counts.entry(member_name(members, *id)).or_default() += count;
         }
         counts
     }

@@ -6,7 +6,7 @@ mod placement;
 
 use crate::report::MemberReport;
 use crate::series::Series;
-use diagnosis::cluster_status::ClusterStatus;
+use diagnosis::cluster_status::{ClusterStatus, DEFAULT, member_name};
 use diagnosis::doctor::checks;
 use diagnosis::doctor::facts::{ClusterFacts, Discovery};
 use diagnosis::doctor::finding::Finding;
@@ -17,10 +17,6 @@ use proto::trimaranpb::Keyspace;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-/// The replication groups of the cluster's metadata and of the keyspace `default`.
-const METADATA: u64 = 0;
-const DEFAULT: u64 = 1;
 
 /// What one node has collected.
 #[derive(Clone, Debug, Default)]
@@ -157,8 +153,7 @@ impl Survey {
 
     /// A member's name, or its id if it has none or has left.
     fn name(&self, id: u64) -> String {
-        let member = self.members.iter().find(|it| it.id == id && !it.name.is_empty());
-        member.map_or_else(|| format!("{id:x}"), |it| it.name.clone())
+        member_name(&self.members, id)
     }
 }
 

@@ -72,8 +72,8 @@ pub fn describe_plan(cluster_status: &ClusterStatus, drained: &[u64]) -> Result<
         handovers += planned.handovers.len();
         for ((name, shard), new) in shards.iter().zip(&planned.shards) {
             let to: Vec<u64> = new.replicas.iter().map(|id| id.0).collect();
-            let old = names(cluster_status, &shard.nodes);
-            let new = names(cluster_status, &to);
+            let old = cluster_status.names(&shard.nodes);
+            let new = cluster_status.names(&to);
             if old != new {
                 let can_move = cluster_status.shard_layout(shard).has_majority(is_up);
                 let remark = if can_move { "" } else { " (once it has a majority again)" };
@@ -93,12 +93,6 @@ pub fn describe_plan(cluster_status: &ClusterStatus, drained: &[u64]) -> Result<
 fn placed(shard: &Shard) -> Placed {
     let replicas = shard.nodes.iter().copied().map(NodeId).collect();
     Placed { replicas, leader: Some(NodeId(shard.leader)) }
-}
-
-fn names(cluster_status: &ClusterStatus, ids: &[u64]) -> String {
-    let mut names: Vec<String> = ids.iter().map(|id| cluster_status.name(*id)).collect();
-    names.sort();
-    names.join(" ")
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ pub fn shortfall_of_drain(status: &ClusterStatus, leaving: &[u64]) -> Option<Sho
     let able = status.members.iter().filter(|it| !it.is_learner && !it.is_dead && stays(&it.id));
     let mut by_targets: BTreeMap<BTreeSet<u64>, CopySize> = BTreeMap::new();
     let mut shortfalls = Vec::new();
-    for shard in status.keyspaces.iter().flat_map(|it| &it.shards) {
+    for shard in status.shards() {
         let targets: BTreeSet<u64> =
             able.clone().map(|it| it.id).filter(|id| !shard.nodes.contains(id)).collect();
         let size = size_of(status, shard);

@@ -234,11 +234,9 @@ pub(super) fn still_offline(cluster: &ClusterFacts) -> Found {
 
 /// Members that lag far behind the others.
 pub(super) fn lag(cluster: &ClusterFacts) -> Found {
-    let newest =
-        cluster.responding().map(|(_, status)| status.raft_index).max().unwrap_or_default();
     let following = cluster.responding().filter(|(node, _)| !node.has_diverged());
     let findings = following.filter_map(|(node, status)| {
-        let behind = newest.saturating_sub(status.raft_applied_index);
+        let behind = cluster.health.entries_behind(status);
         let problem = if behind > LAG && !node.member.is_standby {
             format!("{} is {behind} entries behind", node.name())
         } else if cluster.health.cluster_status.as_ref()?.lags(node.member.id) {

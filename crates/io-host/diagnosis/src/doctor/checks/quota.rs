@@ -1,5 +1,6 @@
 //! Checks quota usage, history size and active alarms.
 
+use crate::cluster_status::DEFAULT;
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
 use crate::memory::{needed_for, quota_for};
@@ -13,9 +14,6 @@ const NEARLY: u64 = 80;
 
 /// The history size that triggers a finding if there is no quota.
 const HISTORY_BYTES: u64 = 512 << 20;
-
-/// The group of the keyspace `default`.
-const DEFAULT_GROUP: u64 = 1;
 
 /// The space that `default` uses, in bytes.
 struct QuotaUsage {
@@ -86,7 +84,7 @@ fn is_like_default(keyspace: &Keyspace) -> bool {
 fn keyspace_alarms(cluster: &ClusterFacts) -> Vec<Finding> {
     let Some(status) = &cluster.health.cluster_status else { return Vec::new() };
     let all = status.keyspaces.iter().flat_map(|it| status.shards_of(it));
-    let members = all.chain(status.of(DEFAULT_GROUP)).map(|held| held.out_of_memory);
+    let members = all.chain(status.of(DEFAULT)).map(|held| held.out_of_memory);
     let members: BTreeSet<u64> = members.filter(|id| *id != 0).collect();
     let out_of_memory = |id| {
         let name = cluster.name(id);
@@ -132,7 +130,7 @@ pub(super) fn alarms(cluster: &ClusterFacts) -> Found {
             alarms.insert((member, kind));
         }
     }
-    if let Some(held) = cluster.health.cluster_status.as_ref().and_then(|it| it.of(DEFAULT_GROUP)) {
+    if let Some(held) = cluster.health.cluster_status.as_ref().and_then(|it| it.of(DEFAULT)) {
         alarms.remove(&(held.out_of_memory, "NOSPACE"));
     }
     let full = |id: u64| {

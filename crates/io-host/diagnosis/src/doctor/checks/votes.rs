@@ -68,10 +68,8 @@ pub(super) fn machines(cluster: &ClusterFacts) -> Found {
 
 /// Learners that have caught up but were not promoted.
 pub(super) fn learners(cluster: &ClusterFacts) -> Found {
-    let newest =
-        cluster.responding().map(|(_, status)| status.raft_index).max().unwrap_or_default();
     let ready = cluster.responding().filter(|(node, status)| {
-        node.member.is_learner && newest.saturating_sub(status.raft_applied_index) <= NEAR
+        node.member.is_learner && cluster.health.entries_behind(status) <= NEAR
     });
     let findings = ready.map(|(node, _)| {
         let name = node.name();

@@ -40,11 +40,10 @@ fn with_shards(text: &str, shards: &Shards<'_>) -> String {
 }
 
 pub(super) fn events(survey: &Survey) -> Value {
-    let of_members = survey
-        .reports
-        .iter()
-        .flat_map(|(id, (_, it))| it.events.iter().map(move |event| (*id, event)));
-    let mut all: Vec<_> = of_members.collect();
+    let mut all = Vec::new();
+    for (id, (_, report)) in &survey.reports {
+        all.extend(report.events.iter().map(|event| (*id, event)));
+    }
     all.sort_by_key(|(_, event)| event.at_ms);
     let shards = shards(survey);
     let event = |(id, Event { at_ms, code, text }): (u64, &Event)| json!({ "at_ms": at_ms, "node": survey.name(id), "code": code, "text": with_names(&with_shards(text, &shards), &survey.members) });
@@ -84,11 +83,11 @@ pub(super) fn failovers(survey: &Survey) -> Value {
 /// One record for each change. The new leader knows best, then the follower that was first to apply its entry. The old
 /// leader's record is worthless if another node took over: it may have been paused or cut off all the time.
 fn best_records(survey: &Survey) -> Vec<&FailoverRecord> {
-    let of_members = survey
-        .reports
-        .iter()
-        .flat_map(|(id, (_, it))| it.failovers.iter().map(move |record| (*id, record)));
-    let mut all: Vec<_> = of_members.filter(|(id, it)| *id == it.to || *id != it.from).collect();
+    let mut all = Vec::new();
+    for (id, (_, report)) in &survey.reports {
+        all.extend(report.failovers.iter().map(|record| (*id, record)));
+    }
+    all.retain(|(id, it)| *id == it.to || *id != it.from);
     all.sort_by_key(|(id, it)| (it.group, it.term, *id != it.to, it.at_ms));
     all.dedup_by_key(|(_, it)| (it.group, it.term));
     all.into_iter().map(|(_, record)| record).collect()

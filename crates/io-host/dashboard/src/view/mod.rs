@@ -99,11 +99,9 @@ impl Survey {
         if self.reports.len() < self.members.len() {
             let certain = self.health(|id| self.reports.contains_key(id));
             health.spare = certain.spare;
-            health
-                .keyspaces
-                .iter_mut()
-                .zip(certain.keyspaces)
-                .for_each(|(it, certain)| it.spare = certain.spare);
+            for (keyspace, certain) in health.keyspaces.iter_mut().zip(certain.keyspaces) {
+                keyspace.spare = certain.spare;
+            }
         }
         ClusterFacts {
             health,

@@ -1,7 +1,7 @@
 //! Checks the hosts of Consul's catalog, and looks for what would outlive its host.
 
 use super::facts::{Agents, ClusterFacts, Listing};
-use super::finding::{Finding, Found, Severity};
+use super::finding::{Found, Severity};
 
 /// A finding names so many, with so many characters each.
 const NAMES_MAX: usize = 10;
@@ -56,9 +56,7 @@ pub(super) fn agents(cluster: &ClusterFacts) -> Found {
     if *spared == 0 {
         return failed;
     }
-    let unheard = Finding::new(
-        Severity::Warning,
-        format!(
+    let unheard = Severity::Warning.finding(format!(
             "the servers hear less than half of the agents: {alive} heard, {spared} not heard but spared"
         ),
         "a dead host stays in DNS and keeps its locks; after ten minutes, all hosts that are not heard fail",
@@ -99,7 +97,7 @@ fn found(cluster: &ClusterFacts, listing: &Listing, wording: &Wording) -> Found 
     let count = names.len();
     let problem = if count == 1 { wording.one } else { wording.several };
     let problem = format!("{least}{count} {problem} ({})", listed(names));
-    Some(vec![Finding::new(wording.severity, problem, wording.impact, wording.remedy)])
+    Some(vec![wording.severity.finding(problem, wording.impact, wording.remedy)])
 }
 
 /// Other hosts choose the names, and must not control the terminal.

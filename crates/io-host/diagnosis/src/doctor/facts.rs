@@ -1,7 +1,7 @@
 //! Holds the input of the cluster checks.
 
 use super::metrics::MemberMetrics;
-use crate::address::{is_loopback, joining};
+use crate::address::{address_of, is_loopback, joining};
 use crate::health::{ClusterHealth, NodeHealth};
 use proto::etcdserverpb::{HashKvResponse, StatusResponse};
 use std::collections::BTreeMap;
@@ -130,9 +130,7 @@ impl ClusterFacts {
 
 /// The host of a member's first peer URL.
 pub(super) fn host(node: &NodeHealth) -> Option<&str> {
-    let url = node.member.peer_urls.first()?;
-    let address = url.split_once("://").map_or(url.as_str(), |(_, rest)| rest);
-    let address = address.trim_end_matches('/');
+    let address = address_of(node.member.peer_urls.first()?);
     Some(address.rsplit_once(':').map_or(address, |(host, _)| host))
 }
 

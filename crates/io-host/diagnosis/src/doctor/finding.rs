@@ -26,21 +26,25 @@ pub struct Finding {
     pub remedy: String,
 }
 
-impl Finding {
-    pub(super) fn new(
-        severity: Severity,
-        problem: impl Into<String>,
-        impact: impl Into<String>,
-        remedy: impl Into<String>,
-    ) -> Self {
-        Self { severity, problem: problem.into(), impact: impact.into(), remedy: remedy.into() }
-    }
-}
-
 /// The findings of a check; `None` if it lacks the data.
 pub(super) type Found = Option<Vec<Finding>>;
 
 impl Severity {
+    /// A finding of this urgency.
+    pub(super) fn finding(
+        self,
+        problem: impl Into<String>,
+        impact: impl Into<String>,
+        remedy: impl Into<String>,
+    ) -> Finding {
+        Finding {
+            severity: self,
+            problem: problem.into(),
+            impact: impact.into(),
+            remedy: remedy.into(),
+        }
+    }
+
     /// Its name in output for people and for scripts.
     pub const fn word(self) -> &'static str {
         match self {
@@ -119,7 +123,7 @@ mod tests {
     use super::*;
 
     fn found(severity: Severity) -> Finding {
-        Finding::new(severity, "what", "why", "cure")
+        severity.finding("what", "why", "cure")
     }
 
     #[test]

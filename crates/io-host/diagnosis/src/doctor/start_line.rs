@@ -1,6 +1,6 @@
 //! Checks whether a node would start with a start line, and whether its certificates would be accepted.
 
-use crate::doctor::finding::{Check, DoctorReport, Finding, Found, Severity};
+use crate::doctor::finding::{Check, DoctorReport, Found, Severity};
 
 /// The errors that a start line would cause. Each may end in a remedy, after `try:` or a semicolon. `None`: it could not be
 /// tried.
@@ -16,8 +16,12 @@ pub struct StartLineFacts {
     pub clients: Option<Vec<String>>,
 }
 
-const CHECKS: &[Check<StartLineFacts>] =
-    &[("flags", flags), ("tls-files", files), ("peer-tls", peers), ("client-tls", clients)];
+const CHECKS: &[Check<StartLineFacts>] = &[
+    ("flags", |it| findings(Some(&it.flags), NO_START, "see docs/reference/etcd-flags.md")),
+    ("tls-files", |it| findings(it.files.as_deref(), NO_START, "correct the file or its flag")),
+    ("peer-tls", |it| findings(it.peers.as_deref(), "the nodes refuse each other", SEE_TLS)),
+    ("client-tls", |it| findings(it.clients.as_deref(), "this client cannot connect", SEE_TLS)),
+];
 
 /// Runs the checks of a start line.
 pub fn report(facts: &StartLineFacts) -> DoctorReport {
@@ -29,27 +33,11 @@ pub fn report(facts: &StartLineFacts) -> DoctorReport {
 const NO_START: &str = "the node does not start";
 const SEE_TLS: &str = "issue the certificate anew; see docs/guides/tls.md";
 
-fn flags(facts: &StartLineFacts) -> Found {
-    findings(Some(&facts.flags), NO_START, "see docs/reference/etcd-flags.md")
-}
-
-fn files(facts: &StartLineFacts) -> Found {
-    findings(facts.files.as_deref(), NO_START, "correct the file or its flag")
-}
-
-fn peers(facts: &StartLineFacts) -> Found {
-    findings(facts.peers.as_deref(), "the nodes refuse each other", SEE_TLS)
-}
-
-fn clients(facts: &StartLineFacts) -> Found {
-    findings(facts.clients.as_deref(), "this client cannot connect", SEE_TLS)
-}
-
 fn findings(errors: Option<&[String]>, impact: &str, usual_remedy: &str) -> Found {
     let finding = |error: &String| {
         let parts = error.split_once("\n  try: ").or_else(|| error.split_once("; "));
         let (problem, remedy) = parts.unwrap_or((error, usual_remedy));
-        Finding::new(Severity::Critical, problem, impact, remedy)
+        Severity::Critical.finding(problem, impact, remedy)
     };
     Some(errors?.iter().map(finding).collect())
 }

@@ -62,13 +62,9 @@ impl ClusterHealth {
         cluster_status: Option<ClusterStatus>,
     ) -> Self {
         let mut keyspaces = vec![default(&nodes, protocol, cluster_status.as_ref())];
-        let others = cluster_status.iter().flat_map(|cluster_status| {
-            cluster_status
-                .keyspaces
-                .iter()
-                .map(|keyspace| sharded(keyspace, cluster_status, &nodes))
-        });
-        keyspaces.extend(others);
+        if let Some(status) = &cluster_status {
+            keyspaces.extend(status.keyspaces.iter().map(|it| sharded(it, status, &nodes)));
+        }
         let metadata = cluster_status.as_ref().and_then(|it| leaderless_metadata(it, &nodes));
         let mut problems: Vec<String> =
             keyspaces.iter().chain(&metadata).flat_map(KeyspaceHealth::problems).collect();

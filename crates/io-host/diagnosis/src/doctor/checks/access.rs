@@ -20,20 +20,17 @@ pub(super) fn encryption(cluster: &ClusterFacts) -> Found {
         let watch = "trimaran encryption status; it needs a quorum and disk space";
         let readable = "a copy of its disk shows data";
         Some(match Stage::of(Some(state)) {
-            Stage::Plain if is_wanted => Finding::new(
-                Severity::Warning,
+            Stage::Plain if is_wanted => Severity::Warning.finding(
                 format!("{name} is not encrypted, and other members are"),
                 readable,
                 "restart it with --encryption-key-file",
             ),
-            Stage::Encrypting => Finding::new(
-                Severity::Notice,
+            Stage::Encrypting => Severity::Notice.finding(
                 format!("{name} has plaintext left{left}"),
                 readable,
                 watch,
             ),
-            Stage::Rotating => Finding::new(
-                Severity::Notice,
+            Stage::Rotating => Severity::Notice.finding(
                 format!("{name} has files under a former data key{left}"),
                 "that key still opens them",
                 watch,
@@ -72,7 +69,7 @@ pub(super) fn open(cluster: &ClusterFacts) -> Found {
 }
 
 fn notice(kind: OpeningKind, problem: String) -> Finding {
-    let finding = |impact, remedy| Finding::new(Severity::Notice, problem, impact, remedy);
+    let finding = |impact, remedy| Severity::Notice.finding(problem, impact, remedy);
     match kind {
         OpeningKind::Clients(Power::Everything) => finding(
             "authentication is disabled, and no client certificate is required",
@@ -121,13 +118,13 @@ pub(super) fn gaps(cluster: &ClusterFacts) -> Found {
                 "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file, and https:// in the peer URLs",
             ),
         };
-        Finding::new(severity, gap.to_string(), impact, remedy)
+        severity.finding(gap.to_string(), impact, remedy)
     };
     let mut found = Vec::from_iter(status.gaps().into_iter().map(finding));
     if let Some(awaited) = AwaitedBootstrap::find(status) {
         let severity = if awaited.are_acls_lost { Severity::Critical } else { Severity::Notice };
         let impact = "Consul's API and DNS refuse all callers but users";
-        found.push(Finding::new(severity, awaited.problem().to_owned(), impact, awaited.remedy));
+        found.push(severity.finding(awaited.problem().to_owned(), impact, awaited.remedy));
     }
     Some(found)
 }
@@ -143,7 +140,7 @@ pub(super) fn without_roles(cluster: &ClusterFacts) -> Found {
     let problem = format!("{names} {many} no role and no permissions");
     let impact = "a grant may be missing, or the user may be obsolete";
     let remedy = "trimaran user grant-role NAME ROLE, or: trimaran user delete NAME";
-    Some(vec![Finding::new(Severity::Notice, problem, impact, remedy)])
+    Some(vec![Severity::Notice.finding(problem, impact, remedy)])
 }
 
 /// Node and CA certificates that have expired or expire soon.
@@ -159,7 +156,7 @@ pub(super) fn certificates(cluster: &ClusterFacts) -> Found {
         let remedy = format!(
             "trimaran certs node {name} HOST --force, and copy it there: no restart is needed"
         );
-        Finding::new(urgency(days), problem, impact, remedy)
+        urgency(days).finding(problem, impact, remedy)
     });
     // A trusted file may have CAs that nobody uses, so this is never critical.
     let trusted =
@@ -168,13 +165,13 @@ pub(super) fn certificates(cluster: &ClusterFacts) -> Found {
         let problem = format!("a CA that {name} trusts {}", end(days));
         let impact = "the member then refuses all certificates that it has signed";
         let remedy = "replace that CA if it is in use, and remove it from the trusted file";
-        Finding::new(Severity::Warning, problem, impact, remedy)
+        Severity::Warning.finding(problem, impact, remedy)
     });
     let authority = cluster.authority.filter(|days| *days < DAYS_LEFT_MIN).map(|days| {
         let problem = format!("the certificate authority {}", end(days));
         let impact = "after that, clients and nodes refuse all certificates that it has signed";
         let remedy = "create a new CA, trust both until all certificates are replaced, and then remove the old one";
-        Finding::new(urgency(days), problem, impact, remedy)
+        urgency(days).finding(problem, impact, remedy)
     });
     Some(authority.into_iter().chain(ends).chain(trusted).collect())
 }

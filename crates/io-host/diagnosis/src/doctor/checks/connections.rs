@@ -15,8 +15,7 @@ pub(super) fn dns(cluster: &ClusterFacts) -> Found {
             let problem =
                 format!("{name} cannot reach {peer}: the DNS lookup of its peer URL fails");
             let impact = format!("the log of {name} has the name and the error");
-            found.push(Finding::new(
-                Severity::Critical,
+            found.push(Severity::Critical.finding(
                 problem,
                 impact,
                 format!("on {name}: {DNS_REMEDY}"),
@@ -26,7 +25,7 @@ pub(super) fn dns(cluster: &ClusterFacts) -> Found {
     for (id, obstacle) in &cluster.obstacles {
         let Obstacle::Dns(impact) = obstacle else { continue };
         let problem = format!("{} cannot be reached from here because of DNS", cluster.name(*id));
-        found.push(Finding::new(Severity::Critical, problem, impact, DNS_REMEDY));
+        found.push(Severity::Critical.finding(problem, impact, DNS_REMEDY));
     }
     known(cluster, found)
 }
@@ -57,7 +56,7 @@ pub(super) fn tls(cluster: &ClusterFacts) -> Found {
             let problem = format!("{name} cannot load its {file} for {port}");
             let remedy =
                 format!("replace the file that the log of {name} names: no restart is needed");
-            found.push(Finding::new(severity, problem, impact, remedy));
+            found.push(severity.finding(problem, impact, remedy));
         }
     }
     for (id, obstacle) in &cluster.obstacles {
@@ -65,7 +64,7 @@ pub(super) fn tls(cluster: &ClusterFacts) -> Found {
         let name = cluster.name(*id);
         let problem = format!("{name} is running, but the TLS handshake with it fails");
         let remedy = format!("replace the file that this error or the log of {name} names");
-        found.push(Finding::new(Severity::Critical, problem, impact, remedy));
+        found.push(Severity::Critical.finding(problem, impact, remedy));
     }
     known(cluster, found)
 }

@@ -1,7 +1,7 @@
 //! Checks sync latency, damaged checkpoints, free disk space, file descriptor usage and the age of backups.
 
 use crate::doctor::facts::ClusterFacts;
-use crate::doctor::finding::{Finding, Found, Severity};
+use crate::doctor::finding::{Found, Severity};
 use crate::size::size;
 
 /// Slower syncs delay writes noticeably and, if frequent, disturb elections.
@@ -37,7 +37,7 @@ pub(super) fn syncs(cluster: &ClusterFacts) -> Found {
         let problem = format!("the p99 sync latency of {name} is above {:.0} ms", seconds * 1e3);
         let impact = "every write waits for the disks of a majority";
         let remedy = format!("give it a dedicated disk, and measure it on {name}: {MEASURE}");
-        (seconds >= SLOW_SECONDS).then(|| Finding::new(severity, problem, impact, remedy))
+        (seconds >= SLOW_SECONDS).then(|| severity.finding(problem, impact, remedy))
     });
     Some(findings.collect())
 }
@@ -62,7 +62,7 @@ pub(super) fn checkpoints(cluster: &ClusterFacts) -> Found {
         let problem = format!("{} has found a damaged checkpoint since it started", node.name());
         let impact = "it writes a new one, but its disk may lose more data";
         let remedy = "check or replace that disk; the node's log names the file or the shard, and a restart clears this finding";
-        Finding::new(Severity::Warning, problem, impact, remedy)
+        Severity::Warning.finding(problem, impact, remedy)
     });
     let damaged = cluster
         .with_metrics()
@@ -71,7 +71,7 @@ pub(super) fn checkpoints(cluster: &ClusterFacts) -> Found {
         let problem = format!("{} has large values that its disk cannot give", node.name());
         let impact = "it asks its peers for them. If none has one, requests for it fail, and a write that compares it stops the shard";
         let remedy = "start the members that are down, and wait. If this stays, run trimaran doctor --lost-keys, delete or overwrite the keys that it lists, and compact (several shards need --auto-compaction-retention for that). If a shard has stopped on all members, see trimaran unsafe-recover --drop-lost-values";
-        Finding::new(Severity::Critical, problem, impact, remedy)
+        Severity::Critical.finding(problem, impact, remedy)
     });
     Some(unreadable.chain(findings).collect())
 }
@@ -86,7 +86,7 @@ pub(super) fn files(cluster: &ClusterFacts) -> Found {
         let problem =
             format!("{} has {open} files and sockets open, of a limit of {most}", node.name());
         let impact = "at the limit it refuses clients and cannot open its own files";
-        Finding::new(Severity::Warning, problem, impact, "ulimit -n 65536 before it starts")
+        Severity::Warning.finding(problem, impact, "ulimit -n 65536 before it starts")
     });
     Some(findings.collect())
 }
@@ -110,7 +110,7 @@ pub(super) fn space(cluster: &ClusterFacts) -> Found {
         );
         let remedy = "free space there, or move the data directory to a larger disk";
         let is_low = free < all * FREE_SHARE && free < needs + AMPLE_BYTES;
-        (free < needs || is_low).then(|| Finding::new(severity, problem, impact, remedy))
+        (free < needs || is_low).then(|| severity.finding(problem, impact, remedy))
     });
     Some(findings.collect())
 }
@@ -134,7 +134,7 @@ pub(super) fn backups(cluster: &ClusterFacts) -> Found {
     };
     let impact = "replicas do not protect against a mistaken deletion, or the loss of a majority";
     let remedy = "read the log of the backup job, or set one up: trimaran snapshot schedule --help";
-    Some(vec![Finding::new(Severity::Notice, problem, impact, remedy)])
+    Some(vec![Severity::Notice.finding(problem, impact, remedy)])
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Checks that all members have the same data at the same revision.
 
 use crate::doctor::facts::ClusterFacts;
-use crate::doctor::finding::{Finding, Found, Severity};
+use crate::doctor::finding::{Found, Severity};
 use std::collections::BTreeMap;
 
 /// Members whose `default` differs from that of most others. Hashes are comparable only at the same revision and
@@ -29,7 +29,7 @@ pub(super) fn differ(cluster: &ClusterFacts) -> Found {
         let impact = "reads return different results on different members";
         // The larger side need not be right: a single member may hold writes that the others have lost.
         let remedy = "keep a copy of the data directory of each side before any other step (see docs/guides/damage.md)";
-        Finding::new(Severity::Critical, problem, impact, remedy)
+        Severity::Critical.finding(problem, impact, remedy)
     });
     Some(findings.collect())
 }

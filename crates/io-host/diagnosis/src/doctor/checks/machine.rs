@@ -82,7 +82,7 @@ pub(super) fn directory(machine: &MachineFacts) -> Found {
         let remedy = format!(
             "choose another directory, or create it: sudo install -d -m 700 -o \"$USER\" {dir}"
         );
-        Finding::new(Severity::Critical, problem, impact, remedy)
+        Severity::Critical.finding(problem, impact, remedy)
     }))
 }
 
@@ -90,8 +90,7 @@ pub(super) fn holder(machine: &MachineFacts) -> Found {
     one(machine.holder.as_ref().map(|holder| {
         let problem = format!("{holder} has locked {}", machine.dir);
         let impact = "a second node cannot start there";
-        Finding::new(
-            Severity::Critical,
+        Severity::Critical.finding(
             problem,
             impact,
             "ignore this if it is your node; otherwise choose another directory",
@@ -101,25 +100,22 @@ pub(super) fn holder(machine: &MachineFacts) -> Found {
 
 pub(super) fn file_system(machine: &MachineFacts) -> Found {
     let dir = &machine.dir;
-    let (problem, impact, remedy) = match machine.home {
-        FileSystem::Disk => return Some(Vec::new()),
-        FileSystem::Network(name) => (
-            format!("{dir} is on a network file system ({name})"),
-            "a network outage stalls the node, and syncs may not be durable",
-            "choose a directory on a local disk",
-        ),
-        FileSystem::Memory => (
-            format!("{dir} is in memory"),
-            "a reboot loses all data",
-            "choose a directory on a local disk",
-        ),
-        FileSystem::Layer => (
-            format!("{dir} is in the container's writable layer"),
-            "removing the container loses all data",
-            "mount a volume there",
-        ),
+    let finding = |place: &str, impact, remedy| {
+        one(Some(Severity::Warning.finding(format!("{dir} is {place}"), impact, remedy)))
     };
-    one(Some(Finding::new(Severity::Warning, problem, impact, remedy)))
+    let local = "choose a directory on a local disk";
+    match machine.home {
+        FileSystem::Disk => Some(Vec::new()),
+        FileSystem::Network(name) => {
+            let impact = "a network outage stalls the node, and syncs may not be durable";
+            finding(&format!("on a network file system ({name})"), impact, local)
+        }
+        FileSystem::Memory => finding("in memory", "a reboot loses all data", local),
+        FileSystem::Layer => {
+            let impact = "removing the container loses all data";
+            finding("in the container's writable layer", impact, "mount a volume there")
+        }
+    }
 }
 
 pub(super) fn syncs(machine: &MachineFacts) -> Found {
@@ -128,7 +124,7 @@ pub(super) fn syncs(machine: &MachineFacts) -> Found {
     one((longest >= SLOW_SECONDS).then(|| {
         let problem = format!("the p99 sync latency is {:.0} ms", longest * 1e3);
         let impact = "every write waits for the disks of a majority";
-        Finding::new(severity, problem, impact, "use a dedicated SSD")
+        severity.finding(problem, impact, "use a dedicated SSD")
     }))
 }
 
@@ -139,7 +135,7 @@ pub(super) fn space(machine: &MachineFacts) -> Found {
     if space < SEGMENTS * segment {
         let impact = format!("the log alone needs {}", size(SEGMENTS * segment));
         let remedy = "free some space, or start the node with a smaller --segment-bytes";
-        return one(Some(Finding::new(Severity::Critical, problem, impact, remedy)));
+        return one(Some(Severity::Critical.finding(problem, impact, remedy)));
     }
     // Large values on a single node need most.
     let needed = |bytes| DataSize { small: 0, large: bytes }.disk_bytes(2, *segment);
@@ -153,7 +149,7 @@ pub(super) fn space(machine: &MachineFacts) -> Found {
             }
             None => "free some space, or start the node with a smaller --segment-bytes".into(),
         };
-        Finding::new(Severity::Notice, problem, impact, remedy)
+        Severity::Notice.finding(problem, impact, remedy)
     }))
 }
 
@@ -163,7 +159,7 @@ pub(super) fn files(machine: &MachineFacts) -> Found {
         let problem = format!("the limit of open files is {files}");
         let impact = "each client connection needs one, and further clients are refused";
         let remedy = "ulimit -n 65536 before the node starts; for systemd: LimitNOFILE=65536";
-        Finding::new(Severity::Notice, problem, impact, remedy)
+        Severity::Notice.finding(problem, impact, remedy)
     }))
 }
 
@@ -181,7 +177,7 @@ pub(super) fn memory(machine: &MachineFacts) -> Found {
             0 => "give it more memory".to_owned(),
             quota => format!("start every member with --quota-backend-bytes {quota}"),
         };
-        Finding::new(Severity::Notice, problem, impact, remedy)
+        Severity::Notice.finding(problem, impact, remedy)
     }))
 }
 
@@ -190,7 +186,7 @@ pub(super) fn cpus(machine: &MachineFacts) -> Found {
     one((cpus < CPUS).then(|| {
         let problem = "only one CPU is available";
         let impact = "client requests, log writes and replication compete for it";
-        Finding::new(Severity::Notice, problem, impact, "give the node at least two CPUs")
+        Severity::Notice.finding(problem, impact, "give the node at least two CPUs")
     }))
 }
 

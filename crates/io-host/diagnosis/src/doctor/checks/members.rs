@@ -30,12 +30,12 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
             let endpoint = cluster.endpoint();
             let remedy =
                 format!("start it with --join {endpoint}, or: trimaran member remove {id:x}");
-            return Finding::new(Severity::Critical, problem, impact.clone(), remedy);
+            return Severity::Critical.finding(problem, &impact, remedy);
         }
         if node.may_run() {
             let is_heard = node.liveness == Liveness::Heard;
-            return Finding::new(
-                if is_heard { Severity::Warning } else { Severity::Critical },
+            let severity = if is_heard { Severity::Warning } else { Severity::Critical };
+            return severity.finding(
                 node.trouble().unwrap_or_default(),
                 "it is not checked, and clients here may not reach it",
                 node.access_hint().unwrap_or_default(),
@@ -43,12 +43,7 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
         }
         if node.member.is_offline && cluster.health.state <= HealthState::Degraded {
             let remedy = format!("start it, then: trimaran node online {argument}");
-            return Finding::new(
-                Severity::Warning,
-                node.trouble().unwrap_or_default(),
-                impact.clone(),
-                remedy,
-            );
+            return Severity::Warning.finding(node.trouble().unwrap_or_default(), &impact, remedy);
         }
         let holds_nothing =
             cluster.health.cluster_status.as_ref().is_some_and(|it| it.shards_at(id) == 0);
@@ -57,7 +52,7 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
                 "start it, or wait for --remove-after, or: trimaran member remove {argument}"
             );
             let impact = "others have taken over its vote and its shards";
-            return Finding::new(Severity::Notice, format!("{name} is dead"), impact, remedy);
+            return Severity::Notice.finding(format!("{name} is dead"), impact, remedy);
         }
         // Removing a member needs a majority.
         let remedy = match cluster.health.state {
@@ -69,11 +64,11 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
             HealthState::Split => "first decide which cluster to keep".to_owned(),
             _ => format!("start it; if it is permanently lost: trimaran member remove {argument}"),
         };
-        Finding::new(Severity::Critical, node.trouble().unwrap_or_default(), impact.clone(), remedy)
+        Severity::Critical.finding(node.trouble().unwrap_or_default(), &impact, remedy)
     };
     let incomplete = cluster.health.incomplete_view().map(|problem| {
         let impact = "members that were added later are not checked";
-        Finding::new(Severity::Critical, problem, impact, INCOMPLETE_REMEDY)
+        Severity::Critical.finding(problem, impact, INCOMPLETE_REMEDY)
     });
     Some(incomplete.into_iter().chain(cluster.unreachable().map(finding)).collect())
 }
@@ -88,7 +83,7 @@ pub(super) fn names(cluster: &ClusterFacts) -> Found {
     let finding = |(name, ids): (&str, Vec<String>)| {
         let problem = format!("the members {} have the same name, {name}", ids.join(", "));
         let impact = "reports do not tell them apart, and commands need their ids";
-        Finding::new(Severity::Warning, problem, impact, "restart one with another --name")
+        Severity::Warning.finding(problem, impact, "restart one with another --name")
     };
     Some(ids.into_iter().map(finding).collect())
 }
@@ -105,7 +100,7 @@ pub(super) fn clusters(cluster: &ClusterFacts) -> Found {
     Some(
         problems
             .into_iter()
-            .map(|it| Finding::new(Severity::Critical, it, impact, SPLIT_REMEDY))
+            .map(|it| Severity::Critical.finding(it, impact, SPLIT_REMEDY))
             .collect(),
     )
 }
@@ -121,7 +116,7 @@ pub(super) fn unconnected(cluster: &ClusterFacts) -> Found {
             format!("{} and {} cannot reach each other", cluster.name(a), cluster.name(b));
         let impact = "both may be needed for a quorum if other nodes fail";
         let remedy = "check that each of the two can connect to the other's peer URL";
-        Finding::new(Severity::Notice, problem, impact, remedy)
+        Severity::Notice.finding(problem, impact, remedy)
     });
     Some(findings.collect())
 }
@@ -148,7 +143,7 @@ pub(super) fn without_leader(cluster: &ClusterFacts) -> Found {
         let impact =
             "writes and linearizable reads block on this node, and it may add no fault tolerance";
         let remedy = "check that each of the two can connect to the other's peer URL";
-        Finding::new(Severity::Critical, problem, impact, remedy)
+        Severity::Critical.finding(problem, impact, remedy)
     });
     Some(findings.collect())
 }
@@ -165,8 +160,7 @@ pub(super) fn errors(cluster: &ClusterFacts) -> Found {
 
 fn judge_error(node: &NodeHealth, error: StatusError<'_>, is_led: bool) -> Option<Finding> {
     let problem = format!("{}: {}", node.name(), error.problem);
-    let finding =
-        |impact, remedy: &str| Some(Finding::new(Severity::Critical, problem, impact, remedy));
+    let finding = |impact, remedy: &str| Some(Severity::Critical.finding(problem, impact, remedy));
     if let Some(remedy) = error.remedy {
         return finding("the cluster cannot resolve this by itself", remedy);
     }
@@ -222,8 +216,7 @@ pub(super) fn still_offline(cluster: &ClusterFacts) -> Found {
         cluster.responding().filter(|(node, _)| node.member.is_offline).map(|(node, _)| {
             let name = node.name();
             let impact = "it is not replaced if it fails, and shards are not balanced";
-            Finding::new(
-                Severity::Notice,
+            Severity::Notice.finding(
                 format!("{name} is marked as offline"),
                 impact,
                 format!("trimaran node online {}", node.argument()),
@@ -246,7 +239,7 @@ pub(super) fn lag(cluster: &ClusterFacts) -> Found {
         };
         let impact = "it adds no fault tolerance until it has caught up";
         let remedy = "check its disk and network, then: trimaran status --wait";
-        Some(Finding::new(Severity::Warning, problem, impact, remedy))
+        Some(Severity::Warning.finding(problem, impact, remedy))
     });
     Some(findings.collect())
 }

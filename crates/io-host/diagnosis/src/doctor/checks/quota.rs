@@ -94,12 +94,8 @@ fn keyspace_alarms(cluster: &ClusterFacts) -> Vec<Finding> {
             QuotaUsage::of(cluster).deletion()
         );
         let problem = format!("{name} has reached its memory limit");
-        Finding::new(
-            Severity::Critical,
-            problem,
-            "its shards refuse writes that need space",
-            remedy,
-        )
+        let impact = "its shards refuse writes that need space";
+        Severity::Critical.finding(problem, impact, remedy)
     };
     let full = |keyspace: &Keyspace| {
         // Full disks have their own finding.
@@ -112,12 +108,8 @@ fn keyspace_alarms(cluster: &ClusterFacts) -> Vec<Finding> {
         };
         let problem = format!("an alarm is active in keyspace {name}");
         let remedy = format!("{}; {then}", keyspace_remedy(cluster, keyspace, held));
-        Some(Finding::new(
-            Severity::Critical,
-            problem,
-            "writes that need space are refused",
-            remedy,
-        ))
+        let impact = "writes that need space are refused";
+        Some(Severity::Critical.finding(problem, impact, remedy))
     };
     members.into_iter().map(out_of_memory).chain(status.keyspaces.iter().filter_map(full)).collect()
 }
@@ -154,7 +146,7 @@ pub(super) fn alarms(cluster: &ClusterFacts) -> Found {
             ),
         };
         let problem = format!("alarm {kind} is active on {}", cluster.name(id));
-        Finding::new(Severity::Critical, problem, impact, remedy)
+        Severity::Critical.finding(problem, impact, remedy)
     };
     Some(alarms.into_iter().map(finding).chain(keyspace_alarms(cluster)).collect())
 }
@@ -165,12 +157,8 @@ pub(super) fn quota(cluster: &ClusterFacts) -> Found {
     let finding = |name: &str, held: u64, quota: u64, remedy: String| {
         let percent = held.saturating_mul(100).checked_div(quota).filter(|it| *it >= NEARLY)?;
         let problem = format!("{name} has used {percent} % of its quota of {}", size(quota));
-        Some(Finding::new(
-            Severity::Warning,
-            problem,
-            "writes are refused when the quota is reached",
-            remedy,
-        ))
+        let impact = "writes are refused when the quota is reached";
+        Some(Severity::Warning.finding(problem, impact, remedy))
     };
     let gone = if usage.auto_compacts == Some(true) { usage.history } else { 0 };
     let held = usage.held.saturating_sub(gone);
@@ -226,8 +214,7 @@ pub(super) fn memory(cluster: &ClusterFacts) -> Found {
                     "give it more memory, or start every member with --quota-backend-bytes {quota}"
                 ),
             };
-        findings.push(Finding::new(
-            severity,
+        findings.push(severity.finding(
             problem,
             "writes are refused before the quota is reached",
             remedy,
@@ -264,7 +251,7 @@ pub(super) fn history(cluster: &ClusterFacts) -> Found {
             format!("{now}; and start members with --auto-compaction-retention 1h"),
         ),
     };
-    Some(vec![Finding::new(Severity::Warning, problem, impact, remedy)])
+    Some(vec![Severity::Warning.finding(problem, impact, remedy)])
 }
 
 #[cfg(test)]

@@ -40,19 +40,18 @@ pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
         let lost = lost - stalled;
         let lost = (lost > 0).then(|| {
             let problem = served.with_awaited(format!("no quorum is reachable for {}", part(lost)));
-            Finding::new(Severity::Critical, problem, "writes to it fail", back)
+            Severity::Critical.finding(problem, "writes to it fail", back)
         });
         let stalled = (*stalled > 0).then(|| {
             let problem =
                 format!("too many disks are stalled or unreadable to write to {}", part(*stalled));
             let remedy = "wait for the stalled disks, or repair them; do not discard their data";
-            Finding::new(Severity::Critical, problem, "writes to it block", remedy)
+            Severity::Critical.finding(problem, "writes to it block", remedy)
         });
         let leaderless = (leaderless > 0).then(|| {
             let problem = served.with_awaited(format!("no leader for {}", part(leaderless)));
             let impact = "writes to it block";
-            Finding::new(
-                Severity::Critical,
+            Severity::Critical.finding(
                 problem,
                 impact,
                 "if this persists: trimaran events --code leaderless",
@@ -61,7 +60,7 @@ pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
         let unknown = (*unknown > 0).then(|| {
             let problem = format!("the quorum of {} is unknown", part(*unknown));
             let impact = "too few of its holders answer here";
-            Finding::new(Severity::Warning, problem, impact, ASK_ELSEWHERE)
+            Severity::Warning.finding(problem, impact, ASK_ELSEWHERE)
         });
         lost.into_iter().chain(stalled).chain(leaderless).chain(unknown)
     };
@@ -74,7 +73,7 @@ pub(super) fn moves(cluster: &ClusterFacts) -> Found {
         let impact =
             "it keeps its old replicas meanwhile, and those on failed members are not replaced";
         let remedy = "start or repair that member, or wait for the copy of a large shard; see: trimaran events";
-        Finding::new(Severity::Warning, problem, impact, remedy)
+        Severity::Warning.finding(problem, impact, remedy)
     };
     Some(cluster.health.cluster_status.as_ref()?.stalled_moves().into_iter().map(finding).collect())
 }
@@ -88,12 +87,7 @@ pub(super) fn rebuild(cluster: &ClusterFacts) -> Found {
         let remedy = format!(
             "if its command was interrupted, run it again, or: trimaran keyspace cancel {name}"
         );
-        Finding::new(
-            Severity::Notice,
-            format!("new shards of {name} wait for an upload"),
-            impact,
-            remedy,
-        )
+        Severity::Notice.finding(format!("new shards of {name} wait for an upload"), impact, remedy)
     };
     let rebuild = &cluster.health.cluster_status.as_ref()?.rebuild;
     let mut found: Vec<Finding> =
@@ -102,7 +96,7 @@ pub(super) fn rebuild(cluster: &ClusterFacts) -> Found {
         if *paused > 0 {
             let problem = format!("{name} is being copied into new shards");
             let remedy = format!("wait for the copy, or: trimaran keyspace cancel {name}");
-            found.push(Finding::new(Severity::Critical, problem, "its writes are paused", remedy));
+            found.push(Severity::Critical.finding(problem, "its writes are paused", remedy));
         }
         if *lock_delay_ms > 0 {
             let problem = lock_delay(name, *lock_delay_ms);
@@ -110,7 +104,7 @@ pub(super) fn rebuild(cluster: &ClusterFacts) -> Found {
             let remedy = format!(
                 "wait; or stop all clients that held a lock before, then: trimaran keyspace allow-locks {name}"
             );
-            found.push(Finding::new(Severity::Critical, problem, impact, remedy));
+            found.push(Severity::Critical.finding(problem, impact, remedy));
         }
     }
     Some(found)
@@ -147,13 +141,12 @@ pub(super) fn copies(cluster: &ClusterFacts) -> Found {
             );
             let impact = "lost replicas cannot be replaced, and no drain can finish";
             let remedy = cluster.join();
-            return Some(Finding::new(Severity::Warning, problem, impact, remedy));
+            return Some(Severity::Warning.finding(problem, impact, remedy));
         }
         if served.under_replicated > 0 && gone == 0 && served.moving == 0 {
             let problem = format!("{} shards of {name} lack a replica", served.under_replicated);
             let impact = "they tolerate one failure less, although all members are reachable";
-            return Some(Finding::new(
-                Severity::Warning,
+            return Some(Severity::Warning.finding(
                 problem,
                 impact,
                 format!("trimaran shard ls {name}"),
@@ -168,7 +161,7 @@ pub(super) fn copies(cluster: &ClusterFacts) -> Found {
         let impact = "the failure of one node stops writes to some of its keys";
         // Without a leader a shard gets no replicas, and lost holders may have been removed from it.
         let is_led = cluster_status.led(keyspace) == keyspace.shards.len();
-        (wanted < better && is_led).then(|| Finding::new(Severity::Notice, problem, impact, remedy))
+        (wanted < better && is_led).then(|| Severity::Notice.finding(problem, impact, remedy))
     };
     Some(cluster_status.keyspaces.iter().filter_map(finding).collect())
 }
@@ -207,7 +200,7 @@ pub(super) fn hosts(cluster: &ClusterFacts) -> Found {
             true => format!("trimaran shard move {name} {number} {}", apart.join(" ")),
             false => cluster.join(),
         };
-        Some(Finding::new(Severity::Notice, problem, impact, remedy))
+        Some(Severity::Notice.finding(problem, impact, remedy))
     };
     Some(cluster_status.keyspaces.iter().filter_map(finding).collect())
 }
@@ -229,7 +222,7 @@ pub(super) fn leader_skew(cluster: &ClusterFacts) -> Found {
         let problem = format!("{} leads {led} of {all} shards", node.name());
         let impact = "it carries most of the load, and its failure interrupts all these shards";
         let remedy = "wait for automatic rebalancing; if this persists: trimaran events";
-        (led > most).then(|| Finding::new(Severity::Notice, problem, impact, remedy))
+        (led > most).then(|| Severity::Notice.finding(problem, impact, remedy))
     });
     Some(findings.collect())
 }
@@ -255,7 +248,7 @@ pub(super) fn hot(cluster: &ClusterFacts) -> Found {
                 "spread the busiest keys over more partitions, or read them at a weaker level; see: trimaran \
                  shard ls {name} --top"
             );
-            Finding::new(Severity::Notice, problem, impact, remedy)
+            Severity::Notice.finding(problem, impact, remedy)
         })
     };
     Some(cluster_status.keyspaces.iter().filter_map(finding).collect())

@@ -1,7 +1,7 @@
 //! Checks for clock skew and version skew between members.
 
 use crate::doctor::facts::ClusterFacts;
-use crate::doctor::finding::{Finding, Found, Severity};
+use crate::doctor::finding::{Found, Severity};
 use crate::doctor::metrics::Clock;
 use crate::upgrade::FINISH;
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ pub(super) fn clocks(cluster: &ClusterFacts) -> Found {
     let finding = (apart > APART_SECONDS).then(|| {
         let problem = format!("the clock of {} is {apart:.0} s ahead of that of {}", first.0, last.0);
         let impact = "their logs and events cannot be ordered, and they disagree on when certificates expire";
-        Finding::new(Severity::Notice, problem, impact, "timedatectl set-ntp true on both machines")
+        Severity::Notice.finding(problem, impact, "timedatectl set-ntp true on both machines")
     });
     Some(finding.into_iter().collect())
 }
@@ -45,7 +45,7 @@ pub(super) fn versions(cluster: &ClusterFacts) -> Found {
     let problem = versions.iter().map(runs).collect::<Vec<_>>().join("; ");
     let impact = "mixed versions are meant only for the duration of an upgrade";
     let remedy = "upgrade one node at a time, and after each run: trimaran status --wait";
-    Some(vec![Finding::new(Severity::Notice, problem, impact, remedy)])
+    Some(vec![Severity::Notice.finding(problem, impact, remedy)])
 }
 
 /// An upgrade that was begun and not finished.
@@ -57,7 +57,7 @@ pub(super) fn upgrade(cluster: &ClusterFacts) -> Found {
             [] => FINISH.to_owned(),
             names => format!("upgrade or remove {}, then: {FINISH}", names.join(", ")),
         };
-        Finding::new(Severity::Notice, upgrade.to_string(), impact, remedy)
+        Severity::Notice.finding(upgrade.to_string(), impact, remedy)
     });
     Some(finding.into_iter().collect())
 }

@@ -1,7 +1,7 @@
 //! Checks the number and placement of voters, and finds learners to promote.
 
 use crate::doctor::facts::{ClusterFacts, host};
-use crate::doctor::finding::{Finding, Found, Severity};
+use crate::doctor::finding::{Found, Severity};
 use std::collections::BTreeMap;
 
 /// A learner within this many entries counts as caught up.
@@ -13,20 +13,17 @@ pub(super) fn count(cluster: &ClusterFacts) -> Found {
     let join = cluster.join();
     let found = match votes {
         1 if cluster.is_for_development() => None,
-        1 => Some(Finding::new(
-            Severity::Notice,
+        1 => Some(Severity::Notice.finding(
             "the cluster has only one voting node",
             "its failure stops the cluster, and the loss of its disk loses all data",
             join,
         )),
-        2 => Some(Finding::new(
-            Severity::Warning,
+        2 => Some(Severity::Warning.finding(
             "the cluster has 2 voting nodes",
             "the failure of either stops writes, so it is less available than one node",
             join,
         )),
-        even if even % 2 == 0 => Some(Finding::new(
-            Severity::Notice,
+        even if even % 2 == 0 => Some(Severity::Notice.finding(
             format!("the cluster has {even} voting nodes"),
             format!(
                 "it tolerates no more failures than {} nodes, and each write needs one more",
@@ -61,7 +58,7 @@ pub(super) fn machines(cluster: &ClusterFacts) -> Found {
         };
         let last = nodes.last().map(|node| node.argument()).unwrap_or_default();
         let remedy = format!("{}; then: trimaran member remove {last}", cluster.join());
-        Finding::new(severity, problem, impact, remedy)
+        severity.finding(problem, impact, remedy)
     });
     Some(findings.collect())
 }
@@ -75,8 +72,7 @@ pub(super) fn learners(cluster: &ClusterFacts) -> Found {
         let name = node.name();
         let problem = format!("the learner {name} has caught up but was not promoted");
         let impact = "it adds no fault tolerance";
-        Finding::new(
-            Severity::Notice,
+        Severity::Notice.finding(
             problem,
             impact,
             format!("trimaran member promote {}", node.argument()),

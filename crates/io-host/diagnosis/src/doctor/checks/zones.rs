@@ -4,17 +4,13 @@ use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
 use placement::risk::{GroupId, NodeId, Risk};
 use proto::etcdserverpb::Member;
+use proto::trimaranpb::{Keyspace, Shard};
 use std::collections::BTreeSet;
 
 /// Zones without which the voters or a shard have no majority, and members without a zone among others that have one.
 pub(super) fn majorities(cluster: &ClusterFacts) -> Found {
-    let members: Vec<&Member> = cluster
-        .health
-        .nodes
-        .iter()
-        .map(|node| &node.member)
-        .filter(|it| !it.is_learner && !it.name.is_empty())
-        .collect();
+    let mut members = Vec::from_iter(cluster.health.nodes.iter().map(|node| &node.member));
+    members.retain(|it| !it.is_learner && !it.name.is_empty());
     let zones: BTreeSet<&str> =
         members.iter().map(|it| it.zone.as_str()).filter(|zone| !zone.is_empty()).collect();
     if zones.is_empty() {
@@ -39,20 +35,14 @@ pub(super) fn majorities(cluster: &ClusterFacts) -> Found {
             held.push(format!("{votes} of {} votes", voters.len()));
         }
         // A shard with fewer than three replicas needs each of them, which another check reports.
-        held.extend(keyspaces.clone().filter_map(|keyspace| {
-            let count = keyspace
-                .shards
-                .iter()
-                .filter(|it| it.nodes.len() > 2 && risks.has(Risk::NoMajority(GroupId(it.group))))
-                .count();
-            (count > 0).then(|| {
-                format!(
-                    "the majority of {count} of {} shards of {}",
-                    keyspace.shards.len(),
-                    keyspace.name
-                )
-            })
-        }));
+        let is_lost =
+            |it: &&Shard| it.nodes.len() > 2 && risks.has(Risk::NoMajority(GroupId(it.group)));
+        for Keyspace { name, shards, .. } in keyspaces.clone() {
+            let count = shards.iter().filter(is_lost).count();
+            if count > 0 {
+                held.push(format!("the majority of {count} of {} shards of {name}", shards.len()));
+            }
+        }
         if held.is_empty() {
             continue;
         }
@@ -65,12 +55,7 @@ pub(super) fn majorities(cluster: &ClusterFacts) -> Found {
             ),
         };
         let problem = format!("zone {zone} holds {}", held.join(" and "));
-        findings.push(Finding::new(
-            Severity::Warning,
-            problem,
-            "its loss stops these writes",
-            remedy,
-        ));
+        findings.push(Severity::Warning.finding(problem, "its loss stops these writes", remedy));
     }
     findings.extend(without_zone(&members));
     Some(findings)
@@ -82,7 +67,7 @@ fn without_zone(members: &[&Member]) -> Option<Finding> {
     let problem = format!("no zone is given for {}", names.join(", "));
     let impact = "each counts as a zone of its own, so replicas may fail together";
     let remedy = "restart each with --zone NAME";
-    (!names.is_empty()).then(|| Finding::new(Severity::Notice, problem, impact, remedy))
+    (!names.is_empty()).then(|| Severity::Notice.finding(problem, impact, remedy))
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ use crate::host::ReplicaHost;
 use crate::host::groups::Selection;
 use crate::peer::connectivity::MONITOR_TICKS;
 use crate::peer::heartbeat::{Activity, GroupHeartbeat, NodeHeartbeat};
+use crate::peer::network::Network;
 use crate::peer::redial::Redial;
 use crate::peer::round_trip::Stamp;
 use crate::peer::suspicion::Suspicions;
@@ -120,16 +121,10 @@ impl FailureDetector {
     }
 
     /// Handles the timestamps that precede a heartbeat.
-    pub(crate) fn on_stamp(
-        &mut self,
-        host: &mut ReplicaHost,
-        now: Time,
-        from: NodeId,
-        stamp: Stamp,
-    ) {
-        let round_trip = host.net.round_trips.on_stamp(now, from, stamp);
-        if host.net.links.monitors(from) {
-            self.suspicions.check_own_pause(now, host.net.links.deadline());
+    pub(crate) fn on_stamp(&mut self, net: &mut Network, now: Time, from: NodeId, stamp: Stamp) {
+        let round_trip = net.round_trips.on_stamp(now, from, stamp);
+        if net.links.monitors(from) {
+            self.suspicions.check_own_pause(now, net.links.deadline());
             self.suspicions.on_stamp(now, from, stamp, round_trip);
         }
     }

@@ -158,7 +158,7 @@ impl ControlPlane {
                 Change::Reconfigure { change, seed: host.prng.next() }
             }
             MemberChange::Drain(node) => Change::Drain { node, on: true },
-            MemberChange::Promote(node) if promotion::lacks_data(host, node) => {
+            MemberChange::Promote(node) if promotion::lacks_data(&host.groups, node) => {
                 return Err(NotProposed::LearnerBehind.into());
             }
             MemberChange::Promote(node) => Change::Promote(node),

@@ -10,6 +10,7 @@ use super::scrub::Scrub;
 use crate::control::ControlPlane;
 use crate::control::failure_detector::send_heartbeats;
 use crate::disk::checkpoints::is_clearly_less;
+use crate::disk::storage::Storage;
 use crate::event::{Action, Class, Note};
 use crate::host::ReplicaHost;
 use crate::host::space::{garbage_bytes, has_garbage, pending_writes, unsaved_file_bytes};
@@ -64,7 +65,7 @@ impl JobScheduler {
             }
             resume_failed_checkpoints(host, now, out);
             if host.disk.space.is_short() {
-                out.push(Action::Note(Note::DiskFull { why: measured_as_full(host) }));
+                out.push(Action::Note(Note::DiskFull { why: measured_as_full(&host.disk) }));
             }
         }
         while let Some(load) =
@@ -102,9 +103,9 @@ impl JobScheduler {
             // A round includes other groups than the one that is due, so that it releases the log that they share. A missing fallback needs no round.
             let is_due = host.groups.awake().any(|it| it.checkpoints.is_due(it.machine()));
             let is_wanted = |it: &Replica| match is_due {
-                true => belongs_in_round(host, it),
+                true => belongs_in_round(&host.disk, it),
                 false => {
-                    (it.checkpoints.stored.lacks_fallback() || can_free_space(host, it))
+                    (it.checkpoints.stored.lacks_fallback() || can_free_space(&host.disk, it))
                         && it.checkpoints.is_idle()
                 }
             };
@@ -118,7 +119,7 @@ impl JobScheduler {
             self.cleanup_at = now + host.election_timeout();
             if !has_work && host.disk.space.is_short() {
                 host.disk.space.no_checkpoint_needed();
-                report_free_space(host, out);
+                report_free_space(&host.disk, out);
             }
         }
         while let Some(group) = self.round.pop_front() {
@@ -218,7 +219,7 @@ impl JobScheduler {
             Outcome::VoteRegained => control.repair.on_vote_regained(host, now, out),
             Outcome::Marked => control.repair.on_marked(true),
             Outcome::Healed => control.repair.on_repaired(host, now, out),
-            Outcome::Cleared(groups) => control.shards.on_cleared(host, groups),
+            Outcome::Cleared(groups) => control.shards.on_cleared(&mut host.disk, groups),
             Outcome::Planned { id, new, placed } => {
                 control.on_planned(host, now, id, new, placed, out)
             }
@@ -228,7 +229,7 @@ impl JobScheduler {
             Outcome::Nothing => {}
         }
         if was_full {
-            report_free_space(host, out);
+            report_free_space(&host.disk, out);
         }
     }
 
@@ -369,13 +370,12 @@ fn on_measured(host: &mut ReplicaHost, now: Time, usage: Option<DiskUsage>, out:
         host.disk.space.on_reserve_removed();
     }
     if !was_full && host.disk.space.is_short() {
-        report_full_disk(host, now, measured_as_full(host), out);
+        report_full_disk(host, now, measured_as_full(&host.disk), out);
     }
 }
 
-fn measured_as_full(host: &ReplicaHost) -> DiskError {
-    let what =
-        format!("{} bytes are free", host.disk.space.account.usage().map_or(0, |it| it.free));
+fn measured_as_full(disk: &Storage) -> DiskError {
+    let what = format!("{} bytes are free", disk.space.account.usage().map_or(0, |it| it.free));
     DiskError { what, why: "the next checkpoint and the reserve need more".into(), full: true }
 }
 
@@ -401,36 +401,33 @@ fn fits_only_in_place(usage: Option<DiskUsage>, replica: &Replica) -> bool {
 
 /// A checkpoint reads all of the one that it replaces. So a large group that is not due waits until the log that it holds
 /// back is comparable to that, or the disk is full.
-fn belongs_in_round(host: &ReplicaHost, replica: &Replica) -> bool {
+fn belongs_in_round(disk: &Storage, replica: &Replica) -> bool {
     let Replica { checkpoints, log, .. } = replica;
     let group = log.sender.group;
-    let is_useful =
-        checkpoints.is_outdated(replica.machine()) || host.disk.wal.is_held_back_by(group);
+    let is_useful = checkpoints.is_outdated(replica.machine()) || disk.wal.is_held_back_by(group);
     let is_worth_its_cost = || {
         checkpoints.cost(replica.machine())
-            <= host.disk.wal.bytes_kept_by(group).max(host.disk.wal.segment_bytes())
+            <= disk.wal.bytes_kept_by(group).max(disk.wal.segment_bytes())
     };
     is_useful
-        && (checkpoints.is_due(replica.machine())
-            || host.disk.space.is_short()
-            || is_worth_its_cost())
+        && (checkpoints.is_due(replica.machine()) || disk.space.is_short() || is_worth_its_cost())
 }
 
 /// Whether the disk is full, and a checkpoint of this group would remove garbage or release the log. Without writes it would
 /// never be due.
-fn can_free_space(host: &ReplicaHost, replica: &Replica) -> bool {
+fn can_free_space(disk: &Storage, replica: &Replica) -> bool {
     // A log with space needs no checkpoint to trim it, and the failure of that checkpoint would keep the disk full.
-    let needs_log = !host.disk.space.lacks_only_checkpoints();
-    host.disk.space.is_short()
+    let needs_log = !disk.space.lacks_only_checkpoints();
+    disk.space.is_short()
         && replica.checkpoints.is_outdated(replica.machine())
         && (garbage_bytes(replica) > 0
             || replica.checkpoints.has_shrunk(replica.machine())
-            || needs_log && host.disk.wal.is_held_back_by(replica.log.sender.group))
+            || needs_log && disk.wal.is_held_back_by(replica.log.sender.group))
 }
 
 /// Reports that a disk which was full has space again, if it has.
-fn report_free_space(host: &ReplicaHost, out: &mut Vec<Action>) {
-    if !host.disk.space.is_short() {
+fn report_free_space(disk: &Storage, out: &mut Vec<Action>) {
+    if !disk.space.is_short() {
         base::sometimes!(DiskSpaceFreed);
         out.push(Action::Note(Note::DiskHasSpace));
     }

@@ -7,9 +7,11 @@
 //! crash leaves a checkpoint without its log.
 
 use crate::disk::restore::restored;
+use crate::disk::storage::Storage;
 use crate::event::{Action, RequestError};
 use crate::host::ReplicaHost;
 use crate::host::factory::NewReplica;
+use crate::host::groups::Groups;
 use crate::job::{Job, StoredCheckpoint};
 use crate::pipeline::watch_table::WatchTable;
 use crate::replica::Replica;
@@ -282,7 +284,7 @@ impl ShardReconciler {
             host.requests.fail(id, why);
         }
         if host.groups.is_gone(group) {
-            watches.on_gone(host, |it| it == group, replica.log.term(), out);
+            watches.on_gone(&host.groups, |it| it == group, replica.log.term(), out);
         } else {
             watches.relay(group, &mut replica.watches);
             host.groups.on_shown(group, replica.machine().applied());
@@ -297,10 +299,10 @@ impl ShardReconciler {
 
     /// The checkpoints of these groups are deleted, so their log can be released. In the opposite order a crash
     /// would leave checkpoints that seem to have lost their log.
-    pub(crate) fn on_cleared(&mut self, host: &mut ReplicaHost, groups: BTreeSet<GroupId>) {
+    pub(crate) fn on_cleared(&mut self, disk: &mut Storage, groups: BTreeSet<GroupId>) {
         for group in groups {
             self.clearing.remove(&group);
-            host.disk.wal.release(group, Index(u64::MAX));
+            disk.wal.release(group, Index(u64::MAX));
         }
     }
 }
@@ -351,15 +353,15 @@ fn restore_incarnations(host: &mut ReplicaHost) {
 
 /// Whether a message comes from a replica that its shard has removed, or that does not know its incarnation yet.
 pub(crate) fn is_stale_sender(
-    host: &ReplicaHost,
+    groups: &Groups,
     group: GroupId,
     from: NodeId,
     incarnation: Incarnation,
 ) -> bool {
-    let Some(metadata) = host.metadata() else { return false };
+    let Some(metadata) = groups.metadata() else { return false };
     let shard = metadata.keyspaces().shard(group);
     let assigned = shard.and_then(|shard| shard.since(from)).map_or(0, |since| since.0);
     // Either the local metadata or the group's log may be behind.
-    let named = host.groups.get(group).map_or(0, |replica| replica.log.members().incarnation(from));
+    let named = groups.get(group).map_or(0, |replica| replica.log.members().incarnation(from));
     incarnation.0 < assigned.max(named) || metadata.members().incarnation(from) == Some(incarnation)
 }

@@ -7,6 +7,7 @@
 use super::ReplicaHost;
 use super::leaders::RemoteLead;
 use crate::event::{Action, Note, Response};
+use crate::host::groups::Groups;
 use crate::host::leaders::query_leaders;
 use crate::host::space::alarm;
 use crate::peer::wire::{LeaderReport, PeerMessage};
@@ -124,7 +125,7 @@ fn keyspace_status(
     now: Time,
     keyspace: KeyspaceId,
 ) -> Result<Option<KeyspaceStatus>, RequestError> {
-    let groups = groups_of(host, keyspace)?;
+    let groups = groups_of(&host.groups, keyspace)?;
     for group in &groups {
         if !host.groups.is_informed(*group) {
             host.tracked_leaders.track(now, *group);
@@ -141,7 +142,7 @@ fn keyspace_status(
     if let Some(status) = &mut all {
         status.lacks_vote = host.lacks_vote();
         status.unready = unready_members(host);
-        hide_transitions(host, keyspace, status);
+        hide_transitions(&host.groups, keyspace, status);
     }
     Ok(all)
 }
@@ -161,8 +162,8 @@ fn unready_members(host: &ReplicaHost) -> Vec<NodeId> {
 
 /// Clients take the voters of a keyspace that stands for a whole cluster for that cluster's list of members. So a
 /// member enters and leaves them only when it has done so in all groups.
-fn hide_transitions(host: &ReplicaHost, keyspace: KeyspaceId, status: &mut KeyspaceStatus) {
-    let Some((metadata, keyspace)) = host.metadata().zip(host.groups.keyspace(keyspace)) else {
+fn hide_transitions(groups: &Groups, keyspace: KeyspaceId, status: &mut KeyspaceStatus) {
+    let Some((metadata, keyspace)) = groups.metadata().zip(groups.keyspace(keyspace)) else {
         return;
     };
     if keyspace.service.is_sharded() || !keyspace.has_automatic_replicas || status.voters.is_empty()
@@ -181,14 +182,14 @@ fn hide_transitions(host: &ReplicaHost, keyspace: KeyspaceId, status: &mut Keysp
 }
 
 /// The groups of a keyspace. Only a node that follows the metadata can tell that there is no such keyspace.
-fn groups_of(host: &ReplicaHost, keyspace: KeyspaceId) -> Result<Vec<GroupId>, RequestError> {
+fn groups_of(groups: &Groups, keyspace: KeyspaceId) -> Result<Vec<GroupId>, RequestError> {
     if keyspace == KeyspaceId::DEFAULT {
         return Ok(Vec::from([GroupId::DEFAULT]));
     }
     let is_current = |it: &Replica| it.reads.has_recovered() && it.log.leader().is_some();
-    match host.groups.keyspace(keyspace) {
+    match groups.keyspace(keyspace) {
         Some(it) => Ok(it.shards.iter().map(|shard| shard.group).collect()),
-        None if host.groups.get(GroupId::METADATA).is_some_and(is_current) => {
+        None if groups.get(GroupId::METADATA).is_some_and(is_current) => {
             Err(BadRequest::NoSuchKeyspace.into())
         }
         None => Err(Unavailable::NoLeader.into()),

@@ -84,7 +84,7 @@ impl Lane {
                 }
             }
             PeerMessage::Headroom(headroom) => host.disk.space.on_headroom(from, headroom),
-            PeerMessage::Stamp(stamp) => detector.on_stamp(host, now, from, stamp),
+            PeerMessage::Stamp(stamp) => detector.on_stamp(&mut host.net, now, from, stamp),
             PeerMessage::MemberAddress { node, urls } => {
                 if node != host.own.me && !host.net.peers.has(node) {
                     host.net.peers.on_member_address(node, urls);
@@ -95,7 +95,7 @@ impl Lane {
                     it.on_responses_lost(turn, from, class)
                 });
                 if class != Class::Checkpoints {
-                    router.remote.resend(host, from);
+                    router.remote.resend(&mut host.net, from);
                 }
             }
             PeerMessage::RemoteRequest { call_id, process, body } => {
@@ -160,8 +160,8 @@ impl Lane {
                 {
                     control.membership.on_position_query(now, from);
                 }
-                let stale =
-                    group > GroupId::DEFAULT && is_stale_sender(host, group, from, incarnation);
+                let stale = group > GroupId::DEFAULT
+                    && is_stale_sender(&host.groups, group, from, incarnation);
                 if base::mutant!(OldReplicaMessageAccepted, stale, false) {
                     return Err("an earlier replica");
                 }

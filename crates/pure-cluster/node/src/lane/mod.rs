@@ -188,7 +188,7 @@ impl Lane {
             Event::Lost { peer, class } => {
                 self.detector.on_lost(host, now, peer, class, out);
                 if class == Class::Bulk {
-                    router.remote.resend(host, peer);
+                    router.remote.resend(&mut host.net, peer);
                 }
             }
             Event::Greeted { peer } => self.detector.redial.on_greeted(now, peer),
@@ -307,8 +307,8 @@ impl Lane {
         ids: &BTreeSet<RequestId>,
         out: &mut Vec<Action>,
     ) {
-        self.authorizer.expire(&mut self.host, ids);
-        self.router.remote.expire(&mut self.host, ids);
+        self.authorizer.expire(&mut self.host.requests, ids);
+        self.router.remote.expire(&mut self.host.requests, ids);
         self.host.with_replica(now, out, group, |replica, turn| replica.expire(turn, ids));
     }
 
@@ -348,7 +348,7 @@ impl Lane {
         host.disk.values.end_turn(out);
         host.requests.forget_finished();
         host.quiesce_replicas(now, out);
-        self.authorizer.publish_identity(host, out);
+        self.authorizer.publish_identity(&host.groups, out);
         self.authorizer.enforcer.publish(host, now, users_are_trusted(host), out);
         host.groups.end_turn(now);
         host.budget.end_turn(host.groups.metadata());

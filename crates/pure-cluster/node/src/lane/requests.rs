@@ -9,7 +9,7 @@ use super::{Lane, diverged};
 use crate::event::{Action, Load, NO_TERM, Response, Served, WatchEvent, WatchOpen};
 use crate::pipeline::authorizer::users_are_trusted;
 use crate::pipeline::execute;
-use crate::pipeline::execute::ExecuteResult;
+use crate::pipeline::execute::{ExecuteResult, Execution};
 use crate::pipeline::router;
 use crate::pipeline::router::references;
 use crate::pipeline::subrequests::ChangeOfUsers;
@@ -95,12 +95,11 @@ impl Lane {
         let Some(body) = router.read_quiescent(host, now, id, request, group, body)? else {
             return Ok(None);
         };
+        let local = Execution { host, now, id, request, group, out };
         match body {
-            Body::Write(command) => execute::write(host, now, id, request, command, out),
-            Body::Fence(auth_revision) => {
-                execute::fence(host, now, id, request, auth_revision, out)
-            }
-            Body::Rebuild(step) => execute::rebuild(host, now, id, request, &step, out),
+            Body::Write(command) => local.write(command),
+            Body::Fence(auth_revision) => local.fence(auth_revision),
+            Body::Rebuild(step) => local.rebuild(&step),
             Body::Upload(upload) => {
                 router.uploads.start(host, subrequests, now, id, request, *upload)
             }
@@ -112,11 +111,11 @@ impl Lane {
             }
             Body::Poll(poll) => watches.poll(host, now, id, request, *poll),
             Body::Read(StateQuery::Service(query)) if query.session().is_some() => {
-                execute::query_leader(host, now, id, request, group, query, out)
+                local.query_leader(query)
             }
-            Body::Read(query) => execute::read(host, now, id, request, group, query, out),
+            Body::Read(query) => local.read(query),
             Body::Status => {
-                let group = router::first_local_shard(host, request.keyspace)?;
+                let group = router::first_local_shard(&host.groups, request.keyspace)?;
                 let repair = &control.repair;
                 execute::status(host, now, group, repair.damage(), repair.divergence())
             }
@@ -130,7 +129,7 @@ impl Lane {
             Body::Watches { bytes_max } => {
                 Ok(Some(Response::Watches(self.clients.report(request.keyspace, bytes_max))))
             }
-            Body::MoveLeader(to) => execute::move_leader(host, now, id, request, to, out),
+            Body::MoveLeader(to) => local.move_leader(to),
             Body::Defragment => self.defragmentation.begin(host, now, id, request).map(|()| None),
             Body::ChangeKeyspaces(change) => {
                 control.change_keyspaces(host, now, id, request, change, out)
@@ -186,7 +185,7 @@ impl Lane {
         open: WatchOpen,
         out: &mut Vec<Action>,
     ) {
-        if router::is_unknown(&self.host, open.keyspace) || !users_are_trusted(&self.host) {
+        if router::is_unknown(&self.host.groups, open.keyspace) || !users_are_trusted(&self.host) {
             self.subrequests.submit(router::list_keyspaces(), Continuation::Watch { key, open });
             self.run_subrequests(now, out);
         } else {
@@ -218,7 +217,7 @@ impl Lane {
         self.statuses.tick(host, now, out);
         router.remote.tick(host, subrequests, now);
         router.retry_quiescent_reads(host, subrequests, now);
-        router.references.verify(host, subrequests, now);
+        router.references.verify(&host.groups, subrequests, now);
         router.paused.tick(host, subrequests, now);
         control.rebuilds.tick(host, subrequests, now, out);
         revocations.tick(host, subrequests, now);
@@ -289,7 +288,7 @@ impl Lane {
                 _ => watches.open(host, authorizer, now, key, open, out),
             },
             Continuation::Poll(group, number) => {
-                watches.on_polled(host, group, number, served, response, out);
+                watches.on_polled(&host.groups, group, number, served, response, out);
             }
             Continuation::Client(id) => {
                 self.with_clients(now, out, |it, cx| it.on_response(cx, id, served, response));
@@ -303,7 +302,7 @@ impl Lane {
                 });
             }
             Continuation::Attempt(request) => {
-                router.paused.on_response(host, now, request, served, response)
+                router.paused.on_response(&mut host.requests, now, request, served, response)
             }
             Continuation::Upload(id) => router.uploads.on_response(host, id, response),
             Continuation::Rebuild(call) => {

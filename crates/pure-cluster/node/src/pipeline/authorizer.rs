@@ -9,10 +9,12 @@
 
 use crate::event::{Action, RequestError, Response, Served, WatchOpen};
 use crate::host::ReplicaHost;
+use crate::host::groups::Groups;
 use crate::pipeline::protection::{Enforcer, v1};
 use crate::pipeline::subrequests::{Continuation, KeyspaceSession, Subrequests};
 use crate::replica::Replica;
 use crate::replica::log::pending_changes::pending_changes;
+use crate::request::admission::Requests;
 use crate::request::forwarding::encode_request;
 use crate::request::rights::{Granted, Rights};
 use crate::request::{Body, Request, StateQuery};
@@ -128,7 +130,7 @@ impl Authorizer {
             None => {
                 let mut granted = self.rights.of_request(users, &request)?;
                 request.write_rights = granted.write_rights;
-                if !granted.sessions.is_empty() && is_sharded(host, request.keyspace) {
+                if !granted.sessions.is_empty() && is_sharded(&host.groups, request.keyspace) {
                     granted.skip_own_sessions(&request.body);
                 }
                 if request.consistency.is_weak()
@@ -144,7 +146,9 @@ impl Authorizer {
                 }
                 if !granted.sessions.is_empty() {
                     let check = SessionCheck { id, request, granted };
-                    return self.check_next_session(host, subrequests, now, check).map(|()| None);
+                    return self
+                        .check_next_session(&mut host.requests, subrequests, now, check)
+                        .map(|()| None);
                 }
                 granted.revision
             }
@@ -167,8 +171,8 @@ impl Authorizer {
         let mut resumed = false;
         let is_ready = |host: &ReplicaHost, enforcer: &Enforcer, it: &WaitingRequest| {
             let awaits_data =
-                enforcer.depends_on_data(host, &it.request) && v1::is_pending(host, now);
-            !awaits_data && confirmed(host) >= Some(it.since)
+                enforcer.depends_on_data(&host.groups, &it.request) && v1::is_pending(host, now);
+            !awaits_data && confirmed(&host.groups) >= Some(it.since)
         };
         while self.waiting.front().is_some_and(|it| is_ready(host, &self.enforcer, it))
             && let Some(WaitingRequest { id, request, .. }) = self.waiting.pop_front()
@@ -183,17 +187,17 @@ impl Authorizer {
                 Err(why) => host.requests.reject(id, why),
             }
         }
-        let is_unconfirmed = self.waiting.iter().any(|it| confirmed(host) < Some(it.since));
+        let is_unconfirmed = self.waiting.iter().any(|it| confirmed(&host.groups) < Some(it.since));
         let requested = is_unconfirmed && request_confirmation(host, now);
         resumed || requested
     }
 
     /// Rejects the waiting requests whose deadline has passed. None of them has had any effect.
-    pub(crate) fn expire(&mut self, host: &mut ReplicaHost, expired: &BTreeSet<RequestId>) {
+    pub(crate) fn expire(&mut self, requests: &mut Requests, expired: &BTreeSet<RequestId>) {
         self.waiting.retain(|it| {
             let is_expired = expired.contains(&it.id);
             if is_expired {
-                host.requests.fail(it.id, Unavailable::NoLeader);
+                requests.fail(it.id, Unavailable::NoLeader);
             }
             !is_expired
         });
@@ -239,12 +243,13 @@ impl Authorizer {
                 continue;
             }
             // With several shards, no single one has all keys of the session.
-            if body.ends_session() && !is_sharded(host, session.keyspace) {
+            if body.ends_session() && !is_sharded(&host.groups, session.keyspace) {
                 *session_keys = Some(*fingerprint.get_or_insert_with(|| fingerprint_keys(keys)));
             }
             let id = check.id;
             if host.requests.finish(id)
-                && let Err(why) = self.check_next_session(host, subrequests, now, check)
+                && let Err(why) =
+                    self.check_next_session(&mut host.requests, subrequests, now, check)
             {
                 host.requests.reject(id, why);
             }
@@ -254,7 +259,7 @@ impl Authorizer {
     /// Waits for the keys of the next session that must be checked, or resumes the request as authorized if none is left.
     fn check_next_session(
         &mut self,
-        host: &mut ReplicaHost,
+        requests: &mut Requests,
         subrequests: &mut Subrequests,
         now: Time,
         mut check: SessionCheck,
@@ -270,13 +275,7 @@ impl Authorizer {
             .service()
             .and_then(|it| Query::session_keys(it, session))
             .ok_or(Forbidden::Denied)?;
-        host.requests.admit(
-            now,
-            check.id,
-            &check.request,
-            GroupId::METADATA,
-            size_of::<Request>(),
-        )?;
+        requests.admit(now, check.id, &check.request, GroupId::METADATA, size_of::<Request>())?;
         let session = KeyspaceSession { keyspace, id: session };
         match self.lookups.get_mut(&session) {
             Some(running) => running.next.push(check),
@@ -319,8 +318,8 @@ impl Authorizer {
     }
 
     /// Passes changed authentication settings to the driver.
-    pub(crate) fn publish_identity(&mut self, host: &ReplicaHost, out: &mut Vec<Action>) {
-        let Some(users) = host.groups.users().filter(|it| it.revision() != self.identity_revision)
+    pub(crate) fn publish_identity(&mut self, groups: &Groups, out: &mut Vec<Action>) {
+        let Some(users) = groups.users().filter(|it| it.revision() != self.identity_revision)
         else {
             return;
         };
@@ -334,8 +333,8 @@ impl Authorizer {
 }
 
 /// Whether a keyspace is known to have more than one shard.
-fn is_sharded(host: &ReplicaHost, keyspace: KeyspaceId) -> bool {
-    host.groups.keyspace(keyspace).is_some_and(|it| it.spread().count > 1)
+fn is_sharded(groups: &Groups, keyspace: KeyspaceId) -> bool {
+    groups.keyspace(keyspace).is_some_and(|it| it.spread().count > 1)
 }
 
 /// Whether this node's copy of the users was current a short time ago. Heartbeats of the leader do not prove
@@ -343,7 +342,7 @@ fn is_sharded(host: &ReplicaHost, keyspace: KeyspaceId) -> bool {
 pub(crate) fn users_are_fresh(host: &ReplicaHost, now: Time) -> bool {
     let Some(replica) = host.groups.get(GroupId::METADATA) else { return false };
     let heard = || replica.log.leader().and_then(|leader| host.net.links.heard(leader));
-    let confirmed = confirmed(host);
+    let confirmed = confirmed(&host.groups);
     let confirmed = mutant!(HeartbeatConfirmsPermissions, confirmed, confirmed.max(heard()));
     mutant!(
         StalePermissionsNeverExpire,
@@ -412,7 +411,7 @@ fn required_confirmation(
         // Nothing checks this one again either, and it must reach the shards that the keyspace has now.
         Body::AllowLocks(_) => Some(now),
         // An old copy may lack a keyspace with ACLs.
-        _ if enforcer.depends_on_data(host, request)
+        _ if enforcer.depends_on_data(&host.groups, request)
             && v1::needs_current_metadata(host, now, request) =>
         {
             Some(now)
@@ -422,15 +421,15 @@ fn required_confirmation(
 }
 
 /// When the last completed confirmation was requested.
-fn confirmed(host: &ReplicaHost) -> Option<Time> {
-    host.groups.get(GroupId::METADATA)?.reads.pending.confirmed().map(|round| round.requested)
+fn confirmed(groups: &Groups) -> Option<Time> {
+    groups.get(GroupId::METADATA)?.reads.pending.confirmed().map(|round| round.requested)
 }
 
 /// Starts a confirmation if one is due. Confirmations begin with the first user, so that rights are known at the
 /// moment when authentication is enabled.
 pub(crate) fn confirm_rights(host: &mut ReplicaHost, now: Time) {
     if host.groups.users().is_some_and(|it| !it.users.is_empty())
-        && confirmed(host).is_none_or(|at| now.since(at) >= CONFIRM_AFTER)
+        && confirmed(&host.groups).is_none_or(|at| now.since(at) >= CONFIRM_AFTER)
     {
         request_confirmation(host, now);
     }

@@ -9,6 +9,7 @@ use crate::event::{
     Action, Load, NO_TERM, Queues, Response, Served, ShardStatus, Status, VersionStatus,
 };
 use crate::host::ReplicaHost;
+use crate::host::groups::Groups;
 use crate::host::quota::out_of_memory;
 use crate::host::space::{alarm, blocking_full_disks, copy_size};
 use crate::replica::Replica;
@@ -41,148 +42,233 @@ use model::{BadRequest, Consistency, RequestError, Summary, Unavailable};
 /// The response if it is known at once; `Ok(None)` if the request was admitted and is answered later.
 pub(crate) type ExecuteResult = Result<Option<Response>, RequestError>;
 
-/// Starts a write. A command that is invalid in every state costs no log entry, and one that does not fit at most a
-/// small one. A numbered write goes to the log in any case: a rejected command uses up its number too.
-pub(crate) fn write(
-    host: &mut ReplicaHost,
-    now: Time,
-    id: RequestId,
-    request: &Request,
-    mut command: Command,
-    out: &mut Vec<Action>,
-) -> ExecuteResult {
-    let group = GroupId(request.keyspace.0);
-    let numbered = request.sequence.is_some();
-    command.complete(&mut host.prng, host.factory.limits.service.session_ttl_min);
-    let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
-    let state = replica.machine().service();
-    if replica.machine().kind() != Some(command.service()) {
-        let response = state.and_then(|it| it.respond_to_other_service(&command));
-        return Ok(Some(Response::Service(response.ok_or(BadRequest::NoSuchKeyspace)?)));
-    }
-    let rejection = state.and_then(|it| it.rejection(&command));
-    let is_valid = rejection.is_none();
-    if !numbered && !is_valid {
-        return Ok(rejection.map(Response::Service));
-    }
-    if state.is_some_and(|it| it.delays_lock(&command)) {
-        return Err(Unavailable::LocksDelayed.into());
-    }
-    let body = command.encode(&request.envelope());
-    if body.len() > ENTRY_BYTES_MAX {
-        return Err(BadRequest::TooLarge.into());
-    }
-    let space = host.quotas.space_of(&host.groups, replica);
-    let in_flight = host.requests.growth(group);
-    let admission = state.filter(|_| is_valid).and_then(|it| it.admit(&command, &space, in_flight));
-    match admission.unwrap_or(Admission::Fits(0)) {
-        Admission::Fits(growth) => {
-            let written_bytes = body.len() as u64;
-            let started = host.with_replica(now, out, group, |replica, turn| {
-                check_disk_space(turn, replica, &body, command.needs_no_space())?;
-                turn.requests.admit(
+/// A request that a local replica is to serve. Its body is the argument of the method that starts it.
+pub(crate) struct Execution<'a> {
+    pub(crate) host: &'a mut ReplicaHost,
+    pub(crate) now: Time,
+    pub(crate) id: RequestId,
+    pub(crate) request: &'a Request,
+    pub(crate) group: GroupId,
+    pub(crate) out: &'a mut Vec<Action>,
+}
+
+impl Execution<'_> {
+    /// Starts a write. A command that is invalid in every state costs no log entry, and one that does not fit at most a
+    /// small one. A numbered write goes to the log in any case: a rejected command uses up its number too.
+    pub(crate) fn write(self, mut command: Command) -> ExecuteResult {
+        let Self { now, id, request, group, .. } = self;
+        let host = &mut *self.host;
+
+        let numbered = request.sequence.is_some();
+        command.complete(&mut host.prng, host.factory.limits.service.session_ttl_min);
+        let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
+        let state = replica.machine().service();
+        if replica.machine().kind() != Some(command.service()) {
+            let response = state.and_then(|it| it.respond_to_other_service(&command));
+            return Ok(Some(Response::Service(response.ok_or(BadRequest::NoSuchKeyspace)?)));
+        }
+        let rejection = state.and_then(|it| it.rejection(&command));
+        let is_valid = rejection.is_none();
+        if !numbered && !is_valid {
+            return Ok(rejection.map(Response::Service));
+        }
+        if state.is_some_and(|it| it.delays_lock(&command)) {
+            return Err(Unavailable::LocksDelayed.into());
+        }
+        let body = command.encode(&request.envelope());
+        if body.len() > ENTRY_BYTES_MAX {
+            return Err(BadRequest::TooLarge.into());
+        }
+        let space = host.quotas.space_of(&host.groups, replica);
+        let in_flight = host.requests.growth(group);
+        let admission =
+            state.filter(|_| is_valid).and_then(|it| it.admit(&command, &space, in_flight));
+        match admission.unwrap_or(Admission::Fits(0)) {
+            Admission::Fits(growth) => {
+                let held_bytes = body.len() + command.copied_bytes();
+                let written_bytes = body.len() as u64;
+                let started = host.with_replica(now, self.out, group, |replica, turn| {
+                    check_disk_space(turn, replica, &body, command.needs_no_space())?;
+                    turn.requests.admit(now, id, request, group, held_bytes)?;
+                    turn.requests.reserve(id, growth);
+                    if command.waits_for_sweep() {
+                        replica.writes.wait_for_sweep(id);
+                    }
+                    replica.write(turn, WriteOrigin::Client(id), body);
+                    Ok::<(), RequestError>(())
+                });
+                started.ok_or(BadRequest::NoSuchKeyspace)??;
+                host.quotas.on_admitted(growth);
+                host.meter.count(
+                    &host.groups,
                     now,
-                    id,
                     request,
-                    group,
-                    body.len() + command.copied_bytes(),
-                )?;
-                turn.requests.reserve(id, growth);
-                if command.waits_for_sweep() {
-                    replica.writes.wait_for_sweep(id);
-                }
-                replica.write(turn, WriteOrigin::Client(id), body);
-                Ok::<(), RequestError>(())
-            });
-            started.ok_or(BadRequest::NoSuchKeyspace)??;
-            host.quotas.on_admitted(growth);
-            host.meter.count(
-                &host.groups,
-                now,
-                request,
-                Load { reads: 0, writes: 1, written_bytes },
-            );
+                    Load { reads: 0, writes: 1, written_bytes },
+                );
+                Ok(None)
+            }
+            Admission::Undecided => Err(Unavailable::TooManyRequests.into()),
+            // Only a number must be used up in the log.
+            Admission::Refused(refusal) if refusal.effect == AlarmEffect::Keep && !numbered => {
+                Ok(state.map(|it| Response::Service(it.no_space())))
+            }
+            Admission::Refused(refusal) => {
+                self.propose(encode_refusal(&request.envelope(), refusal), 0)
+            }
+        }
+    }
+
+    /// Starts the write of a fence.
+    pub(crate) fn fence(self, auth_revision: u64) -> ExecuteResult {
+        let body = encode_fence(&self.request.envelope(), auth_revision);
+        self.propose(body, 0)
+    }
+
+    /// Starts the write of a step of a rebuild.
+    pub(crate) fn rebuild(self, step: &RebuildStep) -> ExecuteResult {
+        let body = encode_rebuild(&self.request.envelope(), step);
+        if step.needs_no_space() {
+            return self.propose(body, 0);
+        }
+        if body.len() > ENTRY_BYTES_MAX {
+            return Err(BadRequest::TooLarge.into());
+        }
+
+        let growth = body.len() as u64;
+        let host = &mut *self.host;
+        let replica = host.groups.get(self.group).ok_or(BadRequest::NoSuchKeyspace)?;
+        let space = host.quotas.space_of(&host.groups, replica);
+        if replica.machine().service().is_some_and(|it| !it.has_space_for(growth, &space)) {
+            return Err(Unavailable::NoSpace.into());
+        }
+        // An empty page only tests the shard, and the last steps store nothing.
+        let stores_items =
+            matches!(&step.action, RebuildAction::Fill(page) if !page.items.is_empty());
+        if stores_items && host.disk.least_headroom(replica.log.members().voters()) == 0 {
+            return Err(Unavailable::NoSpace.into());
+        }
+        host.quotas.on_admitted(growth);
+        self.propose(body, growth)
+    }
+
+    /// Starts the write of an entry that adds `growth` to the state. One that adds nothing may use the reserve of a full disk.
+    fn propose(self, body: Bytes, growth: u64) -> ExecuteResult {
+        let Self { host, now, id, request, group, out } = self;
+
+        let started = host.with_replica(now, out, group, |replica, turn| {
+            check_disk_space(turn, replica, &body, growth == 0)?;
+            turn.requests.admit(now, id, request, group, body.len())?;
+            turn.requests.reserve(id, growth);
+            replica.write(turn, WriteOrigin::Client(id), body);
             Ok(None)
-        }
-        Admission::Undecided => Err(Unavailable::TooManyRequests.into()),
-        // Only a number must be used up in the log.
-        Admission::Refused(refusal) if refusal.effect == AlarmEffect::Keep && !numbered => {
-            Ok(state.map(|it| Response::Service(it.no_space())))
-        }
-        Admission::Refused(refusal) => {
-            write_small(host, now, id, request, encode_refusal(&request.envelope(), refusal), out)
-        }
+        });
+        started.unwrap_or(Err(BadRequest::NoSuchKeyspace.into()))
     }
-}
 
-/// Starts the write of a fence.
-pub(crate) fn fence(
-    host: &mut ReplicaHost,
-    now: Time,
-    id: RequestId,
-    request: &Request,
-    auth_revision: u64,
-    out: &mut Vec<Action>,
-) -> ExecuteResult {
-    write_small(host, now, id, request, encode_fence(&request.envelope(), auth_revision), out)
-}
-
-/// Starts the write of a step of a rebuild.
-pub(crate) fn rebuild(
-    host: &mut ReplicaHost,
-    now: Time,
-    id: RequestId,
-    request: &Request,
-    step: &RebuildStep,
-    out: &mut Vec<Action>,
-) -> ExecuteResult {
-    let body = encode_rebuild(&request.envelope(), step);
-    if step.needs_no_space() {
-        return write_small(host, now, id, request, body, out);
-    }
-    if body.len() > ENTRY_BYTES_MAX {
-        return Err(BadRequest::TooLarge.into());
-    }
-    let group = GroupId(request.keyspace.0);
-    let growth = body.len() as u64;
-    let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
-    let space = host.quotas.space_of(&host.groups, replica);
-    if replica.machine().service().is_some_and(|it| !it.has_space_for(growth, &space)) {
-        return Err(Unavailable::NoSpace.into());
-    }
-    // An empty page only tests the shard, and the last steps store nothing.
-    let stores_items = matches!(&step.action, RebuildAction::Fill(page) if !page.items.is_empty());
-    if stores_items && host.disk.least_headroom(replica.log.members().voters()) == 0 {
-        return Err(Unavailable::NoSpace.into());
-    }
-    host.quotas.on_admitted(growth);
-    let started = host.with_replica(now, out, group, |replica, turn| {
-        check_disk_space(turn, replica, &body, false)?;
-        turn.requests.admit(now, id, request, group, body.len())?;
-        turn.requests.reserve(id, growth);
-        replica.write(turn, WriteOrigin::Client(id), body);
+    /// Starts a read, or serves it if the local state is recent enough.
+    pub(crate) fn read(self, query: StateQuery) -> ExecuteResult {
+        let Self { now, id, request, group, .. } = self;
+        let host = &mut *self.host;
+        let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
+        // Metadata never waits: operators need the list of members most when there is no leader.
+        if group == GroupId::METADATA && request.consistency == Consistency::EVENTUAL {
+            let mut response = match read_locally(&mut host.budget, request, replica, &query)? {
+                // Until the first entry of the metadata is applied, the node knows only its initial cluster.
+                Response::Members(none) if none.is_empty() => {
+                    Response::Members(host.own.bootstrap.members.clone())
+                }
+                response => response,
+            };
+            // Without a leader, nothing records in the metadata who has fallen silent.
+            if let (Response::Members(members), None) = (&mut response, replica.log.leader()) {
+                for it in members {
+                    it.is_silent = host.net.links.is_silent(now, it.id)
+                        || it.is_silent && !host.net.reaches(now, it.id);
+                }
+            }
+            return Ok(Some(response));
+        }
+        if request.consistency != Consistency::LINEARIZABLE && host.groups.is_filled(replica) {
+            return self.read_weakly(query);
+        }
+        if matches!(query, StateQuery::Snapshot { partial: true })
+            && host.groups.is_filled(replica)
+            && let Some(snapshot) = replica.snapshot_without_leader(now, host.requests.timeout())
+        {
+            check_fence(request, replica)?;
+            return Ok(Some(Response::Snapshot(snapshot)));
+        }
+        host.requests.admit(now, id, request, group, size_of::<StateQuery>())?;
+        if let Some(Replica { reads, log, .. }) = host.wake(now, group) {
+            reads.read(log, ReadOrigin::Client(id), query);
+        }
         Ok(None)
-    });
-    started.unwrap_or(Err(BadRequest::NoSuchKeyspace.into()))
-}
+    }
 
-/// Starts the write of an entry that stores nothing, and so may use the reserve of a full disk.
-fn write_small(
-    host: &mut ReplicaHost,
-    now: Time,
-    id: RequestId,
-    request: &Request,
-    body: Bytes,
-    out: &mut Vec<Action>,
-) -> ExecuteResult {
-    let group = GroupId(request.keyspace.0);
-    let started = host.with_replica(now, out, group, |replica, turn| {
-        check_disk_space(turn, replica, &body, true)?;
-        turn.requests.admit(now, id, request, group, body.len())?;
-        replica.write(turn, WriteOrigin::Client(id), body);
+    /// Serves a read at once if the replica meets its first level. That wakes no group unless a refresh is due.
+    fn read_weakly(self, query: StateQuery) -> ExecuteResult {
+        let Self { host, now, id, request, group, out } = self;
+        let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
+        let Replica { reads, log, state, .. } = replica;
+        let consistency = request.consistency;
+        let start = read_start(&host.groups, now, request, replica);
+        let refreshes = is_refresh_due(&reads.pending, now, consistency);
+        let freshness = reads.progress(state).freshness(start);
+        if let Some(freshness) = freshness.filter(|it| it.meets(consistency.first().level))
+            && host.budget.allows(group, WorkKind::Reads)
+        {
+            let served = log.served(replica.machine().applied(), freshness);
+            let response = read_locally(&mut host.budget, request, replica, &query)?;
+            host.requests.respond(id, Some(served), response);
+        } else {
+            host.requests.admit(now, id, request, group, size_of::<WeakRead>())?;
+            let left = request.deadline.since(now).min(host.requests.timeout());
+            host.with_replica(now, out, group, |Replica { reads, log, state, .. }, turn| {
+                let read = WeakRead::new(query, consistency, start, turn.group_time, left);
+                reads.read_weakly(turn, log, state, id, read);
+            });
+        }
+        if refreshes && let Some(Replica { reads, log, .. }) = host.wake(now, group) {
+            reads.refresh(log);
+        }
         Ok(None)
-    });
-    started.unwrap_or(Err(BadRequest::NoSuchKeyspace.into()))
+    }
+
+    /// Starts a query that only the leader can answer.
+    pub(crate) fn query_leader(self, query: Query) -> ExecuteResult {
+        let Self { host, now, id, request, group, out } = self;
+        if host.groups.get(group).and_then(|it| it.machine().kind()) != Some(query.service()) {
+            return Err(BadRequest::NoSuchKeyspace.into());
+        }
+        host.requests.admit(now, id, request, group, size_of::<Query>())?;
+        host.with_replica(now, out, group, |Replica { reads, log, state, .. }, turn| {
+            reads.query_leader(turn, log, state, id, query);
+        });
+        Ok(None)
+    }
+
+    /// Transfers the leadership of `default`, and that of the metadata group if this node has it too.
+    pub(crate) fn move_leader(self, to: NodeId) -> ExecuteResult {
+        let Self { host, now, id, request, out, .. } = self;
+        if !host.groups.leads(GroupId::DEFAULT) {
+            return Err(Unavailable::NotLeader.into());
+        }
+        if to == host.own.me {
+            return Ok(Some(Response::Done));
+        }
+        if !host.net.peers.has(to) {
+            return Err(BadRequest::BadTransferee.into());
+        }
+        host.requests.admit(now, id, request, GroupId::DEFAULT, size_of::<NodeId>())?;
+        host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
+            replica.transfer_leadership(turn, Some(to));
+        });
+        host.with_replica(now, out, GroupId::DEFAULT, |replica, turn| {
+            replica.transfer_leadership(turn, Some(to));
+            replica.leadership.await_transfer(turn, &replica.log, id, to);
+        });
+        Ok(None)
+    }
 }
 
 /// Rejects an entry for which the disks have no space. One that `needs_no_space` may use the reserve.
@@ -194,13 +280,8 @@ fn check_disk_space(
 ) -> Result<(), Unavailable> {
     // Only the leader knows how much of its log is left.
     let left = if log.leads() { turn.wal.free_bytes() } else { u64::MAX };
-    let fits = turn.space.admits(
-        log.me,
-        log.sender.group,
-        log.members(),
-        needs_no_space,
-        left.saturating_sub(body.len() as u64),
-    );
+    let left = left.saturating_sub(body.len() as u64);
+    let fits = turn.space.admits(log.me, log.sender.group, log.members(), needs_no_space, left);
     fits.then_some(()).ok_or(Unavailable::NoSpace)
 }
 
@@ -221,91 +302,9 @@ pub(crate) fn write_metadata(
     Ok(None)
 }
 
-/// Starts a read, or serves it if the local state is recent enough.
-pub(crate) fn read(
-    host: &mut ReplicaHost,
-    now: Time,
-    id: RequestId,
-    request: &Request,
-    group: GroupId,
-    query: StateQuery,
-    out: &mut Vec<Action>,
-) -> ExecuteResult {
-    let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
-    // Metadata never waits: operators need the list of members most when there is no leader.
-    if group == GroupId::METADATA && request.consistency == Consistency::EVENTUAL {
-        let mut response = match read_locally(&mut host.budget, request, replica, &query)? {
-            // Until the first entry of the metadata is applied, the node knows only its initial cluster.
-            Response::Members(none) if none.is_empty() => {
-                Response::Members(host.own.bootstrap.members.clone())
-            }
-            response => response,
-        };
-        // Without a leader, nothing records in the metadata who has fallen silent.
-        if let (Response::Members(members), None) = (&mut response, replica.log.leader()) {
-            members.iter_mut().for_each(|it| {
-                it.is_silent = host.net.links.is_silent(now, it.id)
-                    || it.is_silent && !host.net.reaches(now, it.id)
-            });
-        }
-        return Ok(Some(response));
-    }
-    if request.consistency != Consistency::LINEARIZABLE && host.groups.is_filled(replica) {
-        return read_weakly(host, now, id, request, group, query, out);
-    }
-    if matches!(query, StateQuery::Snapshot { partial: true })
-        && host.groups.is_filled(replica)
-        && let Some(snapshot) = replica.snapshot_without_leader(now, host.requests.timeout())
-    {
-        check_fence(request, replica)?;
-        return Ok(Some(Response::Snapshot(snapshot)));
-    }
-    host.requests.admit(now, id, request, group, size_of::<StateQuery>())?;
-    if let Some(Replica { reads, log, .. }) = host.wake(now, group) {
-        reads.read(log, ReadOrigin::Client(id), query);
-    }
-    Ok(None)
-}
-
-/// Serves a read at once if the replica meets its first level. That wakes no group unless a refresh is due.
-fn read_weakly(
-    host: &mut ReplicaHost,
-    now: Time,
-    id: RequestId,
-    request: &Request,
-    group: GroupId,
-    query: StateQuery,
-    out: &mut Vec<Action>,
-) -> ExecuteResult {
-    let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
-    let Replica { reads, log, state, .. } = replica;
-    let consistency = request.consistency;
-    let start = read_start(host, now, request, replica);
-    let refreshes = is_refresh_due(&reads.pending, now, consistency);
-    let freshness = reads.progress(state).freshness(start);
-    if let Some(freshness) = freshness.filter(|it| it.meets(consistency.first().level))
-        && host.budget.allows(group, WorkKind::Reads)
-    {
-        let served = log.served(replica.machine().applied(), freshness);
-        let response = read_locally(&mut host.budget, request, replica, &query)?;
-        host.requests.respond(id, Some(served), response);
-    } else {
-        host.requests.admit(now, id, request, group, size_of::<WeakRead>())?;
-        let left = request.deadline.since(now).min(host.requests.timeout());
-        host.with_replica(now, out, group, |Replica { reads, log, state, .. }, turn| {
-            let read = WeakRead::new(query, consistency, start, turn.group_time, left);
-            reads.read_weakly(turn, log, state, id, read);
-        });
-    }
-    if refreshes && let Some(Replica { reads, log, .. }) = host.wake(now, group) {
-        reads.refresh(log);
-    }
-    Ok(None)
-}
-
 /// What a weak read must see: all that its session has seen, and all that the node of its client has shown.
-fn read_start(host: &ReplicaHost, now: Time, request: &Request, replica: &Replica) -> ReadStart {
-    let shown = request.shown.max(host.groups.shown(replica.log.sender.group).unwrap_or_default());
+fn read_start(groups: &Groups, now: Time, request: &Request, replica: &Replica) -> ReadStart {
+    let shown = request.shown.max(groups.shown(replica.log.sender.group).unwrap_or_default());
     ReadStart::new(&replica.reads.pending, now, request.session_floor()).after(shown)
 }
 
@@ -324,7 +323,7 @@ pub(crate) fn read_if_fresh(
     {
         return None;
     }
-    let start = read_start(host, now, request, replica);
+    let start = read_start(&host.groups, now, request, replica);
     let freshness = reads.progress(state).freshness(start)?;
     let auth_revision = request.auth_revision.unwrap_or_default();
     let is_ready = freshness.meets(consistency.first().level)
@@ -343,11 +342,8 @@ pub(crate) fn read_state(
     if auth_revision < replica.state.fence() {
         return (None, Response::Error(Unavailable::RightsChanged.into()));
     }
-    let machine = replica.machine();
-    (
-        Some(replica.log.served(machine.applied(), freshness)),
-        budget.read(replica.log.sender.group, machine, query),
-    )
+    let served = replica.log.served(replica.machine().applied(), freshness);
+    (Some(served), budget.read(replica.log.sender.group, replica.machine(), query))
 }
 
 /// Rejects a request that was authorized before the replica's fence.
@@ -364,55 +360,6 @@ fn read_locally(
 ) -> Result<Response, RequestError> {
     check_fence(request, replica)?;
     Ok(budget.read(replica.log.sender.group, replica.machine(), query))
-}
-
-/// Starts a query that only the leader can answer.
-pub(crate) fn query_leader(
-    host: &mut ReplicaHost,
-    now: Time,
-    id: RequestId,
-    request: &Request,
-    group: GroupId,
-    query: Query,
-    out: &mut Vec<Action>,
-) -> ExecuteResult {
-    if host.groups.get(group).and_then(|it| it.machine().kind()) != Some(query.service()) {
-        return Err(BadRequest::NoSuchKeyspace.into());
-    }
-    host.requests.admit(now, id, request, group, size_of::<Query>())?;
-    host.with_replica(now, out, group, |Replica { reads, log, state, .. }, turn| {
-        reads.query_leader(turn, log, state, id, query);
-    });
-    Ok(None)
-}
-
-/// Transfers the leadership of `default`, and that of the metadata group if this node has it too.
-pub(crate) fn move_leader(
-    host: &mut ReplicaHost,
-    now: Time,
-    id: RequestId,
-    request: &Request,
-    to: NodeId,
-    out: &mut Vec<Action>,
-) -> ExecuteResult {
-    if !host.groups.leads(GroupId::DEFAULT) {
-        return Err(Unavailable::NotLeader.into());
-    }
-    if to == host.own.me {
-        return Ok(Some(Response::Done));
-    }
-    if !host.net.peers.has(to) {
-        return Err(BadRequest::BadTransferee.into());
-    }
-    host.requests.admit(now, id, request, GroupId::DEFAULT, size_of::<NodeId>())?;
-    host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
-        replica.transfer_leadership(turn, Some(to));
-    });
-    host.with_replica(now, out, GroupId::DEFAULT, |replica, turn| {
-        replica.transfer_leadership(turn, Some(to));
-        replica.leadership.await_transfer(turn, &replica.log, id, to);
-    });
-    Ok(None)
 }
 
 /// The status of this node and its replica of `group`.

@@ -8,7 +8,9 @@
 
 use crate::event::{Response, Served};
 use crate::host::ReplicaHost;
+use crate::host::groups::Groups;
 use crate::pipeline::subrequests::{ChangeOfUsers, Continuation, Subrequests};
+use crate::request::admission::Requests;
 use crate::request::response::ShardName;
 use crate::request::{Body, Request};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -60,7 +62,7 @@ impl Revocations {
         if !matches!(response, Response::Users(_)) || fenced >= revision {
             return host.requests.complete(client, served, response);
         }
-        let shards = missing_fences(host, revision);
+        let shards = missing_fences(&host.groups, revision);
         if shards.is_empty() {
             return host.requests.complete(client, served, response);
         }
@@ -71,7 +73,7 @@ impl Revocations {
             self.last,
             PendingRevocation { client, served, response, revision, revokes_until, shards },
         );
-        self.send_fences(host, subrequests);
+        self.send_fences(&host.requests, subrequests);
     }
 
     /// Ends the changes that wait only for shards without a leader, and repeats the other fences. Runs once per heartbeat interval.
@@ -93,23 +95,23 @@ impl Revocations {
         for stuck in numbers.iter().filter_map(|it| self.pending.remove(it)) {
             let pending = || {
                 Response::RevocationPending(
-                    stuck.shards.keys().map(|it| name_of(host, *it)).collect(),
+                    stuck.shards.keys().map(|it| name_of(&host.groups, *it)).collect(),
                 )
             };
             let response = stuck.revokes_until.map(|_| pending()).unwrap_or(stuck.response);
             host.requests.complete(stuck.client, stuck.served, response);
         }
-        self.send_fences(host, subrequests);
+        self.send_fences(&host.requests, subrequests);
         if now >= self.next_look {
             self.next_look = now + host.election_timeout();
-            self.fence_own_shards(host, subrequests);
+            self.fence_own_shards(&host.groups, subrequests);
         }
     }
 
     /// Completes the revocations that have missed a shard which this node leads now.
-    fn fence_own_shards(&mut self, host: &ReplicaHost, subrequests: &mut Subrequests) {
-        let fence = host.groups.users().map_or(0, Users::fence);
-        let lacking = host.groups.iter().map(|(_, it)| it).filter(|it| {
+    fn fence_own_shards(&mut self, groups: &Groups, subrequests: &mut Subrequests) {
+        let fence = groups.users().map_or(0, Users::fence);
+        let lacking = groups.iter().map(|(_, it)| it).filter(|it| {
             it.log.leads() && it.state.service().is_some() && it.state.fence() < fence
         });
         let before =
@@ -124,9 +126,9 @@ impl Revocations {
     }
 
     /// Sends the fences that are missing and not in flight.
-    fn send_fences(&mut self, host: &ReplicaHost, subrequests: &mut Subrequests) {
+    fn send_fences(&mut self, requests: &Requests, subrequests: &mut Subrequests) {
         // The client of an expired request was told that its outcome is unknown.
-        self.pending.retain(|_, it| host.requests.has(it.client));
+        self.pending.retain(|_, it| requests.has(it.client));
         for (number, PendingRevocation { shards, revision, .. }) in &mut self.pending {
             for (group, in_flight) in shards.iter_mut().filter(|(_, in_flight)| !**in_flight) {
                 *in_flight = true;
@@ -163,18 +165,18 @@ impl Revocations {
 
 /// The fences that shards are not known to have. An attempt that has timed out may have set some, and on slow disks
 /// no single attempt has the time for all.
-fn missing_fences(host: &ReplicaHost, revision: u64) -> BTreeMap<GroupId, bool> {
-    let keyspaces = host.metadata().into_iter().flat_map(|it| it.keyspaces().all());
+fn missing_fences(groups: &Groups, revision: u64) -> BTreeMap<GroupId, bool> {
+    let keyspaces = groups.metadata().into_iter().flat_map(|it| it.keyspaces().all());
     keyspaces
         .flat_map(|keyspace| keyspace.shards.iter().map(|shard| shard.group))
         .chain([GroupId::DEFAULT])
-        .filter(|group| host.groups.get(*group).is_none_or(|it| it.state.fence() < revision))
+        .filter(|group| groups.get(*group).is_none_or(|it| it.state.fence() < revision))
         .map(|group| (group, false))
         .collect()
 }
 
-fn name_of(host: &ReplicaHost, group: GroupId) -> ShardName {
-    let keyspace = host.metadata().and_then(|it| it.keyspaces().of_shard(group));
+fn name_of(groups: &Groups, group: GroupId) -> ShardName {
+    let keyspace = groups.metadata().and_then(|it| it.keyspaces().of_shard(group));
     let number = keyspace.and_then(|it| it.shards.iter().position(|shard| shard.group == group));
     ShardName {
         keyspace: keyspace.map_or("default", |it| &it.name).into(),

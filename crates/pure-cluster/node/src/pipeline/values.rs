@@ -8,10 +8,11 @@
 use crate::disk::values::{LoadFailure, PeerQuestion, Resumed, Suspended};
 use crate::event::{Action, Class, Note, Response, Served};
 use crate::host::ReplicaHost;
+use crate::peer::network::Network;
 use crate::peer::wire::PeerMessage;
 use crate::pipeline::router::remote::RemoteCalls;
 use crate::replica::Replica;
-use crate::request::admission::QueuedResponse;
+use crate::request::admission::{QueuedResponse, Requests};
 use crate::request::deferred::DeferredRead;
 use crate::request::poll::HistoryGap;
 use crate::state::budget::WorkKind;
@@ -74,20 +75,24 @@ pub(crate) fn resume(
                     host.requests.respond(it.id, it.served, it.response);
                 }
             }
-            (Suspended::Response(queued, _), Err(failure)) => fail(host, *queued, failure),
+            (Suspended::Response(queued, _), Err(failure)) => {
+                fail(&mut host.requests, *queued, failure)
+            }
             (Suspended::Part(call, part), _) => remote.resume_part(host, call, part, outcome),
-            (Suspended::Peer { to, group, value }, _) => send_value(host, to, group, &value),
+            (Suspended::Peer { to, group, value }, _) => {
+                send_value(&mut host.net, to, group, &value)
+            }
         }
     }
 }
 
 /// A poll names the changes that are lost, so that only the watches end that need them.
-fn fail(host: &mut ReplicaHost, mut queued: QueuedResponse, failure: LoadFailure) {
+fn fail(requests: &mut Requests, mut queued: QueuedResponse, failure: LoadFailure) {
     if let (Response::Changes(poll), LoadFailure::Lost) = (&mut queued.response, failure) {
         poll.changes = Err(HistoryGap::Unreadable { next: poll.next() });
-        host.requests.respond(queued.id, queued.served, queued.response);
+        requests.respond(queued.id, queued.served, queued.response);
     } else {
-        host.requests.reject(queued.id, failure);
+        requests.reject(queued.id, failure);
     }
 }
 
@@ -97,7 +102,7 @@ pub(crate) fn on_request(host: &mut ReplicaHost, to: NodeId, group: GroupId, nam
     let Some(value) = found else { return false };
     let mut needs = ValueNeeds::default();
     if needs.get(&value).is_some() {
-        send_value(host, to, group, &value);
+        send_value(&mut host.net, to, group, &value);
     } else {
         host.disk.values.load_for_peer(needs, Suspended::Peer { to, group, value });
     }
@@ -151,11 +156,10 @@ fn fill(
     }
 }
 
-fn send_value(host: &mut ReplicaHost, to: NodeId, group: GroupId, value: &ValueHandle) {
-    if let Some(loaded) =
-        value.loaded().filter(|_| host.net.links.has_capacity(to, Class::Checkpoints))
+fn send_value(net: &mut Network, to: NodeId, group: GroupId, value: &ValueHandle) {
+    if let Some(loaded) = value.loaded().filter(|_| net.links.has_capacity(to, Class::Checkpoints))
     {
-        host.net.send_about(
+        net.send_about(
             group,
             to,
             PeerMessage::ValueResponse {

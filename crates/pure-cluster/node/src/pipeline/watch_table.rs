@@ -9,7 +9,7 @@ use crate::event::{
     Action, NO_TERM, Queues, Request, RequestError, Response, Served, WatchEvent, WatchOpen,
 };
 use crate::host::ReplicaHost;
-use crate::host::groups::Selection;
+use crate::host::groups::{Groups, Selection};
 use crate::pipeline::authorizer::{Authorizer, users_are_fresh, users_are_trusted};
 use crate::pipeline::execute::ExecuteResult;
 use crate::pipeline::relays::Relays;
@@ -115,7 +115,7 @@ impl WatchTable {
             self.checked_level = self.checked_level.min(level);
         }
         let keyspace = open.keyspace;
-        let group = shard_of_watch(host, &open)?;
+        let group = shard_of_watch(&host.groups, &open)?;
         let fence = host.groups.get(group).map_or(0, |it| it.state.fence());
         if is_unknown_fence(host.groups.users(), fence) {
             return Err(Unavailable::RightsUnconfirmed.into());
@@ -123,7 +123,7 @@ impl WatchTable {
         if self.all.len() >= WATCHES_MAX {
             return Err(Unavailable::TooManyRequests.into());
         }
-        if let Some(service) = relayed_service(host, group, &open) {
+        if let Some(service) = relayed_service(&host.groups, group, &open) {
             if service != open.filter.service() {
                 return Err(BadRequest::NoSuchKeyspace.into());
             }
@@ -286,7 +286,7 @@ impl WatchTable {
     /// Handles the response to a poll of a relay.
     pub(crate) fn on_polled(
         &mut self,
-        host: &ReplicaHost,
+        groups: &Groups,
         group: GroupId,
         number: u64,
         served: Option<Served>,
@@ -296,9 +296,7 @@ impl WatchTable {
         let bytes_max = self.relays.backlog_share();
         let Some(relay) = self.relays.touch(group).filter(|it| it.awaits(number)) else { return };
         let why = match (served, response) {
-            (_, Response::Changes(changes))
-                if is_unknown_fence(host.groups.users(), changes.fence) =>
-            {
+            (_, Response::Changes(changes)) if is_unknown_fence(groups.users(), changes.fence) => {
                 Unavailable::RightsUnconfirmed.into()
             }
             (Some(served), Response::Changes(changes)) => {
@@ -330,7 +328,7 @@ impl WatchTable {
         }
         let is_gone = |group| host.groups.is_gone(group);
         if self.relays.groups().any(is_gone) {
-            self.on_gone(host, is_gone, NO_TERM, out);
+            self.on_gone(&host.groups, is_gone, NO_TERM, out);
         }
         self.relays.tick(now, out).iter().for_each(|key| drop(self.all.remove(key)));
     }
@@ -338,14 +336,13 @@ impl WatchTable {
     /// Ends the watches of deleted groups. If their keyspace has new shards, their clients open them again there.
     pub(crate) fn on_gone(
         &mut self,
-        host: &ReplicaHost,
+        groups: &Groups,
         is_gone: impl Fn(GroupId) -> bool,
         term: u64,
         out: &mut Vec<Action>,
     ) {
-        let is_rebuilt = |watch: &WatchEntry| {
-            is_gone(watch.group) && host.groups.keyspace(watch.keyspace).is_some()
-        };
+        let is_rebuilt =
+            |watch: &WatchEntry| is_gone(watch.group) && groups.keyspace(watch.keyspace).is_some();
         self.end(is_rebuilt, term, Unavailable::Rebuilding.into(), out);
         self.fail(&is_gone, term, BadRequest::NoSuchKeyspace.into(), out);
     }
@@ -480,14 +477,13 @@ impl WatchTable {
 }
 
 /// The service of a shard if a new watch of it must be relayed. A shard's replica that is catching up is no source.
-fn relayed_service(host: &ReplicaHost, group: GroupId, open: &WatchOpen) -> Option<ServiceKind> {
+fn relayed_service(groups: &Groups, group: GroupId, open: &WatchOpen) -> Option<ServiceKind> {
     if group == GroupId::DEFAULT {
-        let is_behind = host.groups.get(group).is_some_and(Replica::is_left_behind);
-        return (!host.groups.holds(group) || is_behind).then(ServiceKind::default);
+        let is_behind = groups.get(group).is_some_and(Replica::is_left_behind);
+        return (!groups.holds(group) || is_behind).then(ServiceKind::default);
     }
-    let is_here =
-        host.groups.holds(group) && host.groups.get(group).is_some_and(Replica::is_caught_up);
-    host.groups.keyspace(open.keyspace).filter(|_| !is_here).map(|it| it.service)
+    let is_here = groups.holds(group) && groups.get(group).is_some_and(Replica::is_caught_up);
+    groups.keyspace(open.keyspace).filter(|_| !is_here).map(|it| it.service)
 }
 
 /// Whether the local replica of a group can expect more entries, and how long a poll may wait for them. A replica that

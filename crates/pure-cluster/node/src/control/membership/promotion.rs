@@ -4,6 +4,7 @@
 //! while it copies the rest must not take the quorum with it that could remove it.
 
 use crate::host::ReplicaHost;
+use crate::host::groups::Groups;
 use crate::replica::Replica;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
@@ -51,13 +52,13 @@ pub(crate) fn awaits_replicas(host: &ReplicaHost, node: NodeId) -> bool {
 
 /// Whether this node sees that a learner lacks the data of `default`. etcd refuses to promote such a learner. If the
 /// node cannot tell, the promotion is accepted and waits for the data.
-pub(crate) fn lacks_data(host: &ReplicaHost, node: NodeId) -> bool {
-    let is_learner = host.metadata().is_some_and(|it| it.members().has_role(node, Role::Learner));
-    let Some(Replica { log, leadership, .. }) = host.groups.get(GroupId::DEFAULT) else {
+pub(crate) fn lacks_data(groups: &Groups, node: NodeId) -> bool {
+    let is_learner = groups.metadata().is_some_and(|it| it.members().has_role(node, Role::Learner));
+    let Some(Replica { log, leadership, .. }) = groups.get(GroupId::DEFAULT) else {
         return false;
     };
     // A learner that has caught up has some entry, and the one that added it.
     let added = log.protocol().roster().since().0.max(1);
     let end = leadership.coordinator.log_end_of(node);
-    is_learner && host.groups.holds(GroupId::DEFAULT) && end.is_some_and(|it| it.index.0 < added)
+    is_learner && groups.holds(GroupId::DEFAULT) && end.is_some_and(|it| it.index.0 < added)
 }

@@ -18,6 +18,7 @@ mod validate;
 
 use crate::event::{Action, ClientInput, ClientOutput, CloseReason, Response, Served};
 use crate::host::ReplicaHost;
+use crate::host::groups::Groups;
 use crate::pipeline::authorizer::Authorizer;
 use crate::pipeline::subrequests::{Continuation, Subrequests};
 use crate::replica::Replica;
@@ -130,7 +131,8 @@ impl Clients {
         let is_leaderless =
             |it: &Replica| it.log.leader().is_none() && cx.now.since(it.log.lead_since) >= patience;
         let is_first_write = client.is_unused() && matches!(request.body, Body::Write(_));
-        if is_first_write && replica_of(cx.host, client.keyspace).is_some_and(is_leaderless) {
+        if is_first_write && replica_of(&cx.host.groups, client.keyspace).is_some_and(is_leaderless)
+        {
             self.leaderless.insert(id);
             return self.send(cx, id, ClientOutput::Response(Err(Unavailable::NoLeader.into())));
         }
@@ -232,7 +234,7 @@ impl Clients {
         }
         let is_local = feed.is_some_and(|feed| cx.host.can_serve(feed.group));
         let oldest = client.queue.oldest_mut();
-        if oldest.is_some_and(|it| rights::deny_reads(cx.host, cx.authorizer, it, why)) {
+        if oldest.is_some_and(|it| rights::deny_reads(&cx.host.groups, cx.authorizer, it, why)) {
             return client.queue.repeat();
         }
         match client.queue.fail(cx.now, why, is_local) {
@@ -406,7 +408,7 @@ impl Clients {
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         self.feeds.values_mut().for_each(|feed| feed.has_failed = false);
         let has_leader = |it: &Client| {
-            replica_of(cx.host, it.keyspace).is_none_or(|it| it.log.leader().is_some())
+            replica_of(&cx.host.groups, it.keyspace).is_none_or(|it| it.log.leader().is_some())
         };
         let led = self.leaderless.iter().filter(|id| self.all.get(id).is_some_and(has_leader));
         for id in led.copied().collect::<Vec<_>>() {
@@ -526,6 +528,6 @@ impl Client {
 }
 
 /// This node's replica of a keyspace with one shard.
-fn replica_of(host: &ReplicaHost, keyspace: KeyspaceId) -> Option<&Replica> {
-    host.groups.get(host.groups.keyspace(keyspace)?.group(0)?)
+fn replica_of(groups: &Groups, keyspace: KeyspaceId) -> Option<&Replica> {
+    groups.get(groups.keyspace(keyspace)?.group(0)?)
 }

@@ -5,6 +5,7 @@
 
 use crate::event::CloseReason;
 use crate::host::ReplicaHost;
+use crate::host::groups::Groups;
 use crate::pipeline::authorizer::{Authorizer, users_are_fresh};
 use crate::request::{Body, Request, StateQuery};
 use alloc::borrow::Cow;
@@ -34,14 +35,13 @@ pub(super) fn may_see(
 
 /// If a query was denied, makes the forbidden ones of its reads fail alone. Returns whether it is worth another attempt.
 pub(super) fn deny_reads(
-    host: &ReplicaHost,
+    groups: &Groups,
     authorizer: &mut Authorizer,
     request: &mut Request,
     why: RequestError,
 ) -> bool {
     let Request { caller, keyspace, body, .. } = request;
-    let (DENIED, Some(users), Body::Read(StateQuery::Service(query))) =
-        (why, host.groups.users(), body)
+    let (DENIED, Some(users), Body::Read(StateQuery::Service(query))) = (why, groups.users(), body)
     else {
         return false;
     };

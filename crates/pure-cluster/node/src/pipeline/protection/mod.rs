@@ -5,6 +5,7 @@ pub(crate) mod v1;
 
 use crate::event::Action;
 use crate::host::ReplicaHost;
+use crate::host::groups::Groups;
 use crate::request::Request;
 use crate::request::rights::closed;
 use alloc::vec::Vec;
@@ -28,13 +29,13 @@ impl Enforcer {
     }
 
     /// The level by the configuration and the metadata alone.
-    fn declared(&self, host: &ReplicaHost) -> Protection {
-        self.config.enforced(host.groups.users().map_or(Protection::Closed, Users::protection))
+    fn declared(&self, groups: &Groups) -> Protection {
+        self.config.enforced(groups.users().map_or(Protection::Closed, Users::protection))
     }
 
     /// The level that this node enforces; `None` if that depends on data which it does not know.
     fn level(&self, host: &ReplicaHost, now: Time) -> Option<Protection> {
-        match self.declared(host) {
+        match self.declared(&host.groups) {
             Protection::Open => v1::level(host, now).map(|it| self.config.enforced(it)),
             closed => Some(closed),
         }
@@ -49,7 +50,7 @@ impl Enforcer {
     ) -> Protection {
         let with_acls = self.config.enforced(v1::WITH_ACLS);
         if closed::check(with_acls, purpose).is_ok() {
-            return self.declared(host);
+            return self.declared(&host.groups);
         }
         self.level(host, now).unwrap_or(with_acls)
     }
@@ -68,8 +69,9 @@ impl Enforcer {
             request.caller = Caller::PERMITTED_BY_API;
             return Ok(());
         }
-        if self.depends_on_data(host, request)
-            && (v1::is_orphan(host, request.group()) || v1::names_staging(host, request))
+        if self.depends_on_data(&host.groups, request)
+            && (v1::is_orphan(&host.groups, request.group())
+                || v1::names_staging(&host.groups, request))
         {
             return Err(Forbidden::Closed);
         }
@@ -78,9 +80,9 @@ impl Enforcer {
     }
 
     /// Whether only the rule of [`v1`] can refuse a request.
-    pub(super) fn depends_on_data(&self, host: &ReplicaHost, request: &Request) -> bool {
-        host.metadata().is_some_and(|it| it.has_v1_protection() && !it.users().enabled())
-            && self.declared(host) == Protection::Open
+    pub(super) fn depends_on_data(&self, groups: &Groups, request: &Request) -> bool {
+        groups.metadata().is_some_and(|it| it.has_v1_protection() && !it.users().enabled())
+            && self.declared(groups) == Protection::Open
             && closed::purpose_of(&request.body) == RequestPurpose::Administration
             && !closed::is_administrator(&request.caller)
             && !closed::is_permitted_by_api(request)

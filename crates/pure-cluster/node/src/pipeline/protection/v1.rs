@@ -3,6 +3,7 @@
 //! Cluster version 1 records no level, so each node looks at the data. After that version, one entry records what was found.
 
 use crate::host::ReplicaHost;
+use crate::host::groups::Groups;
 use crate::host::status::shard_status;
 use crate::request::{Body, Request, StateQuery};
 use alloc::vec::Vec;
@@ -17,8 +18,8 @@ use model::Version;
 pub(super) const WITH_ACLS: Protection = Protection::ClosedExceptEtcd;
 
 /// The shards that may have ACLs which count.
-fn groups(host: &ReplicaHost) -> impl Iterator<Item = GroupId> {
-    let metadata = host.metadata().filter(|it| it.has_v1_protection());
+fn shards_with_acls(groups: &Groups) -> impl Iterator<Item = GroupId> {
+    let metadata = groups.metadata().filter(|it| it.has_v1_protection());
     let keyspaces = metadata.into_iter().flat_map(|it| it.keyspaces().all());
     keyspaces.filter(|it| it.service.has_acls()).flat_map(|it| &it.shards).map(|it| it.group)
 }
@@ -26,7 +27,7 @@ fn groups(host: &ReplicaHost) -> impl Iterator<Item = GroupId> {
 /// The level that the data implies; `None` if this node cannot tell.
 pub(super) fn level(host: &ReplicaHost, now: Time) -> Option<Protection> {
     let mut level = Some(Protection::Open);
-    for group in groups(host) {
+    for group in shards_with_acls(&host.groups) {
         match shard_status(host, now, group).and_then(|it| it.has_acls) {
             Some(true) => return Some(WITH_ACLS),
             Some(false) => {}
@@ -40,7 +41,7 @@ pub(super) fn level(host: &ReplicaHost, now: Time) -> Option<Protection> {
 /// its first leader.
 pub(in crate::pipeline) fn is_pending(host: &ReplicaHost, now: Time) -> bool {
     let Some(metadata) = host.metadata() else { return false };
-    groups(host).any(|group| {
+    shards_with_acls(&host.groups).any(|group| {
         let keyspace = metadata.keyspaces().of_shard(group);
         let is_new = keyspace.is_some_and(|it| metadata.rebuilds().is_staging(it.id));
         let status = shard_status(host, now, group);
@@ -64,14 +65,14 @@ pub(in crate::pipeline) fn needs_current_metadata(
 }
 
 /// Whether a local replica may have ACLs that [`level`] does not see. A replica outlasts the removal of its keyspace.
-pub(super) fn is_orphan(host: &ReplicaHost, group: GroupId) -> bool {
-    let service = host.groups.get(group).and_then(|it| it.machine().kind());
-    service.is_some_and(ServiceKind::has_acls) && groups(host).all(|it| it != group)
+pub(super) fn is_orphan(groups: &Groups, group: GroupId) -> bool {
+    let service = groups.get(group).and_then(|it| it.machine().kind());
+    service.is_some_and(ServiceKind::has_acls) && shards_with_acls(groups).all(|it| it != group)
 }
 
 /// Whether a request names the new shard of a rebuild, which has no ACLs until they are copied.
-pub(super) fn names_staging(host: &ReplicaHost, request: &Request) -> bool {
-    let Some(metadata) = host.metadata() else { return false };
+pub(super) fn names_staging(groups: &Groups, request: &Request) -> bool {
+    let Some(metadata) = groups.metadata() else { return false };
     let id = match request.body {
         Body::ChangeKeyspaces(
             KeyspaceChange::Remove(keyspace)
@@ -89,7 +90,7 @@ pub(super) fn names_staging(host: &ReplicaHost, request: &Request) -> bool {
 
 /// Keeps the reports of other nodes current. Returns the change that ends this rule, once that is due.
 pub(crate) fn tick(host: &mut ReplicaHost, now: Time) -> Option<Change> {
-    for group in groups(host).collect::<Vec<_>>() {
+    for group in shards_with_acls(&host.groups).collect::<Vec<_>>() {
         if !host.groups.is_informed(group) {
             host.tracked_leaders.track(now, group);
         }
@@ -99,6 +100,6 @@ pub(crate) fn tick(host: &mut ReplicaHost, now: Time) -> Option<Change> {
         && host.version >= Version::V2
         && host.groups.get(GroupId::METADATA)?.log.leads()
         // A replica without a leader may have missed the first ACL.
-        && (level == WITH_ACLS || groups(host).all(|it| host.leaders().has_leader(now, it) == Some(true)));
+        && (level == WITH_ACLS || shards_with_acls(&host.groups).all(|it| host.leaders().has_leader(now, it) == Some(true)));
     is_due.then_some(Change::InheritProtection(level))
 }

@@ -20,6 +20,7 @@ pub(crate) mod uploads;
 
 use crate::event::{Consistency, Load, RequestError, Response, Served, WatchOpen};
 use crate::host::ReplicaHost;
+use crate::host::groups::Groups;
 use crate::peer::wire::CallId;
 use crate::pipeline::execute;
 use crate::pipeline::subrequests::{Continuation, ReferringWrite, Subrequests};
@@ -131,8 +132,9 @@ impl Router {
         let Some(mut request) = self.paused.supervise(host, subrequests, now, id, request) else {
             return Ok(None);
         };
-        distrust_stale_shards(host, &mut request);
-        let named = request.shard.map(|it| named_shard(host, request.keyspace, it)).transpose()?;
+        distrust_stale_shards(&host.groups, &mut request);
+        let named =
+            request.shard.map(|it| named_shard(&host.groups, request.keyspace, it)).transpose()?;
         let route = match (&mut request.body, named) {
             _ if spread.count == 1 => Route::One(0),
             (Body::Write(it), Some(shard)) if it.runs_in_any_shard() => Route::One(shard),
@@ -214,7 +216,7 @@ impl Router {
             let is_local = is_plain_read(&part.body) && host.can_serve(group);
             if is_local
                 && part.consistency == Consistency::LINEARIZABLE
-                && let Some(position) = QuiescentRead::position(host, group)
+                && let Some(position) = QuiescentRead::position(&host.groups, group)
             {
                 self.quiescent.add(group, position, ReadWaiter::Merge(number));
             } else if is_local
@@ -240,7 +242,7 @@ impl Router {
         body: Body,
     ) -> Result<Option<Body>, RequestError> {
         let applies = is_plain_read(&body) && request.consistency == Consistency::LINEARIZABLE;
-        match (applies.then(|| QuiescentRead::position(host, group)).flatten(), body) {
+        match (applies.then(|| QuiescentRead::position(&host.groups, group)).flatten(), body) {
             (Some(position), Body::Read(query)) => {
                 host.requests.admit(now, id, request, group, size_of::<StateQuery>())?;
                 self.quiescent.add(group, position, ReadWaiter::Request(id, Box::new(query)));
@@ -260,7 +262,8 @@ impl Router {
         call_id: CallId,
         groups: Vec<GroupId>,
     ) {
-        for (read, is_confirmed) in self.quiescent.on_response(host, from, call_id, groups) {
+        for (read, is_confirmed) in self.quiescent.on_response(&host.groups, from, call_id, groups)
+        {
             if is_confirmed && host.budget.allows(read.group, WorkKind::Reads) {
                 self.serve_confirmed(host, subrequests, now, &read);
             } else {
@@ -403,10 +406,9 @@ impl Router {
 
 /// A session that has seen a later group than the keyspace has here may have seen it rebuilt. Its reads are then linearizable,
 /// which a retired shard refuses.
-fn distrust_stale_shards(host: &ReplicaHost, request: &mut Request) {
-    let newest = || {
-        host.groups.keyspace(request.keyspace).and_then(|it| it.shards.last()).map(|it| it.group)
-    };
+fn distrust_stale_shards(groups: &Groups, request: &mut Request) {
+    let newest =
+        || groups.keyspace(request.keyspace).and_then(|it| it.shards.last()).map(|it| it.group);
     if request.session.as_ref().is_some_and(|it| it.newest_group() > newest()) {
         request.session = Some(Arc::new(Positions::OVERFLOWED));
     }
@@ -437,8 +439,8 @@ fn should_forward_default(host: &ReplicaHost, now: Time, request: &Request) -> b
 }
 
 /// Whether this node must catch up with the metadata to know if the keyspace exists.
-pub(crate) fn is_unknown(host: &ReplicaHost, keyspace: KeyspaceId) -> bool {
-    keyspace.0 & NAMED != 0 && host.groups.keyspace(keyspace).is_none()
+pub(crate) fn is_unknown(groups: &Groups, keyspace: KeyspaceId) -> bool {
+    keyspace.0 & NAMED != 0 && groups.keyspace(keyspace).is_none()
 }
 
 /// A linearizable read that brings this node's list of keyspaces up to date.
@@ -449,40 +451,33 @@ pub(crate) const fn list_keyspaces() -> Request {
 /// The shard that stands for a keyspace in this node's status: the first one that it holds. Without any, the metadata
 /// group, which has a leader and no keys.
 pub(crate) fn first_local_shard(
-    host: &ReplicaHost,
+    groups: &Groups,
     keyspace: KeyspaceId,
 ) -> Result<GroupId, RequestError> {
     if keyspace.0 & NAMED == 0 {
         return Ok(GroupId(keyspace.0));
     }
-    let shards = &host.groups.keyspace(keyspace).ok_or(BadRequest::NoSuchKeyspace)?.shards;
-    let mut groups = shards.iter().map(|shard| shard.group);
-    Ok(groups.find(|group| host.groups.get(*group).is_some()).unwrap_or(GroupId::METADATA))
+    let shards = &groups.keyspace(keyspace).ok_or(BadRequest::NoSuchKeyspace)?.shards;
+    let mut all = shards.iter().map(|shard| shard.group);
+    Ok(all.find(|group| groups.has(*group)).unwrap_or(GroupId::METADATA))
 }
 
 /// The number of the shard that a caller has named by its group. Groups are never used again, so one of a deleted
 /// keyspace is refused even if another keyspace has taken the name.
-fn named_shard(
-    host: &ReplicaHost,
-    keyspace: KeyspaceId,
-    group: GroupId,
-) -> Result<usize, BadRequest> {
-    let shards = host.groups.keyspace(keyspace).map_or(&[][..], |it| &it.shards);
+fn named_shard(groups: &Groups, keyspace: KeyspaceId, group: GroupId) -> Result<usize, BadRequest> {
+    let shards = groups.keyspace(keyspace).map_or(&[][..], |it| &it.shards);
     shards.iter().position(|shard| shard.group == group).ok_or(BadRequest::NoSuchShard)
 }
 
 /// The shard that holds all keys of a watch.
-pub(crate) fn shard_of_watch(
-    host: &ReplicaHost,
-    open: &WatchOpen,
-) -> Result<GroupId, RequestError> {
+pub(crate) fn shard_of_watch(groups: &Groups, open: &WatchOpen) -> Result<GroupId, RequestError> {
     if open.keyspace.0 & NAMED == 0 {
         let is_own = open.shard.is_none_or(|group| group.0 == open.keyspace.0);
         return is_own.then_some(GroupId(open.keyspace.0)).ok_or(BadRequest::NoSuchShard.into());
     }
-    let keyspace = host.groups.keyspace(open.keyspace).ok_or(BadRequest::NoSuchKeyspace)?;
+    let keyspace = groups.keyspace(open.keyspace).ok_or(BadRequest::NoSuchKeyspace)?;
     let shard = match (open.shard, keyspace.spread()) {
-        (Some(group), _) => named_shard(host, open.keyspace, group)?,
+        (Some(group), _) => named_shard(groups, open.keyspace, group)?,
         (None, spread) if spread.count == 1 => 0,
         (None, spread) => spread.of_range(&open.filter.keys()).ok_or(spread.refuse_range())?,
     };

@@ -5,7 +5,9 @@
 
 use crate::event::{Response, Served};
 use crate::host::ReplicaHost;
+use crate::host::groups::Groups;
 use crate::pipeline::subrequests::{Continuation, Subrequests, SupervisedRequest};
+use crate::request::admission::Requests;
 use crate::request::forwarding::encode_request;
 use crate::request::{Body, Request, StateQuery};
 use alloc::boxed::Box;
@@ -25,8 +27,9 @@ pub(crate) struct PausedRequests {
     recent: Option<(KeyspaceId, Time)>,
 }
 
-fn running_rebuild<'a>(host: &'a ReplicaHost, request: &Request) -> Option<&'a Rebuild> {
-    host.metadata()?
+fn running_rebuild<'a>(groups: &'a Groups, request: &Request) -> Option<&'a Rebuild> {
+    groups
+        .metadata()?
         .rebuilds()
         .newest()
         .filter(|it| it.is_running() && it.keyspace() == request.keyspace)
@@ -51,7 +54,7 @@ impl PausedRequests {
             .is_some_and(|(keyspace, until)| keyspace == request.keyspace && now < until);
         let is_of_client =
             matches!(request.body, Body::Write(_) | Body::Read(StateQuery::Service(_)));
-        if !is_recent && running_rebuild(host, &request).is_none()
+        if !is_recent && running_rebuild(&host.groups, &request).is_none()
             || !is_of_client
             || subrequests.is_attempt(id)
         {
@@ -66,7 +69,7 @@ impl PausedRequests {
     /// Passes on the response to an attempt, or holds its request for another one.
     pub(crate) fn on_response(
         &mut self,
-        host: &mut ReplicaHost,
+        requests: &mut Requests,
         now: Time,
         supervised: SupervisedRequest,
         served: Option<Served>,
@@ -84,13 +87,13 @@ impl PausedRequests {
             _ => false,
         };
         if !is_repeated || *until <= now {
-            return host.requests.respond(*id, served, response);
+            return requests.respond(*id, served, response);
         }
         let bytes = size_of::<Request>()
             + encode_request(request, now, request.shown).map_or(0, |it| it.len());
-        match host.requests.admit(now, *id, request, GroupId::METADATA, bytes) {
+        match requests.admit(now, *id, request, GroupId::METADATA, bytes) {
             Ok(()) => self.all.push(supervised),
-            Err(_) => host.requests.respond(*id, served, response),
+            Err(_) => requests.respond(*id, served, response),
         }
     }
 
@@ -109,8 +112,8 @@ impl PausedRequests {
         }
         for supervised in core::mem::take(&mut self.all) {
             let SupervisedRequest { id, request, until } = &supervised;
-            let is_sealed =
-                running_rebuild(host, request).is_some_and(|it| it.stage == RebuildStage::Copying);
+            let is_sealed = running_rebuild(&host.groups, request)
+                .is_some_and(|it| it.stage == RebuildStage::Copying);
             if *until <= now {
                 host.requests.fail(*id, Unavailable::Rebuilding);
             } else if is_sealed && matches!(request.body, Body::Write(_)) && host.requests.has(*id)

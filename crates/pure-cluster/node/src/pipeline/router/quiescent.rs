@@ -11,6 +11,7 @@
 //! quorum is still there after the read began. In any other case the read wakes its shard and takes a read index.
 
 use crate::host::ReplicaHost;
+use crate::host::groups::Groups;
 use crate::peer::wire::{CallId, PeerMessage};
 use crate::request::StateQuery;
 use alloc::boxed::Box;
@@ -58,25 +59,25 @@ struct ConfirmationRound {
 
 impl QuiescentRead {
     /// The position at which a read of `group` can be confirmed, if its replica is quiescent and has peers.
-    pub(super) fn position(host: &ReplicaHost, group: GroupId) -> Option<(Ballot, Index)> {
-        let replica = host.groups.get(group).filter(|_| group > GroupId::DEFAULT)?;
-        replica.quiescent_position().filter(|_| !replica.log.members().is_alone(host.own.me))
+    pub(super) fn position(groups: &Groups, group: GroupId) -> Option<(Ballot, Index)> {
+        let replica = groups.get(group).filter(|_| group > GroupId::DEFAULT)?;
+        replica.quiescent_position().filter(|_| !replica.log.members().is_alone(replica.log.me))
     }
 
     /// Whether it is confirmed or never will be; `None` while that is open.
     fn verdict(
         &self,
-        host: &ReplicaHost,
+        groups: &Groups,
         from: NodeId,
         confirmed: &BTreeMap<NodeId, Vec<GroupId>>,
     ) -> Option<bool> {
-        let replica = host.groups.get(self.group);
+        let replica = groups.get(self.group);
         let Some(replica) = replica.filter(|it| it.quiescent_position() == Some(self.position))
         else {
             return Some(false);
         };
         let confirms = |node| {
-            node == host.own.me
+            node == replica.log.me
                 || confirmed.get(&node).is_some_and(|it| it.binary_search(&self.group).is_ok())
         };
         let members = replica.log.members();
@@ -123,16 +124,16 @@ impl QuiescentReads {
     /// Handles a response. Returns the reads that it decides, and whether each is confirmed.
     pub(super) fn on_response(
         &mut self,
-        host: &ReplicaHost,
+        groups: &Groups,
         from: NodeId,
         call_id: CallId,
-        groups: Vec<GroupId>,
+        confirmed: Vec<GroupId>,
     ) -> Vec<(QuiescentRead, bool)> {
         let Some(mut round) = self.rounds.remove(&call_id) else { return Vec::new() };
-        round.confirmed.insert(from, groups);
+        round.confirmed.insert(from, confirmed);
         let mut decided = Vec::with_capacity(round.reads.len());
         for read in core::mem::take(&mut round.reads) {
-            match read.verdict(host, from, &round.confirmed) {
+            match read.verdict(groups, from, &round.confirmed) {
                 Some(is_confirmed) => decided.push((read, is_confirmed)),
                 None => round.reads.push(read),
             }

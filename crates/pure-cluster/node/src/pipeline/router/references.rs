@@ -7,6 +7,7 @@
 
 use crate::event::{Response, Served};
 use crate::host::ReplicaHost;
+use crate::host::groups::Groups;
 use crate::pipeline::subrequests::{Continuation, ReferringWrite, Subrequests};
 use crate::request::{Body, Request};
 use any_model::sharding::{self, MissingReferences, ReferenceStep, References};
@@ -64,15 +65,15 @@ impl ReferenceResolver {
     }
 
     /// Asks other shards whether the references of the shards that this node leads are still valid.
-    pub(crate) fn verify(&mut self, host: &ReplicaHost, subrequests: &mut Subrequests, now: Time) {
+    pub(crate) fn verify(&mut self, groups: &Groups, subrequests: &mut Subrequests, now: Time) {
         if now < self.verify_at {
             return;
         }
         self.verify_at = now + VERIFY_EVERY;
-        let Some(metadata) = host.metadata() else { return };
+        let Some(metadata) = groups.metadata() else { return };
         // A shard does not ask again while its last question is unanswered.
         let waiting = subrequests.verifying();
-        let shards = host.groups.range(GroupId::DEFAULT.next()..);
+        let shards = groups.range(GroupId::DEFAULT.next()..);
         for (group, replica) in shards.filter(|(group, _)| !waiting.contains(group)) {
             let state = replica.machine().service().filter(|_| replica.log.leads());
             let Some((state, keyspace)) = state.zip(metadata.keyspaces().of_shard(group)) else {

@@ -11,10 +11,12 @@ use crate::event::{Body, RequestError, Response, Served};
 use crate::host::ReplicaHost;
 use crate::host::leaders::RemoteLead;
 use crate::peer::duplicates::ReceivedCalls;
+use crate::peer::network::Network;
 use crate::peer::wire::{CallId, PartId, PeerCall, PeerMessage};
 use crate::pipeline::subrequests::{Continuation, Subrequests};
 use crate::replica::Replica;
 use crate::request::Request;
+use crate::request::admission::Requests;
 use crate::request::forwarding::needs_leader;
 use crate::request::forwarding::{
     decode_request, decode_response, encode_request, encode_response, is_idempotent,
@@ -116,14 +118,14 @@ impl RemoteCall {
         self.earlier.extend(self.to.replace(to));
         self.process = process;
         self.sent_at = now;
-        self.send(host, to, call_id);
+        self.send(&mut host.net, to, call_id);
     }
 
-    fn send(&self, host: &mut ReplicaHost, to: NodeId, call_id: CallId) {
+    fn send(&self, net: &mut Network, to: NodeId, call_id: CallId) {
         let process = self.process;
         let body = self.body.clone();
         let message = PeerMessage::RemoteRequest { call_id, process, body };
-        host.net.send_about(self.group, to, message);
+        net.send_about(self.group, to, message);
     }
 
     /// Whether to dispatch it again: no node has it, or it is idempotent and its node is silent or may be cut off from
@@ -232,14 +234,14 @@ impl RemoteCalls {
     }
 
     /// Sends the calls to a peer again under their old ids, after a connection was replaced.
-    pub(crate) fn resend(&mut self, host: &mut ReplicaHost, peer: NodeId) {
+    pub(crate) fn resend(&mut self, net: &mut Network, peer: NodeId) {
         for (call_id, call) in self.sent.iter_mut().filter(|(_, call)| call.to == Some(peer)) {
             // The peer executes a numbered write again, also if its refusal of the first copy is on the way.
             call.is_uncertain |= call.is_write && call.idempotent;
             let peer_call = PeerCall { peer, id: *call_id };
             match self.parts.wanted(peer_call) {
-                Some(part) => request_part(host, peer_call, call.group, part),
-                None => call.send(host, peer, *call_id),
+                Some(part) => request_part(net, peer_call, call.group, part),
+                None => call.send(net, peer, *call_id),
             }
         }
     }
@@ -336,7 +338,7 @@ impl RemoteCalls {
         };
         match self.parts.receive(peer_call, part, is_last, body) {
             Received::Ignored => {}
-            Received::More(part) => request_part(host, peer_call, call.group, part),
+            Received::More(part) => request_part(&mut host.net, peer_call, call.group, part),
             Received::Whole(body) => return self.on_response(host, now, from, call_id, body),
             Received::Dropped { is_alone } => {
                 host.requests.fail(call.id, no_room(call.is_write, is_alone));
@@ -410,13 +412,18 @@ impl RemoteCalls {
             {
                 call.extensions -= 1;
                 host.requests.extend(now, call.id);
-                request_part(host, PeerCall { peer: to, id: *call_id }, call.group, PartId::PROBE);
+                request_part(
+                    &mut host.net,
+                    PeerCall { peer: to, id: *call_id },
+                    call.group,
+                    PartId::PROBE,
+                );
             }
         }
     }
 
     /// Answers the requests whose deadline has passed.
-    pub(crate) fn expire(&mut self, host: &mut ReplicaHost, expired: &BTreeSet<RequestId>) {
+    pub(crate) fn expire(&mut self, requests: &mut Requests, expired: &BTreeSet<RequestId>) {
         self.sent.retain(|_, call| {
             let is_expired = expired.contains(&call.id);
             if is_expired {
@@ -425,7 +432,7 @@ impl RemoteCalls {
                 } else {
                     RequestError::Unavailable(Unavailable::NoLeader)
                 };
-                host.requests.fail(call.id, why);
+                requests.fail(call.id, why);
             }
             !is_expired
         });
@@ -508,9 +515,9 @@ impl RemoteCalls {
     }
 }
 
-fn request_part(host: &mut ReplicaHost, call: PeerCall, group: GroupId, part: PartId) {
+fn request_part(net: &mut Network, call: PeerCall, group: GroupId, part: PartId) {
     let message = PeerMessage::ResponsePartRequest { call_id: call.id, part };
-    host.net.send_about(group, call.peer, message);
+    net.send_about(group, call.peer, message);
 }
 
 fn error_message(call_id: CallId, why: RequestError) -> PeerMessage {

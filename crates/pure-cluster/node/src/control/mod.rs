@@ -24,7 +24,7 @@ pub(crate) mod shards;
 use crate::event::{Action, Member, MemberChange, MemberError, Note, Request, Response};
 use crate::host::ReplicaHost;
 use crate::host::groups::Selection;
-use crate::job::{Job, StoredCheckpoint, Unplanned};
+use crate::job::{JobKind, StoredCheckpoint, Unplanned};
 use crate::peer::wire::NotProposed;
 use crate::pipeline::execute::{ExecuteResult, write_metadata};
 use crate::pipeline::protection;
@@ -32,6 +32,7 @@ use crate::pipeline::watch_table::WatchTable;
 use crate::replica::log::retained_vote::RetainedVote;
 use crate::replica::write::pending::WriteOrigin;
 use crate::request::rights::check_change;
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -374,7 +375,7 @@ fn run_step(host: &mut ReplicaHost, now: Time, step: PlannerStep, out: &mut Vec<
         PlannerStep::Announce(changes) => {
             announce(host, now, changes.iter().map(Change::encode), out)
         }
-        PlannerStep::Plan(planning) => out.push(Action::Job(Job::plan(planning))),
+        PlannerStep::Plan(planning) => out.push(Action::job(JobKind::Plan(Box::new(planning)))),
         PlannerStep::HandOver(group, to) => {
             host.with_replica(now, out, group, |it, turn| it.transfer_leadership(turn, Some(to)));
         }

@@ -10,7 +10,7 @@ use super::shards::ShardReconciler;
 use crate::control::eligibility::Eligibility;
 use crate::event::{Action, Halt, Joining, Member, Note, ReplacementObstacle};
 use crate::host::ReplicaHost;
-use crate::job::Job;
+use crate::job::JobKind;
 use crate::peer::wire::PeerMessage;
 use crate::replica::Replica;
 use crate::replica::log::pending_changes::pending_changes;
@@ -129,7 +129,7 @@ impl Repair {
     pub(super) fn write_marker(&mut self, out: &mut Vec<Action>) {
         if let Some(op) = self.markers.front().filter(|_| !self.is_marking) {
             self.is_marking = true;
-            out.push(Action::Job(Job::mark(op.clone())));
+            out.push(Action::job(JobKind::Mark(Some(op.clone()))));
         }
     }
 
@@ -244,7 +244,7 @@ impl Repair {
         } else if self.eligibility.conclude(registered) {
             let is_own = registered.map_or(founds, |it| it == host.own.owner.incarnation);
             base::invariant!(I161, base::mutant!(EmptiedMemberKeepsId, is_own, true));
-            out.push(Action::Job(Job::regain_vote()));
+            out.push(Action::job(JobKind::regain_vote()));
         } else {
             out.push(Action::Note(Note::NonVoting));
         }
@@ -283,7 +283,7 @@ impl Repair {
         }
         if matches!(*stage, RepairStage::PersistingVotes(lsn) if lsn <= host.disk.durable()) {
             *stage = RepairStage::RemovingMarker;
-            out.push(Action::Job(Job::healed()));
+            out.push(Action::job(JobKind::Healed(None)));
         }
     }
 

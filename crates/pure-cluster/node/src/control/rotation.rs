@@ -10,7 +10,7 @@
 use crate::event::{Action, EncryptionStatus, Note, Rotation, RotationProgress};
 use crate::host::ReplicaHost;
 use crate::host::space::pending_writes;
-use crate::job::Job;
+use crate::job::JobKind;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -94,7 +94,7 @@ impl KeyRotation {
             && (now.since(self.survey_at) > SURVEY_DELAY_MAX || are_idle())
         {
             self.task = Some(Task::Survey { is_final: !self.keys.is_former_in_use() });
-            out.push(Action::Job(Job::survey(Survey::new(self.keys.current().id()))));
+            out.push(Action::job(JobKind::Survey(Survey::new(self.keys.current().id()))));
         }
     }
 
@@ -118,7 +118,7 @@ impl KeyRotation {
     }
 
     fn store(&mut self, keys: Keyring, is_requested: bool, out: &mut Vec<Action>) {
-        out.push(Action::Job(Job::store_keys(journal::keys::write(&keys))));
+        out.push(Action::job(JobKind::StoreKeys(journal::keys::write(&keys))));
         self.task = Some(Task::Store { keys, is_requested });
     }
 

@@ -14,7 +14,7 @@ use crate::disk::storage::Storage;
 use crate::event::{Action, Class, Note};
 use crate::host::ReplicaHost;
 use crate::host::space::{garbage_bytes, has_garbage, pending_writes, unsaved_file_bytes};
-use crate::job::{FailedWrite, Job, Measurement, Outcome, Verification};
+use crate::job::{FailedWrite, JobKind, Measurement, Outcome, Verification};
 use crate::peer::wire::PeerMessage;
 use crate::replica::Replica;
 use alloc::collections::VecDeque;
@@ -61,7 +61,7 @@ impl JobScheduler {
             let older = host.groups.iter().filter_map(|(_, it)| it.checkpoints.stored.older());
             let older: Vec<_> = older.cloned().collect();
             if !older.is_empty() {
-                out.push(Action::Job(Job::verify(Verification::new(host.own.owner, older))));
+                out.push(Action::job(JobKind::Verify(Verification::new(host.own.owner, older))));
             }
             resume_failed_checkpoints(host, now, out);
             if host.disk.space.is_short() {
@@ -71,7 +71,7 @@ impl JobScheduler {
         while let Some(load) =
             host.disk.loads.next(|node| host.net.links.has_capacity(node, Class::Checkpoints))
         {
-            out.push(Action::Job(Job::load(load)));
+            out.push(Action::job(JobKind::Load(load)));
         }
         if host.disk.space.may_log(now)
             && let Some(ops) = host.disk.wal.next_maintenance()
@@ -92,7 +92,7 @@ impl JobScheduler {
         if host.disk.space.account.is_measurement_due(now) {
             let is_idle = host.groups.awake().all(|it| it.checkpoints.is_idle());
             let change = host.disk.space.account.begin_measurement(now, is_idle);
-            out.push(Action::Job(Job::measure(Measurement::after(change))));
+            out.push(Action::job(JobKind::Measure(Measurement::after(change))));
         }
         self.scrub.advance(host, now, out);
         self.rotation.advance(host, now, out);
@@ -252,7 +252,7 @@ impl JobScheduler {
         for (group, _) in &found.slots {
             if let Some(replica) = host.groups.get_mut(*group) {
                 let applied = replica.machine().applied();
-                out.extend(replica.checkpoints.maybe_discard(*group, applied).map(Action::Job));
+                out.extend(replica.checkpoints.maybe_discard(*group, applied).map(Action::job));
             }
         }
         let mut groups = self.rotation.on_surveyed(host, now, &found, out);
@@ -360,7 +360,7 @@ fn start_maintenance(host: &mut ReplicaHost, now: Time, ops: Vec<DiskOp>, out: &
         }
         return;
     }
-    out.push(Action::Job(Job::maintenance(ops)));
+    out.push(Action::job(JobKind::Maintenance(ops.into())));
 }
 
 fn on_measured(host: &mut ReplicaHost, now: Time, usage: Option<DiskUsage>, out: &mut Vec<Action>) {

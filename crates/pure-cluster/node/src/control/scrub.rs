@@ -10,7 +10,7 @@
 
 use crate::event::{Action, Note};
 use crate::host::ReplicaHost;
-use crate::job::Job;
+use crate::job::JobKind;
 use crate::job::values::{CheckedChunk, ChunkCheck, Copies};
 use alloc::collections::BTreeMap;
 use alloc::sync::{Arc, Weak};
@@ -93,7 +93,7 @@ impl Scrub {
                 }
                 self.running = Some(chunk.group);
                 self.next_chunk = now + timeout * CHUNK_TIMEOUTS;
-                out.push(Action::Job(Job::check(ChunkCheck::new(
+                out.push(Action::job(JobKind::Check(ChunkCheck::new(
                     &host.disk.values.files,
                     chunk,
                     copies,

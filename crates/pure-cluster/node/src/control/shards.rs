@@ -12,7 +12,7 @@ use crate::event::{Action, RequestError};
 use crate::host::ReplicaHost;
 use crate::host::factory::NewReplica;
 use crate::host::groups::Groups;
-use crate::job::{Job, StoredCheckpoint};
+use crate::job::{JobKind, StoredCheckpoint};
 use crate::pipeline::watch_table::WatchTable;
 use crate::replica::Replica;
 use crate::replica::log::retained_vote::RetainedVote;
@@ -131,7 +131,7 @@ impl ShardReconciler {
                 obsolete.into_iter().filter(|it| self.maybe_remove(host, watches, *it, out));
             let removed: BTreeSet<GroupId> = removed.collect();
             if !removed.is_empty() {
-                out.push(Action::Job(Job::clear(removed)));
+                out.push(Action::job(JobKind::Clear(removed, None)));
             }
         }
         self.write_first_checkpoints(host, out);
@@ -216,7 +216,7 @@ impl ShardReconciler {
         };
         let batch: Vec<_> = self.creating.iter_mut().filter_map(begin).take(AT_ONCE).collect();
         if !batch.is_empty() {
-            out.push(Action::Job(Job::create(&host.own.owner, host.disk.wal.key(), batch)));
+            out.push(Action::job(JobKind::create(&host.own.owner, host.disk.wal.key(), batch)));
         }
     }
 
@@ -293,7 +293,7 @@ impl ShardReconciler {
         let (retained, machine) = replica.into_parts();
         self.retained_votes.insert(group, retained);
         self.clearing.insert(group);
-        out.push(Action::Job(Job::drop_state(machine)));
+        out.push(Action::job(JobKind::drop_state(machine)));
         true
     }
 

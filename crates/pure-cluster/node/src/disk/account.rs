@@ -82,7 +82,7 @@ struct RefusedCopy {
 }
 
 /// The account of one disk. It refuses nothing until the disk is measured, and a file system may not report its size.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct DiskAccount {
     /// The size of the reserve on a large disk. With 0 the disk is never measured.
     reserve_max: u64,
@@ -111,17 +111,9 @@ impl DiskAccount {
         Self {
             reserve_max,
             election_timeout,
-            usage: None,
             free_memory: u64::MAX,
-            rebuild: RebuildReservation::default(),
-            rebuild_need: CopySize::default(),
-            rebuild_advanced_at: Time::ZERO,
-            pending: PendingWrites::default(),
-            is_full: false,
-            refused: BTreeMap::new(),
             measure_at: (reserve_max > 0).then_some(Time::ZERO),
-            needs_reserve: false,
-            refill_at: Time::ZERO,
+            ..Self::default()
         }
     }
 

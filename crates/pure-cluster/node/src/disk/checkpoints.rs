@@ -161,13 +161,9 @@ impl StoredCheckpoints {
     /// valid until the manifest is replaced.
     pub(crate) fn begin(&mut self, key: KeyId) -> Arc<CheckpointControl> {
         let was_requested = core::mem::take(&mut self.is_requested);
-        let writing = self.writing.insert(CheckpointInProgress {
-            since: 0,
-            control: Arc::default(),
-            was_requested,
-            key,
-        });
-        Arc::clone(&writing.control)
+        let writing =
+            CheckpointInProgress { since: 0, control: Arc::default(), was_requested, key };
+        Arc::clone(&self.writing.insert(writing).control)
     }
 
     /// Cancels the checkpoint in progress. Its job ends soon.
@@ -239,6 +235,11 @@ impl StoredCheckpoints {
         self.older.as_ref()
     }
 
+    /// Both checkpoints, the newest first.
+    fn kept(&self) -> impl Iterator<Item = &StoredCheckpoint> {
+        self.newest.iter().chain(&self.older)
+    }
+
     /// The newest checkpoint, unless it is known to be damaged.
     pub(crate) fn newest_intact(&self) -> Option<&StoredCheckpoint> {
         self.newest().filter(|newest| !self.damaged.contains(&newest.slot))
@@ -254,7 +255,7 @@ impl StoredCheckpoints {
 
     /// Where a chunk of a kept checkpoint is.
     pub(crate) fn find(&self, id: ChunkId) -> Option<(&StoredCheckpoint, Chunk)> {
-        [&self.newest, &self.older].into_iter().flatten().find_map(|kept| {
+        self.kept().find_map(|kept| {
             let chunk = kept.contents.chunks.iter().find(|chunk| chunk.id == id)?;
             Some((kept, *chunk))
         })
@@ -262,24 +263,17 @@ impl StoredCheckpoints {
 
     /// A chunk of values that a kept checkpoint lists.
     pub(crate) fn find_values(&self, id: ChunkId) -> Option<Chunk> {
-        let kept = [&self.newest, &self.older].into_iter().flatten();
-        kept.flat_map(|it| &it.contents.values).find(|it| it.id == id).copied()
+        self.kept().flat_map(|it| &it.contents.values).find(|it| it.id == id).copied()
     }
 
     /// The size of the chunks of values in the kept checkpoint that has most.
     pub(crate) fn value_bytes(&self) -> u64 {
-        [&self.newest, &self.older]
-            .into_iter()
-            .flatten()
-            .map(|it| it.value_bytes)
-            .max()
-            .unwrap_or(0)
+        self.kept().map(|it| it.value_bytes).max().unwrap_or(0)
     }
 
     /// The size of the kept checkpoint that is larger, without its values.
     pub(crate) fn key_bytes(&self) -> u64 {
-        let kept = [&self.newest, &self.older].into_iter().flatten();
-        kept.map(|it| it.contents.bytes()).max().unwrap_or(0)
+        self.kept().map(|it| it.contents.bytes()).max().unwrap_or(0)
     }
 
     /// Stops keeping the older checkpoint, so that the next one may take its space.
@@ -292,7 +286,6 @@ impl StoredCheckpoints {
 
     /// The table of contents with this id.
     pub(crate) fn contents(&self, id: ChunkId) -> Option<&Contents> {
-        let kept = [&self.newest, &self.older].into_iter().flatten();
-        kept.map(|kept| &kept.contents).find(|contents| contents.id() == id)
+        self.kept().map(|kept| &kept.contents).find(|contents| contents.id() == id)
     }
 }

@@ -89,15 +89,8 @@ pub(crate) fn restore(
     // Only `default` begins without a checkpoint. Any other shard is damaged, and the one that it fetches names its service.
     let machine = GroupMachine::new(group, ServiceKind::default());
     let place = Place { ballot: Ballot::ZERO, index: Index::ZERO };
-    Ok(Restored {
-        machine,
-        place,
-        log_time: Default::default(),
-        protocol: Default::default(),
-        members: Default::default(),
-        stored: Default::default(),
-        damaged,
-    })
+    let stored = StoredCheckpoints::default();
+    Ok(Restored { machine, place, log_time: 0, protocol: None, members: None, stored, damaged })
 }
 
 /// The state of the checkpoint `kept`.
@@ -111,15 +104,8 @@ pub(crate) fn restored(
     let protocol = ProtocolKind::from_u8(protocol);
     let members = Members::decode(&kept.contents.members).ok();
     let stored = StoredCheckpoints::found(Some(kept), older);
-    Restored {
-        machine,
-        place: Place { ballot, index },
-        log_time,
-        protocol,
-        members,
-        stored,
-        damaged,
-    }
+    let place = Place { ballot, index };
+    Restored { machine, place, log_time, protocol, members, stored, damaged }
 }
 
 /// The checkpoint if it has all its files. Otherwise adds what is wrong to `damaged`.

@@ -25,7 +25,7 @@ const BACKOFF_MAX: u32 = 8;
 const HEADROOM_PARTS: u64 = 16;
 
 /// The operations that ran out of disk space, and the peers whose disks are full.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct DiskSpace {
     pub(crate) account: DiskAccount,
     /// What rebuilds have written through this node in the present heartbeat interval.
@@ -54,21 +54,7 @@ pub(crate) struct DiskSpace {
 
 impl DiskSpace {
     pub(crate) fn new(reserve_bytes: u64, election_timeout: Duration) -> Self {
-        Self {
-            account: DiskAccount::new(reserve_bytes, election_timeout),
-            background_bytes: 0,
-            log: false,
-            log_due: None,
-            checkpoints: BTreeSet::new(),
-            checkpoint_due: None,
-            tries: 0,
-            fetch_due: None,
-            lead_due: None,
-            reachable: BTreeSet::new(),
-            full: BTreeSet::new(),
-            headrooms: BTreeMap::new(),
-            has_refusals: false,
-        }
+        Self { account: DiskAccount::new(reserve_bytes, election_timeout), ..Self::default() }
     }
 
     /// Whether the clients' share is used up, or the log or a checkpoint is out of space.

@@ -18,7 +18,7 @@ use core::time::Duration;
 pub(crate) const STALL_ELECTIONS: u32 = 3;
 
 /// The latency of the local disk, and the peers whose disks have stalled.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Stall {
     /// An operation that takes longer means that the disk has stalled.
     bound: Duration,
@@ -40,16 +40,7 @@ pub(crate) struct Stall {
 
 impl Stall {
     pub(crate) fn new(election: Duration) -> Self {
-        Self {
-            bound: election * STALL_ELECTIONS,
-            begun: None,
-            last: None,
-            late: false,
-            since: None,
-            late_read: None,
-            read_stall: None,
-            others: BTreeSet::new(),
-        }
+        Self { bound: election * STALL_ELECTIONS, ..Self::default() }
     }
 
     /// How long the operation under way has lasted.

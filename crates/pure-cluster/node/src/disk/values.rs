@@ -11,7 +11,7 @@
 use super::cache::ValueCache;
 use super::damage::DamagedChunks;
 use crate::event::{Action, Response};
-use crate::job::Job;
+use crate::job::JobKind;
 use crate::job::values::{ReadValue, ValueReads};
 use crate::peer::wire::{PartId, PeerCall};
 use crate::request::admission::QueuedResponse;
@@ -386,7 +386,7 @@ impl ValueLoader {
             self.last_job += 1;
             let values = wanted.iter().map(|it| it.value.clone());
             let reads = ValueReads::new(self.files.clone(), self.loaded_bytes.clone(), values);
-            out.push(Action::Job(Job::read_values(self.last_job, reads)));
+            out.push(Action::job(JobKind::ReadValues(self.last_job, Box::new(reads))));
             self.jobs.insert(self.last_job, wanted);
         }
     }

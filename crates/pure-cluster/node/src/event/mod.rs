@@ -2,7 +2,7 @@
 
 mod start_status;
 
-use crate::job::{Job, JobDone};
+use crate::job::{Job, JobDone, JobKind};
 pub use crate::request::response::{
     Delays, FollowerCounts, KeyspaceLoad, KeyspaceStatus, Load, MoveObstacle, NO_TERM, Queues,
     Response, Served, ShardName, ShardStatus, StalledMove, Status, ValueCounts, VersionStatus,
@@ -207,6 +207,12 @@ pub enum Action {
     Note(Note),
     /// The lane has stopped permanently and acknowledges nothing more.
     Halt(Halt),
+}
+
+impl Action {
+    pub(crate) const fn job(kind: JobKind) -> Self {
+        Self::Job(Job::new(kind))
+    }
 }
 
 /// An input of an ordered connection. Its requests take effect and are answered in the order in which they came, and a

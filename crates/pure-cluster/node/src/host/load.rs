@@ -130,7 +130,7 @@ mod tests {
     fn a_rate_follows_the_requests_and_falls_to_zero_without_any() {
         let at = |ms| Time::ZERO + Duration::from_millis(ms);
         let mut counter = LoadCounter::default();
-        let read = Load { reads: 1, ..Load::default() };
+        let read = Load::ONE_READ;
         (100_000..112_000).step_by(10).for_each(|ms| counter.add(at(ms), read));
         let rates = [112_000, 115_000, 119_999, 120_000].map(|ms| counter.per_second(at(ms)).reads);
         assert_eq!(rates, [100, 40, 21, 0]);

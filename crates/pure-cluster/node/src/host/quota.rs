@@ -20,7 +20,7 @@ use model::Summary;
 use model::quota::{Shortage, Space, is_history_too_large, is_history_worth_freeing};
 
 /// The limits that a node was started with.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct SpaceLimits {
     /// The quota of a keyspace that has none of its own.
     pub(crate) quota: Option<u64>,
@@ -33,7 +33,7 @@ pub(crate) struct SpaceLimits {
 }
 
 /// The limits of this node, and how near it and its peers are to them.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Quotas {
     limits: SpaceLimits,
     /// What the replicas held at the last tick, plus the growth of the writes in flight then and admitted since.
@@ -49,15 +49,8 @@ pub(crate) struct Quotas {
 }
 
 impl Quotas {
-    pub(crate) const fn new(limits: SpaceLimits) -> Self {
-        Self {
-            limits,
-            used: 0,
-            history_max: None,
-            short_peers: BTreeMap::new(),
-            alarmed: BTreeSet::new(),
-            on_full_disks: BTreeSet::new(),
-        }
+    pub(crate) fn new(limits: SpaceLimits) -> Self {
+        Self { limits, ..Self::default() }
     }
 
     /// What this node tells its peers.

@@ -102,8 +102,8 @@ impl StatusTracker {
         let mut awaited = BTreeMap::new();
         for Replica { log, .. } in host.groups.awake() {
             let group = log.sender.group;
-            let is_recent = now.since(log.lead_since) < log.election_timeout * LEADERLESS_ELECTIONS;
-            if log.leader().is_some() || is_recent || !host.groups.holds(group) {
+            let patience = log.election_timeout * LEADERLESS_ELECTIONS;
+            if !log.is_leaderless_for(now, patience) || !host.groups.holds(group) {
                 continue;
             }
             let mut voters = log.members().voters();
@@ -284,12 +284,8 @@ fn reported(report: &LeaderReport, age: Duration) -> KeyspaceStatus {
         leader: report.leader,
         last_contact: report.last_contact.saturating_add(age).min(KeyspaceStatus::NO_CONTACT),
         voters: report.voters.clone(),
-        unreached: Vec::new(),
-        followers: None,
-        lacks_vote: false,
-        unready: Vec::new(),
-        drained_voters: Vec::new(),
         alarm: report.alarm,
         has_acls: report.has_acls,
+        ..KeyspaceStatus::default()
     }
 }

@@ -288,6 +288,7 @@ impl Checkpoint {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::job::JobKind;
     use crate::job::{Job, JobDone};
     use crate::state::machine::GroupMachine;
     use base::{Ballot, ClusterId, GroupId, Incarnation, Index, NodeId};
@@ -339,7 +340,13 @@ mod tests {
             key: Default::default(),
             installed: None,
         };
-        let mut job = Job::checkpoint(Checkpoint::new(files, older, contents, source, no_values()));
+        let mut job = Job::new(JobKind::Checkpoint(Box::new(Checkpoint::new(
+            files,
+            older,
+            contents,
+            source,
+            no_values(),
+        ))));
         while let Some(op) = job.next_op() {
             job.on_done(disk.perform(op));
         }
@@ -364,7 +371,7 @@ mod tests {
         let control = Arc::default();
         let job = Checkpoint::new(kept.files(OWNER), Some(kept), contents, source, no_values())
             .controlled_by(Arc::clone(&control));
-        let mut job = Job::checkpoint(job);
+        let mut job = Job::new(JobKind::Checkpoint(Box::new(job)));
         let chunk = job.next_op().expect("a chunk");
         job.on_done(disk.perform(chunk));
         control.is_cancelled.store(true, Ordering::Relaxed);
@@ -402,13 +409,13 @@ mod tests {
         let chunks = vec![kept.contents.chunks[0]; base::limits::CHUNKS_MAX];
         let contents = Contents { chunks, ..kept.contents.clone() };
         let source = GroupMachine::new(GROUP, ServiceKind::Etcd).freeze();
-        let mut job = Job::checkpoint(Checkpoint::new(
+        let mut job = Job::new(JobKind::Checkpoint(Box::new(Checkpoint::new(
             kept.files(OWNER),
             Some(kept),
             contents,
             source,
             no_values(),
-        ));
+        ))));
         while let Some(op) = job.next_op() {
             job.on_done(disk.perform(op));
         }

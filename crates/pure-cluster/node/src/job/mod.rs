@@ -49,8 +49,9 @@ pub struct Job {
     failed: Option<DiskError>,
 }
 
+/// What a job does, and how far it is.
 #[derive(Debug)]
-enum JobKind {
+pub(crate) enum JobKind {
     /// Performs log file maintenance operations in order.
     Maintenance(VecDeque<DiskOp>),
     /// Writes a group's state as chunks and a manifest.
@@ -98,96 +99,14 @@ enum JobKind {
 pub struct JobDone(pub(crate) Result<Outcome, DiskError>);
 
 impl Job {
-    const fn new(kind: JobKind) -> Self {
+    pub(crate) const fn new(kind: JobKind) -> Self {
         Self { kind, failed: None }
-    }
-
-    pub(crate) fn maintenance(ops: Vec<DiskOp>) -> Self {
-        Self::new(JobKind::Maintenance(ops.into()))
-    }
-
-    pub(crate) fn checkpoint(job: Checkpoint) -> Self {
-        Self::new(JobKind::Checkpoint(Box::new(job)))
-    }
-
-    pub(crate) fn create(owner: &Owner, key: &DataKey, all: Vec<Contents>) -> Self {
-        let op = kept::write_first_manifests(owner, key, &all);
-        let stored = |contents| StoredCheckpoint::in_slot(Slot::A, key.clone(), None, contents);
-        Self::new(JobKind::Create(all.into_iter().map(stored).collect(), Some(op)))
-    }
-
-    pub(crate) const fn store_keys(op: Option<DiskOp>) -> Self {
-        Self::new(JobKind::StoreKeys(op))
-    }
-
-    pub(crate) const fn measure(job: Measurement) -> Self {
-        Self::new(JobKind::Measure(job))
-    }
-
-    pub(crate) const fn survey(job: Survey) -> Self {
-        Self::new(JobKind::Survey(job))
-    }
-
-    pub(crate) const fn verify(job: Verification) -> Self {
-        Self::new(JobKind::Verify(job))
-    }
-
-    pub(crate) fn read_values(number: u64, job: ValueReads) -> Self {
-        Self::new(JobKind::ReadValues(number, Box::new(job)))
-    }
-
-    pub(crate) const fn check(job: ChunkCheck) -> Self {
-        Self::new(JobKind::Check(job))
     }
 
     /// Whether it only reads, and somebody waits for it. It should not queue behind jobs that sync.
     #[must_use]
     pub const fn is_urgent_read(&self) -> bool {
         matches!(self.kind, JobKind::ReadValues(..))
-    }
-
-    pub(crate) const fn load(job: Load) -> Self {
-        Self::new(JobKind::Load(job))
-    }
-
-    pub(crate) const fn search_chunks(job: ChunkSearch) -> Self {
-        Self::new(JobKind::ChunkSearch(job))
-    }
-
-    pub(crate) const fn save(job: Save) -> Self {
-        Self::new(JobKind::Save(job))
-    }
-
-    pub(crate) fn install(job: Install) -> Self {
-        Self::new(JobKind::Install(Box::new(job)))
-    }
-
-    pub(crate) fn regain_vote() -> Self {
-        Self::new(JobKind::RegainVote(Some(DiskOp::remove(identity::NON_VOTING_FILE))))
-    }
-
-    pub(crate) const fn mark(op: DiskOp) -> Self {
-        Self::new(JobKind::Mark(Some(op)))
-    }
-
-    pub(crate) const fn healed() -> Self {
-        Self::new(JobKind::Healed(None))
-    }
-
-    pub(crate) const fn clear(groups: BTreeSet<GroupId>) -> Self {
-        Self::new(JobKind::Clear(groups, None))
-    }
-
-    pub(crate) const fn discard(group: GroupId) -> Self {
-        Self::new(JobKind::Discard(group, None))
-    }
-
-    pub(crate) fn plan(planning: Planning) -> Self {
-        Self::new(JobKind::Plan(Box::new(planning)))
-    }
-
-    pub(crate) fn drop_state(machine: GroupMachine) -> Self {
-        Self::new(JobKind::Drop(Some(Box::new(machine))))
     }
 
     /// Whether it saves or installs a checkpoint of another node.
@@ -235,6 +154,11 @@ impl Job {
     /// Handles the result of an operation.
     pub fn on_done(&mut self, done: DiskDone) {
         match (done, &mut self.kind) {
+            // A chunk that cannot be read counts as corrupt.
+            (
+                DiskDone::Failed(_),
+                JobKind::Load(_) | JobKind::ReadValues(..) | JobKind::Verify(_),
+            ) => self.on_done(DiskDone::Read(Bytes::new())),
             (DiskDone::Failed(error), kind) => self.failed = kind.on_failed(error),
             (DiskDone::Measured(usage), JobKind::Measure(job)) => job.usage = usage,
             (DiskDone::Listed(files), JobKind::Checkpoint(job)) => job.on_listed(&files),
@@ -296,26 +220,29 @@ impl Job {
 }
 
 impl JobKind {
+    pub(crate) fn create(owner: &Owner, key: &DataKey, all: Vec<Contents>) -> Self {
+        let op = kept::write_first_manifests(owner, key, &all);
+        let stored = |contents| StoredCheckpoint::in_slot(Slot::A, key.clone(), None, contents);
+        Self::Create(all.into_iter().map(stored).collect(), Some(op))
+    }
+
+    pub(crate) fn regain_vote() -> Self {
+        Self::RegainVote(Some(DiskOp::remove(identity::NON_VOTING_FILE)))
+    }
+
+    pub(crate) fn drop_state(machine: GroupMachine) -> Self {
+        Self::Drop(Some(Box::new(machine)))
+    }
+
     /// Returns the error if it ends the job. An unreadable chunk is treated as corrupt, and a checkpoint that meets a
     /// full disk goes on to clean up.
     fn on_failed(&mut self, error: DiskError) -> Option<DiskError> {
         match self {
-            Self::Load(job) => {
-                job.on_read(&Bytes::new());
-                None
-            }
-            Self::ReadValues(_, job) => {
-                job.on_read(Bytes::new());
-                None
-            }
             Self::Check(job) if job.is_reading() => {
                 job.on_read(None);
                 None
             }
-            Self::Verify(job) => {
-                job.on_read(&Bytes::new());
-                None
-            }
+
             Self::Survey(job) if matches!(job.next_op(), Some(DiskOp::Read { .. })) => {
                 job.on_read(&[]);
                 None

@@ -36,14 +36,19 @@ impl Lane {
     }
 }
 
-/// Whether a node that has diverged does not handle this event. Refuses a new watch or connection.
-pub(super) fn ignores(event: &Event, out: &mut Vec<Action>) -> bool {
+/// Refuses a new watch or connection.
+pub(super) fn refuse_opening(event: &Event, why: RequestError, out: &mut Vec<Action>) {
     if let Event::Watch { key, .. } = event {
-        out.push(Action::Watch { key: *key, term: NO_TERM, event: WatchEvent::Error(REFUSAL) });
+        out.push(Action::Watch { key: *key, term: NO_TERM, event: WatchEvent::Error(why) });
     }
     if let Event::Client { id, input: ClientInput::Open(_) } = *event {
         out.push(Action::Client { id, output: ClientOutput::Closed(CloseReason::Stopped) });
     }
+}
+
+/// Whether a node that has diverged does not handle this event. Refuses a new watch or connection.
+pub(super) fn ignores(event: &Event, out: &mut Vec<Action>) -> bool {
+    refuse_opening(event, REFUSAL, out);
     matches!(
         event,
         Event::Client { .. } | Event::Watch { .. } | Event::Frame { .. } | Event::Link { .. }

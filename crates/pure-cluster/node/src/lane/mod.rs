@@ -25,8 +25,7 @@ use crate::control::failure_detector::{FailureDetector, on_capacity, on_link};
 use crate::control::membership::readiness::Readiness;
 use crate::control::scheduler::JobScheduler;
 use crate::event::{
-    AccessConfig, Action, Class, ClientInput, ClientOutput, CloseReason, Event, Halt, NO_TERM,
-    Note, RequestError, Response, WatchEvent,
+    AccessConfig, Action, Class, Event, Halt, NO_TERM, Note, RequestError, Response,
 };
 use crate::host::ReplicaHost;
 use crate::host::backlog::share_backlog;
@@ -52,6 +51,9 @@ use journal::disk::DiskOp;
 use journal::keyring::Keyring;
 use metadata::member::Role;
 use model::UnknownOutcome;
+
+/// The error for all that a lane holds or gets once it has halted.
+const STOPPED: RequestError = RequestError::Unknown(UnknownOutcome::Stopped);
 
 /// Several consensus groups with one write-ahead log and one event loop. The server and the simulator drive it.
 #[derive(Debug)]
@@ -388,42 +390,20 @@ impl Lane {
     /// Stops for good. Every waiting request and watch gets an error.
     fn halt(&mut self, why: Halt, out: &mut Vec<Action>) {
         self.lifecycle = Lifecycle::Halted;
-        for id in self
-            .host
-            .requests
-            .drain()
-            .into_iter()
-            .chain(self.host.disk.values.requests())
-            .filter(|id| !Subrequests::is_subrequest(*id))
-        {
-            out.push(Action::Respond {
-                id,
-                served: None,
-                response: Response::Error(RequestError::Unknown(UnknownOutcome::Stopped)),
-            });
+        let waiting =
+            self.host.requests.drain().into_iter().chain(self.host.disk.values.requests());
+        for id in waiting.filter(|id| !Subrequests::is_subrequest(*id)) {
+            out.push(Action::Respond { id, served: None, response: Response::Error(STOPPED) });
         }
-        self.watches.fail(|_| true, NO_TERM, RequestError::Unknown(UnknownOutcome::Stopped), out);
+        self.watches.fail(|_| true, NO_TERM, STOPPED, out);
         self.clients.stop(out);
         out.push(Action::Halt(why));
     }
 }
 
 fn reject_after_halt(event: &Event, out: &mut Vec<Action>) {
-    match event {
-        Event::Request { id, .. } | Event::LoadValues { id, .. } => {
-            let response = Response::Error(RequestError::Unknown(UnknownOutcome::Stopped));
-            out.push(Action::Respond { id: *id, served: None, response });
-        }
-        Event::Client { id, input: ClientInput::Open(_) } => {
-            out.push(Action::Client {
-                id: *id,
-                output: ClientOutput::Closed(CloseReason::Stopped),
-            });
-        }
-        Event::Watch { key, .. } => {
-            let event = WatchEvent::Error(RequestError::Unknown(UnknownOutcome::Stopped));
-            out.push(Action::Watch { key: *key, term: NO_TERM, event });
-        }
-        _ => {}
+    if let Event::Request { id, .. } | Event::LoadValues { id, .. } = *event {
+        out.push(Action::Respond { id, served: None, response: Response::Error(STOPPED) });
     }
+    diverged::refuse_opening(event, STOPPED, out);
 }

@@ -7,6 +7,7 @@
 
 use super::{Lane, diverged};
 use crate::event::{Action, Load, NO_TERM, Response, Served, WatchEvent, WatchOpen};
+use crate::host::ReplicaHost;
 use crate::pipeline::authorizer::users_are_trusted;
 use crate::pipeline::execute;
 use crate::pipeline::execute::{ExecuteResult, Execution};
@@ -19,7 +20,7 @@ use crate::request::admission::QueuedResponse;
 use crate::request::{Body, MemberChange, Request, StateQuery};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
-use base::{GroupId, RequestId, Time, WatchKey};
+use base::{GroupId, KeyspaceId, RequestId, Time, WatchKey};
 use metadata::state::change::Change;
 use model::BadRequest;
 use model::contract::Query as _;
@@ -54,22 +55,7 @@ impl Lane {
         let group = request.group();
         let response = match self.execute(now, id, group, &mut request, out) {
             Ok(None) => return,
-            Ok(Some(Response::Status(mut status))) => {
-                self.watches.count(&mut status.queues);
-                status.queues.watches += self.clients.watches();
-                let stored =
-                    self.host.groups.iter().map(|(_, it)| it.machine().large_values().bytes);
-                let stuck = self
-                    .host
-                    .groups
-                    .iter()
-                    .filter(|(_, it)| it.lacks_value(&self.host.disk.values))
-                    .count();
-                status.queues.values = self.host.disk.values.counts(stored.sum(), stuck);
-                status.queues.backlog_bytes = self.host.groups.backlog_bytes();
-                status.queues.part_bytes = self.router.remote.part_bytes();
-                Response::Status(status)
-            }
+
             Ok(Some(response)) => response,
             Err(why) => Response::Error(why),
         };
@@ -90,7 +76,7 @@ impl Lane {
         let body = core::mem::replace(&mut request.body, Body::Status);
         let request = &*request;
         if matches!(body, Body::Read(StateQuery::Service(_))) {
-            host.meter.count(&host.groups, now, request, Load { reads: 1, ..Load::default() });
+            host.meter.count(&host.groups, now, request, Load::ONE_READ);
         }
         let Some(body) = router.read_quiescent(host, now, id, request, group, body)? else {
             return Ok(None);
@@ -114,11 +100,7 @@ impl Lane {
                 local.query_leader(query)
             }
             Body::Read(query) => local.read(query),
-            Body::Status => {
-                let group = router::first_local_shard(&host.groups, request.keyspace)?;
-                let repair = &control.repair;
-                execute::status(host, now, group, repair.damage(), repair.divergence())
-            }
+            Body::Status => self.status(now, request.keyspace),
             Body::KeyspaceStatus => self.statuses.on_request(host, now, id, request),
             Body::Shards { scans_sessions } => {
                 Ok(Some(execute::shards(host, now, &request.caller, scans_sessions)))
@@ -152,6 +134,23 @@ impl Lane {
                 Ok(None)
             }
         }
+    }
+
+    /// The status of this node, with the queues of all its components.
+    fn status(&self, now: Time, keyspace: KeyspaceId) -> ExecuteResult {
+        let ReplicaHost { groups, disk, .. } = &self.host;
+        let group = router::first_local_shard(groups, keyspace)?;
+        let repair = &self.control.repair;
+        let mut status =
+            execute::status(&self.host, now, group, repair.damage(), repair.divergence())?;
+        self.watches.count(&mut status.queues);
+        status.queues.watches += self.clients.watches();
+        let stored = groups.iter().map(|(_, it)| it.machine().large_values().bytes);
+        let stuck = groups.iter().filter(|(_, it)| it.lacks_value(&disk.values));
+        status.queues.values = disk.values.counts(stored.sum(), stuck.count());
+        status.queues.backlog_bytes = groups.backlog_bytes();
+        status.queues.part_bytes = self.router.remote.part_bytes();
+        Ok(Some(Response::Status(Box::new(status))))
     }
 
     /// Has the metadata record a change in a subrequest. The request itself waits for the groups.

@@ -13,7 +13,7 @@ use base::{NodeId, Time};
 use core::time::Duration;
 
 /// The heartbeat timer of a node and the state of its links.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Connectivity {
     /// The peers that this node monitors: since when, and until when.
     monitored: BTreeMap<NodeId, (Time, Time)>,
@@ -50,25 +50,7 @@ pub(crate) const MONITOR_TICKS: u32 = 50;
 impl Connectivity {
     /// The first tick is due immediately.
     pub(crate) fn new(every: Duration, heartbeat_ttl: Duration, now: Time) -> Self {
-        let links = BTreeMap::new();
-        let heard = BTreeMap::new();
-        let ticks = BTreeMap::new();
-        Self {
-            monitored: Default::default(),
-            monitoring: Default::default(),
-            default_lead: Default::default(),
-            every,
-            next: now,
-            heartbeat_ttl,
-            links,
-            heard,
-            heard_by_others: BTreeMap::new(),
-            ticks,
-            full: Default::default(),
-            lagging: Default::default(),
-            emptied: Default::default(),
-            progress: BTreeMap::new(),
-        }
+        Self { every, next: now, heartbeat_ttl, ..Self::default() }
     }
 
     /// Whether a tick is due; if so, schedules the next one. Ticks missed during a pause are skipped.

@@ -26,7 +26,7 @@ use alloc::vec::Vec;
 use any_model::{Command, Query, State};
 use base::consistency::Freshness;
 use base::limits::ENTRY_BYTES_MAX;
-use base::{GroupId, NodeId, RequestId, Time};
+use base::{GroupId, Index, NodeId, RequestId, Time};
 use bytes::Bytes;
 use consensus::members::quorum::Quorum;
 use metadata::member::Role;
@@ -369,31 +369,26 @@ pub(crate) fn status(
     group: GroupId,
     damage: Option<&str>,
     divergence: Option<&str>,
-) -> ExecuteResult {
+) -> Result<Status, RequestError> {
     let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
     let (requests, request_bytes) = host.requests.pending();
     let log_bytes = host.disk.wal.pending_bytes();
     let messages = host.net.outgoing.waiting();
-    let mut status = replica.status();
-    if !host.groups.holds(group) {
-        // A dormant replica may be empty or years old.
-        let (leader, term) = host.leaders().default_leader(now).unzip();
-        status = Status {
-            leader,
-            term: term.unwrap_or(NO_TERM),
-            commit: Default::default(),
-            applied: Default::default(),
-            state: Default::default(),
-            ..status
-        };
-    }
-    status.learner = host
+    let log = &replica.log;
+    let role = host
         .metadata()
-        .and_then(|it| Some(it.members().shown_role(it.members().get(host.own.me)?)))
-        .map_or(status.learner, |role| role == Role::Learner);
+        .and_then(|it| Some(it.members().shown_role(it.members().get(host.own.me)?)));
     let supported = host.own.supported;
     let members_behind = host.metadata().map_or(0, |it| it.count_unsupporting(supported.newest));
-    Ok(Some(Response::Status(Box::new(Status {
+    let mut status = Status {
+        protocol: log.protocol().kind(),
+        leader: log.leader(),
+        term: log.term(),
+        commit: log.protocol().status().commit,
+        applied: replica.machine().applied(),
+        state: replica.machine().summary(),
+        learner: role.map_or(log.members().learns(log.me), |role| role == Role::Learner),
+        non_voting: replica.non_voting,
         identity: host.metadata().and_then(Metadata::identity),
         version: VersionStatus { cluster: host.version, supported, members_behind },
         quota: Some(host.quotas.quota_of(&host.groups, group)),
@@ -413,11 +408,20 @@ pub(crate) fn status(
         },
         healing: damage.map(Box::from),
         diverged: divergence.map(Box::from),
-        queues: Queues { requests, request_bytes, log_bytes, messages, ..status.queues },
+        queues: Queues { requests, request_bytes, log_bytes, messages, ..replica.queues() },
         delays: host.delays,
         lacks_vote: host.lacks_vote(),
-        ..status
-    }))))
+    };
+    if !host.groups.holds(group) {
+        // A dormant replica may be empty or years old.
+        let (leader, term) = host.leaders().default_leader(now).unzip();
+        status.leader = leader;
+        status.term = term.unwrap_or(NO_TERM);
+        status.commit = Index::ZERO;
+        status.applied = Index::ZERO;
+        status.state = Summary::default();
+    }
+    Ok(status)
 }
 
 /// The status of every replica on this node, in the order of the groups: the metadata comes first.
@@ -441,8 +445,7 @@ fn shard_status(
     scans_sessions: bool,
 ) -> ShardStatus {
     let group = replica.log.sender.group;
-    let Status { leader, term, state, .. } = replica.status();
-    let Summary { revision, keys, bytes, .. } = state;
+    let Summary { revision, keys, bytes, .. } = replica.machine().summary();
     let members = replica.log.members();
     let voters = members.quorums();
     let mut reached = members.voters();
@@ -454,10 +457,14 @@ fn shard_status(
     let reaches_quorum = reaches(Quorum::Claim) && reaches(Quorum::Commit);
     let RebuildState { phase, lock_delay_ms, .. } = replica.machine().rebuild_state();
     let scanned = replica.machine().service().filter(|_| scans_sessions);
+    let mut stalled = host.disk.stall.of(host.own.me, members);
+    if replica.lacks_value(&host.disk.values) && !host.disk.stall.is_stalled() {
+        stalled.push(host.own.me);
+    }
     ShardStatus {
         group,
-        leader,
-        term,
+        leader: replica.log.leader(),
+        term: replica.log.term(),
         last: host.groups.end_of_survivor(replica).unwrap_or_default(),
         lock_delay_ms,
         lock_lifetime_ms: scanned.map_or(0, |it| it.report().lock_lifetime_ms),
@@ -476,16 +483,7 @@ fn shard_status(
         stored: replica.machine().service().map_or(bytes, State::stored_bytes),
         out_of_memory: out_of_memory(replica),
         protection: replica.protection(),
-        stalled: host
-            .disk
-            .stall
-            .of(host.own.me, members)
-            .into_iter()
-            .chain(
-                (replica.lacks_value(&host.disk.values) && !host.disk.stall.is_stalled())
-                    .then_some(host.own.me),
-            )
-            .collect(),
+        stalled,
         behind: replica.lagging_voters(now),
         full: host.disk.space.full_of(host.own.me, group, members),
         weights: if voters.is_majority() { Vec::new() } else { voters.votes().to_vec() },

@@ -93,12 +93,11 @@ impl Revocations {
         let numbers: Vec<u64> =
             self.pending.iter().filter(|(_, it)| is_stuck(it)).map(|(number, _)| *number).collect();
         for stuck in numbers.iter().filter_map(|it| self.pending.remove(it)) {
-            let pending = || {
-                Response::RevocationPending(
-                    stuck.shards.keys().map(|it| name_of(&host.groups, *it)).collect(),
-                )
+            let names = stuck.shards.keys().map(|it| name_of(&host.groups, *it));
+            let response = match stuck.revokes_until {
+                Some(_) => Response::RevocationPending(names.collect()),
+                None => stuck.response,
             };
-            let response = stuck.revokes_until.map(|_| pending()).unwrap_or(stuck.response);
             host.requests.complete(stuck.client, stuck.served, response);
         }
         self.send_fences(&host.requests, subrequests);
@@ -117,11 +116,8 @@ impl Revocations {
         let before =
             core::mem::replace(&mut self.unfenced, lacking.map(|it| it.log.sender.group).collect());
         for group in self.unfenced.intersection(&before) {
-            subrequests.submit_to(
-                *group,
-                Request::of_node(*group, Body::Fence(fence)),
-                Continuation::Ignore,
-            );
+            let request = Request::of_node(*group, Body::Fence(fence));
+            subrequests.submit_to(*group, request, Continuation::Ignore);
         }
     }
 

@@ -157,16 +157,11 @@ fn fill(
 }
 
 fn send_value(net: &mut Network, to: NodeId, group: GroupId, value: &ValueHandle) {
-    if let Some(loaded) = value.loaded().filter(|_| net.links.has_capacity(to, Class::Checkpoints))
+    if let Some(loaded) = value.loaded()
+        && net.links.has_capacity(to, Class::Checkpoints)
     {
-        net.send_about(
-            group,
-            to,
-            PeerMessage::ValueResponse {
-                name: Bytes::copy_from_slice(value.name()),
-                value: loaded.into(),
-            },
-        );
+        let name = Bytes::copy_from_slice(value.name());
+        net.send_about(group, to, PeerMessage::ValueResponse { name, value: loaded.into() });
     }
 }
 
@@ -174,16 +169,15 @@ fn send_value(net: &mut Network, to: NodeId, group: GroupId, value: &ValueHandle
 pub(crate) fn ask_peers(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
     let mut reported = 0;
     for PeerQuestion { group, name, attempt } in core::mem::take(&mut host.disk.values.questions) {
-        let state = host
-            .groups
-            .get(group)
-            .and_then(|it| it.state.service())
-            .filter(|_| attempt == REPORTED_ATTEMPT && reported < REPORTED_PER_TURN_MAX);
-        reported += usize::from(state.is_some());
-        out.extend(state.map(|it| {
-            Action::Note(Note::ValueUnreadable { group, value: it.describe_value(&name) })
-        }));
-        let mut peers = host.groups.get(group).map(|it| it.log.participants()).unwrap_or_default();
+        let Some(replica) = host.groups.get(group) else { continue };
+        let is_reported = attempt == REPORTED_ATTEMPT && reported < REPORTED_PER_TURN_MAX;
+        if is_reported && let Some(state) = replica.state.service() {
+            reported += 1;
+            let value = state.describe_value(&name);
+            out.push(Action::Note(Note::ValueUnreadable { group, value }));
+        }
+        let stuck_at = replica.stuck_at(&host.disk.values).unwrap_or_default();
+        let mut peers = replica.log.participants();
         peers.retain(|it| *it != host.own.me);
         peers.iter().for_each(|it| host.monitor(now, *it));
         peers.retain(|it| {
@@ -191,11 +185,6 @@ pub(crate) fn ask_peers(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>
         });
         if let Some(peer) = (attempt as usize).checked_rem(peers.len()).and_then(|at| peers.get(at))
         {
-            let stuck_at = host
-                .groups
-                .get(group)
-                .and_then(|it| it.stuck_at(&host.disk.values))
-                .unwrap_or_default();
             host.net.send_about(group, *peer, PeerMessage::ValueRequest { name, stuck_at });
         }
     }

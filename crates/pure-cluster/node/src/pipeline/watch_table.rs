@@ -123,13 +123,13 @@ impl WatchTable {
         if self.all.len() >= WATCHES_MAX {
             return Err(Unavailable::TooManyRequests.into());
         }
+        let entry = WatchEntry { keyspace, group, is_relayed: false, request, purpose };
         if let Some(service) = relayed_service(&host.groups, group, &open) {
             if service != open.filter.service() {
                 return Err(BadRequest::NoSuchKeyspace.into());
             }
             self.relays.open(group, key, open.into(), now + host.requests.timeout());
-            self.all
-                .insert(key, WatchEntry { keyspace, group, is_relayed: true, request, purpose });
+            self.all.insert(key, WatchEntry { is_relayed: true, ..entry });
             return Ok(());
         }
         if host.groups.get(group).is_some_and(|it| !host.groups.is_filled(it)) {
@@ -152,12 +152,7 @@ impl WatchTable {
             }
         };
         match opened {
-            Ok(()) => {
-                drop(self.all.insert(
-                    key,
-                    WatchEntry { keyspace, group, is_relayed: false, request, purpose },
-                ))
-            }
+            Ok(()) => drop(self.all.insert(key, entry)),
             Err(NotRetained { oldest }) => {
                 out.push(Action::Watch { key, term, event: WatchEvent::NotRetained { oldest } });
             }
@@ -389,11 +384,8 @@ impl WatchTable {
         for replica in host.groups.touched().take_while(|_| !self.all.is_empty()).filter(is_fenced)
         {
             let watches = self.all.iter().filter(|(_, it)| it.group == replica.log.sender.group);
-            unauthorized.extend(
-                watches.map(|(key, _)| {
-                    (*key, RequestError::Unavailable(Unavailable::RightsUnconfirmed))
-                }),
-            );
+            let why = RequestError::from(Unavailable::RightsUnconfirmed);
+            unauthorized.extend(watches.map(|(key, _)| (*key, why)));
         }
         for (key, why) in unauthorized {
             let term = self.close(host, now, key).unwrap_or(NO_TERM);
@@ -460,9 +452,7 @@ impl WatchTable {
             self.checking = Some((revision, *key));
             let why = match &watch.request {
                 None => Some(RequestError::Forbidden(Forbidden::Unauthenticated)),
-                Some(_) if !confirmed => {
-                    Some(RequestError::Unavailable(Unavailable::RightsUnconfirmed))
-                }
+                Some(_) if !confirmed => Some(Unavailable::RightsUnconfirmed.into()),
                 Some(open) => authorizer.authorize_watch(users, open).err(),
             };
             unauthorized.extend(mutant!(WatchSurvivesRevocation, why, None).map(|why| (*key, why)));

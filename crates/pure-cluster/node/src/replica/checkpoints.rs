@@ -14,10 +14,11 @@ use crate::disk::fetch::{Fetch, FetchStep, FetchedPart};
 use crate::disk::values::{Suspended, ValueLoad};
 use crate::event::{Action, Note};
 use crate::job::values::{Copies, StoredValues, ValueChunks, ValueContext};
-use crate::job::{self, InstallError, InstallSteps, Job, StoredCheckpoint};
+use crate::job::{self, InstallError, InstallSteps, JobKind, StoredCheckpoint};
 use crate::peer::wire::{Offer, PeerMessage};
 use crate::replica::turn::TurnContext;
 use crate::state::machine::GroupMachine;
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use base::GroupId;
@@ -39,7 +40,7 @@ const BEHIND_FACTOR: u64 = 4;
 const SLACK_BYTES: u64 = 4 << 10;
 
 /// The checkpoints of one group on this node.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Checkpointer {
     pub(crate) stored: StoredCheckpoints,
     /// A follower needs entries that neither the log in memory nor the newest checkpoint holds.
@@ -97,21 +98,11 @@ impl Checkpointer {
     pub(super) fn new(stored: StoredCheckpoints, interval_bytes: u64, members: &Members) -> Self {
         Self {
             stored,
-            needed_by_follower: false,
-            fetch: None,
-            is_for_stuck_state: false,
             interval_bytes,
-            state_bytes: 0,
             memory_before: u64::MAX,
             live_memory_before: u64::MAX,
-            unreadable: None,
-            held: None,
-            fetched: None,
             copies: Copies::for_voters(if members.is_joint() { 0 } else { members.voters().len() }),
-            had_one_copy: false,
-            defragmentation: None,
-            is_being_scrubbed: false,
-            is_discarding: false,
+            ..Self::default()
         }
     }
 
@@ -320,19 +311,19 @@ impl Checkpointer {
         self.live_memory_before = state.machine.live_size().small;
         let job = job::Checkpoint::new(files, older, contents, state.machine.freeze(), values);
         let control = self.stored.begin(turn.wal.key().id());
-        turn.out.push(Action::Job(Job::checkpoint(job.controlled_by(control))));
+        turn.out.push(Action::job(JobKind::Checkpoint(Box::new(job.controlled_by(control)))));
         true
     }
 
     /// Returns the job that removes the chunks of an abandoned fetch, if the replica has neither a state nor a checkpoint.
     /// Other replicas remove such chunks with their next checkpoint; that of a new shard must receive its state first.
-    pub(crate) fn maybe_discard(&mut self, group: GroupId, applied: Index) -> Option<Job> {
+    pub(crate) fn maybe_discard(&mut self, group: GroupId, applied: Index) -> Option<JobKind> {
         if applied > Index::ZERO || self.stored.newest().is_some() || !self.is_idle() {
             return None;
         }
         self.is_discarding = true;
         self.fetched = None;
-        Some(Job::discard(group))
+        Some(JobKind::Discard(group, None))
     }
 
     pub(crate) const fn on_discarded(&mut self) {
@@ -570,7 +561,7 @@ impl Checkpointer {
             // The chunks of earlier attempts may be what is in the way. A checkpoint removes them.
             self.fetched = None;
             match self.maybe_discard(group, applied) {
-                Some(job) => turn.out.push(Action::Job(job)),
+                Some(job) => turn.out.push(Action::job(job)),
                 None if applied > Index::ZERO => self.stored.request(),
                 None => {}
             }
@@ -599,7 +590,7 @@ impl Checkpointer {
             FetchedPart::ChunkSearch(contents) => {
                 self.fetched = Some(contents.clone()).filter(|it| !it.values.is_empty());
                 let Contents { chunks: wanted, values: wanted_values, .. } = contents;
-                Job::search_chunks(job::ChunkSearch {
+                JobKind::ChunkSearch(job::ChunkSearch {
                     files,
                     value_files,
                     wanted,
@@ -607,12 +598,16 @@ impl Checkpointer {
                     begun: false,
                 })
             }
-            FetchedPart::Save(chunk) => {
-                Job::save(job::Save { files, value_files, chunk, plain: Some(plain), good: false })
-            }
+            FetchedPart::Save(chunk) => JobKind::Save(job::Save {
+                files,
+                value_files,
+                chunk,
+                plain: Some(plain),
+                good: false,
+            }),
             FetchedPart::Nothing => return self.continue_fetch(turn, log, applied),
         };
-        turn.out.push(Action::Job(job));
+        turn.out.push(Action::job(job));
     }
 
     /// The source no longer has the chunk `id`, or is unreachable if `id` is `None`. Another offer will come.
@@ -687,7 +682,7 @@ impl Checkpointer {
                     let mut files = self.next_files(turn, log);
                     files.installed = files.installed.and(Some(place.index));
                     let job = job::Install::new(files, &turn.values.files, contents, steps);
-                    turn.out.push(Action::Job(Job::install(job)));
+                    turn.out.push(Action::job(JobKind::Install(Box::new(job))));
                 } else {
                     // The chunks stay on disk for the next offer.
                     self.fetch = None;

@@ -66,14 +66,8 @@ impl Replica {
                 }
             }
             PeerMessage::Forward { call_id, ballot, body } => {
-                writes.on_forward(
-                    turn,
-                    log,
-                    &state.machine,
-                    PeerCall { peer: from, id: call_id },
-                    ballot,
-                    &body,
-                );
+                let call = PeerCall { peer: from, id: call_id };
+                writes.on_forward(turn, log, &state.machine, call, ballot, &body);
             }
             PeerMessage::Forwarded { call_id, place } => {
                 writes.on_forwarded(log, applied, from, call_id, place);

@@ -23,11 +23,9 @@ pub(crate) mod write;
 use crate::disk::fetch::Fetch;
 use crate::disk::restore::Restored;
 use crate::disk::values::{LoadFailure, Suspended, ValueLoader};
-use crate::event::{
-    Action, Class, Halt, Note, Queues, RequestError, Response, Status, VersionStatus,
-};
+use crate::event::{Action, Class, Halt, Note, Queues, RequestError, Response};
 use crate::job::values::StoredValues;
-use crate::job::{BuiltState, Install, InstallError, InstallSteps, Job, StoredCheckpoint};
+use crate::job::{BuiltState, Install, InstallError, InstallSteps, JobKind, StoredCheckpoint};
 use crate::replica::log::retained_vote::RetainedVote;
 use crate::replica::quiescence::Quiescence;
 use crate::replica::read::pending::ReadOrigin;
@@ -38,6 +36,7 @@ use crate::request::response::MoveObstacle;
 use crate::request::snapshot::Snapshot;
 use crate::state::budget::WorkKind;
 use crate::state::machine::GroupMachine;
+use alloc::boxed::Box;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -113,7 +112,7 @@ pub(crate) struct Replica {
     /// did, by the node's clock. The local members may be out of date.
     unlisted_peers: Vec<(NodeId, Time)>,
     /// The node may have lost its votes. It proposes no housekeeping commands.
-    non_voting: bool,
+    pub(crate) non_voting: bool,
     /// Set while a lost part of the log is being repaired from peers.
     pub(crate) healing: Option<LogRepair>,
     /// The peers that have committed other entries, and from which index on. Their messages are dropped.
@@ -211,12 +210,8 @@ impl Replica {
                 }
             }
             if let Some(commit) = self.log.outbox.commit.take() {
-                turn.wal.committed(
-                    turn.now,
-                    self.log.sender.group,
-                    self.log.retained.incarnation,
-                    commit,
-                );
+                let group = self.log.sender.group;
+                turn.wal.committed(turn.now, group, self.log.retained.incarnation, commit);
                 self.apply(turn, commit);
             }
             self.failover.on_progress(turn, &self.log, self.state.place.ballot);
@@ -596,14 +591,10 @@ impl Replica {
         self.log.unapplied = Unapplied::default();
         self.state.awaited = None;
         let old = self.state.machine.unload(group, index, committed);
-        turn.out.extend(old.map(|old| Action::Job(Job::drop_state(old))));
-        let job = Install::new(
-            kept.files(turn.own.owner),
-            &turn.values.files,
-            kept.contents,
-            InstallSteps::Build,
-        );
-        turn.out.push(Action::Job(Job::install(job)));
+        turn.out.extend(old.map(|old| Action::job(JobKind::drop_state(old))));
+        let files = kept.files(turn.own.owner);
+        let job = Install::new(files, &turn.values.files, kept.contents, InstallSteps::Build);
+        turn.out.push(Action::job(JobKind::Install(Box::new(job))));
     }
 
     /// Installs a fetched checkpoint, whose manifest is on disk. The state, the checkpoints and the start of the
@@ -634,7 +625,7 @@ impl Replica {
         let restores_log = log.protocol().takes(place);
         if !restores_log && state.machine.is_loaded() {
             checkpoints.on_written(turn, log, kept);
-            return turn.out.push(Action::Job(Job::drop_state(machine)));
+            return turn.out.push(Action::job(JobKind::drop_state(machine)));
         }
         base::sometimes!(CheckpointInstalled);
         log.unapplied = Unapplied::default();
@@ -643,14 +634,13 @@ impl Replica {
         writes.pending.on_skipped(index, &mut writes.outcomes);
         if let GroupMachine::Unloaded(unloaded) = old {
             // These entries were committed meanwhile.
-            unloaded
-                .committed
-                .into_iter()
-                .for_each(|entry| self.log.unapplied.push(entry, turn.now));
+            for entry in unloaded.committed {
+                self.log.unapplied.push(entry, turn.now);
+            }
             self.apply(turn, self.log.unapplied.last_index().unwrap_or_default());
             self.log.dirty = true;
         } else {
-            turn.out.push(Action::Job(Job::drop_state(old)));
+            turn.out.push(Action::job(JobKind::drop_state(old)));
         }
         if restores_log {
             let members = Members::decode(&kept.contents.members);
@@ -747,48 +737,14 @@ impl Replica {
 
     /// A partial snapshot of the local state, if there has been no leader for `timeout`.
     pub(crate) fn snapshot_without_leader(&self, now: Time, timeout: Duration) -> Option<Snapshot> {
-        let leaderless = self.log.leader().is_none() && now.since(self.log.lead_since) >= timeout;
-        (leaderless && !self.lacks_state())
+        (self.log.is_leaderless_for(now, timeout) && !self.lacks_state())
             .then(|| self.state.snapshot(self.log.protocol().kind(), true))
     }
 
-    /// The status of this replica. The fields about the whole node are left empty.
-    pub(crate) fn status(&self) -> Status {
-        let Self { log, state, .. } = self;
+    /// The lengths of this replica's queues.
+    pub(crate) fn queues(&self) -> Queues {
         let (writes_parked, writes_forwarded, writes_placed) = self.writes.pending.waiting();
-        Status {
-            identity: None,
-            protocol: log.protocol().kind(),
-            leader: log.leader(),
-            term: log.term(),
-            commit: log.protocol().status().commit,
-            applied: state.machine.applied(),
-            state: state.machine.summary(),
-            quota: None,
-            learner: log.members().learns(log.me),
-            disk_full: false,
-            disk_needed: 0,
-            disk_missing: 0,
-            spare: None,
-            disk_reserve: 0,
-            full_disks: Vec::new(),
-            disk_wait: Duration::ZERO,
-            lagging: 0,
-            disk_stalled: None,
-            stalled_disks: Vec::new(),
-            healing: None,
-            diverged: None,
-            non_voting: self.non_voting,
-            lacks_vote: false,
-            version: VersionStatus::default(),
-            delays: Default::default(),
-            queues: Queues {
-                writes_parked,
-                writes_forwarded,
-                writes_placed,
-                ..self.watches.queues()
-            },
-        }
+        Queues { writes_parked, writes_forwarded, writes_placed, ..self.watches.queues() }
     }
 
     /// Retires the replica. Returns its vote, which must outlive it, and its state.

@@ -51,10 +51,9 @@ impl AppliedState {
         log_time: u64,
         limits: Limits,
     ) -> Self {
-        machine
-            .service_mut()
-            .into_iter()
-            .for_each(|it| it.set_large_value_bytes(limits.large_value_bytes));
+        if let Some(service) = machine.service_mut() {
+            service.set_large_value_bytes(limits.large_value_bytes);
+        }
         let policy = machine.kind().map(|it| Policy::new(it, limits));
         let sessions = SessionLeader::default();
         Self {
@@ -108,10 +107,9 @@ impl AppliedState {
             machine
         );
         self.awaited = None;
-        self.machine
-            .service_mut()
-            .into_iter()
-            .for_each(|it| it.set_large_value_bytes(self.limits.large_value_bytes));
+        if let Some(service) = self.machine.service_mut() {
+            service.set_large_value_bytes(self.limits.large_value_bytes);
+        }
         // A damaged disk does not record the service of a group. The checkpoint does.
         if self.machine.kind() != old.kind() {
             self.policy = self.machine.kind().map(|it| Policy::new(it, self.limits));

@@ -149,13 +149,8 @@ impl Replica {
             self.quiescence.schedule();
         }
         let own = self.leadership.own(turn.group_time, &self.log);
-        if self.leadership.coordinator.on_heartbeat(
-            turn.group_time,
-            from,
-            both_ways,
-            heartbeat,
-            &own,
-        ) {
+        let coordinator = &mut self.leadership.coordinator;
+        if coordinator.on_heartbeat(turn.group_time, from, both_ways, heartbeat, &own) {
             // A leader that has stepped down is treated like one whose connection has closed.
             base::sometimes!(StepDownAnnounced);
             self.step(turn, Input::Link { peer: from, up: false });
@@ -226,12 +221,8 @@ impl Replica {
         let quiesces = self.quiescence.is_idle()
             && self.quiescence.maybe_begin(turn.now, self.idle_position(turn));
         quiesces.then(|| {
-            turn.now
-                + self
-                    .state
-                    .policy
-                    .as_ref()
-                    .map_or(QUIESCENCE_MAX, |it| it.interval().min(QUIESCENCE_MAX))
+            let interval = self.state.policy.as_ref().map_or(QUIESCENCE_MAX, |it| it.interval());
+            turn.now + interval.min(QUIESCENCE_MAX)
         })
     }
 }

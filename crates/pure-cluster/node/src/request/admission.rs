@@ -25,7 +25,7 @@ pub(crate) struct QueuedResponse {
 }
 
 /// The requests that have no response yet.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Requests {
     timeout: Duration,
     /// I70: `bytes` is the sum over `held`.
@@ -60,15 +60,7 @@ struct PendingRequest {
 impl Requests {
     /// No requests yet; each may take `timeout`.
     pub(crate) fn new(timeout: Duration) -> Self {
-        Self {
-            timeout,
-            held: Default::default(),
-            bytes: 0,
-            growth: BTreeMap::new(),
-            timeouts: Default::default(),
-            deadlines: Default::default(),
-            responses: Default::default(),
-        }
+        Self { timeout, ..Self::default() }
     }
 
     pub(crate) const fn timeout(&self) -> Duration {

@@ -332,7 +332,7 @@ impl core::fmt::Display for MoveObstacle {
 
 /// The health of a keyspace as one node knows it, from its own replicas or from the nodes that have some. Every API builds
 /// its health responses from this value.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct KeyspaceStatus {
     /// The leader of its first shard; `None` unless every shard has a leader.
     pub leader: Option<NodeId>,
@@ -399,6 +399,8 @@ pub struct Load {
 }
 
 impl Load {
+    pub(crate) const ONE_READ: Self = Self { reads: 1, writes: 0, written_bytes: 0 };
+
     /// Combines each number with the same one of `other`.
     pub(crate) fn combine(self, other: Self, combine: impl Fn(u64, u64) -> u64) -> Self {
         Self {

@@ -26,7 +26,7 @@ pub(crate) enum WorkKind {
 }
 
 /// The work of each keyspace in the running turn.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct TurnBudget {
     work_max: u64,
     /// By the first group of a keyspace. Only those that have worked in this turn, or wait, are here.
@@ -49,13 +49,8 @@ struct Account {
 }
 
 impl TurnBudget {
-    pub(crate) const fn new(work_max: u64) -> Self {
-        Self {
-            work_max,
-            accounts: BTreeMap::new(),
-            first_groups: BTreeMap::new(),
-            reconciled_index: Index::ZERO,
-        }
+    pub(crate) fn new(work_max: u64) -> Self {
+        Self { work_max, ..Self::default() }
     }
 
     fn key(&self, group: GroupId, kind: WorkKind) -> (GroupId, WorkKind) {

@@ -236,32 +236,22 @@ impl GroupMachine {
         if let Self::Service(state) = self {
             return read(state, query);
         }
-        let value = match (self, query) {
-            (Self::Metadata(metadata), StateQuery::Rebuild) => {
+        let unknown = Response::Error(BadRequest::NoSuchKeyspace.into());
+        let Self::Metadata(metadata) = self else { return Metered { value: unknown, work: 0 } };
+        let value = match query {
+            StateQuery::Rebuild => {
                 Response::Rebuild(metadata.rebuilds().newest().cloned().map(Box::new))
             }
-            (Self::Metadata(metadata), StateQuery::Members) => {
-                Response::Members(metadata.members().shown())
-            }
-            (Self::Metadata(metadata), StateQuery::Keyspaces) => {
+            StateQuery::Members => Response::Members(metadata.members().shown()),
+            StateQuery::Keyspaces => {
                 Response::Keyspaces(metadata.keyspaces().all().cloned().collect())
             }
-            (Self::Metadata(metadata), StateQuery::Acls) => {
-                Response::Acls(metadata.access().acls())
-            }
-            (Self::Metadata(metadata), StateQuery::Drained) => {
-                Response::Drained(metadata.members().drained().collect())
-            }
-            (Self::Metadata(metadata), StateQuery::Servers) => {
-                Response::Servers(metadata.server_list())
-            }
-            (Self::Metadata(metadata), StateQuery::Versions) => {
-                Response::Versions(metadata.version_report())
-            }
-            (Self::Metadata(metadata), StateQuery::Users(query)) => {
-                Response::Users(metadata.users().query(query))
-            }
-            _ => Response::Error(BadRequest::NoSuchKeyspace.into()),
+            StateQuery::Acls => Response::Acls(metadata.access().acls()),
+            StateQuery::Drained => Response::Drained(metadata.members().drained().collect()),
+            StateQuery::Servers => Response::Servers(metadata.server_list()),
+            StateQuery::Versions => Response::Versions(metadata.version_report()),
+            StateQuery::Users(query) => Response::Users(metadata.users().query(query)),
+            _ => unknown,
         };
         Metered { value, work: 0 }
     }

@@ -14,9 +14,10 @@ use model::value::ValueChunk;
 const ONE_COPY_VOTERS_MIN: usize = 3;
 
 /// How many files each chunk of a group should have on one node (docs/decisions/0094-one-copy.md).
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Copies {
     One = 1,
+    #[default]
     Two = 2,
 }
 

@@ -29,7 +29,6 @@ use crate::job::values::listed;
 use crate::lane::Lane;
 use crate::peer::addresses::{self, Peers};
 use crate::replica::Limits;
-use crate::replica::log::retained_vote::RetainedVote;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -51,8 +50,6 @@ use journal::identity::{self, Identity};
 pub use journal::keyring::FILE as KEY_FILE;
 use journal::keyring::Keyring;
 use journal::record::Owner;
-use journal::recover::Recovered;
-use journal::wal::Wal;
 use log::{LogOpener, OnDamage, OpenedLog};
 use members::MemberSources;
 use metadata::bootstrap::{Bootstrap, MemberSpec, QuorumSpec};
@@ -203,16 +200,10 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
         MemberSources { bootstrap: &bootstrap, known_peers: options.known_peers.as_deref() };
     let segment_bytes = options.segment_bytes;
     let must_exist = known.is_some() && !rejoins;
-    let log = LogOpener {
-        keys: &keys,
-        protocol,
-        segment_bytes,
-        must_exist,
-        on_damage: OnDamage::Repair(sources),
-    };
-    let found = log.open(disk, owner, &mut states)?;
-    let OpenedLog { mut recovered, owner, stables, retained_votes, healing, last_peers, .. } =
-        found;
+    let on_damage = OnDamage::Repair(sources);
+    let opener = LogOpener { keys: &keys, protocol, segment_bytes, must_exist, on_damage };
+    let mut log = opener.open(disk, owner, &mut states)?;
+    let owner = log.owner;
     let non_voting = if known.is_none() && bootstrap.members.len() > 1 {
         identity::mark_non_voting(disk, &owner).map_err(BootError::Identity)?;
         true
@@ -225,10 +216,12 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     } else if rejoins {
         identity::adopt_next(disk).map_err(BootError::Identity)?;
     }
-    let report = report(&recovered, &states, &stables, healing.as_deref());
+    let report = report(&log, &states);
+    let last_peers = core::mem::take(&mut log.last_peers);
     let damaged = states.values().flat_map(|it| it.damaged.clone()).collect();
     let peers =
         if last_peers.is_empty() { addresses::first(&bootstrap, me) } else { last_peers.clone() };
+    let OpenedLog { recovered, stables, .. } = &mut log;
     for (group, state) in &states {
         // I150: if the log lacks the restore record of the newest checkpoint, it may lack that of the older one too.
         let is_unlogged = stables.get(group).is_some_and(|it| it.restore_unwritten);
@@ -238,17 +231,10 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     // These shards were deleted, were moved away, or are being created.
     recovered.groups.keys().for_each(|group| recovered.wal.release_held(*group));
     let divergence = journal::lost::diverged(disk).map_err(BootError::Disk)?;
-    let parts = LaneParts {
-        owner,
-        keys,
-        non_voting,
-        healing,
-        divergence,
-        wal: recovered.wal,
-        stables,
-        retained_votes,
-    };
-    let mut lane = assemble(parts, &mut states, bootstrap, options, now)?;
+    let eligibility =
+        if non_voting { Eligibility::non_voting(owner.incarnation) } else { Eligibility::Voter };
+    let repair = Repair::new(eligibility, log.healing.clone(), divergence);
+    let mut lane = assemble(log, states, keys, repair, bootstrap, options, now)?;
     find_missing_values(disk, &mut lane.host)?;
     measure_disk(disk, &mut lane.host, now);
     lane.host.net.peers = Peers::new(peers.clone());
@@ -301,12 +287,8 @@ fn measure_disk(disk: &mut dyn Disk, host: &mut ReplicaHost, now: Time) {
 }
 
 /// Formats a one-line recovery report for operators.
-fn report(
-    recovered: &Recovered,
-    states: &BTreeMap<GroupId, Restored>,
-    stables: &BTreeMap<GroupId, Stable>,
-    healing: Option<&str>,
-) -> String {
+fn report(log: &OpenedLog, states: &BTreeMap<GroupId, Restored>) -> String {
+    let OpenedLog { recovered, stables, healing, .. } = log;
     let mut line = format!(
         "{} records in {} segments from number {} on, {} bytes of a torn end cut",
         recovered.report.records,
@@ -399,35 +381,18 @@ fn quorums(voters: &Voters) -> identity::Quorums {
     }
 }
 
-/// The inputs for building a lane, apart from the group states.
-struct LaneParts {
-    owner: Owner,
-    keys: Keyring,
-    non_voting: bool,
-    healing: Option<String>,
-    divergence: Option<String>,
-    wal: Wal,
-    stables: BTreeMap<GroupId, Stable>,
-    retained_votes: BTreeMap<GroupId, RetainedVote>,
-}
-
 fn assemble(
-    parts: LaneParts,
-    states: &mut BTreeMap<GroupId, Restored>,
+    log: OpenedLog,
+    states: BTreeMap<GroupId, Restored>,
+    keys: Keyring,
+    repair: Repair,
     bootstrap: Bootstrap,
     options: &BootOptions,
     now: Time,
 ) -> Result<Lane, BootError> {
-    let LaneParts {
-        owner,
-        keys,
-        non_voting,
-        healing,
-        divergence,
-        wal,
-        mut stables,
-        mut retained_votes,
-    } = parts;
+    let OpenedLog { recovered, owner, healing, mut stables, mut retained_votes, .. } = log;
+    let wal = recovered.wal;
+    let non_voting = !repair.may_vote();
     let mut prng = base::prng::Prng::new(options.seed);
     let mut groups = BTreeMap::new();
     let factory = Factory {
@@ -450,7 +415,7 @@ fn assemble(
             pending_bytes: options.pending_bytes,
         },
     };
-    for (group, state) in core::mem::take(states) {
+    for (group, state) in states {
         // A shard's initial members are in its first checkpoint, and a joining node learns earlier memberships from
         // the log.
         let named = group > GroupId::DEFAULT || bootstrap.joined.is_some();
@@ -464,16 +429,12 @@ fn assemble(
         let replica = factory.replica(new, &mut prng, now);
         groups.insert(group, replica.map_err(|error| BootError::Open { group, error })?);
     }
-    let eligibility =
-        if non_voting { Eligibility::non_voting(owner.incarnation) } else { Eligibility::Voter };
-    let name = options.name.clone();
-    let client_urls = options.client_urls.clone();
     let own = LocalNode {
         me: owner.node,
-        name,
+        name: options.name.clone(),
         site: options.site.clone(),
         owner,
-        client_urls,
+        client_urls: options.client_urls.clone(),
         new_peer_urls: Vec::new(),
         supported: options.supported,
         bootstrap,
@@ -487,7 +448,7 @@ fn assemble(
     let disk =
         Storage::new(owner.node, wal, values, options.reserve_bytes, options.timing.election);
     let host = ReplicaHost::new(own, groups, factory, disk, options.request_timeout, prng, now);
-    let repair = Repair::new(eligibility, healing, divergence);
+
     let control = ControlPlane::new(options.repair, retained_votes, repair);
     Ok(Lane::new(host, control, keys, options.access))
 }

@@ -302,7 +302,7 @@ pub(crate) struct PeerCall {
 }
 
 /// Identifies a forwarded command, uniquely across restarts of the forwarding node.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(crate) struct CallId {
     /// Drawn at random when the process started.
     pub(crate) process: u64,

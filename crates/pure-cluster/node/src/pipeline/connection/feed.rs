@@ -25,7 +25,7 @@ const CHANGE_BYTES_MAX: u64 = 64 << 20;
 const DELAY_TIMEOUTS_MAX: u32 = 5;
 
 /// The feed of one keyspace. It exists while the keyspace has connections here.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Feed {
     /// Tells its polls from those of an earlier feed.
     pub(super) number: u64,
@@ -72,17 +72,10 @@ impl Feed {
         Self {
             number,
             group: served.group,
-            subscriptions: Subscriptions::default(),
-            users: 0,
-            changes: VecDeque::new(),
-            change_bytes: 0,
-            delay: None,
             passed: revision,
             known: revision,
             index: served.index,
-            waiting: BTreeMap::new(),
-            is_polling: false,
-            has_failed: false,
+            ..Self::default()
         }
     }
 

@@ -128,8 +128,7 @@ impl Clients {
     fn on_request(&mut self, cx: &mut Context<'_>, id: ConnectionId, request: Box<Request>) {
         let Some(client) = self.all.get_mut(&id) else { return };
         let patience = cx.host.election_timeout() * LEADERLESS_TIMEOUTS;
-        let is_leaderless =
-            |it: &Replica| it.log.leader().is_none() && cx.now.since(it.log.lead_since) >= patience;
+        let is_leaderless = |it: &Replica| it.log.is_leaderless_for(cx.now, patience);
         let is_first_write = client.is_unused() && matches!(request.body, Body::Write(_));
         if is_first_write && replica_of(&cx.host.groups, client.keyspace).is_some_and(is_leaderless)
         {

@@ -50,7 +50,7 @@ use uploads::Uploads;
 const NAMED: u64 = 1 << 63;
 
 /// The requests that a local replica cannot serve by itself.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Router {
     pub(crate) remote: RemoteCalls,
     pub(crate) references: ReferenceResolver,
@@ -79,15 +79,7 @@ impl Router {
     pub(crate) fn new(process: u64) -> Self {
         let remote = RemoteCalls::new(process);
         let quiescent = QuiescentReads::new(process);
-        Self {
-            remote,
-            references: Default::default(),
-            quiescent,
-            paused: Default::default(),
-            uploads: Default::default(),
-            merges: Default::default(),
-            last_merge: Default::default(),
-        }
+        Self { remote, quiescent, ..Self::default() }
     }
 
     /// Returns the request if this node is to execute it now, and `None` if the router has taken it over.
@@ -155,18 +147,10 @@ impl Router {
                 let group = keyspace.group(shard).ok_or(BadRequest::NoSuchKeyspace)?;
                 let request = request.of_shard(group);
                 if let Some(missing) = self.references.missing(&spread, shard, group, &request) {
-                    host.requests.admit(
-                        now,
-                        id,
-                        &request,
-                        GroupId::METADATA,
-                        size_of::<Request>(),
-                    )?;
-                    references::resolve_next(
-                        host,
-                        subrequests,
-                        ReferringWrite { id, request, missing },
-                    );
+                    let bytes = size_of::<Request>();
+                    host.requests.admit(now, id, &request, GroupId::METADATA, bytes)?;
+                    let write = ReferringWrite { id, request, missing };
+                    references::resolve_next(host, subrequests, write);
                 } else if host.can_serve(group) {
                     return Ok(Some(request));
                 } else {
@@ -222,7 +206,7 @@ impl Router {
             } else if is_local
                 && let Some((served, response)) = execute::read_if_fresh(host, now, &part)
             {
-                host.meter.count(&host.groups, now, &part, Load { reads: 1, ..Load::default() });
+                host.meter.count(&host.groups, now, &part, Load::ONE_READ);
                 self.gather_local(host, subrequests, number, served, response);
             } else {
                 subrequests.submit_to(group, (*part).clone(), Continuation::Part(number));
@@ -294,11 +278,8 @@ impl Router {
         response: Response,
     ) {
         if matches!(response, Response::Deferred(_)) {
-            host.requests.respond(
-                subrequests.register(Continuation::Part(number)),
-                served,
-                response,
-            );
+            let id = subrequests.register(Continuation::Part(number));
+            host.requests.respond(id, served, response);
         } else {
             self.gather(host, number, served, response);
         }
@@ -312,14 +293,9 @@ impl Router {
         read: &QuiescentRead,
     ) {
         let Some(replica) = host.groups.get(read.group) else { return };
+        let budget = &mut host.budget;
         let mut serve = |auth_revision, query| {
-            execute::read_state(
-                &mut host.budget,
-                replica,
-                auth_revision,
-                query,
-                Freshness::LINEARIZABLE,
-            )
+            execute::read_state(budget, replica, auth_revision, query, Freshness::LINEARIZABLE)
         };
         match &read.waiter {
             ReadWaiter::Request(id, query) => {
@@ -332,7 +308,7 @@ impl Router {
                 {
                     let (served, response) = serve(part.auth_revision.unwrap_or_default(), query);
                     part.keyspace = KeyspaceId(read.group.0);
-                    host.meter.count(&host.groups, now, part, Load { reads: 1, ..Load::default() });
+                    host.meter.count(&host.groups, now, part, Load::ONE_READ);
                     self.gather_local(host, subrequests, *number, served, response);
                 }
             }

@@ -21,7 +21,7 @@ use base::{Ballot, GroupId, Index, NodeId, RequestId, Time};
 use consensus::quorum::Quorum;
 
 /// The reads that wait for a confirmation. Each belongs to an admitted request.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct QuiescentReads {
     /// The newest round. Its `process` keeps responses to an earlier process from matching.
     last: CallId,

@@ -45,7 +45,7 @@ pub(crate) struct IncomingCall {
 }
 
 /// The calls between this node and others that have no response yet.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct RemoteCalls {
     /// The newest call. Its `process` keeps messages for an earlier process from matching.
     last: CallId,
@@ -59,7 +59,7 @@ pub(crate) struct RemoteCalls {
 }
 
 /// A request that another node is to execute.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct RemoteCall {
     id: RequestId,
     group: GroupId,
@@ -167,13 +167,7 @@ impl RemoteCall {
 
 impl RemoteCalls {
     pub(super) fn new(process: u64) -> Self {
-        Self {
-            last: CallId { process, number: 0 },
-            sent: Default::default(),
-            executing: Default::default(),
-            taken: Default::default(),
-            parts: Default::default(),
-        }
+        Self { last: CallId { process, number: 0 }, ..Self::default() }
     }
 
     /// The accounted bytes of the responses that are on their way in parts.
@@ -200,6 +194,7 @@ impl RemoteCalls {
         }
         host.requests.admit(now, id, request, group, body.len())?;
         let idempotent = is_idempotent(group, request);
+        let is_poll = matches!(request.body, Body::Poll(_));
         let call = RemoteCall {
             id,
             group,
@@ -207,20 +202,13 @@ impl RemoteCalls {
             deadline: request.deadline,
             idempotent,
             is_write: matches!(request.body, Body::Write(_)),
-            is_poll: matches!(request.body, Body::Poll(_)),
+            is_poll,
             only_node: request.only_node(),
             needs_leader: needs_leader(request),
             sent_at: now,
-            is_uncertain: false,
-            extensions: if matches!(request.body, Body::Poll(_)) {
-                POLL_TIMEOUTS_MAX - 1
-            } else {
-                0
-            },
-            to: Default::default(),
-            process: Default::default(),
-            earlier: Default::default(),
-            declined: Default::default(),
+
+            extensions: if is_poll { POLL_TIMEOUTS_MAX - 1 } else { 0 },
+            ..RemoteCall::default()
         };
         self.start(host, now, call);
         Ok(())
@@ -271,12 +259,8 @@ impl RemoteCalls {
                 if let Ok(request) = decode_request(&call.body, now)
                     && host.requests.finish(call.id)
                 {
-                    subrequests.resume(
-                        call.id,
-                        Box::new(Request { deadline: call.deadline, ..request })
-                            .of_shard(call.group),
-                        None,
-                    );
+                    let request = Box::new(Request { deadline: call.deadline, ..request });
+                    subrequests.resume(call.id, request.of_shard(call.group), None);
                 }
                 return false;
             }
@@ -495,11 +479,9 @@ impl RemoteCalls {
             let message = error_message(call.id, no_room(is_write, bytes > PARTED_BYTES_MAX));
             return host.net.send_about(group, call.peer, message);
         }
-        let response = if let Response::Error(why) = response {
-            Response::Error(for_peer(why))
-        } else {
-            response
-        };
+        if let Response::Error(why) = response {
+            return host.net.send_about(group, call.peer, error_message(call.id, why));
+        }
         let body = encode_response(served, &response);
         let timeouts = if matches!(response, Response::Changes(_)) { POLL_TIMEOUTS_MAX } else { 1 };
         let snapshot = if let Response::Snapshot(it) = response { Some(it) } else { None };
@@ -521,15 +503,9 @@ fn request_part(net: &mut Network, call: PeerCall, group: GroupId, part: PartId)
 }
 
 fn error_message(call_id: CallId, why: RequestError) -> PeerMessage {
-    PeerMessage::RemoteResponse {
-        call_id,
-        body: encode_response(None, &Response::Error(for_peer(why))),
-    }
-}
-
-/// A peer whose read has lost its replica asks another holder. Release 0.1 knows only `Elsewhere` for that.
-fn for_peer(why: RequestError) -> RequestError {
-    if why == Unavailable::Moved.into() { Unavailable::Elsewhere.into() } else { why }
+    // A peer whose read has lost its replica asks another holder. Release 0.1 knows only `Elsewhere` for that.
+    let why = if why == Unavailable::Moved.into() { Unavailable::Elsewhere.into() } else { why };
+    PeerMessage::RemoteResponse { call_id, body: encode_response(None, &Response::Error(why)) }
 }
 
 /// The error for a response that is too large to be passed on, `is_alone` or beside others. A write has had its
@@ -546,8 +522,7 @@ fn no_room(is_write: bool, is_alone: bool) -> RequestError {
 /// the others what would have to wait here.
 fn takes(host: &ReplicaHost, now: Time, group: GroupId, request: &Request) -> bool {
     let is_stuck = |it: &Replica| {
-        it.log.leader().is_none()
-            && now.since(it.log.lead_since) >= host.election_timeout() / 2
+        it.log.is_leaderless_for(now, host.election_timeout() / 2)
             && (needs_leader(request) || it.machine().applied() < request.shown)
     };
     group > GroupId::METADATA

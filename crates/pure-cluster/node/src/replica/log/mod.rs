@@ -298,6 +298,11 @@ impl ReplicatedLog {
         self.leads().then_some(self.lead_since)
     }
 
+    /// Whether this replica has known no leader for so long, by the node's clock.
+    pub(crate) fn is_leaderless_for(&self, now: Time, span: Duration) -> bool {
+        self.leader().is_none() && now.since(self.lead_since) >= span
+    }
+
     /// The term that clients see; never 0.
     pub(crate) fn term(&self) -> u64 {
         self.lead.ballot.round.max(1)
@@ -333,7 +338,7 @@ fn record_of(write: Write) -> (RecordKind, Bytes) {
             SlotRecord { index, ballot, accepted, entry_kind, log_time, committed, body }.record()
         }
         Write::Again { first, last, accepted, committed } => {
-            (slot::again(first, last, accepted, committed), Bytes::new())
+            (slot::reaccept_record(first, last, accepted, committed), Bytes::new())
         }
         Write::Vote { ballot, body } => (RecordKind::Vote { ballot }, body),
         Write::Cut { from } => (RecordKind::Cut { index: from }, Bytes::new()),

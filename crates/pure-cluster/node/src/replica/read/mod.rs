@@ -504,10 +504,7 @@ impl ReadPath {
 impl ReadyRead {
     fn run(self, turn: &mut TurnContext<'_>, log: &ReplicatedLog, state: &AppliedState) {
         let response = turn.budget.read(log.sender.group, &state.machine, &self.query);
-        turn.requests.complete(
-            self.id,
-            Some(log.served(state.place.index, self.freshness)),
-            response,
-        );
+        let served = log.served(state.place.index, self.freshness);
+        turn.requests.complete(self.id, Some(served), response);
     }
 }

@@ -276,22 +276,13 @@ impl Watches {
         let mut ended = self.fill_from(turn.group_time, history, state.revision(), term, turn.out);
         for WaitingPage { cohort, page, values } in core::mem::take(&mut self.unrequested) {
             if turn.values.is_too_much_for_events(&values) {
-                self.on_page(
-                    cohort,
-                    Err(NotRetained { oldest: page.next }),
-                    state.revision(),
-                    term,
-                    &mut { WORK_PER_TURN },
-                    turn.out,
-                );
+                let gap = Err(NotRetained { oldest: page.next });
+                self.on_page(cohort, gap, state.revision(), term, &mut { WORK_PER_TURN }, turn.out);
                 continue;
             }
             sometimes!(EventsAwaitedValues);
-            self.loading.push(WaitingPage {
-                cohort,
-                page,
-                values: turn.values.load(values, Suspended::Replica(group)),
-            });
+            let values = turn.values.load(values, Suspended::Replica(group));
+            self.loading.push(WaitingPage { cohort, page, values });
         }
         ended.append(&mut self.ended);
         ended

@@ -31,7 +31,7 @@ use model::{BadRequest, Version};
 const HOUSEKEEPING_TIMEOUTS: u32 = 8;
 
 /// The writes of one group. Each method proposes at most one entry.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct WritePath {
     /// This node's writes that have no outcome yet.
     pub(super) pending: Writes,
@@ -53,17 +53,7 @@ pub(crate) struct WritePath {
 
 impl WritePath {
     pub(super) fn new(process: u64, sweep_per_turn: usize) -> Self {
-        Self {
-            pending: Writes::new(process),
-            outcomes: Vec::new(),
-            duplicates: Duplicates::default(),
-            numbered: Numbered::default(),
-            housekeeping_after: Time::ZERO,
-            wait_for_sweep: BTreeSet::new(),
-            unswept: Vec::new(),
-            sweep_per_turn,
-            sweep_after: Time::ZERO,
-        }
+        Self { pending: Writes::new(process), sweep_per_turn, ..Self::default() }
     }
 
     /// Proposes a command, forwards it to the leader, or keeps it until there is one.

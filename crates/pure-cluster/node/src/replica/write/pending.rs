@@ -37,6 +37,12 @@ pub(crate) struct WriteOutcome {
     pub(crate) result: Result<(Index, Option<Response>), RequestError>,
 }
 
+impl WriteOutcome {
+    const fn unknown(owner: WriteOrigin, why: UnknownOutcome) -> Self {
+        Self { owner, result: Err(RequestError::Unknown(why)) }
+    }
+}
+
 /// A write that was forwarded to the leader.
 #[derive(Debug)]
 struct Forwarded {
@@ -63,7 +69,7 @@ struct PlacedWrite {
 }
 
 /// The pending writes of one group.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Writes {
     /// Never proposed: no leader is known. These can be proposed later.
     parked: VecDeque<(WriteOrigin, Bytes)>,
@@ -84,17 +90,8 @@ pub(crate) struct Writes {
 
 impl Writes {
     /// `process` is the random id of this process.
-    pub(crate) const fn new(process: u64) -> Self {
-        Self {
-            parked: VecDeque::new(),
-            rejected: VecDeque::new(),
-            forwarded: BTreeMap::new(),
-            unknown_until: None,
-            placed: BTreeMap::new(),
-            recent: VecDeque::new(),
-            begun: Ballot::ZERO,
-            last: CallId { process, number: 0 },
-        }
+    pub(crate) fn new(process: u64) -> Self {
+        Self { last: CallId { process, number: 0 }, ..Self::default() }
     }
 
     /// The numbers of parked, forwarded and placed writes.
@@ -150,10 +147,9 @@ impl Writes {
         let it = self.answered(from, call_id)?;
         let lasts = lead == Lead { ballot: it.ballot, leader: Some(from) };
         let outcome = match place {
-            None if lasts || it.until.is_some() => Some(WriteOutcome {
-                owner: it.owner,
-                result: Err(RequestError::Unknown(UnknownOutcome::OutcomeLost)),
-            }),
+            None if lasts || it.until.is_some() => {
+                Some(WriteOutcome::unknown(it.owner, UnknownOutcome::OutcomeLost))
+            }
             None => {
                 // The log will show the outcome once it reaches the next ballot.
                 self.forwarded.insert(call_id, it);
@@ -229,10 +225,7 @@ impl Writes {
             self.parked.push_back((owner, body));
             return None;
         }
-        Some(WriteOutcome {
-            owner,
-            result: Err(RequestError::Unknown(UnknownOutcome::LeaderChanged)),
-        })
+        Some(WriteOutcome::unknown(owner, UnknownOutcome::LeaderChanged))
     }
 
     /// Records a write's log position.
@@ -324,10 +317,7 @@ impl Writes {
     pub(crate) fn on_skipped(&mut self, index: Index, outcomes: &mut Vec<WriteOutcome>) {
         let behind = self.placed.split_off(&index.next());
         for it in core::mem::replace(&mut self.placed, behind).into_values().flatten() {
-            outcomes.push(WriteOutcome {
-                owner: it.owner,
-                result: Err(RequestError::Unknown(UnknownOutcome::OutcomeLost)),
-            });
+            outcomes.push(WriteOutcome::unknown(it.owner, UnknownOutcome::OutcomeLost));
         }
         self.recent.clear();
     }
@@ -373,10 +363,7 @@ impl Writes {
             let gone = gone(it);
             if gone {
                 sometimes!(OutcomeUnknown);
-                let lost = WriteOutcome {
-                    owner: it.owner,
-                    result: Err(RequestError::Unknown(UnknownOutcome::LeaderChanged)),
-                };
+                let lost = WriteOutcome::unknown(it.owner, UnknownOutcome::LeaderChanged);
                 let again = (it.owner, it.body.clone());
                 mutant!(UnknownOutcomeRetried, outcomes.push(lost), parked.push_back(again));
             }

@@ -190,11 +190,8 @@ impl Rights {
             };
             if !allowed {
                 let nobody = matches!(who, Principal::Nobody);
-                refused = Some(if nobody {
-                    RequestError::Forbidden(Forbidden::Unauthenticated)
-                } else {
-                    RequestError::Forbidden(Forbidden::Denied)
-                });
+                let why = if nobody { Forbidden::Unauthenticated } else { Forbidden::Denied };
+                refused = Some(why.into());
             }
         });
         refused.map_or(Ok(granted), Err)

@@ -7,19 +7,17 @@
 mod client;
 pub(crate) mod consistency;
 mod consul;
-pub(crate) mod duration;
-pub(crate) mod env;
 mod keyspace;
 mod kv;
 mod maintenance;
 mod security;
 mod snapshot;
-pub(crate) mod value;
 
 pub(crate) use self::{
     client::*, consul::*, keyspace::*, kv::*, maintenance::*, security::*, snapshot::*,
 };
 use clap::{Args, Parser, Subcommand};
+pub(crate) use flags::{duration, env, value};
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -97,7 +95,7 @@ pub(crate) enum RootCommand {
     /// Transfer leadership to another member
     ///
     /// MEMBER is a name or a hexadecimal ID. The current leader must be among --endpoints.
-    MoveLeader(MoveLeaderArgs),
+    MoveLeader(MemberArgs),
     /// Show the health of the cluster and how many nodes can be lost
     ///
     /// Exits with code 5 if some keys cannot be written, if that is unknown, or if more than one cluster responds.

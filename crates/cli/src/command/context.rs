@@ -8,12 +8,22 @@ use crate::os::admin_socket::{self, LocalNode, SocketRoute, SocketTrust};
 use crate::os::password;
 use crate::output::note;
 use crate::print::{Format, Printer};
-use client::{Builder, Client, Policy, Timeouts, Transport};
+use client::own::ListKeyspacesRequest;
+use client::wire::{Member, MemberListRequest};
+use client::{Builder, Call, Client, Policy, Timeouts, Transport};
 use prost::Message;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tls::{Security, Stream, Target};
 use tokio::time::timeout;
+
+/// Lists the keyspaces as a leader confirms them.
+pub(crate) const CURRENT_KEYSPACES: ListKeyspacesRequest =
+    ListKeyspacesRequest { serializable: false, lock_lifetimes: false };
+
+/// Lists them as the member knows them, which needs no quorum.
+pub(crate) const KNOWN_KEYSPACES: ListKeyspacesRequest =
+    ListKeyspacesRequest { serializable: true, lock_lifetimes: false };
 
 /// How a client authenticates, apart from its certificate.
 #[derive(Clone)]
@@ -205,6 +215,16 @@ impl ClientContext {
         self.transport.detour.is_some()
     }
 
+    /// The members, as a leader confirms them.
+    pub(crate) async fn members(&self) -> Result<Vec<Member>, client::Error> {
+        Ok(self.client.send(MemberListRequest { linearizable: true }).await?.members)
+    }
+
+    /// Sends a request whose response the command can do without, and so waits only for the dial timeout.
+    pub(crate) async fn try_send<C: Call>(&self, to: &Client, request: C) -> Option<C::Response> {
+        timeout(self.timeouts.dial, to.send(request)).await.ok()?.ok()
+    }
+
     /// Opens a connection for plain HTTP. The caller must enforce a timeout.
     pub(crate) async fn dial(&self, endpoint: &str) -> std::io::Result<Stream> {
         self.transport.dial(&Target::new(&self.url(endpoint))).await
@@ -290,7 +310,7 @@ fn endpoints(options: &ClientOptions) -> Result<Vec<String>, Failure> {
     match options.given("discovery-srv") {
         Some(domain) if is_insecure => {
             let suffix = options.given("discovery-srv-name");
-            crate::server::client_urls(domain, suffix).map_err(Failure::error)
+            flags::client_urls(domain, suffix).map_err(Failure::error)
         }
         Some(_) => Err(Failure::feature(
             "--insecure-discovery=false is not supported: a certificate is checked against the host of its endpoint, not \
@@ -328,12 +348,11 @@ fn credentials(options: &ClientOptions) -> Result<Option<Credentials>, Failure> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::env::tests::FakeEnv;
+    use crate::args::env::FixedEnv;
 
     #[tokio::test]
     async fn secure_discovery_is_refused_by_name() {
-        let made =
-            FakeEnv::of(&[("ETCDCTL_DISCOVERY_SRV", "x"), ("ETCDCTL_INSECURE_DISCOVERY", "0")]);
+        let made = FixedEnv(&[("ETCDCTL_DISCOVERY_SRV", "x"), ("ETCDCTL_INSECURE_DISCOVERY", "0")]);
         let failure = ClientContext::resolve(&ClientArgs::default(), &made).err();
         let words = failure.map(|failure| failure.words()).unwrap_or_default();
         assert!(words.contains("--insecure-discovery=false is not supported"), "{words}");
@@ -341,7 +360,7 @@ mod tests {
 
     #[tokio::test]
     async fn endpoints_may_come_from_etcdctls_variable() {
-        let made = FakeEnv::of(&[("ETCDCTL_ENDPOINTS", "ftp://a:1")]);
+        let made = FixedEnv(&[("ETCDCTL_ENDPOINTS", "ftp://a:1")]);
         let failure = ClientContext::resolve(&ClientArgs::default(), &made).err();
         let words = failure.map(|failure| failure.words()).unwrap_or_default();
         assert!(words.contains("ftp://a:1"), "{words}");

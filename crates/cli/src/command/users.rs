@@ -6,7 +6,7 @@ use crate::args::{
     UserGetArgs,
 };
 use crate::command::cluster::shards::cluster_status;
-use crate::command::context::ClientContext;
+use crate::command::context::{ClientContext, KNOWN_KEYSPACES};
 use crate::failure::Failure;
 use crate::os::password;
 use crate::output::{note, write};
@@ -14,7 +14,7 @@ use crate::print::Lines;
 use crate::print::etcdctl::users as print;
 use client::Cause;
 use client::authpb::{Permission, UserAddOptions, permission::Type};
-use client::own::{ListKeyspacesRequest, OpenClusterRequest, exposure::Level};
+use client::own::{OpenClusterRequest, exposure::Level};
 use client::wire::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleDeleteRequest,
     AuthRoleGetRequest, AuthRoleGrantPermissionRequest, AuthRoleListRequest,
@@ -78,8 +78,7 @@ pub(super) async fn auth(command: &AuthCommand, context: &ClientContext) -> Resu
 
 /// What the member enforces without users, unless that is what etcd does.
 async fn protection_line(context: &ClientContext) -> Option<&'static str> {
-    let request = ListKeyspacesRequest { serializable: true, ..Default::default() };
-    match context.client.send(request).await.ok()?.exposure?.enforced() {
+    match context.client.send(KNOWN_KEYSPACES).await.ok()?.exposure?.enforced() {
         Level::Open => None,
         Level::ClosedExceptEtcd => Some("Without users: closed, except for etcd's keys\n"),
         Level::Closed => Some("Without users: closed\n"),
@@ -117,8 +116,7 @@ pub(super) async fn user(command: &UserCommand, context: &ClientContext) -> Resu
             let password = new_password(&name, args.interactive)?;
             let request =
                 AuthUserChangePasswordRequest { name, password, hashed_password: String::new() };
-            let header = client.send(request).await?.header;
-            done(context, header, "Password updated".to_owned())
+            done(context, client.send(request).await?.header, "Password updated".to_owned())
         }
         UserCommand::GrantRole(args) => {
             let why = "user grant command requires user name and role name as its argument";
@@ -154,8 +152,7 @@ async fn add(args: &UserAddArgs, context: &ClientContext) -> Result<(), Failure>
     let options = Some(UserAddOptions { no_password: args.no_password });
     let message = format!("User {name} created");
     let request = AuthUserAddRequest { name, password, options, hashed_password: String::new() };
-    let header = context.client.send(request).await?.header;
-    done(context, header, message)
+    done(context, context.client.send(request).await?.header, message)
 }
 
 async fn get(args: &UserGetArgs, context: &ClientContext) -> Result<(), Failure> {
@@ -217,7 +214,7 @@ pub(super) async fn role(command: &RoleCommand, context: &ClientContext) -> Resu
 }
 
 async fn grant(args: &GrantPermissionArgs, context: &ClientContext) -> Result<(), Failure> {
-    let (Some([name, access]), keys @ [_, ..]) = split::<2>(&args.words) else {
+    let Some(([name, access], keys @ [_, ..])) = args.words.split_first_chunk() else {
         return Err(Failure::arguments(
             "role grant command requires role name, permission type, and key [endkey] as its argument",
         ));
@@ -228,26 +225,23 @@ async fn grant(args: &GrantPermissionArgs, context: &ClientContext) -> Result<()
     let Some(perm_type) = Type::from_str_name(&upper) else {
         return Err(Failure::arguments(format!("invalid permission type: {access}")));
     };
-    let flags = RangeFlags { prefix: args.prefix, from_key: args.from_key };
-    let range = permission_range(keys, flags)?;
+    let range = permission_range(keys, args.reach)?;
     let key = range.key.into();
     let range_end = range.end.into();
     let perm = Some(Permission { perm_type: perm_type.into(), key, range_end });
     let message = format!("Role {name} updated");
     let request = AuthRoleGrantPermissionRequest { name, perm };
-    let header = context.client.send(request).await?.header;
-    done(context, header, message)
+    done(context, context.client.send(request).await?.header, message)
 }
 
 async fn revoke(args: &RevokePermissionArgs, context: &ClientContext) -> Result<(), Failure> {
-    let (Some([role]), keys @ [_, ..]) = split::<1>(&args.words) else {
+    let Some((role, keys @ [_, ..])) = args.words.split_first() else {
         return Err(Failure::arguments(
             "role revoke-permission command requires role name and key [endkey] as its argument",
         ));
     };
     let role = text(role);
-    let flags = RangeFlags { prefix: args.prefix, from_key: args.from_key };
-    let KeyRange { key, end } = permission_range(keys, flags)?;
+    let KeyRange { key, end } = permission_range(keys, args.reach)?;
     let start = keys.first().map(text).unwrap_or_default();
     let what = match &end[..] {
         [] => format!("key {start}"),
@@ -258,8 +252,7 @@ async fn revoke(args: &RevokePermissionArgs, context: &ClientContext) -> Result<
     let key = key.into();
     let range_end = end.into();
     let request = AuthRoleRevokePermissionRequest { role, key, range_end };
-    let header = context.client.send(request).await?.header;
-    done(context, header, message)
+    done(context, context.client.send(request).await?.header, message)
 }
 
 /// The keys of a permission. Errors use etcdctl's wording.
@@ -280,14 +273,6 @@ fn permission_range(keys: &[OsString], flags: RangeFlags) -> Result<KeyRange, Fa
         }
     };
     Err(Failure::arguments(why))
-}
-
-/// Splits off the first `N` arguments; the rest are keys.
-fn split<const N: usize>(words: &[OsString]) -> (Option<&[OsString; N]>, &[OsString]) {
-    match words.split_first_chunk::<N>() {
-        Some((first, keys)) => (Some(first), keys),
-        None => (None, &[]),
-    }
 }
 
 fn text(word: &OsString) -> String {

@@ -116,7 +116,7 @@ pub(super) fn delete(home: &ClusterDir, node: &DevNode) -> Result<(), Failure> {
 fn gone(path: &Path, remove: impl Fn(&Path) -> io::Result<()>) -> Result<(), Failure> {
     match remove(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(Failure::io(&format!("delete {}", path.display()), &error))
+            Err(Failure::file("delete", path, &error))
         }
         _ => Ok(()),
     }

@@ -8,7 +8,7 @@ use super::prompt;
 use super::{banner, page, stop};
 use crate::failure::Failure;
 use crate::os::process::Process;
-use server::config::ProtocolKind;
+use config::ProtocolKind;
 use std::fs::File;
 use std::io::Write;
 use std::time::{Duration, Instant};

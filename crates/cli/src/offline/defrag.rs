@@ -2,8 +2,8 @@
 
 use crate::failure::Failure;
 use crate::output::note;
-use server::config::name_in;
-use server::disk::RealDisk;
+use data_dir::RealDisk;
+use data_dir::name_in;
 use std::path::Path;
 
 /// Fails where etcdutl does: scripts take its success to mean that the directory exists and is not in use.

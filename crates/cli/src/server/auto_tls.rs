@@ -1,9 +1,9 @@
 //! `--auto-tls` and `--peer-auto-tls`: creates certificates at startup, or renews those that expire soon.
 
-use super::config::security::AUTO_DIR;
 use crate::failure::Failure;
 use crate::os::key_file;
-use server::config::{Listen, ServerConfig};
+use config::{Listen, ServerConfig};
+use flags::AUTO_DIR;
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
 use tls::issue::{self, Days};

@@ -1,11 +1,11 @@
 //! Formats the startup banner of a node.
 
-use server::config::ServerConfig;
+use config::ServerConfig;
 
 /// The banner, for stdout.
 pub(crate) fn of(config: &ServerConfig) -> String {
     let members = match config.initial_cluster.len() {
-        _ if server::config::has_node(&config.data_dir) => "restarts from its data".to_owned(),
+        _ if data_dir::has_node(&config.data_dir) => "restarts from its data".to_owned(),
         0 => "joins or founds a cluster".to_owned(),
         _ if config.policy.permission != startup::MayFound::Listed => "joins a cluster".to_owned(),
         1 => "one durable node".to_owned(),

@@ -8,10 +8,11 @@ use client::wire::{
     Member, MemberAddRequest, MemberListRequest, MemberRemoveRequest, StatusRequest,
 };
 use client::{Cause, Client, Transport};
+use config::{ProtocolKind, ServerConfig, Version};
 use diagnosis::address::address_of;
+use flags::JoinAddresses;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use server::config::{self, ProtocolKind, ServerConfig, Version};
 use startup::{ClusterListing, Lookup, Seed, SeedOutcome};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
@@ -22,16 +23,6 @@ use tls::{Files, Options, Role};
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a node that ends tries to remove the member that it has added.
 const UNDO_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// `--join`, or Consul's `retry_join`.
-#[derive(Debug, Default)]
-pub(crate) struct JoinAddresses {
-    pub(crate) endpoints: Vec<String>,
-    /// This server's client address, if each address of a name is a server of its own, as with Consul.
-    pub(crate) own: Option<SocketAddr>,
-    /// While this name resolves, the node may create the cluster instead of joining it.
-    pub(crate) signal: Option<String>,
-}
 
 /// The client of a node that joins.
 #[derive(Debug)]
@@ -184,7 +175,8 @@ impl JoinClient {
 
     /// Removes the member that this node has added, if it ends without a data directory for it.
     pub(super) async fn undo(&self) {
-        let endpoint = self.set_added_at(None).filter(|_| !config::has_node(&self.config.data_dir));
+        let endpoint =
+            self.set_added_at(None).filter(|_| !data_dir::has_node(&self.config.data_dir));
         let Some(endpoint) = endpoint else { return };
         let Ok(client) = self.client(&endpoint, true).await else { return };
         let remove = async {

@@ -1,10 +1,10 @@
-//! `server`: runs one node, configured with etcd's flags. `proxy`: runs a proxy. Uses `args`, `help` and `os`.
+//! Runs the processes of `server`, `agent`, `proxy` and `consul agent`: their log, their signals and their banner. The crate
+//! `flags` resolves their settings. Uses `args`, `help` and `os`.
 
 pub(crate) mod agent;
 mod auto_tls;
 mod banner;
-mod config;
-pub(crate) mod flags;
+pub(crate) mod consul;
 mod guard;
 mod join;
 mod log;
@@ -12,19 +12,12 @@ pub(crate) mod proxy;
 pub(crate) mod rehearsal;
 mod serve;
 
-use crate::args::env;
+use crate::args::{RestoreArgs, env};
 use crate::failure::Failure;
 use crate::help;
-use crate::os::program::Program;
-use agent::embedded::Embedded;
-pub(crate) use config::discovery::client_urls;
-pub(crate) use config::restored;
-use config::settings::{Settings, Unused};
-use config::zookeeper::MAX_BUFFER;
-use diagnosis::address::is_loopback;
-use flags::ServerArgs;
-use flags::zoo_cfg::ZooCfg;
-use server::config::ServerConfig;
+use config::ServerConfig;
+use flags::agent::Embedded;
+use flags::{Program, ServerArgs, Settings, Unused};
 use std::ffi::OsString;
 use std::path::Path;
 
@@ -33,12 +26,12 @@ pub(crate) fn run<R>(
     words: &[OsString],
     start_relay: impl FnOnce(&Path, &str) -> Result<R, Failure>,
 ) -> Result<(), Failure> {
-    let words = flags::etcd::with_two_dashes(words);
+    let words = flags::with_two_dashes(words);
     let args = help::parse::<ServerArgs>(&words)?;
     let mut settings = Settings::new(&args, &env::ProcessEnv).map_err(Failure::arguments)?;
     let files = Embedded::read(&args, &mut settings).map_err(Failure::error)?;
     let Unused { mut refusals, ignored, suspect } = settings.unused();
-    let resolved = config::resolve(&args, &settings);
+    let resolved = flags::resolve(&args, &settings);
     if !refusals.is_empty() {
         refusals.extend(resolved.err());
         return Err(Failure::feature(refusals.join("\n")));
@@ -76,10 +69,7 @@ pub(crate) fn run<R>(
     let banner = if has_banner { banner::of(&resolved.config) } else { String::new() };
     let mut config = resolved.config;
     files.review.log();
-    report_zookeeper_settings(&config, &settings);
-    warn_of_loopback(&config);
-    warn_of_unused(&config);
-    warn_of_changed(&config, &args, &settings);
+    flags::log_warnings(&config, &args, &settings);
     let start = || {
         serve::load_keys(&mut config)?;
         auto_tls::prepare(&config, resolved.validity)?;
@@ -99,11 +89,9 @@ fn log_fatal(failure: &Failure) {
 }
 
 fn check_data_dir(data_dir: &Path, is_default: bool) -> Result<(), Failure> {
-    let check = |dir: &Path| {
-        server::config::check_data_dir(dir).map_err(|why| Failure::error(why.to_string()))
-    };
+    let check = |dir: &Path| data_dir::check(dir).map_err(|why| Failure::error(why.to_string()));
     // With the same flags etcd has its data here, so this is etcd's command line with the program replaced.
-    if is_default && !server::config::has_node(data_dir) {
+    if is_default && !data_dir::has_node(data_dir) {
         check(&data_dir.with_extension("etcd"))?;
     }
     check(data_dir)
@@ -123,80 +111,23 @@ fn reload(args: &ServerArgs, log: &log::Log) {
     }
 }
 
-fn report_zookeeper_settings(config: &ServerConfig, settings: &Settings<'_>) {
-    let ZooCfg { ignored, of_admin_server, .. } = &settings.zoo_cfg;
-    if !ignored.is_empty() {
-        tracing::info!(keys = ignored.join(","), "ignored harmless settings of ZooKeeper");
-    }
-    if !of_admin_server.is_empty() {
-        let keys = of_admin_server.join(",");
-        tracing::warn!(
-            keys,
-            "ZooKeeper's AdminServer is not served; use the four-letter words or /metrics"
-        );
-    }
-    if config.zookeeper.settings.skips_acls {
-        tracing::warn!("skipACL is set: every ZooKeeper client passes every ACL");
-    }
-}
-
-/// Warns of flags that cannot have the effect that they ask for.
-fn warn_of_changed(config: &ServerConfig, args: &ServerArgs, settings: &Settings<'_>) {
-    for (value, flag, limit) in [
-        (&args.max_request_bytes, "max-request-bytes", config.request_limits.bytes),
-        (&args.max_txn_ops, "max-txn-ops", config.request_limits.txn_ops),
-        (
-            &args.zookeeper.zookeeper_max_buffer_bytes,
-            MAX_BUFFER,
-            config.zookeeper.settings.max_buffer_bytes,
-        ),
-    ] {
-        if settings.of(value, flag).is_some_and(|it| it.parse() != Ok(limit)) {
-            tracing::warn!(
-                flag,
-                limit,
-                "lowered a limit to its maximum; larger requests are refused"
-            );
-        }
-    }
-    let members = settings.list(&args.initial_cluster, "initial-cluster");
-    let has_others = members.iter().any(|it| it.split('=').next() != Some(&config.name));
-    if members.len() > 1
-        && has_others
-        && config.server_file.is_none()
-        && server::config::is_restored_alone(&config.data_dir)
-    {
-        tracing::warn!(
-            "--initial-cluster is ignored: this directory was restored as a cluster of one. Unless the other members \
-             have joined it with `member add`, they are not in its cluster"
-        );
-    }
-}
-
-/// Warns if certificates are configured but a listener does not use TLS.
-fn warn_of_unused(config: &ServerConfig) {
-    for (flag, listen, tls) in [
-        ("listen-client-urls", &config.listen_client, &config.client_tls),
-        ("listen-peer-urls", &config.listen_peer, &config.peer_tls),
-    ] {
-        if tls.is_some() && listen.iter().any(|listen| !listen.secure) {
-            tracing::warn!(
-                flag,
-                "certificates are configured, but an http:// URL of this flag is served without TLS"
-            );
-        }
-    }
-}
-
-/// Warns if a member of a multi-machine cluster advertises only loopback client URLs.
-fn warn_of_loopback(config: &ServerConfig) {
-    let ServerConfig { listen_peer, advertise_client_urls: advertised, .. } = config;
-    let alone = listen_peer.iter().all(|listen| listen.address.is_local());
-    if !alone && advertised.iter().all(|url| is_loopback(url)) {
-        tracing::warn!(
-            url = advertised.join(","),
-            "this node advertises a loopback address to clients; set \
-             --listen-client-urls or --advertise-client-urls to an address of this machine"
-        );
-    }
+/// The configuration of the node for which a restore makes a data directory.
+pub(crate) fn restored(args: &RestoreArgs) -> Result<ServerConfig, Failure> {
+    let mut server = ServerArgs {
+        name: args.name.clone(),
+        data_dir: args.data_dir.clone(),
+        initial_cluster: args.initial_cluster.clone(),
+        initial_cluster_token: args.initial_cluster_token.clone(),
+        initial_advertise_peer_urls: args.initial_advertise_peer_urls.clone(),
+        protocol: args.protocol.clone(),
+        quorums: args.quorums.clone(),
+        votes: args.votes.clone(),
+        // Also for etcdutl: a script must not write plaintext beside a server that has these variables.
+        keys: args.keys.or_variables(&env::ProcessEnv),
+        // Nothing is listened on.
+        insecure: true,
+        ..ServerArgs::default()
+    };
+    server.zookeeper.zookeeper_config.clone_from(&args.zookeeper_config);
+    flags::resolve_offline(&server).map_err(Failure::arguments)
 }

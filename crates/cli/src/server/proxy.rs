@@ -1,97 +1,16 @@
 //! `proxy`: runs a proxy in front of a cluster.
 
-use super::config::security::{FileFlag, pair};
 use super::log;
 use crate::failure::Failure;
 use crate::help;
 use crate::os::{self, signals::Stop};
-use clap::{Args, Parser};
-use client::{Consistency, Policy};
+use flags::ProxyArgs;
 use ingress::task;
-use proxy::{Config, Proxy};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use proxy::Proxy;
 use std::ffi::OsString;
 use std::io::Write;
-use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
-use tls::{Files, Options, Role, Rules, Security};
 use tokio::net::TcpListener;
-
-/// Files that clients cannot take: connections to members, certificates and the log.
-const FILES_RESERVED: u64 = 128;
-
-/// Run a proxy that balances the calls of unmodified clients
-///
-/// Writes and linearizable reads go to the leader, and weaker reads are spread over the members. When a member fails,
-/// calls are retried and watches resume. The proxy has no rights of its own. It serves /health and /metrics.
-#[derive(Parser, Debug)]
-#[command(name = "trimaran proxy", args_override_self = true)]
-pub(crate) struct ProxyArgs {
-    /// Address for clients
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:23790")]
-    listen: String,
-    /// Client addresses of members; the others are discovered
-    #[arg(
-        long,
-        value_name = "HOST:PORT,…",
-        value_delimiter = ',',
-        default_value = "127.0.0.1:2379"
-    )]
-    endpoints: Vec<String>,
-    /// Keyspace of calls that name none [default: default]
-    #[arg(long, value_name = "NAME")]
-    keyspace: Option<String>,
-    /// Level of reads that name none: linearizable, session, bounded=TIME, eventual, or a list with latency limits
-    #[arg(long, value_name = "LEVEL,…", default_value = "linearizable")]
-    consistency: Consistency,
-    /// Spread all calls on keys by random, round-robin, least-outstanding, two-choices or nearest [default: only weak
-    /// reads, by two-choices]
-    #[arg(long, value_name = "POLICY")]
-    policy: Option<Policy>,
-    /// Memory for the messages of all clients; one connection gets a fifth [default: 1073741824]
-    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(16 << 20..1 << 40))]
-    buffer_bytes: Option<u64>,
-    /// Listen beyond this machine without verifying clients
-    #[arg(long)]
-    insecure: bool,
-    /// Log level: debug, info, warn or error
-    #[arg(long, value_name = "LEVEL", default_value = "info")]
-    log_level: String,
-    #[command(flatten)]
-    tls: TlsArgs,
-}
-
-/// The certificates of a proxy or an agent.
-#[derive(Args, Debug, Default)]
-pub(super) struct TlsArgs {
-    /// Server certificate, in PEM; all TLS files are reloaded when they change
-    #[arg(long, value_name = "FILE", help_heading = "TLS for clients")]
-    pub(super) cert_file: Option<String>,
-    /// Private key of --cert-file
-    #[arg(long, value_name = "FILE", help_heading = "TLS for clients")]
-    pub(super) key_file: Option<String>,
-    /// CA certificates that verify clients; if set, clients must present a certificate
-    #[arg(long, value_name = "FILE", help_heading = "TLS for clients", requires = "cert_file")]
-    pub(super) trusted_ca_file: Option<PathBuf>,
-    /// Revocation list for client certificates
-    #[arg(
-        long,
-        value_name = "FILE",
-        help_heading = "TLS for clients",
-        requires = "trusted_ca_file"
-    )]
-    pub(super) client_crl_file: Option<PathBuf>,
-    /// CA certificates that verify members [default: the system's]
-    #[arg(long, value_name = "FILE", help_heading = "TLS to members")]
-    pub(super) cacert: Option<PathBuf>,
-    /// Client certificate; members list its common name in --trusted-proxy
-    #[arg(long, value_name = "FILE", help_heading = "TLS to members")]
-    pub(super) cert: Option<String>,
-    /// Private key of --cert
-    #[arg(long, value_name = "FILE", help_heading = "TLS to members")]
-    pub(super) key: Option<String>,
-}
 
 pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let args = help::parse::<ProxyArgs>(words)?;
@@ -114,74 +33,4 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
         proxy.serve(stop.asked()).await;
         Ok(())
     })
-}
-
-impl TlsArgs {
-    /// The settings for these members, with the certificates loaded.
-    pub(super) fn config(&self, endpoints: &[String], rules: &Rules) -> Result<Config, String> {
-        let load = |files, role| {
-            Security::new(Options { files, rules: rules.clone(), role })
-                .map_err(|why| why.to_string())
-        };
-        let own = pair(
-            FileFlag { name: "cert", path: self.cert.clone() },
-            FileFlag { name: "key", path: self.key.clone() },
-        )?;
-        let scheme = if own.is_some() || self.cacert.is_some() { "https" } else { "http" };
-        let url =
-            |it: &String| if it.contains("://") { it.clone() } else { format!("{scheme}://{it}") };
-        let mut config = Config::new(endpoints.iter().map(url).collect());
-        if config.endpoints.iter().any(|url| url.starts_with("https://")) {
-            let files = Files { own, authorities: self.cacert.clone(), revoked: None };
-            config.upstream_tls = Some(load(files, Role::Client { verify: true })?);
-        }
-        let own = pair(
-            FileFlag { name: "cert-file", path: self.cert_file.clone() },
-            FileFlag { name: "key-file", path: self.key_file.clone() },
-        )?;
-        if own.is_some() {
-            let authorities = self.trusted_ca_file.clone();
-            let revoked = self.client_crl_file.clone();
-            let role = Role::Server { client_certificates: authorities.is_some() };
-            config.client_tls = Some(load(Files { own, authorities, revoked }, role)?);
-        }
-        let files = raise_file_limit().saturating_sub(FILES_RESERVED);
-        config.connections_max =
-            config.connections_max.min(usize::try_from(files).unwrap_or(usize::MAX));
-        Ok(config)
-    }
-}
-
-impl ProxyArgs {
-    fn config(&self) -> Result<Config, String> {
-        let config = self.tls.config(&self.endpoints, &Rules::default())?;
-        let buffer_bytes = self.buffer_bytes.and_then(|it| usize::try_from(it).ok());
-        Ok(Config {
-            keyspace: self.keyspace.clone(),
-            consistency: self.consistency,
-            policy: self.policy,
-            buffer_bytes: buffer_bytes.unwrap_or(config.buffer_bytes),
-            ..config
-        })
-    }
-
-    /// The proxy cannot know whether the cluster has users, so only certificates make it safe to listen openly.
-    fn check_exposure(&self, address: SocketAddr) -> Result<(), String> {
-        if self.insecure || address.ip().is_loopback() || self.tls.trusted_ca_file.is_some() {
-            return Ok(());
-        }
-        Err(format!(
-            "--listen {address} can be reached from other machines, and lets anybody through to the cluster\n  \
-             try: --listen 127.0.0.1:{}, or --cert-file, --key-file and --trusted-ca-file, or add --insecure if the \
-             network is trusted or the cluster has users",
-            address.port()
-        ))
-    }
-}
-
-/// Raises the limit of open files as far as allowed, and returns it.
-pub(super) fn raise_file_limit() -> u64 {
-    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
-    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }

@@ -1,13 +1,11 @@
 //! Tries a start line for `doctor`: reads its flags and files, but opens no port and writes nothing.
 
-use super::config::security::AUTO_DIR;
-use super::config::{self, settings::Settings};
-use super::flags::{ServerArgs, etcd};
 use crate::args::env::ProcessEnv;
 use crate::failure::Failure;
 use crate::help;
+use config::ServerConfig;
 use diagnosis::doctor::start_line::StartLineFacts;
-use server::config::ServerConfig;
+use flags::{AUTO_DIR, ServerArgs, Settings};
 use std::ffi::OsString;
 use tls::{Options, Refused, Security, Target};
 
@@ -24,17 +22,17 @@ pub(crate) fn collect_facts(
         ));
     }
     let words: Vec<OsString> = words.iter().skip_while(|it| !is_flag(it)).cloned().collect();
-    let mut args = help::parse::<ServerArgs>(&etcd::with_two_dashes(&words))?;
+    let mut args = help::parse::<ServerArgs>(&flags::with_two_dashes(&words))?;
     let settings = Settings::new(&args, &ProcessEnv).map_err(Failure::arguments)?;
     let mut flags = settings.unused().refusals;
-    if let Err(why) = config::resolve(&args, &settings) {
+    if let Err(why) = flags::resolve(&args, &settings) {
         // One line for each listener that is open, and an indented one for its remedy.
         let errors = why.split("\n--").enumerate();
         flags.extend(errors.map(|(at, it)| if at == 0 { it.into() } else { format!("--{it}") }));
     }
     // An open listener must not hide what is wrong with the certificates.
     args.insecure = true;
-    let resolved = Settings::new(&args, &ProcessEnv).and_then(|it| config::resolve(&args, &it));
+    let resolved = Settings::new(&args, &ProcessEnv).and_then(|it| flags::resolve(&args, &it));
     Ok(match resolved {
         Ok(resolved) => StartLineFacts { flags, ..try_certificates(resolved.config, client) },
         Err(_) => StartLineFacts { flags, ..StartLineFacts::default() },

@@ -1,12 +1,12 @@
 //! Runs the server until a termination signal arrives, and reports its state to systemd (`sd_notify(3)`).
 
-use super::flags::zoo_cfg::read_servers;
-use super::join::{JoinAddresses, JoinClient};
+use super::join::JoinClient;
 use crate::failure::Failure;
 use crate::os::signals::Stop;
+use config::ServerConfig;
+use flags::{JoinAddresses, read_servers};
 use sd_notify::NotifyState;
 use server::Server;
-use server::config::ServerConfig;
 use server::error::ServerError;
 use std::convert::Infallible;
 use std::io::Write;
@@ -25,7 +25,7 @@ const PROGRESS_TIMEOUT_USEC: u32 = 90_000_000;
 
 /// Reads and checks the master keys, before a start changes a file or the members.
 pub(super) fn load_keys(config: &mut ServerConfig) -> Result<(), Failure> {
-    config.loaded_keys = config.master_keys().map_err(failure)?;
+    config.loaded_keys = config.master_keys().map_err(|why| Failure::error(why.to_string()))?;
     Ok(())
 }
 
@@ -125,8 +125,7 @@ async fn extend_start(server: &Server) {
 
 /// Says again and again why a new or restored member does not serve, because no other line does.
 async fn explain_wait(server: &Server, data_dir: &Path) {
-    while timeout(EXPLAIN_AFTER, server.ready()).await.is_err()
-        && server::config::awaits_peers(data_dir)
+    while timeout(EXPLAIN_AFTER, server.ready()).await.is_err() && data_dir::awaits_peers(data_dir)
     {
         tracing::warn!(
             "this member has a new data directory, and does not vote yet. A new or restored cluster needs all its initial \
@@ -159,7 +158,9 @@ fn failure(error: ServerError) -> Failure {
             "\n  try: stop the process that uses the port (see `ss -ltnp 'sport = :{port}'`), or choose other \
              --listen-client-urls and --listen-peer-urls"
         ),
-        ServerError::InUse(_) => "\n  try: another --data-dir".to_owned(),
+        ServerError::Directory(data_dir::DirectoryError::InUse(_)) => {
+            "\n  try: another --data-dir".to_owned()
+        }
         _ => String::new(),
     };
     Failure::error(format!("{error}{help}"))

@@ -49,7 +49,7 @@ impl Machine {
     }
 
     fn as_administrator(&self, line: &str) -> Output {
-        let socket = server::config::admin_socket(&self.home.join("data"));
+        let socket = data_dir::admin_socket(&self.home.join("data"));
         let mut program = command();
         program.current_dir(&self.home).arg(format!("--endpoints=unix://{}", text(&socket)));
         output(program, &Vec::from_iter(line.split(' ')))
@@ -63,7 +63,7 @@ impl Machine {
 
     fn bootstrap_as_administrator(&self) {
         let mut curl = std::process::Command::new("curl");
-        curl.arg("--unix-socket").arg(server::config::admin_socket(&self.home.join("data")));
+        curl.arg("--unix-socket").arg(data_dir::admin_socket(&self.home.join("data")));
         let token = output(curl, &["-XPUT", "http://localhost/v1/acl/bootstrap"]).ok();
         assert!(token.contains("SecretID"), "{token}");
     }

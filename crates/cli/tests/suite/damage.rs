@@ -15,7 +15,7 @@ fn at(endpoint: &str, words: &[&str]) -> Option<String> {
 }
 
 fn files(dir: &Path, what: &str) -> Vec<PathBuf> {
-    let entries = fs::read_dir(server::config::files_in(dir)).expect("a data directory");
+    let entries = fs::read_dir(data_dir::files_in(dir)).expect("a data directory");
     let paths = entries.map(|entry| entry.expect("an entry").path());
     paths.filter(|path| text(path).rsplit('/').next().is_some_and(|it| it.contains(what))).collect()
 }

@@ -2,8 +2,8 @@
 //! data directory that was put back from an older copy. The `victim` is the follower whose disk forgets.
 
 use crate::harness::{Output, Running, command, directory, ports, run, send, text, wait_until};
+use data_dir::files_in;
 use rustix::process::Signal;
-use server::config::files_in;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 

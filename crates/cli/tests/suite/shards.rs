@@ -130,7 +130,7 @@ fn log_start_file_drops_the_votes_of_deleted_shards() {
         at(&cluster, &["keyspace", "rm", name]).ok();
     }
     let newest = |node: &&str| {
-        let files = std::fs::read_dir(server::config::files_in(&cluster.dir.join(node)))
+        let files = std::fs::read_dir(data_dir::files_in(&cluster.dir.join(node)))
             .expect("a data directory");
         let name =
             |file: std::io::Result<std::fs::DirEntry>| file.ok()?.file_name().into_string().ok();

@@ -8,8 +8,8 @@ use crate::harness::{
     without_our_words,
 };
 use crate::tls::certs;
+use data_dir::admin_socket;
 use rustix::process::Signal;
-use server::config::admin_socket;
 use std::fs::{self, Permissions};
 use std::io::{self, Read, Write};
 use std::net::TcpStream;

@@ -1,5 +1,7 @@
 //! Errors that prevent a server from starting or force it to stop.
 
+use config::SecretError;
+use data_dir::DirectoryError;
 use journal::disk::DiskError;
 use node::event::Unsupported;
 use node::lane::boot::BootError;
@@ -11,57 +13,11 @@ use std::path::PathBuf;
 #[non_exhaustive]
 pub enum ServerError {
     /// The data directory cannot be used. Nothing was changed.
-    #[error("the data directory {}: {why}", path.display())]
-    Directory {
-        /// The path.
-        path: PathBuf,
-        /// The OS error.
-        why: io::Error,
-    },
-    /// The master keys cannot be read. Nothing was changed.
-    #[error("{0}")]
-    Key(encryption::KeyError),
-    /// Another process serves from the data directory. Nothing was changed.
-    #[error("the data directory {} is in use by another process", .0.display())]
-    InUse(PathBuf),
-    /// The directory holds the data of another store. Nothing was changed.
-    #[error(
-        "{} is a data directory of {store}, in which trimaran cannot start; nothing was changed\n  try: {}",
-        path.display(),
-        way_in(store, path)
-    )]
-    Foreign {
-        /// The path.
-        path: PathBuf,
-        /// The name of the store.
-        store: &'static str,
-    },
-    /// The files in the data directory are not those that a node has left there. Nothing was changed.
-    #[error("cannot start in {}, and nothing was changed: {why}", path.display())]
-    Layout {
-        /// The path.
-        path: PathBuf,
-        /// What is wrong.
-        why: LayoutError,
-    },
-    /// A restore into the data directory has not finished. Nothing was changed.
-    #[error(
-        "a restore into {} is running or was interrupted. Restore again, or empty the directory to start without data",
-        .0.display()
-    )]
-    Unfinished(PathBuf),
-    /// The directory for a new member is in use. Nothing was changed.
-    #[error(
-        "{} holds {name}: the data directory of a new cluster must be empty or missing; nothing was \
-         changed",
-        path.display()
-    )]
-    NotEmpty {
-        /// The path.
-        path: PathBuf,
-        /// One of the files in it.
-        name: String,
-    },
+    #[error(transparent)]
+    Directory(#[from] DirectoryError),
+    /// A key or a password cannot be used. Nothing was changed.
+    #[error(transparent)]
+    Secret(#[from] SecretError),
     /// The ZooKeeper whose place this node takes runs, or may hold newer data. Nothing was changed.
     #[error("cannot start: {0}")]
     ZooKeeper(String),
@@ -89,14 +45,6 @@ pub enum ServerError {
     /// Tokens cannot be made or read. Nothing was changed.
     #[error("cannot use --auth-token: {0}")]
     Token(String),
-    /// The password of the first user cannot be read. Nothing was changed.
-    #[error("the password of root, {}: {why}", path.display())]
-    RootPassword {
-        /// Its file.
-        path: PathBuf,
-        /// The cause.
-        why: io::Error,
-    },
     /// The audit log cannot be written. Nothing was changed.
     #[error("the audit log {}: {why}", path.display())]
     Audit {
@@ -175,43 +123,4 @@ pub enum ServerError {
     /// A thread panicked on a broken invariant; the message is in the log.
     #[error("the {0} thread panicked; this is a bug, report it with the log")]
     BrokeDown(&'static str),
-}
-
-fn way_in(store: &str, path: &std::path::Path) -> String {
-    match store {
-        "etcd" => format!(
-            "trimaran import {} --data-dir DIR with --name, --initial-cluster and --initial-advertise-peer-urls, and start there (docs/etcd/move.md)",
-            path.display()
-        ),
-        _ => {
-            format!("--data-dir with another directory, and copy the keys from the running {store}")
-        }
-    }
-}
-
-/// What is wrong with the files in a data directory.
-#[derive(Debug, thiserror::Error)]
-pub enum LayoutError {
-    /// Somebody has put this file beside those of the node, probably to restore it.
-    #[error(
-        "{} is not one of the node's files, and copying a file there restores nothing\n  \
-         try: move it away; to restore it, remove the folder `member` and use `trimaran snapshot restore`",
-        .0.display()
-    )]
-    Stray(PathBuf),
-    /// The node's files are in the directory itself.
-    #[error(
-        "it holds a node's files directly, as a build before release 0.1 has left them, or a copy of member/snap/db\n  \
-         try: for a copy, move them into its folder member/snap/db; otherwise start that build"
-    )]
-    Misplaced,
-    /// It is a part of this data directory.
-    #[error("it is inside a data directory\n  try: --data-dir {}", .0.display())]
-    Inside(PathBuf),
-    /// The node's files were removed, but not the whole member.
-    #[error(
-        "the node's files in member/snap/db are gone, but member/wal is left\n  \
-         try: put them back, or remove the folder `member` to start without data"
-    )]
-    Emptied,
 }

@@ -5,22 +5,18 @@
 //! sockets.
 
 mod auth;
-pub mod config;
+mod bounds;
 pub mod error;
 mod frontend;
 mod lane;
 mod metrics;
-mod offline;
 mod os;
 mod peer;
 mod runtime;
 mod transport;
 
-pub use auth::service::is_sharded;
 pub use config::ServerConfig;
-pub use error::{LayoutError, ServerError};
-pub use offline::{backup, rescue, upload, zookeeper_export};
-pub use os::{disk, memory};
+pub use error::ServerError;
 pub use peer::admission::rehearse_peers;
 pub use runtime::life::run;
 pub use runtime::server::Server;

@@ -10,5 +10,6 @@ extern crate alloc;
 pub mod backup;
 pub mod bolt;
 pub mod import;
+pub mod messages;
 pub mod rescue;
 pub mod zk;

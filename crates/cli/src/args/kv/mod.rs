@@ -3,8 +3,9 @@
 pub(crate) mod key_range;
 
 use super::value;
-use crate::os::program::Program;
 use clap::{Args, Subcommand};
+use flags::Program;
+use key_range::RangeFlags;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
@@ -32,12 +33,8 @@ pub(crate) struct PutArgs {
 pub(crate) struct GetArgs {
     #[arg(hide = true, value_name = "KEY [RANGE_END]")]
     pub(crate) words: Vec<OsString>,
-    /// Select all keys that begin with KEY
-    #[arg(long)]
-    pub(crate) prefix: bool,
-    /// Select all keys that are greater than or equal to KEY
-    #[arg(long)]
-    pub(crate) from_key: bool,
+    #[command(flatten)]
+    pub(crate) reach: RangeFlags,
     /// Maximum number of keys; 0 means no limit
     #[arg(long, default_value_t = 0, allow_negative_numbers = true, value_parser = value::integer::<i64>)]
     pub(crate) limit: i64,
@@ -84,12 +81,8 @@ pub(crate) struct GetArgs {
 pub(crate) struct DelArgs {
     #[arg(hide = true, value_name = "KEY [RANGE_END]")]
     pub(crate) words: Vec<OsString>,
-    /// Select all keys that begin with KEY
-    #[arg(long)]
-    pub(crate) prefix: bool,
-    /// Select all keys that are greater than or equal to KEY
-    #[arg(long)]
-    pub(crate) from_key: bool,
+    #[command(flatten)]
+    pub(crate) reach: RangeFlags,
     /// Print the deleted keys and values
     #[arg(long)]
     pub(crate) prev_kv: bool,

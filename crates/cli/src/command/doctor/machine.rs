@@ -1,9 +1,10 @@
 //! Collects the facts for the machine checks. The disk test writes one small temporary file.
 
+use config::ServerConfig;
+use data_dir::holder;
 use diagnosis::doctor::checks::machine::{FileSystem, MachineFacts};
 use rustix::fs::{statfs, statvfs};
 use rustix::process::{Resource, getrlimit};
-use server::config::{ServerConfig, holder};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -43,9 +44,8 @@ pub(super) fn collect_facts(dir: &Path) -> MachineFacts {
         holder: holder(dir),
         home: home(&existing),
         syncs,
-        space: space(&existing)
-            .map(|free| free.saturating_add(taken(&server::config::files_in(dir)))),
-        memory: server::memory::limit(),
+        space: space(&existing).map(|free| free.saturating_add(taken(&data_dir::files_in(dir)))),
+        memory: config::memory::limit(),
         // A server raises its own limit as far as it may.
         files: Some(getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX)),
         cpus: std::thread::available_parallelism().ok().map(Into::into),

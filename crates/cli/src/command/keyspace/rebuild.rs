@@ -1,7 +1,7 @@
 //! What `keyspace set`, `keyspace restore` and `shard recover` share: confirms, begins, follows and cancels a rebuild.
 
 use crate::args::ConsentArgs;
-use crate::command::context::ClientContext;
+use crate::command::context::{CURRENT_KEYSPACES, ClientContext};
 use crate::command::snapshot::failure;
 use crate::failure::Failure;
 use crate::output::{note, write};
@@ -16,7 +16,7 @@ use client::own::{
 use client::{Call, Error, through_outage};
 use diagnosis::cluster_status::{ClusterStatus, STAGING};
 use diagnosis::health::lock_delay;
-use diagnosis::size::span;
+use diagnosis::size::{counted, span};
 use offline::upload::{SavedKeyspace, UploadScope, UploadSurvey};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
@@ -134,14 +134,6 @@ pub(super) async fn check_room(
 
 pub(super) fn first_group(keyspace: &Keyspace) -> u64 {
     keyspace.shards.first().map_or(0, |it| it.group)
-}
-
-/// `1 shard`, `2 shards`.
-pub(super) fn counted(count: impl TryInto<u64>, noun: &str) -> String {
-    match count.try_into().unwrap_or(u64::MAX) {
-        1 => format!("1 {noun}"),
-        count => format!("{count} {noun}s"),
-    }
 }
 
 /// Says that an error has come before the rebuild began.
@@ -492,10 +484,7 @@ pub(super) async fn allow_locks(name: &str, context: &ClientContext) -> Result<(
 
 /// `keyspace cancel`.
 pub(super) async fn cancel(name: &str, context: &ClientContext) -> Result<(), Failure> {
-    let listed = context
-        .client
-        .send(ListKeyspacesRequest { serializable: false, lock_lifetimes: false })
-        .await?;
+    let listed = context.client.send(CURRENT_KEYSPACES).await?;
     let Some(rebuild) = listed.rebuild.filter(|it| it.name == name && it.stage() < Stage::Done)
     else {
         return Err(Failure::error(format!("{name} is not being rebuilt")));

@@ -1,8 +1,8 @@
 //! `shard recover`.
 
 use super::rebuild::{
-    RebuildOrder, RebuildSize, carry_out, check_no_other, check_room, consent_to, counted,
-    describe_loss, first_group, shape_of, size_to_copy,
+    RebuildOrder, RebuildSize, carry_out, check_no_other, check_room, consent_to, describe_loss,
+    first_group, shape_of, size_to_copy,
 };
 use super::restore::{find, plan_of, warnings, with_backup};
 use super::unknown;
@@ -17,7 +17,7 @@ use client::own::{Keyspace, LostShard, Shard};
 use client::wire::{Member, MemberListRequest};
 use diagnosis::cluster_status::{ClusterStatus, Liveness};
 use diagnosis::plan::recovery::{SavedCopy, choose_source, is_unheard_holder, unsettled_shard};
-use diagnosis::size::size;
+use diagnosis::size::{counted, size};
 use offline::upload::{SavedKeyspace, ShardSubset, UploadScope};
 use std::collections::BTreeSet;
 
@@ -51,12 +51,8 @@ pub(super) async fn run(
     check_silent(status, old)?;
     let saved =
         args.from.as_ref().map(|path| find(path, &args.decryption, name, name)).transpose()?;
-    let cluster = context
-        .client
-        .send(MemberListRequest::default())
-        .await?
-        .header
-        .map_or(0, |it| it.cluster_id);
+    let header = context.client.send(MemberListRequest::default()).await?.header;
+    let cluster = header.map_or(0, |it| it.cluster_id);
     let is_foreign = saved.as_ref().is_some_and(|it| it.cluster != cluster);
     let lost: Vec<LostShardSource> = (0..old.shards.len())
         .filter_map(|number| source_if_lost(status, old, number, saved.as_ref(), is_foreign))
@@ -174,11 +170,9 @@ fn describe(old: &Keyspace, lost: &[LostShardSource], names: &str) -> Vec<String
 
 /// A member with the last replica of another keyspace's shard stays until that is recovered too.
 async fn report_removal(missing: &BTreeSet<u64>, before: &ClusterStatus, context: &ClientContext) {
-    let Ok(list) = context.client.send(MemberListRequest { linearizable: true }).await else {
-        return;
-    };
+    let Ok(members) = context.members().await else { return };
     for id in missing {
-        match list.members.iter().any(|it| it.id == *id) {
+        match members.iter().any(|it| it.id == *id) {
             true => note!(
                 "{} is still a member, and must stay stopped; `trimaran status` shows the shards that name it",
                 before.name(*id)

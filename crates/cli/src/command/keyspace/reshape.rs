@@ -1,8 +1,8 @@
 //! `keyspace set --shards`, `--partition` and `--protocol`.
 
 use super::rebuild::{
-    RebuildOrder, carry_out, check_no_other, check_room, consent_to, counted, first_group,
-    require_leaders, shape_of, size_to_copy, status_after_elections,
+    RebuildOrder, carry_out, check_no_other, check_room, consent_to, first_group, require_leaders,
+    shape_of, size_to_copy, status_after_elections,
 };
 use super::{partition, set_quota, unknown};
 use crate::args::KeyspaceSetArgs;
@@ -13,7 +13,7 @@ use crate::print;
 use base::limits::GROUPS_MAX;
 use client::own::{CreateKeyspaceRequest, Keyspace, RebuildPlan};
 use diagnosis::cluster_status::{ClusterStatus, STAGING};
-use diagnosis::size::size;
+use diagnosis::size::{counted, size};
 
 /// What a copy manages in a second on a small machine (docs/guides/rebuilds.md).
 const KEYS_PER_SECOND: u64 = 50_000;

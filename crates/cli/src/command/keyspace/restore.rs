@@ -1,8 +1,8 @@
 //! `keyspace restore`.
 
 use super::rebuild::{
-    RebuildOrder, RebuildSize, carry_out, check_no_other, check_room, consent_to, counted,
-    describe_loss, first_group, require_leaders, shape_of, status_after_elections, unchanged,
+    RebuildOrder, RebuildSize, carry_out, check_no_other, check_room, consent_to, describe_loss,
+    first_group, require_leaders, shape_of, status_after_elections, unchanged,
 };
 use crate::args::{IdentityArgs, KeyspaceRestoreArgs, LossArgs};
 use crate::command::consul::policy::allows_by_default;
@@ -15,6 +15,7 @@ use client::own::rebuild_plan::Kind;
 use client::own::{Exposure, Keyspace, Rebuild, RebuildPlan, UpgradeStatusRequest};
 use client::wire::AuthStatusRequest;
 use diagnosis::cluster_status::ClusterStatus;
+use diagnosis::size::counted;
 use offline::upload::{PastShard, SavedKeyspace, UploadScope, UploadSurvey};
 use std::path::Path;
 

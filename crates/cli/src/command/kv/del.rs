@@ -1,7 +1,7 @@
 //! `del`: delete a key or a range of keys.
 
 use crate::args::DelArgs;
-use crate::args::key_range::{KeyRange, RangeFlags};
+use crate::args::key_range::KeyRange;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::{note, write};
@@ -56,8 +56,7 @@ async fn each_shard(
 
 /// Builds the request.
 pub(crate) fn request(args: &DelArgs) -> Result<DeleteRangeRequest, Failure> {
-    let reach = RangeFlags { prefix: args.prefix, from_key: args.from_key };
-    let range = KeyRange::of(&args.words, reach, "del")?;
+    let range = KeyRange::of(&args.words, args.reach, "del")?;
     Ok(DeleteRangeRequest {
         key: range.key.into(),
         range_end: range.end.into(),

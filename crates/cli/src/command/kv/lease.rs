@@ -7,7 +7,7 @@ use crate::failure::Failure;
 use crate::output::note;
 use crate::output::write;
 use crate::print::Lines;
-use crate::print::etcdctl::lease;
+use crate::print::etcdctl::{lease, users};
 use client::wire::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
     LeaseRevokeRequest, LeaseTimeToLiveRequest,
@@ -50,7 +50,7 @@ async fn revoke(words: &[String], context: &ClientContext) -> Result<(), Failure
     let printer = context.printer()?;
     let response = context.client.send(LeaseRevokeRequest { id }).await;
     let response = response.map_err(|error| Failure::from(error).while_doing("revoke lease"))?;
-    write(lease::revoke(printer, id, &response))
+    write(users::done(printer, response.header, &format!("lease {id:016x} revoked")))
 }
 
 async fn time_to_live(args: &TimeToLiveArgs, context: &ClientContext) -> Result<(), Failure> {

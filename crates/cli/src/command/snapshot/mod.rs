@@ -9,16 +9,15 @@ mod schedule;
 use super::cluster::fan_out::{Reached, query_members};
 use crate::args::{BackupFileCommand, FileFormat, SaveArgs, SnapshotCommand};
 use crate::args::{FileArgs, RecipientArgs};
-use crate::command::context::ClientContext;
+use crate::command::context::{ClientContext, KNOWN_KEYSPACES};
 use crate::failure::Failure;
 use crate::output::{note, write};
 use crate::print;
-use client::own::{ConfirmBackupRequest, ListKeyspacesRequest};
+use client::own::ConfirmBackupRequest;
 use client::wire::MemberListRequest;
 use flags::Program;
 use offline::backup::{self, BackupFault, ShardOf};
 use std::path::Path;
-use tokio::time::timeout;
 
 pub(super) async fn run(command: &SnapshotCommand, context: &ClientContext) -> Result<(), Failure> {
     match command {
@@ -69,14 +68,8 @@ async fn warn_if_plain(context: &ClientContext, recipients: &RecipientArgs) {
     if !recipients.encrypt_to.is_empty() {
         return;
     }
-    let listed = timeout(
-        context.timeouts.dial,
-        context.client.send(ListKeyspacesRequest { serializable: true, lock_lifetimes: false }),
-    )
-    .await;
-    let is_encrypted =
-        matches!(listed, Ok(Ok(it)) if it.encryption.as_ref().is_some_and(|it| it.master_key != 0));
-    if is_encrypted {
+    let listed = context.try_send(&context.client, KNOWN_KEYSPACES).await;
+    if listed.and_then(|it| it.encryption).is_some_and(|it| it.master_key != 0) {
         note!(
             "Warning: the cluster encrypts its data, and this backup is not encrypted.\n  try: --encrypt-to RECIPIENT"
         );
@@ -85,28 +78,16 @@ async fn warn_if_plain(context: &ClientContext, recipients: &RecipientArgs) {
 
 /// Tells the members of a stored backup, if it has all keyspaces. One that does not answer reports an earlier backup.
 async fn confirm(context: &ClientContext, format: FileFormat) {
-    let time_limit = context.timeouts.dial;
-    let Ok(Ok(listed)) = timeout(
-        time_limit,
-        context.client.send(ListKeyspacesRequest { serializable: true, lock_lifetimes: false }),
-    )
-    .await
-    else {
-        return;
-    };
+    let Some(listed) = context.try_send(&context.client, KNOWN_KEYSPACES).await else { return };
     let is_one = format == FileFormat::Etcd || context.keyspace.is_some();
     if is_one && !listed.keyspaces.is_empty() {
         return;
     }
     // The members' own addresses may not be reachable from here.
-    let _ = timeout(time_limit, context.client.send(ConfirmBackupRequest {})).await;
-    let Ok(Ok(list)) =
-        timeout(time_limit, context.client.send(MemberListRequest { linearizable: false })).await
-    else {
-        return;
-    };
-    let tell =
-        async |it: Reached| timeout(time_limit, it.client.send(ConfirmBackupRequest {})).await.ok();
+    context.try_send(&context.client, ConfirmBackupRequest {}).await;
+    let request = MemberListRequest { linearizable: false };
+    let Some(list) = context.try_send(&context.client, request).await else { return };
+    let tell = async |it: Reached| context.try_send(&it.client, ConfirmBackupRequest {}).await;
     query_members(context, &list.members, tell).await;
 }
 

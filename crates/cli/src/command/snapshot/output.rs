@@ -1,6 +1,6 @@
 //! The file of a backup that is being saved, plain or encrypted.
 
-use server::backup::{self, Backup, EncryptingWriter};
+use offline::backup::{self, Backup, EncryptingWriter};
 use std::fs::File;
 use std::io::{self, Seek, SeekFrom, Write};
 use std::path::Path;

@@ -8,7 +8,7 @@ use crate::output::note;
 use client::{Client, Snapshot};
 use client_core::{CopyAttempt, CopySearch};
 use diagnosis::size::size;
-use server::backup::{self, Backup, DEFAULT, DIRECTORY, Head, ShardOf};
+use offline::backup::{self, Backup, DEFAULT, DIRECTORY, Head, ShardOf};
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, TryLockError};
 

@@ -58,8 +58,7 @@ pub(super) async fn run(args: &ScheduleArgs, context: &ClientContext) -> Result<
             "--upload gets the file as \"$1\", and this command does not use it\n  try: --upload 'rclone copy \"$1\" remote:backups'",
         ));
     }
-    let _lock = lock(&args.directory)
-        .map_err(|why| Failure::io(&format!("use {}", args.directory.display()), &why))?;
+    let _lock = lock(&args.directory).map_err(|why| Failure::file("use", &args.directory, &why))?;
     warn_if_plain(context, &args.recipients).await;
     let mut stop = Stop::listen()?;
     let interrupted = || Failure::interrupted("the backup was interrupted");
@@ -158,8 +157,7 @@ async fn store(args: &ScheduleArgs, context: &ClientContext) -> Result<StoredBac
         keep_last_copy(&path, &contents)?;
     }
     let renamed = fs::rename(&saved.path, &path).and_then(|()| save::sync_parent(&path));
-    renamed
-        .map_err(|why| Failure::io(&format!("rename the backup to {}", path.display()), &why))?;
+    renamed.map_err(|why| Failure::file("rename the backup to", &path, &why))?;
     Ok(StoredBackup { path, contents, warning })
 }
 

@@ -118,8 +118,7 @@ impl ClusterDir {
         let dir = given.map(Path::to_path_buf).or_else(usual_dir).ok_or_else(|| {
             Failure::arguments("neither HOME nor XDG_STATE_HOME is set\n  try: --dir DIR")
         })?;
-        let dir = std::path::absolute(&dir)
-            .map_err(|error| Failure::io(&format!("use {}", dir.display()), &error))?;
+        let dir = std::path::absolute(&dir).map_err(|error| Failure::file("use", &dir, &error))?;
         Ok(Self { dir })
     }
 
@@ -144,7 +143,7 @@ impl ClusterDir {
     pub(crate) fn check_unused(&self, node: &DevNode) -> Result<(), Failure> {
         let data = self.data(node);
         let log = self.log(node);
-        if server::config::has_node(&data) {
+        if data_dir::has_node(&data) {
             return Err(Self::occupied(&data));
         }
         if log.symlink_metadata().is_ok_and(|it| it.is_file()) {
@@ -168,19 +167,19 @@ impl ClusterDir {
         let text = match fs::read_to_string(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(Failure::io(&format!("read {}", path.display()), &error)),
+            Err(error) => return Err(Failure::file("read", &path, &error)),
         };
-        let mut state = serde_json::from_str::<DevState>(&text).ok();
-        if let Some(state) = state.as_mut().filter(|state| state.secure) {
-            self.secure(&mut state.nodes);
-        }
-        state.map(Some).ok_or_else(|| {
+        let mut state: DevState = serde_json::from_str(&text).map_err(|_| {
             Failure::error(format!(
                 "{} was not written by this version of `trimaran dev`\n  \
                  try: --dir with another directory",
                 path.display()
             ))
-        })
+        })?;
+        if state.secure {
+            self.secure(&mut state.nodes);
+        }
+        Ok(Some(state))
     }
 
     /// The certificates of a cluster with TLS.
@@ -208,18 +207,19 @@ impl ClusterDir {
     /// Takes the lock for a change; it is held until the file is dropped.
     pub(crate) fn lock(&self) -> Result<File, Failure> {
         let file = self.lock_file(LOCK)?;
-        file.lock().map_err(|error| self.fault("lock", &error))?;
+        file.lock().map_err(|error| Failure::file("lock", &self.dir, &error))?;
         Ok(file)
     }
 
     /// Takes the lock of the one `dev` that starts or keeps this cluster.
     pub(crate) fn lock_up(&self) -> Result<File, Failure> {
-        fs::create_dir_all(&self.dir).map_err(|error| self.fault("create", &error))?;
+        fs::create_dir_all(&self.dir)
+            .map_err(|error| Failure::file("create", &self.dir, &error))?;
         let file = self.lock_file(UP_LOCK)?;
         match file.try_lock() {
             Ok(()) => Ok(file),
             Err(TryLockError::WouldBlock) => Err(self.running()),
-            Err(TryLockError::Error(error)) => Err(self.fault("lock", &error)),
+            Err(TryLockError::Error(error)) => Err(Failure::file("lock", &self.dir, &error)),
         }
     }
 
@@ -238,7 +238,7 @@ impl ClusterDir {
         let fresh = self.dir.join(format!("{FILE}.new"));
         fs::write(&fresh, serde_json::json!(state).to_string())
             .and_then(|()| fs::rename(&fresh, self.dir.join(FILE)))
-            .map_err(|error| self.fault("write to", &error))
+            .map_err(|error| Failure::file("write to", &self.dir, &error))
     }
 
     /// Every file that `dev` makes here besides what belongs to a node.
@@ -248,11 +248,9 @@ impl ClusterDir {
 
     fn lock_file(&self, name: &str) -> Result<File, Failure> {
         let options = File::options().create(true).truncate(false).write(true).clone();
-        options.open(self.dir.join(name)).map_err(|error| self.fault("write to", &error))
-    }
-
-    fn fault(&self, what: &str, error: &io::Error) -> Failure {
-        Failure::io(&format!("{what} {}", self.dir.display()), error)
+        options
+            .open(self.dir.join(name))
+            .map_err(|error| Failure::file("write to", &self.dir, &error))
     }
 }
 

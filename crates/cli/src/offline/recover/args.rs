@@ -1,7 +1,7 @@
 //! Defines the arguments of `unsafe-recover`.
 
-use crate::args::KeyArgs;
 use clap::Parser;
+use flags::KeyArgs;
 use std::path::PathBuf;
 
 /// Create a new cluster from the survivors of a lost quorum

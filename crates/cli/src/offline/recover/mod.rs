@@ -112,8 +112,7 @@ fn next_steps(args: &RecoverArgs, into: &Path) -> String {
 /// Records in the new data directory how it was created.
 fn keep(into: &Path, report: &str) -> Result<(), Failure> {
     let file = into.join("unsafe-recover.txt");
-    std::fs::write(&file, report)
-        .map_err(|why| Failure::io(&format!("write {}", file.display()), &why))
+    std::fs::write(&file, report).map_err(|why| Failure::file("write", &file, &why))
 }
 
 /// Prints the risks of the recovery.

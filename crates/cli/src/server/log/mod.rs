@@ -5,8 +5,8 @@ mod limit;
 mod sink;
 
 use crate::failure::Failure;
-use crate::os::program::Program;
 use file::LogFile;
+use flags::Program;
 use limit::Limit;
 use serde_json::Value;
 use sink::Sink;

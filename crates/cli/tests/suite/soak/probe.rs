@@ -38,8 +38,7 @@ pub(crate) fn removed_files(pid: i32) -> f64 {
 
 /// Space that the files of a data directory take, in MiB.
 pub(crate) fn disk(directory: &Path) -> f64 {
-    let files =
-        fs::read_dir(server::config::files_in(directory)).expect("the node has a data directory");
+    let files = fs::read_dir(data_dir::files_in(directory)).expect("the node has a data directory");
     // Some are removed meanwhile.
     let sizes = files.filter_map(|file| Some(file.ok()?.metadata().ok()?.blocks() as f64));
     sizes.sum::<f64>() * BLOCK_BYTES / MIB

@@ -95,7 +95,7 @@ fn consul_server_waits(network: u8, name: Option<&str>, settings: &str) -> bool 
     let second = start(2, &format!("-retry-join {}", first.ip));
     let command = admitting_command(|| fs::read_to_string(&second.log).unwrap());
     if let Some(command) = &command {
-        let socket = server::config::admin_socket(&dir.join(&first.ip).join("trimaran"));
+        let socket = data_dir::admin_socket(&dir.join(&first.ip).join("trimaran"));
         run(&words(&format!("--endpoints unix://{} {command}", socket.display()))).ok();
     }
     first.wait_for_count("/v1/status/peers", 2);

@@ -40,7 +40,7 @@ struct Location {
 
 /// Looks for a value in the founder's write-ahead log.
 fn find_in_log(fleet: &Fleet, value: &str) -> Option<Location> {
-    for entry in fs::read_dir(server::config::files_in(&fleet.data_dir(1))).unwrap() {
+    for entry in fs::read_dir(data_dir::files_in(&fleet.data_dir(1))).unwrap() {
         let entry = entry.unwrap();
         if !entry.file_name().to_string_lossy().starts_with("wal-") {
             continue;

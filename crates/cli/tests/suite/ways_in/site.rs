@@ -266,7 +266,7 @@ impl Site {
     }
 
     pub(super) fn socket_url(&self, member: &str) -> String {
-        format!("unix://{}", text(&server::config::admin_socket(&self.dir.join(member))))
+        format!("unix://{}", text(&data_dir::admin_socket(&self.dir.join(member))))
     }
 
     /// A command at the socket of a member's administrators.

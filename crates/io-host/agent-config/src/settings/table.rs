@@ -2,7 +2,7 @@
 //!
 //! A setting is ignored only if its loss lets nobody do more and changes no answer that a client relies on.
 //! `docs/consul/configuration.md` summarises this table. What an honoured setting does depends on the program that
-//! reads it: `cli/src/server/agent/review.rs` has the exceptions.
+//! reads it: `flags/src/agent/review.rs` has the exceptions.
 
 use super::draft::Draft;
 use super::input::Input;

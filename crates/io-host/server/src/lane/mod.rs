@@ -1,4 +1,4 @@
-//! The queues into and out of the lane, and what it publishes for other threads. Uses `os`, `config`, `metrics` and the
+//! The queues into and out of the lane, and what it publishes for other threads. Uses `os`, `bounds`, `metrics` and the
 //! budgets of `transport`.
 
 pub(crate) mod event_batch;

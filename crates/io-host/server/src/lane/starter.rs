@@ -1,9 +1,10 @@
 //! Shares the node's [`Startup`] between the lane, the sockets and the task that performs its actions.
 
-use crate::config::ServerConfig;
 use crate::error::ServerError;
-use crate::os::{clock, record};
+use crate::os::clock;
 use base::Time;
+use config::ServerConfig;
+use data_dir::record;
 use parking_lot::{Mutex, MutexGuard};
 use startup::{ProcessIdentity, Startup};
 use std::path::PathBuf;
@@ -23,7 +24,7 @@ pub(crate) struct Starter {
 impl Starter {
     /// Reads the directory, and changes nothing.
     pub(crate) fn new(config: &ServerConfig) -> Result<Self, ServerError> {
-        crate::config::check_data_dir(&config.data_dir)?;
+        data_dir::check(&config.data_dir)?;
         let directory = record::load(&config.data_dir, config.former_member())?;
         let process = ProcessIdentity { nonce: clock::random(), wall_ms: clock::wall_ms() };
         let machine = Startup::new(config.startup(), directory, process, clock::now());

@@ -172,7 +172,7 @@ mod tests {
     #[test]
     #[cfg(target_os = "linux")]
     fn process_and_disk_statistics_are_plausible() {
-        let process = process(crate::os::memory::limit());
+        let process = process(config::memory::limit());
         let disk = disk_usage(".".as_ref());
         assert!((1..disk.size).contains(&disk.free), "{disk:?}");
         assert!(process.memory > 0 && process.descriptors >= 3, "{process:?}");

@@ -2,8 +2,8 @@
 //! use the same certificate authority.
 
 use crate::auth::probe::Probe;
-use crate::config::{PeerNames, ServerConfig, is_wildcard};
 use crate::transport::certificates::{PeerTls, TlsContexts};
+use config::{PeerNames, ServerConfig, is_wildcard};
 use std::iter;
 use std::time::Duration;
 use tls::{Peer, Refused, Target};

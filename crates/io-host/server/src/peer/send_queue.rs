@@ -4,7 +4,7 @@
 
 use super::frame::FrameQueue;
 use super::link::LinkMonitor;
-use crate::config::bounds::{PEER_QUEUE_BYTES_MAX, PEER_QUEUE_FREE_BYTES, PEER_QUEUE_FULL_BYTES};
+use crate::bounds::{PEER_QUEUE_BYTES_MAX, PEER_QUEUE_FREE_BYTES, PEER_QUEUE_FULL_BYTES};
 use crate::lane::event_loop::Execution;
 use crate::metrics::PeerMeter;
 use bytes::Bytes;

@@ -6,5 +6,6 @@ mod log_thread;
 pub(crate) mod server;
 mod server_file;
 pub(crate) mod start_driver;
+mod takeover;
 mod timing;
 mod work_thread;

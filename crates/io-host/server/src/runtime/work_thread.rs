@@ -4,9 +4,9 @@
 use crate::lane::inbox::Inbox;
 use crate::lane::item::InboxItem;
 use crate::metrics::Metrics;
-use crate::os::disk::RealDisk;
 use crate::os::threads;
 use crate::os::threads::{Breakdown, Handle};
+use data_dir::RealDisk;
 use journal::disk::{Disk, DiskOp};
 use node::event::Event;
 use node::job::Job;

@@ -2,7 +2,7 @@
 //! docs/internals/formats.md describes the preamble.
 
 use super::listen::Listener;
-use crate::os::layout::{SOCKET_NAME, admin_socket};
+use data_dir::{SOCKET_NAME, admin_socket};
 use rustix::fs::{AtFlags, fstat, unlinkat};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

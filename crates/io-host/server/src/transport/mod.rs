@@ -1,4 +1,4 @@
-//! Client connections below any API: listeners, TLS, connection slots and memory budgets. Uses `os`, `config` and
+//! Client connections below any API: listeners, TLS, connection slots and memory budgets. Uses `os`, `bounds` and
 //! `metrics`.
 
 pub mod admin_socket;

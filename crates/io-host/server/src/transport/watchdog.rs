@@ -1,7 +1,7 @@
 //! Closes a connection whose client does not take what the HTTP library has buffered for it. No task waits for such
 //! data, so no call's deadline covers it.
 
-use crate::config::bounds::TRANSFER_TIMEOUT;
+use crate::bounds::TRANSFER_TIMEOUT;
 use crate::transport::budget::share::{Shares, THROUGHPUT_BYTES_MIN, THROUGHPUT_PERIOD};
 use crate::transport::traffic::Traffic;
 use std::pin::Pin;

@@ -3,10 +3,9 @@
 use base::limits::DISK_FILE_BYTES_MAX;
 use base::prng::Prng;
 use bytes::Bytes;
+use data_dir::{DirectoryError, RealDisk};
 use journal::disk::{Disk, DiskDone, DiskOp};
 use journal::memory::MemoryDisk;
-use server::disk::RealDisk;
-use server::error::ServerError;
 use std::fs;
 use std::path::PathBuf;
 
@@ -63,7 +62,7 @@ fn several_files_are_created_together_or_not_at_all() {
     // A directory is in the way of the second one's temporary file.
     let path = place("not-at-all");
     let mut real = RealDisk::open(&path).unwrap();
-    let path = server::config::files_in(&path);
+    let path = data_dir::files_in(&path);
     fs::create_dir(path.join(".b.new")).unwrap();
     assert!(matches!(real.perform(all(&["a", "b"])), DiskDone::Failed(_)));
     assert!(!path.join("a").exists() && !path.join(".a.new").exists());
@@ -222,7 +221,7 @@ fn file_names_cannot_escape_the_directory_or_touch_the_lock() {
 fn locked_data_directory_cannot_be_opened_twice() {
     let path = place("lock");
     let first = RealDisk::open(&path).unwrap();
-    assert!(matches!(RealDisk::open(&path), Err(ServerError::InUse(_))));
+    assert!(matches!(RealDisk::open(&path), Err(DirectoryError::InUse(_))));
     drop(first);
     RealDisk::open(&path).unwrap();
 }

@@ -2,9 +2,9 @@
 
 use crate::world::World;
 use crate::world::relay::Relay;
+use config::Keepalive;
 use proto::client::WatchClient;
 use proto::etcdserverpb as wire;
-use server::config::Keepalive;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

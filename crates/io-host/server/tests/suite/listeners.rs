@@ -3,12 +3,12 @@
 use crate::world::http2::{call, frame, raw_frame};
 use crate::world::{World, put};
 use bytes::Bytes;
+use config::{KeyspaceId, Listen};
 use h2::client::SendRequest;
 use http::{Request, StatusCode};
 use prost::Message;
 use proto::etcdserverpb::StatusResponse;
 use proto::trimaranpb::CreateKeyspaceRequest;
-use server::config::{KeyspaceId, Listen};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use tokio::net::TcpStream;
 

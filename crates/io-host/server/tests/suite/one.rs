@@ -273,7 +273,10 @@ fn second_server_on_the_same_data_directory_is_rejected() {
     let mut config = world.nodes[0].config.clone();
     config.listen_client.clear();
     config.listen_peer.clear();
-    assert!(matches!(Server::start(&config), Err(ServerError::InUse(_))));
+    assert!(matches!(
+        Server::start(&config),
+        Err(ServerError::Directory(data_dir::DirectoryError::InUse(_)))
+    ));
 }
 
 #[test]

@@ -3,12 +3,12 @@
 use crate::world::World;
 use base::checksum::crc32c;
 use base::{ClusterId, Incarnation, NodeId};
+use config::PeerNames;
 use node::event::Class;
 use node::peer::hello::Hello;
 use proto::client::ClusterClient;
 use proto::client::MaintenanceClient;
 use proto::etcdserverpb as wire;
-use server::config::PeerNames;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;

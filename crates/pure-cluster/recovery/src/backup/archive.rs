@@ -5,12 +5,14 @@ use super::error::BackupError;
 use super::head::HEAD_BYTES;
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::GroupId;
 use base::checksum::crc32c;
 use base::codec::{Reader, Writer};
+use base::{GroupId, KeyspaceId};
 use bytes::Bytes;
-use metadata::member::Member;
 use metadata::state::Metadata;
+
+/// The keyspace id under which the metadata group is backed up.
+pub const DIRECTORY: KeyspaceId = KeyspaceId(0);
 
 const MAGIC: &[u8; 8] = b"TRIMSEND";
 const MISSING_MAGIC: &[u8; 8] = b"TRIMLACK";
@@ -29,31 +31,29 @@ pub struct ShardOf {
 }
 
 /// Decodes the single chunk of the metadata group's backup. Returns the shards of all keyspaces except `default`, and
-/// whether the metadata [restricts access](Metadata::restricts_access).
+/// whether the metadata [restricts access](metadata::state::AccessControl::is_restricted).
 pub fn shards(chunk: &Bytes) -> Result<(Vec<ShardOf>, bool), BackupError> {
     let metadata =
         Metadata::decode(chunk).map_err(|_| BackupError::Damaged { what: "directory" })?;
-    let members = metadata.members();
-    let reached = |node| {
-        let member = members.iter().find(|member: &&Member| member.id == node);
-        member.and_then(|member| member.client_urls.first().cloned())
-    };
+    let reached = |node| metadata.members().get(node)?.client_urls.first().cloned();
     let all =
-        metadata.keyspaces().all().filter(|it| !metadata.is_staging(it.id)).flat_map(|keyspace| {
-            keyspace.shards.iter().enumerate().map(|(number, shard)| {
-                // Until a move completes, the previous holders have the data.
-                let holders = shard.holders.iter().map(|holder| holder.node);
-                let mut nodes = Vec::from([shard.leader]);
-                for node in shard.nodes.iter().copied().chain(holders) {
-                    if !nodes.contains(&node) {
-                        nodes.push(node);
+        metadata.keyspaces().all().filter(|it| !metadata.rebuilds().is_staging(it.id)).flat_map(
+            |keyspace| {
+                keyspace.shards.iter().enumerate().map(|(number, shard)| {
+                    // Until a move completes, the previous holders have the data.
+                    let holders = shard.holders.iter().map(|holder| holder.node);
+                    let mut nodes = Vec::from([shard.leader]);
+                    for node in shard.nodes.iter().copied().chain(holders) {
+                        if !nodes.contains(&node) {
+                            nodes.push(node);
+                        }
                     }
-                }
-                let holders = nodes.into_iter().filter_map(reached).collect();
-                ShardOf { keyspace: keyspace.name.clone(), number, group: shard.group, holders }
-            })
-        });
-    Ok((all.collect(), metadata.restricts_access()))
+                    let holders = nodes.into_iter().filter_map(reached).collect();
+                    ShardOf { keyspace: keyspace.name.clone(), number, group: shard.group, holders }
+                })
+            },
+        );
+    Ok((all.collect(), metadata.access().is_restricted()))
 }
 
 /// Encodes the trailer that follows `count` backups. It has the same length as a backup header.

@@ -13,7 +13,7 @@ mod read;
 mod upload;
 mod write;
 
-pub use archive::{ShardOf, end, missing, read_end, read_missing, shards};
+pub use archive::{DIRECTORY, ShardOf, end, missing, read_end, read_missing, shards};
 pub use error::BackupError;
 pub use head::Head;
 pub use read::{Found, Reading, Totals};

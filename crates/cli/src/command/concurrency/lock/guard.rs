@@ -7,8 +7,8 @@
 use super::job::{self, Job};
 use crate::failure::Failure;
 use crate::os::process::Process;
-use crate::os::program::Program;
 use crate::os::signals::Stop;
+use flags::Program;
 use rustix::process::{Signal, WaitOptions, kill_process, waitpid};
 use std::ffi::OsString;
 use std::os::unix::process::{CommandExt, ExitStatusExt};

@@ -3,13 +3,13 @@
 //! A check deliberately takes about 50 ms of CPU, to slow down attacks on stolen hashes. Concurrent checks are
 //! therefore limited, and repeated failures delay the next attempt.
 
-use crate::config::bounds::PASSWORD_BYTES_MAX;
 use crate::os::clock;
 use api::etcd::error::{Code, Status};
 use base::ChunkId;
 use base::checksum::content_id;
 use base::limits::USER_NAME_BYTES_MAX;
 use bytes::Bytes;
+use config::PASSWORD_BYTES_MAX;
 use ingress::network::Network;
 use ingress::task::Workers;
 use parking_lot::Mutex;

@@ -1,10 +1,11 @@
 //! Reports this node's level and listeners, from which `doctor` derives what a caller without credentials can do.
 
 use crate::auth::gate::{Gate, level_of};
-use crate::config::{Listen, ServerConfig, admin_socket};
 use crate::transport::listen::Listeners;
 use agent_runtime::Runtime;
 use base::KeyspaceId;
+use config::{Listen, ServerConfig};
+use data_dir::admin_socket;
 use model::acl_memory::AclMemory;
 use proto::trimaranpb::listener_report::Kind;
 use proto::trimaranpb::{Exposure, ListenerReport};

@@ -10,9 +10,9 @@ pub(crate) mod zookeeper;
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::config::{CONSUL_KEYSPACE, ZOOKEEPER_KEYSPACE};
 use api::setup::NoKeyspace;
 use base::KeyspaceId;
+use config::{CONSUL_KEYSPACE, ZOOKEEPER_KEYSPACE};
 use metadata::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind};
 use model::servers::ServerList;
 use node::event::{
@@ -41,17 +41,6 @@ pub(crate) const CONSUL: ServiceKeyspace = ServiceKeyspace {
             .into()
     },
 };
-
-/// The data model that a new keyspace of this name gets.
-pub(crate) fn service_named(name: &str) -> ServiceKind {
-    [ZOOKEEPER, CONSUL].iter().find(|it| it.name == name).map_or(ServiceKind::Etcd, |it| it.service)
-}
-
-/// Whether the keyspace of this name can have several shards.
-#[must_use]
-pub fn is_sharded(name: &str) -> bool {
-    service_named(name).is_sharded()
-}
 
 /// A request of the node itself.
 pub(super) async fn ask(

@@ -3,17 +3,18 @@
 use super::rebuild_messages;
 use crate::auth::call::{Authenticated, Call};
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::service::{CONSUL, acls, service_named};
+use crate::auth::service::{CONSUL, acls};
 use crate::auth::status::{failure, keyspace_status};
-use crate::config::CONSUL_KEYSPACE;
-use crate::offline::messages::{from_wire, log_end, to_wire};
 use api::etcd::error::{Code, Status};
 use base::{GroupId, KeyspaceId, NodeId};
+use config::CONSUL_KEYSPACE;
+use config::service_named;
 use metadata::keyspace::{KeyspaceChange, NewKeyspace};
 use metadata::users::UsersChange;
 use node::event::{self, Body, Consistency, MemberChange, ShardStatus, StateQuery};
 use node::lane::boot::ProtocolKind;
 use proto::trimaranpb as wire;
+use recovery::messages::{from_wire, log_end, to_wire};
 
 pub(super) type KeyspacesResult = Result<wire::KeyspacesResponse, Status>;
 
@@ -29,7 +30,10 @@ pub(super) fn new_keyspace(request: wire::CreateKeyspaceRequest) -> Result<NewKe
     let wire::CreateKeyspaceRequest { name, shards, replicas, partition, protocol } = request;
     let protocol = parse_protocol(&protocol)?;
     let replicas = Some(replicas as usize).filter(|replicas| *replicas > 0);
-    let partition = from_wire(partition.unwrap_or_default())?;
+    let partition = from_wire(partition.unwrap_or_default()).ok_or_else(|| {
+        let why = "invalid partition; use a delimiter of one byte and a depth of 0 to 255";
+        Status::new(Code::InvalidArgument, why)
+    })?;
     let service = service_named(&name);
     let shards = shards as usize;
     Ok(NewKeyspace { name, service, shards, replicas, partition, protocol })

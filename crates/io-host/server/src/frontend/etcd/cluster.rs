@@ -3,11 +3,11 @@
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::member_status;
-use crate::config::{is_wildcard, urls_of};
 use crate::peer::question::ping_members;
 use api::etcd::cluster as etcd_api;
 use api::etcd::error::Status;
 use base::{KeyspaceId, NodeId};
+use config::{is_wildcard, urls_of};
 use diagnosis::address::is_loopback;
 use metadata::member::{Presence, Role};
 use metadata::users::UsersQuery;

@@ -2,7 +2,7 @@
 //! hundred in memory, so the size of a message does not bound the cost of decoding it.
 
 use super::frame::internal;
-use crate::config::bounds::{LIST_ENTRIES_MAX, TXN_ENTRIES_MAX};
+use crate::bounds::{LIST_ENTRIES_MAX, TXN_ENTRIES_MAX};
 use api::etcd::error::{Code, Status};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 

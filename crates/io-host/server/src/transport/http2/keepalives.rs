@@ -1,6 +1,6 @@
 //! Detects dead client connections with HTTP/2 pings.
 
-use crate::config::Keepalive;
+use config::Keepalive;
 use h2::{Ping, PingPong};
 use std::pin::Pin;
 use std::task::{Context, Poll};

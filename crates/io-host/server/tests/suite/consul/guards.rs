@@ -3,8 +3,8 @@
 use crate::world::World;
 use crate::world::consul::{Consul, eventually};
 use crate::world::http1::send;
+use config::AuditConfig;
 use serde_json::{Value as Json, json};
-use server::config::AuditConfig;
 use std::fs;
 use std::net::SocketAddr;
 

@@ -5,8 +5,8 @@ mod guards;
 
 use crate::world::World;
 use crate::world::consul::{Consul, eventually};
+use config::AuditConfig;
 use serde_json::json;
-use server::config::AuditConfig;
 use std::fs;
 
 /// The node that leads the keyspace.

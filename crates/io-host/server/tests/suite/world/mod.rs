@@ -2,9 +2,9 @@
 
 #![allow(dead_code, reason = "each test file uses its part of it")]
 
+use config::{Listen, PeerNames, ProtocolKind};
 use proto::client::KvClient;
 use proto::etcdserverpb as wire;
-use server::config::{Listen, PeerNames, ProtocolKind};
 use server::{Listeners, Server, ServerConfig};
 use std::fs;
 use std::net::SocketAddr;

@@ -6,7 +6,7 @@ use crate::world::LONG;
 use crate::world::zookeeper::{
     CREATE, Client, GET_DATA, Session, create, create_with, exist_watches, get, int, string,
 };
-use server::config::{Listen, ZooKeeperConfig, ZooKeeperSettings};
+use config::{Listen, ZooKeeperConfig, ZooKeeperSettings};
 use server::{Listeners, Server, ServerConfig};
 use std::io::Write;
 use std::net::SocketAddr;

@@ -3,10 +3,10 @@
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::CONSUL;
 use crate::auth::service::consul::{ConsulCaller, ConsulKeyspace};
-use crate::config::ConsulConfig;
 use agent_runtime::Runtime;
 use agent_runtime::dns::Source;
 use api::consul::AclStep;
+use config::ConsulConfig;
 use consul::{Read, Response};
 use futures_util::future::BoxFuture;
 use model::{BadRequest, Forbidden, Unavailable};

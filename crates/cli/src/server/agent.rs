@@ -1,0 +1,237 @@
+//! Opens the files and the listeners of an agent, and runs it until a signal or a request ends it.
+
+use crate::args::env::ProcessEnv;
+use crate::failure::Failure;
+use crate::server::log;
+use crate::{help, os};
+use agent_config::{Config, Sources};
+use agent_runtime::Store;
+use agent_runtime::dns::{self, Freshness, Resolver};
+use agent_runtime::{Identity, Metrics, Runtime, Setup};
+use flags::agent::{AgentArgs, Options, log_format};
+use flags::raise_file_limit;
+use futures_util::future::join_all;
+use ingress::task::{self, Workers};
+use proxy::{HostAgent, Order, Proxy, Tokens};
+use std::ffi::OsString;
+use std::io::Write;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::{TcpListener, UdpSocket};
+use tokio::runtime::Handle;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::{mpsc, watch};
+use tracing::{info, warn};
+
+/// For how long an answer of a server serves further DNS queries for the same name.
+const DNS_REUSE: Duration = Duration::from_millis(100);
+
+/// An agent that has opened its directory.
+struct Process {
+    options: Options,
+    runtime: Arc<Runtime>,
+    agent: Arc<HostAgent>,
+    orders: mpsc::Receiver<Order>,
+    metrics: Metrics,
+    /// Those of the flags and the files.
+    tokens: Tokens,
+    _identity: Identity,
+}
+
+/// The signals that an agent acts on.
+struct Signals {
+    terminate: Signal,
+    interrupt: Signal,
+    hangup: Signal,
+}
+
+/// The file of `pid_file`. It is removed on drop.
+pub(super) struct PidFile(PathBuf);
+
+impl PidFile {
+    pub(super) fn write(config: &Config) -> Result<Option<Self>, Failure> {
+        let Some(path) = &config.pid_file else { return Ok(None) };
+        let written = std::fs::write(path, std::process::id().to_string());
+        written.map_err(|why| Failure::io(&format!("write {}", path.display()), &why))?;
+        Ok(Some(Self(path.clone())))
+    }
+}
+
+impl Drop for PidFile {
+    fn drop(&mut self) {
+        _ = std::fs::remove_file(&self.0);
+    }
+}
+
+pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
+    let args = help::parse::<AgentArgs>(words)?;
+    let sources = Sources::from_paths(&args.config_dir);
+    serve(Options::resolve(args, sources).map_err(Failure::arguments)?)
+}
+
+pub(super) fn serve(options: Options) -> Result<(), Failure> {
+    let format = log_format(&options.config, options.args.is_consul);
+    let _log = log::start(options.log_level(), &[], format)?;
+    options.review.log();
+    for address in options.open_listeners() {
+        warn!(%address, "other machines can reach this listener; only ACLs limit what they may do");
+    }
+    os::block_on(async {
+        let signals =
+            Signals::listen().map_err(|why| Failure::io("install signal handlers", &why))?;
+        let mut process = Process::open(options)
+            .map_err(|why| Failure::arguments(format!("cannot start the agent: {why}")))?;
+        let closing = watch::Sender::new(false);
+        let listeners = process.listen(&closing).await?;
+        let _pid_file = PidFile::write(&process.options.config)?;
+        _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
+        let agent = Arc::clone(&process.agent);
+        let outcome = tokio::select! {
+            never = agent.run() => match never {},
+            outcome = process.supervise(signals) => outcome,
+        };
+        process.runtime.close();
+        closing.send_replace(true);
+        join_all(listeners).await;
+        outcome
+    })
+}
+
+impl Signals {
+    fn listen() -> std::io::Result<Self> {
+        Ok(Self {
+            terminate: signal(SignalKind::terminate())?,
+            interrupt: signal(SignalKind::interrupt())?,
+            hangup: signal(SignalKind::hangup())?,
+        })
+    }
+}
+
+impl Process {
+    fn open(options: Options) -> Result<Self, String> {
+        let keys = options.args.keys.load(&ProcessEnv)?;
+        let store =
+            Store::open(options.data_dir.clone(), keys.clone()).map_err(|why| why.to_string())?;
+        let identity = Identity::open(&options.data_dir, options.config.node_id.as_deref())
+            .map_err(|why| why.to_string())?;
+        keys.iter().try_for_each(|it| store.seal_under(it)).map_err(|why| why.to_string())?;
+        let metrics = Metrics::default();
+        let runtime = Runtime::open(Setup {
+            node: identity.node(&options.name, options.address),
+            store,
+            files: Some(options.files.clone()),
+            files_max: raise_file_limit(),
+            metrics: metrics.clone(),
+        })?;
+        let (order, orders) = mpsc::channel(1);
+        let tokens = options.tokens(&options.config)?;
+        let settings = options.settings.clone().into();
+        let agent = HostAgent::new(
+            &options.upstream,
+            Arc::clone(&runtime),
+            settings,
+            tokens.clone(),
+            order,
+        );
+        let agent = Arc::new(agent.map_err(|why| why.to_string())?);
+        Ok(Self { options, runtime, agent, orders, metrics, tokens, _identity: identity })
+    }
+
+    /// Returns the tasks of the HTTP listeners, which end after `closing`.
+    async fn listen(
+        &self,
+        closing: &watch::Sender<bool>,
+    ) -> Result<Vec<tokio::task::JoinHandle<()>>, Failure> {
+        let Options { upstream, name, address, .. } = &self.options;
+        let cannot_listen =
+            |address: SocketAddr| move |why| Failure::io(&format!("listen on {address}"), &why);
+        for security in upstream.client_tls.iter().chain(&upstream.upstream_tls) {
+            task::spawn(Arc::clone(security).keep_fresh());
+        }
+        let dns_metrics = dns::Metrics::default();
+        let resolver = Arc::new(Resolver::new(
+            self.agent.dns_source(),
+            Freshness { usual: DNS_REUSE, stale_max: self.options.dns_max_stale() },
+            self.options.settings.clone().into(),
+            dns_metrics.clone(),
+            || Workers::new(Handle::current(), 1),
+        ));
+        let mut urls = Vec::new();
+        let mut listeners = Vec::new();
+        for listen in &self.options.http {
+            let listener =
+                TcpListener::bind(listen.address).await.map_err(cannot_listen(listen.address))?;
+            let scheme = if listen.is_secure { "https" } else { "http" };
+            urls.push(format!("{scheme}://{}", listener.local_addr().unwrap_or(listen.address)));
+            let config = proxy::Config {
+                client_tls: upstream.client_tls.clone().filter(|_| listen.is_secure),
+                ..upstream.clone()
+            };
+            let proxy =
+                Proxy::of_agent(&config, listener, &self.agent, &self.metrics, &dns_metrics);
+            let proxy = proxy.map_err(|why| Failure::arguments(why.to_string()))?;
+            let mut closed = closing.subscribe();
+            listeners
+                .push(task::spawn(proxy.serve(async move { _ = closed.wait_for(|it| *it).await })));
+        }
+        for &wanted in &self.options.dns {
+            let tcp = TcpListener::bind(wanted).await.map_err(cannot_listen(wanted))?;
+            let bound = tcp.local_addr().unwrap_or(wanted);
+            let udp = UdpSocket::bind(bound).await.map_err(cannot_listen(bound))?;
+            urls.push(format!("dns://{bound}"));
+            task::spawn(dns::udp::serve(udp, Arc::clone(&resolver)));
+            task::spawn(dns::tcp::accept(tcp, Arc::clone(&resolver)));
+        }
+        // A closed stdout must not stop the agent.
+        _ = writeln!(std::io::stdout(), "agent {name} at {address} listens on {}", urls.join(" "));
+        Ok(listeners)
+    }
+
+    /// A stop without a leave keeps the host's sessions, if the agent is back in time.
+    async fn supervise(&mut self, mut signals: Signals) -> Result<(), Failure> {
+        let on_terminate = self.options.leaves_on_terminate();
+        let on_interrupt = self.options.leaves_on_interrupt();
+        let (leaves, asker) = loop {
+            tokio::select! {
+                _ = signals.terminate.recv() => break (on_terminate, None),
+                _ = signals.interrupt.recv() => break (on_interrupt, None),
+                _ = signals.hangup.recv() => drop(self.reload().await),
+                Some(order) = self.orders.recv() => match order {
+                    Order::Reload(done) => _ = done.send(self.reload().await.err()),
+                    Order::Leave(done) => break (true, Some(done)),
+                },
+            }
+        };
+        info!(leaves, "stopping");
+        let outcome = if leaves { self.agent.leave().await } else { Ok(()) };
+        let outcome = outcome.map_err(|why| {
+            format!(
+                "the servers have not confirmed the leave, and will find the agent failed: {why}"
+            )
+        });
+        asker.into_iter().for_each(|done| _ = done.send(outcome.clone().err()));
+        outcome.map_err(Failure::connection)
+    }
+
+    /// A token that was set through the API stays until the files change theirs.
+    async fn reload(&mut self) -> Result<(), String> {
+        let config = self.runtime.reload().await?;
+        let new =
+            self.options.tokens(&config).inspect_err(|why| warn!(why, "keeping the old tokens"))?;
+        let old = std::mem::replace(&mut self.tokens, new.clone());
+        self.agent.set_tokens(|tokens| {
+            for (own, old, new) in [
+                (&mut tokens.default, old.default, new.default),
+                (&mut tokens.agent, old.agent, new.agent),
+                (&mut tokens.dns, old.dns, new.dns),
+            ] {
+                if old != new {
+                    *own = new;
+                }
+            }
+        });
+        Ok(())
+    }
+}

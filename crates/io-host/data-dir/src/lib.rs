@@ -1,0 +1,22 @@
+//! A node's data directory on a real disk. The server and the offline tools both reach it through this crate, so
+//! they agree on its layout and exclude each other by its lock.
+//!
+//! [`zookeeper`] has the directories of a ZooKeeper whose place the node takes.
+
+mod directory;
+mod disk;
+mod error;
+mod identity;
+mod import_record;
+mod layout;
+pub mod record;
+pub mod zookeeper;
+
+pub use directory::{NewDirectory, delete, holder};
+pub use disk::RealDisk;
+pub use error::{DirectoryError, LayoutError, fault, unfit};
+pub use identity::{awaits_peers, is_restored_alone, name_in, origin_in};
+pub use import_record::ImportRecord;
+pub use layout::{
+    AGENT, SOCKET_NAME, admin_socket, check, exchange, files_in, has_node, mark_initialized,
+};

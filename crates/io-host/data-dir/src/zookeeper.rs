@@ -1,0 +1,233 @@
+//! The directories of a ZooKeeper: how far their files go, whether it runs, and the fence that keeps it from starting.
+
+use crate::error::{DirectoryError, fault, unfit};
+use recovery::zk::RecordHead;
+use serde::{Deserialize, Serialize};
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
+use std::path::{Path, PathBuf};
+
+/// How the name of a snapshot begins.
+pub const SNAPSHOT: &str = "snapshot.";
+/// How the name of a transaction log begins.
+pub const LOG: &str = "log.";
+/// The files in which the member of an ensemble keeps its epochs, in decimal.
+pub const EPOCHS: [&str; 2] = ["acceptedEpoch", "currentEpoch"];
+/// The high bits of a zxid are its epoch.
+pub const EPOCH_SHIFT: u32 = 32;
+
+const VERSION_2: &str = "version-2";
+
+/// ZooKeeper takes this for its newest log, fails to read it, and exits with an error that names it.
+pub const FENCE: &str = "log.7fffffffffffffff";
+const FENCE_TEXT: &str = "\
+Trimaran has taken the place of this ZooKeeper. The other files here lack what has been written since,
+so this file keeps ZooKeeper from starting on them.
+
+To go back with those writes, stop Trimaran and run: trimaran export --zookeeper-config FILE
+To go back without them, as after a rehearsal, stop Trimaran and delete this file.
+";
+
+/// The directories that hold the files themselves. They may be the same, and need not exist.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Directories {
+    /// The `version-2` of `dataDir`.
+    pub snapshots: PathBuf,
+    /// The `version-2` of `dataLogDir`.
+    pub logs: PathBuf,
+}
+
+/// How far the files of a ZooKeeper go. It does not depend on their times, nor on those that a purge deletes.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct Position {
+    /// The last transaction.
+    pub(crate) zxid: i64,
+    /// No transaction up to this zxid is missing. It may be the start of an epoch.
+    pub(crate) covered: i64,
+    /// The newest epoch, which may have no transaction.
+    pub(crate) epoch: i64,
+    pub(crate) tail: Option<Tail>,
+}
+
+/// The last complete record of a log. A later search begins there.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Tail {
+    zxid: i64,
+    offset: u64,
+}
+
+impl Directories {
+    /// Those that ZooKeeper uses with this `dataDir` and `dataLogDir`.
+    pub fn below(directories: &[PathBuf; 2]) -> Self {
+        let [snapshots, logs] = directories.each_ref().map(|it| absolute(&it.join(VERSION_2)));
+        Self { snapshots, logs }
+    }
+
+    /// Each path may also be a `version-2`, or a copy of its files.
+    pub fn found_in(snapshots: &Path, logs: &Path) -> Self {
+        let [snapshots, logs] = [snapshots, logs].map(|path| {
+            let inner = path.join(VERSION_2);
+            absolute(if inner.is_dir() { &inner } else { path })
+        });
+        Self { snapshots, logs }
+    }
+
+    /// Each of the directories once.
+    pub fn each(&self) -> impl Iterator<Item = &Path> {
+        let is_same = self.logs.canonicalize().ok() == self.snapshots.canonicalize().ok()
+            && (self.logs == self.snapshots || self.logs.exists());
+        [self.snapshots.as_path(), self.logs.as_path()].into_iter().take(if is_same {
+            1
+        } else {
+            2
+        })
+    }
+
+    /// Their names, for a message.
+    pub fn names(&self) -> String {
+        self.each().map(|it| it.display().to_string()).collect::<Vec<_>>().join(" and ")
+    }
+
+    /// Whether there is a snapshot or a log.
+    pub fn has_data(&self) -> Result<bool, DirectoryError> {
+        Ok(!list(&self.snapshots, SNAPSHOT)?.is_empty() || !list(&self.logs, LOG)?.is_empty())
+    }
+
+    /// Reads names, epochs, and the heads of the newest log's records, beginning at one of `known` if it has that.
+    pub(crate) fn position(&self, known: &[Tail]) -> Result<Position, DirectoryError> {
+        let mut position = Position::default();
+        for (_, log) in list(&self.logs, LOG)?.iter().rev() {
+            position.tail = last_record(log, known).map_err(fault(log))?;
+            if let Some(tail) = position.tail {
+                position.zxid = tail.zxid;
+                break;
+            }
+        }
+        position.covered = position.zxid;
+        for (zxid, _) in list(&self.snapshots, SNAPSHOT)? {
+            position.covered = position.covered.max(zxid);
+            // The first zxid of an epoch belongs to no transaction.
+            if zxid.trailing_zeros() < EPOCH_SHIFT {
+                position.zxid = position.zxid.max(zxid);
+            }
+        }
+        position.epoch = position.covered >> EPOCH_SHIFT;
+        for file in EPOCHS.map(|name| self.snapshots.join(name)).iter().filter(|it| it.exists()) {
+            let text = fs::read(file).map_err(fault(file))?;
+            let epoch = String::from_utf8_lossy(&text).trim().parse().unwrap_or(0);
+            position.epoch = position.epoch.max(epoch);
+        }
+        Ok(position)
+    }
+
+    /// Fails if a process is seen to write the newest log.
+    pub fn refuse_running(&self) -> Result<(), DirectoryError> {
+        match list(&self.logs, LOG)?.last().and_then(|(_, newest)| process_with(newest)) {
+            Some(pid) => {
+                let why = format!("process {pid} has its log open\n  try: stop ZooKeeper");
+                Err(unfit(&self.logs, why))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Whether the fence exists. If so, ZooKeeper has not started here since a node did.
+    pub fn is_fenced(&self) -> bool {
+        self.logs.join(FENCE).exists()
+    }
+
+    /// Keeps ZooKeeper from starting here.
+    pub fn fence(&self) -> Result<(), DirectoryError> {
+        if self.is_fenced() {
+            return Ok(());
+        }
+        // ZooKeeper deletes an empty log, so the name must not come before the content.
+        let staged = self.logs.join(".fence.new");
+        let make = || {
+            fs::create_dir_all(&self.logs)?;
+            let mut file = File::create(&staged)?;
+            file.write_all(FENCE_TEXT.as_bytes())?;
+            file.sync_all()?;
+            fs::rename(&staged, self.logs.join(FENCE))?;
+            sync(&self.logs)
+        };
+        make().map_err(fault(&self.logs))
+    }
+}
+
+fn absolute(path: &Path) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.into())
+}
+
+/// Makes the names in a directory durable.
+pub fn sync(directory: &Path) -> io::Result<()> {
+    File::open(directory)?.sync_all()
+}
+
+/// The files `PREFIX.ZXID[.EXTENSION]` except the fence, by ascending zxid. A missing directory has none.
+pub fn list(directory: &Path, prefix: &str) -> Result<Vec<(i64, PathBuf)>, DirectoryError> {
+    let entries = match fs::read_dir(directory) {
+        Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries.map_err(fault(directory))?,
+    };
+    let mut files = Vec::new();
+    for entry in entries {
+        let path = entry.map_err(fault(directory))?.path();
+        let name = path.file_name().and_then(|it| it.to_str()?.strip_prefix(prefix));
+        let zxid = name.and_then(|it| i64::from_str_radix(it.split('.').next()?, 16).ok());
+        files.extend(zxid.filter(|it| (0..i64::MAX).contains(it)).map(|zxid| (zxid, path)));
+    }
+    files.sort();
+    Ok(files)
+}
+
+fn last_record(log: &Path, known: &[Tail]) -> io::Result<Option<Tail>> {
+    let mut log = BufReader::new(File::open(log)?);
+    let mut offset = RecordHead::FIRST_AT;
+    for tail in known {
+        log.seek(SeekFrom::Start(tail.offset))?;
+        if next_record(&mut log)?.is_some_and(|it| it.zxid == tail.zxid) {
+            offset = offset.max(tail.offset);
+        }
+    }
+    log.seek(SeekFrom::Start(offset))?;
+    let mut last = None;
+    while let Some(RecordHead { zxid, rest }) = next_record(&mut log)? {
+        last = Some(Tail { zxid, offset });
+        offset += RecordHead::BYTES as u64 + u64::from(rest) + 1;
+    }
+    Ok(last)
+}
+
+/// Skips a record. `None` if there is no complete one.
+fn next_record(log: &mut BufReader<File>) -> io::Result<Option<RecordHead>> {
+    let mut read = || -> io::Result<_> {
+        let mut bytes = [0; RecordHead::BYTES];
+        log.read_exact(&mut bytes)?;
+        let Some(head) = RecordHead::parse(&bytes) else { return Ok(None) };
+        log.seek_relative(head.rest.into())?;
+        let mut end = [0];
+        log.read_exact(&mut end)?;
+        Ok((end == [RecordHead::END]).then_some(head))
+    };
+    match read() {
+        Err(why) if why.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
+        outcome => outcome,
+    }
+}
+
+/// A process that has this file open for writing, among those that this user can see. ZooKeeper takes no lock.
+fn process_with(file: &Path) -> Option<u32> {
+    let file = file.canonicalize().ok()?;
+    let mut processes = fs::read_dir("/proc").ok()?.flatten();
+    processes.find_map(|process| {
+        let pid = process.file_name().to_str()?.parse().ok()?;
+        let mut open = fs::read_dir(process.path().join("fd")).ok()?.flatten();
+        let is_writing = |link: &fs::DirEntry| {
+            // The permissions of the link say how the file was opened.
+            fs::read_link(link.path()).is_ok_and(|it| it == file)
+                && link.metadata().is_ok_and(|it| !it.permissions().readonly())
+        };
+        open.any(|link| is_writing(&link)).then_some(pid)
+    })
+}

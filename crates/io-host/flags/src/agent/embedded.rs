@@ -1,0 +1,150 @@
+//! Applies Consul's files to a server: the settings that concern the cluster, and those of its own agent.
+
+use super::options::server_name_in;
+use super::review::{Review, Role};
+use crate::sources::ServerArgs;
+use crate::sources::settings::Settings;
+use agent_config::{Config, DefaultPolicy, Sources};
+use config::{AclDefaultPolicy, AclSecret, ServerConfig};
+
+/// The files of a server, as they were at its start.
+#[derive(Debug)]
+pub struct Embedded {
+    /// What the files say.
+    pub config: Config,
+    /// The settings without effect.
+    pub review: Review,
+}
+
+impl Embedded {
+    /// Reads the files of `--consul-config-dir`, if there are any.
+    pub fn read(args: &ServerArgs, settings: &mut Settings<'_>) -> Result<Self, String> {
+        let paths = settings.list(&args.consul.consul_config_dir, "consul-config-dir");
+        let config = Sources::from_paths(paths).load().map_err(|why| why.to_string())?;
+        Self::new(config, Role::Embedded, settings)
+    }
+
+    /// Gives `settings` the values for which there are flags.
+    pub(super) fn new(
+        config: Config,
+        role: Role,
+        settings: &mut Settings<'_>,
+    ) -> Result<Self, String> {
+        // Consul's default is not ours.
+        let policy =
+            if config.acl.default_policy == Some(DefaultPolicy::Deny) { "deny" } else { "allow" };
+        let values = [
+            ("consul-datacenter", config.datacenter.clone()),
+            (
+                "replace-after",
+                (config.cleanup_dead_servers == Some(false)).then(|| "off".to_owned()),
+            ),
+            ("consul-domain", config.domain.clone()),
+            (
+                "consul-session-ttl-min",
+                config.session_ttl_min.map(|it| format!("{}ms", it.as_millis())),
+            ),
+            ("consul-max-value-bytes", config.kv_max_value_size.map(|it| it.to_string())),
+            (
+                "consul-acl-default-policy",
+                (config.acl.enabled == Some(true)).then(|| policy.to_owned()),
+            ),
+        ];
+        settings
+            .of_consul
+            .extend(values.into_iter().filter_map(|(flag, value)| Some((flag, value?))));
+        Ok(Self { review: Review::of(&config, role)?, config })
+    }
+
+    /// Adds the settings for which there are no flags, and refuses a server that verifies less than the files ask for.
+    pub fn complete(&self, server: &mut ServerConfig) -> Result<(), String> {
+        let acl = &self.config.acl;
+        let consul = &mut server.consul;
+        let dns_token = acl.tokens.dns.as_ref();
+        consul.dns_token = consul.dns_token.take().or(dns_token.map(|it| it.secret().to_owned()));
+        if acl.enabled == Some(true) {
+            let token = acl.tokens.initial_management.as_ref();
+            if token.is_some_and(|it| it.secret().is_empty()) {
+                return Err("acl.tokens.initial_management cannot be empty: anybody could bootstrap the ACLs\n  \
+                            try: give it a value, or remove it".into());
+            }
+            consul.initial_management = token.map(|it| AclSecret::of(it.secret()));
+            if acl.default_policy == Some(DefaultPolicy::Deny)
+                && consul.settings.acl_default_policy != Some(AclDefaultPolicy::Deny)
+            {
+                return Err("acl.default_policy is deny in Consul's files, but --consul-acl-default-policy is allow\n  \
+                            try: remove one of them".into());
+            }
+        }
+        if self.config.tls.verify_server_hostname == Some(true)
+            && let Some(options) = &mut server.client_tls
+        {
+            // The node joins with these rules.
+            let name = server_name_in(&consul.settings.datacenter, &consul.settings.domain);
+            options.rules.server_alias = Some(name);
+            options.rules.requires_alias = true;
+        }
+        server.access.has_closing_setting |= self.has_closing_setting();
+        self.check_tls(server)?;
+        check_plain_ports(server)
+    }
+
+    /// Whether the files ask for ACLs or for client certificates.
+    fn has_closing_setting(&self) -> bool {
+        let Config { acl, tls, .. } = &self.config;
+        acl.enabled
+            .unwrap_or(acl.default_policy.is_some() || acl.tokens.initial_management.is_some())
+            || tls.internal_rpc.verify_incoming == Some(true)
+            || tls.https.verify_incoming == Some(true)
+    }
+
+    fn check_tls(&self, server: &ServerConfig) -> Result<(), String> {
+        let tls = &self.config.tls;
+        let is_secure = server
+            .listen_client
+            .iter()
+            .chain(&server.listen_http)
+            .chain(&server.listen_peer)
+            .all(|it| it.secure);
+        let verifies = server.client_tls.as_ref().is_some_and(|it| it.files.authorities.is_some());
+        let has_https = server.consul.listen.iter().any(|it| it.secure);
+        let names = &server.peer_names;
+        let has_peer_names = !names.hosts.is_empty() || !names.common_names.is_empty();
+        // The client port serves Consul's API too.
+        let rules = [
+            ("verify_outgoing", tls.verify_outgoing, is_secure),
+            ("verify_incoming", tls.internal_rpc.verify_incoming, is_secure && verifies),
+            ("verify_incoming", tls.https.verify_incoming, !has_https || is_secure && verifies),
+            ("verify_server_hostname", tls.verify_server_hostname, has_peer_names),
+        ];
+        match rules.into_iter().find(|(_, asked, holds)| *asked == Some(true) && !holds) {
+            None => Ok(()),
+            Some((setting, ..)) => Err(format!(
+                "{setting} is set in Consul's files, but a port of this server would verify less\n  \
+                 try: for `consul agent`, verify_incoming and verify_outgoing for all ports; for `trimaran server`, \
+                 https:// in --listen-client-urls and --listen-peer-urls, --trusted-ca-file and --peer-cert-allowed-hostname"
+            )),
+        }
+    }
+}
+
+/// Refuses a client port that would be a way around the certificates which all of Consul's listeners require.
+fn check_plain_ports(server: &ServerConfig) -> Result<(), String> {
+    let verifies = server.client_tls.as_ref().is_some_and(|it| it.files.authorities.is_some());
+    let listeners = &server.consul.listen;
+    let requires_certificates =
+        verifies && !listeners.is_empty() && listeners.iter().all(|it| it.secure);
+    if !requires_certificates || server.access.is_open {
+        return Ok(());
+    }
+    for listen in server.listen_client.iter().chain(&server.listen_http) {
+        if !listen.secure && listen.keyspace == base::KeyspaceId::DEFAULT {
+            return Err(format!(
+                "Consul's listeners require a client certificate, but {} would serve the same API without one\n  \
+                 try: https:// in --listen-client-urls and --listen-client-http-urls, or --open (TRIMARAN_OPEN=true)",
+                listen.address
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,136 @@
+//! Translates the addresses and certificates of a Consul server into the values of flags.
+//!
+//! The client port is `ports.serf_lan`, so every address in `retry_join` is a client address, whatever its port. The
+//! peer port is `ports.server`, where Consul's servers replicate too.
+
+use super::AgentArgs;
+use super::options::{self, SERF_PORT, server_name, with_port};
+use agent_config::{Config, Port, TlsEndpoint};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+
+const SERVER_PORT: u16 = 8300;
+
+/// Values by the names of their flags.
+type Values = BTreeMap<&'static str, String>;
+
+/// How a server and the others reach each other.
+#[derive(Debug)]
+pub(super) struct Network {
+    pub(super) bind: IpAddr,
+    /// The client address that others use.
+    pub(super) own: SocketAddr,
+    /// `retry_join`, each with a port.
+    pub(super) join: Vec<String>,
+    pub(super) is_secure: bool,
+    peer_port: u16,
+}
+
+impl Network {
+    pub(super) fn of(config: &Config) -> Result<Self, String> {
+        let port = |name, port, usual| match port {
+            None => Ok(usual),
+            Some(Port::Number(port)) => Ok(port),
+            Some(Port::Disabled) => Err(format!("a server needs ports.{name}")),
+        };
+        let client_port = port("serf_lan", config.ports.serf_lan, SERF_PORT)?;
+        let join: Vec<String> = config.join.iter().map(|it| with_port(it, client_port)).collect();
+        let usual = if config.is_dev { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
+        let bind = config.bind_addr.unwrap_or(usual.into());
+        let own = match config.advertise_addr {
+            None if !bind.is_unspecified() => bind,
+            _ => options::address(&AgentArgs::default(), config, &join)
+                .map_err(|why| why.replace("--advertise-address", "-advertise"))?,
+        };
+        let tls = &config.tls;
+        Ok(Self {
+            bind,
+            own: SocketAddr::new(own, client_port),
+            join,
+            is_secure: [tls.verify_outgoing, tls.internal_rpc.verify_incoming]
+                .contains(&Some(true)),
+            peer_port: port("server", config.ports.server, SERVER_PORT)?,
+        })
+    }
+
+    pub(super) fn peer_url(&self, host: IpAddr) -> String {
+        url(self.is_secure, SocketAddr::new(host, self.peer_port))
+    }
+
+    /// The flags for all listeners.
+    pub(super) fn values(&self, config: &Config) -> Result<Values, String> {
+        let args = AgentArgs::default();
+        let http = options::http(&args, config)?;
+        if http.is_empty() {
+            return Err("a server needs ports.http or ports.https".into());
+        }
+        let mut values = self.certificates(config, http.iter().any(|it| it.is_secure))?;
+        let http: Vec<String> = http.iter().map(|it| url(it.is_secure, it.address)).collect();
+        let dns: Vec<String> =
+            options::dns(&args, config)?.iter().map(|it| format!("dns://{it}")).collect();
+        values.extend([
+            ("name", options::name(&args, config).map_err(|why| why.replace("--name", "-node"))?),
+            (
+                "listen-client-urls",
+                url(self.is_secure, SocketAddr::new(self.bind, self.own.port())),
+            ),
+            ("advertise-client-urls", url(self.is_secure, self.own)),
+            ("listen-peer-urls", self.peer_url(self.bind)),
+            ("initial-advertise-peer-urls", self.peer_url(self.own.ip())),
+            ("listen-consul-urls", http.join(",")),
+            ("listen-dns-urls", dns.join(",")),
+        ]);
+        Ok(values)
+    }
+
+    /// The client port and the HTTPS listener share their TLS settings.
+    fn certificates(&self, config: &Config, has_https: bool) -> Result<Values, String> {
+        let tls = &config.tls;
+        let mut values = Values::new();
+        if has_https {
+            values = for_clients(&tls.https)?;
+        }
+        if !self.is_secure {
+            return Ok(values);
+        }
+        let rpc = &tls.internal_rpc;
+        let of_rpc = for_clients(rpc)?;
+        if has_https && values != of_rpc {
+            return Err("a server has one certificate and one rule for HTTPS and for agents\n  \
+                        try: set cert_file, key_file, ca_file and verify_incoming only in tls.defaults, and serve the \
+                        clients without certificates through an agent"
+                .into());
+        }
+        values = of_rpc;
+        values.extend([
+            ("peer-cert-file", file(&rpc.cert_file, "cert_file")?),
+            ("peer-key-file", file(&rpc.key_file, "key_file")?),
+            ("peer-trusted-ca-file", file(&rpc.ca_file, "ca_file")?),
+        ]);
+        if tls.verify_server_hostname == Some(true) {
+            values.insert("peer-cert-allowed-hostname", server_name(config));
+        }
+        Ok(values)
+    }
+}
+
+fn for_clients(endpoint: &TlsEndpoint) -> Result<Values, String> {
+    let mut values = Values::from([
+        ("cert-file", file(&endpoint.cert_file, "cert_file")?),
+        ("key-file", file(&endpoint.key_file, "key_file")?),
+    ]);
+    if endpoint.verify_incoming == Some(true) {
+        values.insert("trusted-ca-file", file(&endpoint.ca_file, "ca_file")?);
+    }
+    Ok(values)
+}
+
+fn file(path: &Option<PathBuf>, setting: &str) -> Result<String, String> {
+    let path = path.as_ref().ok_or_else(|| format!("these TLS settings need {setting}"))?;
+    Ok(path.display().to_string())
+}
+
+fn url(is_secure: bool, address: SocketAddr) -> String {
+    format!("{}://{address}", if is_secure { "https" } else { "http" })
+}

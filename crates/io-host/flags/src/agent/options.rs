@@ -1,0 +1,375 @@
+//! Merges the flags of an agent with its configuration files.
+
+use super::AgentArgs;
+use super::review::{Review, Role};
+use crate::proxy::TlsArgs;
+use crate::resolve::consul::{dns_address, is_label, read_token};
+use crate::sources::urls;
+use agent_config::{Config, LogLevel, Port, Sources, Token};
+use agent_runtime::Files;
+use agent_runtime::dns::Freshness;
+use config::ConsulSettings;
+use proxy::Tokens;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tls::Rules;
+
+const CLIENT_PORT: u16 = 2379;
+/// Under the name `consul`, servers have their client port where `retry_join` points: at the port of Consul's gossip.
+pub(super) const SERF_PORT: u16 = 8301;
+const HTTP_PORT: u16 = 8500;
+const DNS_PORT: u16 = 8600;
+/// A node's name is a part of names in DNS.
+const NAME_BYTES_MAX: usize = 200;
+
+/// All that an agent's process needs.
+#[derive(Debug)]
+pub struct Options {
+    /// The flags, completed by the certificates that the files name.
+    pub args: AgentArgs,
+    /// Reads the files again.
+    pub files: Files,
+    /// What the files said at the start.
+    pub config: Config,
+    /// The settings without effect.
+    pub review: Review,
+    /// The host's name in the catalog.
+    pub name: String,
+    /// The host's address in the catalog.
+    pub address: IpAddr,
+    /// Where the agent keeps its id and what clients register.
+    pub data_dir: PathBuf,
+    /// How it reaches the servers.
+    pub upstream: proxy::Config,
+    /// Where it listens for Consul's clients.
+    pub http: Vec<HttpListen>,
+    /// Where it answers DNS queries.
+    pub dns: Vec<SocketAddr>,
+    /// What all listeners share.
+    pub settings: ConsulSettings,
+}
+
+/// A listener for Consul's clients.
+#[derive(Clone, Copy, Debug)]
+pub struct HttpListen {
+    /// Its socket.
+    pub address: SocketAddr,
+    /// Whether TLS is required.
+    pub is_secure: bool,
+}
+
+impl Options {
+    /// Reads the files. A flag wins over a setting in a file.
+    pub fn resolve(mut args: AgentArgs, sources: Sources) -> Result<Self, String> {
+        let files = Files::new(sources, args.enable_local_script_checks);
+        let config = files.load()?;
+        if config.is_server == Some(true) {
+            return Err("the configuration is that of a server\n  try: trimaran server --consul-config-dir DIR".into());
+        }
+        let data_dir = args.data_dir.clone().or_else(|| config.data_dir.clone());
+        let data_dir = data_dir.ok_or("an agent needs a data directory\n  try: --data-dir DIR")?;
+        let usual_port = if args.is_consul { SERF_PORT } else { CLIENT_PORT };
+        let (join, port) = match args.join.as_slice() {
+            [] => (&config.join, number(config.ports.serf_lan).unwrap_or(usual_port)),
+            _ => (&args.join, usual_port),
+        };
+        if join.is_empty() {
+            return Err("an agent needs the address of a server\n  try: --join HOST:PORT".into());
+        }
+        let join: Vec<String> = join.iter().map(|it| with_port(it, port)).collect();
+        let review = Review::of(&config, Role::Host)?;
+        complete_tls(&mut args.tls, &config)?;
+        let is_verified = config.tls.verify_outgoing == Some(true);
+        let is_plain = |it: &&String| {
+            it.split_once("://").is_some_and(|(scheme, _)| !["https", "unixs"].contains(&scheme))
+        };
+        if is_verified && let Some(plain) = join.iter().find(is_plain) {
+            return Err(format!("verify_outgoing is on, but {plain} has no TLS\n  try: https://"));
+        }
+        let endpoint = |it: &String| {
+            if is_verified && !it.contains("://") { format!("https://{it}") } else { it.clone() }
+        };
+        let settings = settings(&args, &config)?;
+        let mut rules = Rules::default();
+        rules.server_alias =
+            is_verified.then(|| server_name_in(&settings.datacenter, &settings.domain));
+        rules.requires_alias = config.tls.verify_server_hostname == Some(true);
+        let options = Self {
+            name: name(&args, &config)?,
+            address: address(&args, &config, &join)?,
+            upstream: args.tls.config(&Vec::from_iter(join.iter().map(endpoint)), &rules)?,
+            http: http(&args, &config)?,
+            dns: dns(&args, &config)?,
+            settings,
+            review,
+            data_dir,
+            args,
+            files,
+            config,
+        };
+        options.check_listeners().map(|()| options)
+    }
+
+    /// A token's file is read again for each new configuration.
+    pub fn tokens(&self, config: &Config) -> Result<Tokens, String> {
+        let of = |flag, file: &Option<String>, setting: &Option<Token>| match file {
+            Some(path) => read_token(flag, path),
+            None => Ok(setting.as_ref().map(|it| it.secret().to_owned()).unwrap_or_default()),
+        };
+        let tokens = &config.acl.tokens;
+        Ok(Tokens {
+            default: of("default-token-file", &self.args.default_token_file, &tokens.default)?,
+            agent: of("token-file", &self.args.token_file, &tokens.agent)?,
+            dns: of("dns-token-file", &self.args.dns_token_file, &tokens.dns)?,
+        })
+    }
+
+    /// The least severe level that is logged.
+    pub fn log_level(&self) -> &str {
+        self.args.log_level.as_deref().unwrap_or(log_level(&self.config))
+    }
+
+    /// Whether SIGTERM removes the host from the catalog.
+    pub fn leaves_on_terminate(&self) -> bool {
+        self.args.leave_on_terminate
+            || self.config.leave_on_terminate.unwrap_or(self.args.is_consul)
+    }
+
+    /// Whether SIGINT removes the host from the catalog.
+    pub fn leaves_on_interrupt(&self) -> bool {
+        let skips = self.config.skip_leave_on_interrupt.unwrap_or(!self.args.is_consul);
+        self.args.leave_on_terminate || !skips
+    }
+
+    /// The listeners that other machines can use without a certificate.
+    pub fn open_listeners(&self) -> impl Iterator<Item = SocketAddr> {
+        let is_verified =
+            |it: &&HttpListen| it.is_secure && self.args.tls.trusted_ca_file.is_some();
+        let http = self.http.iter().filter(move |it| !is_verified(it)).map(|it| it.address);
+        http.chain(self.dns.iter().copied()).filter(|it| !it.ip().is_loopback())
+    }
+
+    /// For how long DNS uses its last answers while no server can be reached.
+    pub fn dns_max_stale(&self) -> Duration {
+        self.args.dns_max_stale.or(self.config.dns_max_stale).unwrap_or(Freshness::STALE_MAX)
+    }
+
+    /// The agent cannot know whether the cluster has ACLs, so only certificates make it safe to listen openly.
+    fn check_listeners(&self) -> Result<(), String> {
+        if self.upstream.client_tls.is_none() && self.http.iter().any(|it| it.is_secure) {
+            return Err(
+                "an https listener needs a certificate\n  try: --cert-file and --key-file".into()
+            );
+        }
+        match self.open_listeners().next().filter(|_| !self.args.insecure) {
+            None => Ok(()),
+            Some(address) => Err(format!(
+                "{address} can be reached from other machines, and lets anybody through to the cluster\n  \
+                 try: listen on 127.0.0.1, or add --insecure if the network is trusted or the cluster has ACLs"
+            )),
+        }
+    }
+}
+
+/// The name that tells the certificate of a server from that of an agent.
+pub(super) fn server_name(config: &Config) -> String {
+    let datacenter = config.datacenter.as_deref().unwrap_or("dc1");
+    server_name_in(datacenter, config.domain.as_deref().unwrap_or("consul"))
+}
+
+/// The same where flags can override the files.
+pub(super) fn server_name_in(datacenter: &str, domain: &str) -> String {
+    format!("server.{datacenter}.{domain}")
+}
+
+/// The level of the files, by etcd's name for it.
+pub const fn log_level(config: &Config) -> &'static str {
+    match config.log_level {
+        Some(LogLevel::Trace | LogLevel::Debug) => "debug",
+        Some(LogLevel::Info) | None => "info",
+        Some(LogLevel::Warn) => "warn",
+        Some(LogLevel::Error) => "error",
+    }
+}
+
+/// Consul writes text unless it is asked for JSON.
+pub const fn log_format(config: &Config, is_consul: bool) -> Option<&'static str> {
+    match config.log_json {
+        Some(true) => Some("json"),
+        None if !is_consul => None,
+        _ => Some("console"),
+    }
+}
+
+const fn number(port: Option<Port>) -> Option<u16> {
+    match port {
+        Some(Port::Number(port)) => Some(port),
+        _ => None,
+    }
+}
+
+/// Adds a port to an address or a URL that has none. The path of a Unix socket stays as it is.
+pub(super) fn with_port(address: &str, port: u16) -> String {
+    let has_port = address
+        .rsplit_once(':')
+        .is_some_and(|(_, it)| it.trim_end_matches('/').parse::<u16>().is_ok());
+    let is_socket = address.starts_with("unix://") || address.starts_with("unixs://");
+    match address.parse::<Ipv6Addr>() {
+        Ok(address) => format!("[{address}]:{port}"),
+        Err(_) if has_port || is_socket => address.into(),
+        Err(_) => format!("{}:{port}", address.trim_end_matches('/')),
+    }
+}
+
+/// Takes the files that no flag names from the configuration.
+fn complete_tls(args: &mut TlsArgs, config: &Config) -> Result<(), String> {
+    let text = |path: &Option<PathBuf>| path.as_deref().map(Path::display).map(|it| it.to_string());
+    let servers = &config.tls.internal_rpc;
+    let clients = &config.tls.https;
+    if config.tls.verify_outgoing == Some(true) && args.cacert.is_none() {
+        args.cacert.clone_from(&servers.ca_file);
+    }
+    if config.tls.verify_outgoing == Some(true) && args.cert.is_none() {
+        args.cert = text(&servers.cert_file);
+        args.key = text(&servers.key_file);
+    }
+    if matches!(config.ports.https, Some(Port::Number(_))) && args.cert_file.is_none() {
+        args.cert_file = text(&clients.cert_file);
+        args.key_file = text(&clients.key_file);
+    }
+    if clients.verify_incoming == Some(true)
+        && args.cert_file.is_some()
+        && args.trusted_ca_file.is_none()
+    {
+        args.trusted_ca_file =
+            Some(clients.ca_file.clone().ok_or("verify_incoming needs a ca_file")?);
+    }
+    Ok(())
+}
+
+pub(super) fn name(args: &AgentArgs, config: &Config) -> Result<String, String> {
+    let host = || {
+        std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned()
+    };
+    let name = args.name.clone().or_else(|| config.node_name.clone()).unwrap_or_else(host);
+    if name.is_empty()
+        || name.len() > NAME_BYTES_MAX
+        || !name.bytes().all(|it| it.is_ascii_graphic() && it != b'/')
+    {
+        return Err(format!(
+            "the name is {name:?}; expected up to {NAME_BYTES_MAX} ASCII characters, without spaces and slashes\n  try: --name NAME"
+        ));
+    }
+    Ok(name)
+}
+
+pub(super) fn address(
+    args: &AgentArgs,
+    config: &Config,
+    join: &[String],
+) -> Result<IpAddr, String> {
+    let given = [args.advertise_address, config.advertise_addr, config.bind_addr];
+    // To connect a datagram socket sends nothing.
+    let towards = |server: &String| {
+        let server = server.rsplit("://").next()?.to_socket_addrs().ok()?.min()?;
+        let any: IpAddr = if server.is_ipv4() {
+            Ipv4Addr::UNSPECIFIED.into()
+        } else {
+            Ipv6Addr::UNSPECIFIED.into()
+        };
+        let socket = UdpSocket::bind((any, 0)).ok()?;
+        socket.connect(server).and_then(|()| socket.local_addr()).ok().map(|it| it.ip())
+    };
+    let found = given
+        .into_iter()
+        .flatten()
+        .find(|it| !it.is_unspecified())
+        // The name of a server's own host may have a loopback address.
+        .or_else(|| join.iter().filter_map(towards).min_by_key(IpAddr::is_loopback));
+    found
+        .map_or_else(agent_config::default_advertise_address, Ok)
+        .map_err(|why| format!("{why}\n  try: --advertise-address IP"))
+}
+
+/// The listeners of one protocol that the configuration asks for.
+fn configured(config: &Config, own: &Option<Vec<IpAddr>>, port: Option<Port>) -> Vec<SocketAddr> {
+    let Some(port) = number(port) else { return Vec::new() };
+    let loopback = vec![Ipv4Addr::LOCALHOST.into()];
+    let addresses = own.as_ref().or(config.client_addr.as_ref()).unwrap_or(&loopback);
+    addresses.iter().map(|it| SocketAddr::new(*it, port)).collect()
+}
+
+pub(super) fn http(args: &AgentArgs, config: &Config) -> Result<Vec<HttpListen>, String> {
+    const FLAG: &str = "listen-consul-urls";
+    if args.listen_consul_urls.is_empty() {
+        let plain = configured(
+            config,
+            &config.addresses.http,
+            config.ports.http.or(Some(Port::Number(HTTP_PORT))),
+        );
+        let secure = configured(config, &config.addresses.https, config.ports.https);
+        let plain = plain.into_iter().map(|address| HttpListen { address, is_secure: false });
+        return Ok(plain
+            .chain(secure.into_iter().map(|address| HttpListen { address, is_secure: true }))
+            .collect());
+    }
+    let listen = |url: &String| {
+        let found = urls::listen(FLAG, &urls::parse(FLAG, url)?.concat())?;
+        let address = found
+            .address
+            .tcp()
+            .ok_or_else(|| format!("--{FLAG} has {url:?}; expected http://IP:PORT"))?;
+        Ok(HttpListen { address, is_secure: found.secure })
+    };
+    args.listen_consul_urls.iter().map(listen).collect()
+}
+
+pub(super) fn dns(args: &AgentArgs, config: &Config) -> Result<Vec<SocketAddr>, String> {
+    match args.listen_dns_urls.as_slice() {
+        [] => Ok(configured(
+            config,
+            &config.addresses.dns,
+            config.ports.dns.or(Some(Port::Number(DNS_PORT))),
+        )),
+        [only] if only == "none" => Ok(Vec::new()),
+        urls => urls.iter().map(|url| dns_address(url)).collect(),
+    }
+}
+
+fn settings(args: &AgentArgs, config: &Config) -> Result<ConsulSettings, String> {
+    let usual = ConsulSettings::default();
+    let datacenter = args
+        .consul_datacenter
+        .clone()
+        .or_else(|| config.datacenter.clone())
+        .unwrap_or(usual.datacenter);
+    let domain =
+        args.consul_domain.clone().or_else(|| config.domain.clone()).unwrap_or(usual.domain);
+    let domain = domain.trim_end_matches('.');
+    if !is_label(&datacenter) || !domain.split('.').all(is_label) {
+        return Err(format!(
+            "the datacenter {datacenter:?} and the domain {domain:?} must be names in DNS"
+        ));
+    }
+    Ok(ConsulSettings {
+        datacenter: datacenter.to_ascii_lowercase(),
+        domain: domain.to_ascii_lowercase(),
+        session_ttl_min: config.session_ttl_min.unwrap_or(usual.session_ttl_min),
+        ..usual
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::with_port;
+
+    /// The port became a part of the path.
+    #[test]
+    fn a_unix_socket_gets_no_port() {
+        for socket in ["unix:///run/a.sock", "unixs://a.sock"] {
+            assert_eq!(with_port(socket, 1), socket);
+        }
+        assert_eq!(with_port("unix", 1), "unix:1");
+    }
+}

@@ -1,0 +1,26 @@
+//! Turns the flags, variables and files of etcd, ZooKeeper and Consul into the typed settings of a node, an agent or a proxy.
+//!
+//! Every dialect is first translated into values by the names of etcd's flags (`sources`, [`agent`]). One resolver then
+//! checks them (`resolve`), so a rule holds however its setting was given. Nothing here listens or writes a file.
+
+pub mod agent;
+pub mod duration;
+pub mod env;
+mod keys;
+mod program;
+mod proxy;
+mod resolve;
+mod sources;
+pub mod value;
+
+pub use self::proxy::{ProxyArgs, raise_file_limit};
+pub use keys::KeyArgs;
+pub use program::Program;
+pub use resolve::discovery::client_urls;
+pub use resolve::security::AUTO_DIR;
+pub use resolve::warnings::log_warnings;
+pub use resolve::{JoinAddresses, Resolved, resolve, resolve_offline};
+pub use sources::ServerArgs;
+pub use sources::etcd::with_two_dashes;
+pub use sources::settings::{Settings, Unused};
+pub use sources::zoo_cfg::read_servers;

@@ -1,0 +1,157 @@
+//! Resolves the flags for Consul's clients and for DNS.
+
+use crate::duration;
+use crate::sources::consul::ConsulArgs;
+use crate::sources::settings::Settings;
+use crate::sources::urls;
+use config::{AclDefaultPolicy, ConsulSettings, Listen, ServerConfig};
+use std::fs::File;
+use std::io::Read;
+use std::net::SocketAddr;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+const LISTEN: &str = "listen-consul-urls";
+const LISTEN_DNS: &str = "listen-dns-urls";
+
+/// Consul's longest TTL is a day.
+const SESSION_TTLS: RangeInclusive<Duration> =
+    Duration::from_millis(100)..=Duration::from_secs(86_400);
+/// A value, its key and their envelope must fit in one entry of the log.
+const VALUE_BYTES: RangeInclusive<usize> = 1..=8 << 20;
+/// The bound of a label of a DNS name (RFC 1035, 2.3.4).
+const LABEL_BYTES_MAX: usize = 63;
+/// Leaves room in a DNS name for the labels of a service.
+const DOMAIN_BYTES_MAX: usize = 127;
+/// A larger file is not a token.
+const TOKEN_BYTES_MAX: u64 = 16 << 10;
+
+pub(super) fn resolve(
+    config: &mut ServerConfig,
+    args: &ConsulArgs,
+    settings: &Settings<'_>,
+) -> Result<(), String> {
+    let consul = &mut config.consul;
+    consul.listen = settings.optional_listen(&args.listen_consul_urls, LISTEN)?;
+    for url in settings.list(&args.listen_dns_urls, LISTEN_DNS) {
+        let address = dns_address(&url)?;
+        if !consul.listen_dns.contains(&address) {
+            consul.listen_dns.push(address);
+        }
+    }
+    let paths = settings.list(&args.consul_config_dir, "consul-config-dir");
+    if !paths.is_empty() {
+        if consul.listen.is_empty() {
+            return Err(format!("--consul-config-dir needs --{LISTEN}"));
+        }
+        consul.files =
+            Some(agent_runtime::Files::new(agent_config::Sources::from_paths(paths), false));
+    }
+    let token_file = settings.of(&args.dns_token_file, "dns-token-file");
+    consul.dns_token =
+        token_file.as_deref().map(|it| read_token("dns-token-file", it)).transpose()?;
+    if let Some(text) = settings.of(&args.consul_acl_default_policy, "consul-acl-default-policy") {
+        let policy = AclDefaultPolicy::parse(&text).ok_or_else(|| {
+            format!("--consul-acl-default-policy is {text:?}; expected allow or deny")
+        })?;
+        consul.settings.acl_default_policy = Some(policy);
+    }
+    resolve_names(&mut consul.settings, args, settings)?;
+    resolve_limits(&mut consul.settings, args, settings)
+}
+
+/// Every listener for Consul's HTTP API, after the flag that it comes from.
+pub(super) fn listeners(config: &ServerConfig) -> impl Iterator<Item = (&'static str, &Listen)> {
+    config.consul.listen.iter().map(|it| (LISTEN, it))
+}
+
+/// Objects to each DNS listener beyond loopback in a cluster without users. DNS has no TLS and names no caller, so only
+/// the rights of its token limit what it tells.
+pub(super) fn dns_exposures(config: &ServerConfig) -> impl Iterator<Item = String> {
+    let is_open = |it: &&SocketAddr| !it.ip().is_loopback() && config.root_password.is_none();
+    config.consul.listen_dns.iter().filter(is_open).map(|address| {
+        format!(
+            "--{LISTEN_DNS}: dns://{address} can be reached from other machines, and the cluster has no users: anyone \
+             who can reach it can look up every service and node\n  \
+             try: --{LISTEN_DNS} dns://127.0.0.1:{} to stay on this machine, or --root-password-file and \
+             --dns-token-file, or add --insecure (TRIMARAN_INSECURE=true) if the network is trusted",
+            address.port()
+        )
+    })
+}
+
+pub(crate) fn dns_address(url: &str) -> Result<SocketAddr, String> {
+    let as_http = url.strip_prefix("dns://").map(|address| format!("http://{address}"));
+    let listen = as_http.and_then(|it| urls::listen(LISTEN_DNS, &it).ok());
+    listen.and_then(|it| it.address.tcp()).ok_or_else(|| {
+        format!(
+            "--{LISTEN_DNS} has {url:?}; expected dns://IP:PORT, for example dns://127.0.0.1:8600"
+        )
+    })
+}
+
+pub(crate) fn read_token(flag: &str, path: &str) -> Result<String, String> {
+    let mut text = String::new();
+    File::open(path)
+        .and_then(|file| file.take(TOKEN_BYTES_MAX).read_to_string(&mut text))
+        .map_err(|why| format!("--{flag} {path}: {why}"))?;
+    let token = text.trim();
+    let is_cut = text.len() as u64 == TOKEN_BYTES_MAX;
+    if is_cut || token.is_empty() || token.contains(char::is_whitespace) {
+        return Err(format!("--{flag} {path}: expected one line with a token"));
+    }
+    Ok(token.to_owned())
+}
+
+/// Both names become labels of DNS names, where case does not count.
+fn resolve_names(
+    shared: &mut ConsulSettings,
+    args: &ConsulArgs,
+    settings: &Settings<'_>,
+) -> Result<(), String> {
+    if let Some(name) = settings.of(&args.consul_datacenter, "consul-datacenter") {
+        if !is_label(&name) {
+            return Err(format!(
+                "--consul-datacenter is {name:?}; expected up to {LABEL_BYTES_MAX} letters, digits, - and _"
+            ));
+        }
+        shared.datacenter = name.to_ascii_lowercase();
+    }
+    if let Some(text) = settings.of(&args.consul_domain, "consul-domain") {
+        let domain = text.strip_suffix('.').unwrap_or(&text);
+        if domain.len() > DOMAIN_BYTES_MAX || !domain.split('.').all(is_label) {
+            return Err(format!(
+                "--consul-domain is {text:?}; expected a DNS name of at most {DOMAIN_BYTES_MAX} bytes, for example \
+                 consul"
+            ));
+        }
+        shared.domain = domain.to_ascii_lowercase();
+    }
+    Ok(())
+}
+
+pub(crate) fn is_label(text: &str) -> bool {
+    (1..=LABEL_BYTES_MAX).contains(&text.len())
+        && text.bytes().all(|it| it.is_ascii_alphanumeric() || matches!(it, b'-' | b'_'))
+}
+
+fn resolve_limits(
+    shared: &mut ConsulSettings,
+    args: &ConsulArgs,
+    settings: &Settings<'_>,
+) -> Result<(), String> {
+    if let Some(text) = settings.of(&args.consul_session_ttl_min, "consul-session-ttl-min") {
+        let ttl = duration::parse(&text).ok().filter(|it| SESSION_TTLS.contains(it));
+        shared.session_ttl_min = ttl.ok_or_else(|| {
+            format!("--consul-session-ttl-min is {text:?}; expected a duration from 100ms to 24h")
+        })?;
+    }
+    if let Some(text) = settings.of(&args.consul_max_value_bytes, "consul-max-value-bytes") {
+        let bytes = text.parse::<usize>().ok().filter(|it| VALUE_BYTES.contains(it));
+        shared.value_bytes_max = bytes.ok_or_else(|| {
+            let most = VALUE_BYTES.end();
+            format!("--consul-max-value-bytes is {text:?}; expected a number from 1 to {most}")
+        })?;
+    }
+    Ok(())
+}

@@ -1,0 +1,170 @@
+//! `--discovery-srv`: finds the members of a cluster in DNS (RFC 2782).
+//!
+//! DNS has no member names, so each member is listed under its `HOST:PORT` until it tells the cluster its own name.
+
+use super::srv;
+use config::ServerConfig;
+use diagnosis::address::address_of;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
+
+const SERVICES: [(&str, &str); 2] = [("etcd-server-ssl", "https"), ("etcd-server", "http")];
+const CLIENT_SERVICES: [(&str, &str); 2] = [("etcd-client-ssl", "https"), ("etcd-client", "http")];
+
+/// The name servers of this machine.
+pub(super) fn name_servers() -> Vec<SocketAddr> {
+    let text = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
+    let address = |line: &str| {
+        line.strip_prefix("nameserver")?.split_whitespace().next()?.parse::<IpAddr>().ok()
+    };
+    let mut all: Vec<IpAddr> = text.lines().filter_map(address).collect();
+    all.extend(all.is_empty().then_some(IpAddr::from(Ipv4Addr::LOCALHOST)));
+    all.into_iter().map(|ip| SocketAddr::new(ip, 53)).collect()
+}
+
+/// Sets the initial cluster, and this node's place in it. `suffix` is `--discovery-srv-name`.
+pub(super) fn resolve(
+    config: &mut ServerConfig,
+    domain: &str,
+    suffix: Option<&str>,
+    servers: &[SocketAddr],
+) -> Result<(), String> {
+    let suffix = suffix.map_or_else(String::new, |it| format!("-{it}"));
+    let names = SERVICES.map(|(service, _)| format!("_{service}{suffix}._tcp.{domain}"));
+    let mut members = BTreeMap::<String, Vec<String>>::new();
+    for (name, (_, scheme)) in names.iter().zip(SERVICES) {
+        for address in look_up(name, servers)? {
+            members.entry(address.clone()).or_insert_with(|| vec![format!("{scheme}://{address}")]);
+        }
+    }
+    if members.is_empty() {
+        return Err(format!(
+            "--discovery-srv: there are no SRV records for {}",
+            names.join(" or ")
+        ));
+    }
+    let resolved = |url: &String| -> Vec<SocketAddr> {
+        address_of(url).to_socket_addrs().into_iter().flatten().collect()
+    };
+    let advertised = &config.initial_advertise_peer_urls;
+    let own_addresses: Vec<SocketAddr> = advertised.iter().flat_map(resolved).collect();
+    let is_own = |url: &String| {
+        advertised.contains(url) || resolved(url).iter().any(|it| own_addresses.contains(it))
+    };
+    let own: Vec<&String> =
+        members.iter().filter(|(_, urls)| urls.iter().any(is_own)).map(|(name, _)| name).collect();
+    let [own] = own[..] else {
+        let all: Vec<&str> = members.keys().map(String::as_str).collect();
+        return Err(format!(
+            "--discovery-srv: exactly one of {} must have the address of --initial-advertise-peer-urls {}",
+            all.join(", "),
+            advertised.join(",")
+        ));
+    };
+    config.listed_as = Some(own.clone());
+    config.initial_cluster = members.into_iter().collect();
+    Ok(())
+}
+
+/// The client URLs that DNS lists for a domain. `suffix` is `--discovery-srv-name`.
+pub fn client_urls(domain: &str, suffix: Option<&str>) -> Result<Vec<String>, String> {
+    client_urls_at(domain, suffix, &name_servers())
+}
+
+fn client_urls_at(
+    domain: &str,
+    suffix: Option<&str>,
+    servers: &[SocketAddr],
+) -> Result<Vec<String>, String> {
+    let suffix = suffix.map_or_else(String::new, |it| format!("-{it}"));
+    let mut urls = Vec::new();
+    let mut failure =
+        format!("--discovery-srv: there are no SRV records of etcd-client{suffix} in {domain}");
+    for (service, scheme) in CLIENT_SERVICES {
+        // A client needs only some of the members.
+        match look_up(&format!("_{service}{suffix}._tcp.{domain}"), servers) {
+            Ok(targets) => urls.extend(targets.iter().map(|it| format!("{scheme}://{it}"))),
+            Err(why) => failure = why,
+        }
+    }
+    if urls.is_empty() { Err(failure) } else { Ok(urls) }
+}
+
+/// Each target as `HOST:PORT`. No answer is an error: with half of the list, a node would found another cluster.
+fn look_up(name: &str, servers: &[SocketAddr]) -> Result<Vec<String>, String> {
+    let mut failures = Vec::new();
+    for server in servers {
+        match srv::query(*server, name) {
+            Ok(targets) => return Ok(targets),
+            Err(why) => failures.push(format!("{server}: {why}")),
+        }
+    }
+    Err(format!("--discovery-srv: cannot look up {name} ({})", failures.join("; ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::UdpSocket;
+
+    /// Answers two queries: that for TLS with this response code, the other with three ports of `localhost`.
+    fn name_server(code_for_tls: u8) -> SocketAddr {
+        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let address = socket.local_addr().unwrap();
+        std::thread::spawn(move || {
+            for (code, ports) in [(code_for_tls, &[][..]), (0, &[3, 1, 2])] {
+                let mut query = [0; 512];
+                let (_, client) = socket.recv_from(&mut query).unwrap();
+                let name_end = 12 + query[12..].iter().position(|it| *it == 0).unwrap();
+                let mut response = query[..name_end + 5].to_vec();
+                response[2..12].copy_from_slice(&[
+                    0x81,
+                    0x80 | code,
+                    0,
+                    1,
+                    0,
+                    ports.len() as u8,
+                    0,
+                    0,
+                    0,
+                    0,
+                ]);
+                for port in ports {
+                    response
+                        .extend([0xc0, 12, 0, 33, 0, 1, 0, 0, 0, 60, 0, 17, 0, 0, 0, 0, 0, *port]);
+                    response.extend(b"\x09localhost\0");
+                }
+                socket.send_to(&response, client).unwrap();
+            }
+        });
+        address
+    }
+
+    #[test]
+    fn a_client_uses_the_records_that_it_can_look_up() {
+        let urls = client_urls_at("example.org", None, &[name_server(2)]).unwrap();
+        assert_eq!(urls, ["http://localhost:3", "http://localhost:1", "http://localhost:2"]);
+    }
+
+    #[test]
+    fn srv_discovery_identifies_the_local_node_by_its_peer_address() {
+        const NO_SUCH_NAME: u8 = 3;
+        const SERVER_FAILURE: u8 = 2;
+        let discover = |own: &str, code| {
+            let mut config = ServerConfig::new("n", "");
+            config.initial_advertise_peer_urls = vec![own.into()];
+            resolve(&mut config, "example.org", None, &[name_server(code)]).map(|()| config)
+        };
+        let config = discover("http://127.0.0.1:2", NO_SUCH_NAME).unwrap();
+        assert_eq!(config.listed_as.as_deref(), Some("localhost:2"));
+        let urls: Vec<&str> =
+            config.initial_cluster.iter().map(|(_, urls)| urls[0].as_str()).collect();
+        assert_eq!(urls, ["http://localhost:1", "http://localhost:2", "http://localhost:3"]);
+        assert!(
+            discover("http://127.0.0.1:4", NO_SUCH_NAME).unwrap_err().contains("exactly one of")
+        );
+        assert!(
+            discover("http://127.0.0.1:2", SERVER_FAILURE).unwrap_err().contains("cannot look up")
+        );
+    }
+}

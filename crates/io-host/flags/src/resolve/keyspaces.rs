@@ -1,0 +1,74 @@
+//! Resolves the listeners that serve one keyspace.
+
+use super::{consul, zookeeper};
+use crate::sources::ServerArgs;
+use crate::sources::settings::{Listening, Settings};
+use crate::sources::urls;
+use config::{KeyspaceId, Listen, ServerConfig, URL_BYTES_MAX, URLS_MAX, is_keyspace_name};
+use std::collections::BTreeMap;
+
+pub(super) const LISTEN: &str = "listen-keyspace-urls";
+const ADVERTISE: &str = "advertise-keyspace-urls";
+
+/// Adds them to the client listeners, whose rules they follow.
+pub(super) fn resolve(
+    config: &mut ServerConfig,
+    args: &ServerArgs,
+    settings: &Settings<'_>,
+) -> Result<(), String> {
+    let mut advertised = by_keyspace(&args.advertise_keyspace_urls, ADVERTISE, settings)?;
+    for (name, urls) in by_keyspace(&args.listen_keyspace_urls, LISTEN, settings)? {
+        let listening = Listening::of(LISTEN, urls)?;
+        let urls = advertised.remove(&name).map_or_else(|| listening.advertised(ADVERTISE), Ok)?;
+        config.advertise_keyspace_urls.extend(urls.into_iter().map(|url| (name.clone(), url)));
+        let keyspace = KeyspaceId::named(&name);
+        config
+            .listen_client
+            .extend(listening.places.iter().map(|it| Listen { keyspace, ..it.clone() }));
+    }
+    if let Some(name) = advertised.keys().next() {
+        return Err(format!("--{ADVERTISE}: {name} has no listener in --{LISTEN}"));
+    }
+    let published = config.published_urls();
+    if published.len() > URLS_MAX || published.iter().any(|url| url.len() > URL_BYTES_MAX) {
+        return Err(format!(
+            "a node advertises at most {URLS_MAX} client and keyspace URLs, of {URL_BYTES_MAX} bytes each\n  \
+             try: `trimaran proxy --keyspace` for further keyspaces"
+        ));
+    }
+    Ok(())
+}
+
+/// Every listener for clients, after the flag that it comes from.
+pub(super) fn client_listeners(
+    config: &ServerConfig,
+) -> impl Iterator<Item = (&'static str, &Listen)> {
+    let flag = |it: &Listen| {
+        if it.keyspace == KeyspaceId::DEFAULT { "listen-client-urls" } else { LISTEN }
+    };
+    let grpc = config.listen_client.iter().map(move |it| (flag(it), it));
+    let http = config.listen_http.iter().map(|it| ("listen-client-http-urls", it));
+    grpc.chain(http).chain(zookeeper::listeners(config)).chain(consul::listeners(config))
+}
+
+/// Parses `orders=http://a:1,orders=http://b:1,carts=…`.
+fn by_keyspace(
+    values: &[String],
+    flag: &str,
+    settings: &Settings<'_>,
+) -> Result<BTreeMap<String, Vec<String>>, String> {
+    let text = settings.of(&(!values.is_empty()).then(|| values.join(",")), flag);
+    let mut all = BTreeMap::<String, Vec<String>>::new();
+    for pair in text.iter().flat_map(|text| text.split(',')) {
+        let named = pair.trim().split_once('=');
+        let Some((name, url)) = named.filter(|(it, _)| is_keyspace_name(it) && *it != "default")
+        else {
+            return Err(format!(
+                "--{flag} has {pair:?}; expected KEYSPACE=URL with another keyspace than default, for example \
+                 orders=http://127.0.0.1:2479"
+            ));
+        };
+        all.entry(name.to_owned()).or_default().extend(urls::parse(flag, url)?);
+    }
+    Ok(all)
+}

@@ -1,0 +1,800 @@
+//! Resolves flags and environment variables into the server configuration.
+
+pub(super) mod consul;
+pub(super) mod discovery;
+mod keyspaces;
+pub(crate) mod quorums;
+mod scaling;
+pub(super) mod security;
+mod srv;
+pub(crate) mod users;
+pub(crate) mod warnings;
+pub(super) mod zookeeper;
+
+use crate::duration;
+use crate::env::{Environment, FixedEnv, ProcessEnv};
+use crate::keys::KeyArgs;
+use crate::program::Program;
+use crate::sources::ServerArgs;
+use crate::sources::settings::Settings;
+use crate::sources::urls;
+use config::KeySource;
+use config::{
+    DashboardConfig, Guard, Keepalive, Listen, MemberSpec, ProtocolKind, REQUEST_BYTES_MAX,
+    ServerConfig, TXN_OPS_MAX,
+};
+use data_dir::{awaits_peers, has_node, name_in};
+use startup::{MayFound, Return, StartPolicy};
+use std::net::SocketAddr;
+use std::time::Duration;
+use tls::Options;
+
+/// The maximum election timeout (etcd's bound).
+const ELECTION_MAX: Duration = Duration::from_secs(50);
+/// The minimum election timeout, in heartbeats (etcd's bound).
+const HEARTBEATS_PER_ELECTION: u32 = 5;
+/// The minimum interval of progress notifications (etcd's bound).
+const NOTICES_MIN: Duration = Duration::from_millis(100);
+/// The default of gRPC servers.
+const GRPC_KEEPALIVE_MIN: Duration = Duration::from_secs(300);
+
+/// `--join`, or Consul's `retry_join`.
+#[derive(Debug, Default)]
+pub struct JoinAddresses {
+    /// The client addresses of members.
+    pub endpoints: Vec<String>,
+    /// This server's client address, if each address of a name is a server of its own, as with Consul.
+    pub own: Option<SocketAddr>,
+    /// While this name resolves, the node may create the cluster instead of joining it.
+    pub signal: Option<String>,
+}
+
+/// The server configuration and the startup options.
+#[derive(Debug)]
+pub struct Resolved {
+    /// What the node runs with.
+    pub config: ServerConfig,
+    /// Members of the cluster to join.
+    pub join: JoinAddresses,
+    /// The validity of generated certificates in years.
+    pub validity: i64,
+}
+
+/// Checks all settings of a node. It reads the data directory, and changes nothing.
+pub fn resolve(args: &ServerArgs, settings: &Settings<'_>) -> Result<Resolved, String> {
+    let mut config = config(args, settings)?;
+    let join = settings.of(&args.join, "join");
+    let validity = security::validity(&args.tls, settings)?;
+    // A node with data takes only addresses from the bootstrap flags. As with etcd, the same command line keeps working while the
+    // membership changes.
+    let is_new = !has_node(&config.data_dir);
+    // A zoo.cfg may still be corrected while its cluster has not begun.
+    let reads_members = is_new || config.server_file.is_some() && awaits_peers(&config.data_dir);
+    let signal = settings.of(&args.bootstrap_signal, "bootstrap-signal").filter(|_| is_new);
+    let listed = settings.of(&args.initial_cluster, "initial-cluster");
+    if signal.is_some() && (join.is_none() || listed.is_none()) {
+        return Err("--bootstrap-signal needs --join and --initial-cluster".into());
+    }
+    // Nodes that are added later have the same flags, so --initial-cluster does not name them. They can only join.
+    let is_later = signal.is_some()
+        && !members(listed.as_deref().unwrap_or_default())?
+            .iter()
+            .any(|(name, _)| *name == config.name);
+    let named = named_members(&config, listed.as_deref());
+    let is_existing =
+        reads_members && begin(&mut config, listed.filter(|_| !is_later), args, settings)?;
+    let permission = if is_existing || is_later {
+        MayFound::Never
+    } else if signal.is_some() {
+        MayFound::OnSignal
+    } else if join.is_some() {
+        MayFound::Never
+    } else {
+        MayFound::Listed
+    };
+    let is_advertised =
+        settings.of(&args.initial_advertise_peer_urls, "initial-advertise-peer-urls").is_some();
+    let has_address =
+        is_advertised || settings.of(&args.listen_peer_urls, "listen-peer-urls").is_some();
+    config.policy = StartPolicy {
+        listed: named,
+        has_seeds: join.is_some(),
+        permission,
+        // `dev` knows whether its cluster exists.
+        listens_first: has_address && args.dev_relay.is_none(),
+        is_advertised,
+        after_removal: if config.server_file.is_some() { Return::WhenAdded } else { Return::Never },
+        admits: startup::AdmittedPeers::Nobody,
+    };
+    let join = JoinAddresses { endpoints: settings.list(&args.join, "join"), own: None, signal };
+    Ok(Resolved { config, join, validity })
+}
+
+/// The members in the `zoo.cfg` or in `--initial-cluster`. A node with data starts whatever that flag says.
+fn named_members(config: &ServerConfig, initial_cluster: Option<&str>) -> Vec<MemberSpec> {
+    let all = match (&config.server_file, initial_cluster) {
+        (Some(file), _) => file
+            .all()
+            .into_iter()
+            .map(|it| (startup::server_name(it.number), vec![it.peer_url]))
+            .collect(),
+        (None, Some(text)) => members(text).unwrap_or_default(),
+        // A zoo.cfg without servers is that of a single one.
+        (None, None) if config.zookeeper.directories.is_some() => {
+            vec![(config.name.clone(), Vec::new())]
+        }
+        (None, None) => Vec::new(),
+    };
+    all.into_iter().map(|(name, peer_urls)| MemberSpec { name, peer_urls }).collect()
+}
+
+/// The configuration for a restored data directory. It matches that of a server with the same flags, so that server
+/// finds its own identity there.
+pub fn resolve_offline(args: &ServerArgs) -> Result<ServerConfig, String> {
+    // etcdutl does not read the server's variables.
+    let environment: &dyn Environment =
+        if Program::current() == Program::Trimaran { &ProcessEnv } else { &FixedEnv(&[]) };
+    let mut settings = Settings::offline(args, environment)?;
+    // The new directory will not be empty, which is what a node checks this for.
+    settings.zoo_cfg.old_data = None;
+    let config = resolve(args, &settings)?.config;
+    if config.listed_as.is_some() {
+        return Err("a restore needs --initial-cluster; it cannot use ETCD_DISCOVERY_SRV".into());
+    }
+    Ok(config)
+}
+
+fn key_source(args: &KeyArgs, settings: &Settings<'_>) -> Result<Option<KeySource>, String> {
+    if let Some(source) = args.source()? {
+        return Ok(Some(source));
+    }
+    let encryption_key_file = settings.of(&None, "encryption-key-file");
+    let encryption_key_command = settings.of(&None, "encryption-key-command");
+    if encryption_key_file.is_none() && encryption_key_command.is_none() {
+        settings.refuse_empty(&None, "encryption-key-file")?;
+        settings.refuse_empty(&None, "encryption-key-command")?;
+    }
+    KeyArgs { encryption_key_file, encryption_key_command }.source()
+}
+
+fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, String> {
+    let name = settings.of(&args.name, "name");
+    let extension = if settings.program == Program::Trimaran { "trimaran" } else { "etcd" };
+    let home = format!("{}.{extension}", name.as_deref().unwrap_or("default"));
+    let data_dir = settings.text(&args.data_dir, "data-dir", &home);
+    // Without `--name`, keep the name in the data directory.
+    let name = name.or_else(|| name_in(data_dir.as_ref())).unwrap_or_else(|| "default".to_owned());
+    let clients = settings.listen(&args.listen_client_urls, "listen-client-urls", 2379)?;
+    let peers = settings.listen(&args.listen_peer_urls, "listen-peer-urls", 2380)?;
+    let mut config = ServerConfig::new(&name, data_dir);
+    config.advertise_client_urls =
+        settings.advertise(&args.advertise_client_urls, "advertise-client-urls", &clients)?;
+    // `begin` is stricter. A node with data that cannot tell its address keeps the one that it has.
+    let advertised = settings.advertise(
+        &args.initial_advertise_peer_urls,
+        "initial-advertise-peer-urls",
+        &peers,
+    );
+    config.initial_advertise_peer_urls = advertised.unwrap_or(peers.urls);
+    config.listen_client = clients.places;
+    config.listen_peer = peers.places;
+    keyspaces::resolve(&mut config, args, settings)?;
+    config.listen_metrics =
+        settings.optional_listen(&args.listen_metrics_urls, "listen-metrics-urls")?;
+    config.listen_http =
+        settings.optional_listen(&args.listen_client_http_urls, "listen-client-http-urls")?;
+    resolve_http(&mut config, args, settings)?;
+    // With --initial-cluster, the lines of a zoo.cfg mean nothing.
+    let members = settings.of(&args.initial_cluster, "initial-cluster");
+    let is_from_file = members.as_ref() == settings.zoo_cfg.values.get("initial-cluster");
+    config.server_file = settings.zoo_cfg.servers.clone().filter(|_| is_from_file);
+    zookeeper::resolve(&mut config, &args.zookeeper, settings)?;
+    consul::resolve(&mut config, &args.consul, settings)?;
+    security::resolve(&mut config, &args.tls, settings)?;
+    security::refuse_empty(&config, args, settings)?;
+    users::resolve(&mut config, &args.users, settings)?;
+    config.key_source = key_source(&args.keys, settings)?;
+    let insecure = args.insecure.then(|| "true".to_owned());
+    if !settings.is_set(&insecure, "insecure")? {
+        check_exposure(&config)?;
+    }
+    if let Some(text) = settings.of(&args.protocol, "protocol") {
+        config.protocol = Some(protocol(&text)?);
+    }
+    let thresholds = settings.of(&args.quorums, "quorums");
+    let votes = settings.of(&args.votes, "votes");
+    config.quorums = quorums::read(thresholds.as_deref(), votes.as_deref())?;
+    config.heartbeat =
+        settings.milliseconds(&args.heartbeat_interval, "heartbeat-interval", config.heartbeat)?;
+    config.election =
+        settings.milliseconds(&args.election_timeout, "election-timeout", config.election)?;
+    check_times(&config)?;
+    if let Some(text) = settings.of(&args.quota_backend_bytes, "quota-backend-bytes") {
+        config.quota = quota(&text, config.quota)?;
+    }
+    limits(&mut config, args, settings)?;
+    compaction(&mut config, args, settings)?;
+    let notices =
+        settings.of(&args.watch_progress_notify_interval, "watch-progress-notify-interval");
+    if let Some(text) = notices {
+        config.progress_notices = notice_interval(&text, config.progress_notices)?;
+    }
+    config.keepalive = keepalive(args, settings)?;
+    config.site = scaling::site(args, settings)?;
+    config.repair = scaling::repair(args, settings, config.repair)?;
+    config.strict_reconfig_check =
+        settings.switch(&args.strict_reconfig_check, "strict-reconfig-check")?.unwrap_or(true);
+    storage(&mut config, args, settings)?;
+    Ok(config)
+}
+
+/// The sizes of checkpoints, the cache and segments.
+fn storage(
+    config: &mut ServerConfig,
+    args: &ServerArgs,
+    settings: &Settings<'_>,
+) -> Result<(), String> {
+    if let Some(text) = settings.of(&args.checkpoint_bytes, "checkpoint-bytes") {
+        config.checkpoint_bytes = bytes("checkpoint-bytes", &text, 1)?;
+    }
+    if let Some(text) = settings.of(&args.cache_bytes, "cache-bytes") {
+        config.cache_bytes = Some(bytes("cache-bytes", &text, 0)?);
+    }
+    if let Some(text) = settings.of(&args.segment_bytes, "segment-bytes") {
+        config.segment_bytes = bytes("segment-bytes", &text, SEGMENT_BYTES_MIN)?;
+    }
+    Ok(())
+}
+
+/// The JSON gateway and the dashboard.
+fn resolve_http(
+    config: &mut ServerConfig,
+    args: &ServerArgs,
+    settings: &Settings<'_>,
+) -> Result<(), String> {
+    let has_gateway =
+        settings.switch(&args.enable_grpc_gateway, "enable-grpc-gateway")?.unwrap_or(true);
+    config.has_gateway = has_gateway;
+    config.guard = Guard {
+        origins: settings.list(&args.cors, "cors"),
+        hosts: settings.list(&args.host_whitelist, "host-whitelist"),
+        own_names: Vec::new(),
+    };
+    let mode = settings.text(&args.ui, "ui", if has_gateway { "on" } else { "off" });
+    let is_read_only = mode == "read-only";
+    // In YAML, `on` and `off` are booleans.
+    config.dashboard = match mode.as_str() {
+        "off" | "false" => None,
+        "on" | "true" | "read-only" if has_gateway => {
+            Some(DashboardConfig { is_read_only, is_dev: false })
+        }
+        "on" | "true" | "read-only" => {
+            return Err(format!(
+                "--ui {mode} needs the JSON gateway, which --enable-grpc-gateway turns off"
+            ));
+        }
+        _ => return Err(format!("--ui {mode}: use on, read-only or off")),
+    };
+    Ok(())
+}
+
+/// Rejects listeners beyond loopback that authenticate no caller.
+fn check_exposure(config: &ServerConfig) -> Result<(), String> {
+    let verifies = |tls: Option<&Options>| tls.is_some_and(|it| it.files.authorities.is_some());
+    let clients = verifies(config.client_tls.as_ref()) || config.root_password.is_some();
+    let clients = keyspaces::client_listeners(config).map(|(flag, it)| (flag, it, clients));
+    let peers = config
+        .listen_peer
+        .iter()
+        .map(|it| ("listen-peer-urls", it, verifies(config.peer_tls.as_ref())));
+    let open = clients.chain(peers).filter_map(|(flag, it, asks)| exposure(flag, it, asks));
+    let open: Vec<String> = open.chain(consul::dns_exposures(config)).collect();
+    if open.is_empty() { Ok(()) } else { Err(open.join("\n")) }
+}
+
+/// The sizes of requests, and the times after which they are logged. Many start lines ask for more than any client
+/// sends, so a size above the maximum is lowered.
+fn limits(
+    config: &mut ServerConfig,
+    args: &ServerArgs,
+    settings: &Settings<'_>,
+) -> Result<(), String> {
+    let limit = |flag, name, most: usize, default| {
+        let given = settings
+            .of(flag, name)
+            .map(|it| scaling::number(name, &it, usize::MAX >> 1))
+            .transpose();
+        given.map(|it| it.unwrap_or(default).min(most))
+    };
+    config.memory_limit = match settings.of(&args.memory_limit, "memory-limit") {
+        Some(text) => Some(bytes("memory-limit", &text, MEMORY_BYTES_MIN)?),
+        None => config::memory::limit(),
+    };
+    let limits = &mut config.request_limits;
+    limits.bytes =
+        limit(&args.max_request_bytes, "max-request-bytes", REQUEST_BYTES_MAX, limits.bytes)?;
+    limits.txn_ops = limit(&args.max_txn_ops, "max-txn-ops", TXN_OPS_MAX, limits.txn_ops)?;
+    for (flag, name, time) in [
+        (
+            &args.warning_unary_request_duration,
+            "warning-unary-request-duration",
+            &mut config.slow_request,
+        ),
+        (&args.warning_apply_duration, "warning-apply-duration", &mut config.slow_apply),
+    ] {
+        let given =
+            settings.of(flag, name).map(|text| duration_or_zero(name, &text)).transpose()?;
+        *time = given.filter(|it| !it.is_zero()).unwrap_or(*time);
+    }
+    Ok(())
+}
+
+/// In etcd's place nothing is compacted unless asked: its users may read any old revision.
+fn compaction(
+    config: &mut ServerConfig,
+    args: &ServerArgs,
+    settings: &Settings<'_>,
+) -> Result<(), String> {
+    let kept = settings.of(&args.auto_compaction_retention, "auto-compaction-retention");
+    match (
+        settings.text(&args.auto_compaction_mode, "auto-compaction-mode", "periodic").as_str(),
+        kept,
+    ) {
+        ("periodic", Some(text)) => config.keep_history = retention(&text)?,
+        ("periodic", None) => {
+            config.keep_history = config.keep_history.filter(|_| settings.program != Program::Etcd)
+        }
+        ("revision", text) => {
+            let text = text.filter(|it| it != "off").unwrap_or_else(|| "0".into());
+            let wrong = |_| {
+                format!("--auto-compaction-retention is {text:?}; expected a number of revisions")
+            };
+            (config.keep_history, config.keep_revisions) =
+                (None, Some(text.parse().map_err(wrong)?).filter(|it| *it > 0));
+        }
+        (mode, _) => {
+            return Err(format!(
+                "--auto-compaction-mode is {mode:?}; expected periodic or revision"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Resolves the bootstrap flags of a node without data. Returns whether the cluster already exists.
+fn begin(
+    config: &mut ServerConfig,
+    initial_cluster: Option<String>,
+    args: &ServerArgs,
+    settings: &Settings<'_>,
+) -> Result<bool, String> {
+    let peers = settings.listen(&args.listen_peer_urls, "listen-peer-urls", 2380)?;
+    let peer_urls = settings.advertise(
+        &args.initial_advertise_peer_urls,
+        "initial-advertise-peer-urls",
+        &peers,
+    )?;
+    let own = config::MemberSpec { name: config.name.clone(), peer_urls };
+    own.check().map_err(|why| why.to_string())?;
+    config.initial_advertise_peer_urls = own.peer_urls;
+    match (initial_cluster, settings.of(&args.discovery_srv, "discovery-srv")) {
+        (Some(_), Some(_)) => {
+            return Err("--initial-cluster and --discovery-srv are mutually exclusive".into());
+        }
+        (Some(text), None) => {
+            config.initial_cluster = members(&text)?;
+            check_membership(config)?;
+        }
+        (None, Some(domain)) => {
+            let suffix = settings.of(&args.discovery_srv_name, "discovery-srv-name");
+            discovery::resolve(config, &domain, suffix.as_deref(), &discovery::name_servers())?;
+        }
+        (None, None) => {
+            config.initial_cluster =
+                vec![(config.name.clone(), config.initial_advertise_peer_urls.clone())]
+        }
+    }
+    config.token =
+        settings.text(&args.initial_cluster_token, "initial-cluster-token", &config.token);
+    is_existing(&settings.text(&args.initial_cluster_state, "initial-cluster-state", "new"))
+}
+
+/// As in etcd, a minimum ping interval of 0 selects gRPC's default.
+fn keepalive(args: &ServerArgs, settings: &Settings<'_>) -> Result<Keepalive, String> {
+    let time = |flag: &Option<String>, name: &str, default: Duration| {
+        settings.of(flag, name).map_or(Ok(default), |text| duration_or_zero(name, &text))
+    };
+    let Keepalive { min_time, interval, timeout } = Keepalive::default();
+    let min_time = time(&args.grpc_keepalive_min_time, "grpc-keepalive-min-time", min_time)?;
+    Ok(Keepalive {
+        min_time: if min_time.is_zero() { GRPC_KEEPALIVE_MIN } else { min_time },
+        interval: time(&args.grpc_keepalive_interval, "grpc-keepalive-interval", interval)?,
+        timeout: time(&args.grpc_keepalive_timeout, "grpc-keepalive-timeout", timeout)?,
+    })
+}
+
+/// A duration; 0 needs no unit.
+fn duration_or_zero(flag: &str, text: &str) -> Result<Duration, String> {
+    let time = if text == "0" { Ok(Duration::ZERO) } else { duration::parse(text) };
+    time.map_err(|why| format!("--{flag}: {why}"))
+}
+
+fn protocol(text: &str) -> Result<ProtocolKind, String> {
+    ProtocolKind::named(text).ok_or_else(|| {
+        let names: Vec<&str> = ProtocolKind::ALL.iter().map(|kind| kind.name()).collect();
+        format!("--protocol is {text:?}; expected one of {}", names.join(", "))
+    })
+}
+
+/// Objects to a non-loopback listener without authentication over TLS, which would give full access to the network.
+fn exposure(flag: &str, listen: &Listen, asks: bool) -> Option<String> {
+    let address =
+        listen.address.tcp().filter(|it| !(it.ip().is_loopback() || listen.secure && asks))?;
+    let (plain, secure) = zookeeper::schemes(flag);
+    let port = address.port();
+    let scheme = if listen.secure { secure } else { plain };
+    let name = if flag == keyspaces::LISTEN { "KEYSPACE=" } else { "" };
+    Some(format!(
+        "--{flag}: {scheme}://{address} can be reached from other machines without authentication over TLS: anyone \
+         who can reach it may have full access\n  \
+         try: --{flag} {name}{scheme}://127.0.0.1:{port} to stay on this machine, or {secure}:// with certificates \
+         (`trimaran certs --help`) and a CA or --root-password-file, or add --insecure (TRIMARAN_INSECURE=true) if the network is trusted"
+    ))
+}
+
+/// As in etcd, 0 selects the default, and a value below the minimum is raised to it.
+fn notice_interval(text: &str, default: Duration) -> Result<Duration, String> {
+    let interval = duration_or_zero("watch-progress-notify-interval", text)?;
+    Ok(if interval.is_zero() { default } else { interval.max(NOTICES_MIN) })
+}
+
+/// Smaller segments would have to be created too often.
+const SEGMENT_BYTES_MIN: u64 = 64 << 10;
+
+/// A smaller memory limit is a mistake in the unit.
+const MEMORY_BYTES_MIN: u64 = 1 << 20;
+
+/// A number of bytes, not below `least`.
+fn bytes(flag: &str, text: &str, least: u64) -> Result<u64, String> {
+    let bytes = text.parse().ok().filter(|bytes| *bytes >= least);
+    bytes.ok_or_else(|| {
+        format!("--{flag} is {text:?}; expected a number of bytes, at least {least}")
+    })
+}
+
+/// As in etcd, 0 selects the default, and a negative number means no limit.
+fn quota(text: &str, default: Option<u64>) -> Result<Option<u64>, String> {
+    let bytes: i64 = text.parse().map_err(|_| {
+        format!(
+            "--quota-backend-bytes is {text:?}; expected a number of bytes, for example 8589934592"
+        )
+    })?;
+    Ok(if bytes == 0 { default } else { u64::try_from(bytes).ok() })
+}
+
+/// As in etcd, a bare number means hours.
+fn retention(text: &str) -> Result<Option<Duration>, String> {
+    if text == "off" {
+        return Ok(None);
+    }
+    let hours = text.parse::<u64>().ok().and_then(|hours| hours.checked_mul(3600));
+    let time = hours.map(Duration::from_secs).map_or_else(|| duration::parse(text), Ok);
+    let time = time.map_err(|why| format!("--auto-compaction-retention: {why}"))?;
+    Ok((!time.is_zero()).then_some(time))
+}
+
+/// `n1=http://a:1,n1=http://b:1,n2=…`: a member may have several URLs.
+fn members(text: &str) -> Result<Vec<(String, Vec<String>)>, String> {
+    let mut members: Vec<(String, Vec<String>)> = Vec::new();
+    for part in text.split(',').filter(|part| !part.trim().is_empty()) {
+        let (name, url) = part.trim().split_once('=').ok_or_else(|| {
+            format!(
+                "--initial-cluster: {part:?} is not NAME=URL, for example n1=http://10.0.0.1:2380"
+            )
+        })?;
+        let url = urls::parse("initial-cluster", url)?;
+        match members.iter_mut().find(|(known, _)| known == name) {
+            Some((_, urls)) => urls.extend(url),
+            None => members.push((name.to_owned(), url)),
+        }
+    }
+    Ok(members)
+}
+
+/// etcd's rule: a node finds itself among the members, by name and by URLs.
+fn check_membership(config: &ServerConfig) -> Result<(), String> {
+    let name = &config.name;
+    let own = config.initial_cluster.iter().find(|(known, _)| known == name);
+    let Some((_, urls)) = own else {
+        return Err(format!(
+            "--initial-cluster has no member {name:?}, which is this node's --name"
+        ));
+    };
+    let sorted = |urls: &[String]| {
+        let mut urls = urls.to_vec();
+        urls.sort();
+        urls
+    };
+    if sorted(urls) != sorted(&config.initial_advertise_peer_urls) {
+        return Err(format!(
+            "--initial-cluster has {name}={} but --initial-advertise-peer-urls is {}; they must be \
+             the same",
+            urls.join(","),
+            config.initial_advertise_peer_urls.join(","),
+        ));
+    }
+    Ok(())
+}
+
+fn is_existing(state: &str) -> Result<bool, String> {
+    match state {
+        "new" => Ok(false),
+        "existing" => Ok(true),
+        other => Err(format!("--initial-cluster-state is {other:?}; expected new or existing")),
+    }
+}
+
+fn check_times(config: &ServerConfig) -> Result<(), String> {
+    let heartbeat = config.heartbeat;
+    let election = config.election;
+    if heartbeat.is_zero() {
+        return Err("--heartbeat-interval must be at least 1".to_owned());
+    }
+    if election < heartbeat * HEARTBEATS_PER_ELECTION {
+        return Err(format!(
+            "--election-timeout {} must be at least {HEARTBEATS_PER_ELECTION} times \
+             --heartbeat-interval {}",
+            election.as_millis(),
+            heartbeat.as_millis()
+        ));
+    }
+    if election > ELECTION_MAX {
+        return Err(format!(
+            "--election-timeout {} is too long; at most {}",
+            election.as_millis(),
+            ELECTION_MAX.as_millis()
+        ));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    fn resolved(flags: &[&str], variables: &[(&str, &str)]) -> Result<ServerConfig, String> {
+        let words = std::iter::once("server").chain(flags.iter().copied());
+        let args = ServerArgs::try_parse_from(words).map_err(|error| error.to_string())?;
+        resolve(&args, &Settings::new(&args, &FixedEnv(variables))?).map(|resolved| resolved.config)
+    }
+
+    #[test]
+    fn keyspace_listeners_follow_the_rules_of_client_listeners() {
+        let listen = |urls: &[&str]| {
+            let flags: Vec<&str> =
+                urls.iter().flat_map(|it| ["--listen-keyspace-urls", it]).collect();
+            resolved(&flags, &[])
+        };
+        let config = listen(&["a=http://127.0.0.1:1,b=http://127.0.0.1:2", "a=http://[::1]:1"]);
+        let published = config.expect("all are on this machine").published_urls();
+        assert_eq!(
+            published[1..],
+            ["a=http://127.0.0.1:1", "a=http://[::1]:1", "b=http://127.0.0.1:2"]
+        );
+        let many: Vec<String> = (1..=16).map(|n| format!("k{n}=http://127.0.0.1:{n}")).collect();
+        for (urls, part) in [
+            ("a=http://10.0.0.1:1", "--listen-keyspace-urls: http://10.0.0.1:1 can be reached"),
+            ("a=https://127.0.0.1:1", "--listen-keyspace-urls has an https URL"),
+            ("a=http://0.0.0.0:1", "--advertise-keyspace-urls is needed"),
+            ("http://127.0.0.1:1", "expected KEYSPACE=URL"),
+            ("default=http://127.0.0.1:1", "expected KEYSPACE=URL"),
+            ("Big=http://127.0.0.1:1", "expected KEYSPACE=URL"),
+            (&many.join(","), "at most 16"),
+        ] {
+            let error = listen(&[urls]).err().unwrap_or_default();
+            assert!(error.contains(part), "{urls}: {error}");
+        }
+        let stray = resolved(&["--advertise-keyspace-urls", "a=http://a:1"], &[]);
+        assert!(stray.is_err_and(|error| error.contains("has no listener")));
+    }
+
+    #[test]
+    fn zookeeper_listeners_follow_the_rules_of_client_listeners() {
+        let local = "--listen-zookeeper-urls";
+        let linearizable = "--listen-zookeeper-linearizable-urls";
+        let config = resolved(&[local, "tcp://localhost:1,tcp://127.0.0.1:1"], &[]);
+        assert_eq!(config.map(|it| it.zookeeper.listen.len()), Ok(1));
+        for (flags, part) in [
+            ([local, "tcp://10.0.0.1:1"], "tcp://10.0.0.1:1 can be reached"),
+            ([linearizable, "tcp://0.0.0.0:1"], "tcp://0.0.0.0:1 can be reached"),
+            ([local, "tls://127.0.0.1:1"], "has a tls URL"),
+            ([local, "http://127.0.0.1:1"], "expected tcp://IP:PORT"),
+            (["--zookeeper-min-session-timeout", "199"], "200 <= minimum"),
+            (["--zookeeper-max-session-timeout", "1s"], "minimum <= maximum"),
+            (["--zookeeper-words", "ruok,nope"], "has \"nope\""),
+        ] {
+            let error = resolved(&flags, &[]).err().unwrap_or_default();
+            assert!(error.contains(part), "{flags:?}: {error}");
+        }
+    }
+
+    #[test]
+    fn consul_and_dns_listeners_are_off_by_default_and_closed_beyond_loopback() {
+        assert_eq!(resolved(&[], &[]).map(|it| it.consul), Ok(Default::default()));
+        let http = "--listen-consul-urls";
+        let dns = "--listen-dns-urls";
+        let config = resolved(&[dns, "dns://localhost:1,dns://127.0.0.1:1"], &[]);
+        assert_eq!(config.map(|it| it.consul.listen_dns.len()), Ok(1));
+        assert!(resolved(&[dns, "dns://0.0.0.0:1", "--root-password-file", "f"], &[]).is_ok());
+        let config = resolved(&["--consul-domain", "Sd.Example."], &[]);
+        assert_eq!(config.map(|it| it.consul.settings.domain), Ok("sd.example".into()));
+        for (flags, part) in [
+            ([http, "http://10.0.0.1:1"], "http://10.0.0.1:1 can be reached"),
+            ([http, "https://127.0.0.1:1"], "has an https URL"),
+            ([dns, "dns://0.0.0.0:1"], "dns://0.0.0.0:1 can be reached"),
+            ([dns, "udp://127.0.0.1:1"], "expected dns://IP:PORT"),
+            (["--consul-datacenter", "a.b"], "letters, digits"),
+            (["--consul-domain", "a..b"], "expected a DNS name"),
+            (["--consul-session-ttl-min", "10"], "100ms to 24h"),
+            (["--consul-max-value-bytes", "0"], "from 1 to"),
+            (["--consul-acl-default-policy", "read"], "expected allow or deny"),
+            (["--consul-config-dir", "/etc/consul.d"], "needs --listen-consul-urls"),
+            (["--dns-token-file", "/dev/null"], "one line with a token"),
+        ] {
+            let error = resolved(&flags, &[]).err().unwrap_or_default();
+            assert!(error.contains(part), "{flags:?}: {error}");
+        }
+    }
+
+    #[test]
+    fn quota_and_retention_are_parsed_as_by_etcd() {
+        assert_eq!(quota("0", Some(5)), Ok(Some(5)));
+        assert_eq!(quota("-1", Some(5)), Ok(None));
+        assert_eq!(quota("7", Some(5)), Ok(Some(7)));
+        assert!(quota("much", None).is_err());
+        assert_eq!(bytes("segment-bytes", "65536", SEGMENT_BYTES_MIN), Ok(64 << 10));
+        assert!(bytes("segment-bytes", "65535", SEGMENT_BYTES_MIN).is_err());
+        assert!(bytes("checkpoint-bytes", "-1", 1).is_err());
+        assert_eq!(retention("0"), Ok(None));
+        assert_eq!(retention("off"), Ok(None));
+        assert_eq!(retention("2"), Ok(Some(Duration::from_secs(7200))));
+        assert_eq!(retention("90s"), Ok(Some(Duration::from_secs(90))));
+        assert!(retention("long").is_err());
+        let by_revision = |kept| {
+            resolved(&["--auto-compaction-mode=revision", "--auto-compaction-retention", kept], &[])
+        };
+        assert_eq!(
+            by_revision("5").map(|it| (it.keep_history, it.keep_revisions)),
+            Ok((None, Some(5)))
+        );
+        assert!(by_revision("5h").is_err());
+    }
+
+    #[test]
+    fn the_default_is_one_durable_node_on_etcds_ports() {
+        let Ok(config) = resolved(&[], &[]) else { panic!("defaults must do") };
+        assert_eq!(config.name, "default");
+        assert_eq!(config.data_dir.to_str(), Some("default.trimaran"));
+        assert_eq!(config.listen_client[0].address.to_string(), "127.0.0.1:2379");
+        assert_eq!(config.advertise_client_urls, ["http://localhost:2379"]);
+        let alone = ("default".to_owned(), vec!["http://localhost:2380".to_owned()]);
+        assert_eq!(config.initial_cluster, [alone]);
+        assert_eq!(config.heartbeat, Duration::from_millis(100));
+        assert_eq!(config.election, Duration::from_millis(1000));
+    }
+
+    #[test]
+    fn replace_after_accepts_a_long_enough_duration_or_off() {
+        let after = |text: &str| {
+            resolved(&["--replace-after", text], &[]).map(|it| it.repair.replace_after)
+        };
+        assert_eq!(after("1m"), Ok(Some(Duration::from_secs(60))));
+        assert_eq!(after("off"), Ok(None));
+        for bad in ["1s", "soon"] {
+            assert!(after(bad).is_err(), "{bad:?}");
+        }
+    }
+
+    #[test]
+    fn keepalive_flags_are_parsed_as_by_etcd() {
+        let resolved = |flags: &[&str]| resolved(flags, &[]).map(|config| config.keepalive);
+        assert_eq!(resolved(&[]), Ok(Keepalive::default()));
+        let [min, interval, timeout] =
+            ["--grpc-keepalive-min-time", "--grpc-keepalive-interval", "--grpc-keepalive-timeout"];
+        let other = Keepalive {
+            min_time: Duration::from_secs(1),
+            interval: Duration::ZERO,
+            timeout: Duration::from_secs(7),
+        };
+        assert_eq!(resolved(&[min, "1s", interval, "0", timeout, "7s"]), Ok(other));
+        let least = resolved(&[min, "0s"]).map(|keepalive| keepalive.min_time);
+        assert_eq!(least, Ok(GRPC_KEEPALIVE_MIN));
+        assert!(resolved(&[interval, "often"]).is_err());
+    }
+
+    #[test]
+    fn watch_progress_interval_accepts_the_stable_and_experimental_flag() {
+        let interval = |flags: &[&str], variables: &[(&str, &str)]| {
+            resolved(flags, variables).map(|config| config.progress_notices)
+        };
+        let new = "--watch-progress-notify-interval";
+        let old = "--experimental-watch-progress-notify-interval";
+        let old_variable = "ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL";
+        assert_eq!(interval(&[new, "5s"], &[]), Ok(Duration::from_secs(5)));
+        assert_eq!(interval(&[old, "7s"], &[]), Ok(Duration::from_secs(7)));
+        assert_eq!(interval(&[], &[(old_variable, "8s")]), Ok(Duration::from_secs(8)));
+        assert_eq!(interval(&[new, "5s", old, "7s"], &[]), Ok(Duration::from_secs(5)));
+        assert_eq!(interval(&[new, "1ms"], &[]), Ok(Duration::from_millis(100)));
+        assert_eq!(interval(&[new, "0s"], &[]), Ok(Duration::from_secs(600)));
+        assert!(interval(&[new, "often"], &[]).is_err());
+    }
+
+    #[test]
+    fn non_loopback_plaintext_listener_needs_the_insecure_flag() {
+        let client = "--listen-client-urls";
+        let peer = "--listen-peer-urls";
+        let all = ["--advertise-client-urls", "http://10.0.0.1:2379"];
+        for [flag, url] in [[client, "http://0.0.0.0:2379"], [peer, "http://10.0.0.1:2380"]] {
+            let flags = [&all[..], &[flag, url]].concat();
+            let settings = resolved(&flags, &[]).err().unwrap_or_default();
+            assert!(settings.contains(&format!("{flag}: {url} can be reached")), "{settings}");
+            assert!(settings.contains("--insecure"), "{settings}");
+            assert!(resolved(&[&flags[..], &["--insecure"]].concat(), &[]).is_ok());
+            assert!(resolved(&flags, &[("TRIMARAN_INSECURE", "true")]).is_ok());
+            assert!(resolved(&flags, &[("TRIMARAN_INSECURE", "no")]).is_err());
+        }
+        assert!(resolved(&[client, "http://[::1]:2379", peer, "http://127.0.0.9:1"], &[]).is_ok());
+    }
+
+    #[test]
+    fn flag_overrides_trimaran_variable_which_overrides_etcd_variable() {
+        let both = [("TRIMARAN_NAME", "ours"), ("ETCD_NAME", "theirs")];
+        let name = |flags, variables| resolved(flags, variables).map(|config| config.name);
+        assert_eq!(name(&["--name", "flag"], &both), Ok("flag".into()));
+        assert_eq!(name(&[], &both), Ok("ours".into()));
+        assert_eq!(name(&[], &[("ETCD_NAME", "theirs")]), Ok("theirs".into()));
+    }
+
+    #[test]
+    fn initial_cluster_must_list_the_local_name_and_peer_url() {
+        let cluster = "a=http://h:1,b=http://h:2,c=http://h:3";
+        let flags = ["--name", "b", "--initial-cluster", cluster];
+        let own = ["--initial-advertise-peer-urls", "http://h:2"];
+        let config = resolved(&[&flags[..], &own[..]].concat(), &[]);
+        assert_eq!(config.map(|config| config.initial_cluster.len()), Ok(3));
+        let other = resolved(&flags, &[]).err().unwrap_or_default();
+        assert!(other.contains("they must be the same"), "{other}");
+        let unlisted = resolved(&["--initial-cluster", cluster], &[]).err().unwrap_or_default();
+        assert!(unlisted.contains("no member \"default\""), "{unlisted}");
+    }
+
+    #[test]
+    fn last_occurrence_of_a_repeated_flag_wins() {
+        let flags = ["--name", "a", "--insecure", "--name=b", "--insecure"];
+        assert_eq!(resolved(&flags, &[]).map(|config| config.name), Ok("b".into()));
+    }
+
+    #[test]
+    fn an_address_is_bound_once_and_loopback_is_not_advertised() {
+        let all = "http://localhost:2379,http://127.0.0.1:2379,http://10.0.0.1:2379";
+        let config = resolved(&["--insecure", "--listen-client-urls", all], &[]);
+        let Ok(config) = config else { panic!("{config:?}") };
+        assert_eq!(config.listen_client.len(), 2);
+        assert_eq!(config.advertise_client_urls, ["http://10.0.0.1:2379"]);
+    }
+
+    #[test]
+    fn invalid_values_are_refused() {
+        for (flags, part) in [
+            (["--initial-cluster-state", "old"], "expected new or existing"),
+            (["--election-timeout", "100"], "at least 5 times"),
+            (["--election-timeout", "60000"], "too long"),
+            (["--heartbeat-interval", "x"], "expected milliseconds"),
+            (["--listen-client-urls", "http://0.0.0.0:2379"], "--advertise-client-urls is needed"),
+        ] {
+            let settings = resolved(&flags, &[]).err().unwrap_or_default();
+            assert!(settings.contains(part), "{flags:?}: {settings}");
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Resolves the authentication and audit flags.
+
+use crate::duration;
+use crate::sources::settings::Settings;
+use crate::sources::users::UsersArgs;
+use config::{AuditConfig, ServerConfig, TokenKind};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The costs that bcrypt supports.
+const COSTS: std::ops::RangeInclusive<u32> = 4..=31;
+
+pub(crate) fn resolve(
+    config: &mut ServerConfig,
+    args: &UsersArgs,
+    settings: &Settings<'_>,
+) -> Result<(), String> {
+    config.root_password =
+        settings.of(&args.root_password_file, "root-password-file").map(PathBuf::from);
+    config.access.is_open = settings.is_set(&args.open, "open")?;
+    config.access.anonymous_etcd = settings.switch(&args.anonymous_etcd, "anonymous-etcd")?;
+    let seconds = settings.text(&args.auth_token_ttl, "auth-token-ttl", "300");
+    let ttl = seconds.parse().ok().filter(|seconds| *seconds > 0).map(Duration::from_secs);
+    let ttl = ttl
+        .ok_or(format!("--auth-token-ttl is {seconds:?}; expected a positive number of seconds"))?;
+    config.token_kind = token_kind(&settings.text(&args.auth_token, "auth-token", "simple"), ttl)?;
+    let cost = settings.text(&args.bcrypt_cost, "bcrypt-cost", "10");
+    let known = cost.parse().ok().filter(|cost| COSTS.contains(cost));
+    config.password_cost =
+        known.ok_or(format!("--bcrypt-cost is {cost:?}; expected a number from 4 to 31"))?;
+    config.audit = audit(args, settings)?;
+    Ok(())
+}
+
+fn token_kind(text: &str, simple_ttl: Duration) -> Result<TokenKind, String> {
+    let mut parts = text.split(',');
+    match parts.next() {
+        Some("simple" | "") => return Ok(TokenKind::Simple(simple_ttl)),
+        Some("jwt") => {}
+        _ => return Err(format!("--auth-token is {text:?}; expected simple or jwt,…")),
+    }
+    let mut private_key = None;
+    let mut public_key = None;
+    let mut method = String::new();
+    let mut ttl = Duration::from_secs(300);
+    for part in parts {
+        match part.split_once('=') {
+            Some(("pub-key", file)) => public_key = Some(PathBuf::from(file)),
+            Some(("priv-key", file)) => private_key = Some(PathBuf::from(file)),
+            Some(("sign-method", name)) => name.clone_into(&mut method),
+            Some(("ttl", time)) => {
+                ttl = duration::parse(time).map_err(|why| format!("--auth-token: ttl: {why}"))?;
+            }
+            _ => {
+                return Err(format!(
+                    "--auth-token has {part:?}; expected pub-key, priv-key, sign-method or ttl"
+                ));
+            }
+        }
+    }
+    if method.is_empty() {
+        return Err("--auth-token jwt needs a sign-method, for example sign-method=RS256".into());
+    }
+    Ok(TokenKind::Jwt { method, private_key, public_key, ttl })
+}
+
+fn audit(args: &UsersArgs, settings: &Settings<'_>) -> Result<Option<AuditConfig>, String> {
+    let also = settings.text(&args.audit_also, "audit-also", "");
+    let mut reads = false;
+    let mut writes = false;
+    for kind in also.split(',').filter(|kind| !kind.is_empty()) {
+        match kind {
+            "reads" => reads = true,
+            "writes" => writes = true,
+            _ => return Err(format!("--audit-also has {kind:?}; expected reads or writes")),
+        }
+    }
+    let Some(file) = settings.of(&args.audit_log, "audit-log") else {
+        let none = also.is_empty();
+        return if none { Ok(None) } else { Err("--audit-also needs --audit-log".to_owned()) };
+    };
+    let file = (file != "-").then(|| PathBuf::from(file));
+    let prefix = settings.text(&args.audit_prefix, "audit-prefix", "").into_bytes();
+    let users = settings.text(&args.audit_users, "audit-users", "");
+    let users = users.split(',').filter(|user| !user.is_empty()).map(str::to_owned).collect();
+    Ok(Some(AuditConfig { file, reads, writes, prefix, users }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn token_options_are_parsed_as_by_etcd() {
+        let minute = Duration::from_secs(60);
+        assert_eq!(token_kind("simple", minute), Ok(TokenKind::Simple(minute)));
+        let jwt = token_kind("jwt,pub-key=a,priv-key=b,sign-method=RS512,ttl=10m", minute);
+        let private_key = Some("b".into());
+        let public_key = Some("a".into());
+        let method = "RS512".into();
+        let ttl = minute * 10;
+        assert_eq!(jwt, Ok(TokenKind::Jwt { method, private_key, public_key, ttl }));
+        for wrong in ["jwt", "jwt,x=y,sign-method=RS512", "oauth"] {
+            assert!(token_kind(wrong, minute).is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,304 @@
+//! Translates a `zoo.cfg`, its `myid` and the system properties of ZooKeeper's start scripts into the values of flags.
+//! Each key is honoured, known to be harmless, or refused.
+
+mod other_keys;
+mod properties;
+#[cfg(test)]
+mod tests;
+mod tls;
+
+use crate::env::{Environment, ProcessEnv};
+use crate::value;
+use config::{ListedServer, ServerFile, ZOOKEEPER_WORDS, client_address, parse_server};
+use properties::{Keys, take_switch, take_with_prefix};
+use std::collections::BTreeMap;
+use std::net::ToSocketAddrs;
+use std::path::{Path, PathBuf};
+
+/// What a `zoo.cfg` means for this node.
+#[derive(Debug, Default)]
+pub(crate) struct ZooCfg {
+    /// The values by the names of their flags.
+    pub(crate) values: BTreeMap<&'static str, String>,
+    /// The keys that have no effect, and need none.
+    pub(crate) ignored: Vec<String>,
+    /// The keys that ask for the AdminServer.
+    pub(crate) of_admin_server: Vec<String>,
+    /// The `server.N` lines, if there are any.
+    pub(crate) servers: Option<ServerFile>,
+    /// ZooKeeper would run as an ensemble, even with one server.
+    pub(crate) is_ensemble: bool,
+    /// A directory with ZooKeeper's snapshots or logs, if there is one.
+    pub(crate) old_data: Option<PathBuf>,
+    /// `dataDir` and `dataLogDir`.
+    pub(crate) directories: Option<[PathBuf; 2]>,
+    /// Where the file is.
+    pub(crate) path: Option<PathBuf>,
+    /// `dynamicConfigFile`.
+    pub(crate) dynamic_file: Option<PathBuf>,
+}
+
+/// The flags that change what the file means.
+#[derive(Debug, Default)]
+pub(crate) struct GivenFlags {
+    /// The names of those of [`TLS_FLAGS`] that are given.
+    pub(crate) tls: Vec<&'static str>,
+    /// `--initial-advertise-peer-urls`.
+    pub(crate) peer_url: Option<String>,
+    /// The command makes a data directory, and so needs no listeners and no certificates.
+    pub(crate) is_offline: bool,
+}
+
+/// The flags that take the place of key stores.
+pub(crate) const TLS_FLAGS: [&str; 4] =
+    ["cert-file", "trusted-ca-file", "peer-cert-file", "peer-trusted-ca-file"];
+
+/// Reads the file, and those that it names or that lie beside it.
+pub(crate) fn read(
+    path: &str,
+    given: &GivenFlags,
+    environment: &dyn Environment,
+) -> Result<ZooCfg, String> {
+    let myid = |dir: &Path| std::fs::read_to_string(dir.join("myid")).ok();
+    properties::read(Path::new(path), environment)
+        .and_then(|keys| translate(keys, given, myid))
+        .map(|it| ZooCfg { path: Some(path.into()), ..it })
+        .map_err(|why| format!("--zookeeper-config {path}: {why}"))
+}
+
+/// Reads only the `server.N` lines, for a node that runs.
+pub fn read_servers(path: &Path, scheme: &str) -> Result<Vec<ListedServer>, String> {
+    let mut keys = properties::read(path, &ProcessEnv)?;
+    properties::drop_empty(&mut keys)?;
+    servers(&mut keys, scheme)
+}
+
+fn translate(
+    mut keys: Keys,
+    given: &GivenFlags,
+    myid: impl Fn(&Path) -> Option<String>,
+) -> Result<ZooCfg, String> {
+    properties::drop_empty(&mut keys)?;
+    let mut cfg = ZooCfg::default();
+    let dir = cfg.add_directories(&mut keys)?;
+    cfg.dynamic_file = keys.remove("dynamicConfigFile").map(PathBuf::from);
+    // ZooKeeper takes any other word for false, which here would open the peer port.
+    if keys.get("sslQuorum").is_some_and(|it| it.to_lowercase().parse::<bool>().is_err()) {
+        return Err("sslQuorum must be true or false".into());
+    }
+    let has_quorum_tls = take_switch(&mut keys, "sslQuorum");
+    let is_secure = has_quorum_tls
+        || given.tls.contains(&"peer-cert-file")
+        || given.peer_url.as_ref().is_some_and(|it| it.starts_with("https://"));
+    let servers = servers(&mut keys, if is_secure { "https" } else { "http" })?;
+    let number: u64 = match myid(&dir) {
+        None if servers.len() <= 1 => servers.first().map_or(1, |it| it.number),
+        text => text.and_then(|it| it.trim().parse().ok()).ok_or_else(|| {
+            format!("{} must hold the N of this node's server.N", dir.join("myid").display())
+        })?,
+    };
+    cfg.values.insert("name", startup::server_name(number));
+    let is_standalone_enabled =
+        keys.remove("standaloneEnabled").is_none_or(|it| it.eq_ignore_ascii_case("true"));
+    cfg.is_ensemble = servers.len() > 1 || !servers.is_empty() && !is_standalone_enabled;
+    let mut refusals = cfg.add_tls(&mut keys, has_quorum_tls, given);
+    cfg.add_peers(&mut keys, servers, number, given)?;
+    cfg.add_listeners(&mut keys, given)?;
+    cfg.add_timeouts(&mut keys)?;
+    cfg.add_access(&mut keys);
+    cfg.add_features(&mut keys)?;
+    refusals.extend(cfg.sort_out(keys));
+    if refusals.is_empty() { Ok(cfg) } else { Err(refusals.join("\n  ")) }
+}
+
+/// Takes the `server.N` lines.
+fn servers(keys: &mut Keys, scheme: &str) -> Result<Vec<ListedServer>, String> {
+    let mut servers: Vec<ListedServer> = Vec::new();
+    for (number, value) in take_with_prefix(keys, "server.") {
+        let server = parse_server(&number, &value, scheme).ok_or_else(|| {
+            format!(
+                "server.{number} is {value:?}; expected server.N=HOST:PORT:PORT[:participant|:observer][;[ADDRESS:]PORT], \
+                 with one HOST"
+            )
+        })?;
+        let is_same =
+            |it: &&ListedServer| it.number == server.number || it.peer_url == server.peer_url;
+        if let Some(other) = servers.iter().find(is_same) {
+            return Err(format!(
+                "server.{number} repeats the number or the address of server.{}",
+                other.number
+            ));
+        }
+        servers.push(server);
+    }
+    if !servers.is_empty() && servers.iter().all(|it| it.is_observer) {
+        return Err("all servers are observers; at least one must be a participant".into());
+    }
+    Ok(servers)
+}
+
+/// The address to listen on. ZooKeeper accepts a host name there, and a listen URL does not.
+fn socket(address: &str) -> Result<String, String> {
+    let found = address.to_socket_addrs().map_err(|why| format!("{address}: {why}"))?;
+    let first = found.min_by_key(std::net::SocketAddr::is_ipv6);
+    first.map(|it| it.to_string()).ok_or_else(|| format!("{address} has no IP address"))
+}
+
+/// Joins a host and a port. An IPv6 address gets brackets.
+fn address(host: &str, port: &str) -> String {
+    if host.contains(':') && !host.starts_with('[') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
+    }
+}
+
+impl ZooCfg {
+    /// Returns `dataDir`.
+    fn add_directories(&mut self, keys: &mut Keys) -> Result<PathBuf, String> {
+        let dir = PathBuf::from(keys.remove("dataDir").ok_or("dataDir is missing")?);
+        let log_dir = keys.remove("dataLogDir").map_or_else(|| dir.clone(), PathBuf::from);
+        let may_create =
+            keys.remove("datadir.autocreate").is_none_or(|it| it.eq_ignore_ascii_case("true"));
+        if !may_create && !dir.is_dir() {
+            return Err(format!("{} is missing, and datadir.autocreate is off", dir.display()));
+        }
+        let mut old = [&log_dir, &dir].map(|it| it.join("version-2")).into_iter();
+        self.old_data = old.find(|it| it.read_dir().is_ok_and(|mut files| files.next().is_some()));
+        self.values.insert("data-dir", dir.join("trimaran").display().to_string());
+        self.directories = Some([dir.clone(), log_dir]);
+        Ok(dir)
+    }
+
+    fn add_peers(
+        &mut self,
+        keys: &mut Keys,
+        mut others: Vec<ListedServer>,
+        number: u64,
+        given: &GivenFlags,
+    ) -> Result<(), String> {
+        let is_on_all = take_switch(keys, "quorumListenOnAllIPs");
+        if others.is_empty() {
+            return Ok(());
+        }
+        let own = others.extract_if(.., |it| it.number == number).next();
+        let mut own =
+            own.ok_or_else(|| format!("myid is {number}, but server.{number} is missing"))?;
+        if let (false, Some((scheme, rest))) = (given.is_offline, own.peer_url.split_once("://")) {
+            let port = rest.rsplit(':').next().unwrap_or_default();
+            let listen = if is_on_all { address("0.0.0.0", port) } else { socket(rest)? };
+            self.values.insert("listen-peer-urls", format!("{scheme}://{listen}"));
+        }
+        let written_url = own.peer_url.clone();
+        own.peer_url = given.peer_url.clone().unwrap_or(own.peer_url);
+        let file = ServerFile { own, written_url, others };
+        let members = file
+            .initial_cluster()
+            .into_iter()
+            .map(|(name, urls)| format!("{name}={}", urls.concat()));
+        self.values.insert("initial-cluster", Vec::from_iter(members).join(","));
+        self.values.insert("initial-advertise-peer-urls", file.own.peer_url.clone());
+        self.servers = Some(file);
+        Ok(())
+    }
+
+    fn add_listeners(&mut self, keys: &mut Keys, given: &GivenFlags) -> Result<(), String> {
+        let own = self.servers.as_ref().and_then(|it| client_address(&it.own));
+        let mut addresses = Vec::new();
+        for (scheme, key, own) in [("tcp", "clientPort", own), ("tls", "secureClientPort", None)] {
+            let host = keys.remove(&format!("{key}Address")).unwrap_or_else(|| "0.0.0.0".into());
+            let of_keys = keys.remove(key).map(|port| address(&host, &port));
+            addresses.extend(own.map(str::to_owned).or(of_keys).map(|it| (scheme, it)));
+        }
+        if addresses.is_empty() {
+            return Err("clientPort is missing".into());
+        }
+        let metrics = metrics_address(keys);
+        if given.is_offline {
+            return Ok(());
+        }
+        let urls = addresses.iter().map(|(scheme, it)| Ok(format!("{scheme}://{}", socket(it)?)));
+        let urls: Result<Vec<String>, String> = urls.collect();
+        self.values.insert("listen-zookeeper-urls", urls?.join(","));
+        if let Some(address) = metrics {
+            self.values.insert("listen-metrics-urls", format!("http://{}", socket(&address)?));
+        }
+        Ok(())
+    }
+
+    fn add_features(&mut self, keys: &mut Keys) -> Result<(), String> {
+        if let Some(text) = keys.remove("jute.maxbuffer") {
+            // Java has the same prefixes for bases as Go.
+            let bytes: u64 = value::integer(&text)
+                .map_err(|_| format!("jute.maxbuffer is {text:?}; expected a number of bytes"))?;
+            self.values.insert("zookeeper-max-buffer-bytes", bytes.to_string());
+        }
+        if take_switch(keys, "audit.enable") {
+            self.values.extend([("audit-log", "-".into()), ("audit-also", "writes".into())]);
+        }
+        self.values.insert("zookeeper-reconfig", take_switch(keys, "reconfigEnabled").to_string());
+        Ok(())
+    }
+
+    fn add_timeouts(&mut self, keys: &mut Keys) -> Result<(), String> {
+        // -1 selects the default.
+        let mut take = |key: &str| {
+            let text = keys.remove(key).filter(|it| it != "-1");
+            let number = text.map(|it| it.parse::<u32>().map(u64::from)).transpose();
+            number.map_err(|_| format!("{key} must be a number of milliseconds"))
+        };
+        let tick = take("tickTime")?;
+        for (key, flag, ticks) in [
+            ("minSessionTimeout", "zookeeper-min-session-timeout", 2_u64),
+            ("maxSessionTimeout", "zookeeper-max-session-timeout", 20),
+        ] {
+            let timeout = take(key)?.or(tick.map(|it| it * ticks));
+            self.values.extend(timeout.map(|it| (flag, it.to_string())));
+        }
+        Ok(())
+    }
+
+    fn add_access(&mut self, keys: &mut Keys) {
+        let is_read_only = take_switch(keys, "readonlymode.enabled");
+        self.values.insert("zookeeper-read-only-mode", is_read_only.to_string());
+        let listed = keys.remove("4lw.commands.whitelist").unwrap_or_default();
+        let listed: Vec<&str> = listed.split(',').map(str::trim).collect();
+        // ZooKeeper always answers `srvr`, and clients in read-only mode need `isro`.
+        let is_answered = |word: &&str| {
+            listed.contains(word)
+                || listed.contains(&"*")
+                || *word == "srvr"
+                || (*word == "isro" && is_read_only)
+        };
+        let words: Vec<&str> = ZOOKEEPER_WORDS.into_iter().filter(is_answered).collect();
+        self.values.insert("zookeeper-words", words.join(","));
+        for (key, flag) in [
+            ("DigestAuthenticationProvider.superDigest", "zookeeper-super-digest"),
+            (properties::JAAS, "zookeeper-sasl-users"),
+        ] {
+            self.values.extend(keys.remove(key).map(|value| (flag, value)));
+        }
+        // The subject of a certificate has commas.
+        let mut users = Vec::from_iter(take_with_prefix(keys, "superUser").into_values());
+        users.extend(keys.remove("X509AuthenticationProvider.superUser"));
+        self.values
+            .extend((!users.is_empty()).then(|| ("zookeeper-super-users", users.join(";") + ";")));
+        // ZooKeeper takes no other word for it.
+        let skips_acls = keys.remove("skipACL").is_some_and(|it| it == "yes");
+        self.values.insert("zookeeper-skip-acl", skips_acls.to_string());
+    }
+}
+
+/// Where ZooKeeper's provider for Prometheus would listen.
+fn metrics_address(keys: &mut Keys) -> Option<String> {
+    let is_prometheus = keys
+        .get("metricsProvider.className")
+        .is_some_and(|it| it.ends_with(".PrometheusMetricsProvider"));
+    let host = keys.remove("metricsProvider.httpHost").unwrap_or_else(|| "0.0.0.0".into());
+    let port =
+        keys.remove("metricsProvider.httpPort").or_else(|| is_prometheus.then(|| "7000".into()));
+    if is_prometheus {
+        keys.remove("metricsProvider.className");
+    }
+    port.map(|port| address(&host, &port))
+}

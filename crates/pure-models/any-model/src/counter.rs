@@ -5,12 +5,11 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Revision;
-use base::codec::{Reader, Writer};
+use base::codec::{Codec, Fixed, Reader, decode};
 use bytes::Bytes;
 use model::transfer::{Fingerprint, ItemHome, PageBuilder, TransferCursor, TransferItem};
 
 use model::chunk::{SnapshotError, refuse_if};
-use model::codec::{Codec, Read, decode, invalid};
 use model::contract::{
     self, Checkpoint, DataModel, Executed, NotRetained, Operation, Page, Transfer,
 };
@@ -340,52 +339,10 @@ impl contract::Filter for WatchFilter {
     }
 }
 
-impl Codec for WatchFilter {
-    fn put(&self, _: &mut Vec<u8>) {}
-
-    fn take(_: &mut Reader) -> Read<Self> {
-        Ok(Self)
-    }
-}
-
-impl Codec for Command {
-    fn put(&self, out: &mut Vec<u8>) {
-        match self {
-            Self::Add(more) => {
-                out.put_u8(1);
-                more.put(out);
-            }
-            Self::Reset => out.put_u8(2),
-        }
-    }
-
-    fn take(reader: &mut Reader) -> Read<Self> {
-        match reader.u8()? {
-            1 => i64::take(reader).map(Self::Add),
-            2 => Ok(Self::Reset),
-            other => invalid("command of a counter", other),
-        }
-    }
-}
-
-impl Codec for Query {
-    fn put(&self, _: &mut Vec<u8>) {}
-
-    fn take(_: &mut Reader) -> Read<Self> {
-        Ok(Self)
-    }
-}
-
-impl Codec for Count {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.put_u64(self.revision.0);
-        self.sum.put(out);
-    }
-
-    fn take(reader: &mut Reader) -> Read<Self> {
-        Ok(Self { revision: Revision(reader.u64()?), sum: i64::take(reader)? })
-    }
-}
+base::variants!(Command { 1 => Add(more), 2 => Reset });
+base::record!(Query {});
+base::record!(WatchFilter {});
+base::record!(Count { revision: Fixed, sum });
 
 #[cfg(test)]
 mod tests {

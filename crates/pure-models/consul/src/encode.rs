@@ -8,9 +8,8 @@ use crate::response::{Failure, Refusal, Response};
 use crate::row::{Event, Pair, Row, Session, Value};
 use crate::uuid::Uuid;
 use alloc::vec::Vec;
-use base::codec::Reader;
-use model::codec::{self, Codec};
-use model::{record, variants};
+use base::codec::{self, Codec, Reader};
+use base::{record, variants};
 
 impl Codec for Uuid {
     fn put(&self, out: &mut Vec<u8>) {
@@ -26,15 +25,7 @@ impl Codec for Uuid {
     }
 }
 
-impl Codec for Secret {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.0.put(out);
-    }
-
-    fn take(reader: &mut Reader) -> codec::Read<Self> {
-        Codec::take(reader).map(Self)
-    }
-}
+base::newtypes!(Secret);
 
 record!(Row { key, created, modified, value });
 record!(Pair { value, flags, lock_index, session });

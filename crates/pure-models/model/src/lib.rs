@@ -5,8 +5,8 @@
 //! ```
 //!
 //! A data model implements the traits of [`contract`]. It never sees an [`Envelope`]: [`machine::Machine`] wraps every
-//! data model and does what must hold for all of them, so none can forget it. [`tree`], [`session`], [`chunk`] and
-//! [`codec`] are the parts that a data model is built from.
+//! data model and does what must hold for all of them, so none can forget it. [`tree`], [`session`] and [`chunk`]
+//! are the parts that a data model is built from.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;

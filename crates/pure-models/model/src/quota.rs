@@ -7,8 +7,7 @@
 use crate::summary::{Alarm, AlarmKind};
 use alloc::vec::Vec;
 use base::NodeId;
-use base::codec::{Codec, Read, invalid};
-use base::codec::{Reader, Writer};
+use base::codec::{Codec, Read, Reader, Writer, invalid};
 
 /// History may always use `1 / HISTORY_MIN` of a limit. If data leaves less than twice that, rejecting writes is
 /// preferable to discarding nearly all history every few writes.
@@ -56,14 +55,13 @@ pub struct Refusal {
 
 /// What a [`Refusal`] does to the alarm.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[repr(u8)]
 pub enum AlarmEffect {
     /// It is raised until the shard has free space again.
-    Raise = 0,
+    Raise,
     /// It may stay until it is disarmed: see [`crate::contract::DataModel::latch_alarm`].
-    Latch = 1,
+    Latch,
     /// Nothing, because the node has seen it active. That state may be old, and the alarm disarmed since.
-    Keep = 2,
+    Keep,
 }
 
 /// What a node does with a write.
@@ -150,23 +148,8 @@ impl Codec for Shortage {
     }
 }
 
-impl Codec for Refusal {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.shortage.put(out);
-        out.put_u8(self.effect as u8);
-    }
-
-    fn take(reader: &mut Reader) -> Read<Self> {
-        let shortage = Shortage::take(reader)?;
-        let effect = match reader.u8()? {
-            0 => AlarmEffect::Raise,
-            1 => AlarmEffect::Latch,
-            2 => AlarmEffect::Keep,
-            other => return invalid("effect of a refusal", other),
-        };
-        Ok(Self { shortage, effect })
-    }
-}
+base::record!(Refusal { shortage, effect });
+base::variants!(AlarmEffect { 0 => Raise, 1 => Latch, 2 => Keep });
 
 #[cfg(test)]
 mod tests {

@@ -2,8 +2,7 @@
 
 use crate::request::rights::Access;
 use alloc::vec::Vec;
-use base::codec::{Codec, Read, invalid};
-use base::codec::{Reader, Writer};
+use base::codec::{Read, invalid};
 use base::{NodeId, Revision};
 use core::time::Duration;
 
@@ -127,14 +126,5 @@ impl AlarmKind {
     }
 }
 
-impl Codec for Alarm {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.put_varint(self.member);
-        out.put_u8(self.kind as u8);
-    }
-
-    fn take(reader: &mut Reader) -> Read<Self> {
-        let member = reader.varint()?;
-        Ok(Self { member, kind: AlarmKind::from_code(reader.u8()?)? })
-    }
-}
+base::record!(Alarm { member, kind });
+base::variants!(AlarmKind { 1 => NoSpace, 2 => Corrupt });

@@ -8,11 +8,9 @@ use alloc::borrow::Cow;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Revision;
-use base::codec::Reader;
 use bytes::Bytes;
 use core::ops::ControlFlow;
 
-use model::codec::{self, Codec};
 use model::contract::{self, DataModel, Executed, NotRetained, Operation, Page};
 use model::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
 use model::{Access, AclCoverage, KeyRange, Meter, Need, Summary, Version};
@@ -353,10 +351,4 @@ impl contract::Filter for WatchFilter {
     }
 }
 
-impl Codec for WatchFilter {
-    fn put(&self, _: &mut Vec<u8>) {}
-
-    fn take(_: &mut Reader) -> codec::Read<Self> {
-        Ok(Self)
-    }
-}
+base::record!(WatchFilter {});

@@ -42,7 +42,7 @@ impl<T: Codec> Format<T> for Usual {
     }
 }
 
-/// Eight bytes for a number or an id.
+/// Eight bytes for a number or an id, with any value.
 #[derive(Debug)]
 pub struct Fixed;
 
@@ -75,7 +75,7 @@ macro_rules! fixed_identifiers {
 }
 
 fixed_identifiers!(ClusterId, ClusterIdentity, Era, GroupId, Incarnation);
-fixed_identifiers!(Index, KeyspaceId, Lsn, NodeId);
+fixed_identifiers!(Index, KeyspaceId, Lsn, NodeId, Revision);
 
 crate::record!(Ballot { round, node });
 crate::record!(Ballot as Fixed { round: Fixed, node: Fixed });
@@ -250,5 +250,56 @@ impl<A, B, F: Format<A>, G: Format<B>> Format<(A, B)> for (F, G) {
 
     fn take(reader: &mut Reader) -> Read<(A, B)> {
         Ok((F::take(reader)?, G::take(reader)?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::{decode, encode};
+    use crate::id::NodeId;
+
+    #[derive(PartialEq, Debug)]
+    enum Sample {
+        Node { id: NodeId, leader: Option<NodeId>, is_up: bool },
+        Names(Vec<String>),
+        Body(Bytes),
+        Numbers(Vec<u64>),
+    }
+
+    crate::variants! {
+        Sample {
+            1 => Node { id: Fixed, leader: ZeroAsNone, is_up: Flag },
+            2 => Names(names: List<Text<1>, 2>),
+            3 => Body(body: Rest<2>),
+            4 => Numbers(numbers: UntilEnd),
+        }
+    }
+
+    fn read(bytes: &[u8]) -> Read<Sample> {
+        decode(&Bytes::copy_from_slice(bytes))
+    }
+
+    #[test]
+    fn each_field_has_the_bytes_of_its_format() {
+        let check = |sample: Sample, bytes: &[u8]| {
+            assert_eq!(encode(&sample), bytes);
+            assert_eq!(read(bytes), Ok(sample));
+        };
+        check(
+            Sample::Node { id: NodeId(7), leader: None, is_up: true },
+            &[1, 7, 0, 0, 0, 0, 0, 0, 0, 0, 1],
+        );
+        check(Sample::Names(vec!["a".into(), String::new()]), &[2, 2, 1, b'a', 0]);
+        check(Sample::Body("ab".into()), &[3, b'a', b'b']);
+        check(Sample::Numbers(vec![1, 128]), &[4, 1, 0x80, 1]);
+    }
+
+    #[test]
+    fn a_field_beyond_its_bound_is_refused() {
+        assert_eq!(read(&[2, 3, 0, 0, 0]), invalid("count", 3u8));
+        assert_eq!(read(&[2, 1, 2, b'a', b'b']), invalid("text", 2u8));
+        assert_eq!(read(&[3, 0, 0, 0]), invalid("length", 3u8));
+        assert_eq!(read(&[5]), invalid("kind of Sample", 5u8));
     }
 }

@@ -12,6 +12,6 @@ pub use buffer::{CodecError, Reader, Writer};
 pub use format::{Fixed, Flag, Format, List, Rest, Text, UntilEnd, Usual, Varint, ZeroAsNone};
 pub use table::Variants;
 pub use value::{
-    Codec, Read, WORD_BYTES, decode, encode, invalid, read_flags, read_list, read_number,
+    Codec, Read, WORD_BYTES, decode, encode, flag, invalid, read_flags, read_list, read_number,
     write_list,
 };

@@ -131,3 +131,21 @@ macro_rules! variants {
         }
     };
 }
+
+/// Implements [`Codec`](super::Codec) for structs with one unnamed field: the encoding of that field.
+#[macro_export]
+macro_rules! newtypes {
+    ($($type:ident),*) => {$(
+        impl $crate::codec::Codec for $type {
+            #[inline]
+            fn put(&self, out: &mut alloc::vec::Vec<u8>) {
+                $crate::codec::Codec::put(&self.0, out);
+            }
+
+            #[inline]
+            fn take(reader: &mut $crate::codec::Reader) -> $crate::codec::Read<Self> {
+                $crate::codec::Codec::take(reader).map(Self)
+            }
+        }
+    )*};
+}

@@ -87,24 +87,8 @@ impl Codec for u64 {
     }
 }
 
-macro_rules! identifiers {
-    ($($id:ident),*) => {$(
-        impl Codec for $id {
-            #[inline]
-            fn put(&self, out: &mut Vec<u8>) {
-                self.0.put(out);
-            }
-
-            #[inline]
-            fn take(reader: &mut Reader) -> Read<Self> {
-                Codec::take(reader).map(Self)
-            }
-        }
-    )*};
-}
-
-identifiers!(ChunkId, ClusterId, ClusterIdentity, Era, GroupId);
-identifiers!(Incarnation, Index, KeyspaceId, Lsn, NodeId);
+crate::newtypes!(ChunkId, ClusterId, ClusterIdentity, Era, GroupId);
+crate::newtypes!(Incarnation, Index, KeyspaceId, Lsn, NodeId);
 
 impl Codec for bool {
     #[inline]
@@ -323,6 +307,13 @@ pub fn read_number(reader: &mut Reader, what: &'static str) -> Read<u64> {
         number if number <= NUMBER_MAX => Ok(number),
         got => invalid(what, got),
     }
+}
+
+/// `bit` if the flag is set, and otherwise zero.
+#[must_use]
+#[inline]
+pub const fn flag(is_set: bool, bit: u8) -> u8 {
+    if is_set { bit } else { 0 }
 }
 
 /// Reads a byte in which only the `known` bits may be set.

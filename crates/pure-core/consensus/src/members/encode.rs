@@ -1,11 +1,11 @@
 //! Encodes and decodes the body of a membership entry.
 
 use super::set::Members;
-use crate::entry::encode::{invalid, read_number};
+use crate::entry::encode::read_number;
 use crate::members::quorum::Voters;
 use alloc::vec::Vec;
 use base::NodeId;
-use base::codec::{CodecError, Reader, Writer};
+use base::codec::{CodecError, Reader, Writer, invalid};
 use base::limits::{MEMBERS_MAX, VOTERS_MAX};
 use bytes::Bytes;
 
@@ -32,7 +32,7 @@ impl Members {
         let mut reader = Reader::new(body.clone());
         let version = reader.u8()?;
         if version != VERSION {
-            return Err(invalid("version of members", u64::from(version)));
+            return invalid("version of members", version);
         }
         let voters = read_ids(&mut reader, VOTERS_MAX)?;
         let next = read_ids(&mut reader, VOTERS_MAX)?;
@@ -44,7 +44,7 @@ impl Members {
         let incarnations = named.into_iter().map(incarnation).collect::<Result<Vec<_>, _>>()?;
         reader.finish()?;
         if voters.is_empty() || learners.iter().any(|it| voters.contains(it) || next.contains(it)) {
-            return Err(invalid("members", voters.len() as u64));
+            return invalid("members", voters.len() as u64);
         }
         let next = (!next.is_empty()).then(|| Voters::majority(next));
         Ok(Self { voters: Voters::majority(voters), next, learners, incarnations, by })
@@ -61,13 +61,13 @@ fn put_ids(body: &mut Vec<u8>, ids: impl Iterator<Item = NodeId>) {
 fn read_ids(reader: &mut Reader, most: usize) -> Result<Vec<NodeId>, CodecError> {
     let count = read_number(reader, "count of members")?;
     if count > most as u64 {
-        return Err(invalid("count of members", count));
+        return invalid("count of members", count);
     }
     let mut ids: Vec<NodeId> = Vec::new();
     for _ in 0..count {
         let id = NodeId(reader.u64()?);
         if id <= ids.last().copied().unwrap_or(NodeId::ZERO) {
-            return Err(invalid("order of members", id.0));
+            return invalid("order of members", id.0);
         }
         ids.push(id);
     }

@@ -11,13 +11,12 @@ pub mod raft;
 mod table;
 pub mod zab;
 
-use crate::entry::encode::invalid;
 use crate::message::kind::ProtocolKind;
 use crate::message::paxos::Message as PaxosMessage;
 use crate::message::raft::Message as RaftMessage;
 use crate::message::zab::Message as ZabMessage;
 use alloc::vec::Vec;
-use base::codec::{CodecError, Reader};
+use base::codec::{CodecError, Reader, invalid};
 use base::limits::FRAME_BYTES_MAX;
 use base::{NodeId, Time};
 use bytes::Bytes;
@@ -79,14 +78,14 @@ impl ProtocolMessage {
     /// Reads a message that fills `frame`. Bodies of entries are slices of it.
     pub fn decode(frame: Bytes) -> Result<Self, CodecError> {
         if frame.len() > FRAME_BYTES_MAX {
-            return Err(invalid("length of a message", frame.len() as u64));
+            return invalid("length of a message", frame.len() as u64);
         }
         let mut reader = Reader::new(frame);
         let protocol = reader.u8()?;
         let version = reader.u8()?;
         let message = match ProtocolKind::from_u8(protocol) {
-            None => return Err(invalid("protocol of a message", protocol.into())),
-            _ if version != VERSION => return Err(invalid("version of a message", version.into())),
+            None => return invalid("protocol of a message", protocol),
+            _ if version != VERSION => return invalid("version of a message", version),
             Some(ProtocolKind::Raft) => Self::Raft(RaftMessage::decode(&mut reader)?),
             Some(ProtocolKind::Paxos) => Self::Paxos(PaxosMessage::decode(&mut reader)?),
             Some(ProtocolKind::Zab) => Self::Zab(ZabMessage::decode(&mut reader)?),

@@ -5,12 +5,9 @@
 
 use super::table::message_table;
 use crate::entry::Entry;
-use crate::entry::encode::{
-    Encode, invalid, read_ballot, read_bool, read_count, read_entries, read_entry, read_index,
-    read_number,
-};
+use crate::entry::encode::{Counter, read_count, read_entries, read_entry, write_entry};
 use alloc::vec::Vec;
-use base::codec::{CodecError, Reader};
+use base::codec::{Format, List, Read, Reader, write_list};
 use base::limits::STRETCHES_MAX;
 use base::{Ballot, Index};
 
@@ -156,71 +153,42 @@ impl Content {
 }
 
 message_table! {
-    "kind of a paxos message", reader, ballot: read_ballot(reader);
-    1 => Canvass { commit: read_index(reader) }
-    2 => CanvassResponse { granted: read_bool(reader) }
-    3 => Prepare { from: read_index(reader), forced: read_bool(reader) }
-    4 => Promise {
-        from: read_index(reader),
-        upto: read_index(reader),
-        last: read_index(reader),
-        commit: read_index(reader),
-        slots: read_slots(reader),
-    }
+    "kind of a paxos message", ballot;
+    1 => Canvass { commit: Counter }
+    2 => CanvassResponse { granted }
+    3 => Prepare { from: Counter, forced }
+    4 => Promise { from: Counter, upto: Counter, last: Counter, commit: Counter, slots: Slots }
     5 => Nack {}
-    6 => Accept {
-        prev: read_index(reader),
-        commit: read_index(reader),
-        entries: read_entries(reader, prev),
-    }
-    7 => Accepted {
-        prev: read_index(reader),
-        matched: read_index(reader),
-        after_gap: read_stretches(reader),
-    }
-    8 => Learn { commit: read_index(reader), round: read_number(reader, "round") }
-    9 => LearnResponse {
-        held: read_index(reader),
-        matched: read_index(reader),
-        round: read_number(reader, "round"),
-    }
-    10 => ReadRequest { ctx: reader.varint() }
-    11 => ReadResponse { ctx: reader.varint(), index: read_index(reader) }
+    6 => Accept { prev: Counter, commit: Counter; entries after prev }
+    7 => Accepted { prev: Counter, matched: Counter, after_gap: List<(Counter, Counter), STRETCHES_MAX> }
+    8 => Learn { commit: Counter, round: Counter }
+    9 => LearnResponse { held: Counter, matched: Counter, round: Counter }
+    10 => ReadRequest { ctx }
+    11 => ReadResponse { ctx, index: Counter }
     12 => TakeOver {}
-    13 => Commit { commit: read_index(reader) }
+    13 => Commit { commit: Counter }
 }
 
-impl Encode for Accepted {
-    fn encode(&self, into: &mut Vec<u8>) {
-        self.entry.index.encode(into);
-        self.accepted.encode(into);
-        self.entry.encode(into);
-    }
-}
+/// The entries of a promise. They may have gaps, so each carries its index.
+struct Slots;
 
-fn read_slots(reader: &mut Reader) -> Result<Vec<Accepted>, CodecError> {
-    let count = read_count(reader, SLOT_BYTES_MIN)?;
-    let mut slots = Vec::with_capacity(count);
-    for _ in 0..count {
-        let index = read_index(reader)?;
-        let accepted = read_ballot(reader)?;
-        slots.push(Accepted { accepted, entry: read_entry(reader, index)? });
+impl Format<Vec<Accepted>> for Slots {
+    fn put(slots: &Vec<Accepted>, out: &mut Vec<u8>) {
+        write_list(out, slots.iter(), |out, slot| {
+            Counter::put(&slot.entry.index, out);
+            Counter::put(&slot.accepted, out);
+            write_entry(out, &slot.entry);
+        });
     }
-    Ok(slots)
-}
 
-impl Encode for (Index, Index) {
-    fn encode(&self, into: &mut Vec<u8>) {
-        self.0.encode(into);
-        self.1.encode(into);
+    fn take(reader: &mut Reader) -> Read<Vec<Accepted>> {
+        let count = read_count(reader, SLOT_BYTES_MIN)?;
+        let mut slots = Vec::with_capacity(count);
+        for _ in 0..count {
+            let index = Counter::take(reader)?;
+            let accepted = Counter::take(reader)?;
+            slots.push(Accepted { accepted, entry: read_entry(reader, index)? });
+        }
+        Ok(slots)
     }
-}
-
-fn read_stretches(reader: &mut Reader) -> Result<Vec<(Index, Index)>, CodecError> {
-    let claimed = reader.varint()?;
-    let count = usize::try_from(claimed).unwrap_or(usize::MAX);
-    if count > STRETCHES_MAX {
-        return Err(invalid("count of stretches", claimed));
-    }
-    (0..count).map(|_| Ok((read_index(reader)?, read_index(reader)?))).collect()
 }

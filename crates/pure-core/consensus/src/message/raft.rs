@@ -4,11 +4,11 @@
 //! success flag. Numbers are varints; a log position is (round, node, index).
 
 use super::table::message_table;
-use crate::entry::encode::{Encode, read_bool, read_entries, read_index, read_number, read_place};
+use crate::entry::encode::{Counter, Position, read_entries, write_entry};
 use crate::entry::{Entry, Place};
 use alloc::vec::Vec;
 use base::Index;
-use base::codec::{CodecError, Reader};
+use base::codec::{Format, Read, Reader};
 
 /// A message between two replicas.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -161,34 +161,22 @@ impl Content {
 }
 
 message_table! {
-    "kind of a raft message", reader, term: read_number(reader, "term");
-    1 => PreVote { last: read_place(reader) }
-    2 => PreVoteResponse { granted: read_bool(reader), last: read_place(reader) }
-    3 => Vote { last: read_place(reader) }
-    4 => VoteResponse { granted: read_bool(reader), last: read_place(reader) }
-    5 => Append {
-        prev: read_place(reader),
-        commit: read_index(reader),
-        entries: read_entries(reader, prev.index),
-    }
-    6 => AppendResponse { matched: read_index(reader) }
-    7 => Reject { tried: read_index(reader), near: read_place(reader) }
-    8 => Heartbeat { commit: read_index(reader), round: read_number(reader, "round") }
-    9 => HeartbeatResponse {
-        held: read_index(reader),
-        matched: read_index(reader),
-        round: read_number(reader, "round"),
-    }
-    10 => ReadRequest { ctx: reader.varint() }
-    11 => ReadResponse { ctx: reader.varint(), index: read_index(reader) }
+    "kind of a raft message", term;
+    1 => PreVote { last: Position }
+    2 => PreVoteResponse { granted, last: Position }
+    3 => Vote { last: Position }
+    4 => VoteResponse { granted, last: Position }
+    5 => Append { prev: Position, commit: Counter; entries after prev.index }
+    6 => AppendResponse { matched: Counter }
+    7 => Reject { tried: Counter, near: Position }
+    8 => Heartbeat { commit: Counter, round: Counter }
+    9 => HeartbeatResponse { held: Counter, matched: Counter, round: Counter }
+    10 => ReadRequest { ctx }
+    11 => ReadResponse { ctx, index: Counter }
     12 => TermOver {}
     13 => TimeoutNow {}
-    14 => VoteForced { last: read_place(reader) }
-    15 => Pull { near: read_place(reader) }
-    16 => Pulled {
-        last: read_place(reader),
-        prev: read_place(reader),
-        entries: read_entries(reader, prev.index),
-    }
-    17 => Commit { place: read_place(reader) }
+    14 => VoteForced { last: Position }
+    15 => Pull { near: Position }
+    16 => Pulled { last: Position, prev: Position; entries after prev.index }
+    17 => Commit { place: Position }
 }

@@ -5,39 +5,41 @@ pub(super) const NON_VOTING: u8 = 128;
 
 /// Defines `encode` and `decode` for the `Message` and `Content` in scope.
 ///
-/// The first line names the tag in errors, the reader, and the field that follows the tag in every message. Each row
-/// has a tag, a variant, and its fields in their order on the wire, each with the expression that reads it.
+/// The first line names the tag in errors, and the field that follows the tag in every message. Each row has a tag, a
+/// variant, and its fields in their order on the wire, as in [`base::variants`]. Entries come last. They carry no
+/// indexes, so the row says after which index they begin.
 macro_rules! message_table {
     (
-        $what:literal, $reader:ident, $head:ident: $read_head:expr;
-        $($tag:literal => $name:ident { $($field:ident: $read:expr),* $(,)? })+
+        $what:literal, $head:ident;
+        $($tag:literal => $name:ident { $($field:ident $(: $format:ty)?),* $(; $entries:ident after $prev:expr)? })+
     ) => {
         impl Message {
             pub(super) fn encode(&self, into: &mut Vec<u8>) {
-                let flag = if self.non_voting { super::table::NON_VOTING } else { 0 };
+                let flag = base::codec::flag(self.non_voting, super::table::NON_VOTING);
                 match &self.content {
-                    $(Content::$name { $($field),* } => {
+                    $(Content::$name { $($field,)* $($entries)? } => {
                         into.push($tag | flag);
-                        self.$head.encode(into);
-                        $($field.encode(into);)*
+                        Counter::put(&self.$head, into);
+                        $(base::field!(put $(, $format)?)($field, into);)*
+                        $(base::codec::write_list(into, $entries.iter(), write_entry);)?
                     })+
                 }
             }
 
-            pub(super) fn decode($reader: &mut Reader) -> Result<Self, CodecError> {
-                let tag = $reader.u8()?;
+            pub(super) fn decode(reader: &mut Reader) -> Read<Self> {
+                let tag = reader.u8()?;
                 let non_voting = tag & super::table::NON_VOTING != 0;
-                let unknown = CodecError::Invalid { what: $what, got: tag.into() };
-                let $head = $read_head?;
+                let $head = Counter::take(reader)?;
                 let content = match tag & !super::table::NON_VOTING {
                     $($tag => {
-                        $(let $field = $read?;)*
-                        Content::$name { $($field),* }
+                        $(let $field = base::field!(take $(, $format)?)(reader)?;)*
+                        $(let $entries = read_entries(reader, $prev)?;)?
+                        Content::$name { $($field,)* $($entries)? }
                     })+
-                    _ => return Err(unknown),
+                    _ => return base::codec::invalid($what, tag),
                 };
                 if non_voting && !content.counts() {
-                    return Err(unknown);
+                    return base::codec::invalid($what, tag);
                 }
                 Ok(Self { $head, non_voting, content })
             }

@@ -6,12 +6,10 @@
 //! inherited history. Numbers are varints; a log position is (epoch, owner, index).
 
 use super::table::message_table;
-use crate::entry::encode::{
-    Encode, read_ballot, read_bool, read_entries, read_index, read_number, read_place,
-};
+use crate::entry::encode::{Counter, Position, read_entries, write_entry};
 use crate::entry::{Entry, Place};
 use alloc::vec::Vec;
-use base::codec::{CodecError, Reader};
+use base::codec::{Format, Read, Reader};
 use base::{Ballot, Index};
 
 /// A message between two replicas.
@@ -218,53 +216,28 @@ impl Content {
 }
 
 message_table! {
-    "kind of a zab message", reader, ballot: read_ballot(reader);
-    1 => Claim { history: read_history(reader) }
+    "kind of a zab message", ballot;
+    1 => Claim { history }
     2 => CEpoch {}
-    3 => NewEpoch { forced: read_bool(reader) }
-    4 => AckEpoch { history: read_history(reader) }
-    5 => Pull { near: read_place(reader) }
-    6 => Pulled {
-        last: read_place(reader),
-        prev: read_place(reader),
-        entries: read_entries(reader, prev.index),
-    }
-    7 => Diff { prev: read_place(reader), entries: read_entries(reader, prev.index) }
-    8 => NewLeader { history: read_place(reader) }
-    9 => AckNewLeader { matched: read_index(reader) }
-    10 => Proposal {
-        prev: read_place(reader),
-        commit: read_index(reader),
-        entries: read_entries(reader, prev.index),
-    }
-    11 => Inform {
-        prev: read_place(reader),
-        commit: read_index(reader),
-        entries: read_entries(reader, prev.index),
-    }
-    12 => Commit { commit: read_index(reader) }
-    13 => Ack { matched: read_index(reader) }
-    14 => Reject { tried: read_index(reader), near: read_place(reader) }
+    3 => NewEpoch { forced }
+    4 => AckEpoch { history }
+    5 => Pull { near: Position }
+    6 => Pulled { last: Position, prev: Position; entries after prev.index }
+    7 => Diff { prev: Position; entries after prev.index }
+    8 => NewLeader { history: Position }
+    9 => AckNewLeader { matched: Counter }
+    10 => Proposal { prev: Position, commit: Counter; entries after prev.index }
+    11 => Inform { prev: Position, commit: Counter; entries after prev.index }
+    12 => Commit { commit: Counter }
+    13 => Ack { matched: Counter }
+    14 => Reject { tried: Counter, near: Position }
     15 => Ping {}
-    16 => UpToDate { commit: read_index(reader), round: read_number(reader, "round") }
-    17 => Pong {
-        held: read_index(reader),
-        matched: read_index(reader),
-        round: read_number(reader, "round"),
-    }
-    18 => ReadRequest { ctx: reader.varint() }
-    19 => ReadResponse { ctx: reader.varint(), index: read_index(reader) }
+    16 => UpToDate { commit: Counter, round: Counter }
+    17 => Pong { held: Counter, matched: Counter, round: Counter }
+    18 => ReadRequest { ctx }
+    19 => ReadResponse { ctx, index: Counter }
     20 => HandOver {}
     21 => EpochOver {}
 }
 
-impl Encode for History {
-    fn encode(&self, into: &mut Vec<u8>) {
-        self.accepted.encode(into);
-        self.last.encode(into);
-    }
-}
-
-fn read_history(reader: &mut Reader) -> Result<History, CodecError> {
-    Ok(History { accepted: read_ballot(reader)?, last: read_place(reader)? })
-}
+base::record!(History { accepted: Counter, last: Position });

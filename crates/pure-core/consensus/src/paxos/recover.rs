@@ -1,11 +1,11 @@
 //! Rebuilds a replica from its persistent state.
 
 use super::Paxos;
-use super::state::{Core, Follower, PROMISE_VERSION, PaxosState, Role, promise_body};
+use super::state::{Core, Follower, PaxosState, Role};
 use super::window::{AcceptedSlot, SlotWindow};
 use crate::contract::{Outbox, Setup, Stable};
 use crate::message::kind::ProtocolKind;
-use crate::replica::open::{OpenError, check_voters, vote_reader};
+use crate::replica::open::{OpenError, check_voters, vote_body, vote_fields};
 use base::codec::CodecError;
 use base::{Ballot, Index, Lsn, NodeId};
 use bytes::Bytes;
@@ -51,13 +51,13 @@ impl Paxos {
     /// The ballot and promise for bootstrapping a group: the first round, which has no owner.
     pub(crate) fn bootstrap() -> (Ballot, Bytes) {
         let ballot = Ballot::new(BOOTSTRAP_ROUND, NodeId::ZERO);
-        (ballot, promise_body(ballot, Index::ZERO).into())
+        (ballot, vote_body(ballot, Index::ZERO))
     }
 
     /// Keeps the ballot and resets the commit index.
     pub(crate) fn without_log(promise: &Bytes) -> Result<Bytes, CodecError> {
         let (ballot, _) = read_promise(promise.clone())?;
-        Ok(promise_body(ballot, Index::ZERO).into())
+        Ok(vote_body(ballot, Index::ZERO))
     }
 }
 
@@ -66,11 +66,7 @@ const BOOTSTRAP_ROUND: u64 = 1;
 
 /// Decodes the promised ballot and the commit index at that time.
 fn read_promise(body: Bytes) -> Result<(Ballot, Index), CodecError> {
-    let mut reader = vote_reader(body, PROMISE_VERSION)?;
-    let ballot = Ballot::new(reader.u64()?, NodeId(reader.u64()?));
-    let chosen = Index(reader.u64()?);
-    reader.finish()?;
-    Ok((ballot, chosen))
+    vote_fields(body)
 }
 
 /// Checks that indexes ascend from the base, and that each accepted ballot lies between the entry's original ballot

@@ -8,16 +8,13 @@ use crate::members::Members;
 use crate::members::quorum::Tally;
 use crate::message::ProtocolMessage;
 use crate::message::paxos::{Accepted, Content, Message};
+use crate::replica::open::vote_body;
 use crate::replica::progress::Progress;
 use crate::replica::state::{CommonMessage, ProtocolState};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use base::codec::Writer;
 use base::limits::{UNCOMMITTED_BYTES_MAX, WINDOW_SLOTS_MAX};
 use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
-
-/// The version of the promise record that this code writes, and the only one it reads.
-pub(super) const PROMISE_VERSION: u8 = 1;
 
 pub(super) type Core = crate::replica::state::Core<PaxosState>;
 
@@ -195,7 +192,7 @@ impl Core {
         self.state.held = mutant!(AcceptedIndexSurvivesBallot, chosen, self.state.held);
         self.state.durable_held = chosen;
         let written = mutant!(PaxosPromiseNotWritten, ballot, before);
-        let body = promise_body(written, chosen).into();
+        let body = vote_body(written, chosen);
         self.promise_lsn = out.write(Write::Vote { ballot, body });
     }
 
@@ -208,7 +205,7 @@ impl Core {
         if core::mem::take(&mut self.promise_unwritten) {
             let ballot = self.state.promised;
             let chosen = self.log.commit();
-            let body = promise_body(ballot, chosen).into();
+            let body = vote_body(ballot, chosen);
             self.promise_lsn = out.write(Write::Vote { ballot, body });
         }
     }
@@ -313,13 +310,4 @@ impl Core {
         }
         durable_held
     }
-}
-
-pub(super) fn promise_body(ballot: Ballot, chosen: Index) -> Vec<u8> {
-    let mut body = Vec::with_capacity(25);
-    body.put_u8(PROMISE_VERSION);
-    body.put_u64(ballot.round);
-    body.put_u64(ballot.node.0);
-    body.put_u64(chosen.0);
-    body
 }

@@ -1,10 +1,10 @@
 //! Rebuilds a replica from its persistent state.
 
 use super::Raft;
-use super::state::{Core, Follower, Following, RaftState, Role, VOTE_VERSION, vote_body};
+use super::state::{Core, Follower, Following, RaftState, Role};
 use crate::contract::{Setup, Stable};
 use crate::message::kind::ProtocolKind;
-use crate::replica::open::{OpenError, check_contiguous, check_voters, vote_reader};
+use crate::replica::open::{OpenError, check_contiguous, check_voters, vote_body, vote_fields};
 use base::codec::CodecError;
 use base::{Ballot, NodeId};
 use bytes::Bytes;
@@ -31,7 +31,7 @@ impl Raft {
 
     /// The ballot and promise for bootstrapping a group: the first term, which has no votes and no leader.
     pub(crate) fn bootstrap() -> (Ballot, Bytes) {
-        (Ballot::new(BOOTSTRAP_TERM, NodeId::ZERO), vote_body(BOOTSTRAP_TERM, None).into())
+        (Ballot::new(BOOTSTRAP_TERM, NodeId::ZERO), vote_body(BOOTSTRAP_TERM, NodeId::ZERO))
     }
 }
 
@@ -39,9 +39,6 @@ impl Raft {
 const BOOTSTRAP_TERM: u64 = 1;
 
 fn read_vote(body: Bytes) -> Result<(u64, Option<NodeId>), CodecError> {
-    let mut reader = vote_reader(body, VOTE_VERSION)?;
-    let term = reader.u64()?;
-    let vote = NodeId(reader.u64()?);
-    reader.finish()?;
+    let (term, vote) = vote_fields(body)?;
     Ok((term, Some(vote).filter(|vote| *vote > NodeId::ZERO)))
 }

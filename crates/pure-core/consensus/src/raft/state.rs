@@ -5,14 +5,10 @@ use crate::entry::Place;
 use crate::members::quorum::Tally;
 use crate::message::ProtocolMessage;
 use crate::message::raft::{Content, Message};
+use crate::replica::open::vote_body;
 use crate::replica::progress::Progress;
 use crate::replica::state::{CommonMessage, ProtocolState};
-use alloc::vec::Vec;
-use base::codec::Writer;
 use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant};
-
-/// The version of the vote record that this code writes, and the only one it reads.
-pub(super) const VOTE_VERSION: u8 = 1;
 
 pub(super) type Core = crate::replica::state::Core<RaftState>;
 
@@ -160,7 +156,7 @@ impl Core {
         self.promise_unwritten = false;
         let vote = mutant!(VoteNotWritten, vote, None);
         let ballot = Ballot::new(term, vote.unwrap_or_default());
-        self.promise_lsn = out.write(Write::Vote { ballot, body: vote_body(term, vote).into() });
+        self.promise_lsn = out.write(Write::Vote { ballot, body: vote_body(term, ballot.node) });
     }
 
     /// Persists the term if that is still pending.
@@ -174,12 +170,4 @@ impl Core {
     pub(super) fn after_promise(&self) -> Lsn {
         mutant!(VoteBeforeSync, self.promise_lsn, Lsn::ZERO)
     }
-}
-
-pub(super) fn vote_body(term: u64, vote: Option<NodeId>) -> Vec<u8> {
-    let mut body = Vec::with_capacity(17);
-    body.put_u8(VOTE_VERSION);
-    body.put_u64(term);
-    body.put_u64(vote.unwrap_or_default().0);
-    body
 }

@@ -2,9 +2,9 @@
 
 use crate::contract::{Setup, Stable};
 use crate::entry::Place;
-use crate::entry::encode::invalid;
 use crate::message::kind::ProtocolKind;
-use base::codec::{CodecError, Reader};
+use alloc::vec::Vec;
+use base::codec::{CodecError, Fixed, Format, Read, Reader, invalid};
 use base::{Index, NodeId};
 use bytes::Bytes;
 
@@ -57,11 +57,30 @@ pub(crate) fn check_contiguous(stable: &Stable, round: u64) -> Result<(), OpenEr
     if before.ballot.round > round { Err(OpenError::Amnesia) } else { Ok(()) }
 }
 
-/// Begins to read a vote record, which must have this version.
-pub(crate) fn vote_reader(body: Bytes, version: u8) -> Result<Reader, CodecError> {
+/// The version of the vote records that this code writes, and the only one it reads.
+const VOTE_VERSION: u8 = 1;
+
+/// Encodes a vote record. In each protocol it has two fields of fixed width.
+pub(crate) fn vote_body<A, B>(first: A, second: B) -> Bytes
+where
+    Fixed: Format<A> + Format<B>,
+{
+    let mut body = Vec::from([VOTE_VERSION]);
+    Fixed::put(&first, &mut body);
+    Fixed::put(&second, &mut body);
+    body.into()
+}
+
+/// The inverse of [`vote_body`].
+pub(crate) fn vote_fields<A, B>(body: Bytes) -> Read<(A, B)>
+where
+    Fixed: Format<A> + Format<B>,
+{
     let mut reader = Reader::new(body);
-    match reader.u8()? {
-        got if got == version => Ok(reader),
-        got => Err(invalid("version of a vote record", got.into())),
+    let version = reader.u8()?;
+    if version != VOTE_VERSION {
+        return invalid("version of a vote record", version);
     }
+    let fields = (Fixed::take(&mut reader)?, Fixed::take(&mut reader)?);
+    reader.finish().map(|()| fields)
 }

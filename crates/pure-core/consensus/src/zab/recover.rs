@@ -1,10 +1,10 @@
 //! Rebuilds a replica from its persistent state.
 
 use super::Zab;
-use super::state::{Core, Follower, Role, VOTE_VERSION, ZabState, vote_body};
+use super::state::{Core, Follower, Role, ZabState};
 use crate::contract::{Setup, Stable};
 use crate::message::kind::ProtocolKind;
-use crate::replica::open::{OpenError, check_contiguous, check_voters, vote_reader};
+use crate::replica::open::{OpenError, check_contiguous, check_voters, vote_body, vote_fields};
 use base::codec::CodecError;
 use base::{Ballot, Index, Lsn, NodeId};
 use bytes::Bytes;
@@ -38,13 +38,13 @@ impl Zab {
     /// leader.
     pub(crate) fn bootstrap() -> (Ballot, Bytes) {
         let ballot = Ballot::new(BOOTSTRAP_EPOCH, NodeId::ZERO);
-        (ballot, vote_body(ballot, ballot).into())
+        (ballot, vote_body(ballot, ballot))
     }
 
     /// f.p alone: no log was accepted.
     pub(crate) fn without_log(vote: &Bytes) -> Result<Bytes, CodecError> {
         let (promised, _) = read_vote(vote.clone())?;
-        Ok(vote_body(promised, Ballot::ZERO).into())
+        Ok(vote_body(promised, Ballot::ZERO))
     }
 }
 
@@ -53,10 +53,7 @@ const BOOTSTRAP_EPOCH: u64 = 1;
 
 /// f.p and f.a, as a vote record holds them.
 pub fn read_vote(body: Bytes) -> Result<(Ballot, Ballot), CodecError> {
-    let mut reader = vote_reader(body, VOTE_VERSION)?;
-    let promised = Ballot::new(reader.u64()?, NodeId(reader.u64()?));
-    let accepted = Ballot::new(reader.u64()?, NodeId(reader.u64()?));
-    reader.finish()?;
+    let (promised, accepted): (Ballot, Ballot) = vote_fields(body)?;
     if accepted != promised && accepted.round >= promised.round {
         return Err(CodecError::Invalid { what: "accepted epoch", got: accepted.round });
     }

@@ -5,16 +5,12 @@ use crate::entry::Place;
 use crate::members::quorum::Tally;
 use crate::message::ProtocolMessage;
 use crate::message::zab::{Content, History, Message};
+use crate::replica::open::vote_body;
 use crate::replica::progress::Progress;
 use crate::replica::progress::probe_timer::ProbeTimer;
 use crate::replica::state::{CommonMessage, ProtocolState};
 use alloc::collections::BTreeMap;
-use alloc::vec::Vec;
-use base::codec::Writer;
 use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant};
-
-/// The version of the vote record that this code writes, and the only one it reads.
-pub(super) const VOTE_VERSION: u8 = 1;
 
 pub(super) type Core = crate::replica::state::Core<ZabState>;
 
@@ -219,7 +215,7 @@ impl Core {
 
     fn write_vote(&self, out: &mut Outbox) -> Lsn {
         let promised = mutant!(ZabPromiseNotWritten, self.state.promised, self.state.accepted);
-        let body = vote_body(promised, self.state.accepted).into();
+        let body = vote_body(promised, self.state.accepted);
         out.write(Write::Vote { ballot: self.state.promised, body })
     }
 
@@ -253,14 +249,4 @@ impl Core {
         }
         Ok(())
     }
-}
-
-pub(super) fn vote_body(promised: Ballot, accepted: Ballot) -> Vec<u8> {
-    let mut body = Vec::with_capacity(33);
-    body.put_u8(VOTE_VERSION);
-    for ballot in [promised, accepted] {
-        body.put_u64(ballot.round);
-        body.put_u64(ballot.node.0);
-    }
-    body
 }

@@ -153,14 +153,14 @@ fn decoder_rejects_invalid_field_values() {
         (&[4, 1, 12, 7], "protocol of a message"),
         (&[2, 2, 5, 7, 1], "version of a message"),
         (&[2, 1, 17, 7, 1], "kind of a paxos message"),
-        (&[2, 1, 7, 7, 1, 0, 0, 33], "count of stretches"),
+        (&[2, 1, 7, 7, 1, 0, 0, 33], "count"),
         (&[2, 1, 4, 7, 1, 0, 0, 0, 0, 9], "count of entries"),
         (&[1, 2, 12, 7], "version of a message"),
         (&[1, 1, 128 + 12, 7], "kind of a raft message"),
         (&[1, 1, 22, 7], "kind of a raft message"),
-        (&[1, 1, 4, 7, 2, 5, 2, 1], "yes or no"),
+        (&[1, 1, 4, 7, 2, 5, 2, 1], "boolean"),
         (&[1, 1, 5, 7, 5, 2, 1, 0, 1, 5, 2, 9, 1, 0], "kind of an entry"),
-        (&[1, 1, 12, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1], "term"),
+        (&[1, 1, 12, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1], "counter"),
     ];
     for (bytes, field) in refused {
         let read = ProtocolMessage::decode(Bytes::copy_from_slice(bytes));

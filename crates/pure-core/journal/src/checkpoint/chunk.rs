@@ -4,7 +4,7 @@
 use super::contents::Chunk;
 use super::slot::SlotFiles;
 use crate::disk::DiskOp;
-use crate::format::reserved::{Needs, put_needs, take_needs};
+use crate::format::reserved::{FileError, Needs, put_needs, take_needs};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -157,8 +157,10 @@ impl SlotFiles {
         if reader.take(MAGIC.len())? != MAGIC[..] {
             return Err(ChunkError::Damaged { what: "magic" });
         }
-        let needs =
-            take_needs(&mut reader, 0)?.map_err(|(what, got)| ChunkError::Newer { what, got })?;
+        let needs = take_needs(&mut reader, 0).map_err(|why| match why {
+            FileError::Newer { what, got } => ChunkError::Newer { what, got },
+            FileError::Bad(why) => why.into(),
+        })?;
         for (what, expected) in [("cluster id", self.owner.cluster.0), ("group", self.group.0)] {
             let got = reader.u64()?;
             if got != expected {

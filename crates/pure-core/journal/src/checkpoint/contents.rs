@@ -2,9 +2,9 @@
 
 use alloc::vec::Vec;
 use base::checksum::content_id;
-use base::codec::{CodecError, Reader, Writer};
+use base::codec::{Codec, CodecError, Fixed, Format, Reader, Writer};
 use base::limits::{CHUNK_BYTES_MAX, CHUNKS_MAX};
-use base::{Ballot, ChunkId, GroupId, Index, NodeId};
+use base::{Ballot, ChunkId, GroupId, Index};
 use bytes::Bytes;
 
 const FORMAT: u16 = 3;
@@ -60,15 +60,14 @@ impl Contents {
         out.put_u16(FORMAT);
         out.put_u64(self.group.0);
         out.put_u64(self.index.0);
-        out.put_u64(self.ballot.round);
-        out.put_u64(self.ballot.node.0);
+        Fixed::put(&self.ballot, &mut out);
         out.put_u64(self.log_time);
-        put_list(&self.chunks, &mut out);
+        self.chunks.put(&mut out);
         out.put_u8(self.service);
         out.put_u8(self.protocol);
         out.put_bytes(&self.members);
         if !self.values.is_empty() {
-            put_list(&self.values, &mut out);
+            self.values.put(&mut out);
         }
         out.into()
     }
@@ -80,7 +79,7 @@ impl Contents {
         refuse("format of contents", u64::from(format), format != FORMAT)?;
         let group = GroupId(reader.u64()?);
         let index = Index(reader.u64()?);
-        let ballot = Ballot::new(reader.u64()?, NodeId(reader.u64()?));
+        let ballot = Fixed::take(&mut reader)?;
         let log_time = reader.u64()?;
         let chunks = take_list(&mut reader, CHUNKS_MAX)?;
         let service = reader.u8()?;
@@ -121,13 +120,7 @@ impl Contents {
     }
 }
 
-fn put_list(chunks: &[Chunk], out: &mut Vec<u8>) {
-    out.put_varint(chunks.len() as u64);
-    for chunk in chunks {
-        out.extend_from_slice(&chunk.id.0);
-        out.put_u32(chunk.bytes);
-    }
-}
+base::record!(Chunk { id, bytes });
 
 fn take_list(reader: &mut Reader, count_max: usize) -> Result<Vec<Chunk>, CodecError> {
     let count = reader.varint()?;
@@ -140,16 +133,9 @@ fn take_list(reader: &mut Reader, count_max: usize) -> Result<Vec<Chunk>, CodecE
 }
 
 fn listed(reader: &mut Reader) -> Result<Chunk, CodecError> {
-    let id = chunk_id(reader)?;
-    let bytes = reader.u32()?;
-    refuse("chunk length", u64::from(bytes), bytes as usize > CHUNK_BYTES_MAX)?;
-    Ok(Chunk { id, bytes })
-}
-
-fn chunk_id(reader: &mut Reader) -> Result<ChunkId, CodecError> {
-    let mut id = [0; 32];
-    id.copy_from_slice(&reader.take(32)?);
-    Ok(ChunkId(id))
+    let chunk = Chunk::take(reader)?;
+    refuse("chunk length", chunk.bytes.into(), chunk.bytes as usize > CHUNK_BYTES_MAX)?;
+    Ok(chunk)
 }
 
 fn refuse(what: &'static str, got: u64, bad: bool) -> Result<(), CodecError> {
@@ -159,6 +145,7 @@ fn refuse(what: &'static str, got: u64, bad: bool) -> Result<(), CodecError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use base::NodeId;
     use proptest::prelude::*;
 
     fn contents() -> Contents {

@@ -6,15 +6,14 @@
 use crate::disk::{Disk, DiskError, DiskOp};
 use crate::format::REJOIN;
 use crate::format::record::Owner;
-use crate::format::reserved::{Needs, put_owner_with, take_features, take_owner};
+use crate::format::reserved::{FileError, Needs, open_with, put_owner_with};
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::NodeId;
 use base::checksum::crc32c;
-use base::codec::{CodecError, Reader, Writer};
+use base::codec::{Codec, CodecError, Fixed, Writer};
 use base::limits::DISK_OP_BYTES_MAX;
 use bytes::Bytes;
-use core::fmt;
 
 /// The name of the file.
 pub const FILE: &str = "node.id";
@@ -81,14 +80,22 @@ pub struct Member {
     pub peer_urls: Vec<String>,
 }
 
+base::record!(Member { node: Fixed, name, peer_urls });
+
 /// Why the identity cannot be used. Nothing was changed.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum IdentityError {
     /// The disk failed.
-    Disk(DiskError),
+    #[error(transparent)]
+    Disk(#[from] DiskError),
     /// The file has the wrong magic number.
+    #[error("{FILE} is not of this program: choose another directory")]
     NotOurs,
     /// An older or newer build wrote it.
+    #[error(
+        "{FILE} was written by another version of Trimaran ({what} {got}), which this one cannot \
+         read; start that version instead"
+    )]
     OtherVersion {
         /// The name of the unsupported field.
         what: &'static str,
@@ -96,37 +103,9 @@ pub enum IdentityError {
         got: u64,
     },
     /// The checksum does not match, or a field is invalid.
+    #[error("{FILE} is damaged ({0}): restore it, or {REJOIN}")]
     Damaged(CodecError),
 }
-
-impl From<DiskError> for IdentityError {
-    fn from(error: DiskError) -> Self {
-        Self::Disk(error)
-    }
-}
-
-impl From<CodecError> for IdentityError {
-    fn from(error: CodecError) -> Self {
-        Self::Damaged(error)
-    }
-}
-
-impl fmt::Display for IdentityError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Disk(error) => error.fmt(f),
-            Self::NotOurs => write!(f, "{FILE} is not of this program: choose another directory"),
-            Self::OtherVersion { what, got } => write!(
-                f,
-                "{FILE} was written by another version of Trimaran ({what} {got}), which this one cannot \
-                 read; start that version instead"
-            ),
-            Self::Damaged(why) => write!(f, "{FILE} is damaged ({why}): restore it, or {REJOIN}"),
-        }
-    }
-}
-
-impl core::error::Error for IdentityError {}
 
 /// Marks the node as non-voting. Called before its identity is stored.
 pub fn mark_non_voting(disk: &mut dyn Disk, owner: &Owner) -> Result<(), IdentityError> {
@@ -183,13 +162,7 @@ pub fn encode(identity: &Identity) -> Bytes {
     out.put_bytes(name.as_bytes());
     out.put_bytes(&bootstrap.token);
     out.put_u8(bootstrap.protocol);
-    out.put_varint(bootstrap.members.len() as u64);
-    for member in &bootstrap.members {
-        out.put_u64(member.node.0);
-        out.put_bytes(member.name.as_bytes());
-        out.put_varint(member.peer_urls.len() as u64);
-        member.peer_urls.iter().for_each(|url| out.put_bytes(url.as_bytes()));
-    }
+    bootstrap.members.put(&mut out);
     if let Some(Quorums { claim, commit, votes }) = &bootstrap.quorums {
         out.put_u32(*claim);
         out.put_u32(*commit);
@@ -201,72 +174,38 @@ pub fn encode(identity: &Identity) -> Bytes {
 
 /// Decodes an identity file. Never panics.
 pub fn decode(content: &Bytes) -> Result<Identity, IdentityError> {
-    let mut reader = Reader::new(content.clone());
-    if reader.take(MAGIC.len()).is_ok_and(|magic| magic != MAGIC[..]) {
+    if content.first_chunk().is_some_and(|magic| magic != MAGIC) {
         return Err(IdentityError::NotOurs);
     }
-    let (fields, crc) = content
-        .split_last_chunk::<4>()
-        .filter(|(fields, _)| fields.len() >= MAGIC.len())
-        .ok_or(CodecError::Short { wanted: MAGIC.len() + 4, left: content.len() })?;
-    let crc = u32::from_le_bytes(*crc);
-    if crc32c(fields) != crc {
-        return Err(CodecError::Invalid { what: "checksum", got: u64::from(crc) }.into());
-    }
-    let mut reader = Reader::new(content.slice_ref(fields));
-    reader.take(MAGIC.len())?;
-    let features = take_features(&mut reader, QUORUMS | JOINED)?
-        .map_err(|(what, got)| IdentityError::OtherVersion { what, got })?;
-    let identity = parse(&mut reader, features)?;
-    reader.finish()?;
-    Ok(identity)
+    parse(content).map_err(|why| match why {
+        FileError::Newer { what, got } => IdentityError::OtherVersion { what, got },
+        FileError::Bad(why) => IdentityError::Damaged(why),
+    })
 }
 
-fn parse(reader: &mut Reader, features: u64) -> Result<Identity, CodecError> {
-    let owner = take_owner(reader)?;
-    let name = text(reader)?;
+fn parse(content: &Bytes) -> Result<Identity, FileError> {
+    let (owner, needs, mut reader) = open_with(MAGIC, QUORUMS | JOINED, content)?;
+    needs.require_plain()?;
+    let name = String::take(&mut reader)?;
     let token = reader.bytes()?;
     let protocol = reader.u8()?;
-    let count = reader.varint()?;
-    let mut members: Vec<Member> = Vec::new();
-    for _ in 0..count {
-        let member = member(reader)?;
-        if members.last().is_some_and(|last| last.node >= member.node) {
-            return Err(CodecError::Invalid { what: "member order", got: member.node.0 });
+    let members = Vec::<Member>::take(&mut reader)?;
+    for (member, next) in members.iter().zip(members.iter().skip(1)) {
+        if member.node >= next.node {
+            return Err(CodecError::Invalid { what: "member order", got: next.node.0 }.into());
         }
-        members.push(member);
     }
-    let quorums = (features & QUORUMS != 0).then(|| quorums(reader, members.len())).transpose()?;
-    let joined = features & JOINED != 0;
+    let mut quorums = None;
+    if needs.features & QUORUMS != 0 {
+        let claim = reader.u32()?;
+        let commit = reader.u32()?;
+        let votes = members.iter().map(|_| reader.u32()).collect::<Result<_, _>>()?;
+        quorums = Some(Quorums { claim, commit, votes });
+    }
+    reader.finish()?;
+    let joined = needs.features & JOINED != 0;
     let bootstrap = Bootstrap { token, protocol, members, quorums, joined };
     Ok(Identity { owner, name, bootstrap })
-}
-
-fn quorums(reader: &mut Reader, members: usize) -> Result<Quorums, CodecError> {
-    let claim = reader.u32()?;
-    let commit = reader.u32()?;
-    let mut votes = Vec::new();
-    for _ in 0..members {
-        votes.push(reader.u32()?);
-    }
-    Ok(Quorums { claim, commit, votes })
-}
-
-fn member(reader: &mut Reader) -> Result<Member, CodecError> {
-    let node = NodeId(reader.u64()?);
-    let name = text(reader)?;
-    let count = reader.varint()?;
-    let mut peer_urls = Vec::new();
-    for _ in 0..count {
-        peer_urls.push(text(reader)?);
-    }
-    Ok(Member { node, name, peer_urls })
-}
-
-fn text(reader: &mut Reader) -> Result<String, CodecError> {
-    let bytes = reader.bytes()?;
-    let got = bytes.len() as u64;
-    String::from_utf8(bytes.into()).map_err(|_| CodecError::Invalid { what: "text length", got })
 }
 
 #[cfg(test)]

@@ -10,8 +10,10 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::checksum::crc32c;
-use base::codec::{CodecError, Reader, Writer};
-use base::{Ballot, Era, GroupId, Incarnation, Index, Lsn, NodeId};
+use base::codec::{
+    Codec, Fixed, Format, Read, Reader, Writer, flag, invalid, read_flags, write_list,
+};
+use base::{Ballot, Era, GroupId, Incarnation, Index, Lsn};
 use bytes::Bytes;
 
 const MAGIC: &[u8; 8] = b"TRIMFLR\0";
@@ -87,91 +89,84 @@ pub(crate) fn encode(owner: &Owner, lane: u16, log_start: &LogStart) -> Bytes {
     let mut out = Vec::new();
     put_owner(MAGIC, owner, &mut out);
     out.put_u16(lane);
-    out.put_u64(log_start.number);
-    out.put_u64(log_start.generation);
-    out.put_u64(log_start.first.0);
-    out.put_u64(log_start.prev_hash);
-    out.put_u64(log_start.durable.0);
-    out.put_varint(log_start.groups.len() as u64);
-    for (group, summary) in &log_start.groups {
-        out.put_u64(group.0);
-        put_summary(summary, &mut out);
-    }
+    log_start.put(&mut out);
     out.put_u32(crc32c(&out));
     out.into()
-}
-
-fn put_summary(summary: &GroupSummary, out: &mut Vec<u8>) {
-    out.put_u64(summary.incarnation.0);
-    out.put_u64(summary.era.0);
-    out.put_u64(summary.released.0);
-    let vote = if summary.vote.is_some() { FLAG_VOTE } else { 0 };
-    let base = if summary.base.is_some() { FLAG_BASE } else { 0 };
-    out.put_u8(vote | base);
-    if let Some((ballot, body)) = &summary.vote {
-        put_ballot(*ballot, out);
-        out.put_bytes(body);
-    }
-    if let Some((index, ballot)) = summary.base {
-        out.put_u64(index.0);
-        put_ballot(ballot, out);
-    }
-}
-
-fn put_ballot(ballot: Ballot, out: &mut Vec<u8>) {
-    out.put_u64(ballot.round);
-    out.put_u64(ballot.node.0);
 }
 
 /// Decodes a floor file into its owner, its lane and the start. Never panics.
 pub(crate) fn decode(content: &Bytes) -> Result<(Owner, u16, LogStart), FileError> {
     let (owner, mut reader) = open(MAGIC, content)?;
     let lane = reader.u16()?;
-    let mut log_start = LogStart {
-        number: reader.u64()?,
-        generation: reader.u64()?,
-        first: Lsn(reader.u64()?),
-        prev_hash: reader.u64()?,
-        durable: Lsn(reader.u64()?),
-        groups: BTreeMap::new(),
-    };
-    for _ in 0..reader.varint()? {
-        let group = GroupId(reader.u64()?);
-        let summary = summary(&mut reader)?;
-        if log_start.groups.last_key_value().is_some_and(|(last, _)| *last >= group) {
-            return Err(CodecError::Invalid { what: "group order", got: group.0 }.into());
-        }
-        log_start.groups.insert(group, summary);
-    }
+    let log_start = LogStart::take(&mut reader)?;
     reader.finish()?;
     Ok((owner, lane, log_start))
 }
 
-fn summary(reader: &mut Reader) -> Result<GroupSummary, CodecError> {
-    let mut summary = GroupSummary::new(Incarnation(reader.u64()?), Era(reader.u64()?));
-    summary.released = Index(reader.u64()?);
-    let flags = reader.u8()?;
-    if flags & !(FLAG_VOTE | FLAG_BASE) != 0 {
-        return Err(CodecError::Invalid { what: "flags of a group", got: u64::from(flags) });
-    }
-    if flags & FLAG_VOTE != 0 {
-        let ballot = ballot(reader)?;
-        summary.vote = Some((ballot, Bytes::copy_from_slice(&reader.bytes()?)));
-    }
-    if flags & FLAG_BASE != 0 {
-        summary.base = Some((Index(reader.u64()?), ballot(reader)?));
-    }
-    Ok(summary)
+base::record! {
+    LogStart { number: Fixed, generation: Fixed, first: Fixed, prev_hash: Fixed, durable: Fixed, groups: Ascending }
 }
 
-fn ballot(reader: &mut Reader) -> Result<Ballot, CodecError> {
-    Ok(Ballot::new(reader.u64()?, NodeId(reader.u64()?)))
+/// The summaries, in the order of their groups.
+struct Ascending;
+
+impl Format<BTreeMap<GroupId, GroupSummary>> for Ascending {
+    fn put(groups: &BTreeMap<GroupId, GroupSummary>, out: &mut Vec<u8>) {
+        write_list(out, groups.iter(), |out, (group, summary)| {
+            out.put_u64(group.0);
+            summary.put(out);
+        });
+    }
+
+    fn take(reader: &mut Reader) -> Read<BTreeMap<GroupId, GroupSummary>> {
+        let mut groups = BTreeMap::new();
+        for _ in 0..reader.varint()? {
+            let group = GroupId(reader.u64()?);
+            if groups.last_key_value().is_some_and(|(last, _)| *last >= group) {
+                return invalid("group order", group.0);
+            }
+            groups.insert(group, GroupSummary::take(reader)?);
+        }
+        Ok(groups)
+    }
+}
+
+impl Codec for GroupSummary {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.put_u64(self.incarnation.0);
+        out.put_u64(self.era.0);
+        out.put_u64(self.released.0);
+        out.put_u8(flag(self.vote.is_some(), FLAG_VOTE) | flag(self.base.is_some(), FLAG_BASE));
+        if let Some((ballot, body)) = &self.vote {
+            Fixed::put(ballot, out);
+            out.put_bytes(body);
+        }
+        if let Some((index, ballot)) = &self.base {
+            Fixed::put(index, out);
+            Fixed::put(ballot, out);
+        }
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        let mut summary = Self::new(Incarnation(reader.u64()?), Era(reader.u64()?));
+        summary.released = Index(reader.u64()?);
+        let flags = read_flags(reader, FLAG_VOTE | FLAG_BASE, "flags of a group")?;
+        if flags & FLAG_VOTE != 0 {
+            // A slice would keep the whole file in memory.
+            summary.vote = Some((Fixed::take(reader)?, Bytes::copy_from_slice(&reader.bytes()?)));
+        }
+        if flags & FLAG_BASE != 0 {
+            summary.base = Some((Fixed::take(reader)?, Fixed::take(reader)?));
+        }
+        Ok(summary)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use base::ClusterId;
+    use base::NodeId;
 
     fn owner() -> Owner {
         Owner { cluster: ClusterId(1), node: NodeId(2), incarnation: Incarnation(3) }

@@ -2,10 +2,10 @@
 
 use crate::format::record::Owner;
 use alloc::vec::Vec;
+use base::ClusterId;
 use base::checksum::crc32c;
 use base::cipher::KeyId;
-use base::codec::{CodecError, Reader, Writer};
-use base::{ClusterId, Incarnation, NodeId};
+use base::codec::{Codec, CodecError, Reader, Writer};
 use bytes::Bytes;
 
 /// The format of release 0.1, which every later release must read.
@@ -23,6 +23,16 @@ pub(crate) const OWNER_HEADER_BYTES: usize = 64;
 pub(crate) struct Needs {
     pub(crate) features: u64,
     pub(crate) key: KeyId,
+}
+
+impl Needs {
+    /// Fails if a file that this version never encrypts names a key.
+    pub(crate) const fn require_plain(self) -> Result<(), FileError> {
+        match self.key {
+            KeyId::PLAIN => Ok(()),
+            _ => Err(FileError::Newer { what: "cipher", got: CIPHER }),
+        }
+    }
 }
 
 /// The name and the value of a field that needs another version.
@@ -49,24 +59,15 @@ pub(crate) fn put_needs(magic: &[u8; 8], needs: Needs, cluster: ClusterId, out: 
 /// Reads the fields between the magic number and the cluster id of a file that is never encrypted. Returns the first
 /// that needs another version, if any.
 pub fn take_newer(reader: &mut Reader) -> Result<Option<Unsupported>, CodecError> {
-    take_features(reader, 0).map(Result::err)
+    match take_needs(reader, 0).and_then(Needs::require_plain) {
+        Ok(()) => Ok(None),
+        Err(FileError::Newer { what, got }) => Ok(Some((what, got))),
+        Err(FileError::Bad(why)) => Err(why),
+    }
 }
 
-/// Like [`take_newer`], but accepts the `known` features and returns those that the file uses.
-pub(crate) fn take_features(
-    reader: &mut Reader,
-    known: u64,
-) -> Result<Result<u64, Unsupported>, CodecError> {
-    let plain =
-        |it: Needs| (it.key == KeyId::PLAIN).then_some(it.features).ok_or(("cipher", CIPHER));
-    Ok(take_needs(reader, known)?.and_then(plain))
-}
-
-/// Like [`take_features`], for a file that may be encrypted.
-pub(crate) fn take_needs(
-    reader: &mut Reader,
-    known: u64,
-) -> Result<Result<Needs, Unsupported>, CodecError> {
+/// Reads the fields between the magic number and the cluster id. The file may use the `known` features.
+pub(crate) fn take_needs(reader: &mut Reader, known: u64) -> Result<Needs, FileError> {
     reader.u16()?;
     let least_reader = reader.u16()?;
     reader.u32()?;
@@ -79,8 +80,10 @@ pub(crate) fn take_needs(
         ("cipher", cipher, cipher != 0 && (cipher != CIPHER || key == 0)),
         ("key id", key, cipher == 0 && key != 0),
     ];
-    let newer = newer.into_iter().find(|(_, _, is)| *is);
-    Ok(newer.map_or(Ok(Needs { features, key: KeyId(key) }), |(what, got, _)| Err((what, got))))
+    match newer.into_iter().find(|(_, _, is)| *is) {
+        Some((what, got, _)) => Err(FileError::Newer { what, got }),
+        None => Ok(Needs { features, key: KeyId(key) }),
+    }
 }
 
 /// The key id in a file that begins with these bytes. Nothing is verified.
@@ -98,15 +101,6 @@ pub(crate) fn put_owner_with(magic: &[u8; 8], needs: Needs, owner: &Owner, out: 
     put_needs(magic, needs, owner.cluster, out);
     out.put_u64(owner.node.0);
     out.put_u64(owner.incarnation.0);
-}
-
-/// Reads the owner, which follows the reserved fields.
-pub(crate) fn take_owner(reader: &mut Reader) -> Result<Owner, CodecError> {
-    Ok(Owner {
-        cluster: ClusterId(reader.u64()?),
-        node: NodeId(reader.u64()?),
-        incarnation: Incarnation(reader.u64()?),
-    })
 }
 
 /// Why a file cannot be read.
@@ -132,10 +126,9 @@ impl From<CodecError> for FileError {
 /// Opens a file that begins with what [`put_owner`] writes and ends with a checksum. Returns the owner and the bytes
 /// between the two. Never panics.
 pub(crate) fn open(magic: &[u8; 8], content: &Bytes) -> Result<(Owner, Reader), FileError> {
-    match open_with(magic, 0, content)? {
-        (owner, Needs { key: KeyId::PLAIN, .. }, reader) => Ok((owner, reader)),
-        _ => Err(FileError::Newer { what: "cipher", got: CIPHER }),
-    }
+    let (owner, needs, reader) = open_with(magic, 0, content)?;
+    needs.require_plain()?;
+    Ok((owner, reader))
 }
 
 /// Like [`open`], for a file that may name a key and use the `known` features.
@@ -156,8 +149,6 @@ pub(crate) fn open_with(
         let got = u64::from(begins.first().copied().unwrap_or_default());
         return Err(CodecError::Invalid { what: "magic", got }.into());
     }
-    match take_needs(&mut reader, known)? {
-        Err((what, got)) => Err(FileError::Newer { what, got }),
-        Ok(needs) => Ok((take_owner(&mut reader)?, needs, reader)),
-    }
+    let needs = take_needs(&mut reader, known)?;
+    Ok((Owner::take(&mut reader)?, needs, reader))
 }

@@ -6,8 +6,8 @@
 
 use crate::format::record::{ORIGIN_BYTES, RecordKind};
 use alloc::vec::Vec;
-use base::codec::{Reader, Writer};
-use base::{Ballot, Index, NodeId};
+use base::codec::{Fixed, Format, Reader};
+use base::{Ballot, Index};
 use bytes::Bytes;
 
 /// An entry accepted at one index.
@@ -41,8 +41,7 @@ impl SlotRecord {
             return (kind, body);
         }
         let mut long = Vec::with_capacity(ORIGIN_BYTES + body.len());
-        long.put_u64(ballot.round);
-        long.put_u64(ballot.node.0);
+        Fixed::put(&ballot, &mut long);
         long.extend_from_slice(&body);
         (kind, long.into())
     }
@@ -50,7 +49,12 @@ impl SlotRecord {
 
 /// Returns the record kind that accepts the entries `first..=last` again.
 #[must_use]
-pub fn again(first: Index, last: Index, accepted: Ballot, committed: Index) -> RecordKind {
+pub fn reaccept_record(
+    first: Index,
+    last: Index,
+    accepted: Ballot,
+    committed: Index,
+) -> RecordKind {
     RecordKind::Again { first, last, accepted, distance: distance(last, committed) }
 }
 
@@ -61,16 +65,16 @@ pub fn distance(index: Index, committed: Index) -> u32 {
 }
 
 /// Splits an inherited entry into its original ballot and its body. The record decoder rejects shorter bodies.
-pub(crate) fn open(body: &Bytes) -> (Ballot, Bytes) {
+pub(crate) fn split_original_ballot(body: &Bytes) -> (Ballot, Bytes) {
     let mut reader = Reader::new(body.clone());
-    let round = reader.u64().unwrap_or_default();
-    let node = reader.u64().unwrap_or_default();
-    (Ballot::new(round, NodeId(node)), reader.rest())
+    let ballot = Fixed::take(&mut reader).unwrap_or_default();
+    (ballot, reader.rest())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use base::NodeId;
 
     fn slot(ballot: u64, committed: u64) -> SlotRecord {
         let index = Index(1 << 40);
@@ -88,7 +92,7 @@ mod tests {
         assert_eq!(body, slot(7, 0).body);
         let (kind, body) = slot(4, (1 << 40) - 9).record();
         assert!(matches!(kind, RecordKind::Slot { inherited: true, distance: 9, .. }));
-        assert_eq!(open(&body), (Ballot::new(4, NodeId(3)), slot(4, 0).body));
+        assert_eq!(split_original_ballot(&body), (Ballot::new(4, NodeId(3)), slot(4, 0).body));
     }
 
     #[test]

@@ -62,7 +62,7 @@ fn entry_of(record: Record, stored: &Bytes, segment: &Segment) -> Option<(Index,
         None => Bytes::copy_from_slice(&record.body),
     };
     if matches!(record.kind, RecordKind::Slot { inherited: true, .. }) {
-        (_, body) = slot::open(&body);
+        (_, body) = slot::split_original_ballot(&body);
     }
     Some((index, SalvagedEntry { entry_kind, body }))
 }

@@ -9,10 +9,9 @@ use crate::row::{Row, Value};
 use alloc::vec::Vec;
 use base::Revision;
 use base::checksum::hash64;
-use base::codec::Reader;
+use base::codec::{Codec, Reader, decode};
 use bytes::Bytes;
 use model::chunk::{self, FIRST_KIND, SnapshotError, refuse_if};
-use model::codec::{Codec, decode};
 use model::contract::{Checkpoint, DataModel, Transfer};
 use model::history::History;
 use model::session::SessionTime;
@@ -34,6 +33,8 @@ impl Default for Cursor {
     }
 }
 
+base::record!(Counters { revision, floor, restored, last_timer });
+
 impl Checkpoint for Data {
     type Cursor = Cursor;
     type Partial = Self;
@@ -43,8 +44,7 @@ impl Checkpoint for Data {
     }
 
     fn put_head(&self, out: &mut Vec<u8>) {
-        let Counters { revision, floor, restored, last_timer } = self.table.counters();
-        ((revision, floor), (restored, last_timer)).put(out);
+        self.table.counters().put(out);
     }
 
     fn next_chunk(&mut self, cursor: &mut Cursor) -> Option<Bytes> {
@@ -69,11 +69,10 @@ impl Checkpoint for Data {
     }
 
     fn take_head(head: &mut Reader, _: u64) -> Result<Self, SnapshotError> {
-        let ((revision, floor), (restored, last_timer)) = Codec::take(head)?;
-        let counters = Counters { revision, floor, restored, last_timer };
+        let counters = Counters::take(head)?;
         let highest = counters.revision.0.max(counters.last_timer.cast_unsigned());
         refuse_if(highest > i64::MAX as u64 / 4 * 3, "a counter is too high")?;
-        Ok(Self { history: History::after(revision), table: Table::new(counters) })
+        Ok(Self { history: History::after(counters.revision), table: Table::new(counters) })
     }
 
     fn add_chunk(
@@ -115,13 +114,7 @@ impl Transfer for Data {
             TransferItem::of(ItemHome::Session(LAST_TIMER), &self.table.counters().last_timer)
         };
         (from > LAST_TIMER || page.add(0, || TransferCursor::Session(LAST_TIMER), counter))
-            && self.table.timers().times_from(from).all(|it| {
-                page.add(
-                    0,
-                    || TransferCursor::Session(it.id),
-                    |_| TransferItem::of(ItemHome::Session(it.id), &it),
-                )
-            })
+            && self.table.timers().times_from(from).all(|it| it.export(page))
     }
 
     /// There is one shard, so the key need not be the home of its item.

@@ -1,15 +1,13 @@
 //! Reads filtered pages of history for watches.
 
-use crate::request::encode::read::read_range;
-use crate::request::encode::write::write_range;
+use crate::request::encode::EtcdRange;
 use crate::store::{Change, Changes, RecordedChanges, RevisionRecord, Store};
 use alloc::borrow::Cow;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Revision;
-use base::codec::{Reader, Writer};
+use base::codec::{Codec, Format, Read, Reader, Writer, read_flags};
 use base::limits::WATCH_BATCH_BYTES_MAX;
-use model::codec::{Codec, Read, read_flags};
 use model::contract::{Change as _, Filter, NotRetained, Page};
 use model::value::ValueNeeds;
 use model::{Access, KeyRange, Need};
@@ -124,13 +122,13 @@ impl Filter for WatchFilter {
 /// The range, and a byte of flags: 1 no puts, 2 no deletions, 4 previous pairs.
 impl Codec for WatchFilter {
     fn put(&self, out: &mut Vec<u8>) {
-        write_range(out, &self.range);
+        EtcdRange::put(&self.range, out);
         let Self { no_put, no_delete, want_previous, .. } = *self;
         out.put_u8(u8::from(no_put) | u8::from(no_delete) << 1 | u8::from(want_previous) << 2);
     }
 
     fn take(reader: &mut Reader) -> Read<Self> {
-        let range = read_range(reader)?;
+        let range = EtcdRange::take(reader)?;
         let flags = read_flags(reader, 0b111, "watch flags")?;
         let [no_put, no_delete, want_previous] = [1, 2, 4].map(|bit| flags & bit != 0);
         Ok(Self { range, no_put, no_delete, want_previous })

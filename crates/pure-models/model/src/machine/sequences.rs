@@ -20,8 +20,7 @@ use crate::tree::{Edit, Item, Tree};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Index;
-use base::codec::{Codec, Read};
-use base::codec::{Reader, Writer};
+use base::codec::{Codec, Read, Reader, Writer};
 use base::limits::{
     SEQUENCE_BYTES_MAX, SEQUENCE_BYTES_PER_USER_MAX, SEQUENCE_REPLY_BYTES_MAX, SEQUENCES_MAX,
 };
@@ -77,10 +76,6 @@ impl<R: Clone> Item for LastWrite<R> {
     fn fence(&self) -> ClientId {
         self.client
     }
-
-    fn weight(&self) -> u64 {
-        1
-    }
 }
 
 impl Item for Age {
@@ -94,10 +89,6 @@ impl Item for Age {
     fn fence(&self) -> Self {
         *self
     }
-
-    fn weight(&self) -> u64 {
-        1
-    }
 }
 
 impl Item for Share {
@@ -110,10 +101,6 @@ impl Item for Share {
 
     fn fence(&self) -> u64 {
         self.user
-    }
-
-    fn weight(&self) -> u64 {
-        1
     }
 }
 
@@ -373,10 +360,10 @@ impl<R: Response> Codec for LastWrite<R> {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_u64(self.client.user);
         out.put_u64(self.client.id);
-        [self.sequence, self.user_since, self.index.0]
-            .into_iter()
-            .for_each(|it| out.put_varint(it));
-        self.response.as_deref().cloned().put(out);
+        self.sequence.put(out);
+        self.user_since.put(out);
+        self.index.put(out);
+        self.response.put(out);
     }
 
     fn take(reader: &mut Reader) -> Read<Self> {
@@ -385,7 +372,7 @@ impl<R: Response> Codec for LastWrite<R> {
             sequence: reader.varint()?,
             user_since: reader.varint()?,
             index: Index(reader.varint()?),
-            response: <Option<R> as Codec>::take(reader)?.map(Arc::new),
+            response: Codec::take(reader)?,
             response_bytes: 0,
         };
         last.response_bytes = last.response.as_deref().map_or(0, stored_bytes);

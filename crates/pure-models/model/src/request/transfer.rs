@@ -7,9 +7,8 @@ use crate::request::envelope::WriteNumber;
 use crate::request::key_range::KeyRange;
 use crate::request::shards::Shards;
 use alloc::vec::Vec;
-use base::Revision;
-use base::codec::Codec;
-use base::{record, variants};
+use base::codec::{Codec, encode};
+use base::{Revision, record, variants};
 use bytes::Bytes;
 
 /// What decides the shard of an item.
@@ -44,9 +43,7 @@ record!(TransferItem { home, body });
 impl TransferItem {
     /// An item whose body is the encoding of `content`.
     pub fn of(home: ItemHome, content: &impl Codec) -> Self {
-        let mut body = Vec::new();
-        content.put(&mut body);
-        Self { home, body: body.into() }
+        Self { home, body: encode(content) }
     }
 
     /// The number of its shard; `None` if it belongs in all.

@@ -1,7 +1,5 @@
 //! The cluster version, which decides what kinds of entries and requests the members may send each other.
 
-use alloc::vec::Vec;
-use base::codec::{Codec, Read, Reader};
 use core::fmt;
 
 /// A set of formats. Each version has all the kinds of entries and requests of the one before it, and more.
@@ -27,12 +25,4 @@ impl fmt::Display for Version {
     }
 }
 
-impl Codec for Version {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.0.put(out);
-    }
-
-    fn take(reader: &mut Reader) -> Read<Self> {
-        reader.u16().map(Self)
-    }
-}
+base::newtypes!(Version);

@@ -1,9 +1,7 @@
 //! What the log and the leader know about the time of a session.
 
 use crate::digest::digest;
-use alloc::vec::Vec;
-use base::codec::{Codec, Read, read_flags};
-use base::codec::{Reader, Writer};
+use crate::request::transfer::{ItemHome, PageBuilder, TransferCursor, TransferItem};
 
 /// The wildcard id that selects the keys of all sessions. No session has this id.
 pub const ALL_SESSIONS: i64 = 0;
@@ -52,34 +50,17 @@ impl SessionTime {
         self.since.saturating_add(self.ttl_ms)
     }
 
+    /// Adds this session to a page of an export. Returns false if the page is full.
+    pub fn export(&self, page: &mut PageBuilder) -> bool {
+        let item = |_: &mut _| TransferItem::of(ItemHome::Session(self.id), self);
+        page.add(0, || TransferCursor::Session(self.id), item)
+    }
+
     pub(super) fn digest(&self) -> u64 {
         digest(&[self.id.cast_unsigned(), self.ttl_ms, self.since, self.fixed.into()])
     }
 }
 
-impl Codec for SessionTime {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.id.put(out);
-        out.put_varint(self.ttl_ms);
-        out.put_varint(self.since);
-        out.put_u8(self.fixed.into());
-    }
-
-    fn take(reader: &mut Reader) -> Read<Self> {
-        let id = i64::take(reader)?;
-        let ttl_ms = reader.varint()?;
-        let since = reader.varint()?;
-        Ok(Self { id, ttl_ms, since, fixed: read_flags(reader, 1, "session flags")? != 0 })
-    }
-}
-
-impl Codec for SessionStatus {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.put_varint(self.ttl_ms);
-        out.put_varint(self.remaining_ms);
-    }
-
-    fn take(reader: &mut Reader) -> Read<Self> {
-        Ok(Self { ttl_ms: reader.varint()?, remaining_ms: reader.varint()? })
-    }
-}
+base::record!(SessionTime { id, ttl_ms, since, fixed });
+base::record!(SessionQuery { id, renew });
+base::record!(SessionStatus { ttl_ms, remaining_ms });

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 use base::checksum::hash64;
-use base::codec::Writer;
+use base::codec::{Codec, Fixed, Writer};
 use base::{Ballot, ClusterId, Era, GroupId, Incarnation, Index, Lsn, NodeId};
 use bytes::Bytes;
 
@@ -156,6 +156,8 @@ pub struct Owner {
     pub incarnation: Incarnation,
 }
 
+base::record!(Owner { cluster: Fixed, node: Fixed, incarnation: Fixed });
+
 impl Owner {
     /// The first field in which `other` differs: its name, this value, and the other value.
     pub(crate) fn differs(&self, other: &Self) -> Option<(&'static str, u64, u64)> {
@@ -182,9 +184,7 @@ impl Seal {
     #[must_use]
     pub fn new(owner: &Owner, lane: u16, generation: u64) -> Self {
         let mut bytes = Vec::with_capacity(34);
-        bytes.put_u64(owner.cluster.0);
-        bytes.put_u64(owner.node.0);
-        bytes.put_u64(owner.incarnation.0);
+        owner.put(&mut bytes);
         bytes.put_u16(lane);
         bytes.put_u64(generation);
         Self { generation, seed: hash64(&bytes) as u32 }

@@ -58,7 +58,7 @@ pub(crate) fn slot(group: u64, index: u64, round: u64, committed: u64, body: &[u
 /// Slots from one index to another are accepted once more.
 pub(crate) fn again(group: u64, first: u64, last: u64, round: u64, committed: u64) -> Record {
     let accepted = Ballot::new(round, NodeId(3));
-    let kind = slot::again(Index(first), Index(last), accepted, Index(committed));
+    let kind = slot::reaccept_record(Index(first), Index(last), accepted, Index(committed));
     Record { kind, ..entry(group, 0, false, b"") }
 }
 

@@ -99,7 +99,7 @@ fn count_larger_than_the_input_is_rejected_before_allocation() {
 #[test]
 fn unknown_command_kind_or_format_is_rejected() {
     let body = |format, kind| Bytes::from(vec![format, 0, 0, 0, 0, 0, 1, kind]);
-    assert_eq!(decode(body(2, 99)), Err(CodecError::Invalid { what: "kind of command", got: 99 }));
+    assert_eq!(decode(body(2, 99)), Err(CodecError::Invalid { what: "kind of Command", got: 99 }));
     assert_eq!(decode(body(1, 1)), Err(CodecError::Invalid { what: "command format", got: 1 }));
 }
 

@@ -6,12 +6,11 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::codec::Reader;
+use base::codec::{Codec, Reader};
 use base::{ClusterId, ClusterIdentity, Incarnation, Index, NodeId};
 use bytes::Bytes;
 use core::time::Duration;
 use metadata::version::Version;
-use model::codec::Codec;
 use node::event::{Member, Progress};
 use node::lane::boot::ProtocolKind;
 use node::peer::hello::Hello;
@@ -183,22 +182,15 @@ pub(crate) enum CopyCheck {
     OldRelease,
 }
 
-model::record!(Announcement {
-    cluster,
-    node,
-    incarnation,
-    progress,
-    address,
-    arrived,
-    repaired_at,
-    is_recorded,
-    applied,
-    is_moving,
-    is_contested
-});
-model::record!(MemberAddress { urls, since });
-model::record!(PeerReport { check, voters, addresses });
-model::variants! { CopyCheck {
+base::record! {
+    Announcement {
+        cluster, node, incarnation, progress, address, arrived, repaired_at, is_recorded, applied,
+        is_moving, is_contested
+    }
+}
+base::record!(MemberAddress { urls, since });
+base::record!(PeerReport { check, voters, addresses });
+base::variants! { CopyCheck {
     1 => Unknown, 2 => NoObjection, 4 => Expected, 5 => Untrusted, 6 => Reserved, 7 => Running,
     8 => Stale, 9 => Superseded, 10 => OldRelease,
 } }
@@ -292,12 +284,6 @@ impl Introduction {
 pub(crate) fn are_valid(urls: &[String]) -> bool {
     use base::limits::{URL_BYTES_MAX, URLS_MAX};
     (1..=URLS_MAX).contains(&urls.len()) && urls.iter().all(|url| url.len() <= URL_BYTES_MAX)
-}
-
-pub(crate) fn pack(value: &impl Codec) -> Bytes {
-    let mut bytes = Vec::new();
-    value.put(&mut bytes);
-    bytes.into()
 }
 
 /// A later release may append fields.

@@ -4,9 +4,9 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::checksum::crc32c;
+use base::codec::{Codec, decode};
 use base::{ClusterIdentity, Incarnation, Index, NodeId};
 use bytes::Bytes;
-use model::codec::{Codec, decode};
 use node::event::{Peer, Progress};
 use node::lane::boot::Origin;
 
@@ -83,28 +83,13 @@ pub(crate) struct KnownMember {
     pub(crate) is_linked: bool,
 }
 
-model::record!(StartRecord {
-    incarnation,
-    state,
-    identity,
-    start,
-    configured,
-    arrived,
-    repaired_at,
-    members,
-    applied
-});
-model::record!(KnownMember {
-    name,
-    is_voter,
-    incarnation,
-    recorded,
-    moved_to,
-    since,
-    progress,
-    is_linked
-});
-model::variants! { StartState {
+base::record! {
+    StartRecord { incarnation, state, identity, start, configured, arrived, repaired_at, members, applied }
+}
+base::record! {
+    KnownMember { name, is_voter, incarnation, recorded, moved_to, since, progress, is_linked }
+}
+base::variants! { StartState {
     1 => Probing, 2 => Joining, 3 => Founding, 4 => Founded, 5 => Disputed(caller), 6 => Member,
     7 => Moving(progress), 8 => Refused(why),
 } }

@@ -9,7 +9,7 @@ use crate::config::{DEFAULT_TOKEN, MayFound, RESTORED_FROM, are_local, overlap};
 use crate::context::StartContext;
 use crate::message::{
     Announcement, Answer, AskOutcome, CopyCheck, Credential, Introduction, MemberAddress,
-    PeerReport, Question, are_valid, pack, unpack,
+    PeerReport, Question, are_valid, unpack,
 };
 use crate::record::StartState;
 use crate::view::LaneView;
@@ -17,6 +17,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use base::codec::encode;
 use base::{Lsn, NodeId, Time, mutant};
 use core::time::Duration;
 use metadata::bootstrap::RECOVERED_TOKEN;
@@ -174,7 +175,11 @@ impl RunningMember {
             is_moving: cx.record.state.is_fenced() || is_unstored,
             is_contested: self.moving.as_ref().is_some_and(|it| it.is_contested(cx.now)),
         };
-        Introduction { announcement: pack(&announcement), contacts: cx.met(), ..cx.introduction() }
+        Introduction {
+            announcement: encode(&announcement),
+            contacts: cx.met(),
+            ..cx.introduction()
+        }
     }
 
     pub(crate) fn on_view(&mut self, cx: &mut StartContext, view: LaneView) {
@@ -322,7 +327,7 @@ impl RunningMember {
         {
             answer.peer_url = cx.configured_for(&known.name).concat();
         }
-        answer.report = pack(&report);
+        answer.report = encode(&report);
         None
     }
 

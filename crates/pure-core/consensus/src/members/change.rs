@@ -119,10 +119,7 @@ impl Members {
     #[must_use]
     pub fn settled(&self) -> Self {
         let voters = self.next.as_ref().unwrap_or(&self.voters).clone();
-        let learners = self.learners.clone();
-        let incarnations = self.incarnations.clone();
-        let by = self.by;
-        Self { voters, next: None, learners, incarnations, by }.tidy()
+        Self { voters, next: None, ..self.clone() }.tidy()
     }
 
     /// Drops the incarnations of former members.

@@ -39,8 +39,7 @@ impl fmt::Display for Voters {
             return f.write_str("a majority of equal votes decides");
         }
         let all = self.weight();
-        let claim = self.claim;
-        let commit = self.commit;
+        let Self { claim, commit, .. } = self;
         write!(f, "of {all} votes {claim} elect a leader and {commit} commit")
     }
 }

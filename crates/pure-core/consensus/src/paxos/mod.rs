@@ -88,6 +88,7 @@ impl Replica for Paxos {
         {
             self.core.state.seen = self.core.state.seen.max(ballot.round);
         }
+        let heard = ResponseOrigin { from, at: now, non_voting };
         match content {
             Content::Canvass { .. } | Content::Prepare { .. }
                 if mutant!(NonVotingVotes, self.core.non_voting, false) =>
@@ -134,20 +135,10 @@ impl Replica for Paxos {
                 if ballot > self.core.state.promised =>
             {
                 self.core.promise(ballot, out);
-                self.on_current_message(
-                    now,
-                    ResponseOrigin { from, at: now, non_voting },
-                    content,
-                    out,
-                );
+                self.on_current_message(heard, content, out);
             }
             _ if ballot != self.core.state.promised => out.drop_message("about another ballot"),
-            content => self.on_current_message(
-                now,
-                ResponseOrigin { from, at: now, non_voting },
-                content,
-                out,
-            ),
+            content => self.on_current_message(heard, content, out),
         }
     }
 
@@ -198,14 +189,8 @@ impl Paxos {
     }
 
     /// Dispatches a message of the promised ballot.
-    fn on_current_message(
-        &mut self,
-        now: Time,
-        heard: ResponseOrigin,
-        content: Content,
-        out: &mut Outbox,
-    ) {
-        let from = heard.from;
+    fn on_current_message(&mut self, heard: ResponseOrigin, content: Content, out: &mut Outbox) {
+        let ResponseOrigin { from, at: now, .. } = heard;
         match content {
             Content::Promise { from: first, upto, last, commit, slots } => {
                 let part = PromisePart { from: first, upto, last, commit, slots };

@@ -5,10 +5,10 @@
 //! It applies truncations and restores in log order, and a new incarnation of a replica discards all that the earlier
 //! one wrote.
 
-use crate::disk::DiskError;
 use crate::format::log_start::{GroupSummary, LogStart};
 use crate::format::record::{DecodedRecord, Record, RecordKind, RecordLink, decode};
 use crate::format::slot;
+use crate::recover::error::RecoverError;
 use crate::recover::window::WindowReader;
 use crate::wal::Segment;
 use crate::wal::buffer::Tail;
@@ -37,7 +37,7 @@ pub struct RecoveredEntry {
 }
 
 /// The recovered log state of one group.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct GroupRecovered {
     /// The replica's incarnation. Records of earlier incarnations are discarded.
     pub incarnation: Incarnation,
@@ -58,15 +58,6 @@ pub struct GroupRecovered {
 }
 
 impl GroupRecovered {
-    const fn new(incarnation: Incarnation, era: Era) -> Self {
-        let vote = None;
-        let base = None;
-        let released = Index::ZERO;
-        let below = None;
-        let committed = Index::ZERO;
-        Self { incarnation, era, vote, base, released, below, committed, entries: BTreeMap::new() }
-    }
-
     /// The lowest index of an entry in the log, including skipped entries.
     #[must_use]
     pub fn first(&self) -> Option<Index> {
@@ -117,7 +108,7 @@ impl GroupRecovered {
 impl From<&GroupSummary> for GroupRecovered {
     fn from(summary: &GroupSummary) -> Self {
         let GroupSummary { incarnation, era, vote, base, released } = summary.clone();
-        Self { vote, base, released, ..Self::new(incarnation, era) }
+        Self { incarnation, era, vote, base, released, ..Self::default() }
     }
 }
 
@@ -135,14 +126,6 @@ pub(crate) struct Replay {
     pub(crate) segment_index: SegmentIndex,
     /// Each group's checkpoint index. Entries below it are not returned.
     checkpointed: BTreeMap<GroupId, Index>,
-}
-
-/// An intact record that must be neither used nor skipped.
-pub(crate) enum Unusable {
-    /// This version does not understand it.
-    Unknown { offset: usize, what: &'static str, got: u64 },
-    /// Its authentication tag is wrong.
-    Forged { offset: usize },
 }
 
 impl Replay {
@@ -163,24 +146,25 @@ impl Replay {
     /// offset after the last of them.
     pub(crate) fn replay(
         &mut self,
-        file: &mut WindowReader<'_>,
+        window: &mut WindowReader<'_>,
         Segment { seal, cipher, .. }: &Segment,
         mut offset: usize,
-    ) -> Result<Result<usize, Unusable>, DiskError> {
+    ) -> Result<usize, RecoverError> {
         loop {
             // A record that is not good may only be cut off by the end of the window.
-            let mut decoded = decode(&file.rest(offset), seal);
+            let mut decoded = decode(&window.rest(offset), seal);
             if !matches!(decoded, DecodedRecord::Good { .. }) {
-                decoded = decode(&file.read_some(offset)?, seal);
+                decoded = decode(&window.read_some(offset)?, seal);
             }
             if !matches!(decoded, DecodedRecord::Good { .. }) {
-                decoded = decode(&file.from(offset)?, seal);
+                decoded = decode(&window.from(offset)?, seal);
             }
             match decoded {
                 DecodedRecord::Good { link, mut record, hash, stored } if self.follows(&link) => {
                     if let Some(cipher) = cipher {
-                        let Some(plain) = cipher.decrypt(&file.rest(offset), &record.body) else {
-                            return Ok(Err(Unusable::Forged { offset }));
+                        let Some(plain) = cipher.decrypt(&window.rest(offset), &record.body) else {
+                            let file = window.file.clone();
+                            return Err(RecoverError::Forged { file, offset: offset as u64 });
                         };
                         record.body = plain;
                     }
@@ -189,9 +173,10 @@ impl Replay {
                     offset += stored;
                 }
                 DecodedRecord::Unknown { what, got } => {
-                    return Ok(Err(Unusable::Unknown { offset, what, got }));
+                    let file = window.file.clone();
+                    return Err(RecoverError::Newer { file, offset: offset as u64, what, got });
                 }
-                _ => return Ok(Ok(offset)),
+                _ => return Ok(offset),
             }
         }
     }
@@ -208,13 +193,13 @@ impl Replay {
         let Record { group, incarnation, era, kind, body } = record;
         if kind.is_watermark() {
             let of_it = self.groups.get_mut(&group).filter(|it| it.incarnation == incarnation);
-            of_it
-                .into_iter()
-                .for_each(|state| state.committed = state.committed.max(kind.committed()));
+            if let Some(state) = of_it {
+                state.committed = state.committed.max(kind.committed());
+            }
             return;
         }
         self.last_data = link.lsn;
-        let fresh = || GroupRecovered::new(incarnation, era);
+        let fresh = || GroupRecovered { incarnation, era, ..GroupRecovered::default() };
         let state = self.groups.entry(group).or_insert_with(fresh);
         if state.incarnation != incarnation {
             *state = fresh();
@@ -233,7 +218,8 @@ impl Replay {
                 state.put(index, entry, self.checkpointed.get(&group));
             }
             RecordKind::Slot { index, accepted, entry_kind, log_time, inherited, .. } => {
-                let (ballot, body) = if inherited { slot::open(&body) } else { (accepted, body) };
+                let (ballot, body) =
+                    if inherited { slot::split_original_ballot(&body) } else { (accepted, body) };
                 let lsn = link.lsn;
                 let entry =
                     RecoveredEntry { ballot, accepted, entry_kind, log_time, era, body, lsn };

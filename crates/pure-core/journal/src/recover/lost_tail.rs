@@ -9,6 +9,7 @@ use crate::disk::{Disk, DiskError};
 use crate::format::record::{ALIGN, DecodedRecord, Record, RecordLink, Seal, decode, may_begin};
 use crate::format::segment;
 use crate::format::segment::{HEAD_BYTES, SegmentHead};
+use crate::recover::error::RecoverError;
 use crate::recover::files::{LogEnd, SegmentFile};
 use crate::recover::history::Replay;
 use crate::recover::window::WindowReader;
@@ -17,19 +18,7 @@ use alloc::string::String;
 use base::Lsn;
 use bytes::Bytes;
 
-/// Records that were durable and cannot be read.
-pub(crate) struct MissingRecords {
-    /// The segment's file.
-    pub(crate) file: String,
-    /// The offset at which the first missing record should begin.
-    pub(crate) offset: u64,
-    /// The first missing LSN.
-    pub(crate) from: Lsn,
-    /// The last LSN that is known to have been durable.
-    pub(crate) to: Lsn,
-}
-
-/// Returns the missing records, if the durable watermark lies past the end of the readable log. `position` is what
+/// Names the missing records, if the durable watermark lies past the end of the readable log. `position` is what
 /// the file of the durable position says.
 pub(crate) fn find_missing(
     disk: &mut dyn Disk,
@@ -38,7 +27,7 @@ pub(crate) fn find_missing(
     position: Lsn,
     end: Option<&LogEnd>,
     later: &[SegmentFile],
-) -> Result<Option<MissingRecords>, DiskError> {
+) -> Result<Option<RecoverError>, DiskError> {
     let log_start = history.segment_index.log_start();
     let newest = end.map_or((log_start.number, log_start.generation), |end| {
         (end.segment.number, end.segment.seal.generation())
@@ -71,7 +60,7 @@ pub(crate) fn find_missing(
     };
     let from = history.tail.lsn.next();
     let to = scan.watermark;
-    Ok(Some(MissingRecords { file, offset, from, to }))
+    Ok(Some(RecoverError::Damage { file, offset, from, to }))
 }
 
 /// The result of scanning past the end of the readable log.

@@ -8,14 +8,14 @@
 //! May use `disk`, `format` and `wal`.
 
 mod cut;
+mod error;
 mod files;
 pub mod history;
 mod lost_tail;
 pub mod salvage;
 mod window;
 
-use crate::disk::{Disk, DiskError, DiskOp};
-use crate::format::REJOIN;
+use crate::disk::{Disk, DiskOp};
 use crate::format::keyring::DataKey;
 use crate::format::log_start;
 use crate::format::log_start::LogStart;
@@ -25,8 +25,8 @@ use crate::format::segment;
 use crate::format::segment::{HEAD_BYTES, RetiredSegment, SegmentHead};
 use crate::recover::cut::cut;
 use crate::recover::files::{LogEnd, SegmentFile, list_and_sync};
-use crate::recover::history::{GroupRecovered, Replay, Unusable};
-use crate::recover::lost_tail::{MissingRecords, find_missing};
+use crate::recover::history::{GroupRecovered, Replay};
+use crate::recover::lost_tail::find_missing;
 use crate::recover::window::WindowReader;
 use crate::wal::durable_position::DurablePosition;
 use crate::wal::maintenance::Maintenance;
@@ -36,10 +36,10 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
-use base::cipher::KeyId;
-use base::codec::CodecError;
 use base::{GroupId, Index, Lsn, Time, sometimes};
 use bytes::Bytes;
+
+pub use error::RecoverError;
 
 /// What recovery found.
 #[derive(Debug)]
@@ -67,104 +67,6 @@ pub struct RecoveryReport {
     pub fresh: bool,
     /// The number of the segment that the log begins with.
     pub log_start: u64,
-}
-
-/// Why the log cannot be used. Nothing on disk was changed, unless the disk failed while a torn write was erased.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum RecoverError {
-    /// The disk failed.
-    #[error(transparent)]
-    Disk(#[from] DiskError),
-    /// Records that were durable are gone or changed.
-    #[error(
-        "{file} is damaged at byte {offset}: records {from} to {to} were durable and cannot be read; \
-         restore the file, or {REJOIN}"
-    )]
-    Damage {
-        /// The segment's file.
-        file: String,
-        /// The offset at which the first missing record should begin.
-        offset: u64,
-        /// The first LSN that is missing.
-        from: Lsn,
-        /// The last LSN that is known to have been durable.
-        to: Lsn,
-    },
-    /// The log has a different owner.
-    #[error(
-        "{file} belongs to another owner: its {what} is {got}, this node's is {expected}; start with \
-         the data directory of this node"
-    )]
-    Foreign {
-        /// The segment's file.
-        file: String,
-        /// The field that differs: `cluster id`, `node id`, `incarnation` or `lane`.
-        what: &'static str,
-        /// The expected value.
-        expected: u64,
-        /// The value in the file.
-        got: u64,
-        /// The owner in the file.
-        owner: Owner,
-    },
-    /// A newer build wrote this.
-    #[error(
-        "{file} was written by a newer version ({what} {got} at byte {offset}); start that version \
-         or a later one"
-    )]
-    Newer {
-        /// The segment's file.
-        file: String,
-        /// The offset in the file.
-        offset: u64,
-        /// The name of the unsupported field.
-        what: &'static str,
-        /// Its value.
-        got: u64,
-    },
-    /// A segment names a key that the key file lacks.
-    #[error(
-        "{file} is under the data key {key}, which node.keys does not have: they are from different times or nodes; \
-         restore the whole directory, or {REJOIN}"
-    )]
-    Key {
-        /// The segment's file.
-        file: String,
-        /// The key.
-        key: KeyId,
-    },
-    /// A record is intact, and its authentication tag is wrong.
-    #[error(
-        "{file} was changed at byte {offset} by somebody without the key; restore the file, or {REJOIN}"
-    )]
-    Forged {
-        /// The segment's file.
-        file: String,
-        /// The offset of the record.
-        offset: u64,
-    },
-    /// The floor file, which records the log start offset, is corrupt.
-    #[error(
-        "{file}, which says where the log begins, is damaged ({why}); restore the file, or {REJOIN}"
-    )]
-    LogStart {
-        /// The file.
-        file: String,
-        /// What is wrong with it.
-        why: CodecError,
-    },
-    /// The directory had a log, and has none now.
-    #[error(
-        "the data directory has an identity but no log: the log was lost; restore it, or {REJOIN}"
-    )]
-    Gone,
-}
-
-impl From<MissingRecords> for RecoverError {
-    fn from(missing: MissingRecords) -> Self {
-        let MissingRecords { file, offset, from, to } = missing;
-        Self::Damage { file, offset, from, to }
-    }
 }
 
 /// Replays a lane's log, erases a torn tail, and returns the log ready for appends. A torn write never causes an
@@ -195,7 +97,7 @@ pub fn recover(
     if let Some(missing) = find_missing(disk, options, &history, vouched, end.as_ref(), later)?
         && base::mutant!(CorruptionTakenForTornWrite, true, false)
     {
-        return Err(missing.into());
+        return Err(missing);
     }
     if end.is_none() && files.is_empty() && options.must_exist {
         return Err(RecoverError::Gone);
@@ -305,17 +207,7 @@ fn replay(
     history.recorded = history.recorded.max(head.first.prev());
     history.segment_index.open(head);
     let mut records = WindowReader::new(disk, &file.name, size);
-    let read = history.replay(&mut records, &segment, HEAD_BYTES)?;
-    let file_name = || file.name.clone();
-    let offset = read.map_err(|unusable| match unusable {
-        Unusable::Unknown { offset, what, got } => {
-            RecoverError::Newer { file: file_name(), offset: offset as u64, what, got }
-        }
-        Unusable::Forged { offset } => {
-            RecoverError::Forged { file: file_name(), offset: offset as u64 }
-        }
-    })?;
-    segment.offset = offset as u64;
+    segment.offset = history.replay(&mut records, &segment, HEAD_BYTES)? as u64;
     Ok(LogEnd { file: file.name.clone(), size, segment })
 }
 

@@ -20,7 +20,7 @@ const SCAN_BYTES: usize = 1 << 20;
 /// A file and the window of it that is in memory.
 pub(crate) struct WindowReader<'a> {
     disk: &'a mut dyn Disk,
-    file: String,
+    pub(crate) file: String,
     /// The end of the file, or of the requested range.
     end: usize,
     /// The offset of the window.

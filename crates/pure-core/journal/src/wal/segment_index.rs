@@ -76,16 +76,7 @@ impl SegmentIndex {
         let incarnation =
             |(group, summary): (&GroupId, &GroupSummary)| (*group, summary.incarnation);
         let incarnations = log_start.groups.iter().map(incarnation).collect();
-        Self {
-            log_start,
-            segments: Default::default(),
-            released,
-            releasing: Default::default(),
-            replacing: Default::default(),
-            incarnations,
-            deleted: Default::default(),
-            settled: false,
-        }
+        Self { log_start, released, incarnations, ..Self::default() }
     }
 
     pub(crate) const fn log_start(&self) -> &LogStart {

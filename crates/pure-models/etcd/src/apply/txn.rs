@@ -13,7 +13,6 @@ use crate::response::{OpResult, TxnResult};
 use crate::store::Store;
 use crate::store::pair::{Fields, Pair};
 use alloc::vec::Vec;
-use base::Revision;
 use core::cmp::Ordering;
 use model::KeyRange;
 use model::value::ValueNeeds;
@@ -187,18 +186,9 @@ fn holds(store: &Store, compare: &Compare, budget: &mut TxnBudget<'_>) -> Result
             }
         }
     }
-    Ok(found.unwrap_or_else(|| operand.is_none() && holds_for(compare, &NOTHING)))
+    // The numbers of a missing key compare as zero.
+    Ok(found.unwrap_or_else(|| operand.is_none() && holds_for(compare, &Fields::default())))
 }
-
-const NOTHING: Fields<'_> = Fields {
-    key: &[],
-    create: Revision::ZERO,
-    modified: Revision::ZERO,
-    version: 0,
-    lease: 0,
-    value: &[],
-    extension: &[],
-};
 
 fn holds_for(compare: &Compare, kv: &Fields<'_>) -> bool {
     let order = match &compare.with {

@@ -162,9 +162,8 @@ fn cut(pairs: &mut Vec<Pair>, limit: u64) -> bool {
 
 /// The pair for a response. A large value is empty if `needs` records it as missing.
 pub(crate) fn answer(kv: Pair, keys_only: bool, needs: &mut ValueNeeds) -> KeyValue {
-    let mut kv = kv.into_key_value(|value| {
-        (!keys_only).then(|| needs.get(value)).flatten().map(Bytes::from).unwrap_or_default()
-    });
+    let mut kv =
+        kv.into_key_value(|value| if keys_only { Bytes::new() } else { needs.bytes_of(value) });
     if keys_only {
         kv.value = Bytes::new();
     }

@@ -78,16 +78,14 @@ fn of_delete<'a>(delete: &'a DeleteRange, visit: &mut impl FnMut(Cow<'a, KeyRang
 }
 
 /// Both branches, whichever will be taken, and what is nested in them.
-pub(crate) fn of_txn<'a>(txn: &'a Txn, visit: &mut dyn FnMut(Cow<'a, KeyRange>, Access)) {
+pub(crate) fn of_txn<'a>(txn: &'a Txn, visit: &mut impl FnMut(Cow<'a, KeyRange>, Access)) {
     txn.compare.iter().for_each(|it| visit(Cow::Borrowed(&it.range), Access::READ));
     let failure = base::mutant!(FailureBranchNotAuthorized, &txn.failure[..], &[]);
     for op in txn.success.iter().chain(failure) {
         match op {
-            TxnOp::Put(put) => of_put(put, &mut |range, access| visit(range, access)),
+            TxnOp::Put(put) => of_put(put, visit),
             TxnOp::Range(query) => visit(Cow::Borrowed(&query.range), Access::READ),
-            TxnOp::DeleteRange(delete) => {
-                of_delete(delete, &mut |range, access| visit(range, access));
-            }
+            TxnOp::DeleteRange(delete) => of_delete(delete, visit),
             TxnOp::Txn(txn) => of_txn(txn, visit),
         }
     }

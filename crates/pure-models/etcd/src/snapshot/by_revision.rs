@@ -1,14 +1,14 @@
 //! Converts the state from and to a list of versions in the order of their revisions, which is how etcd stores them.
 
 use crate::apply::state::Data;
-use crate::store::pair::{KeyValue, Pair};
+use crate::store::pair::{Fields, KeyValue, Pair};
 use crate::store::restore::StoreRestore;
-use crate::store::{RestoredPair, RestoredValue, RestoredVersion, Store, VersionCursor};
+use crate::store::{Store, VersionCursor};
 use alloc::collections::VecDeque;
 use alloc::vec;
 use alloc::vec::Vec;
 use base::Revision;
-use bytes::Bytes;
+use base::limits::LARGE_VALUE_BYTES;
 use model::chunk::SnapshotError;
 use model::session::Sessions;
 use model::value::ValueNeeds;
@@ -33,7 +33,7 @@ type Position = (Revision, u32, u32);
 
 /// Yields the versions that can still be read or watched, in the order in which they were written. The store is ordered
 /// by key, so each batch takes one pass over it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct ByRevision {
     store: Store,
     /// In descending order.
@@ -117,15 +117,7 @@ impl Data {
     /// The retained versions, in the order in which they were written.
     #[must_use]
     pub fn by_revision(&self) -> ByRevision {
-        let store = self.store.without_history();
-        ByRevision {
-            store,
-            batch: Vec::new(),
-            last: None,
-            is_last_batch: false,
-            ready: VecDeque::new(),
-            is_blank: false,
-        }
+        ByRevision { store: self.store.without_history(), ..ByRevision::default() }
     }
 
     /// Builds a state from untrusted versions in the order in which they were written, and leases without keys. The
@@ -158,19 +150,12 @@ impl Data {
                 }
                 leases.move_key(&kv.key, 0, lease);
             }
-            let create = kv.create;
-            let version = kv.version;
-            let extension = Bytes::new();
-            let pair = || RestoredPair {
-                create,
-                version,
-                lease,
-                extension,
-                value: RestoredValue::Imported(kv.value.clone()),
-            };
-            let restored =
-                RestoredVersion { revision: kv.modified, sub_revision, kv: (!deleted).then(pair) };
-            store.add(restored.pair(&kv.key))?;
+            store.add(if *deleted {
+                Pair::deletion(&kv.key, kv.modified, sub_revision)
+            } else {
+                let fields = Fields { lease, extension: &[], ..kv.fields() };
+                Pair::for_store(&fields, sub_revision, LARGE_VALUE_BYTES)
+            })?;
         }
         Ok((Self { store: store.finish()?, leases, ..Self::default() }, orphans))
     }
@@ -222,6 +207,7 @@ mod tests {
     use super::*;
     use crate::request::{Command, Compact, DeleteRange, Put};
     use base::prng::Prng;
+    use bytes::Bytes;
     use model::KeyRange;
     use model::contract::DataModel;
 

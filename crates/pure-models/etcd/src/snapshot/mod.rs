@@ -23,11 +23,10 @@ use crate::apply::state::Data;
 use crate::store::{Store, VersionCursor};
 use alloc::vec::Vec;
 use base::checksum::hash64;
-use base::codec::{Reader, Writer};
+use base::codec::{Codec, Reader, Writer};
 pub use by_revision::{ByRevision, StoredVersion};
 use bytes::Bytes;
 use model::chunk::{FIRST_KIND, SnapshotError, fill};
-use model::codec::Codec;
 use model::contract::Checkpoint;
 use model::value::ValueHandle;
 use prefetch::Prefetch;
@@ -87,7 +86,7 @@ impl Checkpoint for Data {
         match &next {
             Next::Leases(_) => {}
             Next::Keys(from) => self.store.forget_below(&from.key),
-            Next::End => self.store = Store::new(),
+            Next::End => self.store = Store::default(),
         }
         cursor.next = Some(next);
         chunk.or_else(|| self.next_chunk(cursor))

@@ -3,23 +3,21 @@
 use super::version::{self, VersionKey};
 use crate::apply::state::Data;
 use crate::request::AlarmChange;
-use crate::store::Contradiction;
 use crate::store::restore::StoreRestore;
 use alloc::borrow::ToOwned;
 use alloc::vec::Vec;
 use base::Revision;
-use base::codec::Reader;
+use base::codec::{Codec, Reader, read_number};
 use base::limits::LEASE_TTL_S_MAX;
 use model::Alarm;
 use model::chunk::{SnapshotError, refuse_if};
-use model::codec::{Codec, read_number};
 use model::session::SessionTime;
 use model::value::ValueHandle;
 
 type Checked = Result<(), SnapshotError>;
 
 /// The state restored so far.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct PartialData {
     /// Everything but the store.
     data: Data,
@@ -45,15 +43,8 @@ impl PartialData {
         for alarm in alarms {
             data.alarms.change(&AlarmChange { alarm, raise: true });
         }
-        Ok(Self {
-            data,
-            store: StoreRestore::new(revision, compacted),
-            key: Vec::new(),
-            values: Vec::new(),
-            log_time,
-            lease: 0,
-            last_lease: None,
-        })
+        let store = StoreRestore::new(revision, compacted);
+        Ok(Self { data, store, log_time, ..Self::default() })
     }
 
     pub(super) fn add_lease(&mut self, reader: &mut Reader) -> Checked {
@@ -75,14 +66,14 @@ impl PartialData {
                 refuse_if(!opening || self.key != key, "a key continues that did not begin")?;
             }
         }
-        let version = version::read(reader, flags)?.pair(&self.key);
+        let version = version::read(reader, flags, &self.key)?;
         self.values.extend(version.large().cloned());
         if is_first {
             self.attach_to_lease()?;
             self.store.begin(version.key())?;
         }
         self.lease = version.lease();
-        Ok(self.store.add(version)?)
+        self.store.add(version)
     }
 
     /// Attaches the completed key to the lease of its newest version.
@@ -99,11 +90,5 @@ impl PartialData {
         self.attach_to_lease()?;
         self.data.store = self.store.finish()?;
         Ok(self.data)
-    }
-}
-
-impl From<Contradiction> for SnapshotError {
-    fn from(Contradiction(what): Contradiction) -> Self {
-        Self::Contradiction { what }
     }
 }

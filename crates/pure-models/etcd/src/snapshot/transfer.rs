@@ -9,10 +9,10 @@ use crate::read::range::check_revision;
 use crate::store::pair::{Fields, Pair};
 use alloc::vec::Vec;
 use base::Revision;
+use base::codec::decode;
 use base::limits::LEASE_TTL_S_MAX;
 use bytes::Bytes;
 use model::chunk::{SnapshotError, refuse_if};
-use model::codec::decode;
 use model::contract::{DataModel, Transfer};
 use model::session::SessionTime;
 use model::transfer::{Fingerprint, ItemHome, PageBuilder, TransferCursor, TransferItem};
@@ -33,13 +33,7 @@ record!(PairBody { create, modified, version, lease, extension, value });
 impl Transfer for Data {
     fn export_sessions(&self, from: i64, page: &mut PageBuilder) -> bool {
         let mut owned = self.leases.times_from(from).filter(|it| it.ttl_ms > 0);
-        owned.all(|it| {
-            page.add(
-                0,
-                || TransferCursor::Session(it.id),
-                |_| TransferItem::of(ItemHome::Session(it.id), &it),
-            )
-        })
+        owned.all(|it| it.export(page))
     }
 
     fn export_keys(&self, from: &Bytes, page: &mut PageBuilder) {
@@ -47,9 +41,7 @@ impl Transfer for Data {
         self.store.pairs(&range, self.revision()).all(|pair| {
             let cursor = || TransferCursor::Key(Bytes::copy_from_slice(pair.key()));
             page.add(pair.bytes(), cursor, |needs| {
-                let kv = pair
-                    .clone()
-                    .into_key_value(|it| needs.get(it).map(Bytes::from).unwrap_or_default());
+                let kv = pair.clone().into_key_value(|it| needs.bytes_of(it));
                 let body = PairBody {
                     create: kv.create.0,
                     modified: kv.modified.0,

@@ -9,13 +9,13 @@
 //! Optional fields take no bytes at their defaults: first change of the revision, first version of the key, no lease,
 //! no extension.
 
-use crate::store::{KeptVersion, RestoredPair, RestoredValue, RestoredVersion};
+use crate::store::KeptVersion;
+use crate::store::pair::{Fields, Pair};
 use alloc::vec::Vec;
 use base::Revision;
-use base::codec::{Reader, Writer};
+use base::codec::{Read, Reader, Writer, flag, invalid};
 use base::limits::ENTRY_BYTES_MAX;
 use bytes::Bytes;
-use model::codec::{Read, invalid};
 use model::value::{Checksum, ValueHandle};
 
 /// It is of the same key as the version before it in the chunk.
@@ -100,28 +100,29 @@ pub(super) fn read_key(reader: &mut Reader) -> Read<(u8, VersionKey)> {
 }
 
 /// The rest of a version.
-pub(super) fn read(reader: &mut Reader, flags: u8) -> Read<RestoredVersion> {
-    let revision = Revision(reader.varint()?);
+pub(super) fn read(reader: &mut Reader, flags: u8, key: &[u8]) -> Read<Pair> {
+    let modified = Revision(reader.varint()?);
     let sub_revision = if flags & SUB_REVISION == 0 { 0 } else { read_sub_revision(reader)? };
     if flags & DELETED != 0 {
-        return Ok(RestoredVersion { revision, sub_revision, kv: None });
+        return Ok(Pair::deletion(key, modified, sub_revision));
     }
     let (age, version) = match flags & CREATED {
         0 => (0, 1),
         _ => read_created(reader)?,
     };
-    let create = match revision.0.checked_sub(age) {
+    let create = match modified.0.checked_sub(age) {
         Some(create) => Revision(create),
         None => return invalid("age of a pair", age),
     };
     let lease = if flags & LEASE == 0 { 0 } else { read_lease(reader)? };
     let extension = if flags & EXTENSION == 0 { Bytes::new() } else { read_extension(reader)? };
-    let value = match flags & LARGE {
-        0 => RestoredValue::Small(reader.bytes()?),
-        _ => RestoredValue::Large(read_checksum(reader)?),
-    };
-    let kv = RestoredPair { create, version, lease, extension, value };
-    Ok(RestoredVersion { revision, sub_revision, kv: Some(kv) })
+    let extension = &extension[..];
+    let fields = Fields { key, create, modified, version, lease, value: &[], extension };
+    Ok(match flags & LARGE {
+        0 => Pair::new(&Fields { value: &reader.bytes()?, ..fields }, sub_revision),
+        // The bytes of a large value are in a later chunk.
+        _ => Pair::awaiting(&fields, read_checksum(reader)?, sub_revision),
+    })
 }
 
 fn read_checksum(reader: &mut Reader) -> Read<Checksum> {
@@ -163,8 +164,4 @@ fn read_extension(reader: &mut Reader) -> Read<Bytes> {
         empty if empty.is_empty() => invalid("extension of a pair", 0u8),
         bytes => Ok(bytes),
     }
-}
-
-const fn flag(on: bool, bit: u8) -> u8 {
-    if on { bit } else { 0 }
 }

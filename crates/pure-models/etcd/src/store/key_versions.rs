@@ -23,10 +23,6 @@ impl Item for Older {
     fn fence(&self) -> Revision {
         self.revision
     }
-
-    fn weight(&self) -> u64 {
-        1
-    }
 }
 
 /// The versions of one key. Most keys have one, which then needs no tree.

@@ -32,10 +32,9 @@ use alloc::vec::Vec;
 use base::Revision;
 use base::limits::LARGE_VALUE_BYTES;
 use core::mem::size_of;
-pub(crate) use kept::{
-    Contradiction, KeptVersion, RestoredPair, RestoredValue, RestoredVersion, VersionCursor,
-};
+pub(crate) use kept::{KeptVersion, VersionCursor};
 use key_versions::{KeyVersions, Older};
+use model::chunk::SnapshotError;
 use model::digest::digest;
 use model::tree;
 use model::tree::Tree;
@@ -92,13 +91,6 @@ struct CompactedSums {
 
 impl Default for Store {
     fn default() -> Self {
-        Self::new()
-    }
-}
-
-impl Store {
-    /// An empty store.
-    pub(crate) fn new() -> Self {
         Self {
             index: Tree::default(),
             history: Tree::default(),
@@ -113,7 +105,9 @@ impl Store {
             large_value_bytes: LARGE_VALUE_BYTES,
         }
     }
+}
 
+impl Store {
     /// The pair of `key` as it was at revision `at`.
     #[must_use]
     pub fn get(&self, key: &[u8], at: Revision) -> Option<&Pair> {
@@ -305,10 +299,10 @@ impl Store {
     }
 
     /// Adds a pair from before the compacted revision to a store that has no later changes. Returns whether its key is new.
-    pub(crate) fn adopt(&mut self, pair: Pair) -> Result<bool, Contradiction> {
+    pub(crate) fn adopt(&mut self, pair: Pair) -> Result<bool, SnapshotError> {
         let is_past = self.compacted == Some(self.revision) && pair.modified() < self.revision;
         if pair.key().is_empty() || !is_past || !restore::is_plausible(&pair.metadata()) {
-            return Err(Contradiction("a pair is invalid"));
+            return Err(SnapshotError::Contradiction { what: "a pair is invalid" });
         }
         let is_new = self.index.alter(pair.key(), |entry| match entry {
             Some(_) => (tree::Edit::Keep, false),

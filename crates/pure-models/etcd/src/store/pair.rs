@@ -15,6 +15,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use base::Revision;
 use base::checksum::hash64;
+use base::codec::flag;
 use bytes::{Buf, Bytes};
 use core::fmt;
 use core::iter::repeat_n;
@@ -67,7 +68,7 @@ enum PairStorage {
 }
 
 /// A borrowed view of a pair's decoded fields.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Fields<'a> {
     /// The key.
     pub key: &'a [u8],
@@ -133,13 +134,7 @@ impl Pair {
 
     /// Creates the tombstone for change number `sub_revision` of its revision.
     pub(crate) fn deletion(key: &[u8], modified: Revision, sub_revision: u32) -> Self {
-        let create = Revision::ZERO;
-        let version = 0;
-        let lease = 0;
-        let value = &[][..];
-        let extension = &[][..];
-        let fields = Fields { key, create, modified, version, lease, value, extension };
-        Self::of(&fields, sub_revision, DELETED)
+        Self::of(&Fields { key, modified, ..Fields::default() }, sub_revision, DELETED)
     }
 
     /// Copies key and value. A slice would pin the whole entry body: one byte from a large transaction would keep all
@@ -217,9 +212,7 @@ impl Pair {
 
     /// Its value, wherever it is. Empty if `needs` records it as missing.
     pub(crate) fn value(&self, needs: &mut ValueNeeds) -> Bytes {
-        self.clone()
-            .into_key_value(|value| needs.get(value).map(Bytes::from).unwrap_or_default())
-            .value
+        self.clone().into_key_value(|value| needs.bytes_of(value)).value
     }
 
     /// Makes the pair keep a large value, which must be in memory, there.
@@ -502,10 +495,6 @@ impl fmt::Debug for Pair {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.clone().into_key_value(|value| alloc::format!("{value:?}").into()).fmt(f)
     }
-}
-
-const fn flag(on: bool, bit: u8) -> u8 {
-    if on { bit } else { 0 }
 }
 
 #[cfg(test)]

@@ -135,10 +135,6 @@ impl Item for Sample {
     fn fence(&self) -> Revision {
         self.revision
     }
-
-    fn weight(&self) -> u64 {
-        1
-    }
 }
 
 /// The sums at the compacted revision and at some later ones. At every revision they would double the history's size.
@@ -206,10 +202,6 @@ impl Item for RevisionRecord {
 
     fn fence(&self) -> Revision {
         self.revision
-    }
-
-    fn weight(&self) -> u64 {
-        1
     }
 }
 

@@ -4,7 +4,6 @@
 //! snapshot has no separate history. Each version from the compacted revision on is a change and carries its revision
 //! and sub-revision.
 
-use super::kept::Contradiction;
 use super::key_versions::KeyVersions;
 use super::page::REVISION_EMPTY;
 use super::pair::{Fields, Pair};
@@ -14,9 +13,10 @@ use super::{CompactedSums, Store};
 use alloc::vec::Vec;
 use base::Revision;
 use core::iter::Peekable;
+use model::chunk::{SnapshotError, refuse_if};
 use model::tree::Builder;
 
-type Checked<T> = Result<T, Contradiction>;
+type Checked<T> = Result<T, SnapshotError>;
 
 /// A change that is not yet in the history.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ struct ChangePosition {
 }
 
 /// A partially restored store.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct StoreRestore {
     revision: Revision,
     compacted: Option<Revision>,
@@ -54,16 +54,7 @@ pub(crate) struct StoreRestore {
 
 impl StoreRestore {
     pub(crate) fn new(revision: Revision, compacted: Option<Revision>) -> Self {
-        Self {
-            revision,
-            compacted,
-            index: Builder::default(),
-            key: Vec::new(),
-            open: None,
-            changes: Vec::new(),
-            order: Vec::new(),
-            floor: Sums::default(),
-        }
+        Self { revision, compacted, ..Self::default() }
     }
 
     pub(crate) fn key(&self) -> &[u8] {
@@ -164,7 +155,7 @@ impl StoreRestore {
             // The restored sums start at the compacted revision.
             floor: CompactedSums { at: self.floor, written_before: 0 },
             sweep: Sweep::through(compacted),
-            ..Store::new()
+            ..Store::default()
         })
     }
 
@@ -181,7 +172,7 @@ impl StoreRestore {
             let pending = self.changes.get_mut(position.at).and_then(Option::take);
             pending.map(|pending| (position.sub_revision as usize == sub_revision, pending))
         };
-        let mut take = |sub_revision| {
+        let mut take = |sub_revision| -> Checked<Option<Change>> {
             let Some((fits, pending)) = next(sub_revision) else { return Ok(None) };
             check(fits, "changes have no order")?;
             if is_compacted {
@@ -228,5 +219,5 @@ fn follows(kv: &Fields<'_>, before: Option<Fields<'_>>) -> bool {
 }
 
 const fn check(holds: bool, or: &'static str) -> Checked<()> {
-    if holds { Ok(()) } else { Err(Contradiction(or)) }
+    refuse_if(!holds, or)
 }

@@ -364,6 +364,11 @@ impl ValueNeeds {
         loaded
     }
 
+    /// Like [`Self::get`], but returns no bytes if the value is not in memory.
+    pub fn bytes_of(&mut self, value: &ValueHandle) -> Bytes {
+        self.get(value).map(Bytes::from).unwrap_or_default()
+    }
+
     /// Whether nothing must be read.
     #[must_use]
     pub const fn is_met(&self) -> bool {

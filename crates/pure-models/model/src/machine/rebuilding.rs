@@ -1,9 +1,7 @@
 //! Applies the steps of a rebuild, and exports the items of a shard.
 
 use super::Machine;
-use super::rebuild::{
-    Conclusion, RebuildAction, RebuildState, RebuildStep, ShardPhase, ShardReport,
-};
+use super::rebuild::{RebuildAction, RebuildState, RebuildStep, ShardPhase, ShardReport};
 use super::sequences::LastWrite;
 use crate::chunk::value::ValueNeeds;
 use crate::contract::{Command, DataModel};
@@ -50,17 +48,12 @@ impl<M: DataModel> Machine<M> {
                 self.enter(*rebuild, ShardPhase::Filling);
                 return self.fill(page).ok_or(BadRequest::InvalidItem.into());
             }
-            RebuildAction::Conclude(Conclusion {
-                revision,
-                fence,
-                lock_delay_ms,
-                ends_sessions,
-            }) if is_filling => {
+            RebuildAction::Conclude(conclusion) if is_filling => {
                 self.enter(*rebuild, ShardPhase::Filled);
-                self.advance_to(*revision);
-                self.fence = self.fence.max(mutant!(RebuildForgetsFence, *fence, 0));
-                self.rebuild.lock_delay_ms = *lock_delay_ms;
-                self.rebuild.ends_sessions = *ends_sessions;
+                self.advance_to(conclusion.revision);
+                self.fence = self.fence.max(mutant!(RebuildForgetsFence, conclusion.fence, 0));
+                self.rebuild.lock_delay_ms = conclusion.lock_delay_ms;
+                self.rebuild.ends_sessions = conclusion.ends_sessions;
             }
             RebuildAction::Enter(phase) if reached < (*rebuild, *phase) => {
                 self.enter(*rebuild, *phase)

@@ -39,10 +39,6 @@ impl Item for SessionEntry {
     fn fence(&self) -> i64 {
         self.time.id
     }
-
-    fn weight(&self) -> u64 {
-        1
-    }
 }
 
 impl Item for AttachedKey {
@@ -55,10 +51,6 @@ impl Item for AttachedKey {
 
     fn fence(&self) -> Bytes {
         self.0.clone()
-    }
-
-    fn weight(&self) -> u64 {
-        1
     }
 }
 

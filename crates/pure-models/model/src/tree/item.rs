@@ -14,7 +14,9 @@ pub trait Item: Clone {
     /// An owned copy of the key.
     fn fence(&self) -> Self::Fence;
     /// How much it counts in the weight of a range.
-    fn weight(&self) -> u64;
+    fn weight(&self) -> u64 {
+        1
+    }
 }
 
 /// The edit to apply to a slot after a lookup.

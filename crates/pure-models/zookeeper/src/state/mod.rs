@@ -18,12 +18,11 @@ use crate::response::{Change, Code, Event, Outcome, Reply, Response};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::checksum::hash64;
-use base::{Revision, invariant, mutant, sometimes};
+use base::{Revision, invariant, mutant, record, sometimes};
 use bytes::Bytes;
 use core::ops::Bound::{Excluded, Unbounded};
 use model::digest::digest;
 use model::history::{HISTORY_BYTES_MAX, History};
-use model::record;
 use model::session::Sessions;
 use model::tree::{Item, Tree};
 use model::{Meter, Summary};
@@ -93,10 +92,6 @@ impl Item for Session {
 
     fn fence(&self) -> i64 {
         self.id
-    }
-
-    fn weight(&self) -> u64 {
-        1
     }
 }
 

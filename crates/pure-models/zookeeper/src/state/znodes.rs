@@ -7,12 +7,11 @@ use crate::response::Stat;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::checksum::hash64;
-use base::invariant;
+use base::codec::Codec;
+use base::{invariant, record};
 use bytes::Bytes;
 use core::ops::Bound::Excluded;
-use model::codec::Codec;
 use model::digest::digest;
-use model::record;
 use model::tree::{Item, Tree};
 
 /// A znode as ZooKeeper stores it.
@@ -104,10 +103,6 @@ impl Item for Indexed {
 
     fn fence(&self) -> (i64, Path) {
         self.0.clone()
-    }
-
-    fn weight(&self) -> u64 {
-        1
     }
 }
 

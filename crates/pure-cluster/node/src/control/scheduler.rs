@@ -31,7 +31,7 @@ use journal::survey::Findings;
 #[derive(Debug)]
 pub(crate) struct JobScheduler {
     pub(crate) rotation: KeyRotation,
-    scrub: Scrub,
+    pub(crate) scrub: Scrub,
     /// The first turn has run. It starts the verification of the older checkpoints, and reports a full disk.
     has_started: bool,
     /// Some group has wanted a checkpoint.

@@ -10,6 +10,7 @@
 
 use crate::event::{Action, Note};
 use crate::host::ReplicaHost;
+use crate::host::groups::Groups;
 use crate::job::JobKind;
 use crate::job::values::{CheckedChunk, ChunkCheck, Copies};
 use alloc::collections::BTreeMap;
@@ -26,7 +27,7 @@ const PASS_TIMEOUTS: u32 = 86_400;
 
 /// The scrub of one node. It has one job at a time.
 #[derive(Default, Debug)]
-pub(super) struct Scrub {
+pub(crate) struct Scrub {
     urgent: BTreeMap<(GroupId, ChunkId), Weak<ValueChunk>>,
     /// Urgent chunks with two copies, which wait until the disk has space. With one copy, a check rather removes a file.
     postponed: BTreeMap<(GroupId, ChunkId), Weak<ValueChunk>>,
@@ -34,6 +35,7 @@ pub(super) struct Scrub {
     pass: Vec<Weak<ValueChunk>>,
     next_pass: Option<Time>,
     next_chunk: Time,
+    /// I229: the group whose chunk the job has. Exactly that replica is marked as being scrubbed.
     running: Option<GroupId>,
     /// The missing copies that were written since the last report.
     written: usize,
@@ -43,6 +45,12 @@ impl Scrub {
     /// Whether chunks wait for their copies.
     pub(super) fn is_busy(&self) -> bool {
         !self.urgent.is_empty() || !self.postponed.is_empty() || self.running.is_some()
+    }
+
+    /// Stops the process on a violation. For tests and the simulator.
+    pub(crate) fn validate(&self, groups: &Groups) {
+        let marked = groups.iter().filter(|(_, it)| it.checkpoints.is_being_scrubbed);
+        base::invariant!(I229, marked.map(|(group, _)| group).eq(self.running));
     }
 
     /// Starts the next job, if one is due.

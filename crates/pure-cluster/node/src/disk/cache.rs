@@ -12,6 +12,7 @@ const ENTRY_BYTES: u64 = 128;
 #[derive(Debug)]
 pub(crate) struct ValueCache {
     values: VecDeque<LoadedValue>,
+    /// I228: the cost of `values`, and at most `bytes_max`.
     bytes: u64,
     bytes_max: u64,
 }
@@ -47,6 +48,11 @@ impl ValueCache {
             }
         }
         self.values.push_back(value);
+    }
+
+    pub(super) fn validate(&self) {
+        base::invariant!(I228, self.bytes == self.values.iter().map(cost).sum::<u64>());
+        base::invariant!(I228, self.bytes <= self.bytes_max);
     }
 }
 

@@ -9,7 +9,7 @@ use crate::job::{CheckpointControl, StoredCheckpoint};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::cipher::KeyId;
-use base::{ChunkId, Index};
+use base::{ChunkId, GroupId, Index};
 use core::sync::atomic::Ordering;
 use journal::checkpoint::{Chunk, Contents, Slot};
 
@@ -34,11 +34,12 @@ pub(crate) struct StoredCheckpoints {
     under_former_key: Vec<Slot>,
     /// The log does not go back to the older checkpoint, or to the empty state if there is none.
     lacks_fallback: bool,
-    /// The one that is being made.
+    /// I221: the one that is being made. A second job would remove the files of the first as leftovers.
     writing: Option<CheckpointInProgress>,
     /// Log bytes written since the newest checkpoint.
     since: u64,
-    /// The chunks of large values that the state, or what is left of an earlier one, may use.
+    /// I224: all chunks of large values that the state, or what is left of an earlier one, may use. The next checkpoint
+    /// removes any other that no manifest lists.
     pub(crate) value_chunks: ValueChunks,
     /// A checkpoint must store or remove large values, although the state may not have changed.
     is_requested: bool,
@@ -160,6 +161,7 @@ impl StoredCheckpoints {
     /// Starts a checkpoint of the current state and returns what controls its job. The slot's old checkpoint stays
     /// valid until the manifest is replaced.
     pub(crate) fn begin(&mut self, key: KeyId) -> Arc<CheckpointControl> {
+        base::invariant!(I221, self.writing.is_none(), "a checkpoint is being written");
         let was_requested = core::mem::take(&mut self.is_requested);
         let writing =
             CheckpointInProgress { since: 0, control: Arc::default(), was_requested, key };
@@ -205,6 +207,10 @@ impl StoredCheckpoints {
             self.older = self.newest.replace(kept);
             self.lacks_fallback = false;
         }
+        self.assert_order();
+    }
+
+    fn assert_order(&self) {
         if let (Some(newest), Some(older)) = (&self.newest, &self.older) {
             base::invariant!(I79, newest.contents.index >= older.contents.index);
             base::invariant!(I79, newest.slot != older.slot, "both are in one slot");
@@ -287,5 +293,15 @@ impl StoredCheckpoints {
     /// The table of contents with this id.
     pub(crate) fn contents(&self, id: ChunkId) -> Option<&Contents> {
         self.kept().map(|kept| &kept.contents).find(|contents| contents.id() == id)
+    }
+
+    /// Stops the process on a violation. For tests and the simulator.
+    pub(crate) fn validate(&self, group: GroupId, is_fetching: bool) {
+        self.assert_order();
+        base::invariant!(I79, self.newest.is_some() || self.older.is_none());
+        base::invariant!(I79, self.kept().all(|it| it.contents.group == group));
+        if is_fetching && let Some(writing) = &self.writing {
+            base::invariant!(I221, writing.control.is_cancelled.load(Ordering::Relaxed));
+        }
     }
 }

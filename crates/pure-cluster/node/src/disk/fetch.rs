@@ -50,7 +50,7 @@ enum FetchStage {
     Contents { requested: bool },
     /// Looking up which chunks are already on disk.
     ChunkSearch(Contents),
-    /// Chunks are fetched.
+    /// Chunks are fetched. I225: `requested` and `saving` are at most [`CHUNKS_IN_FLIGHT_MAX`] together.
     Chunks {
         contents: Contents,
         lacking: VecDeque<Chunk>,
@@ -233,11 +233,15 @@ impl Fetch {
             }
             FetchStage::Chunks { contents, lacking, requested, saving } => {
                 if lacking.is_empty() && requested.is_empty() && *saving == 0 {
+                    // `on_part` has refused any other list.
+                    base::invariant!(I225, contents.index == self.offer.index);
                     let contents = contents.clone();
                     self.stage = FetchStage::Install(contents.clone());
                     return Some(FetchStep::Install(contents));
                 }
-                let capacity = CHUNKS_IN_FLIGHT_MAX.saturating_sub(requested.len() + *saving);
+                let in_flight = requested.len() + *saving;
+                base::invariant!(I225, in_flight <= CHUNKS_IN_FLIGHT_MAX);
+                let capacity = CHUNKS_IN_FLIGHT_MAX - in_flight;
                 let next: Vec<Chunk> = lacking.drain(..capacity.min(lacking.len())).collect();
                 requested.extend(next.iter().map(|chunk| (chunk.id, *chunk)));
                 let ids: Vec<ChunkId> = next.into_iter().map(|chunk| chunk.id).collect();

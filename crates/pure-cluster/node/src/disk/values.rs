@@ -96,7 +96,7 @@ struct LoadState {
     work: Suspended,
     /// The values that no job has yet, the last one first.
     unread: Vec<ValueHandle>,
-    /// How many values are not in `held`.
+    /// How many values are not in `held`. I226: until the load fails, each is unread, in a job, or waits for another attempt.
     missing: usize,
     held: Vec<LoadedValue>,
     /// The memory that it needs; 0 once it has begun.
@@ -191,9 +191,9 @@ pub(crate) struct ValueLoader {
     ended: Vec<u64>,
     /// The loads whose work is to be resumed.
     resumed: BTreeSet<u64>,
-    /// The load of each suspended response.
+    /// I227: the load of each suspended response.
     responses: BTreeMap<RequestId, u64>,
-    /// How many loads are for peers.
+    /// I227: how many loads are for peers.
     for_peers: usize,
     pub(crate) questions: Vec<PeerQuestion>,
     /// The chunks of which a copy has failed.
@@ -483,6 +483,7 @@ impl ValueLoader {
         let Some(state) = self.loads.get_mut(&load) else { return };
         loaded.iter().filter(|_| state.is_cached).for_each(|it| self.cache.add(it.clone()));
         state.held.extend(loaded);
+        base::invariant!(I226, state.missing > 0, "a value has come twice");
         state.missing -= 1;
         if state.missing == 0 {
             self.ended.push(load);
@@ -585,5 +586,29 @@ impl ValueLoader {
             unreadable: self.unreadable(),
             repaired: self.repaired,
         }
+    }
+
+    /// Stops the process on a violation. For tests and the simulator.
+    pub(crate) fn validate(&self) {
+        self.cache.validate();
+        let mut begun: BTreeMap<u64, usize> = BTreeMap::new();
+        let paused = self.unreadable.values().flatten().map(|it| &it.wanted);
+        for wanted in self.jobs.values().flatten().chain(&self.retried).chain(paused) {
+            *begun.entry(wanted.load).or_default() += 1;
+        }
+        let queued: BTreeSet<&u64> = self.small.iter().chain(&self.large).collect();
+        let mut responses = BTreeMap::new();
+        let mut for_peers = 0;
+        for (load, state) in self.loads.iter().filter(|(_, it)| it.is_wanted()) {
+            let coming = state.unread.len() + begun.get(load).unwrap_or(&0);
+            base::invariant!(I226, coming == state.missing || state.failure.is_some());
+            base::invariant!(I226, state.unread.is_empty() || queued.contains(load));
+            match &state.work {
+                Suspended::Response(queued, _) => _ = responses.insert(queued.id, *load),
+                Suspended::Peer { .. } => for_peers += 1,
+                _ => {}
+            }
+        }
+        base::invariant!(I227, responses == self.responses && for_peers == self.for_peers);
     }
 }

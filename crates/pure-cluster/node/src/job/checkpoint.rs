@@ -81,6 +81,7 @@ impl Checkpoint {
         source: Source,
         values: ValueContext,
     ) -> Self {
+        base::invariant!(I79, older.as_ref().is_none_or(|it| it.slot == files.slot));
         Self {
             unread: reusable(older.as_ref(), &files).iter().copied().collect(),
             files,
@@ -215,6 +216,9 @@ impl Checkpoint {
             (None, _) => self.files.leftovers(files, &self.contents.chunks),
         };
         if self.full.is_none() {
+            let removed: BTreeSet<&String> = leftovers.iter().collect();
+            let mut needed = self.contents.chunks.iter().map(|it| self.files.chunk_name(it.id));
+            base::invariant!(I223, !needed.any(|name| removed.contains(&name)));
             self.values.on_committed();
         }
         let retained = if self.full.is_none() {

@@ -35,6 +35,7 @@ pub(crate) struct Install {
     value_chunks: ValueChunks,
     /// How many chunks were read.
     read: usize,
+    /// I222: no manifest is written unless this is empty.
     damaged: Vec<Chunk>,
     steps: InstallSteps,
     state: InstallStage,
@@ -85,6 +86,7 @@ impl Install {
         self.build();
         let Self { files, contents, steps, state, .. } = self;
         let is_complete = matches!(state, InstallStage::Built(_) | InstallStage::Verified);
+        base::invariant!(I222, !is_complete || self.damaged.is_empty());
         (is_complete && *steps != InstallSteps::Build).then(|| files.write_manifest(contents))
     }
 

@@ -78,6 +78,27 @@ impl Lane {
             metadata.validate();
         }
         self.clients.validate();
+        self.validate_jobs();
+        for (group, _) in self.host.groups.iter() {
+            self.validate_values(group);
+        }
+    }
+
+    /// The part of [`Self::validate`] that concerns checkpoints, the scrub and the loads of values. It visits no data, so
+    /// it can run often, while jobs are under way.
+    pub fn validate_jobs(&self) {
+        for (group, replica) in self.host.groups.iter() {
+            replica.checkpoints.validate(group);
+        }
+        self.host.disk.values.validate();
+        self.scheduler.scrub.validate(&self.host.groups);
+    }
+
+    /// The part of [`Self::validate`] that concerns the large values of a group. It costs as much as a checkpoint.
+    pub fn validate_values(&self, group: GroupId) {
+        if let Some(replica) = self.host.groups.get(group) {
+            replica.checkpoints.validate_values(replica.machine());
+        }
     }
 
     /// The index of a group's newest local checkpoint and a hash of its chunks' content ids. The hash is equal on all

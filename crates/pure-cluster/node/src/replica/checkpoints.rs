@@ -19,7 +19,7 @@ use crate::peer::wire::{Offer, PeerMessage};
 use crate::replica::turn::TurnContext;
 use crate::state::machine::GroupMachine;
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use base::GroupId;
 use base::{ChunkId, Index, NodeId, Time};
@@ -45,7 +45,7 @@ pub(crate) struct Checkpointer {
     pub(crate) stored: StoredCheckpoints,
     /// A follower needs entries that neither the log in memory nor the newest checkpoint holds.
     pub(super) needed_by_follower: bool,
-    /// The checkpoint that is being fetched from another node.
+    /// The checkpoint that is being fetched from another node. I221: a local one that still runs is cancelled.
     pub(super) fetch: Option<Fetch>,
     /// The fetch began while an entry waited for a large value. The checkpoint then replaces the state even if the log has its
     /// entries.
@@ -70,9 +70,9 @@ pub(crate) struct Checkpointer {
     /// See [`ValueContext::had_one_copy`].
     pub(super) had_one_copy: bool,
     defragmentation: Option<DefragStage>,
-    /// The scrub has a job for one of its chunks.
+    /// I229: the scrub has a job for one of its chunks. The replica is not removed meanwhile.
     pub(crate) is_being_scrubbed: bool,
-    /// A job is removing the chunks of an abandoned fetch. No new fetch may start, because it would reuse them.
+    /// A job is removing the chunks of an abandoned fetch. I221: no fetch or checkpoint may start, because it would reuse them.
     is_discarding: bool,
 }
 
@@ -507,6 +507,7 @@ impl Checkpointer {
         let group = log.sender.group;
         let Offer { index, bytes, .. } = offer;
         turn.out.push(Action::Note(Note::Behind { group, index, bytes, from }));
+        base::invariant!(I221, !self.fetch.as_ref().is_some_and(Fetch::is_busy));
         self.fetch = Some(Fetch::new(from, offer, turn.group_time));
         self.is_for_stuck_state = state.is_stuck;
         self.state_bytes = machine.summary().bytes;
@@ -689,6 +690,27 @@ impl Checkpointer {
                 }
             }
             None => {}
+        }
+    }
+
+    /// Stops the process on a violation. For tests and the simulator.
+    pub(crate) fn validate(&self, group: GroupId) {
+        self.stored.validate(group, self.fetch.is_some());
+        let fills_slot = self.fetch.is_some() || self.stored.is_writing();
+        base::invariant!(I221, !(self.is_discarding && fills_slot));
+    }
+
+    /// Checks that the chunk of each large value is safe from the next checkpoint. It visits the whole state.
+    pub(crate) fn validate_values(&self, machine: &GroupMachine) {
+        // A running job moves values to chunks that it reports only at its end.
+        if !self.is_idle() || !machine.is_loaded() || machine.large_values().bytes == 0 {
+            return;
+        }
+        let in_use: BTreeSet<_> = self.stored.value_chunks.in_use().map(|it| it.id).collect();
+        let mut source = machine.freeze();
+        while source.next_state_chunk().is_some() {}
+        for place in source.take_values().iter().filter_map(ValueHandle::place) {
+            base::invariant!(I224, in_use.contains(&place.chunk.id) && !place.chunk.is_deleted());
         }
     }
 }

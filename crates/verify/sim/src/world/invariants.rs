@@ -81,10 +81,10 @@ impl Invariants {
 
     /// The zones may allow fewer voters once members are dead or drained. Each such step may cost one vote.
     fn on_surplus_vote(&mut self, metadata: &Metadata) {
-        let voters = metadata.with_role(Role::Voter).count();
-        if (3..metadata.voters_limit()).contains(&metadata.voters_max())
+        let voters = metadata.members().with_role(Role::Voter).count();
+        if (3..metadata.members().voters_limit()).contains(&metadata.members().voters_max())
             && (4..=self.voters_wanted).contains(&voters)
-            && self.surplus_votes.insert(metadata.roles_changed())
+            && self.surplus_votes.insert(metadata.members().roles_changed())
         {
             self.voters.on_removal_requested();
         }
@@ -121,6 +121,8 @@ impl Invariants {
                 None
             }
             Note::Checkpoint { group, .. } | Note::Installed { group, .. } => {
+                lane.validate_jobs();
+                lane.validate_values(*group);
                 let (index, whole) = lane.checkpoint_hash(*group)?;
                 let hash = host.disk.canonical_hash(*group, whole).unwrap_or(whole);
                 self.agreement.checkpoint(node, *group, index, hash)

@@ -65,7 +65,7 @@ pub(crate) struct StoredValues {
 pub(crate) struct ValueWriter {
     context: ValueContext,
     stage: WriterStage,
-    /// The files of the newest chunk that are not written yet, and its content.
+    /// The files of the newest chunk that are not written yet, and its content. I222: none when the manifest is written.
     unwritten: Vec<(ChunkFile, Bytes)>,
     written: Vec<(Chunk, Vec<PlacedValue>)>,
     /// The chunks that are largely garbage, once the values are known.
@@ -160,6 +160,7 @@ impl ValueWriter {
 
     /// The chunks for the manifest.
     pub(crate) fn listed(&self) -> Vec<Chunk> {
+        base::invariant!(I222, self.is_writing() && self.unwritten.is_empty());
         let kept = if let WriterStage::Writing(layout) = &self.stage { layout.kept() } else { &[] };
         kept.iter()
             .map(|it| listed(it))
@@ -169,6 +170,7 @@ impl ValueWriter {
 
     /// The manifest is durable, so the values can leave the memory.
     pub(crate) fn on_committed(&mut self) {
+        base::invariant!(I222, self.unwritten.is_empty());
         self.stage = WriterStage::NotBegun;
         for (chunk, values) in self.written.drain(..) {
             let chunk = self.result.chunks.add(self.context.group, chunk);

@@ -264,7 +264,7 @@ impl Cluster {
     pub(crate) fn start_at_own_url(&mut self, at: usize) {
         let applied = |it: &&Booted| it.lane.applied(GroupId::METADATA);
         let known = self.nodes.iter().flatten().max_by_key(applied).unwrap();
-        let members = known.lane.metadata().unwrap().members();
+        let members = known.lane.metadata().unwrap().members().all().cloned().collect::<Vec<_>>();
         let me = members.iter().find(|it| it.name == NAMES[at]).unwrap().id;
         self.start_as(
             at,
@@ -380,6 +380,16 @@ impl Cluster {
         let mut actions = Vec::new();
         events.into_iter().for_each(|event| node.lane.step(self.now, event, &mut actions));
         node.lane.step(self.now, Event::TurnEnd, &mut actions);
+        if actions.iter().any(|it| matches!(it, Action::Job(_))) {
+            node.lane.validate_jobs();
+        }
+        for action in &actions {
+            if let Action::Note(Note::Checkpoint { group, .. } | Note::Installed { group, .. }) =
+                action
+            {
+                node.lane.validate_values(*group);
+            }
+        }
         let me = node.me;
         let mut rejoin = None;
         for action in actions {

@@ -3,6 +3,7 @@
 use crate::disk::DiskError;
 use crate::format::REJOIN;
 use crate::format::record::Owner;
+use alloc::format;
 use alloc::string::String;
 use base::Lsn;
 use base::cipher::KeyId;
@@ -15,10 +16,7 @@ pub enum RecoverError {
     #[error(transparent)]
     Disk(#[from] DiskError),
     /// Records that were durable are gone or changed.
-    #[error(
-        "{file} is damaged at byte {offset}: records {from} to {to} were durable and cannot be read; \
-         restore the file, or {REJOIN}"
-    )]
+    #[error("{}; restore the file, or {REJOIN}", self.loss().unwrap_or_default())]
     Damage {
         /// The segment's file.
         file: String,
@@ -83,9 +81,7 @@ pub enum RecoverError {
         offset: u64,
     },
     /// The floor file, which records the log start offset, is corrupt.
-    #[error(
-        "{file}, which says where the log begins, is damaged ({why}); restore the file, or {REJOIN}"
-    )]
+    #[error("{}; restore the file, or {REJOIN}", self.loss().unwrap_or_default())]
     LogStart {
         /// The file.
         file: String,
@@ -93,8 +89,25 @@ pub enum RecoverError {
         why: CodecError,
     },
     /// The directory had a log, and has none now.
-    #[error(
-        "the data directory has an identity but no log: the log was lost; restore it, or {REJOIN}"
-    )]
+    #[error("{}; restore it, or {REJOIN}", self.loss().unwrap_or_default())]
     Gone,
+}
+
+impl RecoverError {
+    /// What is lost, without the advice; `None` if the data is only inaccessible, and the log must stay as it is.
+    #[must_use]
+    pub fn loss(&self) -> Option<String> {
+        match self {
+            Self::Damage { file, offset, from, to } => Some(format!(
+                "{file} is damaged at byte {offset}: records {from} to {to} were durable and cannot be read"
+            )),
+            Self::LogStart { file, why } => {
+                Some(format!("{file}, which says where the log begins, is damaged ({why})"))
+            }
+            Self::Gone => {
+                Some("the data directory has an identity but no log: the log was lost".into())
+            }
+            _ => None,
+        }
+    }
 }

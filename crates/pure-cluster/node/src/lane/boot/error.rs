@@ -1,6 +1,7 @@
 //! Errors that prevent a node from starting.
 
 use crate::disk::restore::RestoreError;
+use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::{GroupId, Index};
@@ -76,6 +77,17 @@ pub enum EntryFault {
     UnknownKind,
 }
 
+impl EntryFault {
+    fn describe(self, group: GroupId, index: Index, damaged: &[String]) -> String {
+        let why = match self {
+            Self::Gap => "an entry before it is missing",
+            Self::UnknownKind => "its kind is unknown; a newer version wrote it",
+        };
+        let label = if damaged.is_empty() { "" } else { "; damaged checkpoints: " };
+        format!("the log of {group} at {index}: {why}{label}{}", damaged.join("; "))
+    }
+}
+
 impl From<RestoreError> for BootError {
     fn from(error: RestoreError) -> Self {
         match error {
@@ -96,6 +108,18 @@ impl BootError {
             | Self::Keys(KeysError::Disk(error))
             | Self::Checkpoint(CheckpointError::Disk(error)) => error.full,
             _ => false,
+        }
+    }
+
+    /// What is lost, if durable data is lost and not merely inaccessible. It lacks the advice, which applies only to a node
+    /// without peers.
+    pub(super) fn loss(&self) -> Option<String> {
+        match self {
+            Self::Recover(error) => error.loss(),
+            Self::Log { group, index, why: why @ EntryFault::Gap, damaged } => {
+                Some(why.describe(*group, *index, damaged))
+            }
+            _ => None,
         }
     }
 }
@@ -141,16 +165,9 @@ impl BootError {
             ),
             Self::Open { group, error } => write!(f, "the log of {group}: {error}"),
             Self::Log { group, index, why, damaged } => {
-                let why = match why {
-                    EntryFault::Gap => "an entry before it is missing",
-                    EntryFault::UnknownKind => "its kind is unknown; a newer version wrote it",
-                };
-                write!(f, "the log of {group} at {index}: {why}")?;
-                if damaged.is_empty() {
-                    return Ok(());
-                }
-                let damaged = damaged.join("; ");
-                write!(f, "; damaged checkpoints: {damaged}; restore these files or a backup")
+                let advice =
+                    if damaged.is_empty() { "" } else { "; restore these files or a backup" };
+                write!(f, "{}{advice}", why.describe(*group, *index, damaged))
             }
         }
     }

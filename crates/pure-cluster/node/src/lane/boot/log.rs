@@ -14,7 +14,7 @@ use crate::event::Peer;
 use crate::replica::log::retained_vote::RetainedVote;
 use alloc::collections::BTreeMap;
 use alloc::format;
-use alloc::string::{String, ToString};
+use alloc::string::String;
 use alloc::vec::Vec;
 use base::{GroupId, Index, Lsn};
 use consensus::contract::Stable;
@@ -75,7 +75,8 @@ impl LogOpener<'_> {
         states: &mut BTreeMap<GroupId, Restored>,
     ) -> Result<OpenedLog, BootError> {
         let found = self.read(disk, owner, states);
-        let is_damaged = self.must_exist && found.as_ref().is_err_and(is_damage);
+        let loss = found.as_ref().err().and_then(BootError::loss);
+        let is_damaged = self.must_exist && loss.is_some();
         let is_under_repair = lost::marked(disk).map_err(BootError::Disk)?.is_some();
         let mut last_peers = Vec::new();
         if (is_damaged || is_under_repair)
@@ -91,9 +92,9 @@ impl LogOpener<'_> {
             }
             last_peers = last.peers;
         }
-        let opened = match found {
-            Err(why) if is_damaged => self.begin_again(disk, owner, states, &why.to_string())?,
-            found => found?,
+        let opened = match loss {
+            Some(loss) if is_damaged => self.begin_again(disk, owner, states, &loss)?,
+            _ => found?,
         };
         Ok(OpenedLog { last_peers, ..opened })
     }
@@ -114,7 +115,7 @@ impl LogOpener<'_> {
         base::sometimes!(LogQuarantined);
         let lacks =
             states.iter().map(|(group, it)| format!(" {group} {} and up", it.place.index.next()));
-        let why = format!("{}; what is lacking is in{}", brief(why), lacks.collect::<String>());
+        let why = format!("{why}; what is lacking is in{}", lacks.collect::<String>());
         lost::quarantine(disk, 0, &why).map_err(BootError::Disk)?;
         Self { must_exist: false, ..self }.read(disk, owner, states)
     }
@@ -149,10 +150,10 @@ impl LogOpener<'_> {
                     state.stored.on_log_opened(base);
                     stables.insert(*group, stable);
                 }
-                Err(why) if matches!(self.on_damage, OnDamage::Skip) && is_damage(&why) => {
-                    skipped.push(brief(&why.to_string()).into());
-                }
-                Err(why) => return Err(why),
+                Err(why) => match (self.on_damage, why.loss()) {
+                    (OnDamage::Skip, Some(loss)) => skipped.push(loss),
+                    _ => return Err(why),
+                },
             }
         }
         Ok(OpenedLog {
@@ -189,23 +190,6 @@ impl LogOpener<'_> {
             }
         }
         Ok((found.map_err(BootError::Recover)?, owner))
-    }
-}
-
-/// Strips the advice from an error message: it applies only to nodes without peers.
-fn brief(why: &str) -> &str {
-    why.split_once("; restore").map_or(why, |(what, _)| what)
-}
-
-/// Whether durable data is lost, and not merely inaccessible.
-fn is_damage(why: &BootError) -> bool {
-    match why {
-        BootError::Recover(why) => matches!(
-            why,
-            RecoverError::Damage { .. } | RecoverError::LogStart { .. } | RecoverError::Gone
-        ),
-        BootError::Log { why, .. } => *why == EntryFault::Gap,
-        _ => false,
     }
 }
 

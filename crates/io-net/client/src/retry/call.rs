@@ -26,44 +26,22 @@ const SILENCE_MAX: Duration = Duration::from_secs(1);
 /// What a method of a stub returns.
 pub(crate) type RpcResult<T> = Result<Response<T>, Status>;
 
-/// The response to any unary call.
-struct AnyResponse(Box<dyn Any + Send>);
-
-type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
-
 type AnyMessage = Box<dyn Any + Send>;
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 impl Client {
     /// Makes a call that any member serves equally well.
-    ///
-    /// There are about fifty such calls. Their types are erased, or a program would compile all retries for each of them.
-    pub(crate) async fn unary<
-        T: Send + 'static,
-        F: Future<Output = RpcResult<T>> + Send + 'static,
-    >(
+    pub(crate) async fn unary<T: Any + Send, F: Future<Output = RpcResult<T>> + Send + 'static>(
         &self,
         repeat: Repeat,
         call: impl Fn(MemberConnection) -> F + Sync,
     ) -> Result<T, Error> {
-        let erased = |connection| -> BoxFuture<'static, _> {
+        let erased = |connection| -> BoxFuture<'static, RpcResult<AnyMessage>> {
             let response = call(connection);
-            Box::pin(async { Ok(response.await?.map(|it| AnyResponse(Box::new(it)))) })
+            Box::pin(async { Ok(response.await?.map(|it| Box::new(it) as AnyMessage)) })
         };
-        let response = self.any_unary(repeat, &erased).await?;
-        Ok(*response.0.downcast().expect("the response is that of this call"))
-    }
-
-    fn any_unary<'a>(
-        &'a self,
-        repeat: Repeat,
-        call: &'a (dyn Fn(MemberConnection) -> BoxFuture<'static, RpcResult<AnyResponse>> + Sync),
-    ) -> BoxFuture<'a, Result<AnyResponse, Error>> {
-        Box::pin(async move {
-            let plan = CallPlan::new(Placement::Sticky, repeat);
-            let call = |connection| async move { call(connection).await };
-            Ok(self.run(plan, &self.context.metadata, &call).await?.value.into_inner())
-        })
+        let message = self.unary_erased(repeat, &erased).await?;
+        Ok(*message.downcast().expect("the call returns its own type of message"))
     }
 
     /// Has no type parameters, so that the retries are compiled once, and not for each of fifty requests.

@@ -32,7 +32,8 @@ impl ServiceKind {
             .find(|kind| *kind as u8 == number)
     }
 
-    pub(crate) fn take(reader: &mut Reader) -> Read<Self> {
+    /// Decodes its number.
+    pub fn take(reader: &mut Reader) -> Read<Self> {
         let number = reader.u8()?;
         Self::from_u8(number).map_or_else(|| invalid("service", number), Ok)
     }

@@ -352,10 +352,6 @@ impl Class {
     pub const ALL: [Self; 3] = [Self::Urgent, Self::Bulk, Self::Checkpoints];
     /// The number of classes.
     pub const COUNT: usize = Self::ALL.len();
-
-    pub(crate) fn decode(number: u8) -> Option<Self> {
-        Self::ALL.into_iter().find(|class| *class as u8 == number)
-    }
 }
 
 /// A change of leader, as one replica saw it. Times count from the last moment at which it knew the old leader to be at work.

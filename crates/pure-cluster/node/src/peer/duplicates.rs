@@ -68,7 +68,7 @@ impl Duplicates {
     pub(crate) fn answer(&self, from: NodeId, call_id: CallId) -> PeerMessage {
         let mut answers = self.answers.iter().rev();
         let found = answers.find(|(node, name, _)| (*node, *name) == (from, call_id));
-        found.map_or(PeerMessage::Forwarded { call_id, place: None }, |(.., answer)| answer.clone())
+        found.map_or(PeerMessage::PerhapsProposed { call_id }, |(.., answer)| answer.clone())
     }
 
     /// Records a delivery. Returns [`Delivery::Never`] at most once per command.

@@ -1,8 +1,8 @@
 //! Encodes the node heartbeat: one message per tick for all groups.
 
 use alloc::vec::Vec;
-use base::codec::{CodecError, Reader, Writer};
-use base::{Ballot, GroupId, Index, NodeId};
+use base::codec::{Codec, Format, Read, Reader, Writer, flag};
+use base::{Ballot, GroupId, Index};
 use consensus::coordinator::Heartbeat;
 use consensus::entry::Place;
 use core::time::Duration;
@@ -77,76 +77,71 @@ pub(crate) struct MemoryHealth {
     pub(crate) history_max: Option<u64>,
 }
 
-/// Encodes the body of a heartbeat message.
-pub(crate) fn put_heartbeats(frame: &mut Vec<u8>, node: NodeHeartbeat, groups: &[GroupHeartbeat]) {
-    let flag = |set: bool, flag: u8| if set { flag } else { 0 };
-    let NodeHeartbeat { hears, monitors, disk, memory, leads_default } = node;
-    let lead = leads_default.map_or(0, |lead| LEADS_DEFAULT | flag(lead.includes, IN_DEFAULT));
-    let disk = flag(disk.full, FULL) | flag(disk.stalled, STALLED);
-    let room =
-        flag(memory.is_full, OUT_OF_MEMORY) | flag(memory.history_max.is_some(), LIMITS_HISTORY);
-    frame.put_u8(flag(hears, HEARS) | flag(monitors, MONITORS) | disk | room | lead);
-    leads_default.into_iter().for_each(|lead| frame.put_varint(lead.term));
-    memory.history_max.into_iter().for_each(|bytes| frame.put_varint(bytes));
-    for (group, activity, heartbeat) in groups {
-        let follows = flag(heartbeat.silence.is_some(), FOLLOWS);
-        frame.put_varint(group.0);
-        let activity = flag(*activity == Activity::Idle, IDLE)
-            | flag(*activity == Activity::Quiescent, QUIESCENT);
-        let role = flag(heartbeat.leads, LEADS) | flag(heartbeat.candidate, CANDIDATE);
-        frame.put_u8(role | flag(heartbeat.quorum, QUORUM) | follows | activity);
-        put_ballot(frame, heartbeat.ballot);
-        put_ballot(frame, heartbeat.last.ballot);
-        frame.put_varint(heartbeat.last.index.0);
-        if let Some(silence) = heartbeat.silence {
-            frame.put_varint(u64::try_from(silence.as_millis()).unwrap_or(u64::MAX));
+impl Codec for NodeHeartbeat {
+    fn put(&self, out: &mut Vec<u8>) {
+        let Self { hears, monitors, disk, memory, leads_default } = *self;
+        let lead = leads_default.map_or(0, |lead| LEADS_DEFAULT | flag(lead.includes, IN_DEFAULT));
+        let disk = flag(disk.full, FULL) | flag(disk.stalled, STALLED);
+        let history = flag(memory.history_max.is_some(), LIMITS_HISTORY);
+        let room = flag(memory.is_full, OUT_OF_MEMORY) | history;
+        out.put_u8(flag(hears, HEARS) | flag(monitors, MONITORS) | disk | room | lead);
+        if let Some(lead) = leads_default {
+            out.put_varint(lead.term);
         }
+        if let Some(bytes) = memory.history_max {
+            out.put_varint(bytes);
+        }
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        let flags = reader.u8()?;
+        let has = |bit: u8| flags & bit != 0;
+        let term = has(LEADS_DEFAULT).then(|| reader.varint()).transpose()?;
+        let leads_default = term.map(|term| DefaultLead { term, includes: has(IN_DEFAULT) });
+        let history_max = has(LIMITS_HISTORY).then(|| reader.varint()).transpose()?;
+        let disk = DiskHealth { full: has(FULL), stalled: has(STALLED) };
+        let memory = MemoryHealth { is_full: has(OUT_OF_MEMORY), history_max };
+        Ok(Self { hears: has(HEARS), monitors: has(MONITORS), disk, memory, leads_default })
     }
 }
 
-/// Decodes the body of a heartbeat message.
-pub(crate) fn take_heartbeats(
-    body: &mut Reader,
-) -> Result<(NodeHeartbeat, Vec<GroupHeartbeat>), CodecError> {
-    let own = body.u8()?;
-    let term = (own & LEADS_DEFAULT != 0).then(|| body.varint()).transpose()?;
-    let leads_default = term.map(|term| DefaultLead { term, includes: own & IN_DEFAULT != 0 });
-    let history_max = (own & LIMITS_HISTORY != 0).then(|| body.varint()).transpose()?;
-    let mut groups = Vec::new();
-    while body.left() > 0 {
-        let group = GroupId(body.varint()?);
-        let flags = body.u8()?;
-        let ballot = take_ballot(body)?;
-        let at = take_ballot(body)?;
-        let last = Place { ballot: at, index: Index(body.varint()?) };
-        let silence = if flags & FOLLOWS == 0 { None } else { Some(body.varint()?) };
-        let silence = silence.map(Duration::from_millis);
-        let leads = flags & LEADS != 0;
-        let quorum = flags & QUORUM != 0;
+/// The format of a group's part of a heartbeat.
+pub(super) struct GroupState;
+
+impl Format<GroupHeartbeat> for GroupState {
+    fn put(state: &GroupHeartbeat, out: &mut Vec<u8>) {
+        let (group, activity, heartbeat) = state;
+        let follows = flag(heartbeat.silence.is_some(), FOLLOWS);
+        let activity = flag(*activity == Activity::Idle, IDLE)
+            | flag(*activity == Activity::Quiescent, QUIESCENT);
+        let role = flag(heartbeat.leads, LEADS) | flag(heartbeat.candidate, CANDIDATE);
+        group.put(out);
+        out.put_u8(role | flag(heartbeat.quorum, QUORUM) | follows | activity);
+        heartbeat.ballot.put(out);
+        heartbeat.last.ballot.put(out);
+        heartbeat.last.index.put(out);
+        if let Some(silence) = heartbeat.silence {
+            out.put_varint(u64::try_from(silence.as_millis()).unwrap_or(u64::MAX));
+        }
+    }
+
+    fn take(reader: &mut Reader) -> Read<GroupHeartbeat> {
+        let group = GroupId::take(reader)?;
+        let flags = reader.u8()?;
+        let has = |bit: u8| flags & bit != 0;
         let activity = match flags & (IDLE | QUIESCENT) {
             0 => Activity::Awake,
             IDLE => Activity::Idle,
             _ => Activity::Quiescent,
         };
-        let candidate = flags & CANDIDATE != 0;
-        groups.push((
-            group,
-            activity,
-            Heartbeat { ballot, leads, candidate, quorum, silence, last },
-        ));
+        let heartbeat = Heartbeat {
+            leads: has(LEADS),
+            candidate: has(CANDIDATE),
+            quorum: has(QUORUM),
+            ballot: Ballot::take(reader)?,
+            last: Place { ballot: Ballot::take(reader)?, index: Index::take(reader)? },
+            silence: has(FOLLOWS).then(|| reader.varint()).transpose()?.map(Duration::from_millis),
+        };
+        Ok((group, activity, heartbeat))
     }
-    let disk = DiskHealth { full: own & FULL != 0, stalled: own & STALLED != 0 };
-    let hears = own & HEARS != 0;
-    let monitors = own & MONITORS != 0;
-    let memory = MemoryHealth { is_full: own & OUT_OF_MEMORY != 0, history_max };
-    Ok((NodeHeartbeat { hears, monitors, disk, memory, leads_default }, groups))
-}
-
-fn put_ballot(frame: &mut Vec<u8>, ballot: Ballot) {
-    frame.put_varint(ballot.round);
-    frame.put_varint(ballot.node.0);
-}
-
-fn take_ballot(body: &mut Reader) -> Result<Ballot, CodecError> {
-    Ok(Ballot { round: body.varint()?, node: NodeId(body.varint()?) })
 }

@@ -6,7 +6,7 @@
 
 use crate::event::Class;
 use alloc::vec::Vec;
-use base::codec::{CodecError, Reader, Writer};
+use base::codec::{Codec, CodecError, Reader, Writer};
 use base::{ClusterId, Incarnation, NodeId};
 use bytes::Bytes;
 use core::fmt;
@@ -135,7 +135,7 @@ impl Hello {
         if oldest > VERSION || newest < VERSION_MIN {
             return Ok(Err(HelloError::Version { oldest, newest }));
         }
-        let class = Class::decode(reader.u8()?).unwrap_or(Class::Urgent);
+        let class = Class::take(reader)?;
         let tag = [reader.u8()?, reader.u8()?, reader.u8()?];
         let features = reader.u64()?;
         if features != 0 {

@@ -71,6 +71,7 @@ impl Outgoing {
         let class = match &message {
             PeerMessage::ProtocolMessage(message) if !message.is_bulk() => Class::Urgent,
             PeerMessage::Forwarded { .. } | PeerMessage::NotProposed { .. } => Class::Urgent,
+            PeerMessage::PerhapsProposed { .. } => Class::Urgent,
             PeerMessage::LeaderQuery { .. } | PeerMessage::LeaderResponse { .. } => Class::Urgent,
             PeerMessage::QuiescenceQuery { .. } | PeerMessage::QuiescenceResponse { .. } => {
                 Class::Urgent

@@ -109,7 +109,8 @@ fn what(message: PeerMessage) -> What {
     match message {
         PeerMessage::ProtocolMessage(message) => What::ProtocolMessage(message),
         PeerMessage::Forward { body, .. } => What::Forward { bytes: body.len() },
-        PeerMessage::Forwarded { place, .. } => What::Forwarded(place.map(|(index, _)| index)),
+        PeerMessage::Forwarded { place: (index, _), .. } => What::Forwarded(Some(index)),
+        PeerMessage::PerhapsProposed { .. } => What::Forwarded(None),
         PeerMessage::NotProposed { .. } => What::NotProposed,
         PeerMessage::LeaderQuery { .. } | PeerMessage::LeaderResponse { .. } => What::Lease,
         PeerMessage::QuiescenceQuery { .. } | PeerMessage::QuiescenceResponse { .. } => {

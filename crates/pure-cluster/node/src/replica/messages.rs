@@ -70,7 +70,10 @@ impl Replica {
                 writes.on_forward(turn, log, &state.machine, call, ballot, &body);
             }
             PeerMessage::Forwarded { call_id, place } => {
-                writes.on_forwarded(log, applied, from, call_id, place);
+                writes.on_forwarded(log, applied, from, call_id, Some(place));
+            }
+            PeerMessage::PerhapsProposed { call_id } => {
+                writes.on_forwarded(log, applied, from, call_id, None);
             }
             PeerMessage::NotProposed { call_id, why } => {
                 writes.on_not_proposed(turn.group_time, log, from, call_id, why);

@@ -14,7 +14,7 @@ use base::limits::FORWARDED_BYTES_MAX;
 use base::{GroupId, Index, Time};
 use bytes::Bytes;
 use metadata::users::Caller;
-use model::codec::{Codec, Read, invalid, read_flags};
+use model::codec::{Codec, Read, invalid};
 use model::contract::Query as _;
 use model::{Consistency, Envelope, RequestError, Unavailable};
 
@@ -75,40 +75,26 @@ pub(crate) fn encode_request(request: &Request, now: Time, shown: Index) -> Opti
     if request.consistency != Consistency::LINEARIZABLE {
         bytes.put_varint(request.deadline.0.saturating_sub(now.0));
         bytes.put_varint(shown.0);
-        bytes.put_u8(u8::from(request.session_floor().is_some()));
-        request.session_floor().into_iter().for_each(|floor| bytes.put_varint(floor.0));
+        request.session_floor().put(&mut bytes);
     }
     match &request.body {
-        Body::Write(command) => {
-            bytes.put_u8(WRITE);
-            command.put(&mut bytes);
-        }
-        Body::Fence(auth_revision) => {
-            bytes.put_u8(FENCE);
-            bytes.put_varint(*auth_revision);
-        }
-        Body::Read(StateQuery::Service(query)) => {
-            bytes.put_u8(READ);
-            query.put(&mut bytes);
-        }
-        Body::Rebuild(step) => {
-            bytes.put_u8(REBUILD);
-            step.put(&mut bytes);
-        }
-        Body::Read(StateQuery::Export(query)) => {
-            bytes.put_u8(EXPORT);
-            query.put(&mut bytes);
-        }
-        Body::Poll(poll) => {
-            bytes.put_u8(POLL);
-            poll.put(&mut bytes);
-        }
+        Body::Write(command) => put_body(WRITE, command, &mut bytes),
+        Body::Fence(auth_revision) => put_body(FENCE, auth_revision, &mut bytes),
+        Body::Read(StateQuery::Service(query)) => put_body(READ, query, &mut bytes),
+        Body::Rebuild(step) => put_body(REBUILD, step, &mut bytes),
+        Body::Read(StateQuery::Export(query)) => put_body(EXPORT, query, &mut bytes),
+        Body::Poll(poll) => put_body(POLL, poll, &mut bytes),
         Body::Read(StateQuery::Snapshot { partial }) => {
-            bytes.extend([READ_SNAPSHOT, u8::from(*partial)]);
+            put_body(READ_SNAPSHOT, partial, &mut bytes)
         }
         _ => return None,
     }
     Some(bytes.into())
+}
+
+fn put_body(kind: u8, body: &impl Codec, out: &mut Vec<u8>) {
+    out.put_u8(kind);
+    body.put(out);
 }
 
 fn encode_caller(caller: &Caller) -> Bytes {
@@ -145,9 +131,9 @@ pub(crate) fn decode_request(body: &Bytes, now: Time) -> Read<Request> {
         deadline = Time(now.0.saturating_add(reader.varint()?));
         shown = Index(reader.varint()?);
         let mut seen = Positions::default();
-        match read_flags(&mut reader, 1, "mark of a session's position")? {
-            0 => seen = Positions::OVERFLOWED,
-            _ => seen.advance(GroupId(keyspace.0), Index(reader.varint()?)),
+        match Codec::take(&mut reader)? {
+            None => seen = Positions::OVERFLOWED,
+            Some(floor) => seen.advance(GroupId(keyspace.0), floor),
         }
         session = Some(Arc::new(seen));
     }
@@ -158,10 +144,7 @@ pub(crate) fn decode_request(body: &Bytes, now: Time) -> Read<Request> {
         POLL => Body::Poll(Box::new(Poll::take(&mut reader)?)),
         REBUILD => Body::Rebuild(Codec::take(&mut reader)?),
         EXPORT => Body::Read(StateQuery::Export(Codec::take(&mut reader)?)),
-        READ_SNAPSHOT => {
-            let partial = read_flags(&mut reader, 1, "mark of a partial snapshot")? != 0;
-            Body::Read(StateQuery::Snapshot { partial })
-        }
+        READ_SNAPSHOT => Body::Read(StateQuery::Snapshot { partial: bool::take(&mut reader)? }),
         other => return invalid("kind of forwarded request", other),
     };
     reader.finish()?;

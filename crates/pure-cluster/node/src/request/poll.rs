@@ -71,19 +71,14 @@ impl PollResponse {
     }
 }
 
+base::variants!(PollMode { 0 => History, 1 => Wait, 2 => Current(index) });
+
 impl Codec for Poll {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_u64(self.node.0);
         self.filter.put(out);
         out.put_u64(self.from.map_or(0, |it| it.next().0));
-        match self.mode {
-            PollMode::History => out.put_u8(0),
-            PollMode::Wait => out.put_u8(1),
-            PollMode::Current(index) => {
-                out.put_u8(2);
-                out.put_varint(index.0);
-            }
-        }
+        self.mode.put(out);
     }
 
     fn take(reader: &mut Reader) -> Read<Self> {
@@ -91,12 +86,7 @@ impl Codec for Poll {
             node: NodeId(reader.u64()?),
             filter: Filter::take(reader)?,
             from: read_number(reader, "first revision")?.checked_sub(1).map(Revision),
-            mode: match reader.u8()? {
-                0 => PollMode::History,
-                1 => PollMode::Wait,
-                2 => PollMode::Current(Index(reader.varint()?)),
-                other => return invalid("mode of a poll", other),
-            },
+            mode: PollMode::take(reader)?,
         })
     }
 }
@@ -117,13 +107,12 @@ impl Codec for PollResponse {
     }
 
     fn take(reader: &mut Reader) -> Read<Self> {
-        let take_revision = |reader: &mut Reader| read_number(reader, "revision").map(Revision);
-        let revision = take_revision(reader)?;
+        let revision = Revision::take(reader)?;
         let fence = reader.varint()?;
         let changes = match reader.u8()? {
-            0 => Err(HistoryGap::NotRetained { next: take_revision(reader)? }),
-            1 => Ok((Vec::take(reader)?, take_revision(reader)?)),
-            2 => Err(HistoryGap::Unreadable { next: take_revision(reader)? }),
+            0 => Err(HistoryGap::NotRetained { next: Revision::take(reader)? }),
+            1 => Ok((Vec::take(reader)?, Revision::take(reader)?)),
+            2 => Err(HistoryGap::Unreadable { next: Revision::take(reader)? }),
             other => return invalid("result of a poll", other),
         };
         Ok(Self { revision, fence, changes })

@@ -4,12 +4,12 @@ use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use any_model::{ServiceKind, StateSnapshot};
-use base::codec::{Reader, Writer};
-use base::{Ballot, Index, NodeId, Revision};
+use base::codec::{Codec, Reader, Writer};
+use base::{Ballot, Index, Revision};
 use bytes::Bytes;
 use consensus::entry::Place;
 use consensus::kind::ProtocolKind;
-use model::codec::{Read, invalid, read_flags};
+use model::codec::Read;
 use model::value::{ValueHandle, ValueNeeds};
 
 /// The state of a keyspace at one log position. Chunks are encoded lazily, preferably on a separate thread.
@@ -114,25 +114,19 @@ impl Snapshot {
 
     /// Decodes a head and the chunks after it, to the end of the input.
     pub(crate) fn take(reader: &mut Reader) -> Read<Self> {
-        let ballot = Ballot { round: reader.varint()?, node: NodeId(reader.varint()?) };
+        let ballot = Ballot::take(reader)?;
         let place = Place { ballot, index: Index(reader.varint()?) };
         let log_time = reader.varint()?;
         let size = (Revision(reader.varint()?), reader.varint()?);
-        let service = reader.u8()?;
-        let protocol = reader.u8()?;
-        let Some(service) = ServiceKind::from_u8(service) else {
-            return invalid("service", service);
-        };
-        let Some(protocol) = ProtocolKind::ALL.iter().find(|it| **it as u8 == protocol) else {
-            return invalid("protocol", protocol);
-        };
-        let partial = read_flags(reader, 1, "mark of a partial snapshot")? != 0;
+        let service = ServiceKind::take(reader)?;
+        let protocol = ProtocolKind::take(reader)?;
+        let partial = bool::take(reader)?;
         let mut chunks = VecDeque::new();
         while reader.left() > 0 {
             chunks.push_back(reader.bytes()?);
         }
         let source = Source::Received { service, size, chunks };
-        Ok(Self::new(place, log_time, *protocol, partial, source))
+        Ok(Self::new(place, log_time, protocol, partial, source))
     }
 }
 

@@ -7,8 +7,8 @@
 
 use alloc::vec::Vec;
 use base::checksum::crc32c;
-use base::codec::{CodecError, Reader, Writer};
-use base::{Ballot, Index, NodeId};
+use base::codec::{Codec, CodecError, Reader, Writer};
+use base::{Ballot, Index};
 use consensus::entry::{Entry, Place};
 
 /// The number of leaderships that a timeline remembers.
@@ -81,26 +81,27 @@ impl Timeline {
     fn run_at(&self, index: Index) -> Option<&Run> {
         self.runs.iter().rev().find(|run| run.first <= index).filter(|_| index <= self.end)
     }
+}
 
-    pub(crate) fn encode(&self, frame: &mut Vec<u8>) {
+impl Codec for Timeline {
+    fn put(&self, frame: &mut Vec<u8>) {
         frame.put_varint(self.end.0);
         frame.put_u8(u8::from(self.is_ordered));
         for Run { first, ballot, digest } in &self.runs {
             frame.put_varint(first.0);
-            frame.put_varint(ballot.round);
-            frame.put_varint(ballot.node.0);
+            ballot.put(frame);
             frame.put_varint(digest.map_or(0, |digest| u64::from(digest) + 1));
         }
     }
 
     /// Decodes the rest of a message.
-    pub(crate) fn decode(body: &mut Reader) -> Result<Self, CodecError> {
+    fn take(body: &mut Reader) -> Result<Self, CodecError> {
         let end = Index(body.varint()?);
         let is_ordered = body.u8()? != 0;
         let mut runs = Vec::new();
         while runs.is_empty() || body.left() > 0 && runs.len() < RUNS_MAX {
             let first = Index(body.varint()?);
-            let ballot = Ballot::new(body.varint()?, NodeId(body.varint()?));
+            let ballot = Ballot::take(body)?;
             let digest = body.varint()?.checked_sub(1).and_then(|it| u32::try_from(it).ok());
             runs.push(Run { first, ballot, digest });
         }
@@ -137,8 +138,8 @@ mod tests {
         for one in &parts {
             assert!(parts.iter().all(|other| one.contradiction(other).is_none()), "{one:?}");
             let mut bytes = Vec::new();
-            one.encode(&mut bytes);
-            assert_eq!(Timeline::decode(&mut Reader::new(bytes.into())).as_ref(), Ok(one));
+            one.put(&mut bytes);
+            assert_eq!(Timeline::take(&mut Reader::new(bytes.into())).as_ref(), Ok(one));
         }
     }
 

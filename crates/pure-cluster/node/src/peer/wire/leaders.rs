@@ -1,7 +1,7 @@
 //! Encodes what one node tells another of groups and nodes that the other does not see for itself.
 
 use alloc::vec::Vec;
-use base::codec::{CodecError, Reader, Writer};
+use base::codec::{Codec, CodecError, Fixed, Format, List, Reader, Writer};
 use base::limits::VOTERS_MAX;
 use base::{GroupId, NodeId};
 use core::time::Duration;
@@ -24,19 +24,21 @@ pub(crate) struct LeaderReport {
     pub(crate) voters: Vec<NodeId>,
 }
 
-impl LeaderReport {
-    pub(super) fn put(&self, frame: &mut Vec<u8>) {
+/// A joint configuration has two sets of voters.
+type VoterList = List<Fixed, { 2 * VOTERS_MAX }>;
+
+impl Codec for LeaderReport {
+    fn put(&self, frame: &mut Vec<u8>) {
         frame.put_varint(self.group.0);
         frame.put_u64(self.leader.unwrap_or_default().0);
         frame.put_varint(self.term);
         frame.put_varint(u64::try_from(self.last_contact.as_millis()).unwrap_or(u64::MAX));
         frame.put_u8(self.alarm.map_or(0, |kind| kind as u8));
         frame.put_u8(self.has_acls.map_or(0, |it| 1 + u8::from(it)));
-        frame.put_varint(self.voters.len() as u64);
-        self.voters.iter().for_each(|node| frame.put_u64(node.0));
+        VoterList::put(&self.voters, frame);
     }
 
-    pub(super) fn take(body: &mut Reader) -> Result<Self, CodecError> {
+    fn take(body: &mut Reader) -> Result<Self, CodecError> {
         let group = GroupId(body.varint()?);
         let leader = Some(NodeId(body.u64()?)).filter(|node| *node != NodeId::ZERO);
         let term = body.varint()?;
@@ -50,24 +52,7 @@ impl LeaderReport {
             code @ (1 | 2) => Some(code == 2),
             code => return Err(CodecError::Invalid { what: "use of ACLs", got: code.into() }),
         };
-        let count = body.varint()?;
-        // A joint configuration has two sets of voters.
-        if count > 2 * VOTERS_MAX as u64 {
-            return Err(CodecError::Invalid { what: "count of voters", got: count });
-        }
-        let voters = (0..count).map(|_| body.u64().map(NodeId)).collect::<Result<_, _>>()?;
+        let voters = VoterList::take(body)?;
         Ok(Self { group, leader, term, last_contact, alarm, has_acls, voters })
     }
-}
-
-/// Decodes items until the message ends.
-pub(super) fn take_all<T>(
-    body: &mut Reader,
-    take: impl Fn(&mut Reader) -> Result<T, CodecError>,
-) -> Result<Vec<T>, CodecError> {
-    let mut all = Vec::new();
-    while body.left() > 0 {
-        all.push(take(body)?);
-    }
-    Ok(all)
 }

@@ -9,7 +9,6 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use any_model::Query;
-use base::codec::CodecError;
 use base::{Ballot, ChunkId, Era, GroupId, Incarnation, Index, NodeId};
 use bytes::Bytes;
 use consensus::entry::Place;
@@ -46,13 +45,17 @@ pub(crate) enum PeerMessage {
         /// The encoded command.
         body: Bytes,
     },
-    /// Reports the log position of a forwarded command. `None` means that this delivery was not proposed, but an
-    /// earlier one may have been.
+    /// Reports the log position of a forwarded command.
     Forwarded {
         /// Which command.
         call_id: CallId,
         /// Its position in the leader's log.
-        place: Option<(Index, Ballot)>,
+        place: (Index, Ballot),
+    },
+    /// This delivery of a forwarded command was not proposed, but an earlier one may have been.
+    PerhapsProposed {
+        /// Which command.
+        call_id: CallId,
     },
     /// The forwarded command was not proposed and never will be, however often
     /// its message is repeated.
@@ -312,22 +315,21 @@ pub(crate) struct CallId {
 
 /// Why a forwarded command was not proposed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[repr(u8)]
 pub(crate) enum NotProposed {
     /// This node does not lead any more, or is about to hand over: ask the next leader.
-    NotLeader = 1,
+    NotLeader,
     /// The leader is overloaded.
-    Busy = 2,
+    Busy,
     /// The leader's disk is full.
-    NoSpace = 3,
+    NoSpace,
     /// The leader does not know such a command.
-    NotUnderstood = 4,
+    NotUnderstood,
     /// Too few of the remaining members are reachable.
-    AtRisk = 5,
+    AtRisk,
     /// The learner to promote has not caught up.
-    LearnerBehind = 6,
+    LearnerBehind,
     /// Members of this cluster cannot change.
-    Fixed = 7,
+    Fixed,
 }
 
 impl From<NotProposed> for RequestError {
@@ -341,21 +343,6 @@ impl From<NotProposed> for RequestError {
             NotProposed::AtRisk => Unavailable::AtRisk.into(),
             NotProposed::LearnerBehind => Unavailable::LearnerBehind.into(),
             NotProposed::Fixed => BadRequest::FixedMembership.into(),
-        }
-    }
-}
-
-impl NotProposed {
-    pub(super) fn decode(number: u8) -> Result<Self, CodecError> {
-        match number {
-            1 => Ok(Self::NotLeader),
-            2 => Ok(Self::Busy),
-            3 => Ok(Self::NoSpace),
-            4 => Ok(Self::NotUnderstood),
-            5 => Ok(Self::AtRisk),
-            6 => Ok(Self::LearnerBehind),
-            7 => Ok(Self::Fixed),
-            got => Err(CodecError::Invalid { what: "why not proposed", got: u64::from(got) }),
         }
     }
 }

@@ -140,11 +140,11 @@ impl WritePath {
         let PeerCall { peer: from, id: call_id } = call;
         let message = match self.duplicates.take(ballot, from, call_id) {
             Delivery::Before => return log.send(turn, from, self.duplicates.answer(from, call_id)),
-            Delivery::Perhaps => PeerMessage::Forwarded { call_id, place: None },
+            Delivery::Perhaps => PeerMessage::PerhapsProposed { call_id },
             Delivery::Never => match self.propose_forwarded(turn, log, machine, ballot, body) {
                 Ok(place) => base::mutant!(
                     ProposedReportedAsRejected,
-                    PeerMessage::Forwarded { call_id, place: Some(place) },
+                    PeerMessage::Forwarded { call_id, place },
                     PeerMessage::NotProposed { call_id, why: NotProposed::NotLeader }
                 ),
                 Err(why) => PeerMessage::NotProposed { call_id, why },

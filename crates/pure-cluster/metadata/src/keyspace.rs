@@ -49,18 +49,18 @@ impl Keyspace {
 }
 
 /// A part of a keyspace, with a log of its own.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Shard {
     /// The group that replicates it.
     pub group: GroupId,
-    /// The assigned nodes, ascending.
+    /// The assigned nodes, ascending. Each is a holder and a member, and no learner (I212).
     pub nodes: Vec<NodeId>,
     /// The index of the metadata entry that created it.
     pub made: Index,
     /// The initial members of its group.
     pub founders: Vec<NodeId>,
     /// The possible members of the group: the assigned nodes, and former ones whose removal the group has not
-    /// confirmed yet.
+    /// confirmed yet. No node is named twice, and some member has a complete replica (I212).
     pub holders: Vec<Holder>,
     /// The index of the metadata entry that last changed `nodes`.
     pub assigned: Index,
@@ -69,7 +69,7 @@ pub struct Shard {
     pub settled: Index,
     /// The preferred leader.
     pub leader: NodeId,
-    /// Whether a move to `nodes` is in progress.
+    /// Whether a move to `nodes` is in progress. Otherwise they are the only holders, and all are complete (I212).
     pub moving: bool,
 }
 

@@ -131,6 +131,11 @@ impl Member {
         self.is_in(ListingState::Demoted) || self.is_in(ListingState::Leaving)
     }
 
+    /// Whether it may vote in future: it is no learner, and does not vacate.
+    pub(crate) fn is_participant(&self) -> bool {
+        self.role != Role::Learner && !self.is_vacating()
+    }
+
     /// Whether it has started, or is one of the first members.
     #[must_use]
     pub const fn has_started(&self) -> bool {

@@ -46,14 +46,14 @@ impl LaneView {
     #[must_use]
     pub fn of(lane: &Lane, now: Time) -> Self {
         let metadata = lane.metadata();
-        let members = metadata.map(|it| it.shown_members()).unwrap_or_default();
+        let members = metadata.map(|it| it.members().shown()).unwrap_or_default();
         let ids = || members.iter().map(|it| it.id);
         Self {
             applied: lane.applied(GroupId::METADATA).unwrap_or_default(),
             incarnations: ids().filter_map(|id| Some((id, lane.incarnation(id)?))).collect(),
             links: ids().map(|id| (id, lane.link(now, id))).collect(),
             removed: lane.removed_members(),
-            gone: metadata.map(|it| it.all_gone().collect()).unwrap_or_default(),
+            gone: metadata.map(|it| it.members().all_gone().collect()).unwrap_or_default(),
             is_closed: metadata.is_some_and(|it| {
                 it.users().enabled() || it.users().protection() > Protection::Open
             }),
@@ -62,8 +62,9 @@ impl LaneView {
             version: metadata.map_or(Version::V1, |it| it.version()),
             has_majorities: lane.members(GroupId::METADATA).is_none_or(|it| it.is_majority()),
             may_have_users: metadata.is_none_or(|it| it.users().enabled()),
-            may_have_acls: metadata
-                .is_none_or(|it| it.version() < Version::V2 || it.acls() != AclMemory::Never),
+            may_have_acls: metadata.is_none_or(|it| {
+                it.version() < Version::V2 || it.access().acls() != AclMemory::Never
+            }),
             is_current: lane.is_current(now),
             may_vote: lane.may_vote(),
             is_healing: lane.is_healing(),

@@ -1,30 +1,21 @@
 //! Encodes the metadata checkpoint, which is a single chunk.
 
 use super::keyspaces::tombstones::HOLDERS_MAX;
-use super::membership::URLS_BYTES_MAX;
-use super::rebuilds::Rebuilds;
-use super::{Keyspaces, Metadata};
-use crate::codec::{
-    put_member, put_nodes, put_site, put_strings, take_list, take_member, take_nodes_of,
-    take_presence, take_role, take_site, take_strings,
-};
-use crate::member::{Member, Transition, ZONE_BYTES_MAX};
-use crate::protection::Protection;
+use super::members::URLS_BYTES_MAX;
+use super::{AccessControl, Keyspaces, Membership, Metadata, Rebuilds, Versions};
+use crate::member::ZONE_BYTES_MAX;
 use crate::rebuild::CURSOR_BYTES_MAX;
 use crate::users::Users;
-use crate::version::{Supported, Version};
+use crate::version::Version;
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::codec::{CodecError, Reader, Writer};
 use base::limits::{
     CHUNK_BYTES_MAX, GONE_MAX, GROUPS_MAX, KEYSPACE_NAME_BYTES_MAX, KEYSPACES_MAX, MEMBERS_MAX,
     NAME_BYTES_MAX, URL_BYTES_MAX, URLS_MAX, USERS_BYTES_MAX, VOTERS_MAX,
 };
-use base::{ClusterIdentity, Incarnation, Index, NodeId};
+use base::{ClusterIdentity, Index};
 use bytes::Bytes;
-use model::acl_memory::AclMemory;
-use model::codec::Codec;
 use model::servers::DETAILS_BYTES_MAX;
 
 /// The format at cluster version 1.
@@ -65,7 +56,7 @@ impl Metadata {
         let mut bytes = Vec::new();
         bytes.put_u8(if self.version() >= Version::V2 { FORMAT } else { FORMAT_V1 });
         bytes.put_u64(self.applied.0);
-        bytes.put_varint(self.members.len() as u64);
+        bytes.put_varint(self.members.all().count() as u64);
         self.put_state(&mut bytes);
         bytes.into()
     }
@@ -78,150 +69,58 @@ impl Metadata {
             return Err(CodecError::Invalid { what: "format", got: u64::from(format) });
         }
         let applied = Index(reader.u64()?);
-        let members = take_list(&mut reader, MEMBERS_MAX, take_record)?;
-        let roles_changed = Index(reader.u64()?);
-        let list_changed = Index(reader.u64()?);
-        let voters_max = Some(reader.u8()?).filter(|count| *count > 0);
-        let gone = |reader: &mut Reader| Ok((NodeId(reader.u64()?), take_strings(reader)?));
-        let gone = take_list(&mut reader, GONE_MAX, gone)?.into_iter().collect();
-        let keyspaces = Keyspaces::take(&mut reader)?;
-        let mut users = Box::new(Users::take(&mut reader)?);
-        let version = Some(Version(reader.u16()?)).filter(|version| version.0 > 0);
-        let report = |reader: &mut Reader| Ok((NodeId(reader.u64()?), Supported::take(reader)?));
-        let supported = take_list(&mut reader, MEMBERS_MAX, report)?.into_iter().collect();
-        let mut transitions = BTreeMap::new();
-        let mut retired = BTreeSet::new();
+        let mut members = Membership::take(&mut reader)?;
+        let (keyspaces, drained) = Keyspaces::take(&mut reader)?;
+        for node in drained {
+            members.drain(node, true);
+        }
+        let mut access = Box::<AccessControl>::default();
+        access.users = Users::take(&mut reader)?;
+        let versions = Versions::take(&mut reader)?;
         let mut identity = None;
-        let mut asked_levels = BTreeMap::new();
-        let mut inherits_protection = false;
-        let mut acls = AclMemory::Never;
-        if version >= Some(Version::V2) {
-            transitions.extend(take_list(&mut reader, MEMBERS_MAX, take_transition)?);
-            retired.extend(take_nodes_of(&mut reader, MEMBERS_MAX + GONE_MAX)?);
+        if versions.cluster() >= Some(Version::V2) {
+            members.take_v2(&mut reader)?;
             identity = Some(ClusterIdentity(reader.u64()?)).filter(|it| it.0 > 0);
-            users.protection = Protection::take(&mut reader)?;
-            inherits_protection = reader.u8()? != 0;
-            let asked =
-                |reader: &mut Reader| Ok((NodeId(reader.u64()?), Protection::take(reader)?));
-            asked_levels.extend(take_list(&mut reader, MEMBERS_MAX, asked)?);
-            acls = Codec::take(&mut reader)?;
+            access.take_v2(&mut reader)?;
         }
         let rebuilds = Box::new(Rebuilds::take(&mut reader)?);
         reader.finish()?;
-        let known = members.iter().filter(|(_, incarnation)| *incarnation > Incarnation::ZERO);
-        let incarnations = known.map(|(member, incarnation)| (member.id, *incarnation)).collect();
-        let incarnations = base::mutant!(IncarnationsNotRestored, incarnations, BTreeMap::new());
-        let members = members.into_iter().map(|(member, _)| (member.id, member)).collect();
-        Ok(Self {
-            identity,
-            members,
-            incarnations,
-            gone,
-            transitions,
-            retired,
-            keyspaces,
-            acls,
-            rebuilds,
-            users,
-            asked_levels,
-            inherits_protection,
-            roles_changed,
-            list_changed,
-            voters_max,
-            version,
-            supported,
-            applied,
-        })
+        Ok(Self { identity, members, keyspaces, rebuilds, access, versions, applied })
     }
 
-    pub(super) fn put_state(&self, bytes: &mut Vec<u8>) {
-        for member in self.members.values() {
-            put_record(bytes, member, self.incarnation(member.id).unwrap_or_default());
-        }
-        bytes.put_u64(self.roles_changed.0);
-        bytes.put_u64(self.list_changed.0);
-        bytes.put_u8(self.voters_max.unwrap_or_default());
-        bytes.put_varint(self.gone.len() as u64);
-        for (node, urls) in &self.gone {
-            bytes.put_u64(node.0);
-            put_strings(bytes, urls);
-        }
-        self.keyspaces.put(bytes);
-        self.users.put(bytes);
-        bytes.put_u16(self.version.map_or(0, |version| version.0));
-        bytes.put_varint(self.supported.len() as u64);
-        for (node, supported) in &self.supported {
-            bytes.put_u64(node.0);
-            supported.put(bytes);
-        }
+    /// A hash of everything applied.
+    pub fn state_hash(&self) -> u64 {
+        let mut bytes = Vec::new();
+        self.put_state(&mut bytes);
+        base::checksum::hash64(&bytes)
+    }
+
+    fn put_state(&self, bytes: &mut Vec<u8>) {
+        self.members.put(bytes);
+        self.keyspaces.put(&Vec::from_iter(self.members.drained()), bytes);
+        self.users().put(bytes);
+        self.versions.put(bytes);
         if self.version() >= Version::V2 {
-            bytes.put_varint(self.transitions.len() as u64);
-            for (node, transition) in self.transitions() {
-                put_transition(bytes, node, transition);
-            }
-            put_nodes(bytes, &Vec::from_iter(self.retired.iter().copied()));
+            self.members.put_v2(bytes);
             bytes.put_u64(self.identity.unwrap_or_default().0);
-            bytes.extend([self.users.protection as u8, u8::from(self.inherits_protection)]);
-            bytes.put_varint(self.asked_levels.len() as u64);
-            for (node, level) in &self.asked_levels {
-                bytes.put_u64(node.0);
-                bytes.put_u8(*level as u8);
-            }
-            self.acls.put(bytes);
+            self.access.put_v2(bytes);
         }
         // It comes last, because it takes no bytes before the first rebuild.
         self.rebuilds.put(bytes);
     }
 }
 
-fn put_record(bytes: &mut Vec<u8>, member: &Member, incarnation: Incarnation) {
-    put_member(bytes, member);
-    put_strings(bytes, &member.client_urls);
-    bytes.put_u64(incarnation.0);
-    bytes.extend([member.role as u8, member.presence as u8, u8::from(member.is_silent)]);
-    put_site(bytes, &member.site);
-    member.listing.put(bytes);
-}
-
-fn take_record(reader: &mut Reader) -> Result<(Member, Incarnation), CodecError> {
-    let member = take_member(reader)?;
-    let client_urls = take_strings(reader)?;
-    let incarnation = Incarnation(reader.u64()?);
-    let role = take_role(reader)?;
-    let presence = take_presence(reader)?;
-    let is_silent = reader.u8()? != 0;
-    let site = take_site(reader)?;
-    let listing = Codec::take(reader)?;
-    Ok((Member { client_urls, role, presence, is_silent, site, listing, ..member }, incarnation))
-}
-
-fn put_transition(bytes: &mut Vec<u8>, node: NodeId, transition: &Transition) {
-    let Transition { since, shown, is_newcomer, removed } = transition;
-    bytes.put_u64(node.0);
-    bytes.put_u64(since.0);
-    bytes.extend([*shown as u8, u8::from(*is_newcomer), u8::from(removed.is_some())]);
-    if let Some(member) = removed {
-        put_record(bytes, member, Incarnation::ZERO);
-    }
-}
-
-fn take_transition(reader: &mut Reader) -> Result<(NodeId, Transition), CodecError> {
-    let node = NodeId(reader.u64()?);
-    let since = Index(reader.u64()?);
-    let shown = take_role(reader)?;
-    let is_newcomer = reader.u8()? != 0;
-    let removed = if reader.u8()? != 0 { Some(take_record(reader)?.0) } else { None };
-    Ok((node, Transition { since, shown, is_newcomer, removed }))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::keyspace::{Keyspace, KeyspaceError, Partition, ServiceKind, Shard};
+    use crate::member::Member;
     use crate::state::ChangeOutcome;
     use crate::state::change::Change;
     use crate::users::UsersChange;
+    use crate::version::Supported;
     use alloc::string::String;
+    use base::NodeId;
     use base::{GroupId, KeyspaceId};
     use consensus::kind::ProtocolKind;
 

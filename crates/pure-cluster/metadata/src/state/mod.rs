@@ -9,63 +9,48 @@ pub mod change;
 mod chunk;
 mod keyspace_changes;
 pub mod keyspaces;
-mod membership;
+mod member_changes;
+mod members;
 mod rebuilds;
-mod replacement;
+mod replicas;
 mod risks;
-mod servers;
 mod settings;
-mod transitions;
 
 use crate::bootstrap::Bootstrap;
-use crate::keyspace::{Holder, Keyspace, KeyspaceError};
-use crate::member::{Member, MemberError, Role, Site, Transition};
+use crate::keyspace::{Keyspace, KeyspaceError};
+use crate::member::{Member, MemberError, Role, Site};
 use crate::protection::Protection;
 use crate::state::change::Change;
-use crate::users::{Users, UsersError};
+use crate::users::{Users, UsersChange, UsersError};
 use crate::version::{Supported, Version};
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::{ClusterIdentity, GroupId, Incarnation, Index, NodeId};
+use base::{ClusterIdentity, GroupId, Index, NodeId, invariant};
 use journal::record::Owner;
 pub use keyspaces::Keyspaces;
-use model::acl_memory::AclMemory;
+use members::CurrentEntry;
+pub use members::Membership;
 use model::servers::Server;
+pub use rebuilds::Rebuilds;
+pub use settings::protection::AccessControl;
+use settings::versions::Versions;
 
 /// The cluster metadata, as far as this node has applied it.
+///
+/// Each part keeps its own state and answers for it. This type passes the changes to the parts, and has the rules and
+/// the queries that need several of them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Metadata {
-    /// The first identity that was committed. Never changes.
+    /// The first identity that was committed. Never changes (I237).
     identity: Option<ClusterIdentity>,
-    members: BTreeMap<NodeId, Member>,
-    /// The first incarnation that each member registered. Never changes.
-    incarnations: BTreeMap<NodeId, Incarnation>,
-    /// Removed members and their URLs, for removal notices. At most [`GONE_MAX`].
-    gone: BTreeMap<NodeId, Vec<String>>,
-    /// The members, and the removed ones, whose last change some group may not have committed.
-    transitions: BTreeMap<NodeId, Transition>,
-    /// The present and former members that have asked to leave, and whose address no member has had since.
-    retired: BTreeSet<NodeId>,
+    members: Membership,
     keyspaces: Keyspaces,
-    acls: AclMemory,
-    rebuilds: Box<rebuilds::Rebuilds>,
-    users: Box<Users>,
-    /// The levels that the members have reported. It may still name some that were removed.
-    asked_levels: BTreeMap<NodeId, Protection>,
-    /// The data is from cluster version 1, and no node has recorded yet whether it has ACLs.
-    inherits_protection: bool,
-    /// The index of the last entry that changed the voters or the learners.
-    roles_changed: Index,
-    /// The index of the last entry that changed the list of servers.
-    list_changed: Index,
-    /// How many members vote at most, if that was ever set.
-    voters_max: Option<u8>,
-    /// The cluster version, from the first report of a member on.
-    version: Option<Version>,
-    /// The versions that each member has reported last.
-    supported: BTreeMap<NodeId, Supported>,
+    rebuilds: Box<Rebuilds>,
+    access: Box<AccessControl>,
+    versions: Versions,
+    /// No part records a later index (I236).
     applied: Index,
 }
 
@@ -137,49 +122,14 @@ impl Metadata {
         self.applied
     }
 
-    /// The index of the last entry that changed the voters or the learners.
-    pub const fn roles_changed(&self) -> Index {
-        self.roles_changed
+    /// The entry that is being applied, or was applied last.
+    fn entry(&self) -> CurrentEntry {
+        CurrentEntry { index: self.applied, version: self.version() }
     }
 
-    /// The members with their intended roles, ascending by id. Clients get [`Self::shown_members`].
-    pub fn members(&self) -> Vec<Member> {
-        self.members.values().cloned().collect()
-    }
-
-    /// Iterates over the members.
-    pub fn all(&self) -> impl Iterator<Item = &Member> {
-        self.members.values()
-    }
-
-    /// The member with this id.
-    pub fn member(&self, node: NodeId) -> Option<&Member> {
-        self.members.get(&node)
-    }
-
-    /// Whether this node is a member.
-    pub fn has(&self, node: NodeId) -> bool {
-        self.members.contains_key(&node)
-    }
-
-    /// Whether any member has been removed.
-    pub fn has_lost_members(&self) -> bool {
-        !self.gone.is_empty()
-    }
-
-    /// The peer URLs of a removed member.
-    pub fn gone(&self, node: NodeId) -> Option<&Vec<String>> {
-        self.gone.get(&node)
-    }
-
-    /// Whether a node has left at its own request, and so may come back once without an administrator.
-    pub fn has_retired(&self, node: NodeId) -> bool {
-        self.retired.contains(&node)
-    }
-
-    /// The removed members that [`Self::gone`] knows.
-    pub fn all_gone(&self) -> impl Iterator<Item = NodeId> {
-        self.gone.keys().copied()
+    /// The members, their roles and their transitions.
+    pub const fn members(&self) -> &Membership {
+        &self.members
     }
 
     /// The keyspaces other than `default`.
@@ -187,43 +137,19 @@ impl Metadata {
         &self.keyspaces
     }
 
-    /// Users and roles.
-    pub fn users(&self) -> &Users {
-        &self.users
+    /// The rebuilds of keyspaces.
+    pub fn rebuilds(&self) -> &Rebuilds {
+        &self.rebuilds
     }
 
-    /// The desired role of each node in a group. All members replicate the metadata, voters and learners the keyspace
-    /// `default`, and its assigned nodes a shard.
-    pub fn wanted(&self, group: GroupId) -> DesiredMembers {
-        let has_started = |node| self.incarnations.contains_key(&node);
-        if let Some(shard) = self.keyspaces.shard(group) {
-            let role = |Holder { node, since }: &Holder| {
-                // A new holder of a shard shows by its log that it has started.
-                let started =
-                    base::mutant!(ReplicaDroppedBeforeSuccessor, true, has_started(*node));
-                let voter = MemberRole::Voter { started, since: since.0 };
-                (*node, if shard.nodes.contains(node) { voter } else { MemberRole::Gone })
-            };
-            return DesiredMembers {
-                by: shard.assigned.0,
-                roles: shard.holders.iter().map(role).collect(),
-            };
-        }
-        if group > GroupId::DEFAULT {
-            return DesiredMembers { by: 0, roles: Vec::new() };
-        }
-        let is_metadata = group == GroupId::METADATA;
-        let role = |member: &Member| match member.role {
-            Role::Voter => MemberRole::Voter { started: has_started(member.id), since: 0 },
-            Role::Standby => MemberRole::Standby { follows: is_metadata },
-            Role::Learner => MemberRole::Learner,
-        };
-        let needed =
-            |node| is_metadata && (self.is_departing(node) || self.keyspaces.has_holder(node));
-        let role_of_gone = |node| if needed(node) { MemberRole::Leaving } else { MemberRole::Gone };
-        let gone = self.gone.keys().map(|node| (*node, role_of_gone(*node)));
-        let roles = self.all().map(|member| (member.id, role(member))).chain(gone).collect();
-        DesiredMembers { by: if is_metadata { 0 } else { self.roles_changed.0 }, roles }
+    /// Who may use the cluster.
+    pub fn access(&self) -> &AccessControl {
+        &self.access
+    }
+
+    /// Users and roles.
+    pub fn users(&self) -> &Users {
+        &self.access.users
     }
 
     /// Applies the entry at `index`; `None` is an entry without a command. A second bootstrap record and updates from
@@ -231,121 +157,75 @@ impl Metadata {
     pub fn apply(&mut self, index: Index, change: Option<Change>) -> Option<ChangeOutcome> {
         self.applied = index;
         let change = change?;
-        let servers = change.may_change_servers().then(|| self.servers());
-        let outcome = self.apply_if_safe(index, change);
-        if servers.is_some_and(|it| it != self.servers()) {
-            self.list_changed = index;
+        let servers = change.may_change_servers().then(|| self.members.servers(self.version()));
+        let version = self.versions.cluster();
+        let identity = self.identity;
+        let outcome = self.apply_if_safe(change);
+        invariant!(I237, self.versions.cluster() >= version);
+        invariant!(I237, identity.is_none() || self.identity == identity);
+        if let Some(before) = servers {
+            self.members.update_list_version(self.entry(), &before);
         }
         self.adjust_replicas();
         outcome
     }
 
-    fn apply_change(&mut self, index: Index, change: Change) -> Option<ChangeOutcome> {
-        let changed = match change {
-            Change::Bootstrap(record) if self.members.is_empty() => {
-                self.members = record.members.into_iter().map(|it| (it.id, it)).collect();
-                return None;
+    /// Applies the changes that have no outcome, and those of the users. Passes the others on.
+    fn apply_change(&mut self, change: Change) -> Option<ChangeOutcome> {
+        let entry = self.entry();
+        match change {
+            Change::Identify(identity) if self.lacks_identity() => self.identity = Some(identity),
+            Change::Publish { node, supported, .. } if self.members.has(node) => {
+                self.members.record(change);
+                self.on_supported(node, supported);
             }
-            Change::Publish { node, client_urls, supported } => {
-                return self.publish(node, client_urls, supported);
+            Change::Bootstrap(_)
+            | Change::Incarnation { .. }
+            | Change::Describe { .. }
+            | Change::Dead { .. }
+            | Change::Silent { .. }
+            | Change::LimitVoters(_)
+            | Change::Followed { .. } => self.members.record(change)?,
+            Change::Vote { from, to, after } => self.members.move_vote(entry, from, to, after),
+            Change::Confirm(servers) => self.members.confirm(entry, &servers),
+            Change::Demote(node) => self.members.demote(entry, node, &self.keyspaces),
+            Change::Replace { old, new } => self.replace(old, new),
+            Change::Leave(node) => self.leave(node),
+            Change::Assign { group, nodes, leader } => {
+                let assignable = self.assignable();
+                self.keyspaces
+                    .assign(entry.index, group, &nodes, leader, |it| assignable.contains(&it));
             }
-            Change::Describe { node, name, site } => return self.describe(node, name, site),
-            Change::Vote { from, to, after } => {
-                self.move_vote(index, from, to, after);
-                return None;
+            Change::Settled { group, assigned } => {
+                self.keyspaces.on_settled(entry.index, group, assigned)
             }
-            Change::Replace { old, new } => {
-                self.replace(index, old, new);
-                return None;
+            Change::Cleared { node, until } => self.keyspaces.on_cleared(node, until),
+            Change::Protect { node, level } if entry.version >= Version::V2 => {
+                self.access.protect(&self.members, node, level)
             }
-            Change::LimitVoters(count) => {
-                self.voters_max = Some(count.max(1));
-                return None;
+            Change::InheritProtection(level) => self.access.inherit_protection(level),
+            Change::Users(UsersChange::GrantPermission { permission, .. })
+                if self.keyspaces.lacks(permission.scope.keyspace) =>
+            {
+                return Some(ChangeOutcome::NoSuchKeyspace);
             }
-            Change::Dead { node, on } => {
-                self.mark_dead(node, on);
-                return None;
+            Change::Users(change) => {
+                return Some(ChangeOutcome::Users(self.access.change_users(&self.members, change)));
             }
-            Change::Silent { node, on } => {
-                self.members.get_mut(&node)?.is_silent = on;
-                return None;
-            }
-            Change::Incarnation { node, incarnation } if self.members.contains_key(&node) => {
-                self.incarnations.entry(node).or_insert(incarnation);
-                return None;
-            }
-            Change::Identify(identity) if self.lacks_identity() => {
-                self.identity = Some(identity);
-                return None;
-            }
-            Change::Bootstrap(_) | Change::Incarnation { .. } | Change::Identify(_) => return None,
-            Change::Confirm(servers) => {
-                self.confirm(index, &servers);
-                return None;
-            }
-            Change::Demote(node) => {
-                self.demote(index, node);
-                return None;
-            }
-            Change::Reconfigure { change, seed } => self.reconfigure(index, &change, seed),
-            Change::Users(change) => return Some(self.change_users(change)),
-            Change::Protect { node, level } => return self.protect(node, level),
-            Change::InheritProtection(level) => return self.inherit_protection(level),
-            Change::Join(member) => {
-                // A file admits only a server that runs. Release 0.1 gave a listing only to learners.
-                let is_newcomer = member.listing.is_some() && member.role == Role::Standby;
-                return Some(self.add(index, member, is_newcomer));
-            }
-            Change::Arrive(member) => return Some(self.add(index, member, true)),
-            Change::Followed { node, since } => {
-                self.end_transition(node, since);
-                return None;
-            }
-            Change::Promote(node) => self.promote(index, node),
-            Change::Remove { node, dead } => self.depart(index, node, dead),
-            Change::Retire { node, kept } => self.retire(index, node, kept),
-            Change::Move { node, peer_urls } => self.relocate(node, peer_urls),
-            Change::Moved { node, peer_urls } => self.set_peer_urls(node, peer_urls),
-            Change::RaiseVersion(version) => self.raise_version(version),
-            other => return self.apply_to_keyspaces(index, other),
-        };
-        Some(ChangeOutcome::Members(changed.map(|()| self.shown_members())))
-    }
-
-    fn add(&mut self, index: Index, member: Member, is_newcomer: bool) -> ChangeOutcome {
-        let node = member.id;
-        if let Err(why) = self.join(index, member) {
-            return ChangeOutcome::Members(Err(why));
+            Change::Identify(_) | Change::Publish { .. } | Change::Protect { .. } => {}
+            other => return self.apply_to_members(other),
         }
-        if is_newcomer {
-            self.mark_newcomer(node);
-        }
-        ChangeOutcome::Joined { node, members: self.shown_members() }
-    }
-
-    fn publish(
-        &mut self,
-        node: NodeId,
-        client_urls: Vec<String>,
-        supported: Supported,
-    ) -> Option<ChangeOutcome> {
-        if self.may_replace_urls(&self.member(node)?.client_urls, &client_urls) {
-            self.members.get_mut(&node)?.client_urls = client_urls;
-        }
-        self.on_supported(node, supported);
         None
     }
 
-    fn describe(&mut self, node: NodeId, name: String, site: Site) -> Option<ChangeOutcome> {
-        let member = self.members.get_mut(&node)?;
-        member.name = name;
-        member.site = site;
-        None
-    }
-
-    /// A member's registered incarnation.
-    pub fn incarnation(&self, node: NodeId) -> Option<Incarnation> {
-        self.incarnations.get(&node).copied()
+    /// Checks the invariants of all parts, and stops the process on a violation. For tests and the simulator.
+    pub fn validate(&self) {
+        invariant!(I237, self.version() >= Version::V2 || self.identity.is_none());
+        self.members.validate(self.entry());
+        self.keyspaces.validate(&self.members, self.applied);
+        self.rebuilds.validate(&self.keyspaces, self.applied);
+        self.access.validate(&self.members, self.version());
+        self.versions.validate(&self.members);
     }
 
     /// The next missing record that this node should propose: the bootstrap record if it leads, then its incarnation,
@@ -355,21 +235,26 @@ impl Metadata {
             let first = leads && own.bootstrap.joined.is_none();
             return first.then(|| Change::Bootstrap(own.bootstrap.clone()));
         }
-        let member = self.members.get(&own.me)?;
-        if self.incarnation(own.me).is_none() {
+        let member = self.members.get(own.me)?;
+        if self.members.incarnation(own.me).is_none() {
             // A joining node whose start may still be refused must not get a vote.
             if own.protection.is_none() && own.bootstrap.joined.is_some() {
                 return None;
             }
             return Some(Change::Incarnation { node: own.me, incarnation: own.owner.incarnation });
         }
-        if let Some(change) = self.lacks_protection(own) {
-            return Some(change);
+        if let Some(level) = own.protection
+            && self.version() >= Version::V2
+            && self.access.asked_level(own.me) != Some(level)
+        {
+            return Some(Change::Protect { node: own.me, level });
         }
         if leads && self.lacks_identity() {
             return Some(Change::Identify(own.proposed_identity));
         }
-        if let Some(change) = self.change_of_urls(member, &own.new_peer_urls) {
+        if let Some(change) = self.members.change_of_urls(member, &own.new_peer_urls)
+            && change.since() <= self.version()
+        {
             return Some(change);
         }
         if member.name != own.name || member.site != own.site {
@@ -380,45 +265,42 @@ impl Metadata {
         let node = own.me;
         let supported = own.supported;
         let has_urls = member.client_urls == own.client_urls
-            || !self.may_replace_urls(&member.client_urls, &own.client_urls);
-        let is_published = has_urls && self.supported.get(&node) == Some(&supported);
+            || !self.members.may_replace_urls(&member.client_urls, &own.client_urls);
+        let is_published = has_urls && self.versions.supported_by(node) == Some(supported);
         if !is_published {
             return Some(Change::Publish { node, client_urls: own.client_urls.clone(), supported });
         }
         let servers = own.servers.iter().filter(|_| member.role == Role::Voter);
         let due: Vec<Server> =
-            servers.filter(|it| self.confirmed_by(it).is_some()).cloned().collect();
+            servers.filter(|it| self.members.confirmed_by(it).is_some()).cloned().collect();
         (!due.is_empty()).then_some(Change::Confirm(due))
     }
 
     /// Makes this node the only member and the holder of all shards, in a new cluster.
     pub fn rescued(mut self, me: Member) -> Self {
-        self.forget_rebuilds();
-        if self.version() >= Version::V2 {
-            self.acls = self.inherited_acls();
-        }
+        let version = self.version();
+        self.rebuilds.forget(&mut self.keyspaces);
+        self.access.rescue(&self.keyspaces, version);
         self.keyspaces.rescue(self.applied, me.id);
-        self.members = BTreeMap::from([(me.id, me)]);
-        (self.incarnations, self.supported, self.gone) = Default::default();
-        self.transitions.clear();
-        self.retired.clear();
-        self.asked_levels.clear();
-        self.identity = None;
-        self.roles_changed = Index::ZERO;
-        self
+        for member in self.members.all() {
+            self.versions.forget(member.id);
+        }
+        Self { identity: None, members: self.members.rescued(me), ..self }
     }
 
     /// A copy without the token signing key, and without the new shards of a running rebuild.
     pub fn for_backup(&self) -> Self {
         let mut copy = self.clone();
-        copy.users.forget_secret();
-        copy.forget_rebuilds();
+        copy.access.users.forget_secret();
+        copy.rebuilds.forget(&mut copy.keyspaces);
         copy
     }
 
     /// Metadata that has only these users, to be [refounded](Self::refounded).
     pub fn of_users(users: Users) -> Self {
-        Self { users: users.into(), ..Self::default() }
+        let mut metadata = Self::default();
+        metadata.access.users = users;
+        metadata
     }
 
     /// The metadata of a new cluster that inherits the keyspaces, the protection and, if `users` is set, the users.
@@ -427,12 +309,11 @@ impl Metadata {
         let mut new = Self::default();
         new.keep_protection_of(&self);
         if users {
-            new.users = self.users;
-            new.users.forget_secret();
+            new.access.users = self.access.users;
+            new.access.users.forget_secret();
         }
         new.apply(Index(1), Some(Change::Bootstrap(bootstrap)));
         new.keyspaces = self.keyspaces;
-        new.keyspaces.drained.clear();
         new.adjust_replicas();
         new.keyspaces = new.keyspaces.refounded(new.applied, &members);
         new
@@ -442,13 +323,6 @@ impl Metadata {
     /// incomplete.
     pub fn keep(&mut self, groups: &BTreeSet<GroupId>) -> Option<GroupId> {
         self.keyspaces.keep(groups)
-    }
-
-    /// A hash of everything applied.
-    pub fn state_hash(&self) -> u64 {
-        let mut bytes = Vec::new();
-        self.put_state(&mut bytes);
-        base::checksum::hash64(&bytes)
     }
 }
 
@@ -484,6 +358,7 @@ mod tests {
     use super::*;
     use crate::bootstrap::MemberSpec;
     use crate::users::Caller;
+    use base::Incarnation;
     use base::limits::{GONE_MAX, MEMBERS_MAX};
     use consensus::kind::ProtocolKind;
     use consensus::quorum::Voters;
@@ -575,7 +450,7 @@ mod tests {
             metadata.apply(Index(index), Some(change));
         }
         assert_eq!(metadata.lacks(&own, true), None);
-        assert_eq!(metadata.members()[0].client_urls, own.client_urls);
+        assert_eq!(metadata.members.shown()[0].client_urls, own.client_urls);
         let chunk = metadata.encode();
         let restored = Metadata::decode(&chunk).unwrap();
         assert_eq!(restored, metadata);
@@ -631,9 +506,9 @@ mod tests {
         for id in (10..GONE_MAX as u64 + 30).rev() {
             metadata.apply(Index(2), Some(Change::Join(joiner(id, true))));
             metadata.apply(Index(3), Some(Change::Remove { node: NodeId(id), dead: true }));
-            assert!(metadata.gone(NodeId(id)).is_some(), "{id}");
+            assert!(metadata.members.gone(NodeId(id)).is_some(), "{id}");
         }
-        assert_eq!(metadata.gone.len(), GONE_MAX);
+        assert_eq!(metadata.members.all_gone().count(), GONE_MAX);
     }
 
     /// The planner checks this too, but on metadata that may be stale.
@@ -645,12 +520,13 @@ mod tests {
         for version in [Version::V2, Version::V1] {
             let (mut metadata, _) =
                 changed((1..=3).map(|id| Change::Join(joiner(id, false))).collect());
-            metadata.version = Some(version);
+            metadata.on_supported(own().me, Supported { oldest: version, newest: version });
             metadata.keyspaces = keyspaces::tests::keyspaces();
             // A recovery removes members without regard to majorities.
             for id in 1..=3 {
-                metadata.remove_lost(Index(5 + id), NodeId(id));
-                assert_eq!(metadata.has(NodeId(id)), id == 3, "at version {version}");
+                metadata.apply(Index(5 + id), None);
+                metadata.remove_lost(NodeId(id));
+                assert_eq!(metadata.members.has(NodeId(id)), id == 3, "at version {version}");
             }
             let last =
                 metadata.apply(Index(9), Some(Change::Remove { node: NodeId(3), dead: true }));
@@ -706,7 +582,9 @@ mod tests {
             let from = from.map(NodeId);
             let to = to.map(NodeId);
             metadata.apply(Index(index), Some(Change::Vote { from, to, after: Index(after) }));
-            (1..=3).filter(|id| metadata.has_role(NodeId(*id), Role::Voter)).collect::<Vec<_>>()
+            (1..=3)
+                .filter(|id| metadata.members.has_role(NodeId(*id), Role::Voter))
+                .collect::<Vec<_>>()
         };
         assert_eq!(vote(10, None, Some(1), 0), [1]);
         assert_eq!(vote(11, None, Some(2), 10), [1], "no vote is free");
@@ -721,7 +599,7 @@ mod tests {
         let joins = (1..=9).map(|id| Change::Join(joiner(id, false)));
         let drains = (1..=9).map(|id| Change::Drain { node: NodeId(id), on: true });
         let (metadata, _) = changed(joins.chain(drains).collect());
-        assert_eq!(metadata.keyspaces().drained().count(), 9);
+        assert_eq!(metadata.members().drained().count(), 9);
         assert_eq!(Metadata::decode(&metadata.encode()), Ok(metadata));
     }
 
@@ -743,11 +621,11 @@ mod tests {
         let own = own();
         let mut metadata = Metadata::default();
         metadata.apply(Index(1), Some(Change::Bootstrap(own.bootstrap.clone())));
-        let before = metadata.members();
+        let before = metadata.members.clone();
         let other = MemberSpec { name: "z".into(), peer_urls: vec![] };
         let other = Bootstrap::new("t", ProtocolKind::Raft, &[other]).unwrap();
         metadata.apply(Index(2), Some(Change::Bootstrap(other)));
-        assert_eq!(metadata.members(), before);
+        assert_eq!(metadata.members, before);
         assert_eq!(metadata.applied(), Index(2));
     }
 }

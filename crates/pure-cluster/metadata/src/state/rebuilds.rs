@@ -5,7 +5,8 @@
 //! shards, and of a switch and a cancellation only the first takes effect. A shard without a quorum cannot be told to
 //! stop. A recovery may therefore give it up only if the members that remain are no majority of it.
 
-use super::Metadata;
+use super::keyspaces::Keyspaces;
+use super::members::Membership;
 use crate::keyspace::{Keyspace, KeyspaceError};
 use crate::rebuild::{
     CURSOR_BYTES_MAX, CancelReason, CopyProgress, Rebuild, RebuildKind, RebuildPlan, RebuildStage,
@@ -15,16 +16,17 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::codec::{CodecError, Reader, Writer};
 use base::limits::{KEYSPACES_MAX, MEMBERS_MAX};
-use base::{GroupId, Index, KeyspaceId};
+use base::{GroupId, Index, KeyspaceId, NodeId, invariant};
 use bytes::Bytes;
 use model::codec::Codec;
 use model::transfer::{Fingerprint, TransferCursor};
 
 /// What the metadata keeps of rebuilds.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub(super) struct Rebuilds {
+pub struct Rebuilds {
+    /// Until it switches or is cancelled, its new shards exist as a keyspace (I239).
     newest: Option<Rebuild>,
-    /// The keyspaces whose shards a rebuild has filled.
+    /// The keyspaces whose shards a rebuild has filled. All of them exist (I239).
     filled: BTreeSet<KeyspaceId>,
     /// The sizes of the newest one, if it began at version 2 or later.
     sizes: Option<SpaceCheck>,
@@ -53,55 +55,51 @@ impl Rebuilds {
         let sizes = if reader.left() > 0 { Some(SpaceCheck::take(reader)?) } else { None };
         Ok(Self { newest, filled: filled.into_iter().collect(), sizes })
     }
-}
 
-impl Metadata {
     /// The rebuild that runs, or else the last one.
-    pub const fn rebuild(&self) -> Option<&Rebuild> {
-        self.rebuilds.newest.as_ref()
+    pub const fn newest(&self) -> Option<&Rebuild> {
+        self.newest.as_ref()
     }
 
     /// The size of the data that the newest rebuild copies, if its entry had one.
-    pub const fn rebuild_sizes(&self) -> Option<SpaceCheck> {
-        self.rebuilds.sizes
+    pub const fn sizes(&self) -> Option<SpaceCheck> {
+        self.sizes
     }
 
     /// Whether this keyspace has the new shards of a rebuild that has not switched.
     pub fn is_staging(&self, id: KeyspaceId) -> bool {
-        self.rebuild().is_some_and(|it| it.can_be_cancelled() && it.target() == id)
+        self.newest().is_some_and(|it| it.can_be_cancelled() && it.target() == id)
     }
 
     /// Whether a rebuild fills this group, or has filled it. A replica of it has no data until its log says so.
-    pub fn is_filled_by_rebuild(&self, group: GroupId) -> bool {
-        let filled = &self.rebuilds.filled;
-        !filled.is_empty()
-            && self.keyspaces.of_shard(group).is_some_and(|it| filled.contains(&it.id))
+    pub fn fills(&self, keyspaces: &Keyspaces, group: GroupId) -> bool {
+        let filled = &self.filled;
+        !filled.is_empty() && keyspaces.of_shard(group).is_some_and(|it| filled.contains(&it.id))
     }
 
-    /// Creates the new shards, which `new` has placed.
-    pub(super) fn begin_rebuild(
+    /// Creates the new shards, which `new` has placed. The plan must have passed [`Self::check_plan`].
+    pub(super) fn begin(
         &mut self,
+        keyspaces: &mut Keyspaces,
+        assignable: &BTreeSet<NodeId>,
         index: Index,
         mut new: Keyspace,
         plan: RebuildPlan,
         sizes: Option<SpaceCheck>,
     ) -> Result<(), KeyspaceError> {
-        self.check_plan(&new, &plan)?;
-        self.v1_check_drains(&new, &plan.removed)?;
         let name = core::mem::take(&mut new.name);
-        new.quota = self.keyspaces.get(new.id).map_or(plan.quota, |old| old.quota);
+        new.quota = keyspaces.get(new.id).map_or(plan.quota, |old| old.quota);
         new.name = Rebuild::staging_name(&name);
         new.id = KeyspaceId::named(&new.name);
         let id = new.id;
-        let assignable = self.assignable();
         let holds = |node| assignable.contains(&node) && !plan.removed.contains(&node);
-        let first_group = self.keyspaces.insert(index, new, holds)?;
+        let first_group = keyspaces.insert(index, new, holds)?;
         let stage =
             if plan.upload.is_some() { RebuildStage::Uploading } else { RebuildStage::Copying };
         let uploaded = Fingerprint::default();
         let progress = CopyProgress::default();
-        let highest_revision = self.rebuild().map_or(0, |it| it.highest_revision);
-        self.rebuilds.newest = Some(Rebuild {
+        let highest_revision = self.newest().map_or(0, |it| it.highest_revision);
+        self.newest = Some(Rebuild {
             id: index,
             name,
             plan,
@@ -111,14 +109,19 @@ impl Metadata {
             progress,
             highest_revision,
         });
-        self.rebuilds.sizes = sizes;
-        self.rebuilds.filled.insert(id);
-        self.remove_lost_holders(index);
+        self.sizes = sizes;
+        self.filled.insert(id);
         Ok(())
     }
 
-    fn check_plan(&self, new: &Keyspace, plan: &RebuildPlan) -> Result<(), KeyspaceError> {
-        if self.rebuild().is_some_and(Rebuild::can_be_cancelled) {
+    pub(super) fn check_plan(
+        &self,
+        members: &Membership,
+        keyspaces: &Keyspaces,
+        new: &Keyspace,
+        plan: &RebuildPlan,
+    ) -> Result<(), KeyspaceError> {
+        if self.newest().is_some_and(Rebuild::can_be_cancelled) {
             return Err(KeyspaceError::Rebuilding);
         }
         if new.id == KeyspaceId::DEFAULT {
@@ -128,10 +131,10 @@ impl Metadata {
         if is_recovery == plan.lost.is_empty() || !is_recovery && !plan.removed.is_empty() {
             return Err(KeyspaceError::NotLost);
         }
-        let Some(old) = self.keyspaces.get(new.id) else {
+        let Some(old) = keyspaces.get(new.id) else {
             let is_new = plan.kind == RebuildKind::Restore && plan.replaces.is_none();
             return if is_new {
-                self.keyspaces.free_id(&new.name).map(drop)
+                keyspaces.free_id(&new.name).map(drop)
             } else {
                 Err(KeyspaceError::Unknown)
             };
@@ -143,7 +146,7 @@ impl Metadata {
             _ => {}
         }
         // A group that is not sealed must never commit again.
-        let remains = |node| self.has(node) && !plan.removed.contains(&node);
+        let remains = |node| members.has(node) && !plan.removed.contains(&node);
         let is_lost =
             |group| old.shards.iter().any(|it| it.group == group && !it.has_majority(remains));
         let is_bounded = plan.lost.len() <= old.shards.len() && plan.removed.len() <= MEMBERS_MAX;
@@ -156,26 +159,16 @@ impl Metadata {
         }
     }
 
-    /// A member with the last replica of a shard stays until that shard is replaced.
-    fn remove_lost_holders(&mut self, index: Index) {
-        for node in self.rebuild().map(|it| it.plan.removed.clone()).unwrap_or_default() {
-            self.remove_lost(index, node);
-        }
-    }
-
-    /// Switch and cancellation exclude each other: whichever is applied first makes the other fail.
-    pub(super) fn update_rebuild(
+    /// Switch and cancellation exclude each other: whichever is applied first makes the other fail. Returns whether this
+    /// update has switched.
+    pub(super) fn update(
         &mut self,
-        index: Index,
+        keyspaces: &mut Keyspaces,
         id: Index,
         update: RebuildUpdate,
-    ) -> Result<(), KeyspaceError> {
-        let rebuild = self
-            .rebuilds
-            .newest
-            .as_mut()
-            .filter(|it| it.id == id)
-            .ok_or(KeyspaceError::NoRebuild)?;
+    ) -> Result<bool, KeyspaceError> {
+        let rebuild =
+            self.newest.as_mut().filter(|it| it.id == id).ok_or(KeyspaceError::NoRebuild)?;
         match (rebuild.stage, update) {
             (RebuildStage::Uploading, RebuildUpdate::Uploaded(fingerprint)) => {
                 rebuild.uploaded = fingerprint;
@@ -187,34 +180,29 @@ impl Metadata {
             }
             (RebuildStage::Copying, RebuildUpdate::Switch(revision)) => {
                 rebuild.highest_revision = rebuild.highest_revision.max(revision);
-                self.switch(index);
+                self.filled.remove(&rebuild.target());
+                self.filled.insert(rebuild.keyspace());
+                // The old shards are retired or have no quorum, so their name needs no tombstone.
+                keyspaces.replace(&rebuild.name, rebuild.target());
+                rebuild.stage = RebuildStage::Switched;
+                return Ok(true);
             }
             (RebuildStage::Switched, RebuildUpdate::Finish) => rebuild.stage = RebuildStage::Done,
             (RebuildStage::Uploading | RebuildStage::Copying, RebuildUpdate::Cancel(reason)) => {
-                self.cancel_rebuild(reason)
+                self.cancel(keyspaces, reason)
             }
             // The update was repeated, because its response was lost.
             (RebuildStage::Cancelled(_), RebuildUpdate::Cancel(_))
             | (RebuildStage::Switched | RebuildStage::Done, RebuildUpdate::Switch(_)) => {}
             _ => return Err(KeyspaceError::NoRebuild),
         }
-        Ok(())
+        Ok(false)
     }
 
-    /// The old shards are retired or have no quorum, so their name needs no tombstone.
-    fn switch(&mut self, index: Index) {
-        let Some(rebuild) = &mut self.rebuilds.newest else { return };
-        self.rebuilds.filled.remove(&rebuild.target());
-        self.rebuilds.filled.insert(rebuild.keyspace());
-        self.keyspaces.replace(&rebuild.name, rebuild.target());
-        rebuild.stage = RebuildStage::Switched;
-        self.remove_lost_holders(index);
-    }
-
-    fn cancel_rebuild(&mut self, reason: CancelReason) {
-        if let Some(rebuild) = self.rebuilds.newest.as_mut().filter(|it| it.can_be_cancelled()) {
-            self.rebuilds.filled.remove(&rebuild.target());
-            let _ = self.keyspaces.remove(rebuild.target());
+    fn cancel(&mut self, keyspaces: &mut Keyspaces, reason: CancelReason) {
+        if let Some(rebuild) = self.newest.as_mut().filter(|it| it.can_be_cancelled()) {
+            self.filled.remove(&rebuild.target());
+            let _ = keyspaces.remove(rebuild.target());
             rebuild.stage = RebuildStage::Cancelled(reason);
         }
     }
@@ -224,7 +212,7 @@ impl Metadata {
         let is_made = |it: &Rebuild| {
             it.can_be_cancelled() && it.plan.replaces.is_none() && it.keyspace() == id
         };
-        if self.is_staging(id) || self.rebuild().is_some_and(is_made) {
+        if self.is_staging(id) || self.newest().is_some_and(is_made) {
             Err(KeyspaceError::Rebuilding)
         } else {
             Ok(())
@@ -232,21 +220,37 @@ impl Metadata {
     }
 
     /// Ends the rebuild of a keyspace that was deleted.
-    pub(super) fn on_keyspace_deleted(&mut self, id: KeyspaceId) {
-        self.rebuilds.filled.remove(&id);
-        match self.rebuilds.newest.as_mut().filter(|it| it.keyspace() == id) {
+    pub(super) fn on_keyspace_deleted(&mut self, keyspaces: &mut Keyspaces, id: KeyspaceId) {
+        self.filled.remove(&id);
+        match self.newest.as_mut().filter(|it| it.keyspace() == id) {
             Some(Rebuild { stage: stage @ RebuildStage::Switched, .. }) => {
                 *stage = RebuildStage::Done
             }
-            Some(_) => self.cancel_rebuild(CancelReason::Deleted),
+            Some(_) => self.cancel(keyspaces, CancelReason::Deleted),
             None => {}
         }
     }
 
     /// Drops all that a backup or a new cluster cannot continue.
-    pub(super) fn forget_rebuilds(&mut self) {
-        self.cancel_rebuild(CancelReason::Operator);
-        *self.rebuilds = Rebuilds::default();
+    pub(super) fn forget(&mut self, keyspaces: &mut Keyspaces) {
+        self.cancel(keyspaces, CancelReason::Operator);
+        *self = Self::default();
+    }
+
+    /// Stops the process on a violation.
+    pub(super) fn validate(&self, keyspaces: &Keyspaces, applied: Index) {
+        invariant!(I236, self.newest().is_none_or(|it| it.id <= applied));
+        invariant!(I239, self.filled.iter().all(|id| keyspaces.get(*id).is_some()));
+        if let Some(rebuild) = self.newest().filter(|it| it.is_running()) {
+            let first_group = |id| keyspaces.get(id)?.group(0);
+            invariant!(I239, self.filled.contains(&rebuild.target()), "{rebuild:?}");
+            invariant!(I239, first_group(rebuild.target()) == Some(rebuild.first_group));
+            invariant!(
+                I239,
+                !rebuild.can_be_cancelled()
+                    || first_group(rebuild.keyspace()) == rebuild.plan.replaces
+            );
+        }
     }
 }
 

@@ -8,8 +8,8 @@ mod encode;
 use crate::protection::Protection;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use base::KeyspaceId;
 use base::limits::{USER_NAME_BYTES_MAX, USERS_BYTES_MAX};
+use base::{KeyspaceId, invariant};
 use bytes::Bytes;
 pub use model::Need;
 
@@ -55,6 +55,7 @@ impl Caller {
 /// The users and roles of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Users {
+    /// While it is set, the user `root` has the role `root` (I240).
     enabled: bool,
     /// What holds while authentication is disabled. The metadata encodes it, from cluster version 2 on.
     pub(crate) protection: Protection,
@@ -62,16 +63,16 @@ pub struct Users {
     revision: u64,
     /// The changes that etcd counts: all except enabling authentication and no-ops.
     changes: u64,
-    /// The last revision that revoked a permission.
+    /// The last revision that revoked a permission. At most `revision` (I240).
     restricted: u64,
     /// The token signing key, replaced whenever authentication is enabled. Backups omit it, so after a restore it is
     /// empty until the first login.
     secret: Bytes,
-    /// The users, by name.
+    /// The users, by name. Each of their roles exists, or is `root` (I240).
     pub users: BTreeMap<Bytes, User>,
     /// The permissions of each role, by its name.
     pub roles: BTreeMap<Bytes, BTreeMap<Scope, Access>>,
-    /// The total size of names, hashes and ranges.
+    /// The total size of names, hashes and ranges. At most [`USERS_BYTES_MAX`] (I240).
     pub bytes: usize,
 }
 
@@ -551,6 +552,26 @@ impl Users {
     /// Protects `root` while authentication is enabled.
     fn keep_root(&self, name: &[u8]) -> Done {
         if self.enabled && name == ROOT { Err(UsersError::Invalid) } else { Ok(()) }
+    }
+
+    /// Stops the process on a violation.
+    pub(crate) fn validate(&self) {
+        let users: usize = self.users.iter().map(|(name, user)| user.bytes(name)).sum();
+        let roles: usize = self.roles.keys().map(cost).sum();
+        let scopes: usize = self.roles.values().flat_map(BTreeMap::keys).map(Scope::cost).sum();
+        invariant!(I240, self.bytes == users + roles + scopes && self.bytes <= USERS_BYTES_MAX);
+        invariant!(I240, self.restricted <= self.revision && self.changes <= self.revision);
+        invariant!(
+            I240,
+            !self.enabled || self.users.get(ROOT).is_some_and(|it| it.roles.contains(ROOT))
+        );
+        for user in self.users.values() {
+            invariant!(I240, user.since <= self.shown());
+            invariant!(
+                I240,
+                user.roles.iter().all(|it| **it == *ROOT || self.roles.contains_key(it))
+            );
+        }
     }
 
     /// Answers a query. The caller's right to it is checked elsewhere.

@@ -21,7 +21,7 @@ pub(crate) fn cluster(version: Version, members: u64, has_automatic_replicas: bo
     let mut metadata = Metadata::default();
     for id in 1..=members {
         apply(&mut metadata, join(id));
-        let after = metadata.roles_changed();
+        let after = metadata.members().roles_changed();
         apply(&mut metadata, Change::Vote { from: None, to: Some(NodeId(id)), after });
     }
     let supported = Supported { oldest: version, newest: version };

@@ -49,7 +49,7 @@ fn automatic_replicas_fall_below_three_for_a_removal_but_not_for_a_drain() {
         let node = NodeId(1);
         let refused = ChangeOutcome::Keyspaces(Err(KeyspaceError::TooFewHolders { replicas: 3 }));
         assert_eq!(apply(&mut metadata, Change::Drain { node, on: true }), Some(refused));
-        assert!(metadata.after(Change::Leave(node)).keyspaces().is_drained(node));
+        assert!(metadata.after(Change::Leave(node)).members().is_drained(node));
     }
 }
 

@@ -51,8 +51,8 @@ fn most(nodes: &BTreeSet<NodeId>, counts: impl Fn(NodeId) -> bool) -> bool {
 }
 
 fn staying(metadata: &Metadata) -> Vec<NodeId> {
-    let stays = |it: &&Member| !it.is_vacating() && !metadata.keyspaces().is_drained(it.id);
-    metadata.all().filter(stays).map(|it| it.id).collect()
+    let stays = |it: &&Member| !it.is_vacating() && !metadata.members().is_drained(it.id);
+    metadata.members().all().filter(stays).map(|it| it.id).collect()
 }
 
 /// The naive planner's next step for a shard, if it is not where it belongs.
@@ -110,7 +110,7 @@ impl World {
                     Group { voters: shard.nodes.iter().copied().collect(), ..Group::default() };
             }
             group.involved.extend(&shard.nodes);
-            if !group.is_given_up && !most(&group.voters, |it| self.metadata.has(it)) {
+            if !group.is_given_up && !most(&group.voters, |it| self.metadata.members().has(it)) {
                 if !is_recovery {
                     return Err(Fault::MajorityLost);
                 }
@@ -129,16 +129,19 @@ impl World {
                 new.extend(next_step(metadata, shard).ok().flatten());
             }
         }
-        if let Some(member) =
-            metadata.departing().next().filter(|it| !metadata.keyspaces().has_holder(it.id))
+        if let Some(member) = metadata
+            .members()
+            .departing()
+            .next()
+            .filter(|it| !metadata.keyspaces().has_holder(it.id))
         {
-            let since = metadata.transition(member.id).unwrap().since;
+            let since = metadata.members().transition(member.id).unwrap().since;
             new.push(Change::Followed { node: member.id, since });
         }
         if let Some(nodes) = staying(metadata).last_chunk::<3>() {
             new.push(Change::CreateKeyspace(keyspace("carts", nodes)));
         }
-        if let Some(rebuild) = metadata.rebuild() {
+        if let Some(rebuild) = metadata.rebuilds().newest() {
             new.push(Change::UpdateRebuild(rebuild.id, RebuildUpdate::Switch(1)));
         }
         new.retain(|it| !self.planned.contains(it));
@@ -149,22 +152,25 @@ impl World {
     fn is_due_repair(&self, change: &Change) -> bool {
         let metadata = &self.metadata;
         let can_lose = |nodes: &BTreeSet<NodeId>, lost: NodeId| {
-            !nodes.contains(&lost) || most(nodes, |it| it != lost && metadata.has(it))
+            !nodes.contains(&lost) || most(nodes, |it| it != lost && metadata.members().has(it))
         };
         let mut groups = self.groups.values();
         match *change {
             Change::Replace { old, .. } => {
-                metadata.has(old) && groups.all(|it| can_lose(&it.voters, old))
+                metadata.members().has(old) && groups.all(|it| can_lose(&it.voters, old))
             }
             Change::Remove { node, dead: true } => {
-                metadata.has(node)
-                    && metadata.with_role(Role::Voter).any(|it| it.id != node && !it.is_vacating())
+                metadata.members().has(node)
+                    && metadata
+                        .members()
+                        .with_role(Role::Voter)
+                        .any(|it| it.id != node && !it.is_vacating())
                     && metadata.keyspaces().shards().all(|it| it.nodes != [node])
                     && groups.all(|it| can_lose(&it.voters, node) && can_lose(&it.involved, node))
             }
             Change::BeginRebuild(_, ref plan, _) => {
-                let remains = |it| metadata.has(it) && !plan.removed.contains(&it);
-                metadata.rebuild().is_none()
+                let remains = |it| metadata.members().has(it) && !plan.removed.contains(&it);
+                metadata.rebuilds().newest().is_none()
                     && recovery(metadata).as_ref() == Some(change)
                     && !most(&self.groups[&GROUP].voters, remains)
             }
@@ -179,14 +185,15 @@ impl World {
             return if self.is_due_repair(change) { Err(Fault::RepairRefused) } else { Ok(None) };
         }
         let before = self.metadata.keyspaces();
-        if before.drained().any(|it| !before.has_holder(it) && metadata.keyspaces().has_holder(it))
-        {
+        let mut drained = self.metadata.members().drained();
+        if drained.any(|it| !before.has_holder(it) && metadata.keyspaces().has_holder(it)) {
             return Err(Fault::DrainUndone);
         }
         let is_recovery = matches!(change, Change::BeginRebuild(..) | Change::UpdateRebuild(..));
         let mut next = Self { metadata, ..self.clone() };
         if is_recovery || matches!(change, Change::Remove { dead: true, .. }) {
-            next.deaths += (self.metadata.all().count() - next.metadata.all().count()) as u64;
+            next.deaths += (self.metadata.members().all().count()
+                - next.metadata.members().all().count()) as u64;
         }
         next.history.push(change.clone());
         next.observe(is_recovery)?;
@@ -200,10 +207,10 @@ impl World {
             apply(&mut metadata, join(100 + id));
         }
         let staying = staying(&metadata);
-        let mut leaving: Vec<NodeId> = metadata.all().map(|it| it.id).collect();
+        let mut leaving: Vec<NodeId> = metadata.members().all().map(|it| it.id).collect();
         leaving.retain(|it| !staying.contains(it));
         for node in &leaving {
-            if !metadata.keyspaces().is_drained(*node) {
+            if !metadata.members().is_drained(*node) {
                 apply(&mut metadata, Change::Leave(*node));
             }
         }
@@ -222,11 +229,11 @@ impl World {
                 }
             }
         }
-        let after = metadata.roles_changed();
+        let after = metadata.members().roles_changed();
         apply(&mut metadata, Change::Vote { from: None, to: staying.first().copied(), after });
         for node in leaving {
             apply(&mut metadata, Change::Remove { node, dead: false });
-            if metadata.has(node) {
+            if metadata.members().has(node) {
                 return Err(Fault::DepartureStuck);
             }
         }
@@ -238,9 +245,13 @@ impl World {
     fn fingerprint(&self) -> Vec<u64> {
         const END: u64 = u64::MAX;
         let keyspaces = self.metadata.keyspaces();
-        let mut words = vec![self.deaths, self.metadata.departing().count() as u64];
-        for it in self.metadata.all() {
-            words.extend([it.id.0, it.is_vacating().into(), keyspaces.is_drained(it.id).into()]);
+        let mut words = vec![self.deaths, self.metadata.members().departing().count() as u64];
+        for it in self.metadata.members().all() {
+            words.extend([
+                it.id.0,
+                it.is_vacating().into(),
+                self.metadata.members().is_drained(it.id).into(),
+            ]);
         }
         for it in keyspaces.all() {
             let shard = &it.shards[0];

@@ -552,7 +552,7 @@ impl Scene {
     }
 
     fn stage(&self) -> RebuildStage {
-        metadata(&self.cluster).rebuild().unwrap().stage
+        metadata(&self.cluster).rebuilds().newest().unwrap().stage
     }
 }
 
@@ -577,7 +577,7 @@ fn a_session_moves_during_a_copy_and_its_old_connection_never_writes_again() {
         assert!(matches!(scene.outcome(moved), Outcome::Stat { .. }));
         assert_eq!(scene.stage(), RebuildStage::Copying);
 
-        let rebuild = metadata(&scene.cluster).rebuild().unwrap().clone();
+        let rebuild = metadata(&scene.cluster).rebuilds().newest().unwrap().clone();
         scene.change_keyspaces(if end == cancelled {
             KeyspaceChange::UpdateRebuild(rebuild.id, RebuildUpdate::Cancel(CancelReason::Operator))
         } else {

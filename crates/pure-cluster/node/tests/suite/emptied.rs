@@ -54,13 +54,13 @@ fn groups(cluster: &Cluster) -> Vec<GroupId> {
 fn all_three_members_are_emptied_in_turn_and_each_votes_everywhere_when_it_is_ready() {
     let mut cluster = filled(3, 3);
     for at in 0..3 {
-        let old = metadata(&cluster).member(id(&cluster, at)).unwrap().clone();
+        let old = metadata(&cluster).members().get(id(&cluster, at)).unwrap().clone();
         empty(&mut cluster, at);
         cluster.start(at);
         cluster.run(|it| is_ready(it, at));
-        let new = metadata(&cluster).member(id(&cluster, at)).unwrap();
+        let new = metadata(&cluster).members().get(id(&cluster, at)).unwrap();
         assert!(new.id != old.id && (&new.name, &new.peer_urls) == (&old.name, &old.peer_urls));
-        let members: Vec<_> = metadata(&cluster).all().map(|it| it.id).collect();
+        let members: Vec<_> = metadata(&cluster).members().all().map(|it| it.id).collect();
         for group in groups(&cluster) {
             assert_eq!(lane(&cluster, at).members(group).unwrap().voters(), members, "{group}");
         }
@@ -144,7 +144,7 @@ fn a_member_that_is_emptied_twice_is_replaced_twice() {
         empty(&mut cluster, 2);
         cluster.start(2);
         cluster.run(|it| is_ready(it, 2));
-        assert_eq!(metadata(&cluster).successor(old).unwrap().id, id(&cluster, 2));
+        assert_eq!(metadata(&cluster).members().successor(old).unwrap().id, id(&cluster, 2));
     }
 }
 
@@ -156,7 +156,7 @@ fn a_member_is_not_replaced_while_its_old_disk_is_heard() {
     cluster.start(2);
     let original = cluster.start_elsewhere(2, disk);
     wait(&mut cluster, LONG);
-    assert!(metadata(&cluster).has(old) && !is_ready(&cluster, 2));
+    assert!(metadata(&cluster).members().has(old) && !is_ready(&cluster, 2));
     assert!(cluster.notes.contains(&(2, Note::NotReplaced(ReplacementObstacle::DuplicateProcess))));
     cluster.kill(original);
     cluster.run(|it| is_ready(it, 2));
@@ -173,7 +173,7 @@ fn the_old_disk_of_a_replaced_member_stops_and_keeps_its_data() {
     cluster.disks[2] = disk;
     cluster.start(2);
     cluster.run(|it| it.removed.contains(&2));
-    assert!(!metadata(&cluster).has(old));
+    assert!(!metadata(&cluster).members().has(old));
     assert_eq!(boot(&mut cluster.disks[2], &options("c", 1), cluster.now).unwrap().me, old);
 }
 
@@ -244,7 +244,7 @@ fn an_emptied_learner_stays_a_learner() {
     cluster.run(|it| is_ready(it, 3));
     wait(&mut cluster, LONG);
     let new = id(&cluster, 3);
-    assert!(new != old && metadata(&cluster).has_role(new, Role::Learner));
+    assert!(new != old && metadata(&cluster).members().has_role(new, Role::Learner));
     assert!(lane(&cluster, 0).members(GroupId::DEFAULT).unwrap().learns(new));
 }
 

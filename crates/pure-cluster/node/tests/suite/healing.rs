@@ -229,7 +229,12 @@ fn segments(disk: &mut MemoryDisk) -> Vec<String> {
 
 /// What the startup record of a node has.
 fn peers_of(cluster: &Cluster, at: usize) -> Vec<Peer> {
-    metadata(cluster).all().filter(|it| it.id != id(cluster, at)).map(Peer::from).collect()
+    metadata(cluster)
+        .members()
+        .all()
+        .filter(|it| it.id != id(cluster, at))
+        .map(Peer::from)
+        .collect()
 }
 
 fn grown_from_one(has_checkpoint: bool) -> Cluster {

@@ -101,7 +101,7 @@ fn offline_member_keeps_its_shards_while_another_zone_is_repaired() {
     );
     cluster.kill(victim);
     cluster.run(|it| held(it, dead).is_empty() && is_settled(it));
-    assert_eq!(metadata(&cluster).member(offline).unwrap().presence, Presence::Offline);
+    assert_eq!(metadata(&cluster).members().get(offline).unwrap().presence, Presence::Offline);
     assert_eq!(held(&cluster, offline), before);
 }
 
@@ -110,7 +110,7 @@ fn no_zone_has_half_of_the_votes_if_fewer_voters_avoid_it() {
     let mut cluster = started(7, |name, seed| in_zone("aaaabbc", name, seed));
     wait(&mut cluster, Duration::from_secs(5));
     cluster.run(is_settled);
-    let zone = |node: &NodeId| metadata(&cluster).member(*node).unwrap().site.zone.clone();
+    let zone = |node: &NodeId| metadata(&cluster).members().get(*node).unwrap().site.zone.clone();
     let mut zones: Vec<_> = voters(&cluster, GroupId::DEFAULT).unwrap().iter().map(zone).collect();
     zones.sort();
     assert_eq!(zones.concat(), "aabbc");
@@ -163,7 +163,11 @@ fn move_ends_if_its_new_holder_dies_and_there_is_no_spare() {
     cluster.run(is_moving);
     cluster.kill(others[0]);
     cluster.run(|it| !is_moving(it));
-    assert_eq!(metadata(&cluster).all().count(), 4, "it ends before the member is removed");
+    assert_eq!(
+        metadata(&cluster).members().all().count(),
+        4,
+        "it ends before the member is removed"
+    );
     assert_eq!(voters(&cluster, group), Some(ids(&cluster, &holders)));
 }
 
@@ -218,7 +222,8 @@ fn no_zone_has_half_of_the_votes_after_a_member_is_drained_or_dead() {
             cluster.kill(1);
         }
         wait(&mut cluster, 4 * REPLACE_AFTER);
-        let zone = |node: &NodeId| metadata(&cluster).member(*node).unwrap().site.zone.clone();
+        let zone =
+            |node: &NodeId| metadata(&cluster).members().get(*node).unwrap().site.zone.clone();
         let voters = voters(&cluster, GroupId::DEFAULT).unwrap();
         let mut zones: Vec<_> = voters.iter().map(zone).collect();
         zones.sort();
@@ -233,7 +238,8 @@ fn surplus_votes_go_without_a_standby_and_do_not_return_to_drained_members() {
     let mut cluster = started(7, |name, seed| in_zone("abcabca", name, seed));
     let zones = |cluster: &mut Cluster| {
         wait(cluster, 4 * REPLACE_AFTER);
-        let zone = |node: &NodeId| metadata(cluster).member(*node).unwrap().site.zone.clone();
+        let zone =
+            |node: &NodeId| metadata(cluster).members().get(*node).unwrap().site.zone.clone();
         let mut zones: Vec<_> =
             voters(cluster, GroupId::DEFAULT).unwrap().iter().map(zone).collect();
         zones.sort();

@@ -107,7 +107,8 @@ pub(crate) fn voters(cluster: &Cluster, group: GroupId) -> Option<Vec<NodeId>> {
 
 /// Whether both groups have the voters that the metadata names, and no shard moves.
 pub(crate) fn is_settled(cluster: &Cluster) -> bool {
-    let wanted: Vec<NodeId> = metadata(cluster).with_role(Role::Voter).map(|it| it.id).collect();
+    let wanted: Vec<NodeId> =
+        metadata(cluster).members().with_role(Role::Voter).map(|it| it.id).collect();
     [GroupId::METADATA, GroupId::DEFAULT]
         .iter()
         .all(|group| voters(cluster, *group).as_ref() == Some(&wanted))
@@ -122,7 +123,7 @@ fn steps(cluster: &Cluster) -> Vec<RepairStep> {
 
 fn zones(cluster: &Cluster, nodes: impl Iterator<Item = NodeId>) -> usize {
     nodes
-        .map(|it| metadata(cluster).member(it).unwrap().site.zone.clone())
+        .map(|it| metadata(cluster).members().get(it).unwrap().site.zone.clone())
         .collect::<BTreeSet<_>>()
         .len()
 }
@@ -172,7 +173,7 @@ fn a_lost_zone_is_replaced_and_removed_without_reducing_the_voter_count() {
         for group in [GroupId::METADATA, GroupId::DEFAULT] {
             assert!(voters(cluster, group).is_none_or(|it| it.len() >= 3));
         }
-        lost.iter().all(|it| !metadata(cluster).has(*it))
+        lost.iter().all(|it| !metadata(cluster).members().has(*it))
     });
     assert!(is_settled(&cluster));
     assert!(metadata(&cluster).keyspaces().shards().all(|it| it.nodes.len() == 3));
@@ -192,16 +193,20 @@ fn a_voter_that_returns_after_its_replacement_serves_nothing_from_its_old_state(
     let mut cluster = cluster_of(4);
     let old = id(&cluster, 0);
     cluster.kill(0);
-    cluster.run(|cluster| metadata(cluster).has_role(old, Role::Standby) && is_settled(cluster));
+    cluster.run(|cluster| {
+        metadata(cluster).members().has_role(old, Role::Standby) && is_settled(cluster)
+    });
     let newest = revision(&cluster.put(1, "k", "new"));
     cluster.start(0);
-    cluster.run(|cluster| metadata(cluster).member(old).unwrap().presence == Presence::Up);
+    cluster.run(|cluster| metadata(cluster).members().get(old).unwrap().presence == Presence::Up);
     wait(&mut cluster, Duration::from_secs(5));
     assert!(!lane(&cluster, 0).holds(GroupId::DEFAULT));
     assert_eq!(revision(&cluster.answer(0, get("k", Consistency::EVENTUAL))), newest);
     // It gets the next vote.
     cluster.kill(3);
-    cluster.run(|cluster| metadata(cluster).has_role(old, Role::Voter) && is_settled(cluster));
+    cluster.run(|cluster| {
+        metadata(cluster).members().has_role(old, Role::Voter) && is_settled(cluster)
+    });
     cluster.kill(1);
     assert_eq!(cluster.get(0, "k").as_deref(), Some(&b"new"[..]));
 }
@@ -211,14 +216,16 @@ fn a_replacement_voter_that_dies_is_replaced_in_turn() {
     let mut cluster = cluster_of(7);
     let old = id(&cluster, 0);
     cluster.kill(0);
-    cluster.run(|cluster| metadata(cluster).has_role(old, Role::Standby));
-    let first =
-        (3..7).find(|at| metadata(&cluster).has_role(id(&cluster, *at), Role::Voter)).unwrap();
+    cluster.run(|cluster| metadata(cluster).members().has_role(old, Role::Standby));
+    let first = (3..7)
+        .find(|at| metadata(&cluster).members().has_role(id(&cluster, *at), Role::Voter))
+        .unwrap();
     let successor = id(&cluster, first);
     cluster.kill(first);
     revision(&cluster.put(1, "k", "meanwhile"));
-    cluster
-        .run(|cluster| !metadata(cluster).has_role(successor, Role::Voter) && is_settled(cluster));
+    cluster.run(|cluster| {
+        !metadata(cluster).members().has_role(successor, Role::Voter) && is_settled(cluster)
+    });
     cluster.kill(1);
     assert_eq!(cluster.get(2, "k").as_deref(), Some(&b"meanwhile"[..]));
 }
@@ -233,8 +240,8 @@ fn without_a_standby_a_dead_voter_stays_and_a_learner_is_not_promoted() {
     wait(&mut cluster, (REPLACE_AFTER + REMOVE_AFTER) * 2);
     assert!(matches!(steps(&cluster)[..], [RepairStep::Dead { .. }]), "{:?}", steps(&cluster));
     assert!(
-        metadata(&cluster).has_role(dead, Role::Voter)
-            && metadata(&cluster).has_role(learner, Role::Learner)
+        metadata(&cluster).members().has_role(dead, Role::Voter)
+            && metadata(&cluster).members().has_role(learner, Role::Learner)
     );
 }
 
@@ -268,10 +275,11 @@ fn a_new_member_gets_ready_while_automatic_repair_pauses() {
     wait(&mut cluster, Duration::from_secs(2));
     let before = metadata(&cluster).clone();
     let lost = before.keyspaces().shards().next().unwrap().nodes.iter();
-    let lost = *lost.min_by_key(|it| before.has_role(**it, Role::Voter)).unwrap();
+    let lost = *lost.min_by_key(|it| before.members().has_role(**it, Role::Voter)).unwrap();
     for at in 0..16 {
         let node = id(&cluster, at);
-        let is_idle = before.has_role(node, Role::Standby) && !before.keyspaces().has_holder(node);
+        let is_idle =
+            before.members().has_role(node, Role::Standby) && !before.keyspaces().has_holder(node);
         if node == lost || is_idle {
             cluster.kill(at);
         }
@@ -279,7 +287,7 @@ fn a_new_member_gets_ready_while_automatic_repair_pauses() {
     wait(&mut cluster, Duration::from_secs(4));
     let leader = cluster.leader();
     cluster.answer(leader, plain(Body::ChangeMembers(MemberChange::Remove(lost))));
-    assert!(!metadata(&cluster).has(lost));
+    assert!(!metadata(&cluster).members().has(lost));
     let Response::Joined { node, members } = cluster.answer(leader, add(16, false)) else {
         panic!("it was not added")
     };
@@ -302,7 +310,7 @@ fn an_offline_member_keeps_its_vote_and_its_shards() {
     assert!(matches!(cluster.answer(1, offline(false)), Response::Keyspaces(_)));
     wait(&mut cluster, REPLACE_AFTER / 2);
     assert_eq!(steps(&cluster), [], "it has its time to start");
-    cluster.run(|cluster| !metadata(cluster).has(node));
+    cluster.run(|cluster| !metadata(cluster).members().has(node));
 }
 
 /// Moves began in the order of the groups, so balancing used up the budget while other shards needed it.
@@ -340,7 +348,7 @@ fn votes_and_replicas_spread_when_zones_appear() {
     assert!(matches!(create(&mut cluster, 0, 6, 3), Response::Keyspaces(_)));
     grow(&mut cluster, 6, false);
     cluster.run(|cluster| {
-        let voters = metadata(cluster).with_role(Role::Voter).map(|it| it.id);
+        let voters = metadata(cluster).members().with_role(Role::Voter).map(|it| it.id);
         let mut shards = metadata(cluster).keyspaces().shards();
         zones(cluster, voters) == 3
             && shards.all(|it| zones(cluster, it.nodes.iter().copied()) == 3)
@@ -365,7 +373,7 @@ fn a_removed_standby_stops_when_another_standby_confirms_the_removal() {
     let mut cluster = cluster_of(5);
     let gone = id(&cluster, 4);
     cluster.kill(4);
-    cluster.run(|cluster| !metadata(cluster).has(gone));
+    cluster.run(|cluster| !metadata(cluster).members().has(gone));
     wait(&mut cluster, Duration::from_secs(1));
     assert!(!lane(&cluster, 3).holds(GroupId::DEFAULT));
     (0..3).for_each(|voter| cluster.kill(voter));
@@ -379,7 +387,9 @@ fn a_rescue_distinguishes_voters_former_voters_and_standbys() {
     let mut cluster = cluster_of(5);
     let old = id(&cluster, 0);
     cluster.kill(0);
-    cluster.run(|cluster| metadata(cluster).has_role(old, Role::Standby) && is_settled(cluster));
+    cluster.run(|cluster| {
+        metadata(cluster).members().has_role(old, Role::Standby) && is_settled(cluster)
+    });
     wait(&mut cluster, Duration::from_secs(1));
     let standby = (3..5).find(|at| !lane(&cluster, *at).holds(GroupId::DEFAULT)).unwrap();
     let default_of = |left: &[usize]| {

@@ -249,7 +249,7 @@ fn a_node_of_the_old_release_cannot_join_an_upgraded_cluster() {
     cluster.join(node, members);
     cluster.run(|it| !it.unsupported.is_empty());
     pass(&mut cluster, 2);
-    assert!(!lane(&cluster, 0).metadata().unwrap().member(node).unwrap().has_started());
+    assert!(!lane(&cluster, 0).metadata().unwrap().members().get(node).unwrap().has_started());
     restart(&mut cluster, 3, NEW);
     assert_eq!(sum(write(&mut cluster, 3, Command::Reset)), 0);
 }

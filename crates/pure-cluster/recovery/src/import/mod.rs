@@ -83,15 +83,8 @@ pub struct ImportOptions {
 #[derive(Debug)]
 pub struct Importer {
     directory: NewDirectory,
-    master_keys: Option<MasterKeys>,
-    name: String,
+    options: ImportOptions,
     bootstrap: Bootstrap,
-    segment_bytes: u64,
-    /// The only keyspace to import; `None` imports all.
-    only: Option<String>,
-    /// Whether to import users.
-    users: bool,
-    bump: u64,
     /// Whether the source cluster had users.
     had_users: bool,
     /// The new cluster's metadata, which lists the keyspaces other than `default`.
@@ -123,6 +116,30 @@ pub(crate) struct NewReplica {
     pub(crate) promise: Bytes,
 }
 
+impl NewReplica {
+    /// A replica with the initial ballot and vote of its protocol, whose checkpoint at `index` has no content yet.
+    pub(crate) fn new(
+        group: GroupId,
+        protocol: ProtocolKind,
+        index: Index,
+        incarnation: Incarnation,
+    ) -> Self {
+        let (ballot, promise) = Protocol::bootstrap(protocol);
+        let contents = Contents {
+            group,
+            index,
+            ballot,
+            log_time: 0,
+            chunks: Vec::new(),
+            values: Vec::new(),
+            service: 0,
+            protocol: protocol as u8,
+            members: Bytes::new(),
+        };
+        Self { contents, incarnation, promise }
+    }
+}
+
 /// The result of an import.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Imported {
@@ -149,13 +166,8 @@ impl Importer {
                 Owner { cluster, node, incarnation },
                 options.master_keys.as_ref(),
             )?,
-            master_keys: options.master_keys.clone(),
-            name: options.name.clone(),
+            options: options.clone(),
             bootstrap,
-            segment_bytes: options.segment_bytes,
-            only: options.keyspace.clone(),
-            users: options.users,
-            bump: options.bump,
             hashes: BTreeMap::new(),
             had_users: false,
             metadata: Metadata::default(),
@@ -190,27 +202,13 @@ impl Importer {
             return Ok(());
         }
         self.states.insert(group);
-        let (ballot, promise) = Protocol::bootstrap(protocol);
-        let index = head.place.index;
-        let log_time = head.log_time;
-        let chunks = Vec::new();
-        let service = head.service.map_or(0, |it| it as u8);
-        let protocol = protocol as u8;
-        let contents = Contents {
-            group,
-            index,
-            ballot,
-            log_time,
-            chunks,
-            values: Vec::new(),
-            service,
-            protocol,
-            members,
-        };
         let here = self.metadata.keyspaces().shard(group);
         if here.is_none_or(|shard| shard.nodes.contains(&self.directory.owner.node)) {
-            let restoring = StateRestore::new(group, service);
-            let replica = NewReplica { contents, incarnation, promise };
+            let mut replica = NewReplica::new(group, protocol, head.place.index, incarnation);
+            replica.contents.log_time = head.log_time;
+            replica.contents.service = head.service.map_or(0, |it| it as u8);
+            replica.contents.members = members;
+            let restoring = StateRestore::new(group, replica.contents.service);
             self.open = Some(PendingState { revision: head.revision, replica, restoring });
         }
         Ok(())
@@ -223,7 +221,7 @@ impl Importer {
             GroupId::DEFAULT => Some("default"),
             _ => self.metadata.keyspaces().of_shard(group).map(|keyspace| &keyspace.name[..]),
         };
-        self.only.is_none() || self.only.as_deref() == name
+        self.options.keyspace.is_none() || self.options.keyspace.as_deref() == name
     }
 
     /// Adds the next chunk of the state, in canonical order. Large values go straight to the disk.
@@ -247,7 +245,7 @@ impl Importer {
         match restoring.finish(replica.contents.index)? {
             GroupMachine::Metadata(metadata) => {
                 self.had_users = metadata.users().enabled();
-                self.metadata = metadata.refounded(self.bootstrap.clone(), self.users);
+                self.metadata = metadata.refounded(self.bootstrap.clone(), self.options.users);
                 Ok(())
             }
             GroupMachine::Service(state) if state.revision() == revision => {
@@ -271,15 +269,16 @@ impl Importer {
         // Closing a cluster sets fences too, so they count only where the metadata cannot tell.
         self.had_users |= state.fence() > 0 && !self.states.contains(&GroupId::METADATA);
         state.leave_cluster();
-        if self.bump > 0 {
-            state.raise(self.bump);
+        if self.options.bump > 0 {
+            state.raise(self.options.bump);
         }
         self.hashes.insert(contents.group, state.hash());
         // The frozen state frees its keys as it encodes them.
         let frozen = Source::Service(state.freeze().into());
         drop(state);
-        self.directory.write_state(disk, frozen, contents)?;
-        self.directory.write_manifest(disk, contents)?;
+        // Its large values are in memory, or in this directory already.
+        let layout = |values| ValueLayout::incremental(values, &[]);
+        self.directory.write_checkpoint(disk, frozen, contents, layout, Ok::<_, DiskError>)?;
         self.groups.push(replica);
         Ok(())
     }
@@ -302,7 +301,8 @@ impl Importer {
         machine: etcd::Machine,
         users: Users,
     ) -> Result<(), ImportError> {
-        self.metadata = Metadata::of_users(users).refounded(self.bootstrap.clone(), self.users);
+        self.metadata =
+            Metadata::of_users(users).refounded(self.bootstrap.clone(), self.options.users);
         self.add_state(disk, KeyspaceId::DEFAULT, machine.into())
     }
 
@@ -364,14 +364,16 @@ impl Importer {
         }
         self.states.remove(&GroupId::METADATA);
         if self.states.is_empty() {
-            return Err(ImportError::Nothing(self.only.unwrap_or_default()));
+            return Err(ImportError::Nothing(self.options.keyspace.unwrap_or_default()));
         }
-        if self.metadata.restricts_access() || self.metadata.keyspaces().all().next().is_some() {
+        if self.metadata.access().is_restricted()
+            || self.metadata.keyspaces().all().next().is_some()
+        {
             self.write_metadata_checkpoint(disk)?;
         }
         let lost_users = self.had_users && !self.metadata.users().enabled();
-        let Self { directory, master_keys, name, bootstrap, segment_bytes, groups, hashes, .. } =
-            self;
+        let Self { directory, options, bootstrap, groups, hashes, .. } = self;
+        let ImportOptions { master_keys, name, segment_bytes, .. } = options;
         let owner = directory.owner;
         directory.begin_log(disk, segment_bytes, &groups)?;
         let stored =
@@ -393,30 +395,12 @@ impl Importer {
     fn write_metadata_checkpoint(&mut self, disk: &mut dyn Disk) -> Result<(), ImportError> {
         let group = GroupId::METADATA;
         let protocol = self.bootstrap.protocol;
-        let (ballot, promise) = Protocol::bootstrap(protocol);
+        let incarnation = self.directory.owner.incarnation;
+        let mut replica = NewReplica::new(group, protocol, self.metadata.applied(), incarnation);
         let mut chunk = Some(self.metadata.encode());
-        let chunks = self.directory.write_chunks(disk, group, || chunk.take())?;
-        let index = self.metadata.applied();
-        let log_time = 0;
-        let protocol = protocol as u8;
-        let members = Bytes::new();
-        let contents = Contents {
-            group,
-            index,
-            ballot,
-            log_time,
-            chunks,
-            values: Vec::new(),
-            service: 0,
-            protocol,
-            members,
-        };
-        self.directory.write_manifest(disk, &contents)?;
-        self.groups.push(NewReplica {
-            contents,
-            incarnation: self.directory.owner.incarnation,
-            promise,
-        });
+        replica.contents.chunks = self.directory.write_chunks(disk, group, || chunk.take())?;
+        self.directory.write_manifest(disk, &replica.contents)?;
+        self.groups.push(replica);
         Ok(())
     }
 }
@@ -453,27 +437,13 @@ impl NewDirectory {
         }
     }
 
-    pub(crate) fn write_manifest(
-        &self,
-        disk: &mut dyn Disk,
-        contents: &Contents,
-    ) -> Result<(), DiskError> {
+    fn write_manifest(&self, disk: &mut dyn Disk, contents: &Contents) -> Result<(), DiskError> {
         disk.sync(self.files(contents.group).write_manifest(contents))
     }
 
-    /// Writes the chunks of a state, and lists them in `contents`. Its large values are in memory, or in this directory already.
-    fn write_state(
-        &self,
-        disk: &mut dyn Disk,
-        source: Source,
-        contents: &mut Contents,
-    ) -> Result<(), DiskError> {
-        let layout = |values| ValueLayout::incremental(values, &[]);
-        self.write_state_with(disk, source, contents, layout, Ok)
-    }
-
-    /// The same for a state whose large values `load` brings into memory, and `layout` arranges.
-    pub(crate) fn write_state_with<E: From<DiskError>>(
+    /// Writes the chunks of a state, lists them in `contents`, and writes that as the manifest. `load` brings large values into
+    /// memory, and `layout` arranges them.
+    pub(crate) fn write_checkpoint<E: From<DiskError>>(
         &self,
         disk: &mut dyn Disk,
         mut source: Source,
@@ -492,7 +462,7 @@ impl NewDirectory {
             self.write_values(disk, group, chunk, &plain)?;
             contents.values.push(chunk);
         }
-        Ok(())
+        Ok(self.write_manifest(disk, contents)?)
     }
 
     /// Writes both copies of a chunk of values.

@@ -25,7 +25,7 @@ pub fn state_of(
     let mut best = BestCopies::of(survivors)?;
     let chosen = report(&best, survivors)?.into_iter().find(|it| it.keyspace == keyspace);
     let current = chosen.filter(|it| it.held.is_some() && !it.is_outdated);
-    Ok(current.and_then(|it| best.groups.remove(&it.group)).map(|(_, copy)| copy.to_state().0))
+    Ok(current.and_then(|it| best.groups.remove(&it.group)).map(|(_, copy)| copy.machine))
 }
 
 fn report(best: &BestCopies, survivors: &[Survivor]) -> Result<Vec<Chosen>, RescueError> {
@@ -41,7 +41,7 @@ fn report(best: &BestCopies, survivors: &[Survivor]) -> Result<Vec<Chosen>, Resc
             None => it.role != Role::Standby,
         };
         let is_outdated = held.as_ref().is_some_and(|held| {
-            !metadata.all().any(|it| is_named(it, &held.node) && is_current(it))
+            !metadata.members().all().any(|it| is_named(it, &held.node) && is_current(it))
         });
         // A standby that never voted has an empty replica of `default`, which is no copy.
         let held = held.filter(|it| !is_outdated || it.index > Index::ZERO);
@@ -92,7 +92,7 @@ impl BestCopies {
     }
 
     pub(super) fn metadata(&self) -> Result<&Metadata, RescueError> {
-        let found = self.groups.get(&GroupId::METADATA).map(|(_, copy)| copy.machine());
+        let found = self.groups.get(&GroupId::METADATA).map(|(_, copy)| &copy.machine);
         let metadata = found.and_then(GroupMachine::metadata);
         metadata.filter(|it| !it.members().is_empty()).ok_or(RescueError::NoMetadata)
     }

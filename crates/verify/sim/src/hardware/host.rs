@@ -326,7 +326,7 @@ impl Host {
         self.lane
             .as_ref()
             .and_then(Lane::metadata)
-            .is_some_and(|it| it.has_role(self.id, Role::Standby))
+            .is_some_and(|it| it.members().has_role(self.id, Role::Standby))
     }
 
     /// Visits the states that changed since the last call. The metadata group changes rarely and its hash is not

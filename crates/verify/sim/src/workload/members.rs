@@ -209,7 +209,7 @@ impl MembershipWorkload {
             }
             (ReplacementStage::RemovalRejected { node, id }, Response::Members(members)) => {
                 // The list shows a removed member until its groups have dropped it.
-                let is_removed = world.hosts.metadata().is_none_or(|it| !it.has(id));
+                let is_removed = world.hosts.metadata().is_none_or(|it| !it.members().has(id));
                 let stays = !is_removed && members.iter().any(|member| member.id == id);
                 self.stage = if stays {
                     ReplacementStage::Idle

@@ -121,15 +121,16 @@ impl Hosts {
             else {
                 return false;
             };
-            let voters: Vec<NodeId> = metadata.with_role(Role::Voter).map(|it| it.id).collect();
+            let voters: Vec<NodeId> =
+                metadata.members().with_role(Role::Voter).map(|it| it.id).collect();
             let agrees = |group| {
                 !lane.holds(group) || lane.members(group).is_some_and(|it| it.voters() == voters)
             };
             let wanted = params.repair.voters.map_or(VOTERS_MAX, usize::from);
-            let wanted = wanted.min(metadata.voters_max()).min(self.len());
-            self.iter()
-                .all(|it| metadata.member(it.id).is_some_and(|it| it.presence == Presence::Up))
-                && voters.len() == wanted
+            let wanted = wanted.min(metadata.members().voters_max()).min(self.len());
+            self.iter().all(|it| {
+                metadata.members().get(it.id).is_some_and(|it| it.presence == Presence::Up)
+            }) && voters.len() == wanted
                 && lane.holds(GroupId::DEFAULT) != host.is_standby()
                 && agrees(GroupId::METADATA)
                 && agrees(GroupId::DEFAULT)
@@ -159,7 +160,7 @@ impl Hosts {
                     .map(|it| (it.ballot, it.leader, it.commit, it.last));
                 text += &format!("\n  {} {group}: {members}; {how:?}", name(node));
             }
-            for it in lane.metadata().into_iter().flat_map(|it| it.all()) {
+            for it in lane.metadata().into_iter().flat_map(|it| it.members().all()) {
                 let facts = (it.role, it.presence, it.has_started());
                 text += &format!("\n  {} knows {}: {facts:?}", name(node), it.id);
             }

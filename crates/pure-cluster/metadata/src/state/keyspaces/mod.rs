@@ -7,6 +7,7 @@
 
 mod removed;
 pub(super) mod tombstones;
+mod validate;
 
 use self::tombstones::{HOLDERS_MAX, Tombstones};
 use crate::codec::{put_nodes, take_list, take_nodes, take_nodes_of, take_string};
@@ -26,15 +27,14 @@ const FIRST_GROUP: GroupId = GroupId(GroupId::DEFAULT.0 + 1);
 /// All keyspaces that were made.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Keyspaces {
-    pub(super) all: BTreeMap<KeyspaceId, Keyspace>,
-    /// The next group id. Ids are never reused, so leftovers of an old group cannot be mistaken for a new one.
+    /// Each has shards, and one to seven replicas (I211).
+    all: BTreeMap<KeyspaceId, Keyspace>,
+    /// The next group id. Ids are never reused, so leftovers of an old group cannot be mistaken for a new one (I211).
     next: GroupId,
-    /// The keyspace and shard number of each group.
-    pub(super) places: BTreeMap<GroupId, (KeyspaceId, usize)>,
-    /// The nodes that must hold no shards.
-    pub(super) drained: BTreeSet<NodeId>,
+    /// The keyspace and shard number of exactly the groups in `all` (I211).
+    places: BTreeMap<GroupId, (KeyspaceId, usize)>,
     /// Deleted keyspaces whose names are not free yet.
-    pub(super) tombstones: Tombstones,
+    tombstones: Tombstones,
 }
 
 impl Default for Keyspaces {
@@ -43,23 +43,12 @@ impl Default for Keyspaces {
             all: Default::default(),
             next: FIRST_GROUP,
             places: Default::default(),
-            drained: Default::default(),
             tombstones: Default::default(),
         }
     }
 }
 
 impl Keyspaces {
-    /// Whether the node must hold no shards.
-    pub fn is_drained(&self, node: NodeId) -> bool {
-        self.drained.contains(&node)
-    }
-
-    /// The drained nodes, ascending.
-    pub fn drained(&self) -> impl Iterator<Item = NodeId> {
-        self.drained.iter().copied()
-    }
-
     /// All keyspaces, ascending by id.
     pub fn all(&self) -> impl Iterator<Item = &Keyspace> {
         self.all.values()
@@ -154,10 +143,7 @@ impl Keyspaces {
         let mut keyspace = keyspace;
         for shard in &mut keyspace.shards {
             shard.group = self.next;
-            shard.made = index;
-            shard.assigned = index;
-            shard.settled = index;
-            shard.hold(index);
+            shard.found(index);
             self.next = self.next.next();
         }
         self.places.extend(places(&keyspace));
@@ -227,6 +213,16 @@ impl Keyspaces {
         Ok(())
     }
 
+    /// Changes a replication factor that stays automatic.
+    pub(super) fn adjust_replicas(&mut self, id: KeyspaceId, replicas: usize) {
+        self.all.entry(id).and_modify(|it| it.replicas = replicas);
+    }
+
+    /// Records that `node` has removed all keyspaces deleted up to `until`.
+    pub(super) fn on_cleared(&mut self, node: NodeId, until: Index) {
+        self.tombstones.on_cleared(node, until);
+    }
+
     pub(super) fn set_quota(
         &mut self,
         id: KeyspaceId,
@@ -276,14 +272,6 @@ impl Keyspaces {
         self.all.get_mut(keyspace)?.shards.get_mut(*at)
     }
 
-    pub(super) fn drain(&mut self, node: NodeId, on: bool) {
-        if on {
-            self.drained.insert(node);
-        } else {
-            self.drained.remove(&node);
-        }
-    }
-
     /// Deletes a keyspace and reserves its name until its nodes have confirmed.
     pub(super) fn delete(
         &mut self,
@@ -310,7 +298,6 @@ impl Keyspaces {
 
     /// Assigns all shards to the only surviving node.
     pub(super) fn rescue(&mut self, index: Index, node: NodeId) {
-        self.drained.clear();
         self.tombstones = Tombstones::default();
         for shard in self.all.values_mut().flat_map(|keyspace| &mut keyspace.shards) {
             shard.nodes = Vec::from([node]);
@@ -322,7 +309,8 @@ impl Keyspaces {
         }
     }
 
-    pub(super) fn put(&self, bytes: &mut Vec<u8>) {
+    /// The format has the drained members between the keyspaces and the tombstones.
+    pub(super) fn put(&self, drained: &[NodeId], bytes: &mut Vec<u8>) {
         bytes.put_varint(self.next.0);
         bytes.put_varint(self.all.len() as u64);
         for keyspace in self.all.values() {
@@ -341,12 +329,12 @@ impl Keyspaces {
                 }
             }
         }
-        put_nodes(bytes, &self.drained.iter().copied().collect::<Vec<_>>());
+        put_nodes(bytes, drained);
         self.tombstones.put(bytes);
     }
 
     /// The inverse of [`Keyspaces::put`].
-    pub(super) fn take(reader: &mut Reader) -> Result<Self, CodecError> {
+    pub(super) fn take(reader: &mut Reader) -> Result<(Self, Vec<NodeId>), CodecError> {
         let next = GroupId(reader.varint()?);
         let all = take_list(reader, KEYSPACES_MAX, |reader| {
             let mut keyspace = take_keyspace(reader)?;
@@ -363,11 +351,11 @@ impl Keyspaces {
             }
             Ok((keyspace.id, keyspace))
         })?;
-        let drained = take_nodes_of(reader, MEMBERS_MAX)?.into_iter().collect();
+        let drained = take_nodes_of(reader, MEMBERS_MAX)?;
         let tombstones = Tombstones::take(reader)?;
         let all: BTreeMap<KeyspaceId, Keyspace> = all.into_iter().collect();
         let places = all.values().flat_map(places).collect();
-        Ok(Self { all, next, places, drained, tombstones })
+        Ok((Self { all, next, places, tombstones }, drained))
     }
 }
 
@@ -385,12 +373,8 @@ impl Keyspaces {
                 let mut nodes: Vec<NodeId> = turn.copied().collect();
                 let leader = nodes.first().copied().unwrap_or_default();
                 nodes.sort_unstable();
-                let group = shard.group;
-                let made = index;
-                let assigned = index;
-                let settled = index;
-                *shard = Shard { group, made, assigned, settled, ..Shard::new(nodes, leader) };
-                shard.hold(index);
+                *shard = Shard { group: shard.group, ..Shard::new(nodes, leader) };
+                shard.found(index);
                 first = (first + 1) % members.len().max(1);
             }
         }
@@ -416,19 +400,15 @@ fn places(keyspace: &Keyspace) -> impl Iterator<Item = (GroupId, (KeyspaceId, us
 impl Shard {
     /// A shard that is not in the metadata yet.
     pub fn new(nodes: Vec<NodeId>, leader: NodeId) -> Self {
-        let founders = nodes.clone();
-        let holders = Vec::new();
-        Self {
-            group: Default::default(),
-            nodes,
-            made: Default::default(),
-            founders,
-            holders,
-            assigned: Default::default(),
-            settled: Default::default(),
-            leader,
-            moving: false,
-        }
+        Self { founders: nodes.clone(), nodes, leader, ..Self::default() }
+    }
+
+    /// Records that the entry at `index` has created the shard on its assigned nodes.
+    fn found(&mut self, index: Index) {
+        self.made = index;
+        self.assigned = index;
+        self.settled = index;
+        self.hold(index);
     }
 
     /// Adds the newly assigned nodes as holders since `index`.
@@ -617,11 +597,10 @@ pub(super) mod tests {
     fn keyspaces_round_trip_through_their_encoding() {
         let mut all = keyspaces();
         assign(&mut all, 6, &[1, 2, 4]);
-        all.drain(NodeId(3), true);
         let mut bytes = Vec::new();
-        all.put(&mut bytes);
+        all.put(&[NodeId(3)], &mut bytes);
         let mut reader = Reader::new(bytes::Bytes::from(bytes));
-        assert_eq!(Keyspaces::take(&mut reader), Ok(all));
+        assert_eq!(Keyspaces::take(&mut reader), Ok((all, nodes(&[3]))));
     }
 
     /// A plan for two replicas was applied after the automatic number had risen to three, and dropped a live one.

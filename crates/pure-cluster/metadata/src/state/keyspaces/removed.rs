@@ -5,6 +5,7 @@
 //! that was to leave is assigned again.
 
 use super::Keyspaces;
+use super::tombstones::HOLDERS_MAX;
 use crate::keyspace::{Holder, Shard};
 use alloc::vec::Vec;
 use base::{Index, NodeId};
@@ -15,9 +16,25 @@ impl Keyspaces {
         self.shards().any(|shard| shard.since(node).is_some())
     }
 
+    /// Assigns the shards of `old` to `new`. That is a holder since `index`, so it founds no group. A shard without room
+    /// for another holder must settle first, and gets its missing replica from the planner.
+    pub(in crate::state) fn on_replaced(&mut self, index: Index, old: NodeId, new: NodeId) {
+        for shard in self.all.values_mut().flat_map(|keyspace| &mut keyspace.shards) {
+            if shard.nodes.contains(&old) && shard.holders.len() < HOLDERS_MAX {
+                shard.nodes.retain(|node| *node != old);
+                shard.nodes.push(new);
+                shard.nodes.sort_unstable();
+                shard.hold(index);
+                base::invariant!(I162, shard.since(new) > Some(shard.made));
+                if shard.leader == old {
+                    shard.leader = new;
+                }
+            }
+        }
+    }
+
     /// Unassigns all shards from a node.
-    pub(super) fn on_left(&mut self, index: Index, node: NodeId) {
-        self.drained.remove(&node);
+    fn on_left(&mut self, index: Index, node: NodeId) {
         self.tombstones.on_cleared(node, Index(u64::MAX));
         for shard in self.all.values_mut().flat_map(|keyspace| &mut keyspace.shards) {
             if shard.since(node).is_some() {
@@ -67,7 +84,9 @@ mod tests {
         all.on_left(Index(7), NodeId(2));
         all.on_left(Index(8), NodeId(3));
         let has_last_replica_on = |all: &Keyspaces, id| {
-            all.has_last_replica_on(NodeId(id), |node| ![2, 3].contains(&node.0))
+            crate::state::risks::v1::has_last_replica(all, NodeId(id), |node| {
+                ![2, 3].contains(&node.0)
+            })
         };
         assert!(!has_last_replica_on(&all, 4), "it has nothing yet");
         assert!(has_last_replica_on(&all, 1), "two more are to hold it, and do not yet");

@@ -3,10 +3,8 @@
 //! Every change was planned from a state that may be stale by now, and checks of single steps miss the pair of changes that
 //! nobody thought of. So a change is applied to a copy, and that copy is judged (docs/decisions/0089-risks.md).
 
-mod v1;
-mod validate;
+pub(super) mod v1;
 
-use super::servers::is_participant;
 use super::{ChangeOutcome, Metadata};
 use crate::keyspace::{Keyspace, KeyspaceError, Shard};
 use crate::member::{Member, MemberError, Role};
@@ -14,8 +12,8 @@ use crate::rebuild::RebuildKind;
 use crate::state::change::Change;
 use crate::version::Version;
 use alloc::vec::Vec;
+use base::NodeId;
 use base::limits::REPLICAS_USUAL;
-use base::{Index, NodeId};
 use placement::plan::PlanError;
 use placement::risk::{KeyspaceLayout, Layout, Risk, Risks};
 
@@ -27,29 +25,30 @@ impl Metadata {
             replicas: self.replicas_wanted(it),
             may_shrink: it.has_automatic_replicas,
         };
+        let may_vote = |it: &&Member| it.is_participant() && !self.is_replaced(it);
         let layout = Layout {
-            voters: self.with_role(Role::Voter).map(|it| it.id).collect(),
-            participants: self
-                .all()
-                .filter(|it| is_participant(it) && !self.is_replaced(it))
-                .map(|it| it.id)
-                .collect(),
+            voters: self.members.with_role(Role::Voter).map(|it| it.id).collect(),
+            participants: self.members.all().filter(may_vote).map(|it| it.id).collect(),
             holders: self.lasting_holders(),
             keyspaces: self.keyspaces.all().map(keyspace).collect(),
             shards: self.keyspaces.shards().map(Shard::layout).collect(),
         };
-        let mut risks = layout.risks(|node| self.has(node) && is_up(node));
+        let mut risks = layout.risks(|node| self.members.has(node) && is_up(node));
         for shard in self.keyspaces.shards() {
             // A shard loses its preferred leader only with its last assigned node. Former holders are assigned again then,
             // but that node may have been the only voter already.
-            risks.require(Risk::NoReplica(shard.group), 1, usize::from(self.has(shard.leader)));
+            risks.require(
+                Risk::NoReplica(shard.group),
+                1,
+                usize::from(self.members.has(shard.leader)),
+            );
         }
         risks
     }
 
     /// The risks that the loss of `node` adds to its shards, if these other members are up.
     pub fn risks_of_losing(&self, node: NodeId, is_up: impl Fn(NodeId) -> bool) -> Vec<Risk> {
-        let remains = |other| other != node && self.has(other) && is_up(other);
+        let remains = |other| other != node && self.members.has(other) && is_up(other);
         let mut added = Vec::new();
         for shard in self.keyspaces.shards().filter(|it| it.since(node).is_some()) {
             let layout = shard.layout();
@@ -68,12 +67,12 @@ impl Metadata {
     }
 
     /// Applies a change, unless it adds a risk that it does not name.
-    pub(super) fn apply_if_safe(&mut self, index: Index, change: Change) -> Option<ChangeOutcome> {
+    pub(super) fn apply_if_safe(&mut self, change: Change) -> Option<ChangeOutcome> {
         if self.version() < Version::V2 || !may_add_risk(&change) {
-            return self.apply_change(index, change);
+            return self.apply_change(change);
         }
         let mut after = self.clone();
-        let outcome = after.apply_change(index, change.clone());
+        let outcome = after.apply_change(change.clone());
         for risk in self.risks_added_by(&after) {
             if !self.is_named(risk, &change) {
                 return self.refusal(risk, &change);
@@ -84,19 +83,24 @@ impl Metadata {
     }
 
     /// Removes a member that a recovery names as lost, unless it is the last voter or has the last replica of a shard.
-    pub(super) fn remove_lost(&mut self, index: Index, node: NodeId) {
-        if !self.has(node) || self.v1_may_leave(node).is_err() {
+    pub(super) fn remove_lost(&mut self, node: NodeId) {
+        if !self.members.has(node) {
             return;
         }
         let mut after = self.clone();
-        after.remove(index, node);
+        after.remove(node);
         let is_last = |risk: &Risk| match risk {
             Risk::NoReplica(_) => base::mutant!(LastReplicaHolderRemoved, true, false),
             // The member must go even if all others are leaving, or its shards could commit again.
-            Risk::NoVoter => after.voters() == 0,
+            Risk::NoVoter => after.members.voters() == 0,
             _ => false,
         };
-        if self.version() < Version::V2 || !self.risks_added_by(&after).iter().any(is_last) {
+        let may_go = if self.version() < Version::V2 {
+            v1::check_removal(&self.members, &self.keyspaces, node).is_ok()
+        } else {
+            !self.risks_added_by(&after).iter().any(is_last)
+        };
+        if may_go {
             *self = after;
         }
     }
@@ -105,18 +109,18 @@ impl Metadata {
     /// servers. If that gives up a member or its address, the recorded liveness counts.
     fn risks_added_by(&self, after: &Self) -> Vec<Risk> {
         let has_moved =
-            |it: &Member| self.member(it.id).is_some_and(|old| old.peer_urls != it.peer_urls);
+            |it: &Member| self.members.get(it.id).is_some_and(|old| old.peer_urls != it.peer_urls);
         let begins_to_vacate = |it: &Member| {
-            it.is_vacating() && self.member(it.id).is_some_and(|old| !old.is_vacating())
+            it.is_vacating() && self.members.get(it.id).is_some_and(|old| !old.is_vacating())
         };
         let is_given_up =
             |it: &Member| it.role != Role::Learner && (begins_to_vacate(it) || has_moved(it));
-        if !after.all().any(is_given_up) {
+        if !after.members.all().any(is_given_up) {
             return after.risks(|_| true).added_since(&self.risks(|_| true));
         }
         // A silent member could have returned, and a new address takes effect before the member has moved there.
-        let was_up = |node| after.member(node).is_some_and(|it| it.is_up() || is_given_up(it));
-        let is_up = |node| after.member(node).is_some_and(|it| it.is_up() && !has_moved(it));
+        let was_up = |node| after.members.get(node).is_some_and(|it| it.is_up() || is_given_up(it));
+        let is_up = |node| after.members.get(node).is_some_and(|it| it.is_up() && !has_moved(it));
         after.risks(is_up).added_since(&self.risks(was_up))
     }
 
@@ -127,7 +131,7 @@ impl Metadata {
             (Risk::FewReplicas(_), _) => !matches!(change, Change::Drain { .. }),
             // A dead member can take no replica anyway, and etcd's scripts remove it before they add its successor.
             (Risk::TooFewHolders(_), Change::Remove { node, dead }) => {
-                *dead || !self.member(*node).is_some_and(Member::is_up)
+                *dead || !self.members.get(*node).is_some_and(Member::is_up)
             }
             // The proposer of a replacement has seen a leader of each moving shard, and a server that leaves the list stays
             // a member until its shards have settled.
@@ -179,7 +183,7 @@ impl Metadata {
         } else if keyspace.service.is_sharded() {
             REPLICAS_USUAL
         } else {
-            REPLICAS_USUAL.min(self.voters_limit())
+            REPLICAS_USUAL.min(self.members.voters_limit())
         }
     }
 

@@ -13,30 +13,31 @@ use base::NodeId;
 impl Metadata {
     /// The cluster version as of the applied entries. The true one is never lower.
     pub fn version(&self) -> Version {
-        self.version.unwrap_or(Version::V1)
+        self.versions.cluster.unwrap_or(Version::V1)
     }
 
     /// The cluster version, and what each node supports.
     pub fn version_report(&self) -> VersionReport {
         let node = |id| NodeVersions {
             id,
-            name: self.member(id).map_or_else(String::new, |it| it.name.clone()),
-            supported: self.supported.get(&id).copied(),
+            name: self.members.get(id).map_or_else(String::new, |it| it.name.clone()),
+            supported: self.versions.supported_by(id),
         };
         VersionReport { cluster: self.version(), nodes: self.readers().map(node).collect() }
     }
 
     /// How many nodes keep the cluster from rising to this version.
     pub fn count_unsupporting(&self, version: Version) -> usize {
-        let supports = |node| self.supported.get(&node).is_some_and(|it| it.check(version).is_ok());
+        let supports =
+            |node| self.versions.supported_by(node).is_some_and(|it| it.check(version).is_ok());
         self.readers().filter(|node| !supports(*node)).count()
     }
 
     /// Fails if this node must stop, because its build does not support the cluster version.
     pub fn check_version(&self, own: &LocalNode) -> Result<(), Unsupported> {
         // A new node applies the log from its start, through versions that the cluster has long left.
-        let is_registered = || self.incarnation(own.me) == Some(own.owner.incarnation);
-        match self.version {
+        let is_registered = || self.members.incarnation(own.me) == Some(own.owner.incarnation);
+        match self.versions.cluster {
             Some(version) if version > own.supported.newest || is_registered() => {
                 own.supported.check(version)
             }
@@ -46,11 +47,11 @@ impl Metadata {
 
     /// Records what a member supports. A new cluster gets the newest version of the first member that reports.
     pub(in crate::state) fn on_supported(&mut self, node: NodeId, supported: Supported) {
-        self.supported.insert(node, supported);
-        if self.version.is_none() {
-            self.inherits_protection =
+        self.versions.supported.insert(node, supported);
+        if self.versions.cluster.is_none() {
+            self.access.inherits_protection =
                 supported.newest > Version::V1 && self.is_protected_by_data();
-            self.version = Some(supported.newest);
+            self.versions.cluster = Some(supported.newest);
         }
     }
 
@@ -60,15 +61,15 @@ impl Metadata {
             if self.count_unsupporting(version) > 0 {
                 return Err(MemberError::NotUpgraded);
             }
-            self.inherits_protection = self.is_protected_by_data();
-            self.version = Some(version);
+            self.access.inherits_protection = self.is_protected_by_data();
+            self.versions.cluster = Some(version);
         }
         Ok(())
     }
 
     /// The nodes that get entries, now or when they return.
     fn readers(&self) -> impl Iterator<Item = NodeId> {
-        let leaving = self.gone.keys().filter(|node| self.keyspaces.has_holder(**node));
-        self.members.keys().chain(leaving).copied()
+        let leaving = self.members.all_gone().filter(|node| self.keyspaces.has_holder(*node));
+        self.members.all().map(|it| it.id).chain(leaving)
     }
 }

@@ -3,22 +3,23 @@
 //! Version 1 records no level, so raising the version would otherwise open such a cluster. The old rule stays in force
 //! until one entry has recorded what a node found in the data.
 
-use crate::protection::Protection;
-use crate::state::{ChangeOutcome, Metadata};
+use crate::state::Metadata;
 use crate::version::Version;
 use base::Index;
 
 impl Metadata {
     /// Whether ACLs in the data close the cluster: at version 1, and afterwards until a node has recorded what it found.
     pub fn has_v1_protection(&self) -> bool {
-        self.version == Some(Version::V1) || self.inherits_protection || self.is_restored_by_v1()
+        self.versions.cluster == Some(Version::V1)
+            || self.access.inherits_protection
+            || self.is_restored_by_v1()
     }
 
     /// Whether release 0.1 has restored data that may have ACLs, and no member has started on it. Later releases set a version.
     fn is_restored_by_v1(&self) -> bool {
         let with_acls = self.keyspaces.all().filter(|it| it.service.has_acls());
         // Only a restore makes shards at the index of the bootstrap record.
-        self.version.is_none()
+        self.versions.cluster.is_none()
             && !self.members.is_empty()
             && with_acls.flat_map(|it| &it.shards).any(|it| it.made == Index(1))
     }
@@ -28,14 +29,15 @@ impl Metadata {
         self.has_v1_protection() && self.keyspaces.all().any(|it| it.service.has_acls())
     }
 
-    pub(in crate::state) fn inherit_protection(
-        &mut self,
-        level: Protection,
-    ) -> Option<ChangeOutcome> {
-        if core::mem::take(&mut self.inherits_protection) {
-            self.users.close(level);
+    /// Gives a restored cluster the protection of the one that was backed up.
+    pub(in crate::state) fn keep_protection_of(&mut self, old: &Self) {
+        self.access.users.protection = old.users().protection;
+        self.access.inherits_protection = old.is_protected_by_data();
+        self.access.acls = old.access.inherited_acls(&old.keyspaces);
+        if old.keyspaces.all().any(|it| it.service.has_acls()) || self.access.is_restricted() {
+            // The format of version 1 cannot hold a level or ACLs, and ACLs in its data would close the cluster.
+            self.versions.cluster = Some(old.version().max(Version::V2));
         }
-        None
     }
 }
 
@@ -68,7 +70,7 @@ mod tests {
         let mut old = Metadata::default();
         old.apply(Index(1), Some(Change::CreateKeyspace(keyspace)));
         let current = old.refounded(bootstrap, false);
-        let of_v1 = Metadata { version: None, ..current.clone() };
+        let of_v1 = Metadata { versions: Default::default(), ..current.clone() };
         for (mut metadata, counts_acls) in [(current, false), (of_v1, true)] {
             assert_eq!(metadata.has_v1_protection(), counts_acls);
             metadata.on_supported(node, Supported::BUILD);

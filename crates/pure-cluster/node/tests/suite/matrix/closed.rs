@@ -259,7 +259,7 @@ fn a_joining_node_that_would_have_closed_the_cluster_gets_no_vote() {
     };
     let at = site.cluster.join(node, members);
     site.wait(Duration::from_secs(3));
-    assert_eq!(metadata(&site.cluster).incarnation(node), None);
+    assert_eq!(metadata(&site.cluster).members().incarnation(node), None);
     assert_start_refused(site, at);
     restart(site, at, WITH_ETCD);
     assert_level(site, Protection::ClosedExceptEtcd);

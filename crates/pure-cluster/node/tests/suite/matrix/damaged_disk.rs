@@ -53,9 +53,9 @@ fn a_former_voter_follows_default_only_for_its_repair_even_if_the_leader_changes
     let mut cluster = cluster_of(5);
     cluster.run(is_settled);
     let node = id(&cluster, 1);
-    assert!(metadata(&cluster).has_role(node, Role::Voter));
+    assert!(metadata(&cluster).members().has_role(node, Role::Voter));
     cluster.kill(1);
-    cluster.run(|it| metadata(it).has_role(node, Role::Standby) && is_settled(it));
+    cluster.run(|it| metadata(it).members().has_role(node, Role::Standby) && is_settled(it));
     cluster.start(1);
     for changes_leader in [false, true] {
         wait(&mut cluster, Duration::from_secs(3));
@@ -76,7 +76,7 @@ fn a_former_voter_follows_default_only_for_its_repair_even_if_the_leader_changes
             cluster.start(leader);
         }
         cluster.run(|it| learns_default(it, node) == Some(false));
-        assert!(metadata(&cluster).has_role(node, Role::Standby));
+        assert!(metadata(&cluster).members().has_role(node, Role::Standby));
     }
 }
 

@@ -22,7 +22,7 @@ fn members_that_are_emptied_in_turn_vote_again_in_every_keyspace(site: &mut Site
         site.cluster.start_at_own_url(at);
         site.cluster.run(|it| is_ready(it, at));
         assert_eq!(
-            metadata(&site.cluster).successor(retired[retired.len() - 1]).unwrap().id,
+            metadata(&site.cluster).members().successor(retired[retired.len() - 1]).unwrap().id,
             id(&site.cluster, at)
         );
     }

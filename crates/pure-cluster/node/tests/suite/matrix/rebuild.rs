@@ -72,17 +72,17 @@ fn try_begin(site: &mut Site, keyspace: Keyspace, plan: RebuildPlan) -> Result<I
     };
     let new = NewKeyspace { shards, protocol, ..keyspace.definition().unwrap() };
     change(site, KeyspaceChange::BeginRebuild(new, plan.into(), Default::default()))?;
-    Ok(metadata(&site.cluster).rebuild().unwrap().id)
+    Ok(metadata(&site.cluster).rebuilds().newest().unwrap().id)
 }
 
 fn await_end(site: &mut Site) -> RebuildStage {
     for _ in 0..200 {
-        match metadata(&site.cluster).rebuild().unwrap() {
+        match metadata(&site.cluster).rebuilds().newest().unwrap() {
             it if it.is_running() => site.wait(Duration::from_millis(500)),
             it => return it.stage,
         }
     }
-    panic!("{:?}{}", metadata(&site.cluster).rebuild(), site.cluster.summary());
+    panic!("{:?}{}", metadata(&site.cluster).rebuilds().newest(), site.cluster.summary());
 }
 
 fn reshape(site: &mut Site, keyspace: Keyspace) {
@@ -412,7 +412,9 @@ fn new_shards_refuse_what_was_authorized_before_the_last_revocation() {
         Default::default(),
     );
     assert!(matches!(as_root(site, plain(Body::ChangeKeyspaces(rebuild))), Response::Keyspaces(_)));
-    site.cluster.run(|it| metadata(it).rebuild().is_some_and(|it| it.stage == RebuildStage::Done));
+    site.cluster.run(|it| {
+        metadata(it).rebuilds().newest().is_some_and(|it| it.stage == RebuildStage::Done)
+    });
     assert!(is_fenced(site, keyspace));
 }
 
@@ -451,7 +453,7 @@ fn a_replica_that_lacks_some_items_is_no_survivor() {
     let keyspace = Keyspace::OneShard;
     try_begin(site, keyspace, restore_plan(site, keyspace)).unwrap();
     site.wait(Duration::from_secs(2));
-    let new = metadata(&site.cluster).rebuild().unwrap().first_group;
+    let new = metadata(&site.cluster).rebuilds().newest().unwrap().first_group;
     let mut holders = site.running();
     holders.retain(|at| crate::scaling::lane(&site.cluster, *at).holds(new));
     holders[1..].iter().for_each(|at| site.cluster.kill(*at));
@@ -532,7 +534,7 @@ fn a_switch_may_be_repeated_but_not_cancelled() {
     let site = &mut Site::new(History::Founded);
     reshape(site, Keyspace::OneShard);
     let new = groups(site, Keyspace::OneShard);
-    let id = metadata(&site.cluster).rebuild().unwrap().id;
+    let id = metadata(&site.cluster).rebuilds().newest().unwrap().id;
     let mut update = |update| change(site, KeyspaceChange::UpdateRebuild(id, update));
     assert_eq!(update(RebuildUpdate::Switch(1)), Ok(()));
     assert_eq!(
@@ -553,7 +555,7 @@ fn the_new_shard_of_a_closed_cluster_is_left_to_administrators() {
     for site in [&mut configured, &mut upgraded, &mut closed_v1::at_version_1(3)] {
         try_begin(site, Keyspace::Consul, restore_plan(site, Keyspace::Consul)).unwrap();
         site.wait(Duration::from_secs(2));
-        let keyspace = metadata(&site.cluster).rebuild().unwrap().target();
+        let keyspace = metadata(&site.cluster).rebuilds().newest().unwrap().target();
         let set_quota =
             Body::ChangeKeyspaces(KeyspaceChange::SetQuota { keyspace, quota: Some(1) });
         for at in site.running() {

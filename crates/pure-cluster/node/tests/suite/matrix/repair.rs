@@ -61,7 +61,7 @@ fn member_that_only_the_metadata_leader_cannot_hear_is_not_dead(site: &mut Site)
     let (leaders, others): (Vec<_>, Vec<_>) = site.running().into_iter().partition(leads);
     site.cluster.sever(leaders[0], others[others.len() - 1]);
     site.wait(2 * REPLACE_AFTER);
-    assert!(metadata(&site.cluster).all().all(|it| it.presence == Presence::Up));
+    assert!(metadata(&site.cluster).members().all().all(|it| it.presence == Presence::Up));
 }
 
 /// Automatic numbers of replicas fall with the members that may hold shards.

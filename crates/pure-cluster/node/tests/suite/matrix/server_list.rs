@@ -13,7 +13,7 @@ use std::time::Duration;
 /// The line of the node at this position.
 fn line(site: &Site, at: usize) -> Server {
     let metadata = metadata(&site.cluster);
-    let urls = &metadata.member(id(&site.cluster, at)).unwrap().peer_urls;
+    let urls = &metadata.members().get(id(&site.cluster, at)).unwrap().peer_urls;
     metadata.server_list().servers.into_iter().find(|it| urls.contains(&it.peer_url)).unwrap()
 }
 
@@ -71,7 +71,7 @@ fn participants_become_observers_and_participants_again() {
     let observers = lines.clone().map(|it| Server { is_observer: true, ..it });
     reconfigure(&mut site, observers.into(), Leaving::These(Vec::new())).unwrap();
     complete_and_kill(&mut site, []);
-    assert_eq!(metadata(&site.cluster).with_role(Role::Learner).count(), 2);
+    assert_eq!(metadata(&site.cluster).members().with_role(Role::Learner).count(), 2);
     site.assert_serves();
     [1, 2].into_iter().for_each(|at| site.cluster.kill(at));
     site.assert_serves();
@@ -79,7 +79,7 @@ fn participants_become_observers_and_participants_again() {
     site.wait(Duration::from_secs(2));
     reconfigure(&mut site, lines.into(), Leaving::These(Vec::new())).unwrap();
     complete_and_kill(&mut site, []);
-    assert_eq!(metadata(&site.cluster).with_role(Role::Voter).count(), 3);
+    assert_eq!(metadata(&site.cluster).members().with_role(Role::Voter).count(), 3);
     assert_eq!(site.voters(super::Keyspace::ZooKeeper), 3);
 }
 
@@ -89,7 +89,7 @@ fn a_change_needs_its_version_and_a_quorum_and_a_dead_server_can_leave() {
     let [live, dead] = [1, 2].map(|at| line(&site, at));
     site.cluster.kill(2);
     site.wait(2 * REPLACE_AFTER);
-    assert!(metadata(&site.cluster).all().any(|it| it.presence == Presence::Dead));
+    assert!(metadata(&site.cluster).members().all().any(|it| it.presence == Presence::Dead));
     let before = metadata(&site.cluster).server_list();
     let remove = |version, server: &Server| {
         let leaving = Leaving::These(vec![server.number]);
@@ -111,7 +111,7 @@ fn a_change_needs_its_version_and_a_quorum_and_a_dead_server_can_leave() {
         recorded,
         "the client may use it for its next change"
     );
-    assert_eq!(metadata(&site.cluster).all().count(), 2);
+    assert_eq!(metadata(&site.cluster).members().all().count(), 2);
     site.assert_serves();
 
     // An old file neither brings it back, nor takes the number of another.
@@ -150,7 +150,7 @@ fn a_server_is_drained_by_the_entry_in_which_it_leaves() {
     let leaving = Leaving::These(vec![line(&site, 2).number]);
     let change = Reconfiguration { version: None, joining: Vec::new(), leaving };
     metadata.apply(metadata.applied().next(), Some(Change::Reconfigure { change, seed: 1 }));
-    assert!(metadata.keyspaces().is_drained(id(&site.cluster, 2)));
+    assert!(metadata.members().is_drained(id(&site.cluster, 2)));
 }
 
 fn unlist(numbers: Vec<u64>) -> MemberChange {
@@ -172,7 +172,7 @@ fn no_live_server_begins_to_leave_just_after_another_has_begun_to_hang() {
         site.cluster.kill_unheard(2);
         site.wait(Duration::from_millis(10));
         let response = site.cluster.answer(0, plain(Body::ChangeMembers(change)));
-        assert!(!metadata(&site.cluster).keyspaces().is_drained(node), "{response:?}");
+        assert!(!metadata(&site.cluster).members().is_drained(node), "{response:?}");
         site.assert_serves();
         site.cluster.start(2);
         site.wait(REPLACE_AFTER / 4);
@@ -211,7 +211,8 @@ impl StalledDeparture {
     }
 
     fn remove_hanging(&mut self) {
-        let silent = metadata(&self.site.cluster).all().find(|it| it.is_silent).unwrap().id;
+        let silent =
+            metadata(&self.site.cluster).members().all().find(|it| it.is_silent).unwrap().id;
         self.ask(MemberChange::Remove(silent));
     }
 

@@ -225,7 +225,7 @@ pub(super) fn other_files_fill_the_disks(operator: &mut Operator<'_>) -> Outcome
 
 fn has_role(operator: &Operator<'_>, node: usize, role: Role) -> bool {
     let id = operator.world.hosts.at(node).id;
-    operator.world.hosts.metadata().is_some_and(|it| it.has_role(id, role))
+    operator.world.hosts.metadata().is_some_and(|it| it.members().has_role(id, role))
 }
 
 /// One full disk stops no write, and a standby with the room gets the vote.

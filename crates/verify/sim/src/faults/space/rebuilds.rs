@@ -17,7 +17,7 @@ fn keyspace(operator: &Operator<'_>) -> Keyspace {
 }
 
 fn last_rebuild(operator: &Operator<'_>) -> Option<(Index, RebuildStage)> {
-    operator.world.hosts.metadata()?.rebuild().map(|it| (it.id, it.stage))
+    operator.world.hosts.metadata()?.rebuilds().newest().map(|it| (it.id, it.stage))
 }
 
 /// Begins a rebuild. If it is refused with figures, the member gets what they say, and nothing may have changed.
@@ -37,8 +37,10 @@ fn begin(operator: &mut Operator<'_>, plan: &RebuildPlan, check: SpaceCheck) -> 
         }
         if let Response::KeyspaceUnchanged(KeyspaceError::NoRoom(shortfall)) = response {
             let hosts = &operator.world.hosts;
-            let are_members =
-                plan.removed.iter().all(|id| hosts.metadata().is_some_and(|it| it.has(*id)));
+            let are_members = plan
+                .removed
+                .iter()
+                .all(|id| hosts.metadata().is_some_and(|it| it.members().has(*id)));
             require(are_members, "refusal", "a refused recovery has removed members")?;
             let node = hosts.iter().position(|it| it.id == shortfall.node).expect("a member");
             operator.enlarge(node, shortfall.needed - shortfall.spare);
@@ -61,7 +63,7 @@ fn follow(operator: &mut Operator<'_>) -> Outcome<Option<RebuildStage>> {
         .world
         .hosts
         .metadata()
-        .and_then(|it| it.rebuild())
+        .and_then(|it| it.rebuilds().newest())
         .is_some_and(|it| it.is_running())
     {
         require(operator.world.now() < end, "rebuild", "it does not end")?;

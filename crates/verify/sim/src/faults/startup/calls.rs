@@ -99,7 +99,7 @@ fn call_seed(fleet: &mut Fleet<'_>, from: Phase, url: String, adds: bool) {
             identity: metadata.identity(),
             protocol: fleet.world.params.protocol,
             version: metadata.version(),
-            members: metadata.shown_members(),
+            members: metadata.members().shown(),
         };
         let source = metadata
             .identity()

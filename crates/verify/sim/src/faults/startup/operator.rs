@@ -224,7 +224,7 @@ fn take_own_line(fleet: &mut Fleet<'_>, node: usize) {
     if fleet
         .lane(node)
         .and_then(|it| it.metadata())
-        .is_some_and(|it| it.has_role(id, Role::Learner))
+        .is_some_and(|it| it.members().has_role(id, Role::Learner))
         && let Some(own) = fleet.process(node).and_then(|it| it.settings.servers.get(position))
     {
         let change = Reconfiguration {
@@ -241,7 +241,7 @@ fn knows_all(fleet: &Fleet<'_>, node: usize) -> bool {
         return false;
     };
     let Some(metadata) = lane.metadata() else { return false };
-    let members = metadata.shown_members();
+    let members = metadata.members().shown();
     let is_known = |home: &usize| {
         let id = fleet.world.hosts.at(*home).id;
         let votes = |group| {

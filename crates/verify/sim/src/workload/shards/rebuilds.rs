@@ -95,13 +95,13 @@ impl Workload for RebuildOperator {
                 && world
                     .hosts
                     .metadata()
-                    .is_some_and(|it| !it.rebuild().is_some_and(Rebuild::is_running))
+                    .is_some_and(|it| !it.rebuilds().newest().is_some_and(Rebuild::is_running))
         };
         if !driver.run_until(self, end, has_ended) {
             let hosts = &driver.world.hosts;
             let what = format!(
                 "{:?} has not ended{}",
-                hosts.metadata().and_then(Metadata::rebuild),
+                hosts.metadata().and_then(|it| it.rebuilds().newest()),
                 hosts.shards()
             );
             driver.world.violations.push(Violation::new("rebuild", what));
@@ -130,8 +130,11 @@ impl RebuildOperator {
     }
 
     fn on_timer(&mut self, actor: usize, world: &mut World) {
-        let is_running =
-            world.hosts.metadata().and_then(Metadata::rebuild).is_some_and(Rebuild::is_running);
+        let is_running = world
+            .hosts
+            .metadata()
+            .and_then(|it| it.rebuilds().newest())
+            .is_some_and(Rebuild::is_running);
         // Steps follow each other quickly.
         let pause = world.params.election / if is_running && actor == OPERATOR { 100 } else { 2 };
         world.set_timer(self.prng.span(Duration::ZERO, pause), ActorDue(actor));
@@ -146,11 +149,14 @@ impl RebuildOperator {
             return;
         };
         if metadata
-            .rebuild()
+            .rebuilds()
+            .newest()
             .is_some_and(|it| it.stage == RebuildStage::Cancelled(CancelReason::Mismatch))
         {
-            let what =
-                format!("the new shards differ from their sources: {:?}", metadata.rebuild());
+            let what = format!(
+                "the new shards differ from their sources: {:?}",
+                metadata.rebuilds().newest()
+            );
             return world.violations.push(Violation::new("rebuild", what));
         }
         let next = if actor == OPERATOR {
@@ -208,7 +214,7 @@ impl RebuildOperator {
             Some((OperatorRequest::Change, generate::of_cluster(Body::ChangeKeyspaces(change))))
         };
         let update = |id, update| change(KeyspaceChange::UpdateRebuild(id, update));
-        match metadata.rebuild().filter(|it| it.is_running()) {
+        match metadata.rebuilds().newest().filter(|it| it.is_running()) {
             Some(it) if !self.is_stopped && self.prng.chance(1, 400) => {
                 update(it.id, RebuildUpdate::Cancel(CancelReason::Operator))
             }

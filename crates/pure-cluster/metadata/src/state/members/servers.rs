@@ -10,38 +10,46 @@
 //!
 //! A reconfiguration only records what is wanted. The planner then moves votes and shards one at a time.
 
-use super::Metadata;
+use super::{CurrentEntry, Membership};
 use crate::member::ListingState::{Demoted, Leaving, Listed, Unconfirmed};
 use crate::member::{Listing, ListingState, Member, MemberError, Presence, Role, new_member};
+use crate::state::keyspaces::Keyspaces;
+use crate::state::risks::v1;
 use crate::version::Version;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
+use base::NodeId;
 use base::limits::LEARNERS_MAX;
-use base::{Index, NodeId};
 use model::servers::{self, Reconfiguration, Server, ServerList, address_of};
 
-impl Metadata {
-    /// The list of servers.
-    pub fn server_list(&self) -> ServerList {
+impl Membership {
+    /// The list of servers. `awaits_replicas` says whether a member is owed a replica of some shard.
+    pub(in crate::state) fn server_list(
+        &self,
+        version: Version,
+        awaits_replicas: impl Fn(NodeId) -> bool,
+    ) -> ServerList {
         let is_arriving = |it: &Member| {
-            let is_owed = || {
-                self.awaits_vote(it.id)
-                    || self.is_getting_replicas(it.id)
-                    || self.may_get_replicas(it.id)
-            };
             // An observer may run before the metadata knows that, and the list does not show its promotion yet.
             let is_expected = it.has_started() || it.role == Role::Learner;
             is_expected && it.presence != Presence::Dead && self.is_arriving(it.id)
-                || it.is_up() && is_owed()
+                || it.is_up() && (self.awaits_vote(it.id) || awaits_replicas(it.id))
         };
-        let members = self.shown_members();
+        let members = self.shown();
         let arriving = numbered(&members).into_iter().filter(|(_, it)| is_arriving(it));
         ServerList {
             version: self.list_changed.0,
-            servers: self.servers(),
+            servers: self.servers(version),
             is_shrinking: self.is_shrinking(),
             arriving: arriving.map(|(number, _)| number).collect(),
+        }
+    }
+
+    /// Gives the list a new version if it no longer shows the servers from `before` this entry.
+    pub(in crate::state) fn update_list_version(&mut self, entry: CurrentEntry, before: &[Server]) {
+        if self.servers(entry.version) != before {
+            self.list_changed = entry.index;
         }
     }
 
@@ -49,11 +57,11 @@ impl Metadata {
         self.all().any(Member::is_vacating) || self.departing().next().is_some()
     }
 
-    pub(super) fn servers(&self) -> Vec<Server> {
+    pub(in crate::state) fn servers(&self, version: Version) -> Vec<Server> {
         // Version 1 shows the result of a reconfiguration at once, and the version of the list follows what is shown.
-        let shows_intent = self.version() < Version::V2;
+        let shows_intent = version < Version::V2;
         let mut servers = Vec::new();
-        for (number, member) in numbered(&self.shown_members()) {
+        for (number, member) in numbered(&self.shown()) {
             if member.is_in(Unconfirmed) || shows_intent && member.is_in(Leaving) {
                 continue;
             }
@@ -86,7 +94,7 @@ impl Metadata {
     }
 
     /// The member that this line of a voter's file would give its listing.
-    pub(super) fn confirmed_by(&self, server: &Server) -> Option<NodeId> {
+    pub(in crate::state) fn confirmed_by(&self, server: &Server) -> Option<NodeId> {
         let member = self.member_at(server).filter(|_| server.fits())?;
         let is_due = match &member.listing {
             None => !self.has_number(server.number),
@@ -96,11 +104,11 @@ impl Metadata {
     }
 
     /// Applies the lines of a voter's file. They add nobody, and change no member that is listed already.
-    pub(super) fn confirm(&mut self, index: Index, servers: &[Server]) {
+    pub(in crate::state) fn confirm(&mut self, entry: CurrentEntry, servers: &[Server]) {
         for server in servers {
             let Some(node) = self.confirmed_by(server) else { continue };
-            if !server.is_observer && self.member(node).is_some_and(|it| it.is_in(Unconfirmed)) {
-                self.set_role(index, node, Role::Standby);
+            if !server.is_observer && self.get(node).is_some_and(|it| it.is_in(Unconfirmed)) {
+                self.set_role(entry, node, Role::Standby);
                 self.mark_newcomer(node);
             }
             self.set_listing(node, server, Listed);
@@ -108,11 +116,12 @@ impl Metadata {
     }
 
     /// Applies a change of the list, or fails without an effect. New members get their ids from `seed`.
-    pub(super) fn reconfigure(
+    pub(in crate::state) fn reconfigure(
         &mut self,
-        index: Index,
+        entry: CurrentEntry,
         change: &Reconfiguration,
         seed: u64,
+        keyspaces: &Keyspaces,
     ) -> Result<(), MemberError> {
         if self.is_shrinking() {
             return Err(MemberError::ListChanging);
@@ -125,7 +134,7 @@ impl Metadata {
         }
         let mut new = self.clone();
         // From now on no number depends on who else is a member.
-        for (number, member) in numbered(&self.members()) {
+        for (number, member) in numbered(self.all()) {
             let is_leaving = match &change.leaving {
                 servers::Leaving::These(numbers) => numbers.contains(&number),
                 servers::Leaving::All => !member.is_in(Unconfirmed),
@@ -133,12 +142,14 @@ impl Metadata {
             let first = Listing { number, state: Listed, details: String::new() };
             let mut listing = member.listing.clone().unwrap_or(first);
             listing.state = if is_leaving { Leaving } else { listing.state };
-            new.members.entry(member.id).and_modify(|it| it.listing = Some(listing));
+            new.current.entry(member.id).and_modify(|it| it.listing = Some(listing));
         }
         for server in &change.joining {
-            new.put_server(index, server, seed)?;
+            new.put_server(entry, server, seed)?;
         }
-        new.v1_check_participants(self)?;
+        if entry.version < Version::V2 {
+            v1::check_participants(self, &new, keyspaces)?;
+        }
         let observers = new.all().filter(|it| it.role == Role::Learner || it.is_in(Demoted));
         if observers.count() > LEARNERS_MAX {
             return Err(MemberError::TooManyLearners);
@@ -146,22 +157,23 @@ impl Metadata {
         // This same entry drains the members that vacate, so that no other drain counts on them.
         let vacating = new.all().filter(|it| it.is_vacating() && it.role != Role::Learner);
         for node in vacating.map(|it| it.id).collect::<Vec<_>>() {
-            new.keyspaces.drain(node, true);
+            new.drain(node, true);
         }
-        *self = Self { list_changed: index, ..new };
+        base::invariant!(I238, new.voters() == self.voters());
+        *self = Self { list_changed: entry.index, ..new };
         Ok(())
     }
 
     /// Lets a member leave the list, if `kept` running voters stay. Members leave one at a time, so those that ask in the same
     /// instant do not count on each other, and one that is refused is needed for no earlier departure.
-    pub(super) fn retire(
+    pub(in crate::state) fn retire(
         &mut self,
-        index: Index,
+        entry: CurrentEntry,
         node: NodeId,
         kept: u64,
+        keyspaces: &Keyspaces,
     ) -> Result<(), MemberError> {
-        let members = self.members();
-        let found = numbered(&members).into_iter().find(|(_, it)| it.id == node);
+        let found = numbered(self.all()).into_iter().find(|(_, it)| it.id == node);
         let (number, member) = found.ok_or(MemberError::Unknown)?;
         if member.is_in(Leaving) {
             return Ok(());
@@ -178,24 +190,28 @@ impl Metadata {
                 && it.is_up()
                 && can_vote(it)
                 && !self.is_arriving(it.id)
-                && !self.keyspaces.is_drained(it.id)
+                && !self.is_drained(it.id)
         };
         if (self.all().filter(stays).count() as u64) < kept {
             return Err(MemberError::TooFewStarted);
         }
         let leaving = servers::Leaving::These(Vec::from([number]));
         let change = Reconfiguration { version: None, joining: Vec::new(), leaving };
-        self.reconfigure(index, &change, 0)?;
+        self.reconfigure(entry, &change, 0, keyspaces)?;
         self.retired.insert(node);
         Ok(())
     }
 
-    fn put_server(&mut self, index: Index, server: &Server, seed: u64) -> Result<(), MemberError> {
-        let Some(member) = numbered(&self.members()).get(&server.number).map(|it| (*it).clone())
-        else {
+    fn put_server(
+        &mut self,
+        entry: CurrentEntry,
+        server: &Server,
+        seed: u64,
+    ) -> Result<(), MemberError> {
+        let Some(member) = numbered(self.all()).get(&server.number).map(|it| (*it).clone()) else {
             let member = new_member(server, seed);
             let node = member.id;
-            self.join(index, member)?;
+            self.join(entry, member)?;
             self.set_listing(node, server, Listed);
             return Ok(());
         };
@@ -203,7 +219,7 @@ impl Metadata {
             self.relocate(member.id, Vec::from([server.peer_url.clone()]))?;
         }
         if member.role == Role::Learner && !server.is_observer {
-            self.set_role(index, member.id, Role::Standby);
+            self.set_role(entry, member.id, Role::Standby);
         }
         let is_demoted = member.role != Role::Learner && server.is_observer;
         self.set_listing(member.id, server, if is_demoted { Demoted } else { Listed });
@@ -212,22 +228,27 @@ impl Metadata {
 
     fn set_listing(&mut self, node: NodeId, server: &Server, state: ListingState) {
         let listing = Listing { number: server.number, state, details: server.details.clone() };
-        self.members.entry(node).and_modify(|it| it.listing = Some(listing));
+        self.current.entry(node).and_modify(|it| it.listing = Some(listing));
     }
 
     /// Makes a demoted member a learner, if it has given up its vote and its shards.
-    pub(super) fn demote(&mut self, index: Index, node: NodeId) {
+    pub(in crate::state) fn demote(
+        &mut self,
+        entry: CurrentEntry,
+        node: NodeId,
+        keyspaces: &Keyspaces,
+    ) {
         let is_due = |it: &Member| it.is_in(Demoted) && it.role == Role::Standby;
-        if self.member(node).is_some_and(is_due) && !self.keyspaces.has_holder(node) {
-            self.keyspaces.drain(node, false);
-            self.set_role(index, node, Role::Learner);
+        if self.get(node).is_some_and(is_due) && !keyspaces.has_holder(node) {
+            self.drain(node, false);
+            self.set_role(entry, node, Role::Learner);
             self.mark_listed(node);
         }
     }
 
     /// Makes the list show a member with its role, unless it is leaving.
     pub(super) fn mark_listed(&mut self, node: NodeId) {
-        let listing = self.members.get_mut(&node).and_then(|it| it.listing.as_mut());
+        let listing = self.current.get_mut(&node).and_then(|it| it.listing.as_mut());
         listing.into_iter().filter(|it| it.state != Leaving).for_each(|it| it.state = Listed);
     }
 }
@@ -237,11 +258,12 @@ fn has_address(urls: &[String], address: &str) -> bool {
 }
 
 /// All members by their numbers. One without a listing has that at the end of its name, or else the lowest free one.
-fn numbered(members: &[Member]) -> BTreeMap<u64, &Member> {
+fn numbered<'a>(members: impl IntoIterator<Item = &'a Member>) -> BTreeMap<u64, &'a Member> {
+    let members = Vec::from_iter(members);
     let mut numbered: BTreeMap<u64, &Member> =
-        members.iter().filter_map(|it| Some((it.listing.as_ref()?.number, it))).collect();
+        members.iter().filter_map(|it| Some((it.listing.as_ref()?.number, *it))).collect();
     let mut others = Vec::new();
-    for member in members.iter().filter(|it| it.listing.is_none()) {
+    for member in members.into_iter().filter(|it| it.listing.is_none()) {
         let digits = member.name.rsplit(|it: char| !it.is_ascii_digit()).next();
         let own = digits.and_then(|it| it.parse::<u32>().ok()).map(u64::from);
         match own.filter(|number| !numbered.contains_key(number)) {
@@ -253,8 +275,4 @@ fn numbered(members: &[Member]) -> BTreeMap<u64, &Member> {
     let others: Vec<_> = free.zip(others).collect();
     numbered.extend(others);
     numbered
-}
-
-pub(super) fn is_participant(member: &Member) -> bool {
-    member.role != Role::Learner && !member.is_vacating()
 }

@@ -163,12 +163,12 @@ impl AppliedState {
     }
 
     /// The whole state, for a backup.
-    pub(super) fn snapshot(&self, protocol: ProtocolKind, partial: bool) -> Snapshot {
+    pub(super) fn snapshot(&self, protocol: ProtocolKind, is_partial: bool) -> Snapshot {
         let source = match self.machine.metadata() {
             Some(metadata) => Source::Metadata(Some(metadata.for_backup().encode())),
             None => self.machine.freeze(),
         };
-        Snapshot::new(self.place, self.log_time, protocol, partial, source)
+        Snapshot { place: self.place, log_time: self.log_time, protocol, is_partial, source }
     }
 }
 

@@ -4,61 +4,30 @@ use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use any_model::{ServiceKind, StateSnapshot};
-use base::codec::{Codec, Reader, Writer};
+use base::codec::{Codec, Read, Reader, Writer};
 use base::{Ballot, Index, Revision};
 use bytes::Bytes;
 use consensus::entry::Place;
 use consensus::kind::ProtocolKind;
-use model::codec::Read;
 use model::value::{ValueHandle, ValueNeeds};
 
 /// The state of a keyspace at one log position. Chunks are encoded lazily, preferably on a separate thread.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
-    place: Place,
-    log_time: u64,
-    protocol: ProtocolKind,
-    partial: bool,
-    source: Source,
+    /// The log position of the state.
+    pub place: Place,
+    /// The log time of the entry at that position.
+    pub log_time: u64,
+    /// The protocol of the group.
+    pub protocol: ProtocolKind,
+    /// No majority has confirmed that the state is current. It has all writes up to its revision, but may lack later
+    /// acknowledged ones.
+    pub is_partial: bool,
+    /// The state itself, or the chunks that another node has sent.
+    pub source: Source,
 }
 
 impl Snapshot {
-    /// A snapshot of `source`, which is the state at this log position and log time.
-    pub const fn new(
-        place: Place,
-        log_time: u64,
-        protocol: ProtocolKind,
-        partial: bool,
-        source: Source,
-    ) -> Self {
-        Self { place, log_time, protocol, partial, source }
-    }
-
-    /// The log position of the snapshot.
-    #[must_use]
-    pub const fn place(&self) -> Place {
-        self.place
-    }
-
-    /// The log time of the entry at that position.
-    #[must_use]
-    pub const fn log_time(&self) -> u64 {
-        self.log_time
-    }
-
-    /// Whether no majority confirmed that the snapshot is current. It has all writes up to its revision, but may lack
-    /// later acknowledged ones.
-    #[must_use]
-    pub const fn is_partial(&self) -> bool {
-        self.partial
-    }
-
-    /// The protocol of the group.
-    #[must_use]
-    pub const fn protocol(&self) -> ProtocolKind {
-        self.protocol
-    }
-
     /// The data model; `None` for the metadata.
     #[must_use]
     pub fn service(&self) -> Option<ServiceKind> {
@@ -96,12 +65,6 @@ impl Snapshot {
         self.source.next_chunk()
     }
 
-    /// The state itself, or the chunks that another node has sent.
-    #[must_use]
-    pub const fn source(&self) -> &Source {
-        &self.source
-    }
-
     /// Encodes all but the chunks of a service's snapshot, for another node. Each chunk follows with its length.
     pub(crate) fn put_head(&self, out: &mut Vec<u8>) {
         let Place { ballot, index } = self.place;
@@ -109,7 +72,7 @@ impl Snapshot {
             .into_iter()
             .for_each(|number| out.put_varint(number));
         let service = self.service().map_or(0, |it| it as u8);
-        out.extend([service, self.protocol as u8, u8::from(self.partial)]);
+        out.extend([service, self.protocol as u8, u8::from(self.is_partial)]);
     }
 
     /// Decodes a head and the chunks after it, to the end of the input.
@@ -120,13 +83,13 @@ impl Snapshot {
         let size = (Revision(reader.varint()?), reader.varint()?);
         let service = ServiceKind::take(reader)?;
         let protocol = ProtocolKind::take(reader)?;
-        let partial = bool::take(reader)?;
+        let is_partial = bool::take(reader)?;
         let mut chunks = VecDeque::new();
         while reader.left() > 0 {
             chunks.push_back(reader.bytes()?);
         }
         let source = Source::Received { service, size, chunks };
-        Ok(Self::new(place, log_time, protocol, partial, source))
+        Ok(Self { place, log_time, protocol, is_partial, source })
     }
 }
 

@@ -128,7 +128,7 @@ fn a_node_without_a_quorum_backs_up_its_committed_state_marked_as_partial() {
     };
     assert_eq!(save(false).0, Response::Error(RequestError::Unavailable(Unavailable::NoLeader)));
     let (Response::Snapshot(snapshot), _) = save(true) else { panic!("no snapshot") };
-    assert_eq!((snapshot.revision(), snapshot.is_partial()), (Revision(5), true));
+    assert_eq!((snapshot.revision(), snapshot.is_partial), (Revision(5), true));
     let (_, took) = save(true);
     assert!(took.is_zero(), "nobody is waited for twice: {took:?}");
 }
@@ -143,7 +143,7 @@ fn a_restarted_follower_serves_a_complete_and_current_backup() {
     let saved = cluster
         .answer(follower, about(KEYSPACE, Body::Read(StateQuery::Snapshot { partial: true })));
     let Response::Snapshot(snapshot) = saved else { panic!("no snapshot: {saved:?}") };
-    assert_eq!((snapshot.revision(), snapshot.is_partial()), (newest, false));
+    assert_eq!((snapshot.revision(), snapshot.is_partial), (newest, false));
 }
 
 fn watch(cluster: &mut Cluster, at: usize, from: u64) -> Vec<u64> {

@@ -212,5 +212,5 @@ fn a_node_without_a_majority_saves_a_shard_that_has_applied_nothing() {
     let partial = Body::Read(StateQuery::Snapshot { partial: true });
     let saved = cluster.answer(0, about(keyspace, partial));
     let Response::Snapshot(snapshot) = saved else { panic!("no snapshot: {saved:?}") };
-    assert_eq!(snapshot.place().index, Index::ZERO);
+    assert_eq!(snapshot.place.index, Index::ZERO);
 }

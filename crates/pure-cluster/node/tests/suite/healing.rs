@@ -170,7 +170,7 @@ fn a_leaderless_node_under_repair_serves_no_local_reads_or_partial_backups() {
     cluster.run(|cluster| cluster.now > end);
     cluster.start(hurt);
     assert_serves_nothing(&mut cluster, hurt);
-    assert!(matches!(cluster.answer(intact, backup()), Response::Snapshot(it) if it.is_partial()));
+    assert!(matches!(cluster.answer(intact, backup()), Response::Snapshot(it) if it.is_partial));
     cluster.start(away);
     cluster.run(whole);
     assert!(matches!(cluster.answer(hurt, read()), Response::Service(_)));

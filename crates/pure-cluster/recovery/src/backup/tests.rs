@@ -31,13 +31,13 @@ fn snapshot(keys: u64) -> Snapshot {
             .unwrap();
     }
     let place = Place { index: Index(keys), ballot: Ballot::new(4, NodeId(9)) };
-    Snapshot::new(
+    Snapshot {
         place,
-        keys,
-        consensus::kind::ProtocolKind::Zab,
-        false,
-        Source::Service(State::from(machine).freeze().into()),
-    )
+        log_time: keys,
+        protocol: consensus::kind::ProtocolKind::Zab,
+        is_partial: false,
+        source: Source::Service(State::from(machine).freeze().into()),
+    }
 }
 
 fn written(snapshot: Snapshot) -> Vec<u8> {
@@ -81,7 +81,7 @@ fn a_backup_round_trips_and_ends_with_a_checksum_like_an_etcd_snapshot() {
         let found = read(&file).unwrap();
         let Some(Found::Head(head)) = found.first() else { panic!("{found:?}") };
         assert_eq!((head.cluster, head.keyspace), (ClusterId(7), KEYSPACE));
-        assert_eq!((head.place, head.log_time, head.keys), (snapshot.place(), keys, keys));
+        assert_eq!((head.place, head.log_time, head.keys), (snapshot.place, keys, keys));
         assert_eq!(head.revision, snapshot.revision());
         let mut count = 0;
         let mut bytes = 0;

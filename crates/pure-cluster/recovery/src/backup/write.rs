@@ -54,13 +54,13 @@ impl Writing {
     /// The backup of this state of a keyspace, made in `cluster`.
     #[must_use]
     pub fn new(cluster: ClusterId, keyspace: KeyspaceId, snapshot: Snapshot) -> Self {
-        let place = snapshot.place();
-        let log_time = snapshot.log_time();
+        let place = snapshot.place;
+        let log_time = snapshot.log_time;
         let revision = snapshot.revision();
         let keys = snapshot.keys();
         let service = snapshot.service();
-        let protocol = snapshot.protocol();
-        let partial = snapshot.is_partial();
+        let protocol = snapshot.protocol;
+        let partial = snapshot.is_partial;
         let head =
             Head { cluster, keyspace, service, protocol, place, log_time, revision, keys, partial };
         let ahead = Some(snapshot.clone());

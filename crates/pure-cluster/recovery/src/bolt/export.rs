@@ -63,8 +63,8 @@ impl EtcdExport {
         shard: KeyspaceId,
         users: &Users,
     ) -> Result<Self, SnapshotError> {
-        let index = snapshot.place().index;
-        if let Source::Service(frozen) = snapshot.source()
+        let index = snapshot.place.index;
+        if let Source::Service(frozen) = &snapshot.source
             && let StateSnapshot::Etcd(frozen) = &**frozen
         {
             return Ok(Self::new(frozen.data(), index, users));

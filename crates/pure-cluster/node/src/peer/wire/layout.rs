@@ -3,23 +3,20 @@
 //! A message has a length, so its last field needs none, and a later release may add fields that this one skips.
 
 use super::message::{Acknowledged, CallId, NotProposed, Offer, PartId, PeerMessage};
-use crate::event::{Class, Progress, ReplacementObstacle};
+use crate::event::{Class, ReplacementObstacle};
 use crate::peer::heartbeat::GroupState;
 use crate::peer::round_trip::Stamp;
-use crate::state::timeline::Timeline;
 use alloc::vec::Vec;
 use base::codec::{
     Codec, Fixed, Flag, Format, Read, Reader, Rest, UntilEnd, Usual, Writer, ZeroAsNone,
 };
 use base::limits::ENTRY_BYTES_MAX;
 use base::{GroupId, Time, record, variants};
-use consensus::coordinator::Heartbeat;
 use consensus::entry::Place;
 use consensus::message::ProtocolMessage;
 use consensus::repair::LogReport;
 use core::time::Duration;
 use metadata::codec::{MemberAddresses, Urls};
-use metadata::keyspace::Shard;
 use placement::sizing::{CopySize, Headroom, REFUSED_MAX};
 
 /// In nanoseconds.

@@ -83,6 +83,25 @@ struct WaitingPage<T> {
     values: T,
 }
 
+/// Where notifications go, and how many more may follow in this turn.
+struct Notifier<'a> {
+    /// The newest revision of the history.
+    revision: Revision,
+    term: u64,
+    work: usize,
+    out: &'a mut Vec<Action>,
+}
+
+impl<'a> Notifier<'a> {
+    const fn new(revision: Revision, term: u64, out: &'a mut Vec<Action>) -> Self {
+        Self { revision, term, work: WORK_PER_TURN, out }
+    }
+
+    fn send(&mut self, key: WatchKey, event: WatchEvent) {
+        self.out.push(Action::Watch { key, term: self.term, event });
+    }
+}
+
 /// The watches of one group.
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
@@ -277,7 +296,7 @@ impl Watches {
         for WaitingPage { cohort, page, values } in core::mem::take(&mut self.unrequested) {
             if turn.values.is_too_much_for_events(&values) {
                 let gap = Err(NotRetained { oldest: page.next });
-                self.on_page(cohort, gap, state.revision(), term, &mut { WORK_PER_TURN }, turn.out);
+                self.on_page(cohort, gap, &mut Notifier::new(state.revision(), term, turn.out));
                 continue;
             }
             sometimes!(EventsAwaitedValues);
@@ -290,15 +309,12 @@ impl Watches {
 
     /// Delivers the pages whose values have come, and ends the watches whose values cannot be read.
     fn resume_pages(&mut self, state: &State, term: u64, turn: &mut TurnContext<'_>) {
-        let mut work = WORK_PER_TURN;
+        let notifier = &mut Notifier::new(state.revision(), term, turn.out);
         for waiting in core::mem::take(&mut self.loading) {
             let cohort = waiting.cohort;
             match turn.values.outcome(&waiting.values) {
-                Some(Ok(())) => {
-                    let page = Ok(waiting.page);
-                    self.on_page(cohort, page, state.revision(), term, &mut work, turn.out);
-                }
-                Some(Err(failure)) => self.fail(cohort, failure.into(), term, turn.out),
+                Some(Ok(())) => self.on_page(cohort, Ok(waiting.page), notifier),
+                Some(Err(failure)) => self.fail(cohort, failure.into(), term, notifier.out),
                 None => self.loading.push(waiting),
             }
         }
@@ -326,13 +342,13 @@ impl Watches {
         out: &mut Vec<Action>,
     ) -> Vec<WatchKey> {
         let budget = self.limiter.budget(now);
-        let mut work = budget;
-        while work > 0
+        let notifier = &mut Notifier { revision, term, work: budget, out };
+        while notifier.work > 0
             && let Some(cohort) = self.cohorts.turn()
             && let Some((feed, next)) = self.cohorts.cursor(cohort)
         {
             if let Some(page) = self.cohorts.page(cohort, self.feeds.seen) {
-                self.notify(cohort, &page, term, &mut work, out);
+                self.notify(cohort, &page, notifier);
                 self.feeds.update(feed, &self.cohorts);
                 continue;
             }
@@ -341,43 +357,35 @@ impl Watches {
                 history(cohort, filter, from)
             });
             match page {
-                Some(page) => self.on_page(cohort, page, revision, term, &mut work, out),
-                None => work -= 1,
+                Some(page) => self.on_page(cohort, page, notifier),
+                None => notifier.work -= 1,
             }
         }
-        self.limiter.spend(now, budget - work);
+        self.limiter.spend(now, budget - notifier.work);
         self.limiter.end_turn(revision, self.cohorts.any_due());
         self.notify_progress(revision, term, out);
         core::mem::take(&mut self.ended)
     }
 
     /// Delivers a dequeued cohort's next batch, or advances its cursor.
-    fn on_page(
-        &mut self,
-        cohort: CohortId,
-        page: HistoryPage,
-        revision: Revision,
-        term: u64,
-        work: &mut usize,
-        out: &mut Vec<Action>,
-    ) {
+    fn on_page(&mut self, cohort: CohortId, page: HistoryPage, notifier: &mut Notifier<'_>) {
         let Some((feed, from)) = self.cohorts.cursor(cohort) else { return };
         let mut needs = ValueNeeds::default();
         page.iter().for_each(|it| Filter::need_values(&it.events, &mut needs));
         match page {
             // One revision, which the watch can learn of only by reading the state again.
             Ok(Page { next: oldest, .. }) if needs.is_too_large() => {
-                self.on_not_retained(cohort, oldest, term, work, out)
+                self.on_not_retained(cohort, oldest, notifier)
             }
             Ok(page) if !needs.is_met() => {
-                *work -= 1;
+                notifier.work -= 1;
                 self.unrequested.push(WaitingPage { cohort, page, values: needs });
             }
-            Err(NotRetained { oldest }) => self.on_not_retained(cohort, oldest, term, work, out),
+            Err(NotRetained { oldest }) => self.on_not_retained(cohort, oldest, notifier),
             Ok(Page { events: mut changes, next, visited }) => {
                 base::invariant!(I72, next > from, "{next:?} after {from:?}");
                 if changes.is_empty() {
-                    *work -= 1;
+                    notifier.work -= 1;
                     if let Some((moved, to)) = self.cohorts.advance(cohort, next, &self.feeds) {
                         moved
                             .iter()
@@ -387,34 +395,27 @@ impl Watches {
                     if needs.bytes() > 0 {
                         Filter::fill_values(&mut changes);
                     }
-                    let page = CohortBatch { changes, next, full: next <= revision };
+                    let page = CohortBatch { changes, next, full: next <= notifier.revision };
                     self.cohorts.keep(cohort, page.clone());
-                    self.notify(cohort, &page, term, work, out);
+                    self.notify(cohort, &page, notifier);
                 }
-                *work = work.saturating_sub(visited / VISITS_PER_WORK);
+                notifier.work = notifier.work.saturating_sub(visited / VISITS_PER_WORK);
             }
         }
         self.feeds.update(feed, &self.cohorts);
     }
 
     /// Delivers a batch to a cohort. Members left over when the budget runs out get it in a later turn.
-    fn notify(
-        &mut self,
-        cohort: CohortId,
-        page: &CohortBatch,
-        term: u64,
-        work: &mut usize,
-        out: &mut Vec<Action>,
-    ) {
+    fn notify(&mut self, cohort: CohortId, page: &CohortBatch, notifier: &mut Notifier<'_>) {
         let Some((feed, _)) = self.cohorts.cursor(cohort) else { return };
         // History from another node may be ahead of the changes that have come from it.
         let cursor = (feed, page.next);
         let revision = self.feeds.seen.max(page.next.prev());
-        while let Some(key) = (*work > 0).then(|| self.cohorts.pop(cohort)).flatten() {
-            *work -= 1;
+        while let Some(key) = (notifier.work > 0).then(|| self.cohorts.pop(cohort)).flatten() {
+            notifier.work -= 1;
             let Some(watch) = self.open.get_mut(&key) else { continue };
             let event = WatchEvent::Changes { revision, changes: page.changes.clone() };
-            out.push(Action::Watch { key, term, event });
+            notifier.send(key, event);
             watch.credit -= 1;
             if watch.credit > 0 {
                 watch.position =
@@ -436,17 +437,10 @@ impl Watches {
     }
 
     /// Ends the watches of a cohort whose history begins only at `oldest`, except those that need none before it.
-    fn on_not_retained(
-        &mut self,
-        cohort: CohortId,
-        oldest: Revision,
-        term: u64,
-        work: &mut usize,
-        out: &mut Vec<Action>,
-    ) {
+    fn on_not_retained(&mut self, cohort: CohortId, oldest: Revision, notifier: &mut Notifier<'_>) {
         let Some((feed, _)) = self.cohorts.cursor(cohort) else { return };
-        while let Some(key) = (*work > 0).then(|| self.cohorts.pop(cohort)).flatten() {
-            *work -= 1;
+        while let Some(key) = (notifier.work > 0).then(|| self.cohorts.pop(cohort)).flatten() {
+            notifier.work -= 1;
             if let Some(watch) = self.open.get_mut(&key)
                 && watch.after_progress >= oldest
             {
@@ -458,7 +452,7 @@ impl Watches {
             sometimes!(WatchCompacted);
             self.open.remove(&key);
             self.ended.push(key);
-            out.push(Action::Watch { key, term, event: WatchEvent::NotRetained { oldest } });
+            notifier.send(key, WatchEvent::NotRetained { oldest });
         }
         self.cohorts.schedule(cohort, &self.feeds);
     }

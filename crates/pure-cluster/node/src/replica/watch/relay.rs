@@ -10,8 +10,7 @@
 //! a poll that was sent after it came and does not wait.
 
 use super::cohorts::CohortId;
-use super::limiter::WORK_PER_TURN;
-use super::{WatchStart, Watches};
+use super::{Notifier, WatchStart, Watches};
 use crate::event::{Action, NO_TERM, Queues, RequestError, WatchEvent};
 use crate::request::poll::{HistoryGap, Poll, PollMode, PollResponse};
 use alloc::collections::{BTreeMap, VecDeque};
@@ -328,7 +327,7 @@ impl Relay {
                     continue;
                 }
             };
-            watches.on_page(cohort, page, revision, self.term, &mut { WORK_PER_TURN }, out);
+            watches.on_page(cohort, page, &mut Notifier::new(revision, self.term, out));
         }
         let history = &mut |cohort, _: &Filter, _| {
             behind.push_back(cohort);

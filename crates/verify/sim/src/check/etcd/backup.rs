@@ -10,7 +10,7 @@ use node::request::snapshot::Snapshot;
 #[must_use]
 pub fn lacks(snapshot: &Snapshot, acknowledged: Revision) -> Option<Violation> {
     let revision = snapshot.revision();
-    let lacks = !snapshot.is_partial() && revision < acknowledged;
+    let lacks = !snapshot.is_partial && revision < acknowledged;
     lacks.then(|| {
         let what = format!(
             "ends at {revision:?}, and {acknowledged:?} was acknowledged before it was requested"
@@ -55,7 +55,7 @@ pub fn finish(SavedBackup { snapshot, restore }: SavedBackup) -> Result<(Index, 
     let machine = restore.finish().map_err(|why| wrong(why.to_string()))?;
     machine.validate();
     let got = machine.applied();
-    let place = snapshot.place().index;
+    let place = snapshot.place.index;
     if got == place {
         Ok((got, machine.hash()))
     } else {

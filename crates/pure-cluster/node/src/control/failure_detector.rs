@@ -18,9 +18,9 @@
 use crate::event::{Action, Class, Note};
 use crate::host::ReplicaHost;
 use crate::host::groups::Selection;
+use crate::host::network::Network;
 use crate::peer::connectivity::MONITOR_TICKS;
 use crate::peer::heartbeat::{Activity, GroupHeartbeat, NodeHeartbeat};
-use crate::peer::network::Network;
 use crate::peer::redial::Redial;
 use crate::peer::round_trip::Stamp;
 use crate::peer::suspicion::Suspicions;

@@ -5,15 +5,16 @@
 //! checkpoints are worth their cost. It writes them one at a time. A job that finds the disk full does not stop the
 //! node: it is tried again later.
 
+use super::planner::keyspaces::planned;
 use super::rotation::KeyRotation;
 use super::scrub::Scrub;
-use crate::control::ControlPlane;
+use super::{ControlPlane, run_step};
 use crate::control::failure_detector::send_heartbeats;
 use crate::disk::checkpoints::is_clearly_less;
-use crate::disk::storage::Storage;
 use crate::event::{Action, Class, Note};
 use crate::host::ReplicaHost;
 use crate::host::space::{garbage_bytes, has_garbage, pending_writes, unsaved_file_bytes};
+use crate::host::storage::Storage;
 use crate::job::{FailedWrite, JobKind, Measurement, Outcome, Verification};
 use crate::peer::wire::PeerMessage;
 use crate::replica::Replica;
@@ -221,9 +222,12 @@ impl JobScheduler {
             Outcome::Healed => control.repair.on_repaired(host, now, out),
             Outcome::Cleared(groups) => control.shards.on_cleared(&mut host.disk, groups),
             Outcome::Planned { id, new, placed } => {
-                control.on_planned(host, now, id, new, placed, out)
+                let step = planned(id, new, placed, host);
+                run_step(host, now, step, out);
             }
-            Outcome::Balanced(changes) => control.on_balanced(host, now, changes, out),
+            Outcome::Balanced(changes) => control.plan(host, now, out, |planner, view, steps| {
+                planner.on_balanced(view, changes, steps)
+            }),
             Outcome::KeysStored => self.rotation.on_stored(host, Ok(()), out),
             Outcome::Surveyed(found) => self.on_surveyed(host, now, found, out),
             Outcome::Nothing => {}
@@ -437,7 +441,7 @@ fn report_free_space(disk: &Storage, out: &mut Vec<Action>) {
 fn can_go_elsewhere(host: &ReplicaHost, group: GroupId) -> bool {
     let Some(metadata) = host.metadata() else { return false };
     metadata.keyspaces().shard(group).is_some_and(|shard| {
-        shard.complete_holders().all(|it| it != host.own.me)
+        !shard.is_complete_on(host.own.me)
             && metadata.members().all().any(|it| !shard.nodes.contains(&it.id))
     })
 }

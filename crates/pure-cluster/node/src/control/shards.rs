@@ -7,11 +7,11 @@
 //! crash leaves a checkpoint without its log.
 
 use crate::disk::restore::restored;
-use crate::disk::storage::Storage;
 use crate::event::{Action, RequestError};
 use crate::host::ReplicaHost;
 use crate::host::factory::NewReplica;
 use crate::host::groups::Groups;
+use crate::host::storage::Storage;
 use crate::job::{JobKind, StoredCheckpoint};
 use crate::pipeline::watch_table::WatchTable;
 use crate::replica::Replica;
@@ -20,7 +20,7 @@ use crate::state::FIRST_ERA;
 use crate::state::machine::GroupMachine;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use base::{Ballot, GroupId, Incarnation, Index, Lsn, NodeId, Time};
+use base::{Ballot, GroupId, Incarnation, Index, Lsn, NodeId, Time, invariant};
 use bytes::Bytes;
 use consensus::contract::{Input, Stable};
 use consensus::kind::ProtocolKind;
@@ -37,12 +37,13 @@ use model::UnknownOutcome;
 const AT_ONCE: usize = 32;
 
 /// The replicas that are being created or removed, and what remains of removed ones.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ShardReconciler {
     /// The applied index of the metadata at which the local replicas last matched it.
     reconciled: Index,
+    /// None of these runs or is being cleared, and each has taken its vote out of `retained_votes` (I243).
     creating: BTreeMap<GroupId, Creation>,
-    /// Removed replicas whose checkpoints are being deleted.
+    /// Removed replicas whose checkpoints are being deleted. None runs, and each has its vote in `retained_votes` (I243).
     clearing: BTreeSet<GroupId>,
     /// The votes of removed replicas. They bind the node if it holds the shard again.
     retained_votes: BTreeMap<GroupId, RetainedVote>,
@@ -74,33 +75,31 @@ impl Creation {
                 Members::new(voters).since(self.retained.incarnation.0).encode()
             }
         };
-        let service = self.service as u8;
-        let protocol = self.protocol as u8;
-        let index = Index::ZERO;
-        let ballot = Ballot::ZERO;
-        let chunks = Vec::new();
         Contents {
             group,
-            index,
-            ballot,
+            index: Index::ZERO,
+            ballot: Ballot::ZERO,
             log_time: 0,
-            chunks,
+            chunks: Vec::new(),
             values: Vec::new(),
-            service,
-            protocol,
+            service: self.service as u8,
+            protocol: self.protocol as u8,
             members,
         }
     }
 }
 
 impl ShardReconciler {
-    pub(super) const fn new(retained_votes: BTreeMap<GroupId, RetainedVote>) -> Self {
-        Self {
-            reconciled: Index::ZERO,
-            creating: BTreeMap::new(),
-            clearing: BTreeSet::new(),
-            retained_votes,
-        }
+    pub(super) fn new(retained_votes: BTreeMap<GroupId, RetainedVote>) -> Self {
+        Self { retained_votes, ..Self::default() }
+    }
+
+    /// Stops the process on a violation.
+    pub(super) fn validate(&self, host: &ReplicaHost) {
+        invariant!(I243, self.in_transition().all(|group| !host.groups.has(group)));
+        invariant!(I243, self.creating.keys().all(|it| !self.retained_votes.contains_key(it)));
+        invariant!(I243, self.clearing.iter().all(|it| self.retained_votes.contains_key(it)));
+        invariant!(I243, self.creating.values().filter(|it| it.is_writing()).count() <= AT_ONCE);
     }
 
     pub(super) fn reconcile(
@@ -246,6 +245,7 @@ impl ShardReconciler {
         else {
             return;
         };
+        invariant!(I243, !host.groups.has(group));
         let first = Members::new(Voters::majority([]));
         let state = restored(GroupMachine::new(group, service), kept, None, Vec::new());
         let vote = retained.promise.as_ref().map(|(_, body)| body.clone());
@@ -253,7 +253,7 @@ impl ShardReconciler {
         let new = NewReplica { group, state, stable, first, non_voting, healing: false, retained };
         match host.factory.replica(new, &mut host.prng, now) {
             Ok(replica) => host.groups.insert(group, replica),
-            Err(why) => base::invariant!(I148, false, "{group} is new and cannot begin: {why}"),
+            Err(why) => invariant!(I148, false, "{group} is new and cannot begin: {why}"),
         }
         // The preferred leader campaigns before the timers of the others expire, which saves a transfer.
         let shard = host.metadata().and_then(|it| it.keyspaces().shard(group));
@@ -301,6 +301,7 @@ impl ShardReconciler {
     /// would leave checkpoints that seem to have lost their log.
     pub(crate) fn on_cleared(&mut self, disk: &mut Storage, groups: BTreeSet<GroupId>) {
         for group in groups {
+            invariant!(I243, self.clearing.contains(&group) && !self.is_creating(group));
             self.clearing.remove(&group);
             disk.wal.release(group, Index(u64::MAX));
         }

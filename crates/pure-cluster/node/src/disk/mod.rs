@@ -10,5 +10,4 @@ pub(crate) mod loads;
 pub mod restore;
 pub(crate) mod space;
 pub(crate) mod stall;
-pub(crate) mod storage;
 pub(crate) mod values;

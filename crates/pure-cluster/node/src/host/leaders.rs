@@ -6,7 +6,7 @@
 
 use super::ReplicaHost;
 use crate::host::groups::Groups;
-use crate::peer::network::Network;
+use crate::host::network::Network;
 use crate::peer::wire::{LeaderReport, PeerMessage};
 use crate::replica::Replica;
 use alloc::collections::BTreeMap;

@@ -7,9 +7,9 @@
 use super::ReplicaHost;
 use crate::disk::account::{PendingWrites, RebuildReservation};
 use crate::disk::space::DiskSpace;
-use crate::disk::storage::Storage;
 use crate::event::Action;
 use crate::host::groups::Groups;
+use crate::host::storage::Storage;
 use crate::job::FillCost;
 use crate::job::values::Copies;
 use crate::replica::Replica;

@@ -6,7 +6,6 @@ pub(crate) mod connectivity;
 pub(crate) mod duplicates;
 pub(crate) mod heartbeat;
 pub mod hello;
-pub(crate) mod network;
 pub(crate) mod outgoing;
 pub(crate) mod redial;
 pub(crate) mod round_trip;

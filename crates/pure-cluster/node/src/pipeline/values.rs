@@ -8,7 +8,7 @@
 use crate::disk::values::{LoadFailure, PeerQuestion, Resumed, Suspended};
 use crate::event::{Action, Class, Note, Response, Served};
 use crate::host::ReplicaHost;
-use crate::peer::network::Network;
+use crate::host::network::Network;
 use crate::peer::wire::PeerMessage;
 use crate::pipeline::router::remote::RemoteCalls;
 use crate::replica::Replica;

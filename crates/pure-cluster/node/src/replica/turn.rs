@@ -15,7 +15,7 @@ use journal::wal::Wal;
 use metadata::state::LocalNode;
 use model::Version;
 
-/// The time, and everything that the replicas of a lane share. See [`crate::host::ReplicaHost`] for the fields.
+/// The time, and everything that the replicas of a lane share. See [`crate::host::ReplicaHost`] and its parts for the fields.
 #[derive(Debug)]
 pub(crate) struct TurnContext<'a> {
     /// The group's time. It stands still while the group is quiescent.

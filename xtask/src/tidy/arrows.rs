@@ -41,7 +41,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("startup", &["base", "model", "metadata", "node", "proto"]),
     ("tls", &[]),
     ("encryption", &["base"]),
-    ("agent", &["base", "model", "consul"]),
+    ("agent", &["base", "consul"]),
     ("agent-config", &["base"]),
     (
         "agent-runtime",
@@ -291,7 +291,7 @@ const OUTSIDE: &[(&str, &[&str])] = &[
             "time",
         ],
     ),
-    ("recovery", &["adler2", "bytes", "crc32fast", "prost"]),
+    ("recovery", &["adler2", "bytes", "crc32fast", "prost", "thiserror"]),
     ("startup", &["bytes", "prost"]),
     ("sim", &["bytes", "prost", "tikv-jemallocator"]),
     ("explore", &["bytes"]),

@@ -15,9 +15,8 @@ use api::consul::{link, node_at};
 use base::ClusterIdentity;
 use base::checksum::crc32c;
 use base::cipher::{MasterKeys, UnsealError, is_sealed, seal_file, unseal_file};
-use base::codec::Reader;
+use base::codec::{Codec, Reader};
 use consul::{Node, Uuid};
-use model::codec::Codec;
 use parking_lot::Mutex;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -78,7 +77,7 @@ impl Codec for Learned {
         self.agent_token.put(out);
     }
 
-    fn take(reader: &mut Reader) -> model::codec::Read<Self> {
+    fn take(reader: &mut Reader) -> base::codec::Read<Self> {
         Ok(Self {
             servers: Codec::take(reader)?,
             join: Codec::take(reader)?,

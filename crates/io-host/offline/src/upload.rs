@@ -1,22 +1,21 @@
 //! Reads one keyspace of a backup, to restore it into a running cluster. One shard at a time is in memory.
 
-use super::backup::{DEFAULT, DIRECTORY, Selection, check_file, read, read_etcd};
+use super::backup::{DEFAULT, DIRECTORY, Selection, check_file, read, read_etcd, read_states};
 use super::etcd_files::is_etcd;
 use super::reading::{Backup, BackupFault, BackupPart, Progress, unfit};
 use base::checksum::hash64;
+use base::codec::Codec;
 use base::limits::LARGE_VALUE_BYTES;
 use base::{GroupId, Revision};
 use bytes::Bytes;
 use config::service_named;
 use metadata::keyspace::ServiceKind;
 use metadata::state::Metadata;
-use model::codec::Codec;
 pub use model::transfer::Fingerprint;
 use model::{Access, AclCoverage, Shards};
 use node::state::machine::GroupMachine;
-use node::state::restore::StateRestore;
 use proto::trimaranpb as wire;
-use recovery::backup::{Found, ShardUpload};
+use recovery::backup::{Found, Head, ShardUpload};
 use recovery::messages::{from_wire, log_end, to_wire};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -25,7 +24,7 @@ use std::path::PathBuf;
 const ITEM_OVERHEAD_BYTES: u64 = 300;
 
 /// A keyspace in a backup that was verified.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct SavedKeyspace {
     path: PathBuf,
     identity: Option<PathBuf>,
@@ -125,40 +124,31 @@ impl SavedKeyspace {
         progress: Progress<'_>,
     ) -> Result<Self, BackupFault> {
         check_file(&path, identity.as_deref())?;
-        let mut shape = wire::Keyspace {
+        let shape = wire::Keyspace {
             name: name.into(),
             shards: vec![wire::Shard { group: GroupId::DEFAULT.0, ..Default::default() }],
             ..Default::default()
         };
         if is_etcd(&path) {
-            let Backup { parts, remarks, .. } = read_etcd(&path, OF_ETCD, progress)?.backup;
-            return Ok(Self {
-                path,
-                identity,
-                service: ServiceKind::Etcd,
-                shape,
-                parts,
-                remarks,
-                cluster: 0,
-                log_ends: BTreeMap::new(),
-            });
+            let Backup { parts, remarks, .. } =
+                read_etcd(&path, Selection::keys_only(), progress)?.backup;
+            return Ok(Self { path, identity, shape, parts, remarks, ..Self::default() });
         }
-        let mut service = ServiceKind::Etcd;
+        let mut saved = Self { shape, ..Self::default() };
         let mut is_directory = false;
-        let mut cluster = 0;
-        let mut log_ends = BTreeMap::new();
         let backup = read(&path, identity.as_deref(), progress, |found| {
             match found {
                 Found::Head(head) => {
                     is_directory = head.keyspace == DIRECTORY;
-                    cluster = head.cluster.0;
-                    log_ends.insert(head.keyspace.0, log_end(head.place.ballot, head.place.index));
+                    saved.cluster = head.cluster.0;
+                    let end = log_end(head.place.ballot, head.place.index);
+                    saved.log_ends.insert(head.keyspace.0, end);
                 }
                 Found::Chunk(chunk) if is_directory => {
                     let metadata = Metadata::decode(chunk).map_err(|why| unfit(&path, why))?;
                     if let Some(keyspace) = metadata.keyspaces().all().find(|it| it.name == name) {
-                        service = keyspace.service;
-                        shape = to_wire(keyspace.clone());
+                        saved.service = keyspace.service;
+                        saved.shape = to_wire(keyspace.clone());
                     }
                 }
                 Found::Chunk(_) | Found::End(_) => {}
@@ -174,16 +164,7 @@ impl SavedKeyspace {
             ));
         }
         let parts = backup.parts.into_iter().filter(|it| it.keyspace == name).collect();
-        Ok(Self {
-            path,
-            identity,
-            service,
-            shape,
-            parts,
-            remarks: backup.remarks,
-            cluster,
-            log_ends,
-        })
+        Ok(Self { path, identity, parts, remarks: backup.remarks, ..saved })
     }
 
     /// Whether its data model is etcd's.
@@ -304,29 +285,18 @@ impl SavedKeyspace {
     ) -> Result<(), BackupFault> {
         let path = &self.path;
         if is_etcd(path) {
-            return each(
-                0,
-                ShardUpload::new(read_etcd(path, OF_ETCD, &mut |_| {})?.machine.into()),
-            );
+            let machine = read_etcd(path, Selection::keys_only(), &mut |_| {})?.machine;
+            return each(0, ShardUpload::new(machine.into()));
         }
-        let mut open = None;
-        let backup = read(path, self.identity.as_deref(), &mut |_| {}, |found| match found {
-            Found::Head(head) => {
-                let number = self.shape.shards.iter().position(|it| it.group == head.keyspace.0);
-                let restore = StateRestore::new(GroupId(head.keyspace.0), self.service as u8);
-                open = number.map(|number| (number, head.place.index, restore));
-                Ok(())
-            }
-            Found::Chunk(chunk) => open
-                .as_mut()
-                .map_or(Ok(()), |(.., restore)| restore.add(chunk))
-                .map_err(|why| unfit(path, why)),
-            Found::End(_) => {
-                let Some((number, index, restore)) = open.take() else { return Ok(()) };
-                match restore.finish(index).map_err(|why| unfit(path, why))? {
-                    GroupMachine::Service(state) => each(number, ShardUpload::new(*state)),
-                    _ => Err(unfit(path, "it has no state of a shard")),
+        let shards = &self.shape.shards;
+        let number = |head: &Head| shards.iter().position(|it| it.group == head.keyspace.0);
+        let select = |head: &Head| number(head).is_some().then_some(self.service);
+        let backup = read_states(path, self.identity.as_deref(), select, |head, machine| {
+            match (number(head), machine) {
+                (Some(number), GroupMachine::Service(state)) => {
+                    each(number, ShardUpload::new(*state))
                 }
+                _ => Err(unfit(path, "it has no state of a shard")),
             }
         })?;
         let is_unchanged =
@@ -334,17 +304,6 @@ impl SavedKeyspace {
         if is_unchanged { Ok(()) } else { Err(unfit(path, "it has changed while it was read")) }
     }
 }
-
-const OF_ETCD: Selection<'static> = Selection {
-    keyspace: None,
-    users: false,
-    allow_missing: false,
-    bump: 0,
-    allow_alone: true,
-    skip_hash_check: false,
-    log_dir: None,
-    identity: None,
-};
 
 fn spread(keyspace: &wire::Keyspace) -> Shards {
     let partition = from_wire(keyspace.partition.unwrap_or_default()).unwrap_or_default();

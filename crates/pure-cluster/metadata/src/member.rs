@@ -56,8 +56,8 @@ pub enum ListingState {
     Leaving,
 }
 
-model::record!(Listing { number, state, details });
-model::variants! { ListingState { 1 => Unconfirmed, 2 => Listed, 3 => Demoted, 4 => Leaving } }
+base::record!(Listing { number, state, details });
+base::variants! { ListingState { 1 => Unconfirmed, 2 => Listed, 3 => Demoted, 4 => Leaving } }
 
 /// The part that a member has in the metadata group and in `default`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -103,18 +103,15 @@ impl Member {
     /// A voter that has published nothing yet.
     #[must_use]
     pub fn new(id: NodeId, name: String, peer_urls: Vec<String>) -> Self {
-        let role = Role::Voter;
-        let presence = Presence::Up;
-        let site = Site::default();
         Self {
             id,
             name,
             peer_urls,
             client_urls: Vec::new(),
-            role,
-            presence,
+            role: Role::Voter,
+            presence: Presence::Up,
             is_silent: false,
-            site,
+            site: Site::default(),
             listing: None,
         }
     }

@@ -4,12 +4,10 @@
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::codec::{Reader, Writer};
-use base::{GroupId, Index, KeyspaceId, NodeId};
+use base::codec::{Codec, Read, Reader, Writer};
+use base::{GroupId, Index, KeyspaceId, NodeId, record, variants};
 use core::fmt;
-use model::codec::{Codec, Read};
 use model::transfer::{Fingerprint, TransferCursor};
-use model::{record, variants};
 pub use placement::sizing::{DataSize, Shortfall};
 
 /// The longest key that a [`CopyProgress`] may have. The metadata keeps the earlier progress instead of a longer one.

@@ -2,8 +2,8 @@
 
 use alloc::boxed::Box;
 use alloc::string::String;
+use base::variants;
 use consul::{AgentRun, Node, Read, Update};
-use model::variants;
 
 /// The most checks, reports or ids in one [`Update`].
 pub const UPDATE_ITEMS_MAX: usize = 64;

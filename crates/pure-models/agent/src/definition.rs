@@ -5,9 +5,9 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::checksum::hash64;
+use base::{record, variants};
 use consul::{Check, Service};
 use core::fmt;
-use model::{record, variants};
 
 /// With whose rights something is put into the catalog.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default)]

@@ -8,12 +8,11 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use base::Time;
 use base::checksum::hash64;
 use base::time::earliest;
+use base::{Time, record};
 use consul::{Check, Health};
 use core::time::Duration;
-use model::record;
 
 /// A new check begins up to so many milliseconds late, so that those which were registered together do not run together.
 const STAGGER_MS: u64 = 1000;

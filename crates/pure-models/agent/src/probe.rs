@@ -3,8 +3,8 @@
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
+use base::{record, variants};
 use consul::Health;
-use model::{record, variants};
 
 /// One attempt of a check, which the agent repeats.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -7,12 +7,11 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use base::codec::Reader;
+use base::codec::{self, Codec, Reader};
 use consul::{
     CHECKS_MAX, Check, Health, MEMBERS, Monitor, NODE_CHECK, NODE_MAINTENANCE, Permit, Resource,
     SERVICE_MAINTENANCE, Service, TAG_BYTES_MAX, has_room,
 };
-use model::codec::{self, Codec};
 
 /// The limit on the memory of all definitions, with room for the outputs of their checks. The servers can list that much.
 pub const REGISTRY_BYTES_MAX: usize = 32 << 20;

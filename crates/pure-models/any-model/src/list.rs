@@ -3,9 +3,8 @@
 //! The module of every service exports the same names: `Data`, `Machine`, `Policy`, `Command`, `Query`, `Response`,
 //! `WatchFilter`, `Change` and `Events`.
 
-use base::codec::Reader;
+use base::codec::{Read, Reader, invalid};
 use base::limits::{SHARD_BYTES_MAX, STATE_BYTES_MAX};
-use model::codec::{Read, invalid};
 use model::contract::DataModel;
 
 /// The service that a keyspace runs. Its number is stored in the metadata, in log entries, checkpoints and backups.

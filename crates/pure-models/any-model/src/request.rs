@@ -3,12 +3,11 @@
 use crate::list::{ServiceKind, each, per_service};
 use alloc::vec::Vec;
 use base::Revision;
-use base::codec::{Reader, Writer};
+use base::codec::{Codec, Read, Reader, Writer};
 use base::prng::Prng;
 use bytes::Bytes;
 use core::ops::ControlFlow;
 use core::time::Duration;
-use model::codec::{Codec, Read};
 use model::contract::{self, DataModel, Operation};
 use model::machine::entry;
 use model::session::{SessionQuery, SessionStatus};

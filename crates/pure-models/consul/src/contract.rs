@@ -9,13 +9,13 @@ use crate::state::{Data, ROW_COST, acl, growth, read, validate};
 use alloc::borrow::Cow;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use base::Revision;
+use base::{Revision, record};
 use bytes::Bytes;
 use core::ops::ControlFlow;
 
 use model::contract::{self, DataModel, Executed, NotRetained, Operation, Page};
 use model::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
-use model::{Access, AclCoverage, KeyRange, Limits, Meter, Need, Summary, Version, record};
+use model::{Access, AclCoverage, KeyRange, Limits, Meter, Need, Summary, Version};
 
 /// Selects the changes after which a query may have another result. They show no more than that.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -6,7 +6,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Revision;
-use model::codec::Codec;
+use base::codec::Codec;
 use model::{Exceeded, Meter};
 
 /// The accounted size of a row in a response, beside its key and value.

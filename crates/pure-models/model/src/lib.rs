@@ -24,7 +24,6 @@ mod summary;
 pub mod tree;
 
 pub use base::consistency::Consistency;
-pub use base::{codec, record, variants};
 pub use chunk::value;
 pub use request::acl_memory;
 pub use request::envelope::{ClientId, Envelope, WriteNumber};

@@ -2,7 +2,6 @@
 
 use crate::request::rights::Access;
 use alloc::vec::Vec;
-use base::codec::{Read, invalid};
 use base::{NodeId, Revision};
 use core::time::Duration;
 
@@ -109,20 +108,6 @@ impl Summary {
         all.sort_unstable();
         all.dedup();
         all
-    }
-}
-
-impl AlarmKind {
-    /// The inverse of `kind as u8`.
-    ///
-    /// # Errors
-    /// No kind has this code.
-    pub fn from_code(code: u8) -> Read<Self> {
-        match code {
-            1 => Ok(Self::NoSpace),
-            2 => Ok(Self::Corrupt),
-            other => invalid("kind of alarm", other),
-        }
     }
 }
 

@@ -5,10 +5,9 @@ use crate::path::Path;
 use crate::request::{Attachment, Command, Mode, Op, Query, Read, WatchKind};
 use crate::response::{Change, Child, Code, Event, Outcome, Reply, Response, SessionSummary, Stat};
 use alloc::vec::Vec;
-use base::codec::Reader;
+use base::codec::{self, Codec, Reader};
+use base::{record, variants};
 use bytes::Bytes;
-use model::codec::{self, Codec};
-use model::{record, variants};
 
 impl Codec for Path {
     fn put(&self, out: &mut Vec<u8>) {

@@ -3,12 +3,11 @@
 use crate::input::{parts, with_crc};
 use crate::shard::{self, KEYSPACE};
 use any_model::{Command, Filter, Query, ServiceKind, State};
-use base::codec::Reader;
+use base::codec::{Codec, Reader};
 use bytes::Bytes;
 use consensus::members::Members;
 use metadata::state::Metadata;
 use metadata::state::change::Change;
-use model::codec::Codec;
 use node::peer::hello::Hello;
 use node::peer::summary::reencode;
 

@@ -2,11 +2,10 @@
 
 use any_model::{Command, Query, Restore, ServiceKind, ServiceResponse, State};
 use base::KeyspaceId;
-use base::codec::Reader;
+use base::codec::{Codec, Reader};
 use bytes::Bytes;
 use metadata::state::Metadata;
 use model::Envelope;
-use model::codec::Codec;
 use std::fmt::Debug;
 
 /// The keyspace of the entries in `tests/golden`.

@@ -8,6 +8,7 @@ use agent::{Call, CallError, Owner};
 use agent_runtime::dns::Source;
 use agent_runtime::{Learned, Runtime, Servers};
 use api::consul::{Settings, link};
+use base::codec::Codec;
 use client::driver::{Failure, instant, now};
 use client_core::{
     CallFailure, CallPlan, Credentials, Discovery, DiscoveryAction, DiscoveryEvent, Interest,
@@ -18,7 +19,6 @@ use futures_util::future::BoxFuture;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderValue, Method};
 use ingress::forwarded::CALLER_ADDRESS;
-use model::codec::Codec;
 use model::{Forbidden, RequestError, Unavailable};
 use parking_lot::Mutex;
 use proto::cause::Cause;

@@ -29,7 +29,7 @@ pub struct Progress {
     pub lsn: base::Lsn,
 }
 
-model::record!(Progress { start, lsn });
+base::record!(Progress { start, lsn });
 
 /// What a lane knows of its link to a peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

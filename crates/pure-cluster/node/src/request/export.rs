@@ -1,11 +1,11 @@
 //! The requests by which a rebuild copies and verifies a shard.
 
 use any_model::State;
-use base::{Index, NodeId};
+use base::{Index, NodeId, record, variants};
 use model::machine::rebuild::ShardReport;
 use model::transfer::{TransferCursor, TransferPage};
 use model::value::ValueNeeds;
-use model::{Meter, Metered, record, variants};
+use model::{Meter, Metered};
 
 /// Asks a shard for its report or for a page of its items. It is answered in every phase.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -8,13 +8,12 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use any_model::{Command, Query, ServiceResponse};
-use base::codec::{Reader, Writer};
+use base::codec::{Codec, Read, Reader, Writer, invalid};
 use base::consistency::{Freshness, Positions};
 use base::limits::FORWARDED_BYTES_MAX;
 use base::{GroupId, Index, Time};
 use bytes::Bytes;
 use metadata::users::Caller;
-use model::codec::{Codec, Read, invalid};
 use model::contract::Query as _;
 use model::{Consistency, Envelope, RequestError, Unavailable};
 

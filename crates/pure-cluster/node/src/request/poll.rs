@@ -2,9 +2,8 @@
 
 use alloc::vec::Vec;
 use any_model::{Change, Filter};
-use base::codec::{Reader, Writer};
+use base::codec::{Codec, Read, Reader, Writer, invalid, read_number};
 use base::{Index, NodeId, Revision};
-use model::codec::{Codec, Read, invalid, read_number};
 
 /// A request for the next changes of a shard.
 #[derive(Clone, PartialEq, Eq, Debug)]

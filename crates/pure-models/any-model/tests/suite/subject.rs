@@ -1,11 +1,10 @@
 //! A state under test, and the bounds that every request to it must keep.
 
 use base::KeyspaceId;
-use base::codec::{CodecError, Reader};
+use base::codec::{Codec, CodecError, Reader};
 use base::limits::TXN_READ_BYTES;
 use base::prng::Prng;
 use model::Meter;
-use model::codec::Codec;
 use model::contract::{DataModel, Response};
 use model::machine::Machine;
 use model::tree::count_visits;

@@ -5,7 +5,7 @@ use super::table::{ROW_COST, Table};
 use crate::key;
 use crate::request::{Action, Command, Op, Target, Verb};
 use crate::row::{Pair, Value};
-use model::codec::Codec;
+use base::codec::Codec;
 
 /// A row of the catalog, a session or a token comes with links, topics and a timer.
 const LINKED_ROW_COST: usize = 4 * LINK_COST;

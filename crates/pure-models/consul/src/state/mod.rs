@@ -25,12 +25,12 @@ use crate::row::{Event, Row, Value};
 use acl::{Permit, allow};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use base::Revision;
+use base::{Revision, record};
 use bytes::Bytes;
 
 use catalog::{Catalog, ChangedNodes, agents};
 use model::history::History;
-use model::{Meter, contract, record};
+use model::{Meter, contract};
 pub use pairs::LOCKS_PER_SESSION_MAX;
 pub(crate) use table::ROW_COST;
 use table::Table;

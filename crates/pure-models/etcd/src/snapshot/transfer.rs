@@ -8,15 +8,15 @@ use crate::error::KvError;
 use crate::read::range::check_revision;
 use crate::store::pair::{Fields, Pair};
 use alloc::vec::Vec;
-use base::Revision;
 use base::codec::decode;
 use base::limits::LEASE_TTL_S_MAX;
+use base::{Revision, record};
 use bytes::Bytes;
+use model::KeyRange;
 use model::chunk::{SnapshotError, refuse_if};
 use model::contract::{DataModel, Transfer};
 use model::session::SessionTime;
 use model::transfer::{Fingerprint, ItemHome, PageBuilder, TransferCursor, TransferItem};
-use model::{KeyRange, record};
 
 /// A pair without its key.
 struct PairBody {

@@ -62,7 +62,7 @@ pub(crate) async fn upload(
 ) -> Result<wire::UploadResponse, Status> {
     // A page takes more memory when it is decoded.
     dispatcher.permit(call, model::Need::Root, "Upload", "").await?;
-    let page = model::codec::decode(&request.page).map_err(|_| Status::INVALID_ITEM)?;
+    let page = base::codec::decode(&request.page).map_err(|_| Status::INVALID_ITEM)?;
     let upload = Box::new(Upload { rebuild: Index(request.rebuild), page });
     dispatcher.perform(call, Body::Upload(upload)).await?;
     Ok(wire::UploadResponse {})

@@ -11,10 +11,10 @@ use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::{Share, Shares};
 use crate::transport::identity::Origin;
 use api::zookeeper::{Connection, Disconnect, Login, Peer, Step};
+use base::codec::Codec;
 use bytes::{Buf, BytesMut};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, OptionFuture};
-use model::codec::Codec;
 use node::event::{
     BadRequest, Body, Change, ClientOutput, CloseReason, Consistency, ServiceResponse,
 };

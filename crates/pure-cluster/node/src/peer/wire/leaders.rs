@@ -1,7 +1,7 @@
 //! Encodes what one node tells another of groups and nodes that the other does not see for itself.
 
 use alloc::vec::Vec;
-use base::codec::{Codec, CodecError, Fixed, Format, List, Reader, Writer};
+use base::codec::{Codec, CodecError, Fixed, Format, List, Reader, Writer, invalid};
 use base::limits::VOTERS_MAX;
 use base::{GroupId, NodeId};
 use core::time::Duration;
@@ -45,7 +45,9 @@ impl Codec for LeaderReport {
         let last_contact = Duration::from_millis(body.varint()?);
         let alarm = match body.u8()? {
             0 => None,
-            code => Some(AlarmKind::from_code(code)?),
+            1 => Some(AlarmKind::NoSpace),
+            2 => Some(AlarmKind::Corrupt),
+            other => return invalid("kind of alarm", other),
         };
         let has_acls = match body.u8()? {
             0 => None,

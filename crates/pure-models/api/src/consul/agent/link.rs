@@ -11,13 +11,12 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::codec::Reader;
+use base::codec::{Codec, Reader};
 use bytes::Bytes;
 use consul::{
     Action, Check, Command, Enrollment, Node, Query, Read, Refusal, Response, Secret, Update, Uuid,
 };
 use model::Consistency;
-use model::codec::Codec;
 
 /// The number at its end changes with the encoding.
 pub const PATH: &str = "/v1/internal/agent/1";

@@ -13,11 +13,11 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Revision;
 
+use base::codec::Codec;
 use consul::{Action, Command, DefaultPolicy, Node, Query, Read, Response, Secret, Uuid};
 use core::net::IpAddr;
 use core::time::Duration;
 use model::Consistency;
-use model::codec::Codec;
 use tokenless::TokenlessAgents;
 
 /// What all of a node's listeners for Consul's clients share. It should be the same on every node.

@@ -3,11 +3,10 @@
 use agent::{Agent, CallError, Caller, Change, Options, Outcome, Output, Owner, Probe, Registry};
 use api::consul::{Call, Context, Exchange, Reply, Served, Step, WaitEnd, route};
 use api::consul::{Description, Local, PermitCheck, Permits, is_local, link, node_at, route_local};
-use base::codec::Reader;
+use base::codec::{Codec, Reader};
 use base::consistency::Freshness;
 use base::{KeyspaceId, NodeId, Time};
 use consul::{Action, Command, Health, Machine, Node, Query, Read, Refusal, Response, Secret};
-use model::codec::Codec;
 use model::contract::DataModel;
 use model::machine::snapshot::{Frozen, Restore};
 use model::quota::{Admission, Space};

@@ -8,11 +8,10 @@ use agent::{
 };
 use api::consul::{Local, Reply, link, route_local};
 use base::Time;
-use base::codec::Reader;
+use base::codec::{Codec, Reader};
 use base::prng::Prng;
 use consul::{Check, Health, NODE_CHECK, Permit, Response};
 use core::time::Duration;
-use model::codec::Codec;
 use std::collections::BTreeMap;
 
 /// The time limit of a call, in intervals of heartbeats.

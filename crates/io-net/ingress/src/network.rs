@@ -48,3 +48,20 @@ impl Tally {
         from.and_then(|from| self.by_address.get(&from)).copied().unwrap_or(0)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tally_forgets_an_address_that_has_nothing() {
+        let from = Some(IpAddr::from([10, 0, 0, 1]).into());
+        let mut tally = Tally::default();
+        tally.add(from);
+        tally.add(from);
+        tally.remove(from);
+        assert_eq!(tally.of(from), 1);
+        tally.remove(from);
+        assert!(tally.by_address.is_empty());
+    }
+}

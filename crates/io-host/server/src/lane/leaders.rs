@@ -30,36 +30,25 @@ impl Leaders {
     }
 
     /// Completes once [`Self::has_leader`] holds.
-    pub(crate) fn leader_known(
-        &self,
-        keyspace: KeyspaceId,
-    ) -> impl Future<Output = ()> + Send + use<> {
-        let mut leaderless = self.leaderless.clone();
+    pub(crate) async fn leader_known(&self, keyspace: KeyspaceId) {
         // A closed channel means shutdown, which is reported elsewhere.
-        async move { drop(leaderless.wait_for(|all| !all.contains_key(&keyspace)).await) }
+        _ = self.leaderless.clone().wait_for(|all| !all.contains_key(&keyspace)).await;
     }
 
     /// Completes once a keyspace has had no leader for the leaderless timeout. With `begun`, the timeout starts no
     /// earlier than that, so that a new watch waits as long as existing ones did.
-    pub(crate) fn leader_lost(
-        &self,
-        keyspace: KeyspaceId,
-        begun: Option<Instant>,
-    ) -> impl Future<Output = ()> + Send + use<> {
+    pub(crate) async fn leader_lost(&self, keyspace: KeyspaceId, begun: Option<Instant>) {
         let mut leaderless = self.leaderless.clone();
-        let leaderless_timeout = self.leaderless_timeout;
         let is_lost = move |all: &Leaderless| all.contains_key(&keyspace);
-        async move {
-            // A closed channel means shutdown, which is reported elsewhere.
-            while let Ok(since) =
-                leaderless.wait_for(is_lost).await.map(|all| all.get(&keyspace).copied())
-            {
-                let until = since.max(begun).unwrap_or_else(Instant::now) + leaderless_timeout;
-                if timeout_at(until, leaderless.wait_for(|all| !is_lost(all))).await.is_err() {
-                    return;
-                }
+        // A closed channel means shutdown, which is reported elsewhere.
+        while let Ok(since) =
+            leaderless.wait_for(is_lost).await.map(|all| all.get(&keyspace).copied())
+        {
+            let until = since.max(begun).unwrap_or_else(Instant::now) + self.leaderless_timeout;
+            if timeout_at(until, leaderless.wait_for(|all| !is_lost(all))).await.is_err() {
+                return;
             }
-            std::future::pending().await
         }
+        std::future::pending().await
     }
 }

@@ -311,7 +311,7 @@ mod tests {
         events.note(&Note::Assigned { group: GroupId(5), from, to, leader: NodeId(3), why });
         let all = events.newest(usize::MAX);
         assert_eq!((all.len(), all[0].text.as_str()), (KEPT + 1, "n3 leads g1 in term 2"));
-        let last = all.last().map(|it| (it.code, it.text.as_str()));
+        let last = all.last().map(|it| (it.code.as_str(), it.text.as_str()));
         assert_eq!(last, Some(("assigned", "g5 goes from n2 to n3: n2 is dead")));
     }
 }

@@ -18,7 +18,7 @@ use node::event::Class;
 use node::peer::hello::Hello;
 use parking_lot::Mutex;
 use startup::LinkRefusal;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,7 +49,7 @@ pub(crate) struct PeerAcceptor {
     /// Only tests of connections have none.
     pub(crate) tunnels: Option<Arc<Tunnels>>,
     handshakes: EvictOldest,
-    streams: Mutex<HashMap<(NodeId, Class), Arc<InboundStream>>>,
+    streams: Mutex<BTreeMap<(NodeId, Class), Arc<InboundStream>>>,
 }
 
 /// A peer's frames of one class, accepted from only one connection at a time.

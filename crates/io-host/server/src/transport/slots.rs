@@ -160,20 +160,27 @@ impl Drop for ConnectionSlot {
 mod tests {
     use super::*;
 
+    fn slots_for(clients_max: usize) -> ConnectionSlots {
+        ConnectionSlots { clients_max, ..ConnectionSlots::new(0, &LiveMetrics::default()).0 }
+    }
+
     /// One machine that opened connections and never logged in kept `root` out.
     #[test]
     fn one_address_cannot_take_all_slots() {
-        let slots = ClientSlots { max: 160, taken: Mutex::default() };
-        let take_all = |last: u8| (0..).take_while(|_| slots.take([10, 0, 0, last].into())).count();
-        assert_eq!([1, 2, 3, 4, 5].map(take_all), [140, 8, 8, 4, 0]);
-        (0..140).for_each(|_| slots.release([10, 0, 0, 1].into()));
-        assert_eq!((take_all(5), slots.taken.lock().by_address.len()), (120, 4));
+        let slots = slots_for(160);
+        let take_all =
+            |last| Vec::from_iter(std::iter::from_fn(|| slots.client([10, 0, 0, last].into())));
+        let mut taken = [1, 2, 3, 4, 5].map(take_all);
+        assert_eq!(taken.each_ref().map(Vec::len), [140, 8, 8, 4, 0]);
+        taken[0].clear();
+        assert_eq!(take_all(5).len(), 120);
     }
 
     #[test]
     fn the_addresses_of_one_ipv6_network_get_no_reserved_slots() {
-        let slots = ClientSlots { max: 160, taken: Mutex::default() };
-        let take = |n: &u16| slots.take([0x2001, 0xdb8, 0, 0, 0, 0, 0, *n].into());
-        assert_eq!((0..).take_while(take).count(), 140);
+        let slots = slots_for(160);
+        let take = |n: u16| slots.client([0x2001, 0xdb8, 0, 0, 0, 0, 0, n].into());
+        let taken: Vec<_> = (0..).map_while(take).collect();
+        assert_eq!(taken.len(), 140);
     }
 }

@@ -372,10 +372,7 @@ mod tests {
         let [here, elsewhere] = [1, 2].map(|cluster| {
             let sign = Some(EncodingKey::from_secret(b"k"));
             let verify = DecodingKey::from_secret(b"k");
-            let keys = Keys::Jwt {
-                keys: JwtKeys { sign, verify, algorithm: Algorithm::HS256 },
-                ttl: HOUR,
-            };
+            let keys = Some(JwtKeys { sign, verify, algorithm: Algorithm::HS256 });
             Authenticator { keys, ..authenticator(cluster, HOUR) }
         });
         let token = headers(&here.token("ann", 7).expect("a token"));

@@ -10,6 +10,7 @@
 //! Adding or removing a node moves only that node's keys. The balance depends on the number of points: with 128 per
 //! node, the largest of sixteen shares is about 1.2 times the average. Use [`crate::plan`] for a tighter balance.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::NodeId;
 use base::checksum::hash64;
@@ -82,9 +83,10 @@ impl Ring {
 
     /// Yields every node once, in ring order from `at`. Callers can skip nodes to bound load or to separate failure
     /// domains.
-    #[must_use]
-    pub fn walk(&self, at: u64) -> Walk<'_> {
-        Walk { ring: self, next: self.first(at), left: self.points.len(), seen: Vec::new() }
+    pub fn walk(&self, at: u64) -> impl Iterator<Item = NodeId> {
+        let (before, after) = self.points.split_at(self.first(at));
+        let mut seen = BTreeSet::new();
+        after.iter().chain(before).map(|(_, node)| *node).filter(move |node| seen.insert(*node))
     }
 
     /// The index of the first point at or after `at`.
@@ -96,32 +98,6 @@ impl Ring {
     #[must_use]
     pub const fn bytes(&self) -> usize {
         self.points.capacity() * size_of::<(u64, NodeId)>()
-    }
-}
-
-/// The nodes of a ring from one point on.
-#[derive(Clone, Debug)]
-pub struct Walk<'a> {
-    ring: &'a Ring,
-    next: usize,
-    left: usize,
-    seen: Vec<NodeId>,
-}
-
-impl Iterator for Walk<'_> {
-    type Item = NodeId;
-
-    fn next(&mut self) -> Option<NodeId> {
-        while self.left > 0 {
-            let next = self.ring.points.get(self.next).or_else(|| self.ring.points.first())?;
-            self.next = if self.next >= self.ring.points.len() { 1 } else { self.next + 1 };
-            self.left -= 1;
-            if !self.seen.contains(&next.1) {
-                self.seen.push(next.1);
-                return Some(next.1);
-            }
-        }
-        None
     }
 }
 

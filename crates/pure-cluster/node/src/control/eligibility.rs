@@ -98,6 +98,7 @@ impl Eligibility {
 
     /// The eligibility is now durable.
     pub(crate) fn on_written(&mut self) {
+        base::invariant!(I244, *self == Self::Proven, "{self:?}");
         *self = Self::Voter;
     }
 }

@@ -40,14 +40,13 @@ use base::{GroupId, NodeId, RequestId, Time};
 use bytes::Bytes;
 use membership::replies::Replies;
 use membership::{MembershipReconciler, promotion};
-use metadata::keyspace::{KeyspaceChange, KeyspaceError};
+use metadata::keyspace::KeyspaceChange;
 use metadata::member::{Listing, ListingState, Role};
 use metadata::state::Metadata;
 use metadata::state::change::Change;
 use metadata::users::Caller;
 use model::Version;
 use model::servers::Server;
-use placement::place::Placed;
 pub use planner::RepairPolicy;
 use planner::{DUTIES, Planner, PlannerStep, PlannerView};
 pub(crate) use repair::Repair;
@@ -251,31 +250,6 @@ impl ControlPlane {
         Ok(None)
     }
 
-    /// A background job has placed the shards of a new keyspace.
-    pub(crate) fn on_planned(
-        &mut self,
-        host: &mut ReplicaHost,
-        now: Time,
-        id: RequestId,
-        new: Unplanned,
-        placed: Result<Vec<Placed>, KeyspaceError>,
-        out: &mut Vec<Action>,
-    ) {
-        let step = planner::keyspaces::planned(id, new, placed, host);
-        run_step(host, now, step, out);
-    }
-
-    /// A background job has found the shards that should move.
-    pub(crate) fn on_balanced(
-        &mut self,
-        host: &mut ReplicaHost,
-        now: Time,
-        changes: Vec<(GroupId, Placed)>,
-        out: &mut Vec<Action>,
-    ) {
-        self.plan(host, now, out, |planner, view, steps| planner.on_balanced(view, changes, steps));
-    }
-
     /// The first checkpoints of new replicas are on disk.
     pub(crate) fn on_shards_created(
         &mut self,
@@ -309,6 +283,8 @@ impl ControlPlane {
             now,
             host,
             metadata,
+            members: metadata.members(),
+            keyspaces: metadata.keyspaces(),
             shards: &self.shards,
             undecided: changing.filter(|node| metadata.awaits_role(*node)).collect(),
             leaving: self.leaving.is_some(),
@@ -344,6 +320,14 @@ impl ControlPlane {
             self.leaving = None;
             out.push(Action::Note(Note::Left));
         }
+    }
+
+    /// Stops the process on a violation. For tests and the simulator, between two steps of the lane.
+    pub(crate) fn validate(&self, host: &ReplicaHost) {
+        self.planner.validate();
+        self.membership.validate();
+        self.shards.validate(host);
+        self.repair.validate();
     }
 
     pub(crate) fn deadline(&self) -> Option<Time> {

@@ -28,7 +28,7 @@ use metadata::state::change::Change;
 #[derive(Debug)]
 pub(crate) struct Repair {
     eligibility: Eligibility,
-    /// Why the metadata leader has last refused to replace this node.
+    /// Why the metadata leader has last refused to replace this node. Set only after the loss of a disk (I244).
     obstacle: Option<ReplacementObstacle>,
     /// If the log is damaged: a description for operators, and how far the repair is.
     damage: Option<(String, RepairStage)>,
@@ -36,7 +36,7 @@ pub(crate) struct Repair {
     divergence: Option<String>,
     /// The writes of marker files that are not durable yet: at most one for each of the two above.
     markers: VecDeque<DiskOp>,
-    /// The first of them is under way.
+    /// The first of them is under way, so there is one (I244).
     is_marking: bool,
 }
 
@@ -66,6 +66,18 @@ impl Repair {
             markers: VecDeque::new(),
             is_marking: false,
         }
+    }
+
+    /// Stops the process on a violation.
+    pub(super) fn validate(&self) {
+        base::invariant!(I244, self.obstacle.is_none() || self.eligibility == Eligibility::Lost);
+        base::invariant!(I244, !self.is_marking || !self.markers.is_empty());
+        // A late write of the marker would mark a repaired log as damaged again.
+        let is_catching_up = matches!(self.damage, Some((_, RepairStage::CatchingUp)));
+        base::invariant!(
+            I244,
+            self.markers.is_empty() || is_catching_up || self.divergence.is_some()
+        );
     }
 
     /// Why the node has stopped serving, if it has.
@@ -290,6 +302,7 @@ impl Repair {
     /// The disk no longer marks the log as damaged.
     pub(crate) fn on_repaired(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         base::sometimes!(RepairedFromPeers);
+        base::invariant!(I244, matches!(self.damage, Some((_, RepairStage::RemovingMarker))));
         self.damage = None;
         out.push(Action::Note(Note::Healed));
         if self.may_vote() {

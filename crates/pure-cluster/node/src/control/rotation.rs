@@ -28,10 +28,11 @@ const SURVEY_DELAY_MAX: Duration = Duration::from_secs(5);
 /// The keys of the node, and the rotation that is under way.
 #[derive(Debug)]
 pub(crate) struct KeyRotation {
-    /// The keys that the key file holds.
+    /// The keys that the key file holds. Each new key file has the current one of these (I245).
     keys: Keyring,
     /// The requests that wait. The driver sends one at a time.
     requests: VecDeque<Rotation>,
+    /// At most one runs, so no write of the key file overtakes another (I245).
     task: Option<Task>,
     survey_at: Time,
     progress: Option<RotationProgress>,
@@ -118,6 +119,12 @@ impl KeyRotation {
     }
 
     fn store(&mut self, keys: Keyring, is_requested: bool, out: &mut Vec<Action>) {
+        let in_use = self.keys.current().id();
+        base::invariant!(
+            I245,
+            keys.current().id() == in_use || keys.former().any(|it| it == in_use)
+        );
+        base::invariant!(I245, self.task.is_none());
         out.push(Action::job(JobKind::StoreKeys(journal::keys::write(&keys))));
         self.task = Some(Task::Store { keys, is_requested });
     }
@@ -190,11 +197,7 @@ impl KeyRotation {
                 replica.checkpoints.stored.on_former_key(*slot);
             }
         }
-        found
-            .slots
-            .iter()
-            .map(|(group, _)| *group)
-            .chain(host.disk.wal.groups_under_former_keys())
-            .collect()
+        let groups = found.slots.iter().map(|(group, _)| *group);
+        groups.chain(host.disk.wal.groups_under_former_keys()).collect()
     }
 }

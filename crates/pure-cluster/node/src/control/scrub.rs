@@ -120,17 +120,16 @@ impl Scrub {
         checked: Option<CheckedChunk>,
         out: &mut Vec<Action>,
     ) {
-        let replica = self.running.take().and_then(|group| host.groups.get_mut(group));
-        replica.into_iter().for_each(|it| it.checkpoints.is_being_scrubbed = false);
+        if let Some(replica) = self.running.take().and_then(|group| host.groups.get_mut(group)) {
+            replica.checkpoints.is_being_scrubbed = false;
+        }
         let Some(CheckedChunk { chunk, damaged, missing, is_incomplete, is_intact }) = checked
         else {
             return self.urgent.clear();
         };
-        out.extend(
-            damaged
-                .into_iter()
-                .map(|file| Action::Note(Note::ValuesDamaged { file, is_repaired: is_intact })),
-        );
+        for file in damaged {
+            out.push(Action::Note(Note::ValuesDamaged { file, is_repaired: is_intact }));
+        }
         if is_intact {
             host.disk.values.damaged.remove(&chunk);
         } else {

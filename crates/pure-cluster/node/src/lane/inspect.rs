@@ -77,6 +77,7 @@ impl Lane {
         if let Some(metadata) = self.host.metadata() {
             metadata.validate();
         }
+        self.validate_control();
         self.clients.validate();
         self.validate_jobs();
         for (group, _) in self.host.groups.iter() {
@@ -99,6 +100,11 @@ impl Lane {
         if let Some(replica) = self.host.groups.get(group) {
             replica.checkpoints.validate_values(replica.machine());
         }
+    }
+
+    /// The part of [`Self::validate`] that checks the control plane. It is cheap enough for every turn.
+    pub fn validate_control(&self) {
+        self.control.validate(&self.host);
     }
 
     /// The index of a group's newest local checkpoint and a hash of its chunks' content ids. The hash is equal on all

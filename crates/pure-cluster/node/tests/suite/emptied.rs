@@ -278,7 +278,7 @@ fn a_directory_changes_its_id_as_a_whole_at_every_crash_point_and_only_if_it_has
     let unvoted = cluster.disks[2].clone();
     cluster.run(|it| is_ready(it, 2));
     let node = cluster.nodes[2].as_ref().unwrap();
-    let members = metadata(&cluster).members();
+    let members = metadata(&cluster).members().all().cloned().collect();
     let joining = Joining { cluster: node.cluster, me: node.me, protocol: node.protocol, members };
     let rejoin = BootOptions { joining: Some(joining), ..options("c", 7) };
     assert_eq!(boot(&mut voted, &rejoin, cluster.now).unwrap().me, old);

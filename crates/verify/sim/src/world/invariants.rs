@@ -72,7 +72,18 @@ impl Invariants {
         at: Timestamp,
     ) -> Vec<Violation> {
         let mut found = Vec::new();
-        host.applied_entries(|group, entry| found.extend(self.logs.record(node, group, entry, at)));
+        let mut has_new_metadata = false;
+        host.applied_entries(|group, entry| {
+            has_new_metadata |= group == base::GroupId::METADATA;
+            found.extend(self.logs.record(node, group, entry, at));
+        });
+        // Moves and transitions have ended by the time that the whole lane is validated.
+        if let Some(lane) = &host.lane {
+            lane.validate_control();
+            if has_new_metadata && let Some(metadata) = lane.metadata() {
+                metadata.validate();
+            }
+        }
         host.new_states(|group, index, hash| {
             found.extend(self.agreement.state(node, group, index, hash))
         });

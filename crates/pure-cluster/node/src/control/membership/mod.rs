@@ -58,11 +58,11 @@ pub(crate) struct MembershipReconciler {
     repairing: BTreeMap<NodeId, Time>,
     /// An unverified message has claimed since the last tick that this node was removed.
     removal_claimed: bool,
-    /// Sent only to known members, so a notice that repeats it comes from one.
+    /// Sent only to known members, so a notice that repeats it comes from one. Never 0, which unasked notices have (I242).
     nonce: Option<u64>,
     /// The groups that have verifiably removed this node.
     removed_from: BTreeSet<GroupId>,
-    /// When this node learned that the metadata group has removed it.
+    /// When this node learned that the metadata group has removed it. Set exactly if `removed_from` has that (I242).
     removed_at: Option<Time>,
     /// False at the first tick. The changes that it finds are from before this process, and are not logged again.
     reports_changes: bool,
@@ -144,6 +144,15 @@ impl MembershipReconciler {
             }
         }
         wanted
+    }
+
+    /// Stops the process on a violation.
+    pub(super) fn validate(&self) {
+        base::invariant!(I242, self.nonce != Some(0));
+        base::invariant!(
+            I242,
+            self.removed_at.is_some() == self.removed_from.contains(&GroupId::METADATA)
+        );
     }
 
     pub(super) const fn on_new_replica(&mut self) {
@@ -415,14 +424,9 @@ pub(super) fn has_members(log: &ReplicatedLog, wanted: &DesiredMembers) -> bool 
 
 /// A voter of the group that is no member of the cluster any more, and does not answer.
 fn retired_voter(host: &ReplicaHost, now: Time, group: GroupId) -> Option<NodeId> {
-    let metadata = host.metadata()?;
-    host.groups
-        .get(group)?
-        .log
-        .members()
-        .voters()
-        .into_iter()
-        .find(|id| !metadata.members().has(*id) && !host.net.reaches(now, *id))
+    let members = host.metadata()?.members();
+    let voters = host.groups.get(group)?.log.members().voters();
+    voters.into_iter().find(|id| !members.has(*id) && !host.net.reaches(now, *id))
 }
 
 /// If the replica leads, proposes one change towards the wanted configuration. It promotes none of `waiting`.

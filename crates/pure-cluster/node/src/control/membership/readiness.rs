@@ -6,7 +6,7 @@ use crate::host::ReplicaHost;
 use base::{GroupId, Time};
 use metadata::keyspace::Shard;
 use metadata::member::{ListingState, Member, Role};
-use metadata::state::Metadata;
+use metadata::state::{Membership, Metadata};
 use model::servers::address_of;
 
 /// What this member remembers between two judgements.
@@ -54,7 +54,7 @@ fn ready_role(host: &ReplicaHost, is_intact: bool) -> Option<Role> {
         && !metadata.members().awaits_vote(host.own.me)
         && !metadata.is_getting_replicas(host.own.me)
         && votes_in_all_its_groups(host, metadata)
-        && !awaits_listed_server(host, metadata);
+        && !awaits_listed_server(host, metadata.members());
     is_ready.then_some(role)
 }
 
@@ -84,15 +84,12 @@ fn votes_in_all_its_groups(host: &ReplicaHost, metadata: &Metadata) -> bool {
 
 /// Whether a running server of this node's configuration file is still getting its votes. It was ready as an observer
 /// before this node's start confirmed it, so a rolling restart does not look at it again.
-fn awaits_listed_server(host: &ReplicaHost, metadata: &Metadata) -> bool {
+fn awaits_listed_server(host: &ReplicaHost, members: &Membership) -> bool {
     let is_in_file = |member: &Member| {
         let mut addresses = member.peer_urls.iter().map(|url| address_of(url));
         addresses.any(|address| host.own.servers.iter().any(|it| it.address() == address))
     };
-    metadata.members().all().any(|it| {
-        metadata.members().is_arriving(it.id)
-            && it.is_up()
-            && host.has_room(it.id)
-            && is_in_file(it)
+    members.all().any(|it| {
+        members.is_arriving(it.id) && it.is_up() && host.has_room(it.id) && is_in_file(it)
     })
 }

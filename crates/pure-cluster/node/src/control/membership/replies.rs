@@ -109,17 +109,14 @@ fn outcome(
     metadata: &Metadata,
     change: &MemberChange,
 ) -> Result<(), MemberError> {
+    let members = metadata.members();
     let is_complete = match *change {
-        MemberChange::Promote(node) if !metadata.members().has(node) => {
+        MemberChange::Promote(node) if !members.has(node) => {
             return Err(MemberError::Unknown);
         }
-        MemberChange::Promote(node) => {
-            !metadata.members().is_arriving(node) && !metadata.members().awaits_vote(node)
-        }
-        MemberChange::Remove(node) => !metadata.members().is_departing(node),
-        MemberChange::Drain(node)
-            if metadata.members().has(node) && !metadata.members().is_drained(node) =>
-        {
+        MemberChange::Promote(node) => !members.is_arriving(node) && !members.awaits_vote(node),
+        MemberChange::Remove(node) => !members.is_departing(node),
+        MemberChange::Drain(node) if members.has(node) && !members.is_drained(node) => {
             return Err(MemberError::CalledOff);
         }
         MemberChange::Drain(node) => has_finished_drain(host, metadata, node),
@@ -140,14 +137,13 @@ fn outcome(
 
 /// Whether a drained member has given up its shards, and its vote if the planner can move that.
 fn has_finished_drain(host: &ReplicaHost, metadata: &Metadata, node: NodeId) -> bool {
+    let members = metadata.members();
     let is_present = |it: &Member| it.is_up() && it.presence == Presence::Up;
-    let can_take = |it: &Member| {
-        is_present(it) && host.has_room(it.id) && !metadata.members().is_drained(it.id)
-    };
-    let will_hand_over = metadata.members().has_role(node, Role::Voter)
-        && metadata.members().with_role(Role::Standby).any(can_take)
-        && metadata.members().with_role(Role::Voter).all(is_present);
-    let is_handing_over =
-        metadata.members().transition(node).is_some() && !metadata.members().is_arriving(node);
+    let can_take =
+        |it: &Member| is_present(it) && host.has_room(it.id) && !members.is_drained(it.id);
+    let will_hand_over = members.has_role(node, Role::Voter)
+        && members.with_role(Role::Standby).any(can_take)
+        && members.with_role(Role::Voter).all(is_present);
+    let is_handing_over = members.transition(node).is_some() && !members.is_arriving(node);
     !metadata.keyspaces().has_holder(node) && !will_hand_over && !is_handing_over
 }

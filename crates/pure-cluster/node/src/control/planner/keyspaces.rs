@@ -16,7 +16,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::limits::VOTERS_MAX;
 use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
-use metadata::keyspace::{Keyspace, KeyspaceError, NewKeyspace, Shard};
+use metadata::keyspace::{Keyspace, KeyspaceError, Shard};
 use metadata::member::{Member, Presence};
 use metadata::rebuild::{DataSize, RebuildKind, RebuildPlan};
 use metadata::state::change::Change;
@@ -26,7 +26,7 @@ use placement::place::{Node, Placed};
 /// A requested keyspace whose shards are not placed yet.
 #[derive(Debug)]
 pub(super) struct Unplaced {
-    id: RequestId,
+    pub(super) id: RequestId,
     new: Unplanned,
     /// Until when it waits for members that have not started, or have to remove an old keyspace.
     until: Time,
@@ -55,10 +55,8 @@ impl Planner {
         if unheard.peek().is_none() {
             steps.push(PlannerStep::Change(id, Change::Place { group, nodes }));
         } else if let Some(away) = unheard.find(is_away) {
-            steps.push(PlannerStep::Respond(
-                id,
-                Response::KeyspaceUnchanged(KeyspaceError::Away(away)),
-            ));
+            let refusal = Response::KeyspaceUnchanged(KeyspaceError::Away(away));
+            steps.push(PlannerStep::Respond(id, refusal));
         } else if host.requests.has(id) {
             steps.push(PlannerStep::Monitor(nodes.clone()));
             self.moves.push((id, group, nodes));
@@ -114,11 +112,8 @@ impl Planner {
         let Unplaced { id, new: Unplanned { keyspace, rebuild, check }, until } = it;
         let mut new = keyspace.clone();
         let removed = rebuild.as_ref().map_or(&[][..], |it| &it.removed);
-        if let Some(old) = view
-            .metadata
-            .keyspaces()
-            .get(KeyspaceId::named(&new.name))
-            .filter(|_| rebuild.is_some())
+        if rebuild.is_some()
+            && let Some(old) = view.keyspaces.get(KeyspaceId::named(&new.name))
         {
             new.replicas = (!old.has_automatic_replicas).then_some(old.replicas);
         }
@@ -127,15 +122,14 @@ impl Planner {
         if lost.any(|it| view.host.leaders().has_leader(now, it.group) == Some(true)) {
             return Err(KeyspaceError::NotLost);
         }
-        let keyspaces = view.metadata.keyspaces();
-        match keyspaces.free_id(&new.name) {
+        match view.keyspaces.free_id(&new.name) {
             Err(KeyspaceError::Deleted(_)) if now < *until => return Ok(None),
             // This node may not have applied a deletion yet: the metadata log decides whether the keyspace exists.
             Ok(_) | Err(KeyspaceError::Exists) => {}
             Err(why) => return Err(why),
         }
         let most =
-            keyspaces.shards_left().min(if new.service.is_sharded() { usize::MAX } else { 1 });
+            view.keyspaces.shards_left().min(if new.service.is_sharded() { usize::MAX } else { 1 });
         if !(1..=most).contains(&new.shards) {
             return Err(KeyspaceError::Shards { wanted: new.shards, most });
         }
@@ -145,17 +139,12 @@ impl Planner {
         // The voters are known before the metadata lists any member.
         let voters =
             view.host.groups.get(GroupId::METADATA).map(|it: &Replica| it.log.members().voters());
-        let started = view
-            .metadata
-            .members()
-            .all()
-            .filter(|it| it.may_hold() && !view.metadata.is_replaced(it))
-            .map(|it| it.id);
-        let able: BTreeSet<NodeId> = voters.into_iter().flatten().chain(started).collect();
-        let able = able
-            .into_iter()
-            .filter(|id| !view.metadata.members().is_drained(*id) && !removed.contains(id))
-            .count();
+        let started =
+            view.members.all().filter(|it| it.may_hold() && !view.metadata.is_replaced(it));
+        let mut able: BTreeSet<NodeId> = started.map(|it| it.id).collect();
+        able.extend(voters.unwrap_or_default());
+        able.retain(|id| !view.members.is_drained(*id) && !removed.contains(id));
+        let able = able.len();
         // A recovery must not fail for want of the members that it or an earlier one removes.
         let is_recovery = rebuild.as_ref().is_some_and(|it| it.kind == RebuildKind::Recover);
         new.replicas = new.replicas.map(|it| if is_recovery { it.min(able) } else { it });
@@ -166,12 +155,7 @@ impl Planner {
         if there < replicas.min(able) && now < *until {
             return Ok(None);
         }
-        let placed = |shard: &Shard| {
-            let replicas = shard.nodes.clone();
-            let leader = Some(shard.leader);
-            Placed { replicas, leader }
-        };
-        let there = keyspaces.shards().map(placed).collect();
+        let there = view.keyspaces.shards().map(Shard::placed).collect();
         let wanted = PlanScope::New {
             id: *id,
             new: Unplanned { keyspace: new, rebuild: rebuild.clone(), check: *check },
@@ -194,7 +178,7 @@ fn unheard_members(view: &PlannerView<'_>, unplaced: &Unplaced) -> Vec<NodeId> {
             && !view.host.net.reaches(view.now, it.id)
             && !view.host.net.links.is_silent(view.now, it.id)
     };
-    view.metadata.members().all().filter(is_awaited).map(|it| it.id).collect()
+    view.members.all().filter(is_awaited).map(|it| it.id).collect()
 }
 
 fn member_room(view: &PlannerView<'_>, nodes: &[Node], replicas: usize) -> MemberRoom {
@@ -222,7 +206,7 @@ enum Availability {
 
 /// The members that may hold new shards: the most available ones, and less available ones only while those are too few.
 fn candidates(view: &PlannerView<'_>, rebuild: Option<&RebuildPlan>, replicas: usize) -> Vec<Node> {
-    let availability = |node: &Node| match view.metadata.members().get(node.id) {
+    let availability = |node: &Node| match view.members.get(node.id) {
         Some(Member { presence: Presence::Dead, .. }) | None => Availability::Dead,
         Some(_) if view.host.net.links.emptied.contains(&node.id) => Availability::Emptied,
         Some(Member { presence: Presence::Offline, .. }) => Availability::Offline,
@@ -232,16 +216,15 @@ fn candidates(view: &PlannerView<'_>, rebuild: Option<&RebuildPlan>, replicas: u
         Some(_) if view.undecided.contains(&node.id) => Availability::Undecided,
         Some(_) => Availability::Up,
     };
-    let mut nodes = holders(view.metadata, |_| true);
+    let mut nodes = holders(view.members, |_| true);
     nodes
         .iter_mut()
         .for_each(|it| it.stays &= rebuild.is_none_or(|plan| !plan.removed.contains(&it.id)));
     let mut ranked: Vec<&mut Node> = nodes.iter_mut().filter(|it| it.stays).collect();
     ranked.sort_by_key(|it| availability(it));
-    ranked
-        .into_iter()
-        .skip(replicas)
-        .for_each(|it| it.stays = availability(it) == Availability::Up);
+    for node in ranked.into_iter().skip(replicas) {
+        node.stays = availability(node) == Availability::Up;
+    }
     nodes
 }
 
@@ -260,22 +243,16 @@ pub(crate) fn planned(
         Ok(placed) => placed,
         Err(why) => return PlannerStep::Respond(id, Response::KeyspaceUnchanged(why)),
     };
-    let has_automatic_replicas = new.replicas.is_none();
-    let NewKeyspace { name, service, partition, protocol: wanted, .. } = new;
-    let protocol = wanted.unwrap_or(host.factory.protocol);
-    let replicas = placed.first().map_or(0, |placed| placed.replicas.len());
-    let shards = placed.into_iter().map(shard).collect();
-    let keyspace = KeyspaceId::named(&name);
     let keyspace = Keyspace {
-        id: keyspace,
-        name,
-        service,
-        partition,
-        protocol,
-        replicas,
-        has_automatic_replicas,
+        id: KeyspaceId::named(&new.name),
+        name: new.name,
+        service: new.service,
+        partition: new.partition,
+        protocol: new.protocol.unwrap_or(host.factory.protocol),
+        replicas: placed.first().map_or(0, |placed| placed.replicas.len()),
+        has_automatic_replicas: new.replicas.is_none(),
         quota: None,
-        shards,
+        shards: placed.into_iter().map(shard).collect(),
     };
     let is_reserved = host.version >= Version::V2 && check.size != DataSize::default();
     let sizes = is_reserved.then_some(check);

@@ -74,7 +74,7 @@ impl Planner {
             };
             is_due.then_some(Change::Silent { node, on: !member.is_silent })
         };
-        let changes: Vec<Change> = view.metadata.members().all().filter_map(change).collect();
+        let changes: Vec<Change> = view.members.all().filter_map(change).collect();
         let mut pending = pending_changes(log, view.metadata.applied());
         if !changes.is_empty() && !pending.any(|it| matches!(it, Change::Silent { .. })) {
             steps.push(PlannerStep::Announce(changes));
@@ -91,17 +91,18 @@ impl Planner {
         let is_missing = |it: &Member| {
             it.presence != Presence::Offline && (!view.is_heard_anywhere(it.id) || is_late(it.id))
         };
-        self.policy.replace_after.is_some()
-            && view.metadata.members().with_role(Role::Voter).any(is_missing)
+        self.policy.replace_after.is_some() && view.members.with_role(Role::Voter).any(is_missing)
     }
 
     pub(super) fn track_liveness(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
-        let Some(log) = view.led_log() else { return self.liveness = Liveness::Following };
-        let started = || view.metadata.members().all().filter(|member| member.has_started());
+        if view.led_log().is_none() {
+            return self.liveness = Liveness::Following;
+        }
+        let started = || view.members.all().filter(|member| member.has_started());
         // After a few replacements, the former members alone would look like an outage. So would a second member that
         // stops during its copy.
         let has_given_up =
-            |it: &Member| view.metadata.members().is_arriving(it.id) && !view.is_reachable(it.id);
+            |it: &Member| view.members.is_arriving(it.id) && !view.is_reachable(it.id);
         let expected =
             || started().filter(|it| !view.metadata.is_replaced(it) && !has_given_up(it));
         let members = expected().count();
@@ -124,19 +125,11 @@ impl Planner {
             (_, false) => Liveness::Judging(BTreeMap::new()),
         };
         let Liveness::Judging(seen) = &mut self.liveness else { return };
-        seen.retain(|node, (presence, _)| {
-            view.metadata.members().get(*node).is_some_and(|it| it.presence == *presence)
-        });
-        if pending_changes(log, view.metadata.applied())
-            .any(|it| matches!(it, Change::Dead { .. } | Change::Remove { .. }))
-        {
+        seen.retain(|node, (presence, _)| view.has_presence(*node, *presence));
+        if view.is_pending(|it| matches!(it, Change::Dead { .. } | Change::Remove { .. })) {
             return;
         }
-        let voters = view
-            .metadata
-            .members()
-            .with_role(Role::Voter)
-            .filter(|it| it.presence != Presence::Dead);
+        let voters = view.members.with_role(Role::Voter).filter(|it| it.presence != Presence::Dead);
         let mut is_displacing =
             has_spare_newcomer(view) || self.policy.has_surplus(voters.count(), view.metadata);
         for member in started() {
@@ -164,11 +157,9 @@ impl Planner {
 
 /// Whether more newcomers run than dead voters wait for a successor.
 fn has_spare_newcomer(view: &PlannerView<'_>) -> bool {
-    let metadata = view.metadata;
     let runs = |it: &Member| it.has_started() && view.is_reachable(it.id);
-    let newcomers =
-        metadata.members().all().filter(|it| metadata.members().is_newcomer(it.id) && runs(it));
-    let dead = metadata.members().with_role(Role::Voter).filter(|it| it.presence == Presence::Dead);
+    let newcomers = view.members.all().filter(|it| view.members.is_newcomer(it.id) && runs(it));
+    let dead = view.members.with_role(Role::Voter).filter(|it| it.presence == Presence::Dead);
     newcomers.count() > dead.count()
 }
 
@@ -193,7 +184,7 @@ fn judge(
             let is_due = silent_for >= policy.remove_after?;
             let log = view.led_log().filter(|_| is_due && member.role != Role::Voter)?;
             let is_spare = view.host.votes.moving(log, view.metadata)?.is_empty()
-                && !view.metadata.keyspaces().has_holder(node)
+                && !view.keyspaces.has_holder(node)
                 && log.protocol().roster().since() <= log.protocol().status().commit;
             is_spare.then_some((
                 Change::Remove { node, dead: false },

@@ -19,13 +19,15 @@ use crate::event::{Note, Response};
 use crate::host::ReplicaHost;
 use crate::job::Planning;
 use crate::replica::log::ReplicatedLog;
+use crate::replica::log::pending_changes::pending_changes;
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::limits::REPLICAS_USUAL;
 use base::{GroupId, NodeId, RequestId, Time};
 use core::time::Duration;
 use metadata::keyspace::Shard;
-use metadata::state::Metadata;
 use metadata::state::change::Change;
+use metadata::state::{Keyspaces, Membership, Metadata};
 use model::Version;
 
 /// How the cluster repairs itself. The settings of the node that leads the metadata group apply.
@@ -57,6 +59,9 @@ pub(crate) struct PlannerView<'a> {
     pub(crate) host: &'a ReplicaHost,
     /// The metadata of the cluster, as far as this node has applied it.
     pub(crate) metadata: &'a Metadata,
+    /// The two parts of it that most duties use.
+    pub(crate) members: &'a Membership,
+    pub(crate) keyspaces: &'a Keyspaces,
     pub(crate) shards: &'a ShardReconciler,
     /// The new members that get no replicas yet: see [`Metadata::awaits_role`].
     pub(crate) undecided: Vec<NodeId>,
@@ -85,8 +90,8 @@ pub(crate) enum PlannerStep {
     Note(Note),
 }
 
-/// The planner's work in progress.
-#[derive(Debug)]
+/// The planner's work in progress. A request waits in at most one place, so its change is proposed once (I241).
+#[derive(Debug, Default)]
 pub(crate) struct Planner {
     policy: RepairPolicy,
     liveness: liveness::Liveness,
@@ -122,16 +127,16 @@ pub(crate) const DUTIES: [fn(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerSte
 
 impl Planner {
     pub(crate) fn new(policy: RepairPolicy) -> Self {
-        Self {
-            policy,
-            liveness: Default::default(),
-            placement: Default::default(),
-            moves: Default::default(),
-            unplaced: Default::default(),
-            quorum_checks: Default::default(),
-            removals: Default::default(),
-            full_since: None,
-        }
+        Self { policy, ..Self::default() }
+    }
+
+    /// Stops the process on a violation.
+    pub(super) fn validate(&self) {
+        let mut waiting = BTreeSet::new();
+        base::invariant!(I241, self.moves.iter().all(|it| waiting.insert(it.0)));
+        base::invariant!(I241, self.unplaced.iter().all(|it| waiting.insert(it.id)));
+        base::invariant!(I241, self.quorum_checks.iter().all(|it| waiting.insert(it.id)));
+        base::invariant!(I241, self.removals.iter().all(|it| waiting.insert(it.id)));
     }
 }
 
@@ -140,6 +145,12 @@ impl PlannerView<'_> {
     fn led_log(&self) -> Option<&ReplicatedLog> {
         let log = &self.host.groups.get(GroupId::METADATA)?.log;
         log.protocol().status().serves.then_some(log)
+    }
+
+    /// Whether this node leads the metadata group, and has such a change in its log that it has not applied yet.
+    fn is_pending(&self, is_meant: impl FnMut(Change) -> bool) -> bool {
+        self.led_log()
+            .is_some_and(|log| pending_changes(log, self.metadata.applied()).any(is_meant))
     }
 
     /// How long a new request may wait in the planner. Its client must learn the reason before it times out.
@@ -166,12 +177,12 @@ impl PlannerView<'_> {
     /// Whether a shard is moving to a member that has no room for it.
     fn is_move_blocked_by(&self, shard: &Shard, node: NodeId) -> bool {
         shard.moving
-            && shard.complete_holders().all(|it| it != node)
+            && !shard.is_complete_on(node)
             && (self.host.disk.is_full(node) || self.host.disk.has_refused_copy(node, shard.group))
     }
 
     fn has_presence(&self, node: NodeId, presence: metadata::member::Presence) -> bool {
-        self.metadata.members().get(node).is_some_and(|it| it.presence == presence)
+        self.members.get(node).is_some_and(|it| it.presence == presence)
     }
 
     fn is_reachable(&self, node: NodeId) -> bool {

@@ -43,7 +43,7 @@ impl MoveBudget {
         let left = MOVES_MAX * SMALL_PER_MOVE;
         let small = small_shards(view);
         let mut budget = Self { small, counted: BTreeSet::new(), left, left_obstructed: left };
-        for shard in view.metadata.keyspaces().shards().filter(|shard| may_copy(view, shard)) {
+        for shard in view.keyspaces.shards().filter(|shard| may_copy(view, shard)) {
             let cost = budget.cost(shard.group);
             let left = budget.left_for(view, shard);
             *left = left.saturating_sub(cost);
@@ -74,7 +74,7 @@ impl MoveBudget {
 
 /// The nodes that a shard is assigned to, and that may have no complete replica yet.
 fn arriving(shard: &Shard) -> impl Iterator<Item = NodeId> {
-    shard.nodes.iter().copied().filter(|node| shard.complete_holders().all(|it| it != *node))
+    shard.nodes.iter().copied().filter(|node| !shard.is_complete_on(*node))
 }
 
 /// Whether a shard is moving, and has both a majority to copy from and living nodes to copy to.
@@ -99,7 +99,7 @@ fn small_shards(view: &PlannerView<'_>) -> BTreeSet<GroupId> {
         Some(replica.machine().summary().bytes)
     };
     let mut small = BTreeSet::new();
-    for keyspace in view.metadata.keyspaces().all() {
+    for keyspace in view.keyspaces.all() {
         let is_even = keyspace.partition.depth == 0
             || keyspace.shards.iter().filter_map(bytes).count() >= SAMPLE_MIN;
         let estimate = keyspace.shards.iter().filter_map(bytes).max().filter(|_| is_even);

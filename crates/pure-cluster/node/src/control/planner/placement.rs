@@ -26,7 +26,7 @@ use base::{GroupId, Index, NodeId, Time};
 use metadata::keyspace::Shard;
 use metadata::member::Presence;
 use metadata::state::change::Change;
-use metadata::state::{Keyspaces, Metadata};
+use metadata::state::{Keyspaces, Membership};
 use placement::place::{Node, Placed, domains};
 
 /// How many leaderships a node hands over to their preferred leaders in one heartbeat interval.
@@ -54,21 +54,20 @@ pub(super) struct Placement {
 impl Planner {
     /// On the metadata leader, starts a placement job if its input has changed.
     pub(super) fn balance(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
-        let keyspaces = view.metadata.keyspaces();
         if !self.liveness.may_act()
             || self.placement.planning
-            || keyspaces.shards().next().is_none()
+            || view.keyspaces.shards().next().is_none()
         {
             return;
         }
-        let nodes = holders(view.metadata, |presence| presence == Presence::Up);
+        let nodes = holders(view.members, |presence| presence == Presence::Up);
         let state = (view.metadata.applied(), nodes);
         let is_blocked =
             |it: &Shard| it.nodes.iter().any(|node| view.is_move_blocked_by(it, *node));
         // A lack of room changes nothing in the metadata.
         let again = match self.placement.plan_again {
             Some(at) => at <= view.now,
-            None => keyspaces.shards().any(is_blocked),
+            None => view.keyspaces.shards().any(is_blocked),
         };
         if self.placement.planned_for.as_ref() == Some(&state) && !again {
             return;
@@ -76,7 +75,7 @@ impl Planner {
         if MoveBudget::new(view).is_spent() {
             return;
         }
-        let wanted = PlanScope::Existing(by_replicas(keyspaces));
+        let wanted = PlanScope::Existing(by_replicas(view.keyspaces));
         steps.push(PlannerStep::Plan(Planning { nodes: state.1.clone(), wanted }));
         self.placement.planned_for = Some(state);
         self.placement.planning = true;
@@ -90,18 +89,16 @@ impl Planner {
         steps: &mut Vec<PlannerStep>,
     ) {
         self.placement.planning = false;
-        let keyspaces = view.metadata.keyspaces();
         let nodes = self.placement.planned_for.as_ref().map(|(_, nodes)| nodes.as_slice());
         let nodes = nodes.unwrap_or_default();
         let mut budget = MoveBudget::new(view);
         let mut assigned = Vec::new();
         let mut is_waiting = false;
         let changes = with_substitutes(view, changes, &mut is_waiting);
-        let is_maintenance =
-            view.metadata.members().all().any(|it| it.presence == Presence::Offline);
+        let is_maintenance = view.members.all().any(|it| it.presence == Presence::Offline);
         let explain = |(group, Placed { replicas: mut to, leader }): (GroupId, Placed)| {
             to.sort_unstable();
-            let shard = keyspaces.shard(group)?;
+            let shard = view.keyspaces.shard(group)?;
             Some((reason(view, shard, &to), shard, to, leader))
         };
         let mut changes: Vec<_> = changes.into_iter().filter_map(explain).collect();
@@ -160,7 +157,7 @@ impl Planner {
         }
         let due = |(group, replica): (GroupId, &Replica)| {
             let since = replica.log.leads_since()?;
-            let leader = view.metadata.keyspaces().shard(group)?.leader;
+            let leader = view.keyspaces.shard(group)?.leader;
             let fit = leader != me && view.host.net.links.hears(now, leader);
             let fit = fit
                 && !view.host.disk.space.is_full(leader)
@@ -168,7 +165,7 @@ impl Planner {
             // A non-voter cannot lead, and must not block the transfer of other shards.
             let fit = fit && replica.log.members().votes(leader);
             // The copies of a new member fill its links, and requests to it would wait behind them.
-            let fit = fit && !view.metadata.members().is_arriving(leader);
+            let fit = fit && !view.members.is_arriving(leader);
             (fit && since + patience * 6 <= now).then_some(PlannerStep::HandOver(group, leader))
         };
         let before = steps.len();
@@ -204,7 +201,7 @@ impl Planner {
             );
             replica.is_some_and(|it| has_members(&it.log, &view.metadata.wanted(shard.group)))
         };
-        let moving = view.metadata.keyspaces().shards().filter(|shard| shard.moving);
+        let moving = view.keyspaces.shards().filter(|shard| shard.moving);
         let settled = { moving.filter(there) }
             .filter(|shard| reported.insert((shard.group, shard.assigned)))
             .map(|shard| Change::Settled { group: shard.group, assigned: shard.assigned });
@@ -222,12 +219,11 @@ impl Planner {
         steps: &mut Vec<PlannerStep>,
     ) {
         let node = view.host.own.me;
-        let keyspaces = view.metadata.keyspaces();
-        let Some(until) = keyspaces.deletion_to_confirm(node) else { return };
+        let Some(until) = view.keyspaces.deletion_to_confirm(node) else { return };
         let (confirmed, again) = self.placement.cleared;
         let here =
             view.host.groups.iter().map(|(group, _)| group).chain(view.shards.in_transition());
-        let left = { here }.any(|group| keyspaces.is_gone(group));
+        let left = { here }.any(|group| view.keyspaces.is_gone(group));
         if left || (until <= confirmed && view.now < again) {
             return;
         }
@@ -246,8 +242,8 @@ fn with_substitutes(
     let mut changes: BTreeMap<GroupId, Placed> = planned.into_iter().collect();
     let mut substitutes = Substitutes::new(view);
     let is_late = |it: &Member| it.presence == Presence::Up && !view.can_take_replica(it.id);
-    let has_late_member = view.metadata.members().all().any(is_late);
-    for keyspace in view.metadata.keyspaces().all() {
+    let has_late_member = view.members.all().any(is_late);
+    for keyspace in view.keyspaces.all() {
         for shard in &keyspace.shards {
             // The number of replicas may have changed while the plan was computed.
             if changes.get(&shard.group).is_some_and(|it| it.replicas.len() != keyspace.replicas) {
@@ -259,11 +255,8 @@ fn with_substitutes(
                 continue;
             }
             *is_waiting |= has_late_member;
-            *is_waiting |= view
-                .metadata
-                .members()
-                .all()
-                .any(|it| view.host.disk.has_refused_copy(it.id, shard.group));
+            *is_waiting |=
+                view.members.all().any(|it| view.host.disk.has_refused_copy(it.id, shard.group));
             let placed = substitutes.place(shard, keyspace.replicas);
             if placed.replicas == shard.nodes {
                 changes.remove(&shard.group);
@@ -276,10 +269,10 @@ fn with_substitutes(
 }
 
 /// The nodes that may hold shards. Those that are drained or whose presence `counts` rejects are to hold none.
-pub(super) fn holders(metadata: &Metadata, counts: impl Fn(Presence) -> bool) -> Vec<Node> {
-    let able = || metadata.members().all().filter(|member| member.may_hold());
+pub(super) fn holders(members: &Membership, counts: impl Fn(Presence) -> bool) -> Vec<Node> {
+    let able = || members.all().filter(|member| member.may_hold());
     let node = |(member, domain): (&Member, u32)| {
-        let stays = !metadata.members().is_drained(member.id) && counts(member.presence);
+        let stays = !members.is_drained(member.id) && counts(member.presence);
         Node { id: member.id, weight: member.site.weight, domain, stays }
     };
     able().zip(domains(able().map(|member| member.site.zone.as_str()))).map(node).collect()
@@ -287,19 +280,16 @@ pub(super) fn holders(metadata: &Metadata, counts: impl Fn(Presence) -> bool) ->
 
 /// Why a shard is to be held by these nodes.
 fn reason(view: &PlannerView<'_>, shard: &Shard, nodes: &[NodeId]) -> Reason {
-    let metadata = view.metadata;
     let leaving = || shard.nodes.iter().copied().filter(|node| !nodes.contains(node));
-    let is_dead = |node: &NodeId| {
-        metadata.members().get(*node).is_some_and(|it| it.presence == Presence::Dead)
-    };
+    let is_dead = |node: &NodeId| view.has_presence(*node, Presence::Dead);
     let spread = |nodes: &[NodeId]| {
         let zones =
-            nodes.iter().filter_map(|node| Some(metadata.members().get(*node)?.site.zone.as_str()));
+            nodes.iter().filter_map(|node| Some(view.members.get(*node)?.site.zone.as_str()));
         domains(zones).into_iter().collect::<BTreeSet<u32>>().len()
     };
     if let Some(node) = leaving().find(is_dead) {
         Reason::Dead { node }
-    } else if let Some(node) = leaving().find(|node| metadata.members().is_drained(*node)) {
+    } else if let Some(node) = leaving().find(|node| view.members.is_drained(*node)) {
         Reason::Drained { node }
     } else if let Some(node) = leaving().find(|node| view.is_move_blocked_by(shard, *node)) {
         Reason::Full { node }
@@ -322,11 +312,7 @@ fn move_can_finish(shard: &Shard, nodes: &[Node]) -> bool {
 fn by_replicas(keyspaces: &Keyspaces) -> Vec<(usize, Vec<(GroupId, Placed)>)> {
     let mut all: BTreeMap<usize, Vec<(GroupId, Placed)>> = BTreeMap::new();
     for keyspace in keyspaces.all() {
-        let placed = |shard: &Shard| {
-            let replicas = shard.nodes.clone();
-            let leader = Some(shard.leader);
-            (shard.group, Placed { replicas, leader })
-        };
+        let placed = |shard: &Shard| (shard.group, shard.placed());
         all.entry(keyspace.replicas).or_default().extend(keyspace.shards.iter().map(placed));
     }
     all.into_iter().collect()

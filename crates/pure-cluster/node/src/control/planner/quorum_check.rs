@@ -60,14 +60,14 @@ impl Planner {
 impl QuorumCheck {
     /// The response if no further member is heard.
     fn refusal(&self, view: &PlannerView<'_>) -> Option<Response> {
-        let PlannerView { host, metadata, now, .. } = *view;
+        let PlannerView { host, metadata, members, now, .. } = *view;
         let is_heard = |id| id == host.own.me || host.net.links.heard(id) > Some(self.began);
         let is_live_voter = |id: NodeId| {
-            metadata.members().has_role(id, Role::Voter)
+            members.has_role(id, Role::Voter)
                 && (id == host.own.me || !host.net.links.is_silent(now, id))
         };
         if let Change::Remove { node, .. } = self.change {
-            let others = || metadata.members().with_role(Role::Voter).filter(|it| it.id != node);
+            let others = || members.with_role(Role::Voter).filter(|it| it.id != node);
             let heard = others().filter(|it| is_heard(it.id)).count();
             // The metadata has a better reason to keep the last voter.
             let is_needed = others().count() > 0 && 2 * heard <= others().count();
@@ -78,7 +78,7 @@ impl QuorumCheck {
         let is_given_up = |it: &Member| {
             !it.is_vacating() && after.members().get(it.id).is_some_and(Member::is_vacating)
         };
-        let is_needed = metadata.members().all().any(|it| is_live_voter(it.id) && is_given_up(it))
+        let is_needed = members.all().any(|it| is_live_voter(it.id) && is_given_up(it))
             && after.risks(is_heard).has(Risk::NoFutureQuorum);
         is_needed.then_some(Response::Unchanged(MemberError::ListWithoutQuorum))
     }

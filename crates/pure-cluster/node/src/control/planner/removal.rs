@@ -15,7 +15,6 @@
 
 use super::{Planner, PlannerStep, PlannerView};
 use crate::event::{MemberError, Note, Response};
-use crate::replica::log::pending_changes::pending_changes;
 use alloc::vec::Vec;
 use base::{NodeId, RequestId, Time};
 use metadata::member::{ListingState, Member, Role};
@@ -28,7 +27,7 @@ const DEAD_AFTER: u32 = 2;
 /// A member that is to leave, and the request that waits for that.
 #[derive(Debug)]
 pub(super) struct Removal {
-    id: RequestId,
+    pub(super) id: RequestId,
     node: NodeId,
     /// The deadline for responding to the request.
     until: Time,
@@ -78,21 +77,21 @@ impl Planner {
     /// On the metadata leader, takes the next step for each member that a change of the list of servers has asked to vacate.
     /// [`Planner::assign_votes`] and [`Planner::balance`] take its vote and its shards.
     pub(super) fn vacate_members(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
-        let metadata = view.metadata;
         let Some(log) = view.led_log() else { return };
-        let mut vacating = metadata.members().all().filter(|it| it.is_vacating()).peekable();
+        let mut vacating = view.members.all().filter(|it| it.is_vacating()).peekable();
         let is_step =
             |it| matches!(it, Change::Leave(_) | Change::Demote(_) | Change::Remove { .. });
-        if vacating.peek().is_none() || pending_changes(log, metadata.applied()).any(is_step) {
+        if vacating.peek().is_none() || view.is_pending(is_step) {
             return;
         }
-        let are_votes_settled = view.host.votes.moving(log, metadata).is_some_and(<[_]>::is_empty);
+        let are_votes_settled =
+            view.host.votes.moving(log, view.metadata).is_some_and(<[_]>::is_empty);
         let step = |member: &Member| {
             let node = member.id;
-            if member.role != Role::Learner && !metadata.members().is_drained(node) {
+            if member.role != Role::Learner && !view.members.is_drained(node) {
                 return would_drain(view, node).then_some(Change::Leave(node));
             }
-            let is_needed = member.role == Role::Voter || metadata.keyspaces().has_holder(node);
+            let is_needed = member.role == Role::Voter || view.keyspaces.has_holder(node);
             let is_leaving = member.is_in(ListingState::Leaving);
             let last = if is_leaving {
                 Change::Remove { node, dead: false }
@@ -141,19 +140,17 @@ impl Planner {
 
 fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
     let Removal { node, until, drained, .. } = *removal;
-    let metadata = view.metadata;
-    let keyspaces = view.metadata.keyspaces();
     // The local metadata may be stale, so the metadata leader decides.
-    if !metadata.members().has(node) || !keyspaces.has_holder(node) {
+    if !view.members.has(node) || !view.keyspaces.has_holder(node) {
         return RemovalStep::Propose(Change::Remove { node, dead: false });
     }
     // The last heartbeat of a process that has just died is still valid, but its connections are closed.
     let heard = view.host.net.reaches(view.now, node);
     let has_stopped_copying = is_dead(view, node) && is_only_copying(view, node);
     if base::mutant!(MemberRemovedBeforeDrain, is_dead(view, node) && !has_stopped_copying, true) {
-        return if metadata.risks_of_losing(node, |it| view.is_reachable(it)).is_empty() {
+        return if view.metadata.risks_of_losing(node, |it| view.is_reachable(it)).is_empty() {
             RemovalStep::Propose(Change::Remove { node, dead: true })
-        } else if !metadata.risks_of_losing(node, |it| !is_dead(view, it)).is_empty() {
+        } else if !view.metadata.risks_of_losing(node, |it| !is_dead(view, it)).is_empty() {
             RemovalStep::End(MemberError::NoMajority)
         } else if view.now < until {
             // Another holder is late, which is too little evidence for either answer.
@@ -162,7 +159,7 @@ fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
             RemovalStep::End(MemberError::HoldsShards)
         };
     }
-    match view.metadata.members().is_drained(node) {
+    match view.members.is_drained(node) {
         false if drained => RemovalStep::End(MemberError::CalledOff),
         _ if until <= view.now => RemovalStep::End(MemberError::HoldsShards),
         drained if drained || !(heard || has_stopped_copying) => RemovalStep::Wait { drained },
@@ -177,8 +174,8 @@ fn is_only_copying(view: &PlannerView<'_>, node: NodeId) -> bool {
     let risks = view.metadata.risks_of_losing(node, |it| !is_dead(view, it));
     let is_refuted = |risk: &Risk| match *risk {
         Risk::MajorityInDoubt(group) => {
-            let shard = view.metadata.keyspaces().shard(group);
-            shard.is_some_and(|it| it.complete_holders().all(|holder| holder != node))
+            let shard = view.keyspaces.shard(group);
+            shard.is_some_and(|it| !it.is_complete_on(node))
                 && view.host.leaders().has_leader(view.now, group) == Some(true)
         }
         _ => false,

@@ -21,7 +21,7 @@ pub(super) struct Substitutes<'a> {
 impl<'a> Substitutes<'a> {
     pub(super) fn new(view: &'a PlannerView<'a>) -> Self {
         let mut load = BTreeMap::new();
-        for node in view.metadata.keyspaces().shards().flat_map(|shard| &shard.nodes) {
+        for node in view.keyspaces.shards().flat_map(|shard| &shard.nodes) {
             *load.entry(*node).or_default() += 1;
         }
         Self { view, load }
@@ -59,7 +59,7 @@ impl<'a> Substitutes<'a> {
             nodes.push(substitute);
         }
         // A move to a dead node would never end. It is given up if it only adds replicas: otherwise it would cost one.
-        let is_complete = |node: &NodeId| shard.complete_holders().any(|it| it == *node);
+        let is_complete = |node: &NodeId| shard.is_complete_on(*node);
         if shard.holders.iter().all(|holder| shard.nodes.contains(&holder.node)) {
             lost.retain(|node| is_complete(node) || !self.view.has_presence(*node, Presence::Dead));
         }
@@ -77,9 +77,8 @@ impl<'a> Substitutes<'a> {
     }
 
     fn may_keep(&self, node: NodeId) -> bool {
-        let metadata = self.view.metadata;
-        metadata.members().get(node).is_some_and(|it| it.presence != Presence::Dead)
-            && !metadata.members().is_drained(node)
+        self.view.members.get(node).is_some_and(|it| it.presence != Presence::Dead)
+            && !self.view.members.is_drained(node)
     }
 
     /// The member in the zone with the fewest of these nodes, and there the one with the least load for its weight.
@@ -91,19 +90,19 @@ impl<'a> Substitutes<'a> {
                 && self.view.can_take(shard, it.id)
                 && !nodes.contains(&it.id)
         };
-        let able = self.view.metadata.members().all().filter(is_able);
+        let able = self.view.members.all().filter(is_able);
         able.min_by_key(|it| self.crowding(it, nodes)).map(|it| it.id)
     }
 
     fn most_crowded(&self, nodes: &[NodeId]) -> Option<NodeId> {
-        let members = nodes.iter().filter_map(|node| self.view.metadata.members().get(*node));
+        let members = nodes.iter().filter_map(|node| self.view.members.get(*node));
         members.max_by_key(|it| self.crowding(it, nodes)).map(|it| it.id)
     }
 
     /// How many of the nodes are in the member's zone, and its load for its weight.
     fn crowding(&self, member: &Member, nodes: &[NodeId]) -> (usize, u64) {
         let zone = &member.site.zone;
-        let others = nodes.iter().filter_map(|node| self.view.metadata.members().get(*node));
+        let others = nodes.iter().filter_map(|node| self.view.members.get(*node));
         let in_zone = others.filter(|it| !zone.is_empty() && it.site.zone == *zone).count();
         let load = self.load.get(&member.id).copied().unwrap_or_default();
         let scale = u64::from(placement::place::WEIGHT_MAX);

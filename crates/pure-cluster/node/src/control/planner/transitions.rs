@@ -20,7 +20,7 @@ impl Planner {
     pub(super) fn end_transitions(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
         let Some(log) = view.led_log() else { return };
         let mut ended = Vec::new();
-        for (node, transition) in view.metadata.members().transitions() {
+        for (node, transition) in view.members.transitions() {
             if has_intended_vote(view, node) && !self.has_more_steps(view, node) {
                 ended.push(Change::Followed { node, since: transition.since });
             }
@@ -33,25 +33,24 @@ impl Planner {
 
     /// Whether the planner has yet to give the node a vote or a replica, or to take a replica from a removed one.
     fn has_more_steps(&self, view: &PlannerView<'_>, node: NodeId) -> bool {
-        let metadata = view.metadata;
         let is_repairing = || !self.liveness.is_paused() && is_restoring_replicas(view);
-        let Some(member) = metadata.members().get(node) else {
-            return metadata.keyspaces().has_holder(node) || is_repairing();
+        let Some(member) = view.members.get(node) else {
+            return view.keyspaces.has_holder(node) || is_repairing();
         };
-        if !metadata.members().is_arriving(node) {
+        if !view.members.is_arriving(node) {
             return false;
         }
-        if !member.has_started() || metadata.members().incarnation(node).is_none() {
+        if !member.has_started() || view.members.incarnation(node).is_none() {
             return true;
         }
         // `is_silent` may have been set before the member started.
         if member.is_silent && !view.is_heard_anywhere(node) {
             // A member that is down gets nothing more for now. If it votes already, clients must learn that.
-            return metadata.members().is_newcomer(node);
+            return view.members.is_newcomer(node);
         }
-        metadata.members().awaits_vote(node)
-            || metadata.members().is_newcomer(node) && self.has_missing_voter(view)
-            || metadata.is_getting_replicas(node)
+        view.members.awaits_vote(node)
+            || view.members.is_newcomer(node) && self.has_missing_voter(view)
+            || view.metadata.is_getting_replicas(node)
             // During an outage nothing is assigned, and only further members may end it.
             || !self.liveness.is_paused() && awaits_replicas(view.host, node)
             || member.role == Role::Voter && is_repairing()
@@ -61,28 +60,26 @@ impl Planner {
 /// Whether established members are making up for the replicas of a dead one. Until they have, a shard survives fewer
 /// failures than the list of members suggests. A shard without a majority would hold up the transition for ever.
 fn is_restoring_replicas(view: &PlannerView<'_>) -> bool {
-    let metadata = view.metadata;
-    let is_up = |node| metadata.members().get(node).is_some_and(Member::is_up);
+    let is_up = |node| view.members.get(node).is_some_and(Member::is_up);
     let mut established =
-        metadata.members().all().filter(|it| it.is_up() && !metadata.members().is_arriving(it.id));
-    metadata.keyspaces().shards().all(|shard| shard.has_majority(is_up))
+        view.members.all().filter(|it| it.is_up() && !view.members.is_arriving(it.id));
+    view.keyspaces.shards().all(|shard| shard.has_majority(is_up))
         && established.any(|it| view.host.has_room(it.id) && awaits_replicas(view.host, it.id))
 }
 
 /// Whether the metadata group and `default` have committed that the node votes, or that it does not, as the metadata
 /// intends. No removed member may be left among their voters: the node may be its successor.
 fn has_intended_vote(view: &PlannerView<'_>, node: NodeId) -> bool {
-    let PlannerView { host, metadata, .. } = view;
     let has_followed = |group| {
-        let Some(replica) = host.groups.get(group) else { return false };
+        let Some(replica) = view.host.groups.get(group) else { return false };
         let members = replica.log.members();
         // Until `default` has logged the newest intention, its leader may still act on an older one.
         let is_current =
-            group == GroupId::METADATA || members.by() >= metadata.members().roles_changed().0;
+            group == GroupId::METADATA || members.by() >= view.members.roles_changed().0;
         is_current
             && is_settled(&replica.log)
-            && members.votes(node) == metadata.members().has_role(node, Role::Voter)
-            && members.voters().into_iter().all(|voter| metadata.members().has(voter))
+            && members.votes(node) == view.members.has_role(node, Role::Voter)
+            && members.voters().into_iter().all(|voter| view.members.has(voter))
     };
     has_followed(GroupId::METADATA) && has_followed(GroupId::DEFAULT)
 }

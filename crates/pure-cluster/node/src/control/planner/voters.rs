@@ -13,7 +13,7 @@ use super::{Planner, PlannerStep, PlannerView};
 use crate::event::{Member, Note, Reason, RepairStep};
 use crate::host::space::copy_size;
 use crate::replica::log::ReplicatedLog;
-use crate::replica::log::pending_changes::{holds_up_votes, pending_changes};
+use crate::replica::log::pending_changes::holds_up_votes;
 use alloc::vec::Vec;
 use base::NodeId;
 use consensus::members;
@@ -31,22 +31,18 @@ impl Planner {
         let Some(log) = view.led_log().filter(|_| !view.leaving) else {
             return self.full_since = None;
         };
-        if let Some(count) = self
-            .policy
-            .voters
-            .filter(|it| usize::from(*it) != view.metadata.members().voters_limit())
+        if let Some(count) =
+            self.policy.voters.filter(|it| usize::from(*it) != view.members.voters_limit())
         {
-            if pending_changes(log, view.metadata.applied())
-                .all(|it| it != Change::LimitVoters(count))
-            {
+            if !view.is_pending(|it| it == Change::LimitVoters(count)) {
                 steps.push(PlannerStep::Announce(Vec::from([Change::LimitVoters(count)])));
             }
             return;
         }
         let Some(moving) = view.host.votes.moving(log, view.metadata) else { return };
-        let voters: Vec<&Member> = view.metadata.members().with_role(Role::Voter).collect();
+        let voters: Vec<&Member> = view.members.with_role(Role::Voter).collect();
         let has_missing_voter = self.has_missing_voter(view);
-        let has_surplus = voters.len() > view.metadata.members().voters_max()
+        let has_surplus = voters.len() > view.members.voters_max()
             || self.policy.has_surplus(voters.len(), view.metadata);
         let lacks_room = |id| view.host.disk.space.is_full_for(log.me, id, base::GroupId::DEFAULT);
         let full = voters.iter().copied().find(|it| lacks_room(it.id));
@@ -58,7 +54,7 @@ impl Planner {
         let selection = VoterSelection { view, log, voters, full, has_missing_voter, has_surplus };
         if let Some((from, to, why)) = selection.next(moving, self.liveness.may_act()) {
             steps.push(PlannerStep::Note(Note::Repair(RepairStep::Vote { from, to, why })));
-            let after = view.metadata.members().roles_changed();
+            let after = view.members.roles_changed();
             steps.push(PlannerStep::Announce(Vec::from([Change::Vote { from, to, after }])));
         }
     }
@@ -102,7 +98,7 @@ impl VoterSelection<'_> {
             let of_full = || self.of_full().filter(|it| may_act && is_moving(it));
             return self.of_vacating().filter(is_moving).or_else(of_full);
         }
-        if view.metadata.members().has_free_vote() {
+        if view.members.has_free_vote() {
             let to = self.successor(None).map(|it| (None, Some(it.id), Reason::Missing));
             return to.or_else(|| self.of_vacating());
         }
@@ -118,16 +114,13 @@ impl VoterSelection<'_> {
         {
             return None;
         }
-        let is_drained = |it: &Member| view.metadata.members().is_drained(it.id);
+        let is_drained = |it: &Member| view.members.is_drained(it.id);
         let from = *voters
             .iter()
             .max_by_key(|it| (is_drained(it), self.in_zone_of(it, None), it.id != self.log.me))?;
-        if voters.len() > view.metadata.members().voters_max() {
-            return self.is_possible(members::Change::Remove(from.id)).then_some((
-                Some(from.id),
-                None,
-                Reason::Balance,
-            ));
+        if voters.len() > view.members.voters_max() {
+            let is_safe = self.is_possible(members::Change::Remove(from.id));
+            return is_safe.then_some((Some(from.id), None, Reason::Balance));
         }
         let to = self.successor(Some(from)).filter(|it| !is_drained(it))?;
         let before = self.in_zone_of(from, Some(from));
@@ -175,19 +168,17 @@ impl VoterSelection<'_> {
         from: Option<&Member>,
         is_eligible: impl Fn(&Member) -> bool,
     ) -> Option<&Member> {
-        let PlannerView { host, metadata, .. } = self.view;
+        let PlannerView { host, members, .. } = self.view;
         // `from` may have died before the group gave it the vote, which its predecessor then still has.
         let is_leaving = |node: &NodeId| {
-            from.is_some_and(|it| it.id == *node)
-                || !metadata.members().has_role(*node, Role::Voter)
+            from.is_some_and(|it| it.id == *node) || !members.has_role(*node, Role::Voter)
         };
         let old = self.log.members().voters().into_iter().find(is_leaving);
         let is_fit = |it: &&Member| {
             let new = it.id;
             let change = old
                 .map_or(members::Change::Promote(new), |old| members::Change::Replace { old, new });
-            let is_kept =
-                from.is_none() && self.has_missing_voter && metadata.members().is_newcomer(new);
+            let is_kept = from.is_none() && self.has_missing_voter && members.is_newcomer(new);
             it.presence == Presence::Up
                 && is_eligible(it)
                 && !is_kept
@@ -199,10 +190,8 @@ impl VoterSelection<'_> {
                 && !host.disk.stall.has(host.own.me, new)
                 && (old == Some(new) || self.is_possible(change))
         };
-        let mut standbys: Vec<&Member> = metadata.members().with_role(Role::Standby).collect();
-        standbys.sort_by_cached_key(|it| {
-            (metadata.members().is_drained(it.id), self.in_zone_of(it, from))
-        });
+        let mut standbys: Vec<&Member> = members.with_role(Role::Standby).collect();
+        standbys.sort_by_cached_key(|it| (members.is_drained(it.id), self.in_zone_of(it, from)));
         standbys.into_iter().find(is_fit)
     }
 

@@ -67,8 +67,10 @@ pub(super) struct Coordinator {
     rebuild: Rebuild,
     old: Vec<OldShard>,
     new: Vec<GroupId>,
+    /// The switch is proposed only when all calls of `Retire` have succeeded (I246).
     step: CoordinatorStep,
     unsent: Vec<CoordinatorCall>,
+    /// By their numbers, which are never reused: a late response must not count for another call (I246).
     sent: BTreeMap<u64, CoordinatorCall>,
     /// These are sent again at the next tick.
     failed: Vec<CoordinatorCall>,
@@ -131,6 +133,7 @@ impl Coordinator {
                 Some(shard) => subrequests.submit_to(shard, call.request.clone(), continuation),
                 None => subrequests.submit(call.request.clone(), continuation),
             }
+            base::invariant!(I246, !self.sent.contains_key(last_call));
             self.sent.insert(*last_call, call);
         }
     }
@@ -156,14 +159,12 @@ impl Coordinator {
                 return self.cancel(CancelReason::Mismatch);
             }
             failure => {
-                match failure {
-                    Response::Error(RequestError::Unavailable(Unavailable::NoSpace)) => {
-                        self.obstacle = CancelReason::NoSpace
+                if let Response::Error(RequestError::Unavailable(why)) = failure {
+                    match why {
+                        Unavailable::NoSpace => self.obstacle = CancelReason::NoSpace,
+                        Unavailable::ValueUnreadable => self.obstacle = CancelReason::Unreadable,
+                        _ => {}
                     }
-                    Response::Error(RequestError::Unavailable(Unavailable::ValueUnreadable)) => {
-                        self.obstacle = CancelReason::Unreadable
-                    }
-                    _ => {}
                 }
                 return self.failed.push(call);
             }
@@ -318,22 +319,19 @@ impl Coordinator {
     }
 
     fn step_new(&mut self, action: &RebuildAction) {
-        let call = |group: &GroupId| CoordinatorCall {
-            shard: Some(*group),
-            request: step_request(*group, self.rebuild.id, action.clone()),
-        };
-        self.unsent.extend(self.new.iter().map(call));
+        self.unsent.extend(self.new.iter().map(|it| step_call(*it, self.rebuild.id, action)));
     }
 
     fn step_old(&mut self, action: &RebuildAction) {
-        let call = |it: &OldShard| CoordinatorCall {
-            shard: Some(it.group),
-            request: step_request(it.group, self.rebuild.id, action.clone()),
-        };
-        self.unsent.extend(self.old.iter().filter(|it| !it.is_lost).map(call));
+        let sealable = self.old.iter().filter(|it| !it.is_lost);
+        self.unsent.extend(sealable.map(|it| step_call(it.group, self.rebuild.id, action)));
     }
 
     fn update(&mut self, update: RebuildUpdate) {
+        base::invariant!(
+            I246,
+            !matches!(update, RebuildUpdate::Switch(_)) || self.step == CoordinatorStep::Retire
+        );
         let change = KeyspaceChange::UpdateRebuild(self.rebuild.id, update);
         let request = Request::of_node(GroupId::METADATA, Body::ChangeKeyspaces(change));
         self.unsent.push(CoordinatorCall { shard: None, request });
@@ -356,6 +354,10 @@ fn export(
 ) -> CoordinatorCall {
     let query = StateQuery::Export(Box::new(ExportQuery { from, bytes_max, survivor }));
     CoordinatorCall { shard: Some(group), request: Request::of_node(group, Body::Read(query)) }
+}
+
+fn step_call(group: GroupId, rebuild: Index, action: &RebuildAction) -> CoordinatorCall {
+    CoordinatorCall { shard: Some(group), request: step_request(group, rebuild, action.clone()) }
 }
 
 pub(super) fn step_request(group: GroupId, rebuild: Index, action: RebuildAction) -> Request {

@@ -322,7 +322,7 @@ fn new_shards_avoid_a_member_on_an_empty_disk() {
     let created = NewKeyspace { name: "created".into(), ..keyspace.definition().unwrap() };
     site.cluster.answer(at, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(created))));
     let newest = metadata(&site.cluster);
-    for id in [newest.rebuild().unwrap().target(), base::KeyspaceId::named("created")] {
+    for id in [newest.rebuilds().newest().unwrap().target(), base::KeyspaceId::named("created")] {
         let new = newest.keyspaces().get(id).unwrap();
         assert!(new.shards.iter().all(|it| !it.nodes.contains(&emptied)), "{new:?}");
     }

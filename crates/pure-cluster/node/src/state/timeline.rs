@@ -112,6 +112,7 @@ impl Codec for Timeline {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use base::NodeId;
     use consensus::entry::EntryKind;
 
     /// The timeline from a checkpoint at `from` on, of a log with a letter for each entry. `a` and `A` are two

@@ -407,7 +407,7 @@ fn a_standby_serves_the_hash_and_the_snapshot_of_a_voter() {
         let response = scene.ask(at, Body::Read(StateQuery::Snapshot { partial: false }));
         let Response::Snapshot(mut it) = response else { panic!("{response:?}") };
         let chunks: Vec<_> = std::iter::from_fn(|| it.next_chunk()).collect();
-        ((it.revision(), it.keys(), it.place(), it.log_time(), it.service(), it.protocol()), chunks)
+        ((it.revision(), it.keys(), it.place, it.log_time, it.service(), it.protocol), chunks)
     });
     assert_eq!((Some(relayed.0.0.0), &relayed.0), (newest, &own.0));
     assert!(relayed.1 == own.1);

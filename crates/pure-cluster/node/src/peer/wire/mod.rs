@@ -65,9 +65,16 @@ pub(crate) fn decode_frame(frame: Bytes) -> Result<Vec<GroupMessage>, CodecError
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::event::{Class, ReplacementObstacle};
     use crate::peer::heartbeat::{Activity, DiskHealth};
     use crate::peer::heartbeat::{DefaultLead, NodeHeartbeat};
+    use crate::peer::round_trip::Stamp;
+    use crate::state::timeline::Timeline;
+    use base::{Ballot, ChunkId, Index, NodeId, Time};
     use consensus::coordinator::Heartbeat;
+    use consensus::entry::Place;
+    use consensus::repair::LogReport;
+    use core::time::Duration;
     use metadata::member::Member;
     use model::session::{SessionQuery, SessionStatus};
 
@@ -234,6 +241,29 @@ mod tests {
             "messages",
             &Vec::from_iter(frame().1.iter().map(encode)),
         );
+    }
+
+    /// The golden messages lack these.
+    #[test]
+    fn parts_of_responses_and_headroom_keep_their_bytes() {
+        use base::codec::{decode, encode};
+        use placement::sizing::{CopySize, Headroom};
+        let call_id = CallId { process: 1, number: 2 };
+        let part = PartId { response: 3, number: 4 };
+        let ids = [1_u64, 2, 3].map(u64::to_le_bytes).concat();
+        let headroom =
+            Headroom { spare: CopySize { disk: 5, memory: 6 }, refused: vec![GroupId(7)] };
+        for (message, bytes) in [
+            (
+                PeerMessage::ResponsePart { call_id, part, is_last: true, body: "x".into() },
+                [&[32], &ids[..], &[4, 1, b'x']].concat(),
+            ),
+            (PeerMessage::ResponsePartRequest { call_id, part }, [&[33], &ids[..], &[4]].concat()),
+            (PeerMessage::Headroom(headroom), vec![50, 5, 6, 7]),
+        ] {
+            assert_eq!(encode(&message), bytes);
+            assert_eq!(decode(&bytes.into()), Ok(message));
+        }
     }
 
     /// The suite records this traffic of a cluster with all three protocols, after this test has run.

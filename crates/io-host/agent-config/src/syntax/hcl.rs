@@ -1,45 +1,125 @@
-//! Reads HCL with `hcl-edit`, after it was rewritten as HCL 2.
+//! Reads HCL 1, the version that Consul reads.
+//!
+//! ```text
+//! file    entry…
+//! entry   key "=" value  |  key label… "{" entry… "}"
+//! value   string | number | boolean | "[" value… "]" | "{" entry… "}"
+//! ```
+//!
+//! Commas are optional, and each label is one more object around its block. The parser recurses once for each level,
+//! so `depth`, the number of objects and lists around a value, is bounded.
 
-use hcl_edit::Span;
-use hcl_edit::expr::Expression;
-
-use super::rewrite::{Rewritten, rewrite};
-use super::tree::{Entry, Node, SyntaxError, Value};
+use super::token::{Token, Tokens, invalid};
+use super::tree::{Entry, Node, SyntaxError, Value, too_deep};
+use crate::limits::DEPTH_MAX;
+use serde_json::Number;
 
 pub(crate) fn parse(text: &str) -> Result<Node, SyntaxError> {
-    let source = rewrite(text)?;
-    let root = hcl_edit::parser::parse_expr(&source.text).map_err(|error| {
-        // The error's `Display` would quote the line, which may hold a token.
-        let line = source.line_at(error.location().offset());
-        SyntaxError::new(line, format!("invalid HCL: {}", error.message()))
-    })?;
-    convert(&root, &source)
+    let mut tokens = Tokens::new(text);
+    let mut entries = Vec::new();
+    while let Some(token) = tokens.read()? {
+        if !matches!(token, Token::Punctuation(',')) {
+            entries.push(entry(&mut tokens, token, 1)?);
+        }
+    }
+    Ok(Node { line: 1, value: Value::Object(entries) })
 }
 
-fn convert(expression: &Expression, source: &Rewritten) -> Result<Node, SyntaxError> {
-    let line = source.line_at(expression.span().map_or(0, |span| span.start));
-    let unsupported = || SyntaxError::new(line, "invalid HCL: expected a plain value");
-    let value = match expression {
-        Expression::Bool(value) => Value::Bool(*value.value()),
-        Expression::String(text) => Value::Text(text.value().clone()),
-        Expression::Number(number) => {
-            let integer = number.as_i64().map(serde_json::Number::from);
-            let number = integer.or_else(|| serde_json::Number::from_f64(number.as_f64()?));
-            Value::Number(number.ok_or_else(unsupported)?)
+fn entry(tokens: &mut Tokens<'_>, first: Token<'_>, depth: usize) -> Result<Entry, SyntaxError> {
+    let line = tokens.line;
+    let key = match first {
+        Token::Text(text) => text,
+        Token::Word(word) => word.to_owned(),
+        Token::Punctuation(sign) => return Err(unexpected(tokens, sign)),
+    };
+    let value = match after_key(tokens)? {
+        Token::Punctuation('=') => {
+            let first = after_key(tokens)?;
+            value(tokens, first, depth)?.value
         }
-        Expression::Array(items) => {
-            Value::List(items.iter().map(|item| convert(item, source)).collect::<Result<_, _>>()?)
-        }
-        Expression::Parenthesis(block) => {
-            let items = block.inner().as_array().ok_or_else(unsupported)?;
-            let pairs = items.iter().zip(items.iter().skip(1)).step_by(2);
-            let entries = pairs.map(|(key, value)| {
-                let key = key.as_str().ok_or_else(unsupported)?.to_owned();
-                Ok(Entry { key, node: convert(value, source)? })
-            });
-            Value::Object(entries.collect::<Result<_, _>>()?)
-        }
-        _ => return Err(unsupported()),
+        next => block(tokens, next, line, depth)?,
+    };
+    Ok(Entry { key, node: Node { line, value } })
+}
+
+/// Reads the labels and the block of the key on `line`. An error blames that line, since later keys pass for labels.
+fn block(
+    tokens: &mut Tokens<'_>,
+    first: Token<'_>,
+    line: usize,
+    depth: usize,
+) -> Result<Value, SyntaxError> {
+    let key = match first {
+        Token::Text(text) => text,
+        Token::Word(word) => word.to_owned(),
+        Token::Punctuation('{') => return items(tokens, '}', depth, entry).map(Value::Object),
+        Token::Punctuation(_) => return Err(invalid(line, "expected `=` or `{` after the key")),
+    };
+    let depth = deeper(tokens, depth)?;
+    let next = after_key(tokens)?;
+    let value = block(tokens, next, line, depth)?;
+    Ok(Value::Object(vec![Entry { key, node: Node { line, value } }]))
+}
+
+fn value(tokens: &mut Tokens<'_>, first: Token<'_>, depth: usize) -> Result<Node, SyntaxError> {
+    let line = tokens.line;
+    let value = match first {
+        Token::Text(text) => Value::Text(text),
+        Token::Word(word @ ("true" | "false")) => Value::Bool(word == "true"),
+        Token::Word(word) => match number(word) {
+            Some(number) => Value::Number(number),
+            None => return Err(tokens.error("expected a value; strings need double quotes")),
+        },
+        Token::Punctuation('{') => Value::Object(items(tokens, '}', depth, entry)?),
+        Token::Punctuation('[') => Value::List(items(tokens, ']', depth, value)?),
+        Token::Punctuation(sign) => return Err(unexpected(tokens, sign)),
     };
     Ok(Node { line, value })
+}
+
+/// Reads what stands between the bracket that was just read and `closing`.
+fn items<T>(
+    tokens: &mut Tokens<'_>,
+    closing: char,
+    depth: usize,
+    item: fn(&mut Tokens<'_>, Token<'_>, usize) -> Result<T, SyntaxError>,
+) -> Result<Vec<T>, SyntaxError> {
+    let line = tokens.line;
+    let depth = deeper(tokens, depth)?;
+    let mut items = Vec::new();
+    loop {
+        match tokens.read()? {
+            None => return Err(invalid(line, "this bracket is never closed")),
+            Some(Token::Punctuation(',')) => {}
+            Some(Token::Punctuation(sign)) if sign == closing => return Ok(items),
+            Some(first) => items.push(item(tokens, first, depth)?),
+        }
+    }
+}
+
+/// An integer may be hexadecimal or octal, and a float without a fraction counts as one.
+fn number(word: &str) -> Option<Number> {
+    let integer = match word.strip_prefix('0') {
+        Some(rest) if rest.starts_with(['x', 'X']) => i64::from_str_radix(rest.get(1..)?, 16),
+        Some(_) => i64::from_str_radix(word, 8),
+        None => word.parse(),
+    };
+    if integer.is_ok() || !word.contains(['.', 'e', 'E']) {
+        return integer.ok().map(Number::from);
+    }
+    let float: f64 = word.parse().ok()?;
+    let whole = float as i64;
+    if whole as f64 == float { Some(whole.into()) } else { Number::from_f64(float) }
+}
+
+fn after_key<'a>(tokens: &mut Tokens<'a>) -> Result<Token<'a>, SyntaxError> {
+    tokens.read()?.ok_or_else(|| tokens.error("the key has no value"))
+}
+
+fn deeper(tokens: &Tokens<'_>, depth: usize) -> Result<usize, SyntaxError> {
+    if depth < DEPTH_MAX { Ok(depth + 1) } else { Err(SyntaxError::new(tokens.line, too_deep())) }
+}
+
+fn unexpected(tokens: &Tokens<'_>, sign: char) -> SyntaxError {
+    tokens.error(&format!("unexpected `{sign}`"))
 }

@@ -2,7 +2,6 @@
 
 mod hcl;
 mod json;
-mod rewrite;
 mod token;
 mod tree;
 

@@ -1,15 +1,16 @@
-//! Splits HCL 1 into tokens, and spells its strings as HCL 2 needs them.
+//! Splits HCL 1 into tokens.
 //!
 //! HCL 1 has no templates: `${HOME}` in a script and `%{http_code}` for curl are plain text.
 
 use super::tree::SyntaxError;
+use std::str::Chars;
 
 pub(super) enum Token<'a> {
     /// One of `{}[]=,`.
     Punctuation(char),
     /// A name, a number or a boolean.
     Word(&'a str),
-    /// A string or a heredoc, as what stands between the quotes of an HCL 2 string.
+    /// A string or a heredoc, with its escapes resolved.
     Text(String),
 }
 
@@ -46,7 +47,7 @@ impl<'a> Tokens<'a> {
     }
 
     pub(super) fn error(&self, message: &str) -> SyntaxError {
-        SyntaxError::new(self.line, format!("invalid HCL: {message}"))
+        invalid(self.line, message)
     }
 
     fn take(&mut self, bytes: usize) -> &'a str {
@@ -79,31 +80,26 @@ impl<'a> Tokens<'a> {
     fn string(&mut self) -> Result<String, SyntaxError> {
         let mut text = String::new();
         let mut braces = 0usize;
-        let mut characters = self.rest.char_indices().skip(1).peekable();
-        while let Some((at, character)) = characters.next() {
+        let mut previous = None;
+        self.take(1);
+        let mut characters = self.rest.chars();
+        while let Some(mut character) = characters.next() {
+            let is_after_dollar = previous.replace(character) == Some('$');
             match character {
                 '"' if braces == 0 => {
-                    self.take(at + 1);
+                    self.take(self.rest.len() - characters.as_str().len());
                     return Ok(text);
                 }
                 '\n' if braces == 0 => break,
-                '\\' if braces == 0 => match characters.next() {
-                    Some((_, 'a')) => push_literal(&mut text, '\x07'),
-                    Some((_, 'v')) => push_literal(&mut text, '\x0b'),
-                    Some((_, escaped)) => text.extend(['\\', escaped]),
-                    None => break,
-                },
-                '$' if characters.next_if(|(_, next)| *next == '{').is_some() => {
-                    braces += 1;
-                    push_literal(&mut text, '$');
-                    text.push('{');
+                '\\' if braces == 0 => {
+                    let why = r#"invalid escape sequence; expected \n, \r, \t, \", \\ or \uXXXX"#;
+                    character = unescape(&mut characters).ok_or_else(|| self.error(why))?;
                 }
-                '{' | '}' if braces > 0 => {
-                    braces = if character == '{' { braces + 1 } else { braces - 1 };
-                    text.push(character);
-                }
-                _ => push_literal(&mut text, character),
+                '{' if braces > 0 || is_after_dollar => braces += 1,
+                '}' if braces > 0 => braces -= 1,
+                _ => {}
             }
+            text.push(character);
         }
         Err(self.error(if braces == 0 { "the string has no end" } else { "`${` has no `}`" }))
     }
@@ -131,9 +127,7 @@ impl<'a> Tokens<'a> {
         let mut text = String::new();
         for line in lines {
             let line = line.strip_prefix(indentation).filter(|_| strips).unwrap_or(line);
-            for character in line.chars().chain(['\n']) {
-                push_literal(&mut text, character);
-            }
+            text.extend([line, "\n"]);
         }
         Ok(text)
     }
@@ -143,11 +137,27 @@ fn is_in_word(character: char) -> bool {
     character.is_alphanumeric() || matches!(character, '_' | '-' | '+' | '.')
 }
 
-/// Appends a character so that HCL 2 gives it no meaning.
-fn push_literal(text: &mut String, character: char) {
-    if matches!(character, '$' | '%' | '"' | '\\') || character.is_control() {
-        text.push_str(&format!("\\u{:04x}", u32::from(character)));
-    } else {
-        text.push(character);
+/// Reads what follows a backslash.
+fn unescape(characters: &mut Chars<'_>) -> Option<char> {
+    match characters.next()? {
+        'a' => Some('\x07'),
+        'n' => Some('\n'),
+        'r' => Some('\r'),
+        't' => Some('\t'),
+        'v' => Some('\x0b'),
+        itself @ ('"' | '\\') => Some(itself),
+        letter @ ('u' | 'U') => {
+            let digits = if letter == 'u' { 4 } else { 8 };
+            let mut code = 0;
+            for _ in 0..digits {
+                code = code * 16 + characters.next()?.to_digit(16)?;
+            }
+            char::from_u32(code)
+        }
+        _ => None,
     }
+}
+
+pub(super) fn invalid(line: usize, message: &str) -> SyntaxError {
+    SyntaxError::new(line, format!("invalid HCL: {message}"))
 }

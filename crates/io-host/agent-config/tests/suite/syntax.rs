@@ -53,11 +53,18 @@ fn a_definition_keeps_its_line_and_its_unknown_keys() {
 }
 
 #[test]
+fn numbers_of_hcl_have_bases_and_exponents() {
+    let config = hcl("check { args = [010, 0xe, -3, 80.0, 1e3, 0.5] }").unwrap();
+    assert_eq!(config.checks[0].json["args"], json!([8, 14, -3, 80, 1000, 0.5]));
+}
+
+#[test]
 fn strings_of_hcl_have_no_templates() {
     for (written, meant) in [
         (r#""${HOME:-/} $${A} $B %{http_code} 5%""#, "${HOME:-/} $${A} $B %{http_code} 5%"),
         (r#""${f("a\n", {})} \"b\"""#, r#"${f("a\n", {})} "b""#),
         (r#""\t\\\u00e9\a é # //""#, "\t\\é\x07 é # //"),
+        (r#""\u0024{\U0001F600""#, "${\u{1f600}"),
         ("<<EOF\n  a \"${B\" \\n\n  EOF\n", "  a \"${B\" \\n\n"),
         ("<<-EOF\n    a\n  b\n  EOF\n", "  a\nb\n"),
         ("\"\"", ""),

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use journal::checkpoint::{Chunk, Contents};
 
 /// An incremental backup decoder. The caller passes [`Self::wants`] bytes at a time to [`Self::take`].
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Reading {
     stage: ReadStage,
     sum: Sha256,
@@ -22,8 +22,9 @@ pub struct Reading {
     contents: Option<Contents>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum ReadStage {
+    #[default]
     Head,
     /// The length of the next chunk; zero after the last one.
     Length,
@@ -60,17 +61,11 @@ pub struct Totals {
     pub sum: [u8; SHA256_BYTES],
 }
 
-impl Default for Reading {
-    fn default() -> Self {
-        Self::new()
-    }
-}
-
 impl Reading {
     /// Creates a reader at the start of a backup.
     #[must_use]
     pub fn new() -> Self {
-        Self { stage: ReadStage::Head, sum: Sha256::new(), read: 0, contents: None }
+        Self::default()
     }
 
     /// The number of bytes to pass next; zero if there is nothing more to read.
@@ -135,7 +130,9 @@ impl Reading {
                 let id = chunk_id(&mut reader)?;
                 let plain = reader.rest();
                 check(content_id(&plain) == id, "chunk")?;
-                self.chunks().for_each(|contents| contents.chunks.push(Chunk { id, bytes }));
+                if let Some(contents) = &mut self.contents {
+                    contents.chunks.push(Chunk { id, bytes });
+                }
                 (ReadStage::Length, Some(Found::Chunk(plain)))
             }
             ReadStage::Totals => (ReadStage::Padding(self.totals(reader)?), None),
@@ -150,10 +147,6 @@ impl Reading {
             }
             ReadStage::Done | ReadStage::Error(_) => (self.stage, None),
         })
-    }
-
-    fn chunks(&mut self) -> impl Iterator<Item = &mut Contents> {
-        self.contents.iter_mut()
     }
 
     /// Bounds the length before the caller is asked to read that many bytes.

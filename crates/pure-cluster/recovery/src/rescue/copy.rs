@@ -22,9 +22,9 @@ use node::state::machine::GroupMachine;
 #[derive(Clone, Debug)]
 pub(super) struct GroupCopy {
     pub(super) protocol: ProtocolKind,
-    machine: GroupMachine,
-    place: Place,
-    log_time: u64,
+    pub(super) machine: GroupMachine,
+    pub(super) place: Place,
+    pub(super) log_time: u64,
     /// Whether the replica was an initial member or has received the group's state since. A newly added replica that
     /// has received nothing does not know what the group held.
     initialized: bool,
@@ -93,14 +93,6 @@ impl GroupCopy {
     fn last(&self) -> Place {
         let last = self.entries.last();
         last.map_or(self.place, |(ballot, entry)| Place { ballot: *ballot, index: entry.index })
-    }
-
-    pub(super) const fn machine(&self) -> &GroupMachine {
-        &self.machine
-    }
-
-    pub(super) fn to_state(&self) -> (GroupMachine, Index, u64) {
-        (self.machine.clone(), self.place.index, self.log_time)
     }
 
     /// Reads large values of the state.

@@ -9,12 +9,9 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::prng::Prng;
-use base::{Ballot, ClusterId, GroupId, Incarnation, NodeId};
-use bytes::Bytes;
+use base::{ClusterId, GroupId, Incarnation, NodeId};
 use consensus::members::Members;
-use consensus::protocol::Protocol;
 use consensus::quorum::Voters;
-use journal::checkpoint::Contents;
 use journal::disk::Disk;
 use journal::identity;
 use journal::record::Owner;
@@ -67,16 +64,19 @@ pub fn make(
             true => GroupCopy::empty(group, service.unwrap_or_default(), copy.protocol),
             false => copy,
         };
-        let (ballot, promise) = Protocol::bootstrap(copy.protocol);
         let machine = new_state(&holder, group, &copy, &metadata, options, &mut lost)?;
-        let contents = write_state(disk, &directory, group, &copy, machine)?;
         let members = match metadata.keyspaces().shard(group) {
             Some(_) => members.clone().since(incarnation.0),
             None => members.clone(),
         };
-        let contents = Contents { ballot, members: members.encode(), ..contents };
-        directory.write_manifest(disk, &contents)?;
-        groups.push(NewReplica { contents, incarnation, promise });
+        let mut replica = NewReplica::new(group, copy.protocol, copy.place.index, incarnation);
+        let contents = &mut replica.contents;
+        contents.log_time = copy.log_time;
+        contents.service = machine.kind().map_or(0, |it| it as u8);
+        contents.members = members.encode();
+        let load = |needs| copy.load(needs);
+        directory.write_checkpoint(disk, machine.freeze(), contents, ValueLayout::whole, load)?;
+        groups.push(replica);
     }
     directory.begin_log(disk, options.segment_bytes, &groups)?;
     let old = survivors.first().map(Survivor::cluster).unwrap_or_default();
@@ -101,7 +101,7 @@ fn new_state(
     options: &RescueOptions,
     lost: &mut Vec<LostValues>,
 ) -> Result<GroupMachine, RescueError> {
-    let mut machine = copy.machine().clone();
+    let mut machine = copy.machine.clone();
     let Some(state) = machine.service_mut() else {
         return Ok(GroupMachine::Metadata(metadata.clone()));
     };
@@ -116,38 +116,4 @@ fn new_state(
         lost.push(LostValues { keyspace, keys, skipped_writes });
     }
     Ok(machine)
-}
-
-/// Writes the chunks of one group's checkpoint.
-fn write_state(
-    disk: &mut dyn Disk,
-    directory: &NewDirectory,
-    group: GroupId,
-    copy: &GroupCopy,
-    machine: GroupMachine,
-) -> Result<Contents, RescueError> {
-    let protocol = copy.protocol as u8;
-    let (_, index, log_time) = copy.to_state();
-    let ballot = Ballot::ZERO;
-    let members = Bytes::new();
-    let service = machine.kind().map_or(0, |it| it as u8);
-    let mut contents = Contents {
-        group,
-        index,
-        ballot,
-        log_time,
-        chunks: Vec::new(),
-        values: Vec::new(),
-        service,
-        protocol,
-        members,
-    };
-    directory.write_state_with(
-        disk,
-        machine.freeze(),
-        &mut contents,
-        ValueLayout::whole,
-        |needs| copy.load(needs),
-    )?;
-    Ok(contents)
 }

@@ -5,7 +5,6 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::cipher::MasterKeys;
 use base::{ClusterId, GroupId, Index, NodeId, Revision};
-use core::fmt;
 use journal::disk::DiskError;
 use journal::identity::IdentityError;
 use metadata::bootstrap::MemberSpec;
@@ -80,76 +79,54 @@ pub struct Rescued {
 }
 
 /// Why a rescue failed.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RescueError {
     /// No data directory was given.
+    #[error("name at least one data directory")]
     NoSurvivors,
     /// The data directory has no identity file.
+    #[error("it is no data directory: no node has ever started there")]
     Empty,
     /// The identity file cannot be read.
+    #[error("{0}")]
     Identity(IdentityError),
     /// This version does not know the protocol with this number.
+    #[error("a newer version wrote it: protocol {0} is not known here")]
     Protocol(u8),
     /// The data directories belong to different clusters.
+    #[error(
+        "they are of different clusters, {0} and {1}: what one holds says nothing of \
+         the other"
+    )]
     DifferentClusters(ClusterId, ClusterId),
     /// A checkpoint or the log cannot be read.
+    #[error("{0}")]
     Unreadable(String),
     /// No directory has a large value that is needed.
+    #[error(
+        "a large value is damaged in the directory of {node}, and no other directory has it\n  \
+         try: another member's directory, a backup, or --drop-lost-values, which deletes its key"
+    )]
     LostValue {
         /// The node whose copy of the shard was chosen.
         node: String,
     },
     /// No copy of the metadata group lists any members.
+    #[error("none of them has read yet who belongs to the cluster: nothing was written in it")]
     NoMetadata,
     /// The list of members was lost with this damage.
+    #[error(
+        "too much is damaged to recover a cluster: {0}\n  try: restore the damaged files or a \
+         backup, or name another member's data directory"
+    )]
     Damaged(String),
     /// The new data directory cannot be created.
-    Create(ImportError),
+    #[error("{0}")]
+    Create(#[from] ImportError),
 }
-
-impl fmt::Display for RescueError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoSurvivors => f.write_str("name at least one data directory"),
-            Self::Empty => f.write_str("it is no data directory: no node has ever started there"),
-            Self::Identity(why) => why.fmt(f),
-            Self::Protocol(number) => {
-                write!(f, "a newer version wrote it: protocol {number} is not known here")
-            }
-            Self::DifferentClusters(one, other) => write!(
-                f,
-                "they are of different clusters, {one} and {other}: what one holds says nothing of \
-                 the other"
-            ),
-            Self::Unreadable(why) => f.write_str(why),
-            Self::LostValue { node } => write!(
-                f,
-                "a large value is damaged in the directory of {node}, and no other directory has it\n  \
-                 try: another member's directory, a backup, or --drop-lost-values, which deletes its key"
-            ),
-            Self::NoMetadata => f.write_str(
-                "none of them has read yet who belongs to the cluster: nothing was written in it",
-            ),
-            Self::Damaged(why) => write!(
-                f,
-                "too much is damaged to recover a cluster: {why}\n  try: restore the damaged files or a \
-                 backup, or name another member's data directory"
-            ),
-            Self::Create(why) => why.fmt(f),
-        }
-    }
-}
-
-impl core::error::Error for RescueError {}
 
 impl From<DiskError> for RescueError {
     fn from(why: DiskError) -> Self {
         Self::Create(ImportError::Disk(why))
-    }
-}
-
-impl From<ImportError> for RescueError {
-    fn from(why: ImportError) -> Self {
-        Self::Create(why)
     }
 }

@@ -15,9 +15,12 @@ use config::{ServerConfig, ZOOKEEPER_KEYSPACE, ZooKeeperSettings};
 use data_dir::zookeeper::Directories;
 use data_dir::{ImportRecord, NewDirectory, RealDisk, has_node};
 use metadata::bootstrap::MemberSpec;
+use metadata::keyspace::ServiceKind;
 use metadata::state::Metadata;
 use metadata::users::Users;
 use model::contract::DataModel;
+use node::state::machine::GroupMachine;
+use node::state::restore::StateRestore;
 use recovery::backup::{BackupError, Found, Reading, read_end, read_missing};
 pub use recovery::backup::{DIRECTORY, Head, ShardOf, end, missing};
 use recovery::import::{ImportOptions, Importer};
@@ -30,7 +33,7 @@ use std::path::{Path, PathBuf};
 pub const DEFAULT: &str = "default";
 
 /// What to restore of a backup.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Selection<'a> {
     /// The only keyspace; `None` selects all.
     pub keyspace: Option<&'a str>,
@@ -49,6 +52,13 @@ pub struct Selection<'a> {
     pub log_dir: Option<&'a Path>,
     /// The file with the private key, if the backup is encrypted.
     pub identity: Option<&'a Path>,
+}
+
+impl Selection<'_> {
+    /// Selects the keys of etcd's file, from a cluster of any size.
+    pub(super) fn keys_only() -> Self {
+        Self { allow_alone: true, ..Self::default() }
+    }
 }
 
 /// A data directory that was made from a backup.
@@ -70,26 +80,14 @@ pub fn look(path: &Path, identity: Option<&Path>) -> Result<Backup, BackupFault>
             checks_digest: true,
             max_buffer_bytes: ZooKeeperSettings::default().max_buffer_bytes,
         };
-        return Ok(zookeeper_files::read(
-            &Directories::found_in(path, path),
-            options,
-            &mut |_| {},
-        )?
-        .0);
+        let source = Directories::found_in(path, path);
+        let (backup, _) = zookeeper_files::read(&source, options, &mut |_| {})?;
+        return Ok(backup);
     } else if !is_etcd(path) {
         return read(path, identity, &mut |_| {}, |_| Ok(()));
     }
     let has_hash = path.metadata().is_ok_and(|it| etcd_files::has_hash(it.len()));
-    let selection = Selection {
-        keyspace: None,
-        users: true,
-        allow_missing: false,
-        allow_alone: true,
-        bump: 0,
-        skip_hash_check: !has_hash,
-        log_dir: None,
-        identity,
-    };
+    let selection = Selection { users: true, skip_hash_check: !has_hash, ..Selection::keys_only() };
     let mut backup = read_etcd(path, selection, &mut |_| {})?.backup;
     let unchecked = "It has no SHA-256, so damage inside its values cannot be detected.";
     backup.remarks.extend((!has_hash).then(|| unchecked.to_owned()));
@@ -180,15 +178,7 @@ pub(super) fn read_etcd(
         bytes,
         partial: false,
     };
-    let backup = Backup {
-        parts: vec![part],
-        missing: Vec::new(),
-        partial: false,
-        size: bytes,
-        members,
-        storage_version,
-        remarks,
-    };
+    let backup = Backup { members, storage_version, remarks, ..Backup::of_part(part) };
     Ok(EtcdContents { backup, machine, users, had_users })
 }
 
@@ -252,16 +242,16 @@ pub fn restore(
             .map(u64::to_le_bytes)
             .concat();
         let options = import_options(&target, selection, &contents);
-        let mut importer = Importer::begin(disk, &options).map_err(BackupFault::Found)?;
+        let mut importer = Importer::begin(disk, &options)?;
         backup.remarks.extend(quota_remark(config, machine.bytes_held()));
-        importer.add_etcd(disk, machine, users).map_err(BackupFault::Found)?;
+        importer.add_etcd(disk, machine, users)?;
         (importer, backup, had_users && !selection.users)
     } else {
         let (importer, backup) = import_own(path, selection, &target, disk, progress)?;
         (importer, backup, false)
     };
     progress(Stage::Verifying);
-    let imported = importer.finish(disk).map_err(BackupFault::Found)?;
+    let imported = importer.finish(disk)?;
     directory.finish()?;
     Ok(Restored { backup, cluster: imported.cluster, lost_users: imported.lost_users || had_users })
 }
@@ -299,8 +289,8 @@ fn import_zookeeper(
     refuse_split(path, backup.members, selection)?;
     backup.remarks.push(tree_quota_remark(config, data.summary().bytes));
     let options = import_options(target, selection, &data.hash().to_le_bytes());
-    let mut importer = Importer::begin(disk, &options).map_err(BackupFault::Found)?;
-    importer.add_zookeeper(disk, ZOOKEEPER_KEYSPACE, data).map_err(BackupFault::Found)?;
+    let mut importer = Importer::begin(disk, &options)?;
+    importer.add_zookeeper(disk, ZOOKEEPER_KEYSPACE, data)?;
     record.store(disk, &config.data_dir)?;
     Ok((importer, backup))
 }
@@ -327,8 +317,7 @@ fn import_own(
     let Selection { keyspace, allow_missing, .. } = selection;
     let hash = File::open(path).and_then(|file| hash_of(&file, file.metadata()?.len(), progress));
     let hash = hash.map_err(fault(path))?;
-    let mut importer = Importer::begin(disk, &import_options(target, selection, &hash))
-        .map_err(BackupFault::Found)?;
+    let mut importer = Importer::begin(disk, &import_options(target, selection, &hash))?;
     let mut backup = read(path, selection.identity, progress, |next| {
         match next {
             Found::Head(head) => importer.open(*head),
@@ -344,7 +333,7 @@ fn import_own(
         return Err(BackupFault::Incomplete(backup.missing));
     }
     for shard in &backup.missing {
-        importer.add_empty(disk, shard.group).map_err(BackupFault::Found)?;
+        importer.add_empty(disk, shard.group)?;
     }
     Ok((importer, backup))
 }
@@ -391,7 +380,32 @@ pub(super) fn read(
     read_stream(path, age::open(path, identity)?, progress, each)
 }
 
-/// The same for the plain bytes of that file.
+/// Reads the whole file, and passes on the state of each group for which `select` names a data model, one at a time.
+pub(super) fn read_states(
+    path: &Path,
+    identity: Option<&Path>,
+    select: impl Fn(&Head) -> Option<ServiceKind>,
+    mut each: impl FnMut(&Head, GroupMachine) -> Result<(), BackupFault>,
+) -> Result<Backup, BackupFault> {
+    let mut open = None;
+    read(path, identity, &mut |_| {}, |found| match found {
+        Found::Head(head) => {
+            let group = GroupId(head.keyspace.0);
+            open = select(head).map(|service| (*head, StateRestore::new(group, service as u8)));
+            Ok(())
+        }
+        Found::Chunk(chunk) => {
+            let Some((_, restore)) = &mut open else { return Ok(()) };
+            restore.add(chunk).map_err(|why| unfit(path, why))
+        }
+        Found::End(_) => {
+            let Some((head, restore)) = open.take() else { return Ok(()) };
+            each(&head, restore.finish(head.place.index).map_err(|why| unfit(path, why))?)
+        }
+    })
+}
+
+/// Like [`read`], for the plain bytes of that file.
 fn read_stream(
     path: &Path,
     input: Box<dyn Read>,
@@ -446,15 +460,7 @@ fn read_stream(
     let shard =
         |group: &GroupId| shards.iter().find(|it| it.group == *group).cloned().ok_or_else(unknown);
     let missing = file.missing.iter().map(shard).collect::<Result<_, _>>()?;
-    Ok(Backup {
-        parts,
-        missing,
-        partial,
-        size: file.size,
-        members: 0,
-        storage_version: None,
-        remarks: Vec::new(),
-    })
+    Ok(Backup { parts, missing, partial, size: file.size, ..Backup::default() })
 }
 
 /// Reads a single backup, or a sequence of backups that starts with that of the metadata group.

@@ -11,7 +11,7 @@ use std::io;
 use std::path::Path;
 
 /// A summary of a backup file.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Backup {
     /// The state of `default`, and of each shard of the other keyspaces, in the order of the file.
     pub parts: Vec<BackupPart>,
@@ -27,6 +27,13 @@ pub struct Backup {
     pub storage_version: Option<String>,
     /// What an operator should know about it, as whole sentences.
     pub remarks: Vec<String>,
+}
+
+impl Backup {
+    /// The summary of another store's files, which hold one shard.
+    pub(super) fn of_part(part: BackupPart) -> Self {
+        Self { size: part.bytes, parts: vec![part], ..Self::default() }
+    }
 }
 
 /// The state of one shard.
@@ -82,7 +89,7 @@ pub enum BackupFault {
     Directory(#[from] DirectoryError),
     /// The requested cluster member cannot be bootstrapped from the file.
     #[error("cannot restore: {0}")]
-    Found(ImportError),
+    Found(#[from] ImportError),
 }
 
 /// The SHA-256 of the first bytes of a file.

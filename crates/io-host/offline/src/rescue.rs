@@ -20,17 +20,9 @@ pub enum RescueFault {
     /// No node has run in this directory.
     #[error("{} is not the data directory of a node: it has no member/snap/db/node.id\n  try: for a zoo.cfg's dataDir or a Consul data_dir, its folder `trimaran`", .0.display())]
     NoNode(PathBuf),
-    /// A directory cannot be opened, perhaps because its node runs.
+    /// A directory cannot be read, perhaps because its node runs.
     #[error("{0}")]
     Directory(#[from] DirectoryError),
-    /// A directory is unusable.
-    #[error("{}: {why}", path.display())]
-    Unfit {
-        /// The path.
-        path: PathBuf,
-        /// The cause.
-        why: RescueError,
-    },
     /// The directories cannot be combined into a new cluster.
     #[error("{0}")]
     Rescue(RescueError),
@@ -52,7 +44,7 @@ pub fn look(
         }
         let disk = RealDisk::open(path)?;
         let looked = rescue::look(Box::new(disk), master_keys, base::limits::SEGMENT_BYTES);
-        looked.map_err(|why| RescueFault::Unfit { path: path.clone(), why })
+        Ok(looked.map_err(|why| data_dir::unfit(path, why))?)
     };
     directories.iter().map(look).collect()
 }

@@ -6,9 +6,10 @@ use base::cipher::MasterKeys;
 use config::ZOOKEEPER_KEYSPACE;
 use data_dir::has_node;
 use data_dir::zookeeper::{Directories, EPOCH_SHIFT, EPOCHS, FENCE, LOG, SNAPSHOT, sync};
+use metadata::keyspace::ServiceKind;
 use model::contract::DataModel;
 use node::state::machine::GroupMachine;
-use recovery::zk::{BackupTree, Export};
+use recovery::zk::Export;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -76,14 +77,16 @@ fn read_backup(
     path: &Path,
     remarks: &mut Vec<String>,
 ) -> Result<Option<GroupMachine>, BackupFault> {
-    let mut tree = BackupTree::default();
-    let backup = backup::read(path, None, &mut |_| {}, |next| {
-        tree.add(next).map_err(|why| unfit(path, why))
+    let mut tree = None;
+    let select = |head: &backup::Head| head.service.filter(|it| *it == ServiceKind::ZooKeeper);
+    let backup = backup::read_states(path, None, select, |_, machine| {
+        tree = Some(machine);
+        Ok(())
     })?;
     if backup.parts.iter().any(|it| it.partial && it.keyspace == ZOOKEEPER_KEYSPACE) {
         remarks.push("The backup is partial: writes that were acknowledged before it was saved may be missing.".into());
     }
-    Ok(tree.finish())
+    Ok(tree)
 }
 
 fn read_directories(
@@ -97,7 +100,6 @@ fn read_directories(
     }
     let survivors = rescue::look(&paths, master_keys).map_err(|why| match why {
         rescue::RescueFault::Directory(why) => BackupFault::Directory(why),
-        rescue::RescueFault::Unfit { path, why } => unfit(&path, why),
         why => unfit(first, why),
     })?;
     for (path, survivor) in paths.iter().zip(&survivors) {

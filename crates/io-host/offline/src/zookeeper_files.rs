@@ -75,20 +75,7 @@ pub(super) fn read(
         bytes,
         partial: false,
     };
-    let parts = vec![part];
-    let missing = Vec::new();
-    Ok((
-        Backup {
-            parts,
-            missing,
-            partial: false,
-            size: bytes,
-            members,
-            storage_version: None,
-            remarks,
-        },
-        data,
-    ))
+    Ok((Backup { members, remarks, ..Backup::of_part(part) }, data))
 }
 
 /// Reads the newest intact snapshot and the later transactions, as ZooKeeper does at its start.

@@ -2,15 +2,13 @@
 
 use super::database::{CONTAINER, COUNTER_BITS, SCHEMES, TTL, ZooKeeperDatabase, import};
 use super::error::ZkError;
-use crate::backup::Found;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use any_model::{ServiceKind, State};
-use base::{GroupId, Index, Revision};
+use any_model::State;
+use base::Revision;
 use bytes::BufMut;
 use model::contract::DataModel;
 use node::state::machine::GroupMachine;
-use node::state::restore::{StateRestore, StateRestoreError};
 use zookeeper::{Acls, Data, Mode, Stat, StoredZnode};
 
 /// A tree as ZooKeeper gets it: without sessions and ephemeral znodes, one epoch later.
@@ -25,43 +23,6 @@ pub struct Export {
     pub source_zxid: u64,
     /// How many ephemeral znodes were left out.
     pub ephemerals: usize,
-}
-
-/// Picks ZooKeeper's keyspace out of a backup while that is read.
-#[derive(Default, Debug)]
-pub struct BackupTree {
-    open: Option<(StateRestore, Index)>,
-    found: Option<GroupMachine>,
-}
-
-impl BackupTree {
-    /// Takes the next part of the backup.
-    ///
-    /// # Errors
-    /// The chunks of that keyspace are no valid state.
-    pub fn add(&mut self, next: &Found) -> Result<(), StateRestoreError> {
-        match next {
-            Found::Head(head) if head.service == Some(ServiceKind::ZooKeeper) => {
-                let group = GroupId(head.keyspace.0);
-                let restore = StateRestore::new(group, ServiceKind::ZooKeeper as u8);
-                self.open = Some((restore, head.place.index));
-            }
-            Found::Head(_) => {}
-            Found::Chunk(chunk) => self.open.iter_mut().try_for_each(|it| it.0.add(chunk))?,
-            Found::End(_) => {
-                if let Some((restore, index)) = self.open.take() {
-                    self.found = Some(restore.finish(index)?);
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// The state of the keyspace, if the backup has it.
-    #[must_use]
-    pub fn finish(self) -> Option<GroupMachine> {
-        self.found
-    }
 }
 
 impl Export {

@@ -12,7 +12,7 @@ mod snapshot;
 
 pub use database::ZooKeeperDatabase;
 pub use error::ZkError;
-pub use export::{BackupTree, Export};
+pub use export::Export;
 pub use log::RecordHead;
 
 #[cfg(test)]

@@ -105,7 +105,7 @@ fn as_etcdutl(words: &[OsString]) -> Result<(), Failure> {
         EtcdutlCommand::Snapshot(command) => {
             // etcdutl reads no variables.
             let client = args::ClientArgs { write_out, ..args::ClientArgs::default() };
-            let context = ClientContext::resolve(&client, &args::env::FixedEnv)?;
+            let context = ClientContext::resolve(&client, &args::env::FixedEnv(&[]))?;
             let command = args::RootCommand::Snapshot(args::SnapshotCommand::File(command));
             os::block_on(command::run(&command, &context, command::Stdin::Readable))
         }

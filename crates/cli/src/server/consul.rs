@@ -70,7 +70,7 @@ fn run_server(sources: Sources, files: Config) -> Result<(), Failure> {
 }
 
 fn warn_of_exposure(config: &ServerConfig) {
-    let verifies = config.client_tls.as_ref().is_some_and(|it| it.files.authorities.is_some());
+    let verifies = config.verifies_clients();
     let clients = config.listen_client.iter().chain(&config.consul.listen);
     let clients = clients.filter(|it| !(it.secure && verifies)).filter_map(|it| it.address.tcp());
     for address in

@@ -29,9 +29,9 @@ pub(crate) fn run<R>(
     let words = flags::with_two_dashes(words);
     let args = help::parse::<ServerArgs>(&words)?;
     let mut settings = Settings::new(&args, &env::ProcessEnv).map_err(Failure::arguments)?;
-    let files = Embedded::read(&args, &mut settings).map_err(Failure::error)?;
+    let files = Embedded::read(&mut settings).map_err(Failure::error)?;
     let Unused { mut refusals, ignored, suspect } = settings.unused();
-    let resolved = flags::resolve(&args, &settings);
+    let resolved = flags::resolve(&settings);
     if !refusals.is_empty() {
         refusals.extend(resolved.err());
         return Err(Failure::feature(refusals.join("\n")));
@@ -39,7 +39,7 @@ pub(crate) fn run<R>(
     let mut resolved = resolved.map_err(Failure::arguments)?;
     files.complete(&mut resolved.config).map_err(Failure::arguments)?;
     // Before certificates are written there, and before a cluster is asked to add this node.
-    check_data_dir(&resolved.config.data_dir, settings.of(&args.data_dir, "data-dir").is_none())?;
+    check_data_dir(&resolved.config.data_dir, settings.of("data-dir").is_none())?;
     if args.own_session {
         // It fails only if the process already leads a session, which is fine.
         let _ = rustix::process::setsid();
@@ -49,13 +49,9 @@ pub(crate) fn run<R>(
     }
     let relay = args.dev_relay.as_ref().map(|dir| start_relay(dir, &resolved.config.name));
     let _relay = relay.transpose()?;
-    let outputs = settings.list(&args.log_outputs, "log-outputs");
-    let format = settings.of(&args.log_format, "log-format");
-    let log = log::start(
-        &settings.text(&args.log_level, "log-level", "info"),
-        &outputs,
-        format.as_deref(),
-    )?;
+    let outputs = settings.list("log-outputs");
+    let format = settings.of("log-format");
+    let log = log::start(&settings.text("log-level", "info"), &outputs, format.as_deref())?;
     for (setting, why) in ignored {
         tracing::info!(setting, why, "ignored a setting of etcd");
     }
@@ -69,7 +65,7 @@ pub(crate) fn run<R>(
     let banner = if has_banner { banner::of(&resolved.config) } else { String::new() };
     let mut config = resolved.config;
     files.review.log();
-    flags::log_warnings(&config, &args, &settings);
+    flags::log_warnings(&config, &settings);
     let start = || {
         serve::load_keys(&mut config)?;
         auto_tls::prepare(&config, resolved.validity)?;
@@ -100,8 +96,7 @@ fn check_data_dir(data_dir: &Path, is_default: bool) -> Result<(), Failure> {
 /// Handles SIGHUP. Certificates and the audit log need none: they follow their files.
 fn reload(args: &ServerArgs, log: &log::Log) {
     log.reopen();
-    let level = Settings::new(args, &env::ProcessEnv)
-        .map(|it| it.text(&args.log_level, "log-level", "info"));
+    let level = Settings::new(args, &env::ProcessEnv).map(|it| it.text("log-level", "info"));
     match level.and_then(|level| log.set_level(&level).map(|()| level)) {
         Ok(log_level) => tracing::info!(
             log_level,
@@ -113,21 +108,16 @@ fn reload(args: &ServerArgs, log: &log::Log) {
 
 /// The configuration of the node for which a restore makes a data directory.
 pub(crate) fn restored(args: &RestoreArgs) -> Result<ServerConfig, Failure> {
-    let mut server = ServerArgs {
-        name: args.name.clone(),
-        data_dir: args.data_dir.clone(),
-        initial_cluster: args.initial_cluster.clone(),
-        initial_cluster_token: args.initial_cluster_token.clone(),
-        initial_advertise_peer_urls: args.initial_advertise_peer_urls.clone(),
-        protocol: args.protocol.clone(),
-        quorums: args.quorums.clone(),
-        votes: args.votes.clone(),
-        // Also for etcdutl: a script must not write plaintext beside a server that has these variables.
-        keys: args.keys.or_variables(&env::ProcessEnv),
-        // Nothing is listened on.
-        insecure: true,
-        ..ServerArgs::default()
-    };
-    server.zookeeper.zookeeper_config.clone_from(&args.zookeeper_config);
+    // Even etcdutl takes the keys from the variables: a script must not write plaintext beside a server that has them.
+    let mut server = ServerArgs::insecure(args.keys.or_variables(&env::ProcessEnv));
+    server.set("name", args.name.clone());
+    server.set("data-dir", args.data_dir.clone());
+    server.set("initial-cluster", args.initial_cluster.clone());
+    server.set("initial-cluster-token", args.initial_cluster_token.clone());
+    server.set("initial-advertise-peer-urls", args.initial_advertise_peer_urls.clone());
+    server.set("protocol", args.protocol.clone());
+    server.set("quorums", args.quorums.clone());
+    server.set("votes", args.votes.clone());
+    server.set("zookeeper-config", args.zookeeper_config.clone());
     flags::resolve_offline(&server).map_err(Failure::arguments)
 }

@@ -25,14 +25,14 @@ pub(crate) fn collect_facts(
     let mut args = help::parse::<ServerArgs>(&flags::with_two_dashes(&words))?;
     let settings = Settings::new(&args, &ProcessEnv).map_err(Failure::arguments)?;
     let mut flags = settings.unused().refusals;
-    if let Err(why) = flags::resolve(&args, &settings) {
+    if let Err(why) = flags::resolve(&settings) {
         // One line for each listener that is open, and an indented one for its remedy.
         let errors = why.split("\n--").enumerate();
         flags.extend(errors.map(|(at, it)| if at == 0 { it.into() } else { format!("--{it}") }));
     }
     // An open listener must not hide what is wrong with the certificates.
-    args.insecure = true;
-    let resolved = Settings::new(&args, &ProcessEnv).and_then(|it| flags::resolve(&args, &it));
+    args.set("insecure", Some("true".into()));
+    let resolved = Settings::new(&args, &ProcessEnv).and_then(|it| flags::resolve(&it));
     Ok(match resolved {
         Ok(resolved) => StartLineFacts { flags, ..try_certificates(resolved.config, client) },
         Err(_) => StartLineFacts { flags, ..StartLineFacts::default() },

@@ -282,19 +282,22 @@ impl ServerConfig {
     #[must_use]
     pub fn effective_access(&self) -> AccessConfig {
         let Self { zookeeper, consul, .. } = self;
-        let verifies_clients =
-            self.client_tls.as_ref().is_some_and(|it| it.files.authorities.is_some());
         let mut access = self.access;
         access.has_closing_setting |= !zookeeper.listen.is_empty()
             || !zookeeper.listen_linearizable.is_empty()
             || consul.settings.acl_default_policy.is_some()
             || consul.initial_management.is_some()
-            || verifies_clients && consul.listen.iter().any(|it| it.secure);
+            || self.verifies_clients() && consul.listen.iter().any(|it| it.secure);
         if access.has_closing_setting && self.root_password.is_some() {
             // The operator has said that etcd's clients need a user.
             access.anonymous_etcd.get_or_insert(false);
         }
         access
+    }
+
+    /// Whether its secure listeners require a client certificate.
+    pub fn verifies_clients(&self) -> bool {
+        self.client_tls.as_ref().is_some_and(|it| it.files.authorities.is_some())
     }
 
     /// How many voters the files of Consul or ZooKeeper name. With `reconfig` a file may be outdated, and names none.

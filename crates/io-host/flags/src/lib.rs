@@ -20,7 +20,7 @@ pub use resolve::discovery::client_urls;
 pub use resolve::security::AUTO_DIR;
 pub use resolve::warnings::log_warnings;
 pub use resolve::{JoinAddresses, Resolved, resolve, resolve_offline};
-pub use sources::ServerArgs;
+pub use sources::args::ServerArgs;
 pub use sources::etcd::with_two_dashes;
 pub use sources::settings::{Settings, Unused};
 pub use sources::zoo_cfg::read_servers;

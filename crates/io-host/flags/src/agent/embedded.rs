@@ -2,7 +2,6 @@
 
 use super::options::server_name_in;
 use super::review::{Review, Role};
-use crate::sources::ServerArgs;
 use crate::sources::settings::Settings;
 use agent_config::{Config, DefaultPolicy, Sources};
 use config::{AclDefaultPolicy, AclSecret, ServerConfig};
@@ -18,8 +17,8 @@ pub struct Embedded {
 
 impl Embedded {
     /// Reads the files of `--consul-config-dir`, if there are any.
-    pub fn read(args: &ServerArgs, settings: &mut Settings<'_>) -> Result<Self, String> {
-        let paths = settings.list(&args.consul.consul_config_dir, "consul-config-dir");
+    pub fn read(settings: &mut Settings<'_>) -> Result<Self, String> {
+        let paths = settings.list("consul-config-dir");
         let config = Sources::from_paths(paths).load().map_err(|why| why.to_string())?;
         Self::new(config, Role::Embedded, settings)
     }
@@ -106,7 +105,7 @@ impl Embedded {
             .chain(&server.listen_http)
             .chain(&server.listen_peer)
             .all(|it| it.secure);
-        let verifies = server.client_tls.as_ref().is_some_and(|it| it.files.authorities.is_some());
+        let verifies = server.verifies_clients();
         let has_https = server.consul.listen.iter().any(|it| it.secure);
         let names = &server.peer_names;
         let has_peer_names = !names.hosts.is_empty() || !names.common_names.is_empty();
@@ -130,7 +129,7 @@ impl Embedded {
 
 /// Refuses a client port that would be a way around the certificates which all of Consul's listeners require.
 fn check_plain_ports(server: &ServerConfig) -> Result<(), String> {
-    let verifies = server.client_tls.as_ref().is_some_and(|it| it.files.authorities.is_some());
+    let verifies = server.verifies_clients();
     let listeners = &server.consul.listen;
     let requires_certificates =
         verifies && !listeners.is_empty() && listeners.iter().all(|it| it.secure);

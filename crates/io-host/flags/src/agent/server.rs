@@ -7,7 +7,7 @@ use super::review::Role;
 use crate::env::{Environment, FixedEnv, ProcessEnv};
 use crate::keys::KeyArgs;
 use crate::resolve::JoinAddresses;
-use crate::sources::ServerArgs;
+use crate::sources::args::ServerArgs;
 use crate::sources::settings::Settings;
 use crate::value;
 use agent_config::{Config, Sources};
@@ -97,15 +97,15 @@ fn resolve(
     data_dir::check(&data_dir).map_err(|why| why.to_string())?;
     // The exposure is judged by Consul's standard, in `check_peer_port`.
     let keys = KeyArgs::default().or_variables(&ProcessEnv);
-    let mut args = ServerArgs { insecure: true, keys, ..ServerArgs::default() };
-    args.users.open = ProcessEnv.get("TRIMARAN_OPEN");
-    args.users.anonymous_etcd = ProcessEnv.get("TRIMARAN_ANONYMOUS_ETCD");
+    let mut args = ServerArgs::insecure(keys);
+    args.set("open", ProcessEnv.get("TRIMARAN_OPEN"));
+    args.set("anonymous-etcd", ProcessEnv.get("TRIMARAN_ANONYMOUS_ETCD"));
     let mut settings = Settings::new(&args, &FixedEnv(&[]))?;
     let embedded = Embedded::new(files, Role::Server, &mut settings)?;
     let files = &embedded.config;
     settings.of_consul.extend(network.values(files)?);
     settings.of_consul.insert("data-dir", data_dir.display().to_string());
-    let mut config = crate::resolve::resolve(&args, &settings)?.config;
+    let mut config = crate::resolve::resolve(&settings)?.config;
     embedded.complete(&mut config)?;
     check_peer_port(files, network)?;
     Ok((config, embedded))

@@ -1,7 +1,6 @@
 //! Resolves the flags for Consul's clients and for DNS.
 
 use crate::duration;
-use crate::sources::consul::ConsulArgs;
 use crate::sources::settings::Settings;
 use crate::sources::urls;
 use config::{AclDefaultPolicy, ConsulSettings, Listen, ServerConfig};
@@ -26,20 +25,16 @@ const DOMAIN_BYTES_MAX: usize = 127;
 /// A larger file is not a token.
 const TOKEN_BYTES_MAX: u64 = 16 << 10;
 
-pub(super) fn resolve(
-    config: &mut ServerConfig,
-    args: &ConsulArgs,
-    settings: &Settings<'_>,
-) -> Result<(), String> {
+pub(super) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
     let consul = &mut config.consul;
-    consul.listen = settings.optional_listen(&args.listen_consul_urls, LISTEN)?;
-    for url in settings.list(&args.listen_dns_urls, LISTEN_DNS) {
+    consul.listen = settings.optional_listen(LISTEN)?;
+    for url in settings.list(LISTEN_DNS) {
         let address = dns_address(&url)?;
         if !consul.listen_dns.contains(&address) {
             consul.listen_dns.push(address);
         }
     }
-    let paths = settings.list(&args.consul_config_dir, "consul-config-dir");
+    let paths = settings.list("consul-config-dir");
     if !paths.is_empty() {
         if consul.listen.is_empty() {
             return Err(format!("--consul-config-dir needs --{LISTEN}"));
@@ -47,17 +42,18 @@ pub(super) fn resolve(
         consul.files =
             Some(agent_runtime::Files::new(agent_config::Sources::from_paths(paths), false));
     }
-    let token_file = settings.of(&args.dns_token_file, "dns-token-file");
+    let token_file = settings.of("dns-token-file");
     consul.dns_token =
         token_file.as_deref().map(|it| read_token("dns-token-file", it)).transpose()?;
-    if let Some(text) = settings.of(&args.consul_acl_default_policy, "consul-acl-default-policy") {
-        let policy = AclDefaultPolicy::parse(&text).ok_or_else(|| {
-            format!("--consul-acl-default-policy is {text:?}; expected allow or deny")
-        })?;
-        consul.settings.acl_default_policy = Some(policy);
-    }
-    resolve_names(&mut consul.settings, args, settings)?;
-    resolve_limits(&mut consul.settings, args, settings)
+    let shared = &mut consul.settings;
+    shared.acl_default_policy =
+        settings.parse("consul-acl-default-policy", "allow or deny", AclDefaultPolicy::parse)?;
+    let ttl = |text: &str| duration::parse(text).ok().filter(|it| SESSION_TTLS.contains(it));
+    let ttl = settings.parse("consul-session-ttl-min", "a duration from 100ms to 24h", ttl)?;
+    shared.session_ttl_min = ttl.unwrap_or(shared.session_ttl_min);
+    shared.value_bytes_max =
+        settings.number("consul-max-value-bytes", VALUE_BYTES)?.unwrap_or(shared.value_bytes_max);
+    resolve_names(shared, settings)
 }
 
 /// Every listener for Consul's HTTP API, after the flag that it comes from.
@@ -104,12 +100,8 @@ pub(crate) fn read_token(flag: &str, path: &str) -> Result<String, String> {
 }
 
 /// Both names become labels of DNS names, where case does not count.
-fn resolve_names(
-    shared: &mut ConsulSettings,
-    args: &ConsulArgs,
-    settings: &Settings<'_>,
-) -> Result<(), String> {
-    if let Some(name) = settings.of(&args.consul_datacenter, "consul-datacenter") {
+fn resolve_names(shared: &mut ConsulSettings, settings: &Settings<'_>) -> Result<(), String> {
+    if let Some(name) = settings.of("consul-datacenter") {
         if !is_label(&name) {
             return Err(format!(
                 "--consul-datacenter is {name:?}; expected up to {LABEL_BYTES_MAX} letters, digits, - and _"
@@ -117,7 +109,7 @@ fn resolve_names(
         }
         shared.datacenter = name.to_ascii_lowercase();
     }
-    if let Some(text) = settings.of(&args.consul_domain, "consul-domain") {
+    if let Some(text) = settings.of("consul-domain") {
         let domain = text.strip_suffix('.').unwrap_or(&text);
         if domain.len() > DOMAIN_BYTES_MAX || !domain.split('.').all(is_label) {
             return Err(format!(
@@ -133,25 +125,4 @@ fn resolve_names(
 pub(crate) fn is_label(text: &str) -> bool {
     (1..=LABEL_BYTES_MAX).contains(&text.len())
         && text.bytes().all(|it| it.is_ascii_alphanumeric() || matches!(it, b'-' | b'_'))
-}
-
-fn resolve_limits(
-    shared: &mut ConsulSettings,
-    args: &ConsulArgs,
-    settings: &Settings<'_>,
-) -> Result<(), String> {
-    if let Some(text) = settings.of(&args.consul_session_ttl_min, "consul-session-ttl-min") {
-        let ttl = duration::parse(&text).ok().filter(|it| SESSION_TTLS.contains(it));
-        shared.session_ttl_min = ttl.ok_or_else(|| {
-            format!("--consul-session-ttl-min is {text:?}; expected a duration from 100ms to 24h")
-        })?;
-    }
-    if let Some(text) = settings.of(&args.consul_max_value_bytes, "consul-max-value-bytes") {
-        let bytes = text.parse::<usize>().ok().filter(|it| VALUE_BYTES.contains(it));
-        shared.value_bytes_max = bytes.ok_or_else(|| {
-            let most = VALUE_BYTES.end();
-            format!("--consul-max-value-bytes is {text:?}; expected a number from 1 to {most}")
-        })?;
-    }
-    Ok(())
 }

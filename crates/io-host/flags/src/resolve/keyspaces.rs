@@ -1,7 +1,6 @@
 //! Resolves the listeners that serve one keyspace.
 
 use super::{consul, zookeeper};
-use crate::sources::ServerArgs;
 use crate::sources::settings::{Listening, Settings};
 use crate::sources::urls;
 use config::{KeyspaceId, Listen, ServerConfig, URL_BYTES_MAX, URLS_MAX, is_keyspace_name};
@@ -11,13 +10,9 @@ pub(super) const LISTEN: &str = "listen-keyspace-urls";
 const ADVERTISE: &str = "advertise-keyspace-urls";
 
 /// Adds them to the client listeners, whose rules they follow.
-pub(super) fn resolve(
-    config: &mut ServerConfig,
-    args: &ServerArgs,
-    settings: &Settings<'_>,
-) -> Result<(), String> {
-    let mut advertised = by_keyspace(&args.advertise_keyspace_urls, ADVERTISE, settings)?;
-    for (name, urls) in by_keyspace(&args.listen_keyspace_urls, LISTEN, settings)? {
+pub(super) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
+    let mut advertised = by_keyspace(ADVERTISE, settings)?;
+    for (name, urls) in by_keyspace(LISTEN, settings)? {
         let listening = Listening::of(LISTEN, urls)?;
         let urls = advertised.remove(&name).map_or_else(|| listening.advertised(ADVERTISE), Ok)?;
         config.advertise_keyspace_urls.extend(urls.into_iter().map(|url| (name.clone(), url)));
@@ -53,11 +48,10 @@ pub(super) fn client_listeners(
 
 /// Parses `orders=http://a:1,orders=http://b:1,carts=…`.
 fn by_keyspace(
-    values: &[String],
     flag: &str,
     settings: &Settings<'_>,
 ) -> Result<BTreeMap<String, Vec<String>>, String> {
-    let text = settings.of(&(!values.is_empty()).then(|| values.join(",")), flag);
+    let text = settings.of(flag);
     let mut all = BTreeMap::<String, Vec<String>>::new();
     for pair in text.iter().flat_map(|text| text.split(',')) {
         let named = pair.trim().split_once('=');

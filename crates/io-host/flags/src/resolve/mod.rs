@@ -15,7 +15,7 @@ use crate::duration;
 use crate::env::{Environment, FixedEnv, ProcessEnv};
 use crate::keys::KeyArgs;
 use crate::program::Program;
-use crate::sources::ServerArgs;
+use crate::sources::args::ServerArgs;
 use crate::sources::settings::Settings;
 use crate::sources::urls;
 use config::KeySource;
@@ -61,17 +61,17 @@ pub struct Resolved {
 }
 
 /// Checks all settings of a node. It reads the data directory, and changes nothing.
-pub fn resolve(args: &ServerArgs, settings: &Settings<'_>) -> Result<Resolved, String> {
-    let mut config = config(args, settings)?;
-    let join = settings.of(&args.join, "join");
-    let validity = security::validity(&args.tls, settings)?;
+pub fn resolve(settings: &Settings<'_>) -> Result<Resolved, String> {
+    let mut config = config(settings)?;
+    let join = settings.of("join");
+    let validity = security::validity(settings)?;
     // A node with data takes only addresses from the bootstrap flags. As with etcd, the same command line keeps working while the
     // membership changes.
     let is_new = !has_node(&config.data_dir);
     // A zoo.cfg may still be corrected while its cluster has not begun.
     let reads_members = is_new || config.server_file.is_some() && awaits_peers(&config.data_dir);
-    let signal = settings.of(&args.bootstrap_signal, "bootstrap-signal").filter(|_| is_new);
-    let listed = settings.of(&args.initial_cluster, "initial-cluster");
+    let signal = settings.of("bootstrap-signal").filter(|_| is_new);
+    let listed = settings.of("initial-cluster");
     if signal.is_some() && (join.is_none() || listed.is_none()) {
         return Err("--bootstrap-signal needs --join and --initial-cluster".into());
     }
@@ -81,8 +81,7 @@ pub fn resolve(args: &ServerArgs, settings: &Settings<'_>) -> Result<Resolved, S
             .iter()
             .any(|(name, _)| *name == config.name);
     let named = named_members(&config, listed.as_deref());
-    let is_existing =
-        reads_members && begin(&mut config, listed.filter(|_| !is_later), args, settings)?;
+    let is_existing = reads_members && begin(&mut config, listed.filter(|_| !is_later), settings)?;
     let permission = if is_existing || is_later {
         MayFound::Never
     } else if signal.is_some() {
@@ -92,21 +91,19 @@ pub fn resolve(args: &ServerArgs, settings: &Settings<'_>) -> Result<Resolved, S
     } else {
         MayFound::Listed
     };
-    let is_advertised =
-        settings.of(&args.initial_advertise_peer_urls, "initial-advertise-peer-urls").is_some();
-    let has_address =
-        is_advertised || settings.of(&args.listen_peer_urls, "listen-peer-urls").is_some();
+    let is_advertised = settings.of("initial-advertise-peer-urls").is_some();
+    let has_address = is_advertised || settings.of("listen-peer-urls").is_some();
     config.policy = StartPolicy {
         listed: named,
         has_seeds: join.is_some(),
         permission,
         // `dev` knows whether its cluster exists.
-        listens_first: has_address && args.dev_relay.is_none(),
+        listens_first: has_address && settings.args.dev_relay.is_none(),
         is_advertised,
         after_removal: if config.server_file.is_some() { Return::WhenAdded } else { Return::Never },
         admits: startup::AdmittedPeers::Nobody,
     };
-    let join = JoinAddresses { endpoints: settings.list(&args.join, "join"), own: None, signal };
+    let join = JoinAddresses { endpoints: settings.list("join"), own: None, signal };
     Ok(Resolved { config, join, validity })
 }
 
@@ -134,133 +131,92 @@ pub fn resolve_offline(args: &ServerArgs) -> Result<ServerConfig, String> {
     // etcdutl does not read the server's variables.
     let environment: &dyn Environment =
         if Program::current() == Program::Trimaran { &ProcessEnv } else { &FixedEnv(&[]) };
-    let mut settings = Settings::offline(args, environment)?;
+    let mut settings = Settings::read(args, environment, true)?;
     // The new directory will not be empty, which is what a node checks this for.
     settings.zoo_cfg.old_data = None;
-    let config = resolve(args, &settings)?.config;
+    let config = resolve(&settings)?.config;
     if config.listed_as.is_some() {
         return Err("a restore needs --initial-cluster; it cannot use ETCD_DISCOVERY_SRV".into());
     }
     Ok(config)
 }
 
-fn key_source(args: &KeyArgs, settings: &Settings<'_>) -> Result<Option<KeySource>, String> {
-    if let Some(source) = args.source()? {
+fn key_source(settings: &Settings<'_>) -> Result<Option<KeySource>, String> {
+    if let Some(source) = settings.args.keys.source()? {
         return Ok(Some(source));
     }
-    let encryption_key_file = settings.of(&None, "encryption-key-file");
-    let encryption_key_command = settings.of(&None, "encryption-key-command");
+    let encryption_key_file = settings.of("encryption-key-file");
+    let encryption_key_command = settings.of("encryption-key-command");
     if encryption_key_file.is_none() && encryption_key_command.is_none() {
-        settings.refuse_empty(&None, "encryption-key-file")?;
-        settings.refuse_empty(&None, "encryption-key-command")?;
+        settings.refuse_empty("encryption-key-file")?;
+        settings.refuse_empty("encryption-key-command")?;
     }
     KeyArgs { encryption_key_file, encryption_key_command }.source()
 }
 
-fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, String> {
-    let name = settings.of(&args.name, "name");
+fn config(settings: &Settings<'_>) -> Result<ServerConfig, String> {
+    let name = settings.of("name");
     let extension = if settings.program == Program::Trimaran { "trimaran" } else { "etcd" };
     let home = format!("{}.{extension}", name.as_deref().unwrap_or("default"));
-    let data_dir = settings.text(&args.data_dir, "data-dir", &home);
+    let data_dir = settings.text("data-dir", &home);
     // Without `--name`, keep the name in the data directory.
     let name = name.or_else(|| name_in(data_dir.as_ref())).unwrap_or_else(|| "default".to_owned());
-    let clients = settings.listen(&args.listen_client_urls, "listen-client-urls", 2379)?;
-    let peers = settings.listen(&args.listen_peer_urls, "listen-peer-urls", 2380)?;
+    let clients = settings.listen("listen-client-urls", 2379)?;
+    let peers = settings.listen("listen-peer-urls", 2380)?;
     let mut config = ServerConfig::new(&name, data_dir);
-    config.advertise_client_urls =
-        settings.advertise(&args.advertise_client_urls, "advertise-client-urls", &clients)?;
+    config.advertise_client_urls = settings.advertise("advertise-client-urls", &clients)?;
     // `begin` is stricter. A node with data that cannot tell its address keeps the one that it has.
-    let advertised = settings.advertise(
-        &args.initial_advertise_peer_urls,
-        "initial-advertise-peer-urls",
-        &peers,
-    );
+    let advertised = settings.advertise("initial-advertise-peer-urls", &peers);
     config.initial_advertise_peer_urls = advertised.unwrap_or(peers.urls);
     config.listen_client = clients.places;
     config.listen_peer = peers.places;
-    keyspaces::resolve(&mut config, args, settings)?;
-    config.listen_metrics =
-        settings.optional_listen(&args.listen_metrics_urls, "listen-metrics-urls")?;
-    config.listen_http =
-        settings.optional_listen(&args.listen_client_http_urls, "listen-client-http-urls")?;
-    resolve_http(&mut config, args, settings)?;
+    keyspaces::resolve(&mut config, settings)?;
+    config.listen_metrics = settings.optional_listen("listen-metrics-urls")?;
+    config.listen_http = settings.optional_listen("listen-client-http-urls")?;
+    resolve_http(&mut config, settings)?;
     // With --initial-cluster, the lines of a zoo.cfg mean nothing.
-    let members = settings.of(&args.initial_cluster, "initial-cluster");
+    let members = settings.of("initial-cluster");
     let is_from_file = members.as_ref() == settings.zoo_cfg.values.get("initial-cluster");
     config.server_file = settings.zoo_cfg.servers.clone().filter(|_| is_from_file);
-    zookeeper::resolve(&mut config, &args.zookeeper, settings)?;
-    consul::resolve(&mut config, &args.consul, settings)?;
-    security::resolve(&mut config, &args.tls, settings)?;
-    security::refuse_empty(&config, args, settings)?;
-    users::resolve(&mut config, &args.users, settings)?;
-    config.key_source = key_source(&args.keys, settings)?;
-    let insecure = args.insecure.then(|| "true".to_owned());
-    if !settings.is_set(&insecure, "insecure")? {
+    zookeeper::resolve(&mut config, settings)?;
+    consul::resolve(&mut config, settings)?;
+    security::resolve(&mut config, settings)?;
+    security::refuse_empty(&config, settings)?;
+    users::resolve(&mut config, settings)?;
+    config.key_source = key_source(settings)?;
+
+    if !settings.is_set("insecure")? {
         check_exposure(&config)?;
     }
-    if let Some(text) = settings.of(&args.protocol, "protocol") {
-        config.protocol = Some(protocol(&text)?);
-    }
-    let thresholds = settings.of(&args.quorums, "quorums");
-    let votes = settings.of(&args.votes, "votes");
+    let names: Vec<&str> = ProtocolKind::ALL.iter().map(|kind| kind.name()).collect();
+    let expected = format!("one of {}", names.join(", "));
+    config.protocol = settings.parse("protocol", &expected, ProtocolKind::named)?;
+    let thresholds = settings.of("quorums");
+    let votes = settings.of("votes");
     config.quorums = quorums::read(thresholds.as_deref(), votes.as_deref())?;
-    config.heartbeat =
-        settings.milliseconds(&args.heartbeat_interval, "heartbeat-interval", config.heartbeat)?;
-    config.election =
-        settings.milliseconds(&args.election_timeout, "election-timeout", config.election)?;
+    config.heartbeat = settings.milliseconds("heartbeat-interval", config.heartbeat)?;
+    config.election = settings.milliseconds("election-timeout", config.election)?;
     check_times(&config)?;
-    if let Some(text) = settings.of(&args.quota_backend_bytes, "quota-backend-bytes") {
-        config.quota = quota(&text, config.quota)?;
-    }
-    limits(&mut config, args, settings)?;
-    compaction(&mut config, args, settings)?;
-    let notices =
-        settings.of(&args.watch_progress_notify_interval, "watch-progress-notify-interval");
-    if let Some(text) = notices {
-        config.progress_notices = notice_interval(&text, config.progress_notices)?;
-    }
-    config.keepalive = keepalive(args, settings)?;
-    config.site = scaling::site(args, settings)?;
-    config.repair = scaling::repair(args, settings, config.repair)?;
-    config.strict_reconfig_check =
-        settings.switch(&args.strict_reconfig_check, "strict-reconfig-check")?.unwrap_or(true);
-    storage(&mut config, args, settings)?;
+    sizes(&mut config, settings)?;
+    intervals(&mut config, settings)?;
+    compaction(&mut config, settings)?;
+    config.keepalive = keepalive(settings)?;
+    config.site = scaling::site(settings)?;
+    config.repair = scaling::repair(settings, config.repair)?;
+    config.strict_reconfig_check = settings.switch("strict-reconfig-check")?.unwrap_or(true);
     Ok(config)
 }
 
-/// The sizes of checkpoints, the cache and segments.
-fn storage(
-    config: &mut ServerConfig,
-    args: &ServerArgs,
-    settings: &Settings<'_>,
-) -> Result<(), String> {
-    if let Some(text) = settings.of(&args.checkpoint_bytes, "checkpoint-bytes") {
-        config.checkpoint_bytes = bytes("checkpoint-bytes", &text, 1)?;
-    }
-    if let Some(text) = settings.of(&args.cache_bytes, "cache-bytes") {
-        config.cache_bytes = Some(bytes("cache-bytes", &text, 0)?);
-    }
-    if let Some(text) = settings.of(&args.segment_bytes, "segment-bytes") {
-        config.segment_bytes = bytes("segment-bytes", &text, SEGMENT_BYTES_MIN)?;
-    }
-    Ok(())
-}
-
 /// The JSON gateway and the dashboard.
-fn resolve_http(
-    config: &mut ServerConfig,
-    args: &ServerArgs,
-    settings: &Settings<'_>,
-) -> Result<(), String> {
-    let has_gateway =
-        settings.switch(&args.enable_grpc_gateway, "enable-grpc-gateway")?.unwrap_or(true);
+fn resolve_http(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
+    let has_gateway = settings.switch("enable-grpc-gateway")?.unwrap_or(true);
     config.has_gateway = has_gateway;
     config.guard = Guard {
-        origins: settings.list(&args.cors, "cors"),
-        hosts: settings.list(&args.host_whitelist, "host-whitelist"),
+        origins: settings.list("cors"),
+        hosts: settings.list("host-whitelist"),
         own_names: Vec::new(),
     };
-    let mode = settings.text(&args.ui, "ui", if has_gateway { "on" } else { "off" });
+    let mode = settings.text("ui", if has_gateway { "on" } else { "off" });
     let is_read_only = mode == "read-only";
     // In YAML, `on` and `off` are booleans.
     config.dashboard = match mode.as_str() {
@@ -292,54 +248,44 @@ fn check_exposure(config: &ServerConfig) -> Result<(), String> {
     if open.is_empty() { Ok(()) } else { Err(open.join("\n")) }
 }
 
-/// The sizes of requests, and the times after which they are logged. Many start lines ask for more than any client
-/// sends, so a size above the maximum is lowered.
-fn limits(
-    config: &mut ServerConfig,
-    args: &ServerArgs,
-    settings: &Settings<'_>,
-) -> Result<(), String> {
-    let limit = |flag, name, most: usize, default| {
-        let given = settings
-            .of(flag, name)
-            .map(|it| scaling::number(name, &it, usize::MAX >> 1))
-            .transpose();
-        given.map(|it| it.unwrap_or(default).min(most))
-    };
-    config.memory_limit = match settings.of(&args.memory_limit, "memory-limit") {
-        Some(text) => Some(bytes("memory-limit", &text, MEMORY_BYTES_MIN)?),
-        None => config::memory::limit(),
-    };
-    let limits = &mut config.request_limits;
-    limits.bytes =
-        limit(&args.max_request_bytes, "max-request-bytes", REQUEST_BYTES_MAX, limits.bytes)?;
-    limits.txn_ops = limit(&args.max_txn_ops, "max-txn-ops", TXN_OPS_MAX, limits.txn_ops)?;
-    for (flag, name, time) in [
-        (
-            &args.warning_unary_request_duration,
-            "warning-unary-request-duration",
-            &mut config.slow_request,
-        ),
-        (&args.warning_apply_duration, "warning-apply-duration", &mut config.slow_apply),
-    ] {
-        let given =
-            settings.of(flag, name).map(|text| duration_or_zero(name, &text)).transpose()?;
-        *time = given.filter(|it| !it.is_zero()).unwrap_or(*time);
+/// The sizes of the data, the memory, requests, checkpoints, the cache and segments.
+fn sizes(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
+    let expected = "a number of bytes, for example 8589934592";
+    let quota = settings.parse("quota-backend-bytes", expected, |it| it.parse::<i64>().ok())?;
+    // As in etcd, 0 selects the default, and a negative number means no limit.
+    if let Some(bytes) = quota.filter(|it| *it != 0) {
+        config.quota = u64::try_from(bytes).ok();
     }
+    config.memory_limit =
+        settings.bytes("memory-limit", MEMORY_BYTES_MIN)?.or_else(config::memory::limit);
+    let limits = &mut config.request_limits;
+    limits.bytes = settings.limit("max-request-bytes", REQUEST_BYTES_MAX, limits.bytes)?;
+    limits.txn_ops = settings.limit("max-txn-ops", TXN_OPS_MAX, limits.txn_ops)?;
+    config.checkpoint_bytes =
+        settings.bytes("checkpoint-bytes", 1)?.unwrap_or(config.checkpoint_bytes);
+    config.cache_bytes = settings.bytes("cache-bytes", 0)?;
+    config.segment_bytes =
+        settings.bytes("segment-bytes", SEGMENT_BYTES_MIN)?.unwrap_or(config.segment_bytes);
+    Ok(())
+}
+
+/// The times after which work is logged as slow, and between progress notifications. As in etcd, 0 selects the default.
+fn intervals(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
+    for (name, time) in [
+        ("warning-unary-request-duration", &mut config.slow_request),
+        ("warning-apply-duration", &mut config.slow_apply),
+        ("watch-progress-notify-interval", &mut config.progress_notices),
+    ] {
+        *time = settings.duration(name)?.filter(|it| !it.is_zero()).unwrap_or(*time);
+    }
+    config.progress_notices = config.progress_notices.max(NOTICES_MIN);
     Ok(())
 }
 
 /// In etcd's place nothing is compacted unless asked: its users may read any old revision.
-fn compaction(
-    config: &mut ServerConfig,
-    args: &ServerArgs,
-    settings: &Settings<'_>,
-) -> Result<(), String> {
-    let kept = settings.of(&args.auto_compaction_retention, "auto-compaction-retention");
-    match (
-        settings.text(&args.auto_compaction_mode, "auto-compaction-mode", "periodic").as_str(),
-        kept,
-    ) {
+fn compaction(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
+    let kept = settings.of("auto-compaction-retention");
+    match (settings.text("auto-compaction-mode", "periodic").as_str(), kept) {
         ("periodic", Some(text)) => config.keep_history = retention(&text)?,
         ("periodic", None) => {
             config.keep_history = config.keep_history.filter(|_| settings.program != Program::Etcd)
@@ -365,19 +311,14 @@ fn compaction(
 fn begin(
     config: &mut ServerConfig,
     initial_cluster: Option<String>,
-    args: &ServerArgs,
     settings: &Settings<'_>,
 ) -> Result<bool, String> {
-    let peers = settings.listen(&args.listen_peer_urls, "listen-peer-urls", 2380)?;
-    let peer_urls = settings.advertise(
-        &args.initial_advertise_peer_urls,
-        "initial-advertise-peer-urls",
-        &peers,
-    )?;
+    let peers = settings.listen("listen-peer-urls", 2380)?;
+    let peer_urls = settings.advertise("initial-advertise-peer-urls", &peers)?;
     let own = config::MemberSpec { name: config.name.clone(), peer_urls };
     own.check().map_err(|why| why.to_string())?;
     config.initial_advertise_peer_urls = own.peer_urls;
-    match (initial_cluster, settings.of(&args.discovery_srv, "discovery-srv")) {
+    match (initial_cluster, settings.of("discovery-srv")) {
         (Some(_), Some(_)) => {
             return Err("--initial-cluster and --discovery-srv are mutually exclusive".into());
         }
@@ -386,7 +327,7 @@ fn begin(
             check_membership(config)?;
         }
         (None, Some(domain)) => {
-            let suffix = settings.of(&args.discovery_srv_name, "discovery-srv-name");
+            let suffix = settings.of("discovery-srv-name");
             discovery::resolve(config, &domain, suffix.as_deref(), &discovery::name_servers())?;
         }
         (None, None) => {
@@ -394,35 +335,19 @@ fn begin(
                 vec![(config.name.clone(), config.initial_advertise_peer_urls.clone())]
         }
     }
-    config.token =
-        settings.text(&args.initial_cluster_token, "initial-cluster-token", &config.token);
-    is_existing(&settings.text(&args.initial_cluster_state, "initial-cluster-state", "new"))
+    config.token = settings.text("initial-cluster-token", &config.token);
+    let is_existing = |state: &str| matches!(state, "new" | "existing").then_some(state != "new");
+    Ok(settings.parse("initial-cluster-state", "new or existing", is_existing)?.unwrap_or(false))
 }
 
 /// As in etcd, a minimum ping interval of 0 selects gRPC's default.
-fn keepalive(args: &ServerArgs, settings: &Settings<'_>) -> Result<Keepalive, String> {
-    let time = |flag: &Option<String>, name: &str, default: Duration| {
-        settings.of(flag, name).map_or(Ok(default), |text| duration_or_zero(name, &text))
-    };
+fn keepalive(settings: &Settings<'_>) -> Result<Keepalive, String> {
     let Keepalive { min_time, interval, timeout } = Keepalive::default();
-    let min_time = time(&args.grpc_keepalive_min_time, "grpc-keepalive-min-time", min_time)?;
+    let min_time = settings.duration("grpc-keepalive-min-time")?.unwrap_or(min_time);
     Ok(Keepalive {
         min_time: if min_time.is_zero() { GRPC_KEEPALIVE_MIN } else { min_time },
-        interval: time(&args.grpc_keepalive_interval, "grpc-keepalive-interval", interval)?,
-        timeout: time(&args.grpc_keepalive_timeout, "grpc-keepalive-timeout", timeout)?,
-    })
-}
-
-/// A duration; 0 needs no unit.
-fn duration_or_zero(flag: &str, text: &str) -> Result<Duration, String> {
-    let time = if text == "0" { Ok(Duration::ZERO) } else { duration::parse(text) };
-    time.map_err(|why| format!("--{flag}: {why}"))
-}
-
-fn protocol(text: &str) -> Result<ProtocolKind, String> {
-    ProtocolKind::named(text).ok_or_else(|| {
-        let names: Vec<&str> = ProtocolKind::ALL.iter().map(|kind| kind.name()).collect();
-        format!("--protocol is {text:?}; expected one of {}", names.join(", "))
+        interval: settings.duration("grpc-keepalive-interval")?.unwrap_or(interval),
+        timeout: settings.duration("grpc-keepalive-timeout")?.unwrap_or(timeout),
     })
 }
 
@@ -442,35 +367,11 @@ fn exposure(flag: &str, listen: &Listen, asks: bool) -> Option<String> {
     ))
 }
 
-/// As in etcd, 0 selects the default, and a value below the minimum is raised to it.
-fn notice_interval(text: &str, default: Duration) -> Result<Duration, String> {
-    let interval = duration_or_zero("watch-progress-notify-interval", text)?;
-    Ok(if interval.is_zero() { default } else { interval.max(NOTICES_MIN) })
-}
-
 /// Smaller segments would have to be created too often.
 const SEGMENT_BYTES_MIN: u64 = 64 << 10;
 
 /// A smaller memory limit is a mistake in the unit.
 const MEMORY_BYTES_MIN: u64 = 1 << 20;
-
-/// A number of bytes, not below `least`.
-fn bytes(flag: &str, text: &str, least: u64) -> Result<u64, String> {
-    let bytes = text.parse().ok().filter(|bytes| *bytes >= least);
-    bytes.ok_or_else(|| {
-        format!("--{flag} is {text:?}; expected a number of bytes, at least {least}")
-    })
-}
-
-/// As in etcd, 0 selects the default, and a negative number means no limit.
-fn quota(text: &str, default: Option<u64>) -> Result<Option<u64>, String> {
-    let bytes: i64 = text.parse().map_err(|_| {
-        format!(
-            "--quota-backend-bytes is {text:?}; expected a number of bytes, for example 8589934592"
-        )
-    })?;
-    Ok(if bytes == 0 { default } else { u64::try_from(bytes).ok() })
-}
 
 /// As in etcd, a bare number means hours.
 fn retention(text: &str) -> Result<Option<Duration>, String> {
@@ -526,14 +427,6 @@ fn check_membership(config: &ServerConfig) -> Result<(), String> {
     Ok(())
 }
 
-fn is_existing(state: &str) -> Result<bool, String> {
-    match state {
-        "new" => Ok(false),
-        "existing" => Ok(true),
-        other => Err(format!("--initial-cluster-state is {other:?}; expected new or existing")),
-    }
-}
-
 fn check_times(config: &ServerConfig) -> Result<(), String> {
     let heartbeat = config.heartbeat;
     let election = config.election;
@@ -566,7 +459,7 @@ mod tests {
     fn resolved(flags: &[&str], variables: &[(&str, &str)]) -> Result<ServerConfig, String> {
         let words = std::iter::once("server").chain(flags.iter().copied());
         let args = ServerArgs::try_parse_from(words).map_err(|error| error.to_string())?;
-        resolve(&args, &Settings::new(&args, &FixedEnv(variables))?).map(|resolved| resolved.config)
+        resolve(&Settings::new(&args, &FixedEnv(variables))?).map(|resolved| resolved.config)
     }
 
     #[test]
@@ -649,13 +542,15 @@ mod tests {
 
     #[test]
     fn quota_and_retention_are_parsed_as_by_etcd() {
-        assert_eq!(quota("0", Some(5)), Ok(Some(5)));
-        assert_eq!(quota("-1", Some(5)), Ok(None));
-        assert_eq!(quota("7", Some(5)), Ok(Some(7)));
-        assert!(quota("much", None).is_err());
-        assert_eq!(bytes("segment-bytes", "65536", SEGMENT_BYTES_MIN), Ok(64 << 10));
-        assert!(bytes("segment-bytes", "65535", SEGMENT_BYTES_MIN).is_err());
-        assert!(bytes("checkpoint-bytes", "-1", 1).is_err());
+        let quota = |text| resolved(&["--quota-backend-bytes", text], &[]).map(|it| it.quota);
+        assert_eq!(quota("0"), Ok(Some(2 << 30)));
+        assert_eq!(quota("-1"), Ok(None));
+        assert_eq!(quota("7"), Ok(Some(7)));
+        assert!(quota("much").is_err());
+        let segment = |text| resolved(&["--segment-bytes", text], &[]).map(|it| it.segment_bytes);
+        assert_eq!(segment("65536"), Ok(64 << 10));
+        assert!(segment("65535").is_err());
+        assert!(resolved(&["--checkpoint-bytes=-1"], &[]).is_err());
         assert_eq!(retention("0"), Ok(None));
         assert_eq!(retention("off"), Ok(None));
         assert_eq!(retention("2"), Ok(Some(Duration::from_secs(7200))));

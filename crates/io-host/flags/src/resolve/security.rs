@@ -2,9 +2,7 @@
 
 use super::keyspaces::client_listeners;
 use super::zookeeper::schemes;
-use crate::sources::ServerArgs;
 use crate::sources::settings::Settings;
-use crate::sources::tls::ServerTlsArgs;
 use config::{PeerNames, ServerConfig};
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -14,24 +12,16 @@ use tls::{Files, KeyPair, Options, Role, Rules};
 pub const AUTO_DIR: &str = "fixtures";
 
 /// Adds the TLS settings to a configuration whose listeners are already resolved.
-pub(crate) fn resolve(
-    config: &mut ServerConfig,
-    args: &ServerTlsArgs,
-    settings: &Settings<'_>,
-) -> Result<(), String> {
-    let text = |flag: &Option<String>, name| settings.text(flag, name, "");
-    let rules = Rules::parse(
-        &text(&args.tls_min_version, "tls-min-version"),
-        &text(&args.tls_max_version, "tls-max-version"),
-        &text(&args.cipher_suites, "cipher-suites"),
-    )?;
-    config.client_tls = client(config, args, settings, &rules)?;
-    config.client_cert_auth = settings.is_set(&args.client_cert_auth, "client-cert-auth")?;
-    config.peer_tls = peer(config, args, settings, rules)?;
-    config.peer_client_tls = dialling(config, args, settings)?;
-    let names = |flag, name| settings.list(flag, name);
-    config.trusted_proxies = names(&args.trusted_proxy, "trusted-proxy");
-    let is_verified = config.client_tls.as_ref().is_some_and(|it| it.files.authorities.is_some());
+pub(crate) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
+    let text = |name| settings.text(name, "");
+    let rules =
+        Rules::parse(&text("tls-min-version"), &text("tls-max-version"), &text("cipher-suites"))?;
+    config.client_tls = client(config, settings, &rules)?;
+    config.client_cert_auth = settings.is_set("client-cert-auth")?;
+    config.peer_tls = peer(config, settings, rules)?;
+    config.peer_client_tls = dialling(config, settings)?;
+    config.trusted_proxies = settings.list("trusted-proxy");
+    let is_verified = config.verifies_clients();
     let mut named = config.trusted_proxies.iter().filter(|it| it.parse::<IpAddr>().is_err());
     if let Some(name) = named.next().filter(|_| !is_verified) {
         return Err(format!(
@@ -39,8 +29,8 @@ pub(crate) fn resolve(
         ));
     }
     config.peer_names = PeerNames {
-        common_names: names(&args.peer_cert_allowed_cn, "peer-cert-allowed-cn"),
-        hosts: names(&args.peer_cert_allowed_hostname, "peer-cert-allowed-hostname"),
+        common_names: settings.list("peer-cert-allowed-cn"),
+        hosts: settings.list("peer-cert-allowed-hostname"),
     };
     if !config.peer_names.common_names.is_empty() && !config.peer_names.hosts.is_empty() {
         return Err(
@@ -57,19 +47,14 @@ pub(crate) fn resolve(
 }
 
 /// Refuses an empty value where the default protects less. It is usually a variable of a script that was not set.
-pub(super) fn refuse_empty(
-    config: &ServerConfig,
-    args: &ServerArgs,
-    settings: &Settings<'_>,
-) -> Result<(), String> {
-    let ServerArgs { users, consul, zookeeper, tls, .. } = args;
-    settings.refuse_empty(&users.root_password_file, "root-password-file")?;
-    settings.refuse_empty(&users.audit_log, "audit-log")?;
-    settings.refuse_empty(&consul.consul_acl_default_policy, "consul-acl-default-policy")?;
-    settings.refuse_empty(&consul.consul_config_dir, "consul-config-dir")?;
-    settings.refuse_empty(&consul.dns_token_file, "dns-token-file")?;
-    settings.refuse_empty(&zookeeper.zookeeper_config, "zookeeper-config")?;
-    settings.refuse_empty(&args.host_whitelist, "host-whitelist")?;
+pub(super) fn refuse_empty(config: &ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
+    settings.refuse_empty("root-password-file")?;
+    settings.refuse_empty("audit-log")?;
+    settings.refuse_empty("consul-acl-default-policy")?;
+    settings.refuse_empty("consul-config-dir")?;
+    settings.refuse_empty("dns-token-file")?;
+    settings.refuse_empty("zookeeper-config")?;
+    settings.refuse_empty("host-whitelist")?;
     // Templates for etcd leave all TLS settings empty for a port that is plain or has a generated certificate.
     let has_files = |options: &Option<Options>, port| {
         options.as_ref().is_some_and(|it| {
@@ -78,48 +63,40 @@ pub(super) fn refuse_empty(
     };
     // A CA makes a port verify its clients even if its own certificate is generated.
     if config.client_tls.is_some() {
-        settings.refuse_empty(&tls.trusted_ca_file, "trusted-ca-file")?;
+        settings.refuse_empty("trusted-ca-file")?;
     }
     if has_files(&config.client_tls, "client") {
-        settings.refuse_empty(&tls.client_cert_auth, "client-cert-auth")?;
-        settings.refuse_empty(&tls.client_crl_file, "client-crl-file")?;
+        settings.refuse_empty("client-cert-auth")?;
+        settings.refuse_empty("client-crl-file")?;
     }
     if has_files(&config.peer_tls, "peer") {
-        settings.refuse_empty(&tls.peer_crl_file, "peer-crl-file")?;
+        settings.refuse_empty("peer-crl-file")?;
         // Only one of the two lists can be set.
         if config.peer_names == PeerNames::default() {
-            settings.refuse_empty(&tls.peer_cert_allowed_cn, "peer-cert-allowed-cn")?;
-            settings.refuse_empty(&tls.peer_cert_allowed_hostname, "peer-cert-allowed-hostname")?;
+            settings.refuse_empty("peer-cert-allowed-cn")?;
+            settings.refuse_empty("peer-cert-allowed-hostname")?;
         }
     }
     Ok(())
 }
 
 /// The validity of generated certificates in years.
-pub(crate) fn validity(args: &ServerTlsArgs, settings: &Settings<'_>) -> Result<i64, String> {
-    let years = settings.text(&args.self_signed_cert_validity, "self-signed-cert-validity", "1");
-    years
-        .parse()
-        .ok()
-        .filter(|years| (1..=100).contains(years))
-        .ok_or_else(|| format!("--self-signed-cert-validity is {years:?}; expected 1 to 100 years"))
+pub(crate) fn validity(settings: &Settings<'_>) -> Result<i64, String> {
+    let years = |text: &str| text.parse().ok().filter(|it| (1..=100).contains(it));
+    Ok(settings.parse("self-signed-cert-validity", "1 to 100 years", years)?.unwrap_or(1))
 }
 
 fn client(
     config: &ServerConfig,
-    args: &ServerTlsArgs,
     settings: &Settings<'_>,
     rules: &Rules,
 ) -> Result<Option<Options>, String> {
-    let own = pair(
-        FileFlag::resolve(settings, &args.cert_file, "cert-file"),
-        FileFlag::resolve(settings, &args.key_file, "key-file"),
-    )?;
-    let auto = settings.is_set(&args.auto_tls, "auto-tls")?;
+    let own = key_pair(settings, "cert-file", "key-file")?;
+    let auto = settings.is_set("auto-tls")?;
     // As in etcd, files take precedence.
     let own = own.or_else(|| auto.then(|| auto_files(config, "client")));
-    let authorities = settings.of(&args.trusted_ca_file, "trusted-ca-file").map(PathBuf::from);
-    let wanted = settings.is_set(&args.client_cert_auth, "client-cert-auth")?;
+    let authorities = settings.of("trusted-ca-file").map(PathBuf::from);
+    let wanted = settings.is_set("client-cert-auth")?;
     if wanted && authorities.is_none() {
         return Err(
             "--client-cert-auth needs --trusted-ca-file: the CAs that verify client certificates"
@@ -138,7 +115,7 @@ fn client(
             None => Ok(None),
         };
     }
-    let revoked = settings.of(&args.client_crl_file, "client-crl-file").map(PathBuf::from);
+    let revoked = settings.of("client-crl-file").map(PathBuf::from);
     if revoked.is_some() && authorities.is_none() {
         return Err(
             "--client-crl-file needs --trusted-ca-file: without it, clients present no certificates"
@@ -153,21 +130,14 @@ fn client(
 
 fn peer(
     config: &ServerConfig,
-    args: &ServerTlsArgs,
     settings: &Settings<'_>,
     rules: Rules,
 ) -> Result<Option<Options>, String> {
-    let own = pair(
-        FileFlag::resolve(settings, &args.peer_cert_file, "peer-cert-file"),
-        FileFlag::resolve(settings, &args.peer_key_file, "peer-key-file"),
-    )?;
-    let authorities = settings.of(&args.peer_trusted_ca_file, "peer-trusted-ca-file");
-    let is_wanted = settings.is_set(&args.peer_client_cert_auth, "peer-client-cert-auth")?;
-    if settings.is_set(&args.peer_auto_tls, "peer-auto-tls")? && own.is_none() {
-        if is_wanted
-            || authorities.is_some()
-            || settings.of(&args.peer_crl_file, "peer-crl-file").is_some()
-        {
+    let own = key_pair(settings, "peer-cert-file", "peer-key-file")?;
+    let authorities = settings.of("peer-trusted-ca-file");
+    let is_wanted = settings.is_set("peer-client-cert-auth")?;
+    if settings.is_set("peer-auto-tls")? && own.is_none() {
+        if is_wanted || authorities.is_some() || settings.of("peer-crl-file").is_some() {
             return Err("--peer-auto-tls verifies no certificate, so it cannot honour --peer-client-cert-auth, \
                         --peer-trusted-ca-file or --peer-crl-file\n  try: --peer-cert-file and --peer-key-file".into());
         }
@@ -189,21 +159,14 @@ fn peer(
             false => Ok(None),
         };
     };
-    let revoked = settings.of(&args.peer_crl_file, "peer-crl-file").map(PathBuf::from);
+    let revoked = settings.of("peer-crl-file").map(PathBuf::from);
     let files = Files { own: Some(own), authorities: Some(authorities.into()), revoked };
     Ok(Some(Options { files, rules, role: Role::Peer }))
 }
 
 /// The peer settings with the certificate of `--peer-client-cert-file`.
-fn dialling(
-    config: &ServerConfig,
-    args: &ServerTlsArgs,
-    settings: &Settings<'_>,
-) -> Result<Option<Options>, String> {
-    let own = pair(
-        FileFlag::resolve(settings, &args.peer_client_cert_file, "peer-client-cert-file"),
-        FileFlag::resolve(settings, &args.peer_client_key_file, "peer-client-key-file"),
-    )?;
+fn dialling(config: &ServerConfig, settings: &Settings<'_>) -> Result<Option<Options>, String> {
+    let own = key_pair(settings, "peer-client-cert-file", "peer-client-key-file")?;
     match &config.peer_tls {
         _ if own.is_none() => Ok(None),
         Some(Options { files, rules, role: Role::Peer }) => {
@@ -228,10 +191,13 @@ pub(crate) struct FileFlag {
     pub(crate) path: Option<String>,
 }
 
-impl FileFlag {
-    fn resolve(settings: &Settings<'_>, given: &Option<String>, name: &'static str) -> Self {
-        Self { name, path: settings.of(given, name) }
-    }
+fn key_pair(
+    settings: &Settings<'_>,
+    certificate: &'static str,
+    key: &'static str,
+) -> Result<Option<KeyPair>, String> {
+    let flag = |name| FileFlag { name, path: settings.of(name) };
+    pair(flag(certificate), flag(key))
 }
 
 /// A certificate and its key, or neither. Errors name their flags.

@@ -2,7 +2,6 @@
 
 use crate::duration;
 use crate::sources::settings::Settings;
-use crate::sources::users::UsersArgs;
 use config::{AuditConfig, ServerConfig, TokenKind};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,25 +9,17 @@ use std::time::Duration;
 /// The costs that bcrypt supports.
 const COSTS: std::ops::RangeInclusive<u32> = 4..=31;
 
-pub(crate) fn resolve(
-    config: &mut ServerConfig,
-    args: &UsersArgs,
-    settings: &Settings<'_>,
-) -> Result<(), String> {
-    config.root_password =
-        settings.of(&args.root_password_file, "root-password-file").map(PathBuf::from);
-    config.access.is_open = settings.is_set(&args.open, "open")?;
-    config.access.anonymous_etcd = settings.switch(&args.anonymous_etcd, "anonymous-etcd")?;
-    let seconds = settings.text(&args.auth_token_ttl, "auth-token-ttl", "300");
+pub(crate) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
+    config.root_password = settings.of("root-password-file").map(PathBuf::from);
+    config.access.is_open = settings.is_set("open")?;
+    config.access.anonymous_etcd = settings.switch("anonymous-etcd")?;
+    let seconds = settings.text("auth-token-ttl", "300");
     let ttl = seconds.parse().ok().filter(|seconds| *seconds > 0).map(Duration::from_secs);
     let ttl = ttl
         .ok_or(format!("--auth-token-ttl is {seconds:?}; expected a positive number of seconds"))?;
-    config.token_kind = token_kind(&settings.text(&args.auth_token, "auth-token", "simple"), ttl)?;
-    let cost = settings.text(&args.bcrypt_cost, "bcrypt-cost", "10");
-    let known = cost.parse().ok().filter(|cost| COSTS.contains(cost));
-    config.password_cost =
-        known.ok_or(format!("--bcrypt-cost is {cost:?}; expected a number from 4 to 31"))?;
-    config.audit = audit(args, settings)?;
+    config.token_kind = token_kind(&settings.text("auth-token", "simple"), ttl)?;
+    config.password_cost = settings.number("bcrypt-cost", COSTS)?.unwrap_or(config.password_cost);
+    config.audit = audit(settings)?;
     Ok(())
 }
 
@@ -64,8 +55,8 @@ fn token_kind(text: &str, simple_ttl: Duration) -> Result<TokenKind, String> {
     Ok(TokenKind::Jwt { method, private_key, public_key, ttl })
 }
 
-fn audit(args: &UsersArgs, settings: &Settings<'_>) -> Result<Option<AuditConfig>, String> {
-    let also = settings.text(&args.audit_also, "audit-also", "");
+fn audit(settings: &Settings<'_>) -> Result<Option<AuditConfig>, String> {
+    let also = settings.text("audit-also", "");
     let mut reads = false;
     let mut writes = false;
     for kind in also.split(',').filter(|kind| !kind.is_empty()) {
@@ -75,13 +66,13 @@ fn audit(args: &UsersArgs, settings: &Settings<'_>) -> Result<Option<AuditConfig
             _ => return Err(format!("--audit-also has {kind:?}; expected reads or writes")),
         }
     }
-    let Some(file) = settings.of(&args.audit_log, "audit-log") else {
+    let Some(file) = settings.of("audit-log") else {
         let none = also.is_empty();
         return if none { Ok(None) } else { Err("--audit-also needs --audit-log".to_owned()) };
     };
     let file = (file != "-").then(|| PathBuf::from(file));
-    let prefix = settings.text(&args.audit_prefix, "audit-prefix", "").into_bytes();
-    let users = settings.text(&args.audit_users, "audit-users", "");
+    let prefix = settings.text("audit-prefix", "").into_bytes();
+    let users = settings.text("audit-users", "");
     let users = users.split(',').filter(|user| !user.is_empty()).map(str::to_owned).collect();
     Ok(Some(AuditConfig { file, reads, writes, prefix, users }))
 }

@@ -1,18 +1,17 @@
 //! Logs the settings that are valid, but may not do what their operator expects.
 
 use super::zookeeper::MAX_BUFFER;
-use crate::sources::ServerArgs;
 use crate::sources::settings::Settings;
 use crate::sources::zoo_cfg::ZooCfg;
 use config::ServerConfig;
 use diagnosis::address::is_loopback;
 
 /// Logs all of them. The log must have been started.
-pub fn log_warnings(config: &ServerConfig, args: &ServerArgs, settings: &Settings<'_>) {
+pub fn log_warnings(config: &ServerConfig, settings: &Settings<'_>) {
     report_zookeeper_settings(config, settings);
     warn_of_loopback(config);
     warn_of_unused(config);
-    warn_of_changed(config, args, settings);
+    warn_of_changed(config, settings);
 }
 
 fn report_zookeeper_settings(config: &ServerConfig, settings: &Settings<'_>) {
@@ -33,17 +32,13 @@ fn report_zookeeper_settings(config: &ServerConfig, settings: &Settings<'_>) {
 }
 
 /// Warns of flags that cannot have the effect that they ask for.
-fn warn_of_changed(config: &ServerConfig, args: &ServerArgs, settings: &Settings<'_>) {
-    for (value, flag, limit) in [
-        (&args.max_request_bytes, "max-request-bytes", config.request_limits.bytes),
-        (&args.max_txn_ops, "max-txn-ops", config.request_limits.txn_ops),
-        (
-            &args.zookeeper.zookeeper_max_buffer_bytes,
-            MAX_BUFFER,
-            config.zookeeper.settings.max_buffer_bytes,
-        ),
+fn warn_of_changed(config: &ServerConfig, settings: &Settings<'_>) {
+    for (flag, limit) in [
+        ("max-request-bytes", config.request_limits.bytes),
+        ("max-txn-ops", config.request_limits.txn_ops),
+        (MAX_BUFFER, config.zookeeper.settings.max_buffer_bytes),
     ] {
-        if settings.of(value, flag).is_some_and(|it| it.parse() != Ok(limit)) {
+        if settings.of(flag).is_some_and(|it| it.parse() != Ok(limit)) {
             tracing::warn!(
                 flag,
                 limit,
@@ -51,7 +46,7 @@ fn warn_of_changed(config: &ServerConfig, args: &ServerArgs, settings: &Settings
             );
         }
     }
-    let members = settings.list(&args.initial_cluster, "initial-cluster");
+    let members = settings.list("initial-cluster");
     let has_others = members.iter().any(|it| it.split('=').next() != Some(&config.name));
     if members.len() > 1
         && has_others

@@ -1,9 +1,7 @@
 //! Resolves the flags for ZooKeeper's clients.
 
-use super::scaling;
 use crate::sources::jaas;
 use crate::sources::settings::{Listening, Settings};
-use crate::sources::zookeeper::ZooKeeperArgs;
 use config::{
     Listen, REQUEST_BYTES_MAX, ServerConfig, ServerFile, ZOOKEEPER_WORDS, ZooKeeperSettings,
 };
@@ -20,11 +18,7 @@ const SESSION_TIMEOUT_MIN: Duration = Duration::from_millis(200);
 /// The protocol carries a timeout as a signed 32-bit number of milliseconds.
 const SESSION_TIMEOUT_MAX: Duration = Duration::from_millis(0x7fff_ffff);
 
-pub(super) fn resolve(
-    config: &mut ServerConfig,
-    args: &ZooKeeperArgs,
-    settings: &Settings<'_>,
-) -> Result<(), String> {
+pub(super) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
     config.removed_dir =
         config.server_file.as_ref().map(|_| config.data_dir.join("member.removed"));
     // A node that founds nothing copies the tree of the others.
@@ -42,27 +36,22 @@ pub(super) fn resolve(
     config.zookeeper.directories.clone_from(&settings.zoo_cfg.directories);
     config.zookeeper.file.clone_from(&settings.zoo_cfg.path);
     config.zookeeper.dynamic_file.clone_from(&settings.zoo_cfg.dynamic_file);
-    let listen = |flag: &Option<String>, name: &str| listen(name, &settings.list(flag, name));
-    config.zookeeper.listen = listen(&args.listen_zookeeper_urls, LISTEN)?;
-    config.zookeeper.listen_linearizable =
-        listen(&args.listen_zookeeper_linearizable_urls, LISTEN_LINEARIZABLE)?;
+    let listen = |name: &str| listen(name, &settings.list(name));
+    config.zookeeper.listen = listen(LISTEN)?;
+    config.zookeeper.listen_linearizable = listen(LISTEN_LINEARIZABLE)?;
     let shared = &mut config.zookeeper.settings;
-    resolve_timeouts(shared, args, settings)?;
-    resolve_users(shared, args, settings)?;
-    // As with etcd's limit, many configurations ask for more than any client sends.
-    if let Some(text) = settings.of(&args.zookeeper_max_buffer_bytes, MAX_BUFFER) {
-        shared.max_buffer_bytes =
-            scaling::number(MAX_BUFFER, &text, usize::MAX >> 1)?.min(REQUEST_BYTES_MAX);
-    }
-    shared.skips_acls = settings.is_set(&args.zookeeper_skip_acl, "zookeeper-skip-acl")?;
-    shared.has_reconfig = settings.is_set(&args.zookeeper_reconfig, "zookeeper-reconfig")?;
+    resolve_timeouts(shared, settings)?;
+    resolve_users(shared, settings)?;
+    shared.max_buffer_bytes =
+        settings.limit(MAX_BUFFER, REQUEST_BYTES_MAX, shared.max_buffer_bytes)?;
+    shared.skips_acls = settings.is_set("zookeeper-skip-acl")?;
+    shared.has_reconfig = settings.is_set("zookeeper-reconfig")?;
     shared.has_standalone_mode = !settings.zoo_cfg.is_ensemble;
     if config.listen_peer.iter().any(|it| it.secure) {
         shared.peer_scheme = "https";
     }
-    shared.has_read_only_mode =
-        settings.is_set(&args.zookeeper_read_only_mode, "zookeeper-read-only-mode")?;
-    let words = settings.list(&args.zookeeper_words, "zookeeper-words");
+    shared.has_read_only_mode = settings.is_set("zookeeper-read-only-mode")?;
+    let words = settings.list("zookeeper-words");
     if let Some(word) =
         words.iter().find(|it| *it != "*" && !ZOOKEEPER_WORDS.contains(&it.as_str()))
     {
@@ -108,15 +97,9 @@ fn listen(flag: &str, urls: &[String]) -> Result<Vec<Listen>, String> {
     Ok(places)
 }
 
-fn resolve_timeouts(
-    shared: &mut ZooKeeperSettings,
-    args: &ZooKeeperArgs,
-    settings: &Settings<'_>,
-) -> Result<(), String> {
-    let min = &args.zookeeper_min_session_timeout;
-    let max = &args.zookeeper_max_session_timeout;
-    let min = settings.milliseconds(min, TIMEOUT_MIN, shared.session_timeout_min)?;
-    let max = settings.milliseconds(max, TIMEOUT_MAX, shared.session_timeout_max)?;
+fn resolve_timeouts(shared: &mut ZooKeeperSettings, settings: &Settings<'_>) -> Result<(), String> {
+    let min = settings.milliseconds(TIMEOUT_MIN, shared.session_timeout_min)?;
+    let max = settings.milliseconds(TIMEOUT_MAX, shared.session_timeout_max)?;
     if min < SESSION_TIMEOUT_MIN || max < min || SESSION_TIMEOUT_MAX < max {
         return Err(format!(
             "--{TIMEOUT_MIN} is {} and --{TIMEOUT_MAX} is {}; expected {} <= minimum <= maximum <= {}",
@@ -131,21 +114,17 @@ fn resolve_timeouts(
     Ok(())
 }
 
-fn resolve_users(
-    shared: &mut ZooKeeperSettings,
-    args: &ZooKeeperArgs,
-    settings: &Settings<'_>,
-) -> Result<(), String> {
-    shared.super_digest = settings.of(&args.zookeeper_super_digest, "zookeeper-super-digest");
+fn resolve_users(shared: &mut ZooKeeperSettings, settings: &Settings<'_>) -> Result<(), String> {
+    shared.super_digest = settings.of("zookeeper-super-digest");
     if shared.super_digest.as_ref().is_some_and(|it| !it.contains(':')) {
         return Err("--zookeeper-super-digest must be USER:HASH".into());
     }
     // A certificate's subject has commas.
-    let names = settings.text(&args.zookeeper_super_users, "zookeeper-super-users", "");
+    let names = settings.text("zookeeper-super-users", "");
     let separator = if names.contains(';') { ';' } else { ',' };
     let names = names.split(separator).map(str::trim).filter(|it| !it.is_empty());
     shared.super_users = names.map(str::to_owned).collect();
-    if let Some(path) = settings.of(&args.zookeeper_sasl_users, "zookeeper-sasl-users") {
+    if let Some(path) = settings.of("zookeeper-sasl-users") {
         let text = std::fs::read_to_string(&path).map_err(|why| why.to_string());
         shared.sasl_users = text
             .and_then(|text| jaas::parse(&text))

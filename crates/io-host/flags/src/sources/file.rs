@@ -1,6 +1,6 @@
 //! Reads `--config-file`: etcd's YAML, whose keys are the names of flags, but for a few sections.
 
-use super::ServerArgs;
+use super::args::ServerArgs;
 use super::etcd::Flag;
 use clap::CommandFactory;
 use std::collections::BTreeMap;

@@ -1,14 +1,19 @@
 //! Looks up a server setting by flag name, in the flags, the environment and the configuration file.
 
+use super::args::ServerArgs;
+use super::etcd::{EXPERIMENTAL, Flag, Treatment, boolean};
 use super::urls;
+use super::zoo_cfg::{self, GivenFlags, TLS_FLAGS, ZooCfg};
+use super::{file, table};
+use crate::duration;
 use crate::env::{Environment, blank_variable, resolve_option, variable};
 use crate::program::Program;
-use crate::sources::etcd::{EXPERIMENTAL, Flag, Treatment, boolean};
-use crate::sources::zoo_cfg::{self, GivenFlags, TLS_FLAGS, ZooCfg};
-use crate::sources::{ServerArgs, file, milliseconds};
 use clap::CommandFactory;
 use config::Listen;
 use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
 use std::time::Duration;
 
 /// Listen URLs and their socket addresses.
@@ -58,8 +63,7 @@ pub struct Settings<'a> {
     /// The name of the program selects some defaults.
     pub program: Program,
     environment: &'a dyn Environment,
-    /// etcd's flags on the command line.
-    given: &'a BTreeMap<String, String>,
+    pub(crate) args: &'a ServerArgs,
     file: Option<BTreeMap<String, String>>,
     pub(crate) zoo_cfg: ZooCfg,
     /// What Consul's files say, by the names of the flags.
@@ -83,50 +87,29 @@ impl<'a> Settings<'a> {
         Self::read(args, environment, false)
     }
 
-    /// Like [`Self::new`], for a command that makes a data directory.
-    pub(crate) fn offline(
-        args: &'a ServerArgs,
-        environment: &'a dyn Environment,
-    ) -> Result<Self, String> {
-        Self::read(args, environment, true)
-    }
-
-    fn read(
+    /// `is_offline` is for a command that makes a data directory.
+    pub(crate) fn read(
         args: &'a ServerArgs,
         environment: &'a dyn Environment,
         is_offline: bool,
     ) -> Result<Self, String> {
-        let program = Program::current();
-        let given = &args.etcd.0;
         let plain = Self {
-            program,
+            program: Program::current(),
             environment,
-            given,
+            args,
             file: None,
             zoo_cfg: ZooCfg::default(),
             of_consul: BTreeMap::new(),
         };
-        let file =
-            plain.of(&args.config_file, "config-file").map(|path| file::read(&path)).transpose()?;
+        let file = plain.of("config-file").map(|path| file::read(&path)).transpose()?;
         let mut settings = Self { file, ..plain };
-        if let Some(path) = settings.of(&args.zookeeper.zookeeper_config, "zookeeper-config") {
-            let tls = &args.tls;
-            let flags = [
-                &tls.cert_file,
-                &tls.trusted_ca_file,
-                &tls.peer_cert_file,
-                &tls.peer_trusted_ca_file,
-            ];
-            let is_given = |(name, flag): (&'static str, &Option<String>)| {
-                settings.of(flag, name).map(|_| name)
-            };
+        if let Some(path) = settings.of("zookeeper-config") {
             let mut given = GivenFlags {
-                tls: TLS_FLAGS.into_iter().zip(flags).filter_map(is_given).collect(),
-                peer_url: settings
-                    .of(&args.initial_advertise_peer_urls, "initial-advertise-peer-urls"),
+                tls: TLS_FLAGS.into_iter().filter(|it| settings.of(it).is_some()).collect(),
+                peer_url: settings.of("initial-advertise-peer-urls"),
                 is_offline,
             };
-            if settings.is_set(&tls.peer_auto_tls, "peer-auto-tls")? {
+            if settings.is_set("peer-auto-tls")? {
                 given.tls.extend(["peer-cert-file", "peer-trusted-ca-file"]);
             }
             settings.zoo_cfg = zoo_cfg::read(&path, &given, environment)?;
@@ -135,19 +118,19 @@ impl<'a> Settings<'a> {
     }
 
     /// An empty value selects the default.
-    pub fn of(&self, flag: &Option<String>, name: &str) -> Option<String> {
+    pub fn of(&self, name: &str) -> Option<String> {
         let old_name = format!("{EXPERIMENTAL}{name}");
-        let old_flag = self.given.get(&old_name).map(String::as_str);
-        self.find(flag.as_deref(), name)
-            .or_else(|| self.find(old_flag, &old_name))
+        debug_assert!(table::is_declared(name), "--{name} is no flag");
+        self.find(name)
+            .or_else(|| self.find(&old_name))
             .filter(|it| !it.is_empty())
             .or_else(|| self.zoo_cfg.values.get(name).cloned())
             .or_else(|| self.of_consul.get(name).cloned())
     }
 
     /// Fails if a setting is given, but no source has a value for it.
-    pub(crate) fn refuse_empty(&self, flag: &Option<String>, name: &str) -> Result<(), String> {
-        let value = self.find(flag.as_deref(), name);
+    pub(crate) fn refuse_empty(&self, name: &str) -> Result<(), String> {
+        let value = self.find(name);
         // Consul's files yield `allow` also where they name no policy.
         let selects_allow = value.as_ref().is_none_or(String::is_empty)
             && self.of_consul.get(name).is_some_and(|it| it == "allow");
@@ -156,7 +139,7 @@ impl<'a> Settings<'a> {
             self.file.is_none() || Flag::named(name).is_none() && variable.starts_with("TRIMARAN_")
         };
         match given.or_else(|| blank_variable(name, self.environment).filter(is_read)) {
-            Some(origin) if selects_allow || self.list(flag, name).is_empty() => Err(format!(
+            Some(origin) if selects_allow || self.list(name).is_empty() => Err(format!(
                 "{origin} cannot be empty: the node would run without the protection that it sets\n  \
                  try: give it a value, or remove it"
             )),
@@ -164,7 +147,8 @@ impl<'a> Settings<'a> {
         }
     }
 
-    fn find(&self, flag: Option<&str>, name: &str) -> Option<String> {
+    fn find(&self, name: &str) -> Option<String> {
+        let flag = self.args.given.0.get(name).map(String::as_str);
         match &self.file {
             None => resolve_option(flag, name, "ETCD_", self.environment),
             Some(file) if Flag::named(name).is_some() => file.get(name).cloned(),
@@ -176,7 +160,7 @@ impl<'a> Settings<'a> {
     /// How a setting was given outside the file: `--wal-dir` or `ETCD_WAL_DIR`.
     fn origin(&self, name: &str) -> Option<String> {
         let mut variables = ["TRIMARAN_", "ETCD_"].into_iter().map(|prefix| variable(prefix, name));
-        let flag = self.given.contains_key(name).then(|| format!("--{name}"));
+        let flag = self.args.given.0.contains_key(name).then(|| format!("--{name}"));
         flag.or_else(|| variables.find(|it| self.environment.get(it).is_some()))
     }
 
@@ -193,9 +177,7 @@ impl<'a> Settings<'a> {
                 unused.suspect.push((origin, "--config-file replaces etcd's flags and variables"));
             }
             let origin = origin.unwrap_or_else(|| format!("{name} in --config-file"));
-            let value = self
-                .find(self.given.get(name).map(String::as_str), name)
-                .filter(|it| !it.is_empty());
+            let value = self.find(name).filter(|it| !it.is_empty());
             match value.map(|value| flag.with(&value)) {
                 Some(Treatment::Refused(why)) => {
                     unused.refusals.push(format!("{origin} is refused: {why}"))
@@ -213,65 +195,86 @@ impl<'a> Settings<'a> {
     }
 
     /// A list, separated by commas.
-    pub fn list(&self, flag: &Option<String>, name: &str) -> Vec<String> {
-        let all = self.text(flag, name, "");
+    pub fn list(&self, name: &str) -> Vec<String> {
+        let all = self.text(name, "");
         all.split(',').map(str::trim).filter(|one| !one.is_empty()).map(str::to_owned).collect()
     }
 
     /// The value of a setting, or `default`.
-    pub fn text(&self, flag: &Option<String>, name: &str, default: &str) -> String {
-        self.of(flag, name).unwrap_or_else(|| default.to_owned())
+    pub fn text(&self, name: &str, default: &str) -> String {
+        self.of(name).unwrap_or_else(|| default.to_owned())
+    }
+
+    /// Converts a setting, if it is given. If `convert` refuses its text, the error says what is `expected`.
+    pub(crate) fn parse<T>(
+        &self,
+        name: &str,
+        expected: &str,
+        convert: impl FnOnce(&str) -> Option<T>,
+    ) -> Result<Option<T>, String> {
+        let Some(text) = self.of(name) else { return Ok(None) };
+        convert(&text).map(Some).ok_or_else(|| format!("--{name} is {text:?}; expected {expected}"))
     }
 
     /// A flag that is on or off; `None` if it is not given.
-    pub(crate) fn switch(&self, flag: &Option<String>, name: &str) -> Result<Option<bool>, String> {
-        let parse = |text: String| {
-            boolean(&text).ok_or(format!("--{name} is {text:?}; expected true or false"))
-        };
-        self.of(flag, name).map(parse).transpose()
+    pub(crate) fn switch(&self, name: &str) -> Result<Option<bool>, String> {
+        self.parse(name, "true or false", boolean)
+    }
+
+    pub(crate) fn number<T: FromStr + Display + PartialOrd>(
+        &self,
+        name: &str,
+        range: RangeInclusive<T>,
+    ) -> Result<Option<T>, String> {
+        let expected = format!("a number from {} to {}", range.start(), range.end());
+        self.parse(name, &expected, |text| text.parse().ok().filter(|it| range.contains(it)))
+    }
+
+    /// A limit on requests. Many start lines ask for more than any client sends, so one above `most` is lowered.
+    pub(crate) fn limit(&self, name: &str, most: usize, default: usize) -> Result<usize, String> {
+        Ok(self.number(name, 1..=usize::MAX >> 1)?.unwrap_or(default).min(most))
+    }
+
+    pub(crate) fn bytes(&self, name: &str, least: u64) -> Result<Option<u64>, String> {
+        let expected = format!("a number of bytes, at least {least}");
+        self.parse(name, &expected, |text| text.parse().ok().filter(|it| *it >= least))
+    }
+
+    /// A duration; 0 needs no unit.
+    pub(crate) fn duration(&self, name: &str) -> Result<Option<Duration>, String> {
+        match self.of(name).as_deref() {
+            None => Ok(None),
+            Some("0") => Ok(Some(Duration::ZERO)),
+            Some(text) => duration::parse(text).map(Some).map_err(|why| format!("--{name}: {why}")),
+        }
     }
 
     /// A flag that is off by default.
-    pub(crate) fn is_set(&self, flag: &Option<String>, name: &str) -> Result<bool, String> {
-        Ok(self.switch(flag, name)?.unwrap_or(false))
+    pub(crate) fn is_set(&self, name: &str) -> Result<bool, String> {
+        Ok(self.switch(name)?.unwrap_or(false))
     }
 
     /// Listeners that do not exist by default.
-    pub(crate) fn optional_listen(
-        &self,
-        flag: &Option<String>,
-        name: &str,
-    ) -> Result<Vec<Listen>, String> {
-        let urls = self.of(flag, name).map_or(Ok(Vec::new()), |text| urls::parse(name, &text))?;
+    pub(crate) fn optional_listen(&self, name: &str) -> Result<Vec<Listen>, String> {
+        let urls = self.of(name).map_or(Ok(Vec::new()), |text| urls::parse(name, &text))?;
         Ok(Listening::of(name, urls)?.places)
     }
 
-    pub(crate) fn listen(
-        &self,
-        flag: &Option<String>,
-        name: &str,
-        port: u16,
-    ) -> Result<Listening, String> {
-        let text = self.text(flag, name, &format!("http://localhost:{port}"));
+    pub(crate) fn listen(&self, name: &str, port: u16) -> Result<Listening, String> {
+        let text = self.text(name, &format!("http://localhost:{port}"));
         Listening::of(name, urls::parse(name, &text)?)
     }
 
     /// The URLs to advertise; by default those that follow from the listen URLs.
-    pub(crate) fn advertise(
-        &self,
-        flag: &Option<String>,
-        name: &str,
-        listen: &Listening,
-    ) -> Result<Vec<String>, String> {
-        self.of(flag, name).map_or_else(|| listen.advertised(name), |text| urls::parse(name, &text))
+    pub(crate) fn advertise(&self, name: &str, listen: &Listening) -> Result<Vec<String>, String> {
+        self.of(name).map_or_else(|| listen.advertised(name), |text| urls::parse(name, &text))
     }
 
-    pub(crate) fn milliseconds(
-        &self,
-        flag: &Option<String>,
-        name: &str,
-        default: Duration,
-    ) -> Result<Duration, String> {
-        self.of(flag, name).map_or(Ok(default), |text| milliseconds(name, &text))
+    /// A bare number, as in etcd, or a duration with a unit.
+    pub(crate) fn milliseconds(&self, name: &str, default: Duration) -> Result<Duration, String> {
+        let expected = format!("milliseconds, for example --{name} 100");
+        let bare = |text: &str| text.parse().map(Duration::from_millis).ok();
+        let time = self.parse(name, &expected, |it| bare(it).or(duration::parse(it).ok()))?;
+        Ok(time.unwrap_or(default))
     }
 }

@@ -8,7 +8,7 @@ use clap::{Parser, Subcommand};
 use harness::setup::Setup;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use scenario::faults::{failover, grow, links, replace};
-use scenario::{agents, balance, cost, isolation, protocols, restart, scale, watch, workloads};
+use scenario::{agents, isolation, proxy, restart, scale, watch, workloads};
 use std::process::ExitCode;
 
 /// Compare Trimaran with etcd, ZooKeeper and Consul. Use an otherwise idle machine.
@@ -40,16 +40,12 @@ enum Command {
     Relay(watch::relay::Args),
     /// Measure the memory, the start and the disk writes of a large store
     Restart(restart::Args),
-    /// Count system calls, syncs, bytes and instructions per operation
-    Cost(cost::Args),
-    /// Compare Raft, Multi-Paxos and Zab
-    Protocols(protocols::Args),
     /// Measure the replacement of a lost node that holds a gibibyte
     Replace(replace::Args),
     /// Measure the cost of many shards and of many nodes
     Scale(scale::Args),
-    /// Measure weak reads, the load-balancing policies and the proxy
-    Balance(balance::Args),
+    /// Compare the proxy's CPU time per call with that of etcd's
+    Proxy(proxy::Args),
     /// Run the load generator against any server with etcd's API
     Load(load::plan::Plan),
     /// Kill one server of a running cluster and measure the write outage
@@ -73,11 +69,9 @@ fn main() -> ExitCode {
         Command::Watch(args) => watch::run(&setup, args),
         Command::Relay(args) => watch::relay::run(&setup, args),
         Command::Restart(args) => restart::run(&setup, args),
-        Command::Cost(args) => cost::run(&setup, args),
-        Command::Protocols(args) => protocols::run(&setup, args),
         Command::Replace(args) => replace::run(&setup, args),
         Command::Scale(args) => scale::run(&setup, args),
-        Command::Balance(args) => balance::run(&setup, args),
+        Command::Proxy(args) => proxy::run(&setup, args),
         Command::Load(plan) => load::run::command(plan),
         Command::Gap(args) => load::gap::command(args),
     })

@@ -29,8 +29,6 @@ pub(super) type Ports = [u16; 4];
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum System<'a> {
     Trimaran,
-    /// Trimaran with this protocol.
-    Protocol(&'static str),
     /// Another build of Trimaran.
     Baseline(&'a Path),
     Etcd,
@@ -40,7 +38,6 @@ impl System<'_> {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Trimaran => "trimaran",
-            Self::Protocol(protocol) => protocol,
             Self::Baseline(_) => "baseline",
             Self::Etcd => "etcd",
         }
@@ -114,7 +111,6 @@ impl Cluster {
         let trimaran = setup.trimaran()?;
         let (program, args) = match system {
             System::Trimaran => (trimaran.clone(), vec!["server"]),
-            System::Protocol(name) => (trimaran.clone(), vec!["server", "--protocol", name]),
             System::Baseline(program) => (program.into(), vec!["server"]),
             System::Etcd => (setup.etcd()?, vec![]),
         };

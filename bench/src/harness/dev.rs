@@ -35,10 +35,6 @@ impl Dev {
     pub(crate) fn nodes(&self) -> Result<Vec<DevNode>> {
         Ok(self.run("ps")?.lines().filter_map(parse_node).collect())
     }
-
-    pub(crate) fn follower(&self) -> Result<DevNode> {
-        Ok(self.nodes()?.into_iter().rfind(|node| !node.leads).ok_or("no node is a follower")?)
-    }
 }
 
 impl Drop for Dev {

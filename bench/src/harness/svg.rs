@@ -2,7 +2,7 @@
 
 pub(crate) const WIDTH: f64 = 900.0;
 const STYLE: &str = "text{font:13px system-ui,sans-serif;fill:#1b1b1b}.b{font-weight:bold}.s{fill:#595959}\
-.on{fill:#000;text-anchor:middle}.paper{fill:#fff}\
+.paper{fill:#fff}\
 @media(prefers-color-scheme:dark){text{fill:#ececec}.s{fill:#b3b3b3}.paper{fill:#16181b}}";
 
 /// A whole chart, with its title as the first line.
@@ -16,17 +16,13 @@ pub(crate) fn page(title: &str, height: f64, content: &str) -> String {
     )
 }
 
-pub(crate) fn bar(colour: &str, x: f64, y: f64, width: f64) -> String {
-    rectangle(colour, x, y, width, 22.0)
-}
-
 pub(crate) fn rectangle(colour: &str, x: f64, y: f64, width: f64, height: f64) -> String {
     format!(
         "<rect fill=\"{colour}\" x=\"{x:.1}\" y=\"{y}\" width=\"{width:.1}\" height=\"{height}\"/>\n"
     )
 }
 
-/// Text on the height of a bar at `y`. The classes are `b` (bold), `s` (grey) and `on` (centred on a bar).
+/// Text on the height of a bar at `y`. The classes are `b` (bold) and `s` (grey).
 pub(crate) fn text(class: &str, x: f64, y: f64, text: &str) -> String {
     format!("<text class=\"{class}\" x=\"{x:.1}\" y=\"{}\">{}</text>\n", y + 16.0, escaped(text))
 }

@@ -1,11 +1,9 @@
 //! One module for each command of `bench`. It may use `harness` and `load`.
 
 pub(crate) mod agents;
-pub(crate) mod balance;
-pub(crate) mod cost;
 pub(crate) mod faults;
 pub(crate) mod isolation;
-pub(crate) mod protocols;
+pub(crate) mod proxy;
 pub(crate) mod restart;
 pub(crate) mod scale;
 pub(crate) mod watch;

@@ -56,7 +56,7 @@ fn leadership(cluster: &Cluster) -> Result<(u64, f64)> {
 }
 
 /// Injects each kind of fault `times` times into a cluster of each system, and prints a table.
-pub(in crate::scenario) fn compare(setup: &Setup, times: usize, systems: &[System<'_>]) -> Result {
+fn compare(setup: &Setup, times: usize, systems: &[System<'_>]) -> Result {
     if times == 0 {
         return Ok(());
     }

@@ -18,17 +18,20 @@ const LOADS: [(&str, &str); 3] =
 
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// Duration of each run
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    seconds: u64,
+}
+
 /// A proxy process, which is killed on drop.
-pub(super) struct Proxy {
+struct Proxy {
     child: Child,
     endpoint: String,
 }
 
 impl Proxy {
-    pub(super) fn ours(setup: &Setup, cluster: &Cluster) -> Result<Self> {
-        Self::start(setup, cluster, &setup.trimaran()?, "proxy --listen")
-    }
-
     fn start(setup: &Setup, cluster: &Cluster, program: &Path, args: &str) -> Result<Self> {
         let endpoint = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
         let path = cluster.dir.join("proxy.log");
@@ -54,7 +57,7 @@ impl Proxy {
     }
 
     /// Runs the load generator, a client that knows nothing of balancing. The CPU time is that of the proxy.
-    pub(super) fn load(&self, args: &str) -> Result<Report> {
+    fn load(&self, args: &str) -> Result<Report> {
         let endpoint = &self.endpoint;
         let pid = self.child.id();
         measure(&Plan::from_args(&format!(
@@ -70,13 +73,14 @@ impl Drop for Proxy {
     }
 }
 
-pub(super) fn compare(setup: &Setup, seconds: u64) -> Result {
+pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     let cluster = Cluster::start(setup, System::Trimaran)?;
     println!("\nCPU of the proxy per call in µs, both in front of the same Trimaran cluster");
     println!("{:<14}{:>10}{:>10}{:>8}", "", "trimaran", "etcd", "errors");
     for (name, load) in LOADS {
-        let load = format!("{load} --seconds {seconds}");
-        let ours = Proxy::ours(setup, &cluster)?.load(&load)?;
+        let load = format!("{load} --seconds {}", args.seconds);
+        let ours =
+            Proxy::start(setup, &cluster, &setup.trimaran()?, "proxy --listen")?.load(&load)?;
         let etcd = Proxy::start(setup, &cluster, &setup.etcd()?, "grpc-proxy start --listen-addr");
         let etcd = etcd?.load(&load)?;
         let errors = ours.errors + etcd.errors;

@@ -17,7 +17,7 @@ use base::ClusterId;
 use config::{AuditConfig, ServerConfig};
 use data_dir::DirectoryError;
 use data_dir::record::set_aside;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::{BoxFuture, LocalBoxFuture, join_all};
 use ingress::evict::EvictOldest;
 use ingress::task;
 use rustix::fs::{Access, access};
@@ -46,7 +46,7 @@ pub async fn run(
         let start = Start { starter: Starter::new(&config)?.into(), seeds: seeds.clone() };
         let mut next = tokio::select! {
             biased;
-            next = search(&config, &start) => next?,
+            next = boxed_search(&config, &start) => next?,
             () = supervise(None) => return Ok(()),
         };
         let end = loop {
@@ -70,6 +70,14 @@ pub async fn run(
             return Ok(());
         }
     }
+}
+
+/// The body of an `async fn` is compiled in the crate that polls it. The box keeps this one, and all that it awaits, here.
+fn boxed_search<'a>(
+    config: &'a ServerConfig,
+    start: &'a Start,
+) -> LocalBoxFuture<'a, Result<Next, ServerError>> {
+    Box::pin(search(config, start))
 }
 
 /// Asks and answers on the peer port, until the node knows how to boot.
@@ -156,8 +164,7 @@ fn follow(plan: BootPlan, config: &mut ServerConfig) {
             config.set_peer_url(url);
         }
         BootPlan::Found { members, listed_as } => {
-            config.initial_cluster =
-                members.into_iter().map(|it| (it.name, it.peer_urls)).collect();
+            config.initial_cluster = members;
             config.listed_as = Some(listed_as);
         }
         BootPlan::Join { joining, token } => {

@@ -43,6 +43,7 @@ use data_dir::DirectoryError;
 use data_dir::RealDisk;
 use data_dir::origin_in;
 use encryption::MasterKeys;
+use futures_util::future::LocalBoxFuture;
 use ingress::task;
 use node::event::{Action, Event};
 use node::lane::Lane;
@@ -69,6 +70,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A running node with its threads and sockets. Dropping it stops it like a crash, except that the current disk
 /// operation finishes and the durable position is stored.
+///
+/// Methods that ask the lane return boxed futures. Otherwise the crate of their caller would compile that path again.
 #[derive(Debug)]
 pub struct Server {
     inbox: Arc<Inbox>,
@@ -284,35 +287,41 @@ impl Server {
     }
 
     /// Once the node is ready, follows its `zoo.cfg`, if it has one.
-    pub(super) async fn follow_file(
-        &self,
-        config: &ServerConfig,
+    pub(super) fn follow_file<'a>(
+        &'a self,
+        config: &'a ServerConfig,
         read_servers: ReadServers,
-    ) -> Option<ServerError> {
-        let follower =
-            FileFollower::new(config, config.server_file.as_ref()?, self.probe.as_ref()?);
-        self.ready().await.then_some(())?;
-        Some(follower.run(origin_in(&config.data_dir)?.cluster, read_servers).await)
+    ) -> LocalBoxFuture<'a, Option<ServerError>> {
+        Box::pin(async move {
+            let follower =
+                FileFollower::new(config, config.server_file.as_ref()?, self.probe.as_ref()?);
+            self.ready().await.then_some(())?;
+            Some(follower.run(origin_in(&config.data_dir)?.cluster, read_servers).await)
+        })
     }
 
     /// Waits until the event loop has answered a question, which needs no quorum and no disk. False if it has ended.
-    pub async fn responds(&self) -> bool {
-        let Some(probe) = &self.probe else { return false };
-        // A full queue refuses the question, and is drained only by a loop that runs.
-        while probe.node_status().await.is_err() {
-            if *self.closing.borrow() {
-                return false;
+    pub fn responds(&self) -> LocalBoxFuture<'_, bool> {
+        Box::pin(async move {
+            let Some(probe) = &self.probe else { return false };
+            // A full queue refuses the question, and is drained only by a loop that runs.
+            while probe.node_status().await.is_err() {
+                if *self.closing.borrow() {
+                    return false;
+                }
+                tokio::time::sleep(Duration::from_millis(10)).await;
             }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        true
+            true
+        })
     }
 
     /// Lets the node's agent read its files again, if it has any. It logs the outcome.
-    pub async fn reload_agent(&self) {
-        if let Some(agent) = self.agent.as_ref().filter(|it| it.has_files()) {
-            _ = agent.reload().await;
-        }
+    pub fn reload_agent(&self) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            if let Some(agent) = self.agent.as_ref().filter(|it| it.has_files()) {
+                _ = agent.reload().await;
+            }
+        })
     }
 
     /// Waits until a client of Consul's API has asked the node to leave, which the configuration must allow.
@@ -324,19 +333,23 @@ impl Server {
     }
 
     /// Has this node removed if `kept` running servers stay. If it is, [`crate::run`] ends before this returns.
-    pub async fn leave(&self, kept: usize) {
-        let Some(probe) = &self.probe else { return };
-        self.starter.machine().on_confirmed();
-        // At version 1 nothing keeps servers that get a signal together above `kept`.
-        if !probe.node_status().await.is_ok_and(|it| it.version.cluster >= model::Version::V2) {
-            return info!("this server stays a member until `trimaran upgrade finish`");
-        }
-        match ConsulKeyspace::new(probe.dispatcher.clone()).leave(kept).await {
-            Ok(_) => info!(kept, "this server stays a member, because the cluster cannot spare it"),
-            Err(reply) => {
-                warn!(why = %String::from_utf8_lossy(&reply.body), "this server has not left")
+    pub fn leave(&self, kept: usize) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            let Some(probe) = &self.probe else { return };
+            self.starter.machine().on_confirmed();
+            // At version 1 nothing keeps servers that get a signal together above `kept`.
+            if !probe.node_status().await.is_ok_and(|it| it.version.cluster >= model::Version::V2) {
+                return info!("this server stays a member until `trimaran upgrade finish`");
             }
-        }
+            match ConsulKeyspace::new(probe.dispatcher.clone()).leave(kept).await {
+                Ok(_) => {
+                    info!(kept, "this server stays a member, because the cluster cannot spare it")
+                }
+                Err(reply) => {
+                    warn!(why = %String::from_utf8_lossy(&reply.body), "this server has not left")
+                }
+            }
+        })
     }
 
     /// Waits until the lane must stop.

@@ -17,7 +17,7 @@
 
 use crate::event::{Action, Class, Note};
 use crate::host::ReplicaHost;
-use crate::host::groups::Selection;
+use crate::host::groups::{Groups, Selection};
 use crate::host::network::Network;
 use crate::peer::connectivity::MONITOR_TICKS;
 use crate::peer::heartbeat::{Activity, GroupHeartbeat, NodeHeartbeat};
@@ -59,7 +59,7 @@ impl FailureDetector {
         // Quiescent groups keep their members, so it is enough to look at them before their monitors expire.
         monitor_peers(host, now, self.ticks.is_multiple_of(MONITOR_TICKS / 5));
         if self.ticks.is_multiple_of(PROBE_TICKS) {
-            probe_indirectly(host, now);
+            probe_indirectly(&host.groups, &mut host.net, now);
         }
         self.ticks = self.ticks.wrapping_add(1);
         let silent = host
@@ -153,7 +153,7 @@ impl FailureDetector {
                 && !heartbeat.leads
                 && heartbeat.silence.is_none_or(|it| it > host.election_timeout())
             {
-                send_leader_address(host, from);
+                send_leader_address(&host.groups, &mut host.net, from);
             }
             if !host.groups.stays_quiescent(group, activity, &heartbeat) {
                 host.with_replica(now, out, group, |replica, turn| {
@@ -230,18 +230,17 @@ pub(crate) fn on_capacity(
 
 /// As the metadata leader, asks the other voters whether they hear the members that it does not. This is the indirect
 /// probe of SWIM (Das, Gupta and Motivala, DSN 2002, section 3.1): one broken link must not make a member dead.
-fn probe_indirectly(host: &mut ReplicaHost, now: Time) {
-    let Some(replica) = host.groups.get(GroupId::METADATA).filter(|it| it.log.leads()) else {
+fn probe_indirectly(groups: &Groups, net: &mut Network, now: Time) {
+    let Some(replica) = groups.get(GroupId::METADATA).filter(|it| it.log.leads()) else {
         return;
     };
-    let nodes: Vec<NodeId> =
-        host.net.peers.ids().filter(|it| host.net.links.is_silent(now, *it)).collect();
+    let nodes: Vec<NodeId> = net.peers.ids().filter(|it| net.links.is_silent(now, *it)).collect();
     if nodes.is_empty() {
         return;
     }
     for voter in replica.log.members().voters() {
-        if host.net.links.reaches(now, voter) {
-            host.net.send(voter, PeerMessage::LivenessQuery { nodes: nodes.clone() });
+        if net.links.reaches(now, voter) {
+            net.send(voter, PeerMessage::LivenessQuery { nodes: nodes.clone() });
         }
     }
 }
@@ -340,15 +339,15 @@ pub(crate) fn send_heartbeats(host: &mut ReplicaHost, now: Time, out: &mut Vec<A
 
 /// Tells a node without a metadata leader where that is. The leader may have joined while the node was away, and the
 /// node accepts a certificate only for an address that it knows.
-fn send_leader_address(host: &mut ReplicaHost, to: NodeId) {
-    let leader = host.groups.get(GroupId::METADATA).and_then(|it| it.log.leader());
+fn send_leader_address(groups: &Groups, net: &mut Network, to: NodeId) {
+    let leader = groups.get(GroupId::METADATA).and_then(|it| it.log.leader());
     let may_be_new = |node: &NodeId| {
         *node != to
-            && host.metadata().is_some_and(|it| it.members().roles_changed() > base::Index::ZERO)
+            && groups.metadata().is_some_and(|it| it.members().roles_changed() > base::Index::ZERO)
     };
-    if let Some(leader) = leader.filter(may_be_new).and_then(|it| host.net.peers.get(it)) {
+    if let Some(leader) = leader.filter(may_be_new).and_then(|it| net.peers.get(it)) {
         let address = PeerMessage::MemberAddress { node: leader.id, urls: leader.urls.clone() };
-        host.net.send(to, address);
+        net.send(to, address);
     }
 }
 

@@ -106,7 +106,7 @@ impl ControlPlane {
         }
         self.membership.send_removal_notices(host);
         self.membership.verify_own_removal(host);
-        repair::request_progress(host);
+        repair::request_progress(&host.groups, &mut host.net);
     }
 
     /// Has the metadata record a membership change. The groups follow, and [`Replies`] waits for them.

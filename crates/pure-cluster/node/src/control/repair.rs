@@ -10,6 +10,8 @@ use super::shards::ShardReconciler;
 use crate::control::eligibility::Eligibility;
 use crate::event::{Action, Halt, Joining, Member, Note, ReplacementObstacle};
 use crate::host::ReplicaHost;
+use crate::host::groups::Groups;
+use crate::host::network::Network;
 use crate::job::JobKind;
 use crate::peer::wire::PeerMessage;
 use crate::replica::Replica;
@@ -313,15 +315,11 @@ impl Repair {
 
 /// Asks all peers how far their logs are, for each replica under repair. The answer keeps changing, so it asks at
 /// every tick.
-pub(super) fn request_progress(host: &mut ReplicaHost) {
-    for Replica { healing, log, .. } in host.groups.awake() {
+pub(super) fn request_progress(groups: &Groups, net: &mut Network) {
+    for Replica { healing, log, .. } in groups.awake() {
         let Some(healing) = healing else { continue };
-        for peer in host.net.peers.ids() {
-            host.net.outgoing.send(
-                log.sender,
-                peer,
-                PeerMessage::PositionQuery { ctx: healing.ctx() },
-            );
+        for peer in net.peers.ids() {
+            net.outgoing.send(log.sender, peer, PeerMessage::PositionQuery { ctx: healing.ctx() });
         }
     }
 }

@@ -6,6 +6,8 @@
 
 use super::ReplicaHost;
 use crate::event::{Request, RequestError, Response};
+use crate::host::groups::Groups;
+use crate::request::admission::Requests;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::{GroupId, RequestId, Time};
@@ -37,15 +39,14 @@ impl Defragmentation {
     }
 
     /// Replies if no replica has garbage left. Runs once per heartbeat interval.
-    pub(crate) fn complete(&mut self, host: &mut ReplicaHost) {
-        if self.waiting.is_empty()
-            || host.groups.iter().any(|(_, it)| it.checkpoints.is_defragmenting())
+    pub(crate) fn complete(&mut self, groups: &Groups, requests: &mut Requests) {
+        if self.waiting.is_empty() || groups.iter().any(|(_, it)| it.checkpoints.is_defragmenting())
         {
             return;
         }
         for id in core::mem::take(&mut self.waiting) {
-            let served = host.groups.served_locally(GroupId::METADATA);
-            host.requests.complete(id, served, Response::Done);
+            let served = groups.served_locally(GroupId::METADATA);
+            requests.complete(id, served, Response::Done);
         }
     }
 
@@ -53,24 +54,25 @@ impl Defragmentation {
     /// be moved.
     pub(crate) fn extend(
         &mut self,
-        host: &mut ReplicaHost,
+        groups: &Groups,
+        requests: &mut Requests,
         now: Time,
         expired: &mut BTreeSet<RequestId>,
     ) {
         if self.waiting.is_empty() {
             return;
         }
-        let is_blocked = host.groups.iter().any(|(_, it)| {
+        let is_blocked = groups.iter().any(|(_, it)| {
             it.checkpoints.is_defragmenting() && it.checkpoints.has_unreadable_values()
         });
         let due: Vec<_> = self.waiting.extract_if(.., |id| expired.remove(id)).collect();
         for id in due {
-            if !host.requests.has(id) {
-                host.requests.finish(id);
+            if !requests.has(id) {
+                requests.finish(id);
             } else if is_blocked {
-                host.requests.fail(id, Unavailable::ValueUnreadable);
+                requests.fail(id, Unavailable::ValueUnreadable);
             } else {
-                host.requests.extend(now, id);
+                requests.extend(now, id);
                 self.waiting.push(id);
             }
         }

@@ -261,7 +261,7 @@ impl Lane {
         let is_tick = self.host.net.links.tick(now);
         if is_tick {
             measure_space(&mut self.host, now, out);
-            self.defragmentation.complete(&mut self.host);
+            self.defragmentation.complete(&self.host.groups, &mut self.host.requests);
             share_backlog(&mut self.host, now);
             self.detector.tick(&mut self.host, now, out);
             self.control.tick(&mut self.host, &mut self.watches, now, out);
@@ -283,8 +283,13 @@ impl Lane {
             expired.entry(group).or_default().insert(id);
         }
         for (group, mut ids) in expired {
-            self.router.remote.extend_polls(&mut self.host, now, &mut ids);
-            self.defragmentation.extend(&mut self.host, now, &mut ids);
+            self.router.remote.extend_polls(
+                &mut self.host.net,
+                &mut self.host.requests,
+                now,
+                &mut ids,
+            );
+            self.defragmentation.extend(&self.host.groups, &mut self.host.requests, now, &mut ids);
             self.expire(now, group, &ids, out);
         }
     }

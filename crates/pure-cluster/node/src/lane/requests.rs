@@ -268,7 +268,7 @@ impl Lane {
                 self.control.replies.on_recorded(host, now, id, served, response)
             }
             Continuation::Fence(number, group) => {
-                revocations.on_fence(host, number, group, &response)
+                revocations.on_fence(&host.groups, &mut host.requests, number, group, &response)
             }
             Continuation::SessionKeys(session) => {
                 authorizer.on_session_keys(host, subrequests, now, session, served, response);
@@ -303,7 +303,9 @@ impl Lane {
             Continuation::Attempt(request) => {
                 router.paused.on_response(&mut host.requests, now, request, served, response)
             }
-            Continuation::Upload(id) => router.uploads.on_response(host, id, response),
+            Continuation::Upload(id) => {
+                router.uploads.on_response(&host.groups, &mut host.requests, id, response)
+            }
             Continuation::Rebuild(call) => {
                 self.control.rebuilds.on_response(host, subrequests, now, call, response)
             }

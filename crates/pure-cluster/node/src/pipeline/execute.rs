@@ -310,25 +310,26 @@ fn read_start(groups: &Groups, now: Time, request: &Request, replica: &Replica) 
 
 /// Answers a weak read of one shard if that needs neither a wait nor a refresh.
 pub(crate) fn read_if_fresh(
-    host: &mut ReplicaHost,
+    groups: &Groups,
+    budget: &mut TurnBudget,
     now: Time,
     request: &Request,
 ) -> Option<(Option<Served>, Response)> {
     let (Body::Read(query), consistency) = (&request.body, request.consistency) else {
         return None;
     };
-    let replica = host.groups.get(request.group()).filter(|it| host.groups.is_filled(it))?;
+    let replica = groups.get(request.group()).filter(|it| groups.is_filled(it))?;
     let Replica { reads, state, .. } = replica;
     if consistency == Consistency::LINEARIZABLE || is_refresh_due(&reads.pending, now, consistency)
     {
         return None;
     }
-    let start = read_start(&host.groups, now, request, replica);
+    let start = read_start(groups, now, request, replica);
     let freshness = reads.progress(state).freshness(start)?;
     let auth_revision = request.auth_revision.unwrap_or_default();
     let is_ready = freshness.meets(consistency.first().level)
-        && host.budget.allows(request.group(), WorkKind::Reads);
-    is_ready.then(|| read_state(&mut host.budget, replica, auth_revision, query, freshness))
+        && budget.allows(request.group(), WorkKind::Reads);
+    is_ready.then(|| read_state(budget, replica, auth_revision, query, freshness))
 }
 
 /// Answers a query from the state of a shard, which is known to have this freshness.

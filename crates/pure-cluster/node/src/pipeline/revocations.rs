@@ -137,7 +137,8 @@ impl Revocations {
     /// Handles a shard's response to a fence.
     pub(crate) fn on_fence(
         &mut self,
-        host: &mut ReplicaHost,
+        groups: &Groups,
+        requests: &mut Requests,
         number: u64,
         group: GroupId,
         response: &Response,
@@ -145,7 +146,7 @@ impl Revocations {
         let Some(PendingRevocation { shards, .. }) = self.pending.get_mut(&number) else { return };
         let applied = *response == Response::Done;
         // "No such keyspace" proves nothing: the other node may not know of the shard yet.
-        if applied || host.groups.is_gone(group) {
+        if applied || groups.is_gone(group) {
             shards.remove(&group);
         } else if let Some(in_flight) = shards.get_mut(&group) {
             *in_flight = false;
@@ -154,7 +155,7 @@ impl Revocations {
             && let Some(done) = self.pending.remove(&number)
         {
             self.fenced = self.fenced.max(done.revision);
-            host.requests.complete(done.client, done.served, done.response);
+            requests.complete(done.client, done.served, done.response);
         }
     }
 }

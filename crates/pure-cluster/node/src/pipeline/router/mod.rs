@@ -150,7 +150,7 @@ impl Router {
                     let bytes = size_of::<Request>();
                     host.requests.admit(now, id, &request, GroupId::METADATA, bytes)?;
                     let write = ReferringWrite { id, request, missing };
-                    references::resolve_next(host, subrequests, write);
+                    references::resolve_next(&host.groups, &mut host.requests, subrequests, write);
                 } else if host.can_serve(group) {
                     return Ok(Some(request));
                 } else {
@@ -204,7 +204,8 @@ impl Router {
             {
                 self.quiescent.add(group, position, ReadWaiter::Merge(number));
             } else if is_local
-                && let Some((served, response)) = execute::read_if_fresh(host, now, &part)
+                && let Some((served, response)) =
+                    execute::read_if_fresh(&host.groups, &mut host.budget, now, &part)
             {
                 host.meter.count(&host.groups, now, &part, Load::ONE_READ);
                 self.gather_local(host, subrequests, number, served, response);

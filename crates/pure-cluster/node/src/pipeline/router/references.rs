@@ -9,6 +9,7 @@ use crate::event::{Response, Served};
 use crate::host::ReplicaHost;
 use crate::host::groups::Groups;
 use crate::pipeline::subrequests::{Continuation, ReferringWrite, Subrequests};
+use crate::request::admission::Requests;
 use crate::request::{Body, Request};
 use any_model::sharding::{self, MissingReferences, ReferenceStep, References};
 use base::{GroupId, Time};
@@ -52,7 +53,9 @@ impl ReferenceResolver {
             return host.requests.complete(id, served, response);
         };
         match write.missing.on_response(&mut self.known, response) {
-            ReferenceStep::Next => resolve_next(host, subrequests, write),
+            ReferenceStep::Next => {
+                resolve_next(&host.groups, &mut host.requests, subrequests, write)
+            }
             ReferenceStep::Write(command) => {
                 let group = write.request.group();
                 let step = step_of(&write.request, group, Body::Write(command));
@@ -106,24 +109,25 @@ fn step_of(write: &Request, group: GroupId, body: Body) -> Request {
 
 /// Looks up the next missing reference of an admitted write, or resumes the write if none is left.
 pub(super) fn resolve_next(
-    host: &mut ReplicaHost,
+    groups: &Groups,
+    requests: &mut Requests,
     subrequests: &mut Subrequests,
     write: ReferringWrite,
 ) {
     let id = write.id;
     let group = write.request.group();
     let Some((shard, query)) = write.missing.next() else {
-        if host.requests.finish(id) {
+        if requests.finish(id) {
             subrequests.resume(id, write.request, Some(group));
         }
         return;
     };
-    match host.metadata().and_then(|it| it.keyspaces().of_shard(group)?.group(shard)) {
+    match groups.metadata().and_then(|it| it.keyspaces().of_shard(group)?.group(shard)) {
         Some(other) => {
             let read = step_of(&write.request, other, Body::Read(query.into()));
             subrequests.submit_to(other, read, Continuation::Reference(write));
         }
         // The keyspace may have new shards. If it was deleted, the next attempt finds that out.
-        None => host.requests.fail(id, Unavailable::Rebuilding),
+        None => requests.fail(id, Unavailable::Rebuilding),
     }
 }

@@ -11,6 +11,7 @@ use crate::event::{Body, RequestError, Response, Served};
 use crate::host::ReplicaHost;
 use crate::host::leaders::RemoteLead;
 use crate::host::network::Network;
+use crate::host::storage::Storage;
 use crate::peer::duplicates::ReceivedCalls;
 use crate::peer::wire::{CallId, PartId, PeerCall, PeerMessage};
 use crate::pipeline::subrequests::{Continuation, Subrequests};
@@ -335,36 +336,40 @@ impl RemoteCalls {
     /// Sends the next part of a response to another node.
     pub(crate) fn on_part_request(
         &mut self,
-        host: &mut ReplicaHost,
+        net: &mut Network,
+        disk: &mut Storage,
         call: PeerCall,
         group: GroupId,
         part: PartId,
     ) {
         let is_under_way = self.executing.contains_key(&call) || self.parts.is_sending(call);
         if part == PartId::PROBE && is_under_way
-            || self.parts.must_wait(call, part, &mut host.disk.values)
+            || self.parts.must_wait(call, part, &mut disk.values)
         {
             return;
         }
         let message = self.parts.part(call, part);
         let lost = || error_message(call.id, UnknownOutcome::OutcomeLost.into());
-        host.net.send_about(group, call.peer, message.unwrap_or_else(lost));
+        net.send_about(group, call.peer, message.unwrap_or_else(lost));
     }
 
     /// Sends a part that has waited for large values, or the reason why there is none.
     pub(crate) fn resume_part(
         &mut self,
-        host: &mut ReplicaHost,
+        net: &mut Network,
+        disk: &mut Storage,
         call: PeerCall,
         part: PartId,
         outcome: Result<(), LoadFailure>,
     ) {
         // The receiver finds the call by its id alone.
         let group = GroupId::METADATA;
-        let Err(failure) = outcome else { return self.on_part_request(host, call, group, part) };
+        let Err(failure) = outcome else {
+            return self.on_part_request(net, disk, call, group, part);
+        };
         self.parts.abandon(call);
         let message = error_message(call.id, failure.into());
-        host.net.send_about(group, call.peer, message);
+        net.send_about(group, call.peer, message);
     }
 
     /// The link to a peer is down. Idempotent calls go to another node; the outcome of the others is unknown.
@@ -386,7 +391,8 @@ impl RemoteCalls {
     /// request or response was lost: its answer queues behind a response that is only slow.
     pub(crate) fn extend_polls(
         &mut self,
-        host: &mut ReplicaHost,
+        net: &mut Network,
+        requests: &mut Requests,
         now: Time,
         expired: &mut BTreeSet<RequestId>,
     ) {
@@ -395,13 +401,8 @@ impl RemoteCalls {
                 && expired.remove(&call.id)
             {
                 call.extensions -= 1;
-                host.requests.extend(now, call.id);
-                request_part(
-                    &mut host.net,
-                    PeerCall { peer: to, id: *call_id },
-                    call.group,
-                    PartId::PROBE,
-                );
+                requests.extend(now, call.id);
+                request_part(net, PeerCall { peer: to, id: *call_id }, call.group, PartId::PROBE);
             }
         }
     }

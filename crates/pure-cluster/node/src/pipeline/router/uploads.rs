@@ -5,8 +5,10 @@
 
 use crate::event::Response;
 use crate::host::ReplicaHost;
+use crate::host::groups::Groups;
 use crate::pipeline::execute::ExecuteResult;
 use crate::pipeline::subrequests::{Continuation, Subrequests};
+use crate::request::admission::Requests;
 use crate::request::export::Upload;
 use crate::request::{Body, Request};
 use alloc::boxed::Box;
@@ -85,12 +87,12 @@ impl Uploads {
         keyspace: KeyspaceId,
     ) -> ExecuteResult {
         let shards = &host.groups.keyspace(keyspace).ok_or(BadRequest::NoSuchKeyspace)?.shards;
-        let groups: Vec<GroupId> = shards.iter().map(|it| it.group).collect();
+
         host.requests.admit(now, id, request, GroupId::METADATA, size_of::<Request>())?;
-        for group in groups {
+        for shard in shards {
             // A group gets one delay at most, so the step need not name its rebuild.
             let step = RebuildStep { rebuild: Index::ZERO, action: RebuildAction::AllowLocks };
-            self.send(subrequests, id, group, step);
+            self.send(subrequests, id, shard.group, step);
         }
         Ok(None)
     }
@@ -110,7 +112,8 @@ impl Uploads {
     /// One shard has answered. The last one, or the first error, completes the request.
     pub(crate) fn on_response(
         &mut self,
-        host: &mut ReplicaHost,
+        groups: &Groups,
+        requests: &mut Requests,
         id: RequestId,
         response: Response,
     ) {
@@ -118,7 +121,7 @@ impl Uploads {
         *left -= 1;
         if *left == 0 || response != Response::Done {
             self.0.remove(&id);
-            host.requests.complete(id, host.groups.served_locally(GroupId::METADATA), response);
+            requests.complete(id, groups.served_locally(GroupId::METADATA), response);
         }
     }
 }

@@ -32,7 +32,9 @@ pub use metadata::protection::{AccessConfig, Protection};
 pub use node::event::{Member, Supported, Version};
 pub use node::lane::boot::{Joining, ProtocolKind, RepairPolicy, Site};
 use node::lane::boot::{KEY_FILE, check_keys};
-pub use server_file::{ListedServer, ServerFile, client_address, is_wildcard, parse_server};
+pub use server_file::{
+    ListedServer, ServerFile, client_address, is_wildcard, member_of, parse_server,
+};
 use startup::StartPolicy;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -85,7 +87,7 @@ pub struct ServerConfig {
     /// The URLs advertised to other nodes.
     pub initial_advertise_peer_urls: Vec<String>,
     /// Names and peer URLs of the members of a new cluster. Ignored if this node has data.
-    pub initial_cluster: Vec<(String, Vec<String>)>,
+    pub initial_cluster: Vec<MemberSpec>,
     /// The servers that its `zoo.cfg` lists. With them, nodes join and are admitted without `member add`.
     pub server_file: Option<ServerFile>,
     /// Where the node moves its data when it is removed, so that it can come back. With `None` the data stays, and is obsolete.
@@ -261,7 +263,6 @@ pub fn urls_of(keyspace: KeyspaceId, published: &[String]) -> Vec<String> {
 impl ServerConfig {
     /// What the node's start decides by.
     pub fn startup(&self) -> startup::StartConfig {
-        let member = |(name, peer_urls)| MemberSpec { name, peer_urls };
         startup::StartConfig {
             is_closed: self.effective_access().level() > Protection::Open,
             name: self.name.clone(),
@@ -269,7 +270,7 @@ impl ServerConfig {
             peer_urls: self.initial_advertise_peer_urls.clone(),
             number: self.server_file.as_ref().map(|it| it.own.number),
             servers: self.server_file.as_ref().map(ServerFile::all).unwrap_or_default(),
-            founders: self.initial_cluster.iter().cloned().map(member).collect(),
+            founders: self.initial_cluster.clone(),
             token: self.token.clone(),
             protocol: self.protocol.unwrap_or_default(),
             policy: self.policy.clone(),

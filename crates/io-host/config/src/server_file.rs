@@ -3,6 +3,7 @@
 use api::zookeeper::server_line;
 pub use api::zookeeper::{client_address, parse_server};
 use base::limits::VOTERS_MAX;
+use metadata::bootstrap::MemberSpec;
 use model::servers::ServerList;
 pub use model::servers::{Server as ListedServer, is_wildcard};
 
@@ -46,13 +47,13 @@ impl ServerFile {
     /// The names and peer URLs of the initial members. A node that is no founder gets a list that no other one has, so it
     /// runs and answers probes, but founds nothing.
     #[must_use]
-    pub fn initial_cluster(&self) -> Vec<(String, Vec<String>)> {
+    pub fn initial_cluster(&self) -> Vec<MemberSpec> {
         let mut members = self.founders();
         if !self.is_founder() {
             members.truncate(VOTERS_MAX - 1);
             members.push(self.own.clone());
         }
-        members.into_iter().map(|it| (startup::server_name(it.number), vec![it.peer_url])).collect()
+        members.into_iter().map(member_of).collect()
     }
 
     /// The other lines whose servers are not in the list.
@@ -93,4 +94,9 @@ impl ServerFile {
 
 fn is_listed(line: &ListedServer, list: &ServerList) -> bool {
     list.servers.iter().any(|it| it.number == line.number)
+}
+
+/// The member that a `server.N` line stands for.
+pub fn member_of(line: ListedServer) -> MemberSpec {
+    MemberSpec { name: startup::server_name(line.number), peer_urls: vec![line.peer_url] }
 }

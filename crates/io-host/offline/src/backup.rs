@@ -14,7 +14,6 @@ use bytes::Bytes;
 use config::{ServerConfig, ZOOKEEPER_KEYSPACE, ZooKeeperSettings};
 use data_dir::zookeeper::Directories;
 use data_dir::{ImportRecord, NewDirectory, RealDisk, has_node};
-use metadata::bootstrap::MemberSpec;
 use metadata::keyspace::ServiceKind;
 use metadata::state::Metadata;
 use metadata::users::Users;
@@ -351,14 +350,10 @@ fn import_options(
     );
     // Only members that must find each other need the same id.
     let source = if config.initial_cluster.len() == 1 { random() } else { source };
-    let member = |(name, peer_urls): &(String, Vec<String>)| MemberSpec {
-        name: name.clone(),
-        peer_urls: peer_urls.clone(),
-    };
     ImportOptions {
         name: config.name.clone(),
         token: format!("{}{RESTORED_FROM}{source:016x}", config.token),
-        members: config.initial_cluster.iter().map(member).collect(),
+        members: config.initial_cluster.clone(),
         protocol: config.protocol.unwrap_or_default(),
         quorums: config.quorums.clone().unwrap_or_default(),
         segment_bytes: config.segment_bytes,

@@ -3,7 +3,7 @@
 //! DNS has no member names, so each member is listed under its `HOST:PORT` until it tells the cluster its own name.
 
 use super::srv;
-use config::ServerConfig;
+use config::{MemberSpec, ServerConfig};
 use diagnosis::address::address_of;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
@@ -62,7 +62,8 @@ pub(super) fn resolve(
         ));
     };
     config.listed_as = Some(own.clone());
-    config.initial_cluster = members.into_iter().collect();
+    config.initial_cluster =
+        members.into_iter().map(|(name, peer_urls)| MemberSpec { name, peer_urls }).collect();
     Ok(())
 }
 
@@ -158,7 +159,7 @@ mod tests {
         let config = discover("http://127.0.0.1:2", NO_SUCH_NAME).unwrap();
         assert_eq!(config.listed_as.as_deref(), Some("localhost:2"));
         let urls: Vec<&str> =
-            config.initial_cluster.iter().map(|(_, urls)| urls[0].as_str()).collect();
+            config.initial_cluster.iter().map(|it| it.peer_urls[0].as_str()).collect();
         assert_eq!(urls, ["http://localhost:1", "http://localhost:2", "http://localhost:3"]);
         assert!(
             discover("http://127.0.0.1:4", NO_SUCH_NAME).unwrap_err().contains("exactly one of")

@@ -18,16 +18,14 @@ use crate::program::Program;
 use crate::sources::args::ServerArgs;
 use crate::sources::settings::Settings;
 use crate::sources::urls;
-use config::KeySource;
 use config::{
-    DashboardConfig, Guard, Keepalive, Listen, MemberSpec, ProtocolKind, REQUEST_BYTES_MAX,
-    ServerConfig, TXN_OPS_MAX,
+    DashboardConfig, Guard, Keepalive, KeySource, Listen, MemberSpec, ProtocolKind,
+    REQUEST_BYTES_MAX, ServerConfig, TXN_OPS_MAX,
 };
 use data_dir::{awaits_peers, has_node, name_in};
 use startup::{MayFound, Return, StartPolicy};
 use std::net::SocketAddr;
 use std::time::Duration;
-use tls::Options;
 
 /// The maximum election timeout (etcd's bound).
 const ELECTION_MAX: Duration = Duration::from_secs(50);
@@ -77,9 +75,7 @@ pub fn resolve(settings: &Settings<'_>) -> Result<Resolved, String> {
     }
     // Nodes that are added later have the same flags, so --initial-cluster does not name them. They can only join.
     let is_later = signal.is_some()
-        && !members(listed.as_deref().unwrap_or_default())?
-            .iter()
-            .any(|(name, _)| *name == config.name);
+        && !members(listed.as_deref().unwrap_or_default())?.iter().any(|it| it.name == config.name);
     let named = named_members(&config, listed.as_deref());
     let is_existing = reads_members && begin(&mut config, listed.filter(|_| !is_later), settings)?;
     let permission = if is_existing || is_later {
@@ -109,20 +105,15 @@ pub fn resolve(settings: &Settings<'_>) -> Result<Resolved, String> {
 
 /// The members in the `zoo.cfg` or in `--initial-cluster`. A node with data starts whatever that flag says.
 fn named_members(config: &ServerConfig, initial_cluster: Option<&str>) -> Vec<MemberSpec> {
-    let all = match (&config.server_file, initial_cluster) {
-        (Some(file), _) => file
-            .all()
-            .into_iter()
-            .map(|it| (startup::server_name(it.number), vec![it.peer_url]))
-            .collect(),
+    match (&config.server_file, initial_cluster) {
+        (Some(file), _) => file.all().into_iter().map(config::member_of).collect(),
         (None, Some(text)) => members(text).unwrap_or_default(),
         // A zoo.cfg without servers is that of a single one.
         (None, None) if config.zookeeper.directories.is_some() => {
-            vec![(config.name.clone(), Vec::new())]
+            vec![MemberSpec { name: config.name.clone(), peer_urls: Vec::new() }]
         }
         (None, None) => Vec::new(),
-    };
-    all.into_iter().map(|(name, peer_urls)| MemberSpec { name, peer_urls }).collect()
+    }
 }
 
 /// The configuration for a restored data directory. It matches that of a server with the same flags, so that server
@@ -236,15 +227,16 @@ fn resolve_http(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<()
 
 /// Rejects listeners beyond loopback that authenticate no caller.
 fn check_exposure(config: &ServerConfig) -> Result<(), String> {
-    let verifies = |tls: Option<&Options>| tls.is_some_and(|it| it.files.authorities.is_some());
-    let clients = verifies(config.client_tls.as_ref()) || config.root_password.is_some();
-    let clients = keyspaces::client_listeners(config).map(|(flag, it)| (flag, it, clients));
-    let peers = config
-        .listen_peer
-        .iter()
-        .map(|it| ("listen-peer-urls", it, verifies(config.peer_tls.as_ref())));
-    let open = clients.chain(peers).filter_map(|(flag, it, asks)| exposure(flag, it, asks));
-    let open: Vec<String> = open.chain(consul::dns_exposures(config)).collect();
+    let knows_clients = config.verifies_clients() || config.root_password.is_some();
+    let knows_peers = config.peer_tls.as_ref().is_some_and(|it| it.files.authorities.is_some());
+    let mut open = Vec::new();
+    for (flag, listen) in keyspaces::client_listeners(config) {
+        open.extend(exposure(flag, listen, knows_clients));
+    }
+    for listen in &config.listen_peer {
+        open.extend(exposure("listen-peer-urls", listen, knows_peers));
+    }
+    open.extend(consul::dns_exposures(config));
     if open.is_empty() { Ok(()) } else { Err(open.join("\n")) }
 }
 
@@ -315,9 +307,9 @@ fn begin(
 ) -> Result<bool, String> {
     let peers = settings.listen("listen-peer-urls", 2380)?;
     let peer_urls = settings.advertise("initial-advertise-peer-urls", &peers)?;
-    let own = config::MemberSpec { name: config.name.clone(), peer_urls };
+    let own = MemberSpec { name: config.name.clone(), peer_urls };
     own.check().map_err(|why| why.to_string())?;
-    config.initial_advertise_peer_urls = own.peer_urls;
+    config.initial_advertise_peer_urls.clone_from(&own.peer_urls);
     match (initial_cluster, settings.of("discovery-srv")) {
         (Some(_), Some(_)) => {
             return Err("--initial-cluster and --discovery-srv are mutually exclusive".into());
@@ -330,10 +322,7 @@ fn begin(
             let suffix = settings.of("discovery-srv-name");
             discovery::resolve(config, &domain, suffix.as_deref(), &discovery::name_servers())?;
         }
-        (None, None) => {
-            config.initial_cluster =
-                vec![(config.name.clone(), config.initial_advertise_peer_urls.clone())]
-        }
+        (None, None) => config.initial_cluster = vec![own],
     }
     config.token = settings.text("initial-cluster-token", &config.token);
     let is_existing = |state: &str| matches!(state, "new" | "existing").then_some(state != "new");
@@ -385,8 +374,8 @@ fn retention(text: &str) -> Result<Option<Duration>, String> {
 }
 
 /// `n1=http://a:1,n1=http://b:1,n2=…`: a member may have several URLs.
-fn members(text: &str) -> Result<Vec<(String, Vec<String>)>, String> {
-    let mut members: Vec<(String, Vec<String>)> = Vec::new();
+fn members(text: &str) -> Result<Vec<MemberSpec>, String> {
+    let mut members: Vec<MemberSpec> = Vec::new();
     for part in text.split(',').filter(|part| !part.trim().is_empty()) {
         let (name, url) = part.trim().split_once('=').ok_or_else(|| {
             format!(
@@ -394,9 +383,9 @@ fn members(text: &str) -> Result<Vec<(String, Vec<String>)>, String> {
             )
         })?;
         let url = urls::parse("initial-cluster", url)?;
-        match members.iter_mut().find(|(known, _)| known == name) {
-            Some((_, urls)) => urls.extend(url),
-            None => members.push((name.to_owned(), url)),
+        match members.iter_mut().find(|it| it.name == *name) {
+            Some(known) => known.peer_urls.extend(url),
+            None => members.push(MemberSpec { name: name.to_owned(), peer_urls: url }),
         }
     }
     Ok(members)
@@ -405,8 +394,8 @@ fn members(text: &str) -> Result<Vec<(String, Vec<String>)>, String> {
 /// etcd's rule: a node finds itself among the members, by name and by URLs.
 fn check_membership(config: &ServerConfig) -> Result<(), String> {
     let name = &config.name;
-    let own = config.initial_cluster.iter().find(|(known, _)| known == name);
-    let Some((_, urls)) = own else {
+    let own = config.initial_cluster.iter().find(|it| it.name == *name);
+    let Some(MemberSpec { peer_urls: urls, .. }) = own else {
         return Err(format!(
             "--initial-cluster has no member {name:?}, which is this node's --name"
         ));
@@ -573,7 +562,8 @@ mod tests {
         assert_eq!(config.data_dir.to_str(), Some("default.trimaran"));
         assert_eq!(config.listen_client[0].address.to_string(), "127.0.0.1:2379");
         assert_eq!(config.advertise_client_urls, ["http://localhost:2379"]);
-        let alone = ("default".to_owned(), vec!["http://localhost:2380".to_owned()]);
+        let alone =
+            MemberSpec { name: "default".into(), peer_urls: vec!["http://localhost:2380".into()] };
         assert_eq!(config.initial_cluster, [alone]);
         assert_eq!(config.heartbeat, Duration::from_millis(100));
         assert_eq!(config.election, Duration::from_millis(1000));

@@ -41,7 +41,8 @@ fn nodes_at(data: &[PathBuf]) -> World {
     let sockets: Vec<Listeners> = data.iter().map(|_| any_ports()).collect();
     let name = |data: &PathBuf| data.file_name().unwrap().to_string_lossy().into_owned();
     let peer_urls = |it: &Listeners| urls(&it.peer_addresses());
-    let members: Vec<_> = data.iter().map(name).zip(sockets.iter().map(peer_urls)).collect();
+    let member = |(data, it)| config::MemberSpec { name: name(data), peer_urls: peer_urls(it) };
+    let members: Vec<_> = data.iter().zip(&sockets).map(member).collect();
     let start = |(data, sockets): (&PathBuf, Listeners)| {
         let config = ServerConfig {
             listen_client: sockets.client_addresses(),

@@ -195,7 +195,7 @@ impl ZooCfg {
         let members = file
             .initial_cluster()
             .into_iter()
-            .map(|(name, urls)| format!("{name}={}", urls.concat()));
+            .map(|it| format!("{}={}", it.name, it.peer_urls.concat()));
         self.values.insert("initial-cluster", Vec::from_iter(members).join(","));
         self.values.insert("initial-advertise-peer-urls", file.own.peer_url.clone());
         self.servers = Some(file);

@@ -28,7 +28,10 @@ impl TestNode {
             guard: ingress::guard::Guard { hosts, ..Default::default() },
             listen_client: any(),
             listen_metrics: any(),
-            initial_cluster: vec![(name.into(), vec!["http://127.0.0.1:1".into()])],
+            initial_cluster: vec![config::MemberSpec {
+                name: name.into(),
+                peer_urls: vec!["http://127.0.0.1:1".into()],
+            }],
             root_password: has_users.then(|| home.join("password")),
             password_cost: 4,
             segment_bytes: 4 << 20,

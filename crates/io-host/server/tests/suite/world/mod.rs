@@ -2,7 +2,7 @@
 
 #![allow(dead_code, reason = "each test file uses its part of it")]
 
-use config::{Listen, PeerNames, ProtocolKind};
+use config::{Listen, MemberSpec, PeerNames, ProtocolKind};
 use proto::client::KvClient;
 use proto::etcdserverpb as wire;
 use server::{Listeners, Server, ServerConfig};
@@ -118,10 +118,10 @@ impl World {
                     ..way(it.address.tcp().expect("a port"), &runtime).into()
                 };
                 let ways: Vec<_> = addresses.into_iter().map(way).collect();
-                (format!("n{}", n + 1), urls(&ways))
+                MemberSpec { name: format!("n{}", n + 1), peer_urls: urls(&ways) }
             })
             .collect();
-        let start = |(sockets, (name, peer_urls)): (Listeners, &(String, Vec<String>))| {
+        let start = |(sockets, MemberSpec { name, peer_urls }): (Listeners, &MemberSpec)| {
             let mut config = ServerConfig {
                 listen_client: sockets.client_addresses(),
                 listen_peer: sockets.peer_addresses(),

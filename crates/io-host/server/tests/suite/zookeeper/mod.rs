@@ -31,7 +31,10 @@ pub(crate) fn start_with(
     let _ = std::fs::remove_dir_all(&home);
     let mut config = ServerConfig {
         zookeeper: listener(),
-        initial_cluster: vec![(name.into(), vec!["http://127.0.0.1:1".into()])],
+        initial_cluster: vec![config::MemberSpec {
+            name: name.into(),
+            peer_urls: vec!["http://127.0.0.1:1".into()],
+        }],
         segment_bytes: 4 << 20,
         ..ServerConfig::new(name, home)
     };

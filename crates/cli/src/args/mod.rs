@@ -1,5 +1,5 @@
-//! Defines the arguments of the client commands, with etcdctl's names and flags, and parses values and environment
-//! variables for all commands. Uses `failure` and `os`.
+//! Defines the arguments of the client commands, with etcdctl's names and flags. The crate `flags` parses
+//! values and environment variables. Uses `failure` and `os`.
 //!
 //! The doc comments are the help texts; `help` adds the examples. A field `words` holds positional arguments that the
 //! command counts itself, so that its errors match those of etcdctl.
